@@ -1,4 +1,5 @@
-//! Clients that others wrote, against `ilmenite store`: tests only.
+//! Interoperability tests that run third-party TiKV clients against `ilmenite store`. The crate has no
+//! library code; see `tests/`.
 //!
-//! A crate of its own, since such a client brings a TLS and an HTTP stack of its own, which nobody should have to build who
-//! works on the store.
+//! This is a separate crate because those clients bring their own TLS and HTTP stacks, which developers of
+//! the store should not have to build.

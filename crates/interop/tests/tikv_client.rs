@@ -1,4 +1,4 @@
-//! An independent client: TiKV's own for Rust, its transactional interface.
+//! Runs the transactional API of TiKV's official Rust client against `ilmenite store`.
 
 #[path = "../../tikv-server/tests/support/mod.rs"]
 mod support;
@@ -42,7 +42,7 @@ fn pairs(expected: &[(&str, &str)]) -> Vec<(String, String)> {
         .collect()
 }
 
-/// Regions `..h`, `h..p`, `p..`.
+/// Splits the key space into the regions `..h`, `h..p` and `p..`.
 async fn split(served: &Served) {
     use ilmenite_proto::ilmenitepb::{ChaosRequest, SplitRegion, chaos_request::Action};
     let c = served.client().await;
@@ -90,20 +90,20 @@ async fn optimistic_transactions() {
     txn.delete(key("a")).await.expect("deletes");
     txn.put(key("k"), value("changed")).await.expect("puts");
 
-    // A rival that began before and ends after.
+    // A conflicting transaction starts before `txn` commits and tries to commit afterwards.
     let mut rival = client.begin_optimistic().await.expect("begins");
     rival.put(key("k"), value("rival")).await.expect("puts");
     txn.commit().await.expect("commits");
     rival.commit().await.expect_err("a conflict");
     let mut inserts = client.begin_optimistic().await.expect("begins");
-    // Found at once, or at commit.
+    // The client may detect the duplicate key either immediately or at commit.
     if inserts.insert(key("z"), value("x")).await.is_ok() {
         inserts.commit().await.expect_err("it exists");
     } else {
         inserts.rollback().await.expect("rolls back");
     }
 
-    // What was, and what is.
+    // The old snapshot still sees the old values, and a new snapshot sees the changes.
     let mut then = client.snapshot(ts, TransactionOptions::new_optimistic().read_only());
     assert_eq!(texts(then.scan(range.clone(), 10).await.expect("scans")), all);
     let now = client.current_timestamp().await.expect("now");
@@ -128,7 +128,8 @@ async fn every_way_to_commit() {
     .into_iter()
     .enumerate()
     {
-        // Asynchronous commit is declined where a transaction is in several requests, which this client takes ill.
+        // The store declines async commit for a transaction that spans several requests, and this client
+        // cannot handle that. The async commit cases therefore use keys in one region.
         let many = if i % 3 == 2 {
             ["a", "b", "c"]
         } else {
@@ -163,11 +164,12 @@ async fn pessimistic_transactions() {
     assert_eq!(txn.get_for_update(key("a")).await.expect("locks"), None);
     txn.put(key("a"), value("1")).await.expect("puts");
     txn.lock_keys([key("k"), key("z")]).await.expect("locks");
-    // Somebody else waits and goes on when it is over.
+    // A second transaction waits for the lock and proceeds after the first transaction ends.
     let waiting = tokio::spawn({
         let client = connect(&served).await;
         async move {
-            // The first try waits, and is told then that the value is another one now.
+            // The first attempt waits for the lock and then gets a write conflict, because the value has
+            // changed.
             let mut other = client.begin_pessimistic().await.expect("begins");
             other.get_for_update(key("a")).await.expect_err("a conflict");
             other.rollback().await.expect("rolls back");
@@ -205,7 +207,8 @@ async fn locks_left_behind_are_resolved() {
     let served = Served::new().await;
     split(&served).await;
     let client = connect(&served).await;
-    // A client that died between its two phases, one before the decision and one behind it.
+    // Simulate two clients that crashed during two-phase commit: one before committing its primary key, and
+    // one after.
     let c = served.client().await;
     let start_ts = c.ts().await;
     let lost = support::prewrite(start_ts, &[("a", Some("lost"))]);
@@ -228,7 +231,7 @@ async fn locks_left_behind_are_resolved() {
     assert_eq!(snapshot.get(key("a")).await.expect("gets"), None);
     assert_eq!(snapshot.get(key("z")).await.expect("gets"), Some(value("kept")));
 
-    // All locks below a safe point, as a garbage collector does it.
+    // Garbage collection resolves all locks below the safe point.
     let start_ts = c.ts().await;
     let lost = support::prewrite(start_ts, &[("b", Some("lost"))]);
     let lost = ilmenite_proto::kvrpcpb::PrewriteRequest { lock_ttl: 1, ..lost };

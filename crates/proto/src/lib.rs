@@ -1,17 +1,18 @@
-//! TiKV's and PD's protocol, as much of it as Ilmenite speaks, for both ends: messages, client stubs, server traits.
+//! The subset of the TiKV and PD gRPC protocol that Ilmenite uses: messages, client stubs and server traits.
 //!
-//! All but [`pairs`] is generated (into `generated/`, see `tests/generated.rs`) from the files in `proto/`, which are written
-//! by hand and hold the packages, names and
-//! field numbers of the protocol, so that a real TiKV (8.5 or later) and other clients of it understand us. A field or
-//! message we do not declare is skipped on decoding and lost when encoded again.
+//! There is one module per protobuf package. Everything except [`pairs`] is generated from the hand-written
+//! files in `proto/` and checked in under `generated/` (see `tests/generated.rs`). Those files use the
+//! upstream package names, message names and field numbers, so they are wire-compatible with TiKV 8.5 or
+//! later and with other TiKV clients. An undeclared field or message is skipped during decoding and is lost
+//! if the message is encoded again.
 //!
-//! `bytes` fields are [`bytes::Bytes`]: decoding shares the received buffer, so a small value that is kept long should
-//! be copied out of it. Region errors and key errors are boxed. Limits on the size of messages are set by whoever makes
-//! the client or server; tonic's default lets none over 4 MiB in.
+//! `bytes` fields are [`bytes::Bytes`] and share the receive buffer after decoding, so copy a small value
+//! before retaining it for long. Region errors and key errors are boxed. The code that creates a client or
+//! server sets the message size limit; by default, tonic rejects incoming messages over 4 MiB.
 
 pub mod pairs;
 
-/// One module to a protobuf package; packages refer to one another as neighbours.
+/// Declares one module per protobuf package. Generated code refers to other packages as sibling modules.
 macro_rules! packages {
     ($($(#[$doc:meta])* $name:ident $(+ $by_hand:ident)?)+) => {
         $(
@@ -25,26 +26,27 @@ macro_rules! packages {
 }
 
 packages! {
-    /// Who waits for whom.
+    /// Wait-for graph entries for deadlocks and lock waits.
     deadlock
-    /// TiKV's debugging service: sizes of regions.
+    /// TiKV's debug service, used to get region sizes.
     debugpb
     /// Region errors.
     errorpb
-    /// What an `ilmenite store` offers beyond TiKV.
+    /// The extensions that `ilmenite store` adds to the TiKV protocol.
     ilmenitepb
-    /// TiKV's import service.
+    /// TiKV's SST import service.
     import_sstpb + WriteBatch
-    /// Messages of TiKV's transactional commands.
+    /// Request and response messages of TiKV's transactional commands.
     kvrpcpb + ScanResponse
-    /// Stores, regions, peers.
+    /// Metadata of stores, regions and peers.
     metapb
-    /// PD's service.
+    /// The gRPC service of the Placement Driver (PD).
     pdpb
-    /// TiKV's service.
+    /// The gRPC service of a TiKV store.
     tikvpb
 }
 
-/// A client that opens a connection with this `SETTINGS_INITIAL_WINDOW_SIZE` of HTTP/2 says that it is for background work, before
-/// any request: an `ilmenite store` then serves all of it on background threads. To others it is a window like any other.
+/// The HTTP/2 `SETTINGS_INITIAL_WINDOW_SIZE` value that marks a connection as carrying background work.
+/// `ilmenite store` sees the value before the first request and serves the whole connection on background
+/// threads. Other servers treat it as an ordinary window size.
 pub const BACKGROUND_WINDOW_BYTES: u32 = (4 << 20) + 1;

@@ -1,5 +1,8 @@
-//! The two messages that all rows and entries of a build go through. Their pairs stay as they are on the wire, in one buffer: as
-//! messages of their own, each with two counted references, they were a good part of its time.
+//! Hand-written codecs for `ScanResponse` and `WriteBatch`, the two messages that carry all rows and index
+//! entries of an index build.
+//!
+//! Their key-value pairs stay in wire format in a single buffer. Decoding each pair into its own message
+//! costs two reference-counted buffers per pair, which is a large share of a build's time.
 
 use std::ops::{Deref, Range};
 
@@ -13,10 +16,10 @@ use crate::errorpb;
 use crate::import_sstpb::Pair;
 use crate::kvrpcpb::{KeyError, KvPair};
 
-/// The field of pairs, in both messages.
+/// The protobuf field number of the repeated pairs, which is the same in both messages.
 const PAIRS: u8 = 2;
 
-/// A message with a key and, in the next field, a value. It is *plain* if it has nothing else.
+/// A protobuf message with a key field followed by a value field. A pair is *plain* if no other field is set.
 pub trait KeyValue: Message + Default + Clone {
     const KEY: u8;
     fn plain(key: Bytes, value: Bytes) -> Self;
@@ -51,17 +54,20 @@ impl KeyValue for Pair {
     }
 }
 
-/// A repeated field of such.
+/// A repeated protobuf field of key-value pairs that keeps its leading plain pairs (those with only a key and
+/// a value) in wire format.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Pairs<P> {
-    /// Those before the first that is not plain, encoded; how many they are, and where the last begins.
+    /// The encoded pairs before the first non-plain pair. `count` is their number, and `last_at` is the byte
+    /// offset of the last encoded pair.
     encoded: Encoded,
     count: usize,
     last_at: usize,
     rest: Vec<P>,
 }
 
-/// What has come in stays in the buffer that it came in, and what goes to several stores is there once.
+/// A buffer of encoded pairs. The shared form avoids copies: received pairs stay in the receive buffer, and a
+/// batch sent to several stores exists only once in memory.
 #[derive(Debug, Clone)]
 enum Encoded {
     Own(Vec<u8>),
@@ -123,7 +129,7 @@ fn put_long_head(out: &mut Vec<u8>, field: u8, length: usize) {
     encode_varint(length as u64, out);
 }
 
-/// What a length announces, and what follows that.
+/// Parses a varint length prefix. Returns the payload of that length and the remaining bytes.
 #[inline(always)]
 fn delimited(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     match bytes {
@@ -141,7 +147,8 @@ fn long_delimited(mut bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     bytes.split_at_checked(length)
 }
 
-/// The same of a field; one that does not come next is empty.
+/// Parses the length-delimited field `number`. Returns its payload and the remaining bytes. The payload is
+/// empty if `bytes` does not start with that field.
 #[inline(always)]
 fn field(bytes: &[u8], number: u8) -> Option<(&[u8], &[u8])> {
     match bytes {
@@ -184,13 +191,14 @@ impl<P: KeyValue> Pairs<P> {
         }
     }
 
-    /// Keys and values of those before the first that is not plain.
+    /// Iterates over the keys and values of the pairs before the first non-plain pair.
     pub fn plain(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         let mut at = 0;
         std::iter::from_fn(move || self.next_plain(&mut at))
     }
 
-    /// The same one by one: `at` begins as 0, and ends as `plain_bytes`.
+    /// Returns the plain pair at byte offset `at` and advances `at`. The offset starts at 0 and ends at
+    /// `plain_bytes`.
     #[inline]
     pub fn next_plain(&self, at: &mut usize) -> Option<(&[u8], &[u8])> {
         let (pair, after) = delimited(self.encoded.get(*at + 1..)?)?;
@@ -203,18 +211,19 @@ impl<P: KeyValue> Pairs<P> {
         self.next_plain(&mut at)
     }
 
-    /// Makes room for so many more `plain_bytes`.
+    /// Reserves capacity for `bytes` more bytes of encoded pairs.
     pub fn reserve(&mut self, bytes: usize) {
         self.encoded.to_mut().reserve(bytes);
     }
 
-    /// Its clones copy no plain pairs.
+    /// Converts the buffer to shared form, so that clones do not copy the plain pairs.
     pub fn into_shared(mut self) -> Self {
         self.encoded = Encoded::Shared(std::mem::take(self.encoded.to_mut()).into());
         self
     }
 
-    /// The plain ones between two places of `next_plain`.
+    /// Returns the plain pairs in the byte range `places`, whose bounds must be offsets produced by
+    /// `next_plain`.
     pub fn part(&self, places: Range<usize>) -> Self {
         match places.len() == self.plain_bytes() && self.rest.is_empty() {
             true => self.clone(),
@@ -222,7 +231,7 @@ impl<P: KeyValue> Pairs<P> {
         }
     }
 
-    /// Those that `buf` begins with. It must end where their message does.
+    /// Consumes the plain pairs at the start of `buf`. The buffer must end where the enclosing message ends.
     fn take_plain(buf: &mut impl Buf) -> Self {
         let (all, mut count, mut last_at) = (buf.chunk(), 0, 0);
         let mut left = all;
@@ -240,12 +249,12 @@ impl<P: KeyValue> Pairs<P> {
         }
     }
 
-    /// On the wire.
+    /// Returns the encoded size of the plain pairs in bytes.
     pub fn plain_bytes(&self) -> usize {
         self.encoded.len()
     }
 
-    /// Takes away all from the first on that is not plain.
+    /// Removes and returns the first non-plain pair and all pairs after it.
     pub fn take_rest(&mut self) -> Vec<P> {
         std::mem::take(&mut self.rest)
     }
@@ -269,7 +278,8 @@ impl<P: KeyValue> Pairs<P> {
         out
     }
 
-    /// `None`: it is not plain, or not written as usual.
+    /// Splits an encoded pair into key and value. Returns `None` if the pair has other fields or an unusual
+    /// encoding.
     #[inline(always)]
     fn split(pair: &[u8]) -> Option<(&[u8], &[u8])> {
         let (key, rest) = field(pair, P::KEY)?;
@@ -277,7 +287,8 @@ impl<P: KeyValue> Pairs<P> {
         rest.is_empty().then_some((key, value))
     }
 
-    /// Takes the next one; whatever is unusual about it is left to the generated code.
+    /// Decodes the next pair. Falls back to the generated decoder if the pair is not plain or has an unusual
+    /// encoding.
     #[inline]
     fn merge(
         &mut self,
@@ -322,7 +333,7 @@ impl<P: KeyValue> From<Vec<P>> for Pairs<P> {
     }
 }
 
-/// `kvrpcpb.ScanResponse`.
+/// The hand-written implementation of `kvrpcpb.ScanResponse`.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ScanResponse {
     pub region_error: Option<Box<errorpb::Error>>,
@@ -331,7 +342,8 @@ pub struct ScanResponse {
 }
 
 impl Message for ScanResponse {
-    /// Only here is it known where the message ends: within another one, its fields come one by one.
+    /// Decodes the leading pairs without copying them. This is possible only for a top-level message, whose
+    /// end is known. A nested message is decoded field by field through `merge_field`.
     fn decode(mut buf: impl Buf) -> Result<Self, DecodeError> {
         let mut answer = ScanResponse {
             pairs: Pairs::take_plain(&mut buf),
@@ -372,7 +384,7 @@ impl Message for ScanResponse {
     }
 }
 
-/// `import_sstpb.WriteBatch`.
+/// The hand-written implementation of `import_sstpb.WriteBatch`.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct WriteBatch {
     pub commit_ts: u64,

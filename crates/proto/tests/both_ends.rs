@@ -1,4 +1,4 @@
-//! Our clients against our server traits, over a real socket.
+//! Tests the generated clients against the generated server traits over a real socket.
 
 use ilmenite_proto::ilmenitepb::ilmenite_client::IlmeniteClient;
 use ilmenite_proto::ilmenitepb::ilmenite_server::{Ilmenite, IlmeniteServer};
@@ -8,7 +8,7 @@ use ilmenite_proto::pdpb::{GetMembersRequest, TsoRequest};
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Code, Request, Response, Status};
 
-/// A server of the smallest kind: it clears faults, and is not for the rest.
+/// A minimal server that implements only the clearing of faults and denies every other action.
 struct Server;
 
 #[tonic::async_trait]
@@ -52,7 +52,8 @@ async fn refusals_keep_their_codes() {
     let denied = ours.chaos(ChaosRequest::default()).await.expect_err("refused");
     assert_eq!(denied.code(), Code::PermissionDenied);
 
-    // A service that is not there: what a node gets that asks a real TiKV for ours.
+    // A service that the server does not implement returns Unimplemented, as a real TiKV does for Ilmenite's
+    // own service.
     let mut pd = PdClient::connect(url).await.expect("connects");
     let missing = pd
         .get_members(GetMembersRequest::default())

@@ -1,12 +1,14 @@
-//! The code in `generated/` is what comes of the files in `proto/`. It is kept, so that nobody has to build a parser and a
-//! generator who does not change them; `UPDATE_PROTO=1` writes it anew.
+//! Checks that the code in `generated/` matches the files in `proto/`. The generated code is checked in so
+//! that ordinary builds do not need the protobuf parser and generator. Run with `UPDATE_PROTO=1` to
+//! regenerate it.
 
 use std::path::Path;
 
-/// Rare and large: in a box, or an answer, and each pair of a scan's answer, would carry their size around for nothing.
+/// The message types that are boxed because they are large and rare. Inline, they would enlarge every
+/// response and every pair of a scan response.
 const BOXED: &[&str] = &[".errorpb.Error", ".kvrpcpb.KeyError"];
 
-/// Parsed in Rust: no `protoc` to install.
+/// Generates Rust code from the `.proto` files. They are parsed in Rust, so `protoc` is not required.
 fn generate(proto: &Path, into: &Path) {
     let entries = std::fs::read_dir(proto).expect("the directory of the protocol");
     let mut files: Vec<_> = entries.map(|entry| entry.expect("a file").path()).collect();

@@ -1,5 +1,6 @@
-//! Bytes worked out by hand from the protocol's field numbers: a tag is `number << 3 | wire type` (0 varint, 2 length
-//! and content), and a field with its default value is not written.
+//! Golden tests of the wire format. The expected bytes are derived directly from the protocol's field
+//! numbers: a tag is `number << 3 | wire type` (0 for varint, 2 for length-delimited), and a field with its
+//! default value is omitted.
 
 use std::fmt::Debug;
 
@@ -8,7 +9,8 @@ use ilmenite_proto::{deadlock, debugpb, errorpb, ilmenitepb, import_sstpb, kvrpc
 use prost::Message;
 use tonic::server::NamedService;
 
-/// `hex` with spaces between fields; encodes to it, and decodes from it.
+/// Asserts that `message` encodes to `hex` and decodes from it. Spaces in `hex` separate fields and are
+/// ignored.
 #[track_caller]
 fn golden<M: Message + Default + PartialEq + Debug>(message: M, hex: &str) {
     let expected = hex::decode(hex.replace(char::is_whitespace, "")).expect("hex");
@@ -415,7 +417,8 @@ fn services_have_the_names_of_the_protocol() {
 
 #[test]
 fn fields_we_do_not_know_are_skipped() {
-    // A value, then 6 (execution details, which we leave out) with something in it, then 7 (a commit timestamp).
+    // The message has a value, followed by two undeclared fields: 6 (non-empty execution details) and 7 (a
+    // commit timestamp).
     let encoded = hex::decode("1a0176 320408011002 3805".replace(' ', "")).expect("hex");
     let response = kvrpcpb::GetResponse::decode(&encoded[..]).expect("decodes");
     assert_eq!(
@@ -425,7 +428,7 @@ fn fields_we_do_not_know_are_skipped() {
             ..Default::default()
         }
     );
-    // An operation newer than ours stays what it is, and is not taken for another.
+    // An unknown enum value is preserved and is not mistaken for a known operation.
     let lock = kvrpcpb::LockInfo::decode(&[0x30, 0x63][..]).expect("decodes");
     assert_eq!(lock.lock_type, 99);
     assert!(kvrpcpb::Op::try_from(lock.lock_type).is_err());
@@ -447,7 +450,8 @@ fn values_are_not_copied() {
     assert!(encoded.as_ptr_range().contains(&decoded.pairs[0].value.as_ptr()));
 }
 
-/// A batch get answers with tens of thousands of pairs: each must be little more than its two byte strings.
+/// A batch get can return tens of thousands of pairs, so each pair must take little more memory than its two
+/// byte strings.
 #[test]
 fn errors_cost_nothing_where_there_are_none() {
     let two = 2 * size_of::<Bytes>() + size_of::<usize>();

@@ -1,4 +1,4 @@
-//! The messages that are written by hand, against what the generator would make of them.
+//! Compares the hand-written message codecs with equivalent prost-derived messages.
 
 use bytes::{Buf, Bytes};
 use ilmenite_proto::errorpb;
@@ -25,7 +25,8 @@ struct DerivedWrite {
     pairs: Vec<Pair>,
 }
 
-/// With values of these lengths; the pair at `odd` is not plain.
+/// Builds derived messages whose values have the given lengths. The pair at index `odd` has an extra field
+/// set, so it is not plain.
 fn derived(lengths: &[usize], odd: usize) -> (DerivedScan, DerivedWrite) {
     let (mut scan, mut write) = (DerivedScan::default(), DerivedWrite::default());
     for (at, length) in lengths.iter().enumerate() {
@@ -45,7 +46,7 @@ fn derived(lengths: &[usize], odd: usize) -> (DerivedScan, DerivedWrite) {
     (scan, write)
 }
 
-/// Of a buffer in two pieces.
+/// Asserts that the hand-written and derived messages decode identically from a buffer made of two chunks.
 fn assert_read_alike(first: &[u8], second: &[u8]) {
     let scan = ScanResponse::decode(first.chain(second)).ok().map(|scan| {
         assert_eq!(scan.pairs.last_plain(), scan.pairs.plain().last());

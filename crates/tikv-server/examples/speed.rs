@@ -1,5 +1,5 @@
-//! How much the protocol costs: ingest, scan, point reads and commits through it, against the engine without it, on the
-//! same data in the same process and run.
+//! Measures the overhead of the gRPC protocol. Compares ingests, scans and point reads through the server
+//! with direct calls to the engine, on the same data and in the same process.
 //!
 //! `cargo run --release -p ilmenite-tikv-server --example speed [ENTRIES]`
 
@@ -24,7 +24,7 @@ use tonic::transport::{Channel, Endpoint};
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 const ROUNDS: usize = 3;
-/// Pairs in one message, and in one answer.
+/// The number of pairs in one write message. `SCAN_PAIRS` is the number in one scan response.
 const WRITE_PAIRS: usize = 1024;
 const SCAN_PAIRS: u32 = 4096;
 
@@ -225,7 +225,7 @@ async fn main() -> Result<(), Failure> {
     let store = Arc::new(EmbeddedStore::open(&dir, options)?);
     let address = ServerOptions {
         address: "127.0.0.1:0".into(),
-        // One region throughout.
+        // Keep all data in a single region.
         region_bytes: u64::MAX / 1000,
         ..Default::default()
     };

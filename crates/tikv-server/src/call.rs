@@ -1,4 +1,5 @@
-//! What is the same for every call of TiKV's service: faults, the region check, and the answer of a refused one.
+//! The handling that all calls of the TiKV service share: fault injection, the region check, and region error
+//! responses.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -18,22 +19,24 @@ use crate::regions::RegionInfo;
 #[derive(Clone)]
 pub(crate) struct TikvService(pub Arc<Cluster>);
 
-/// A request for a region.
+/// A request addressed to a region.
 pub(crate) trait Command {
-    /// Of the call that carries it.
+    /// The name of the request's gRPC method.
     const METHOD: &'static str;
     type Answer: Send;
 
     fn context(&self) -> Option<&Context>;
     fn refused(error: Box<errorpb::Error>) -> Self::Answer;
 
-    /// One that it reads, locks or writes. `None`: it only follows such requests.
+    /// Returns one key that the request reads, locks or writes. Returns `None` for follow-up requests, such
+    /// as rollbacks and heartbeats.
     fn key(&self) -> Option<&Bytes> {
         None
     }
 
-    /// Nodes keep their leases, jobs and tasks outside of tables: hundreds of requests a second during a build, which must not step
-    /// aside for them.
+    /// Returns whether the request comes from a SQL statement, that is, whether it is a foreground request
+    /// for a table key. Leases, jobs and tasks are stored outside tables. They cause hundreds of requests per
+    /// second during an index build, and those must not throttle the build.
     fn is_of_statement(&self) -> bool {
         !background::entered() && self.key().is_some_and(|key| decode_table_id(key).is_some())
     }
@@ -96,7 +99,8 @@ pub(crate) fn target(method: &'static str, context: Option<&Context>) -> Target 
     }
 }
 
-/// Carries out `work`, unless a fault has it otherwise. `refuse` makes a region error the answer.
+/// Runs `work`, applying any injected fault that matches `target`. `refuse` wraps a region error in a
+/// response.
 pub(crate) async fn with_faults<T>(
     cluster: &Cluster,
     target: Target,
@@ -127,7 +131,7 @@ pub(crate) async fn with_faults<T>(
 }
 
 impl TikvService {
-    /// One call: faults, the region check, then `work`.
+    /// Serves one call: applies injected faults, checks the region, and then runs `work`.
     pub(crate) async fn serve<C, F, W>(&self, command: C, work: F) -> Result<C::Answer, Status>
     where
         C: Command,

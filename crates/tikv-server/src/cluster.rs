@@ -1,4 +1,4 @@
-//! What all services share.
+//! The server options and the state that all gRPC services share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,23 +18,25 @@ use crate::lock_records::LockRecordModel;
 use crate::regions::Regions;
 
 const CLUSTER_ROW: &[u8] = b"cluster_id";
-/// The TiKV whose protocol this speaks: clients go by it.
+/// The TiKV version that the server reports. Clients use it to decide which behaviour to expect.
 const VERSION: &str = "8.5.8";
-/// A region is split when it is this much larger than it should be.
+/// A region is split when its size reaches this percentage of the target size.
 const SPLIT_AT_PERCENT: u64 = 150;
 
-/// How a server is set up.
+/// The configuration of a server.
 #[derive(Debug, Clone)]
 pub struct ServerOptions {
-    /// HOST:PORT under which clients find it.
+    /// The HOST:PORT address advertised to clients.
     pub address: String,
-    /// What it shows to clients, and whose certificates they must show if an authority is named. None: no TLS.
+    /// The server's certificate and key, or `None` to disable TLS. If a CA is also given, clients must
+    /// present a certificate signed by it.
     pub tls: Option<PemFiles>,
-    /// Trouble on demand is allowed.
+    /// Enables testing mode, which allows fault injection.
     pub testing: bool,
-    /// As how many stores, all of this address, the server appears: 1 to 3. More than one only for tests.
+    /// The number of stores that the server simulates, from 1 to 3, all at the same address. Values above 1
+    /// are only for tests.
     pub stores: u64,
-    /// Regions are kept at about this size.
+    /// The target size of a region in bytes.
     pub region_bytes: u64,
     pub split_interval: Duration,
 }
@@ -66,7 +68,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Blocks.
+    /// Loads or initializes the cluster ID, the ID allocator and the regions. Performs blocking I/O.
     pub(crate) fn open(store: Arc<EmbeddedStore>, options: ServerOptions) -> Result<Self> {
         let txns = store
             .two_phase()
@@ -87,7 +89,7 @@ impl Cluster {
             }
         };
         let ids = Arc::new(Ids::open(store.clone())?);
-        // Ids of stores are the first there are.
+        // IDs 1 to 3 are reserved for stores.
         let stores: Vec<u64> = (1..=options.stores.clamp(1, 3)).collect();
         if ids.next(1)? <= 3 {
             ids.next(3)?;
@@ -107,7 +109,7 @@ impl Cluster {
         })
     }
 
-    /// A store that this process is, or pretends to be.
+    /// Returns the metadata of one of the stores that this process simulates, or `None` for an unknown ID.
     pub(crate) fn describe(&self, store_id: u64) -> Option<metapb::Store> {
         if !self.regions.stores().contains(&store_id) {
             return None;
@@ -134,7 +136,7 @@ impl Cluster {
         })
     }
 
-    /// Bytes and entries in a range, by estimate.
+    /// Returns the estimated numbers of bytes and entries in a range.
     pub(crate) fn size(&self, range: &KeyRange) -> Result<(u64, u64)> {
         let pieces = self.store.pieces(range, u64::MAX, u64::MAX)?;
         Ok(pieces.iter().fold((0, 0), |(bytes, entries), piece| {
@@ -142,7 +144,8 @@ impl Cluster {
         }))
     }
 
-    /// Splits regions that have grown too large. Returns how many regions there are more. Blocks.
+    /// Splits the regions that have grown too large and returns the number of added regions. Performs
+    /// blocking I/O.
     pub(crate) fn split_large(&self) -> Result<usize> {
         let before = self.regions.count();
         let target = self.options.region_bytes;

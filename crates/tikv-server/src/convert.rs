@@ -1,4 +1,5 @@
-//! The engine's errors and locks in the protocol's words, and requests in the engine's.
+//! Converts the embedded engine's errors and locks into protocol messages, and protocol requests into the
+//! engine's types.
 
 use std::collections::HashSet;
 
@@ -14,7 +15,7 @@ use ilmenite_store::{Error, Timestamp};
 
 use crate::keys::own;
 
-/// A refusal concerns a key, or the whole request.
+/// A result whose error is a region error, which rejects the whole request instead of a single key.
 pub(crate) type Refused<T> = Result<T, Box<errorpb::Error>>;
 
 pub(crate) fn lock_kind(kind: LockKind) -> kvrpcpb::Op {
@@ -41,7 +42,8 @@ pub(crate) fn lock_info(info: LockInfo) -> kvrpcpb::LockInfo {
     }
 }
 
-/// What the store as a whole cannot do now is a region error, so that clients try again; `Err` of the rest.
+/// Converts a store-wide condition (unavailable, disk full or undetermined result) into a region error, so
+/// that clients apply their retry policy. Returns any other error's text as `Ok`.
 fn store_error(e: Error) -> Refused<String> {
     let text = e.to_string();
     let error = match e {
@@ -80,7 +82,7 @@ fn store_error(e: Error) -> Refused<String> {
     }))
 }
 
-/// For calls whose answer has a text for an error.
+/// Converts an error for calls whose response has a plain string as its error field.
 pub(crate) fn error_text(e: TxnError) -> Refused<String> {
     match e {
         TxnError::Store(e) => store_error(e),
@@ -104,7 +106,8 @@ pub(crate) fn key_error(e: TxnError) -> Refused<Box<KeyError>> {
         } => KeyError {
             conflict: Some(kvrpcpb::WriteConflict {
                 start_ts: start_ts.0,
-                // The version does not say when its transaction began.
+                // The engine does not store a version's start timestamp, so report its commit timestamp
+                // instead.
                 conflict_ts: conflict_ts.0,
                 key,
                 primary,
@@ -122,7 +125,8 @@ pub(crate) fn key_error(e: TxnError) -> Refused<Box<KeyError>> {
             deadlock: Some(kvrpcpb::Deadlock {
                 lock_ts: lock_ts.0,
                 deadlock_key_hash: hash(&key),
-                // The key of the asker that somebody of the circle waits for.
+                // The key, held by the requesting transaction, that another transaction in the cycle waits
+                // for.
                 deadlock_key: circle.last().map(|w| w.key.clone()).unwrap_or_default(),
                 lock_key: key,
                 wait_chain: circle.into_iter().map(wait_entry).collect(),
@@ -203,7 +207,7 @@ fn conflict_reason(reason: ConflictReason) -> kvrpcpb::write_conflict::Reason {
     }
 }
 
-/// FNV-1a.
+/// Computes the 64-bit FNV-1a hash of a key.
 fn hash(key: &[u8]) -> u64 {
     key.iter().fold(0xcbf2_9ce4_8422_2325, |hash, &b| {
         (hash ^ u64::from(b)).wrapping_mul(0x0000_0100_0000_01b3)
@@ -232,8 +236,9 @@ pub(crate) fn read_options(context: Option<&kvrpcpb::Context>, version: u64) -> 
     }
 }
 
-/// With asynchronous commit a transaction is committed once all of it is prewritten. When it is all in this request,
-/// that is one step; otherwise asynchronous commit is declined.
+/// Returns whether this is an async commit prewrite that contains the whole transaction. An async commit is
+/// complete once all keys are prewritten, so the server can run such a request as a one-phase commit. It
+/// declines all other async commits.
 pub(crate) fn is_whole_async(request: &kvrpcpb::PrewriteRequest) -> bool {
     if !request.use_async_commit || request.secondaries.len() + 1 != request.mutations.len() {
         return false;
@@ -271,7 +276,7 @@ fn mutation(m: &kvrpcpb::Mutation, action: PessimisticAction) -> Result<Prewrite
     })
 }
 
-/// `Err`: what the request asks for that is not to be had.
+/// Converts a prewrite request. Fails if the request uses an unsupported mutation type.
 pub(crate) fn prewrite(request: &kvrpcpb::PrewriteRequest) -> Result<Prewrite, TxnError> {
     use kvrpcpb::prewrite_request::PessimisticAction as Asked;
     let pessimistic = request.for_update_ts > 0;
@@ -307,7 +312,8 @@ pub(crate) fn prewrite(request: &kvrpcpb::PrewriteRequest) -> Result<Prewrite, T
     })
 }
 
-/// Likewise. It is always an optimistic transaction's, of which nobody knows the size yet.
+/// Converts a flush request into a prewrite. A flush always belongs to an optimistic transaction whose size
+/// is not yet known.
 pub(crate) fn flush(request: &kvrpcpb::FlushRequest) -> Result<Prewrite, TxnError> {
     if request.generation == 0 {
         return Err(TxnError::Aborted(

@@ -1,4 +1,5 @@
-//! The small services: sizes of regions, from TiKV's debugging service, and our own, for tests.
+//! Two small services: TiKV's debug service for region sizes, and Ilmenite's fault injection service for
+//! tests.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use crate::pd::status;
 pub(crate) struct DebugService(pub Arc<Cluster>);
 
 impl DebugService {
-    /// Bytes and entries of a region, by estimate.
+    /// Returns the estimated numbers of bytes and entries in a region.
     fn size(&self, region_id: u64) -> Result<(u64, u64), Status> {
         let region = self.0.regions.get(region_id);
         let region = region.ok_or_else(|| Status::not_found(format!("region {region_id}")))?;
@@ -29,7 +30,7 @@ impl DebugService {
 
 #[tonic::async_trait]
 impl Debug for DebugService {
-    /// All that is there counts as `write`.
+    /// Reports the region's whole size under the `write` column family.
     async fn region_size(
         &self,
         request: Request<RegionSizeRequest>,

@@ -1,4 +1,4 @@
-//! Trouble on demand, for tests: requests refused, delayed, or answered by silence.
+//! Fault injection for tests. Faults reject requests, delay them, or drop their responses.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -7,14 +7,14 @@ use ilmenite_proto::errorpb;
 use ilmenite_proto::ilmenitepb::{Fault, FaultKind};
 use parking_lot::Mutex;
 
-/// None waits longer, whatever is asked for.
+/// The upper limit on an injected delay.
 const MAX_DELAY: Duration = Duration::from_secs(60);
 const MAX_FAULTS: usize = 1000;
 
 #[derive(Default)]
 pub(crate) struct Faults {
     active: Mutex<Vec<Active>>,
-    /// Mostly there are none.
+    /// The length of `active`, so that requests can skip the mutex in the usual case of no faults.
     count: AtomicUsize,
 }
 
@@ -26,24 +26,24 @@ struct Active {
     struck: u64,
 }
 
-/// What happens to a request.
+/// The effect of an injected fault on one request.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Strike {
     Refuse(FaultKind, u64),
     Delay(Duration),
-    /// Fails without being carried out …
+    /// The call fails without executing the request.
     Unavailable,
-    /// … or after it was.
+    /// The call fails after executing the request.
     LostReply,
 }
 
-/// The request that may be struck.
+/// The attributes of a request that faults are matched against.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Target {
     pub method: &'static str,
     pub region_id: u64,
     pub store_id: u64,
-    /// It is to PD.
+    /// Whether the request is a PD call.
     pub of_pd: bool,
 }
 
@@ -62,7 +62,7 @@ impl Active {
 }
 
 impl Faults {
-    /// `Err`: why it is no fault to be had.
+    /// Adds a fault, or returns the reason why it is invalid.
     pub(crate) fn add(&self, id: u64, fault: Fault) -> Result<(), &'static str> {
         if fault.kind() == FaultKind::Unspecified {
             return Err("a fault of no known kind");
@@ -90,7 +90,8 @@ impl Faults {
         Ok(())
     }
 
-    /// Zero: all. Returns how often they had struck.
+    /// Removes the fault `id`, or all faults if `id` is 0. Returns the number of times that the removed
+    /// faults were triggered.
     pub(crate) fn clear(&self, id: u64) -> u64 {
         let mut active = self.active.lock();
         let gone = |a: &Active| id == 0 || a.id == id;
@@ -106,7 +107,8 @@ impl Faults {
         }
         let mut active = self.active.lock();
         let now = Instant::now();
-        // Ended ones are kept until they are cleared: somebody may want to know how often they struck.
+        // Skip expired faults without removing them, so that `clear` can still report how often they were
+        // triggered.
         let hit = active.iter_mut().find(|a| !a.ended(now) && a.fits(target))?;
         hit.struck += 1;
         if let Some(left) = &mut hit.left {
@@ -121,7 +123,8 @@ impl Faults {
     }
 }
 
-/// The region error of a fault, but for `EPOCH_NOT_MATCH`, which depends on the region.
+/// Returns the region error for a fault kind. For `EPOCH_NOT_MATCH`, callers build a fuller error from the
+/// current region instead.
 pub(crate) fn region_error(kind: FaultKind, region_id: u64, backoff_ms: u64) -> errorpb::Error {
     let message = format!("asked for: {}", kind.as_str_name());
     let none = errorpb::Error {

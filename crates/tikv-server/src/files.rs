@@ -1,4 +1,4 @@
-//! Files of TiKV's import service: written, and not yet ingested.
+//! Holds the import service's files that have been written but not yet ingested.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -9,12 +9,12 @@ use ilmenite_store::Ingest;
 use parking_lot::Mutex;
 use tonic::Status;
 
-/// Each has a thread and a buffer in the engine.
+/// The maximum number of pending files. Each one uses a thread and a buffer in the engine.
 const MAX_FILES: usize = 256;
-/// One that nobody ingests is given up.
+/// The time after which a file that has not been ingested is discarded.
 const FILE_LIFE: Duration = Duration::from_secs(15 * 60);
 
-/// Files that wait for being ingested, by uuid.
+/// The files waiting to be ingested, by UUID.
 #[derive(Default)]
 pub(crate) struct Files(Mutex<HashMap<Bytes, File, RandomState>>);
 
@@ -32,13 +32,14 @@ impl Files {
         self.0.lock().remove(uuid)
     }
 
-    /// Gives up those that nobody has ingested for long: they hold back garbage collection.
+    /// Discards the files older than `FILE_LIFE`, because pending files block garbage collection.
     pub(crate) fn expire(&self) {
         self.0.lock().retain(|_, file| file.written.elapsed() < FILE_LIFE);
     }
 }
 
-/// What a `Write` wrote: an ingest for each partition it touched.
+/// The result of one `Write` call: an unfinished engine ingest for each storage partition that the call
+/// touched.
 pub(crate) struct File {
     pub ingests: Vec<Box<dyn Ingest>>,
     written: Instant,

@@ -1,4 +1,4 @@
-//! Ids of the cluster: unique, over restarts too.
+//! Allocates cluster IDs that stay unique across restarts.
 
 use std::sync::Arc;
 
@@ -7,12 +7,12 @@ use ilmenite_store::{Error, Result};
 use parking_lot::Mutex;
 
 const ROW: &[u8] = b"last_id";
-/// Ids are taken from a stored bound, moved this far at a time.
+/// The number of extra IDs reserved each time the persisted upper bound is raised.
 const STEP: u64 = 1000;
 
 pub(crate) struct Ids {
     store: Arc<EmbeddedStore>,
-    /// The last one given, and the bound that is stored.
+    /// The last allocated ID and the persisted upper bound.
     state: Mutex<(u64, u64)>,
 }
 
@@ -34,7 +34,7 @@ impl Ids {
         })
     }
 
-    /// `count` ids; the last of them.
+    /// Allocates `count` consecutive IDs and returns the last.
     pub(crate) fn next(&self, count: u64) -> Result<u64> {
         let mut state = self.state.lock();
         let last = state.0.checked_add(count).ok_or(Error::TooLarge {

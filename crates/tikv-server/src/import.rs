@@ -1,6 +1,6 @@
-//! TiKV's import service. A `Write` streams its pairs straight into an ingest of the engine, past journal and memtable,
-//! where they are on disk but not to be seen; `MultiIngest` makes them visible. So nothing is written twice, and a
-//! region's worth of pairs is one ingest.
+//! TiKV's SST import service. `Write` streams its pairs directly into an ingest of the embedded engine,
+//! bypassing the journal and memtable. The pairs are then on disk but invisible until `MultiIngest` publishes
+//! them. The data is therefore written only once, and a region's pairs form a single ingest.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::convert::Refused;
 use crate::files::File;
 use crate::pd::status;
 
-/// Pairs are handed to the engine in batches of about this size.
+/// The approximate size of the batches passed to the engine.
 const BATCH_BYTES: usize = 256 << 10;
 
 pub(crate) struct ImportService(pub Arc<Cluster>);
@@ -28,7 +28,7 @@ pub(crate) struct ImportService(pub Arc<Cluster>);
 type Answer<T> = Result<Response<T>, Status>;
 
 impl ImportService {
-    /// Takes in a stream of pairs after its first message.
+    /// Consumes the batches of a write stream that follow its initial `meta` message.
     async fn write_all(
         &self,
         meta: SstMeta,
@@ -73,7 +73,7 @@ impl ImportService {
     async fn ingest_all(&self, ssts: Vec<SstMeta>) -> Refused<()> {
         for sst in ssts {
             let Some(file) = self.0.files.take(&sst.uuid) else {
-                // Taken in before, perhaps; or lost in a restart.
+                // The file may have been ingested already or lost in a restart.
                 return Err(Box::new(errorpb::Error {
                     message: "the file is not here".into(),
                     stale_command: Some(errorpb::StaleCommand {}),
@@ -100,7 +100,7 @@ impl ImportService {
     ) -> Answer<IngestResponse> {
         let answer = |error| IngestResponse { error };
         let work = async {
-            // Without files it asks only whether this can be done.
+            // A request without files only probes whether the server supports the call.
             if ssts.is_empty() {
                 return answer(None);
             }
@@ -116,7 +116,7 @@ impl ImportService {
     }
 }
 
-/// Cuts a stream of pairs into the engine's ingests: keys of a partition each.
+/// Splits a stream of pairs into engine ingests, one for each storage partition.
 struct Writer<'c> {
     cluster: &'c Cluster,
     range: KeyRange,
@@ -192,7 +192,7 @@ impl<'c> Writer<'c> {
 
 #[tonic::async_trait]
 impl ImportSst for ImportService {
-    /// There is but one mode.
+    /// Does nothing, because this server has no separate import mode.
     async fn switch_mode(&self, _: Request<SwitchModeRequest>) -> Answer<SwitchModeResponse> {
         Ok(Response::new(SwitchModeResponse {}))
     }
@@ -248,7 +248,7 @@ impl ImportSst for ImportService {
         Err(Status::unimplemented("duplicates are not looked for here"))
     }
 
-    /// Regions are split where clients ask for it, and not for any time.
+    /// Does nothing. Clients split regions explicitly, and this server has no temporary partition ranges.
     async fn add_force_partition_range(
         &self,
         _: Request<AddPartitionRangeRequest>,

@@ -1,5 +1,6 @@
-//! Connections as they come in: with TLS where there are certificates, and then only from clients who show one of theirs.
-//! What a client sends first tells whether its connection is for background work.
+//! Accepts incoming connections and performs the TLS handshake if certificates are configured. If a CA is
+//! configured, clients must present a certificate signed by it. A client's initial HTTP/2 settings show
+//! whether the connection is for background work.
 
 use std::future::ready;
 use std::io;
@@ -19,15 +20,16 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 use tonic::transport::server::{Connected, TcpIncoming};
 
-/// Clients that may be at it at the same time, and how long one may take.
+/// The maximum number of concurrent handshakes. `HANDSHAKE_TIMEOUT` limits the duration of each.
 const HANDSHAKES: usize = 256;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A client begins with a preface and a frame of settings, each an identifier of two bytes and a value of four: RFC 9113, 3.4 and 6.5.
+/// An HTTP/2 client starts with a preface and a SETTINGS frame. Each setting is a two-byte identifier and a
+/// four-byte value (RFC 9113, sections 3.4 and 6.5).
 const PREFACE_BYTES: usize = 24;
 const FRAME_HEADER_BYTES: usize = 9;
 const SETTING_BYTES: usize = 6;
 const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
-/// Who sends more than that, or takes longer, is served like any client.
+/// A client whose SETTINGS frame exceeds this size or `SETTINGS_TIMEOUT` is served as a foreground client.
 const MAX_SETTINGS_BYTES: usize = 256;
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -54,7 +56,8 @@ pub(crate) fn connections(
         .filter_map(|incoming| ready(incoming.transpose()))
 }
 
-/// `None`: a client that is not let in.
+/// Performs the TLS handshake, if configured, and reads the client's HTTP/2 settings. Returns `None` if the
+/// handshake fails.
 async fn greet(
     tcp: io::Result<TcpStream>,
     tls: Option<Arc<Fresh<TlsAcceptor>>>,
@@ -76,7 +79,7 @@ async fn greet(
 
 pub(crate) struct Incoming {
     stream: Either<TcpStream, Box<TlsStream<TcpStream>>>,
-    /// Read from the stream already.
+    /// The bytes already read from the stream, which are replayed to the HTTP/2 server.
     beginning: BytesMut,
 }
 
@@ -84,7 +87,7 @@ impl Incoming {
     async fn of(mut stream: Either<TcpStream, Box<TlsStream<TcpStream>>>) -> Incoming {
         let mut beginning = BytesMut::new();
         let read = async {
-            // The end of the stream, or an error, is met again by who serves it.
+            // Ignore end of stream and errors here, because the HTTP/2 server will encounter them again.
             while settings(&beginning).is_none() && matches!(stream.read_buf(&mut beginning).await, Ok(1..)) {
             }
         };
@@ -92,13 +95,14 @@ impl Incoming {
         Incoming { stream, beginning }
     }
 
-    /// Before anything is read from it.
+    /// Returns whether the client marked the connection as background work. Must be called before reading
+    /// from the connection.
     pub(crate) fn is_for_background(&self) -> bool {
         settings(&self.beginning).is_some_and(ask_for_background)
     }
 }
 
-/// `None`: they have not all come yet.
+/// Returns the payload of the client's SETTINGS frame, or `None` if it has not fully arrived.
 fn settings(beginning: &[u8]) -> Option<&[u8]> {
     let (header, rest) = beginning
         .get(PREFACE_BYTES..)?

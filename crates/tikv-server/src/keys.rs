@@ -1,4 +1,5 @@
-//! Keys as PD and region bounds have them: memcomparable-encoded. An empty one is the bound of everything.
+//! Converts keys to and from the memcomparable encoding used by PD and region bounds. An empty key means
+//! unbounded.
 
 use bytes::Bytes;
 use ilmenite_codec::memcomparable;
@@ -12,7 +13,7 @@ pub(crate) fn encode(raw: &[u8]) -> Bytes {
     out.into()
 }
 
-/// `None`: not a whole encoded key.
+/// Decodes a key. Returns `None` unless the input is exactly one encoded key.
 pub(crate) fn decode(encoded: &[u8]) -> Option<Bytes> {
     if encoded.is_empty() {
         return Some(Bytes::new());
@@ -22,7 +23,7 @@ pub(crate) fn decode(encoded: &[u8]) -> Option<Bytes> {
     (used == encoded.len()).then(|| out.into())
 }
 
-/// A copy of its own: what is kept must not keep the request it came in.
+/// Copies a key, so that retaining it does not keep the whole request buffer alive.
 pub(crate) fn own(key: &[u8]) -> Bytes {
     Bytes::copy_from_slice(key)
 }

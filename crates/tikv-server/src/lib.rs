@@ -1,7 +1,19 @@
-//! The embedded store behind PD's and TiKV's own protocol, on one port: for several SQL nodes without a TiKV.
+//! The server behind `ilmenite store`. Serves the embedded store over the PD and TiKV gRPC protocols on one
+//! port, so that several SQL nodes can share it without a TiKV cluster.
 //!
-//! One process, not replicated. What TiKV and PD do that can be seen through the protocol, it does; what it declines
-//! (asynchronous commit, coprocessors, raw keys) a client of theirs does without. It knows nothing of tables or SQL.
+//! The server is a single process without replication, and it knows nothing about SQL or table schemas. It
+//! reproduces the behaviour of PD and TiKV that is visible through the protocol. It does not support async
+//! commit across several requests, coprocessors or the raw key-value API, all of which are optional for
+//! clients.
+//!
+//! The main modules are:
+//! - `pd`, `tikv`, `import` and `extra`: the PD, transactional, SST import, debug and fault injection
+//!   services.
+//! - `call`: the handling that all region requests share.
+//! - `convert`: conversion between protocol messages and the embedded engine's types.
+//! - `cluster`, `regions` and `ids`: the shared state, the region map and the ID allocator.
+//! - `incoming`: connection setup and TLS.
+//! - `faults` and `lock_records`: simulated failures for tests.
 
 mod call;
 mod cluster;
@@ -46,15 +58,17 @@ use cluster::Cluster;
 pub use cluster::ServerOptions;
 use incoming::Incoming;
 
-/// Of one message, either way.
+/// The maximum size of a sent or received message.
 const MAX_MESSAGE_BYTES: usize = 512 << 20;
-/// What may be on its way on one stream, and on one connection, before the receiver has read it.
+/// The HTTP/2 flow control windows per stream and per connection.
 const STREAM_WINDOW_BYTES: u32 = 16 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
 const FRAME_BYTES: u32 = 1 << 20;
-/// Connections for background work that its threads have not taken up yet. One more is served among the others.
+/// The maximum number of background connections waiting to be accepted by the background threads. Further
+/// connections are served by the foreground threads.
 const WAITING_CONNECTIONS: usize = 64;
-/// How often transactions are looked for whose clients are gone, and how old they must be.
+/// The interval between checks for transactions abandoned by their clients. `ABANDONED_AGE` is the minimum
+/// age of such a transaction.
 const ABANDONED_INTERVAL: Duration = Duration::from_secs(60);
 const ABANDONED_AGE: Duration = Duration::from_secs(300);
 
@@ -68,7 +82,7 @@ pub enum ServeError {
     Failed(String),
 }
 
-/// A running server. Dropping it stops it at once; `stop` lets requests under way end.
+/// A running server. Dropping it stops it immediately, while `stop` lets in-flight requests finish.
 pub struct Server {
     address: SocketAddr,
     stop: watch::Sender<bool>,
@@ -77,8 +91,8 @@ pub struct Server {
 }
 
 impl Server {
-    /// Serves the store, which was opened with `two_phase`, on `listen` (HOST:PORT; port 0: any free one). Where
-    /// `options.address` has port 0, it gets the real one.
+    /// Starts serving `store`, which must have been opened with `two_phase`. `listen` is HOST:PORT, where
+    /// port 0 selects a free port. If `options.address` has port 0, it is replaced by the bound port.
     pub fn start(
         store: Arc<EmbeddedStore>,
         listen: &str,
@@ -131,17 +145,18 @@ impl Server {
         })
     }
 
-    /// Where it listens.
+    /// Returns the address that the server listens on.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Takes no more connections, lets requests under way end for at most `limit`, then cuts off what is left.
+    /// Stops accepting connections, waits up to `limit` for in-flight requests, and then aborts the rest.
     pub async fn stop(mut self, limit: Duration) {
         self.stop.send_replace(true);
         let deadline = tokio::time::Instant::now() + limit;
         for task in &mut self.tasks {
-            // Streams that clients keep open, such as of timestamps, do not end by themselves.
+            // A timeout is needed because clients keep some streams open indefinitely, such as the timestamp
+            // stream.
             if tokio::time::timeout_at(deadline, &mut *task).await.is_err() {
                 task.abort();
             }
@@ -159,11 +174,12 @@ impl Drop for Server {
 }
 
 async fn until_stopped(mut stopped: watch::Receiver<bool>) {
-    // An error means that the server is gone: the same.
+    // An error means that the server was dropped, which also counts as stopped.
     let _ = stopped.wait_for(|stopped| *stopped).await;
 }
 
-/// The usual connections, and those for background work, which come for as long as the others are taken.
+/// Splits the incoming connections into a foreground and a background stream. The background stream makes
+/// progress only while the foreground stream is polled.
 fn parted(
     all: impl Stream<Item = io::Result<Incoming>>,
 ) -> (
@@ -215,7 +231,8 @@ async fn serve(
     }
 }
 
-/// What is to be done from time to time: splitting regions, ending transactions that were left.
+/// Runs periodic maintenance: splits large regions, expires unused import files and ends abandoned
+/// transactions.
 async fn keep_up(cluster: Arc<Cluster>, stopped: watch::Receiver<bool>) {
     let mut split = tokio::time::interval(cluster.options.split_interval);
     let mut abandoned = tokio::time::interval(ABANDONED_INTERVAL);

@@ -1,7 +1,7 @@
-//! Imitates how TiKV's Lock records hide ingested versions (see [`ilmenite_store::lock_records`]).
+//! Simulates how TiKV's Lock records hide ingested versions (see [`ilmenite_store::lock_records`]).
 //!
-//! This loses data on purpose and keeps its state in memory, so it is active only with `--testing`. It lets tests on this
-//! server find a client that would lose data on TiKV.
+//! The simulation loses data on purpose and keeps its state in memory, so it is active only with `--testing`.
+//! It lets tests on this server detect a client that would lose data on TiKV.
 
 use bytes::Bytes;
 use ilmenite_embedded::twophase::{LockedKey, TwoPhase, TxnResult, VersionKind};
@@ -42,7 +42,7 @@ impl LockRecordModel {
         });
     }
 
-    /// Keys that the transaction writes leave no Lock record.
+    /// Records a prewrite. Keys that the transaction writes leave no Lock record.
     pub(crate) fn prewritten(&self, request: &PrewriteRequest) {
         self.update(|records| {
             for written in request.mutations.iter().filter(|m| m.op() != Op::Lock) {
@@ -55,7 +55,8 @@ impl LockRecordModel {
         self.update(|records| records.commit(Timestamp(start_ts), commit_ts));
     }
 
-    /// Returns what TiKV would read at `ts` in place of the key's true value, or `None` if it reads the true value.
+    /// Returns the value that TiKV would read at `ts` instead of the key's true value, or `None` if TiKV
+    /// would read the true value.
     pub(crate) fn misread(
         &self,
         txns: &TwoPhase,
@@ -65,7 +66,8 @@ impl LockRecordModel {
         let Some(records) = &self.0 else {
             return Ok(None);
         };
-        // The first call only finds out whether the versions are needed, so that the mutex is not held during the read.
+        // The first call only determines whether the versions are needed, so that the mutex is not held while
+        // they are read.
         let mut has_pointer = false;
         records.lock().read_ts(key, ts, || {
             has_pointer = true;

@@ -1,4 +1,4 @@
-//! PD's service: timestamps, regions, stores, safe points.
+//! The PD service: timestamps, regions, stores and GC safe points.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,12 +18,13 @@ use crate::faults::Target;
 use crate::keys;
 use crate::regions::RegionInfo;
 
-/// Who moves the safe point, by PD's convention. It has a hold from the beginning, that never ends.
+/// The service that advances the GC safe point, by PD's convention. Its service safe point always exists and
+/// never expires.
 const GC_WORKER: &str = "gc_worker";
-/// Regions in one answer, when no limit is given.
+/// The maximum number of regions in a response when the request sets no limit.
 const MAX_REGIONS: usize = 10_000;
 const MAX_IDS: u32 = 1 << 20;
-/// Answers to timestamp requests on their way.
+/// The maximum number of queued timestamp responses per stream.
 const TSO_QUEUE: usize = 64;
 
 pub(crate) struct PdService(pub Arc<Cluster>);
@@ -48,7 +49,7 @@ impl PdService {
         })
     }
 
-    /// Unless it is asked to be away.
+    /// Fails if an injected fault makes PD unavailable.
     fn is_here(&self) -> Result<(), Status> {
         let of_pd = Target {
             of_pd: true,
@@ -102,7 +103,7 @@ impl PdService {
         }
     }
 
-    /// The hold that holds back most.
+    /// Returns the minimum service safe point.
     fn least(&self) -> ServiceSafePoint {
         let store = &self.0.store;
         let mut points = store.service_safe_points();
@@ -134,7 +135,7 @@ impl PdService {
 }
 
 fn raw(encoded: &[u8]) -> Result<bytes::Bytes, Status> {
-    // A bound that is no whole key lies between two: clients cut bounds out of prefixes.
+    // A bound that is not a complete encoded key, such as a bare prefix, is rejected.
     keys::decode(encoded).ok_or_else(|| Status::invalid_argument("a key that is not encoded"))
 }
 
@@ -187,7 +188,7 @@ impl Pd for PdService {
         let mut requests = request.into_inner();
         let (answers, stream) = mpsc::channel(TSO_QUEUE);
         let service = PdService(self.0.clone());
-        // Ends with the client's stream, or when the client no longer reads.
+        // The task ends when the client closes its stream or stops reading responses.
         tokio::spawn(async move {
             while let Ok(Some(request)) = requests.message().await {
                 let answer = service.timestamps(request).await;
@@ -216,7 +217,7 @@ impl Pd for PdService {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         let store = self.0.describe(request.store_id).ok_or_else(|| {
-            // What PD says, in the same kind of error.
+            // Use the same message and status code as PD.
             Status::unknown(format!("invalid store ID {}, not found", request.store_id))
         })?;
         Ok(Response::new(GetStoreResponse {
@@ -319,7 +320,7 @@ impl Pd for PdService {
         }))
     }
 
-    /// There is nowhere to scatter to.
+    /// Reports success without moving anything, because all regions are in one process.
     async fn scatter_region(&self, request: Request<ScatterRegionRequest>) -> Answer<ScatterRegionResponse> {
         self.check(request.get_ref().header.as_ref())?;
         Ok(Response::new(ScatterRegionResponse {
@@ -359,7 +360,7 @@ impl Pd for PdService {
     ) -> Answer<UpdateGcSafePointResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
-        // Zero would mean that nobody asks.
+        // Use at least 1, because the engine treats 0 as no requested safe point.
         let ts = Ts(request.safe_point.max(1)).min(self.0.store.last_timestamp());
         let goal = self.0.store.set_gc_goal(ts).map_err(status)?;
         Ok(Response::new(UpdateGcSafePointResponse {
@@ -400,7 +401,8 @@ impl Pd for PdService {
             let reached = store.gc_safe_point().await.map_err(status)?;
             if point.ts >= self.least().ts && point.ts >= reached {
                 match store.set_service_safe_point(point).await {
-                    // The safe point has moved past it just now: refused, as the answer will tell.
+                    // The GC safe point has just advanced past the requested value. The response shows the
+                    // client that the update was rejected.
                     Err(ilmenite_store::Error::SnapshotTooOld { .. }) => {}
                     set => set.map_err(status)?,
                 }

@@ -1,8 +1,9 @@
-//! Regions: the key space cut into pieces, each with an id and an epoch, kept over restarts.
+//! Divides the key space into regions, each with an ID and an epoch, and persists them across restarts.
 //!
-//! All data lie in one engine, so a split or a merge moves nothing and no request can go wrong by one: regions are what
-//! clients are told, and requests are held to it so that a client is seen to behave. As in TiKV, a split region keeps
-//! its id on the right, and a request's keys and epoch version must fit its region.
+//! All data is stored in one engine, so a split or merge moves no data and cannot affect a request's result.
+//! Regions exist only as routing information for clients. Requests are still validated against them, to
+//! verify that clients handle regions correctly. As in TiKV, the right half of a split keeps the region ID,
+//! and a request's keys and epoch version must match its region.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
@@ -24,11 +25,11 @@ use crate::keys;
 
 const ROW_PREFIX: &[u8] = b"region/";
 
-/// A region as it stands.
+/// The current state of a region.
 #[derive(Debug, Clone)]
 pub(crate) struct RegionInfo {
     pub meta: Region,
-    /// Its bounds as users' keys.
+    /// The region's bounds as raw keys.
     pub range: KeyRange,
     pub leader: Peer,
 }
@@ -56,7 +57,7 @@ impl RegionInfo {
         self.meta.region_epoch.unwrap_or_default()
     }
 
-    /// Refuses keys that are not the region's.
+    /// Returns a `KeyNotInRegion` error if the key is outside the region.
     pub(crate) fn check_key(&self, key: &[u8]) -> Refused<()> {
         if self.range.contains(key) {
             return Ok(());
@@ -73,7 +74,7 @@ impl RegionInfo {
         })
     }
 
-    /// The part of the range that lies in the region.
+    /// Returns the intersection of `range` and the region.
     pub(crate) fn clip(&self, range: &KeyRange) -> KeyRange {
         let end = match (range.end.is_empty(), self.range.end.is_empty()) {
             (true, _) => &self.range.end,
@@ -87,10 +88,10 @@ impl RegionInfo {
 pub(crate) struct Regions {
     store: Arc<EmbeddedStore>,
     ids: Arc<Ids>,
-    /// The stores that the process pretends to be.
+    /// The IDs of the stores that this process simulates.
     stores: Vec<u64>,
     state: RwLock<State>,
-    /// One change at a time, until it is stored.
+    /// Serializes region changes. It is held until a change has been persisted.
     changing: Mutex<()>,
 }
 
@@ -122,7 +123,7 @@ fn row_key(id: u64) -> Vec<u8> {
 }
 
 impl Regions {
-    /// Reads the regions; the first time there is one, of everything.
+    /// Loads the persisted regions. On first start, creates a single region that covers all keys.
     pub(crate) fn open(store: Arc<EmbeddedStore>, ids: Arc<Ids>, stores: Vec<u64>) -> Result<Self> {
         let mut state = State::default();
         for (_, row) in store.server_rows(ROW_PREFIX)? {
@@ -177,7 +178,7 @@ impl Regions {
         }
     }
 
-    /// Stores changed regions, then shows them. `gone` is one that is no more.
+    /// Persists the changed regions and then makes them visible. `gone` is the ID of a region to remove.
     fn change(&self, changed: Vec<RegionInfo>, gone: Option<u64>) -> Result<()> {
         let mut rows: Vec<_> = changed
             .iter()
@@ -206,19 +207,19 @@ impl Regions {
         self.state.read().get(id).cloned()
     }
 
-    /// The region of a user's key.
+    /// Returns the region that contains a raw key.
     pub(crate) fn at(&self, key: &[u8]) -> Option<Arc<RegionInfo>> {
         self.state.read().at(key).cloned()
     }
 
-    /// The region before that of the key.
+    /// Returns the region that precedes the region containing the key.
     pub(crate) fn before(&self, key: &[u8]) -> Option<Arc<RegionInfo>> {
         let state = self.state.read();
         let start = state.at(key)?.range.start.clone();
         state.by_start.range(..start).next_back().map(|(_, r)| r.clone())
     }
 
-    /// The regions that overlap the range, in order.
+    /// Returns up to `limit` regions that overlap the range, in key order.
     pub(crate) fn scan(&self, range: &KeyRange, limit: usize) -> Vec<Arc<RegionInfo>> {
         let state = self.state.read();
         let Some(first) = state.at(&range.start) else {
@@ -238,7 +239,8 @@ impl Regions {
         self.state.read().by_start.len()
     }
 
-    /// The region that a request is for, or why it is refused. `exact`: the peers' epoch is compared too.
+    /// Validates a request's store, leader and epoch, and returns its region or a region error. With `exact`,
+    /// the epoch's `conf_ver` must match too.
     pub(crate) fn check(&self, context: Option<&Context>, exact: bool) -> Refused<Arc<RegionInfo>> {
         let default = Context::default();
         let context = context.unwrap_or(&default);
@@ -299,8 +301,8 @@ impl Regions {
         }
     }
 
-    /// Cuts regions at users' keys; those that are bounds already change nothing. Returns the regions on both sides of
-    /// each cut, in order.
+    /// Splits regions at the raw keys `cuts`. A key that is already a boundary has no effect. Returns the
+    /// regions on both sides of each key, in key order.
     pub(crate) fn split(&self, cuts: &[Bytes]) -> Result<Vec<Arc<RegionInfo>>> {
         let _changing = self.changing.lock();
         let mut by_region: BTreeMap<Bytes, Vec<Bytes>> = BTreeMap::new();
@@ -363,7 +365,8 @@ impl Regions {
         Ok(out)
     }
 
-    /// Joins two neighbours under the id of `target`. `None`: they are none.
+    /// Merges two adjacent regions, keeping the ID of `target`. Returns `None` if they do not exist or are
+    /// not adjacent.
     pub(crate) fn merge(&self, source: u64, target: u64) -> Result<Option<Arc<RegionInfo>>> {
         let _changing = self.changing.lock();
         let (Some(source), Some(target)) = (self.get(source), self.get(target)) else {
@@ -391,7 +394,8 @@ impl Regions {
         Ok(self.get(target.id()))
     }
 
-    /// Makes the region's peer on the store its leader. `None`: no such region, or no peer there.
+    /// Makes the region's peer on `store_id` the leader. Returns `None` if the region does not exist or has
+    /// no peer on that store.
     pub(crate) fn transfer_leader(&self, region_id: u64, store_id: u64) -> Option<Arc<RegionInfo>> {
         let _changing = self.changing.lock();
         let mut state = self.state.write();
@@ -418,7 +422,8 @@ fn not_found(region_id: u64) -> errorpb::Error {
     }
 }
 
-/// With the region as it is now, and its neighbours: what it was split into, or merged with, is among them.
+/// Builds an `EpochNotMatch` error with the current region and its neighbours, which cover the result of a
+/// recent split or merge.
 fn epoch_not_match(state: &State, region: &RegionInfo) -> errorpb::Error {
     let start = &region.range.start;
     let before = state.by_start.range(..start.clone()).next_back();
@@ -435,7 +440,7 @@ fn epoch_not_match(state: &State, region: &RegionInfo) -> errorpb::Error {
     }
 }
 
-/// One peer on each store.
+/// Ensures that the region has one peer on each store.
 fn with_peers(mut region: Region, stores: &[u64], ids: &Ids) -> Result<Region> {
     let have: Vec<u64> = region.peers.iter().map(|p| p.store_id).collect();
     if have != stores {

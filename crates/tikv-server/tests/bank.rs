@@ -1,5 +1,6 @@
-//! Transactions of concurrent clients over a store that is killed and started again, while regions split, merge and
-//! move and clients die half-way: every snapshot adds up, no update is lost, nothing acknowledged is undone.
+//! A bank transfer stress test. Concurrent clients run transactions while the server is killed and restarted,
+//! regions split, merge and move, and clients crash mid-commit. Every snapshot must have the correct total,
+//! no update may be lost, and no acknowledged commit may be undone.
 
 mod support;
 
@@ -23,10 +24,10 @@ const ADDRESS: &str = "BANK_STORE_ADDRESS";
 const ACCOUNTS: u32 = 16;
 const EACH: i64 = 100;
 const COUNTER: &str = "z-counter";
-/// How long a lock of a client that died stands in the way.
+/// The lock TTL, which is how long a crashed client's lock blocks other transactions.
 const TTL_MS: u64 = 150;
 
-/// Not a test by itself: the store's process, when the variables say so.
+/// Runs the server in a child process if the environment variables are set. This is not a real test.
 #[tokio::test(flavor = "multi_thread")]
 async fn store_process() {
     let (Ok(dir), Ok(address)) = (std::env::var(DIR), std::env::var(ADDRESS)) else {
@@ -43,7 +44,7 @@ async fn store_process() {
     )
     .await
     .expect("serves");
-    // Until it is killed, or everybody has long gone.
+    // Run until killed, with a time limit in case the parent process has died.
     tokio::time::sleep(Duration::from_secs(300)).await;
     server.stop(Duration::ZERO).await;
 }
@@ -72,13 +73,13 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may be dead already.
+        // The process may already have exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// A client that tries again until it has an answer. Everything it asks can be asked twice.
+/// A client that retries until it gets a response. All of its requests are idempotent.
 #[derive(Clone)]
 struct Teller {
     c: Client,
@@ -139,7 +140,7 @@ impl Teller {
         }
     }
 
-    /// The value at `ts`, whatever locks are met on the way.
+    /// Reads the value at `ts`, resolving any locks that the read encounters.
     async fn read(&self, key: &str, ts: u64) -> i64 {
         let mut pass: Vec<u64> = Vec::new();
         let mut through: Vec<u64> = Vec::new();
@@ -176,7 +177,7 @@ impl Teller {
         }
     }
 
-    /// What becomes of the lock's transaction; its lock here goes with it.
+    /// Checks the status of the lock's transaction, and resolves the lock if the transaction has ended.
     async fn resolve(&self, lock: &LockInfo, reader: u64) -> Fate {
         let now = self.ts().await;
         let pessimistic = lock.lock_type() == Op::PessimisticLock;
@@ -247,7 +248,7 @@ impl Teller {
         }
     }
 
-    /// One request for each key, as if each lay in a region of its own.
+    /// Prewrites a single key. Using one request per key works however the regions are split.
     async fn prewrite_one(&self, request: PrewriteRequest) -> PrewriteResponse {
         self.call(
             &request.mutations[0].key,
@@ -281,7 +282,8 @@ impl Teller {
         }
     }
 
-    /// The timestamp it is committed at, unless it was rolled back. Readers may have pushed it: then it is a later one.
+    /// Commits the primary key, retrying with a later timestamp if readers pushed it. Returns the commit
+    /// timestamp, or `None` if the transaction was rolled back.
     async fn commit_first(&self, key: &str, start_ts: u64) -> Option<u64> {
         loop {
             let commit_ts = self.ts().await;
@@ -347,7 +349,8 @@ struct Bank {
 }
 
 impl Bank {
-    /// Moves money between two accounts and counts it, in one of the ways there are. Sometimes the client dies.
+    /// Transfers money between two accounts with a randomly chosen locking mode and commit protocol. Some
+    /// transfers also increment a counter, and some simulate a client crash.
     async fn transfer(&self, rng: &mut StdRng) {
         let t = &self.teller;
         let from = rng.random_range(0..ACCOUNTS);
@@ -421,7 +424,7 @@ impl Bank {
         let action = prewrite_request::PessimisticAction::DoPessimisticCheck.into();
         let one_phase = rng.random_bool(0.3);
         if one_phase {
-            // All in one request, which the regions may not allow: then in two phases.
+            // Try a one-phase commit if all keys are in one region. Otherwise fall back to two phases.
             let ids: Vec<u64> = {
                 let mut ids = Vec::new();
                 for key in &keys {
@@ -480,7 +483,7 @@ impl Bank {
         }
     }
 
-    /// `None`: the regions are not what they were.
+    /// Attempts a one-phase commit. Returns `None` if the keys are no longer in one region.
     async fn one_phase(&self, request: PrewriteRequest) -> Option<PrewriteResponse> {
         let began = Instant::now();
         loop {
@@ -493,7 +496,8 @@ impl Bank {
                 let answer = answer.into_inner();
                 match &answer.region_error {
                     None => return Some(answer),
-                    // Not in this region any more. Whether an earlier try was carried out, the other way will tell.
+                    // A key has moved to another region. The two-phase fallback will find out whether an
+                    // earlier attempt succeeded.
                     Some(e) if e.key_not_in_region.is_some() => return None,
                     Some(_) => {}
                 }
@@ -516,7 +520,8 @@ impl Bank {
         sum
     }
 
-    /// Of one scan for each region, which must find what the reads find.
+    /// Sums the accounts with one scan per region, which must agree with the point reads. Returns `None` if a
+    /// scan fails or encounters a lock.
     async fn sum_by_scan(&self, ts: u64) -> Option<i64> {
         let mut sum = 0;
         let mut at = account(0);
@@ -581,7 +586,8 @@ impl Bank {
                 store_id: rng.random_range(1..=3),
             }),
         };
-        // A key that is a bound already, regions that are no neighbours, a store that is down: nothing happens.
+        // Ignore failures: the key may already be a boundary, the regions may not be adjacent, or the server
+        // may be down.
         let _ =
             t.c.chaos
                 .clone()
@@ -590,7 +596,7 @@ impl Bank {
     }
 }
 
-/// Against F25 of docs/faults.md.
+/// Guards against a scan missing commits that were in progress at its snapshot.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_snapshot_adds_up_whatever_happens() {
     let seconds = std::env::var("BANK_SECONDS")

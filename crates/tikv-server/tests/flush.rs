@@ -1,4 +1,4 @@
-//! Transactions that write before they commit, as clients of TiKV ask for it.
+//! Tests the protocol of pipelined transactions, which flush their writes before they commit.
 
 mod support;
 
@@ -68,7 +68,7 @@ async fn a_later_flush_writes_over_an_earlier_one() {
         mutation(Op::Del, "c", ""),
     ];
     assert_eq!(c.flush(start_ts, 2, first).await, []);
-    // Late, or again: nothing changes.
+    // A stale or repeated flush changes nothing.
     let late = vec![mutation(Op::Put, "a", "late"), mutation(Op::Put, "c", "late")];
     assert_eq!(c.flush(start_ts, 1, late.clone()).await, []);
     assert_eq!(c.flush(start_ts, 2, late).await, []);
@@ -77,7 +77,7 @@ async fn a_later_flush_writes_over_an_earlier_one() {
     assert_eq!(c.buffered(start_ts, &all).await, flushed);
     assert_eq!(c.buffered(c.ts().await, &all).await, []);
 
-    // Which flush wrote a lock is known after a restart, too.
+    // A lock's flush generation survives a restart.
     let served = served.reopen().await;
     let c = served.client().await;
     assert_eq!(
@@ -124,14 +124,14 @@ async fn flushes_are_checked_as_prewrites_are() {
     let exists = |errors: &[KeyError]| errors[0].already_exist.as_ref().map(|e| e.key.clone());
     let insert = |key| vec![mutation(Op::Insert, key, "x")];
     assert_eq!(exists(&c.flush(start_ts, 1, insert("b")).await), Some(b("b")));
-    // What it put itself is there as well.
+    // A key that the transaction itself has flushed also counts as existing.
     assert_eq!(c.flush(start_ts, 1, insert("a")).await, []);
     assert_eq!(exists(&c.flush(start_ts, 2, insert("a")).await), Some(b("a")));
-    // TiKV looks at what was committed, though the transaction has deleted it.
+    // Like TiKV, the insert check uses the committed version even though the transaction has deleted the key.
     assert_eq!(c.flush(start_ts, 3, vec![mutation(Op::Del, "b", "")]).await, []);
     assert_eq!(exists(&c.flush(start_ts, 4, insert("b")).await), Some(b("b")));
     assert_eq!(c.flush(start_ts, 4, vec![mutation(Op::Put, "b", "x")]).await, []);
-    // An assertion is about the key as the transaction found it.
+    // An assertion applies to the key's state before the transaction first wrote it.
     let mut again = mutation(Op::Put, "a", "y");
     again.set_assertion(Assertion::Exist);
     assert_eq!(c.flush(start_ts, 5, vec![again.clone()]).await, []);
@@ -142,7 +142,7 @@ async fn flushes_are_checked_as_prewrites_are() {
             .is_some()
     );
 
-    // Others conflict with it, and it with them.
+    // Conflicts with other transactions are detected in both directions.
     let other = c.ts().await;
     let errors = c.flush(other, 1, vec![mutation(Op::Put, "a", "x")]).await;
     assert_eq!(
@@ -154,14 +154,14 @@ async fn flushes_are_checked_as_prewrites_are() {
     let conflict = errors[0].conflict.as_ref().expect("a conflict");
     assert_eq!(conflict.reason(), write_conflict::Reason::Optimistic);
 
-    // Rolled back, it flushes nothing more.
+    // After a rollback, further flushes fail.
     assert_eq!(c.rollback(&["a"], start_ts).await.error, None);
     let errors = c.flush(start_ts, 7, vec![mutation(Op::Put, "d", "x")]).await;
     let conflict = errors[0].conflict.as_ref().expect("a conflict");
     assert_eq!(conflict.reason(), write_conflict::Reason::SelfRolledBack);
     let locked = c.lock(lock(other, other, &["d"])).await;
     assert_eq!(locked.errors, vec![]);
-    // A key that is locked, and not written, cannot be asked for.
+    // Reading the flushed value of a key that has only a pessimistic lock is an error.
     let request = BufferBatchGetRequest {
         context: c.context(b"d").await,
         keys: vec![b("d")],
@@ -176,7 +176,7 @@ async fn flushes_are_checked_as_prewrites_are() {
     assert!(answer.error.expect("refused").abort.contains("LockTypeNotMatch"));
 }
 
-/// However many locks there are, a scan finds what they say of every key that it goes past.
+/// A scan applies the lock of every key that it passes, regardless of the number of locks.
 #[tokio::test(flavor = "multi_thread")]
 async fn scans_go_past_many_flushed_locks() {
     const KEYS: usize = 3000;
@@ -186,7 +186,7 @@ async fn scans_go_past_many_flushed_locks() {
     let old: Vec<_> = keys.iter().map(|k| (k.as_str(), Some("old"))).collect();
     c.write(&old).await;
     let start_ts = c.ts().await;
-    // All but the last is deleted.
+    // Delete all keys except the last.
     let mut changes: Vec<_> = keys.iter().map(|k| mutation(Op::Del, k, "")).collect();
     changes.pop();
     changes.insert(0, mutation(Op::Lock, "a", ""));

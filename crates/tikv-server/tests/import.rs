@@ -1,4 +1,4 @@
-//! Files of pairs that go past transactions into regions, which are cut for them; and ranges that are deleted.
+//! Tests SST import, the region splits that precede it, and range deletion.
 
 mod support;
 
@@ -8,7 +8,7 @@ use ilmenite_proto::kvrpcpb::*;
 use ilmenite_proto::pdpb;
 use support::*;
 
-/// As the real one does, in a failed call.
+/// Invalid files are rejected with a gRPC error status, as in TiKV.
 #[tokio::test(flavor = "multi_thread")]
 async fn files_that_could_not_be_taken_in_are_refused() {
     let served = Served::new().await;
@@ -39,12 +39,13 @@ async fn files_that_could_not_be_taken_in_are_refused() {
         let refused = send_file(&c, meta.clone(), ts, pairs).await.expect_err(expected);
         assert!(refused.message().contains(expected), "{expected}: {refused}");
     }
-    // By one without files clients ask whether it can be done at all.
+    // Clients send an ingest without files to probe whether the call is supported.
     assert_eq!(ingest(&c, Some(region), Vec::new()).await.error, None);
     assert_eq!(c.value("k", c.ts().await).await, None);
 }
 
-/// How regions are cut before an ingest: by keys as users have them, with what came of it in the answer, and spread by PD.
+/// Before an ingest, a client splits regions at raw keys, receives the resulting regions, and asks PD to
+/// scatter them.
 #[tokio::test(flavor = "multi_thread")]
 async fn regions_are_cut_and_spread_on_request() {
     let served = Served::new().await;
@@ -109,7 +110,7 @@ async fn imported_pairs_lie_under_newer_versions() {
             .expect("it is not there any more");
         assert!(again.stale_command.is_some());
     }
-    // A region that changed meanwhile refuses it.
+    // The ingest is rejected if the region changed after the file was written.
     let (context, metas) = write_file(&c, 9, s, &pairs).await;
     let key = encoded(b"k2");
     let action = Some(Chaos::SplitRegion(ilmenitepb::SplitRegion { key }));

@@ -1,4 +1,4 @@
-//! Pessimistic locks, and what becomes of transactions that others meet.
+//! Tests pessimistic locks, transaction status checks and lock resolution.
 
 mod support;
 
@@ -29,9 +29,9 @@ async fn a_pessimistic_transaction_from_lock_to_commit() {
         (locked.values, locked.not_founds),
         (vec![b("1"), b("")], vec![false, true])
     );
-    // Readers pass by.
+    // Readers ignore pessimistic locks.
     assert_eq!(c.value("a", c.ts().await).await.as_deref(), Some("1"));
-    // A writer does not, and is told whose lock it is.
+    // A writer is blocked, and the error identifies the lock's owner.
     let other = c.ts().await;
     let errors = c.prewrite(prewrite(other, &[("a", Some("x"))])).await.errors;
     let info = errors[0].locked.clone().expect("locked");
@@ -55,7 +55,7 @@ async fn a_pessimistic_transaction_from_lock_to_commit() {
     assert_eq!(c.commit(&["a", "b"], start_ts, commit_ts).await.error, None);
     assert_eq!(c.value("b", commit_ts).await.as_deref(), Some("new"));
 
-    // A lock at an old timestamp is a conflict, unless it is forced.
+    // Locking with a stale `for_update_ts` is a write conflict, unless the request uses force-lock mode.
     let start_ts = other;
     let errors = c.lock(lock(start_ts, start_ts, &["a"])).await.errors;
     let conflict = errors[0].conflict.clone().expect("a conflict");
@@ -70,7 +70,7 @@ async fn a_pessimistic_transaction_from_lock_to_commit() {
         (commit_ts, &b"new"[..])
     );
     c.unlock(&["a"], start_ts, commit_ts).await;
-    // In one phase it goes too.
+    // A pessimistic transaction can also commit in one phase.
     let start_ts = c.ts().await;
     assert_eq!(c.lock(lock(start_ts, start_ts, &["a"])).await.errors, vec![]);
     let answer = c
@@ -90,7 +90,7 @@ async fn waiters_wait_and_circles_are_found() {
     let (one, two) = (c.ts().await, c.ts().await);
     assert_eq!(c.lock(lock(one, one, &["a"])).await.errors, vec![]);
     assert_eq!(c.lock(lock(two, two, &["b"])).await.errors, vec![]);
-    // Not at all; in vain; for as long as it takes.
+    // Test three cases: no wait, a wait that times out, and a wait that succeeds.
     let no_wait = PessimisticLockRequest {
         wait_timeout: -1,
         ..lock(two, two, &["a"])
@@ -153,7 +153,7 @@ fn status(primary: &str, start_ts: u64, now: u64) -> CheckTxnStatusRequest {
 async fn what_becomes_of_a_transaction() {
     let served = Served::new().await;
     let c = served.client().await;
-    // Alive: pushed past the reader, who then passes its locks by.
+    // A live transaction is pushed past the reader's timestamp, and the reader then ignores its locks.
     let start_ts = c.ts().await;
     c.prewrite(prewrite(start_ts, &[("a", Some("1")), ("b", Some("1"))]))
         .await;
@@ -186,7 +186,7 @@ async fn what_becomes_of_a_transaction() {
     let commit_ts = c.ts().await;
     assert_eq!(c.commit(&["a"], start_ts, commit_ts).await.error, None);
 
-    // Committed: the reader of the other key learns it, and may read through it or resolve it.
+    // After the primary commits, a reader of the secondary key can read through its lock or resolve it.
     let answer = c.check_status(status("a", start_ts, c.ts().await)).await;
     assert_eq!(
         (answer.commit_version, answer.action()),
@@ -247,7 +247,7 @@ async fn what_becomes_of_a_transaction() {
     assert_eq!(done.error, None);
     assert_eq!(c.value("b", commit_ts).await.as_deref(), Some("1"));
 
-    // Its time over: rolled back, also on secondaries found by looking for locks.
+    // An expired transaction is rolled back, and a lock scan finds its remaining secondary lock.
     let start_ts = c.ts().await;
     let request = PrewriteRequest {
         lock_ttl: 1,
@@ -287,7 +287,8 @@ async fn what_becomes_of_a_transaction() {
     c.kv.clone().kv_resolve_lock(request).await.expect("resolves");
     assert_eq!(c.value("d", c.ts().await).await, None);
 
-    // Never heard of: an error, or rolled back for good.
+    // For an unknown transaction, the check either fails or records a permanent rollback, depending on the
+    // request.
     let start_ts = c.ts().await;
     let request = CheckTxnStatusRequest {
         rollback_if_not_exist: false,
@@ -347,7 +348,8 @@ async fn heartbeats_keep_a_transaction_alive() {
     tokio::time::sleep(Duration::from_millis(20)).await;
     let answer = c.check_status(status("a", start_ts, c.ts().await)).await;
     assert_eq!(answer.lock_ttl, 60_000);
-    // In the end somebody decides that it has expired; of a pessimistic lock only that one goes.
+    // Eventually a status check finds the lock expired. For a pessimistic lock, it removes only the lock and
+    // writes no rollback record.
     let later = start_ts + (70_000 << 18);
     let request = CheckTxnStatusRequest {
         resolving_pessimistic_lock: true,
@@ -362,7 +364,7 @@ async fn heartbeats_keep_a_transaction_alive() {
             .expect("beats")
             .into_inner();
     assert!(beaten.error.expect("an error").txn_not_found.is_some());
-    // Its loss is amended when nobody used it, and found when somebody did.
+    // Prewrite tolerates a lost pessimistic lock if the key has not been written since, and fails otherwise.
     assert_eq!(
         c.prewrite(committed_with(start_ts, start_ts, &["a"]))
             .await
@@ -441,7 +443,7 @@ async fn locks_and_statuses_survive_a_restart() {
         ..Default::default()
     };
     c.kv.clone().kv_txn_heart_beat(beat).await.expect("beats");
-    // A reader has pushed it, which is known in memory only.
+    // A reader pushes the lock's `min_commit_ts`, which is recorded only in memory.
     let reader = c.ts().await;
     c.check_status(status("c", open, reader)).await;
     let rolled_back = c.ts().await;
@@ -486,7 +488,7 @@ async fn locks_and_statuses_survive_a_restart() {
             .len(),
         1
     );
-    // Whoever lost the reply of a commit in one phase asks again, and is told what happened then.
+    // A client that lost the response to a one-phase commit retries and gets the original commit timestamp.
     assert_eq!(c.prewrite(request).await.one_pc_commit_ts, one_phase_ts);
     assert_eq!(c.write(&[("e", Some("4"))]).await.min(one_phase_ts), one_phase_ts);
 }
@@ -545,7 +547,7 @@ async fn opened_natively_what_was_left_is_settled() {
     );
     assert_eq!(store.get(b"c", now).await.expect("reads"), None);
     drop(store);
-    // And back again: the rolled back one stays so.
+    // After reopening as a server, the rolled-back transaction is still rolled back.
     let served = Served::open(&dir, server_options()).await;
     let c = served.client().await;
     assert!(c.commit(&["c"], open, c.ts().await).await.error.is_some());
@@ -587,7 +589,7 @@ async fn faults_strike_and_end() {
         ];
         assert!(is[check], "{kind:?}");
     }
-    // The reply is lost, the commit is not.
+    // The response is lost, but the commit takes effect.
     add(fault(LostReply, "KvPrewrite")).await;
     let start_ts = c.ts().await;
     let request = PrewriteRequest {

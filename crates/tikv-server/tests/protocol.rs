@@ -1,4 +1,4 @@
-//! The protocol over a real socket: what a client sees.
+//! Tests the basic transaction protocol over a real socket, from a client's point of view.
 
 mod support;
 
@@ -26,7 +26,7 @@ async fn commits_in_one_phase_and_in_two() {
         (answer.errors, answer.one_pc_commit_ts, answer.min_commit_ts),
         (vec![], 0, 0)
     );
-    // Older readers pass the locks by, newer ones do not.
+    // Readers older than the transaction ignore its locks, and newer readers are blocked.
     assert_eq!(c.value("a", start_ts - 1).await.as_deref(), Some("1"));
     let locked = c
         .get("b", c.ts().await)
@@ -50,7 +50,7 @@ async fn commits_in_one_phase_and_in_two() {
     assert_eq!((done.error, done.commit_version), (None, commit_ts));
     assert_eq!(c.value("a", commit_ts).await.as_deref(), Some("3"));
     assert!(c.get("c", commit_ts).await.error.is_some(), "not committed yet");
-    // The same again changes nothing, and secondaries follow.
+    // Committing the primary key again has no effect, and the secondary keys are committed.
     let done = c.commit(&["a", "b", "c"], start_ts, commit_ts).await;
     assert_eq!(done.error, None);
     assert_eq!(c.value("b", commit_ts).await, None);
@@ -88,7 +88,7 @@ async fn conflicts_are_reported_as_they_are() {
     assert_eq!(c.prewrite(check(Op::CheckNotExists)).await.errors, vec![]);
     assert_eq!(c.value("n", c.ts().await).await, None, "a check leaves no lock");
 
-    // A key locked by another transaction; nothing of the request is written.
+    // If another transaction has locked one key, none of the request's keys are written.
     assert_eq!(
         c.prewrite(prewrite(start_ts, &[("k", Some("1"))])).await.errors,
         vec![]
@@ -100,7 +100,7 @@ async fn conflicts_are_reported_as_they_are() {
         .errors;
     assert_eq!(errors[0].locked.clone().expect("locked").lock_version, start_ts);
     assert_eq!(c.value("j", c.ts().await).await, None);
-    // Rolled back, its late prewrite and commit fail.
+    // After a rollback, the transaction's late prewrite and commit both fail.
     assert_eq!(c.rollback(&["k"], start_ts).await.error, None);
     let errors = c.prewrite(prewrite(start_ts, &[("k", Some("1"))])).await.errors;
     let reason = errors[0].conflict.clone().expect("a conflict").reason();

@@ -1,4 +1,4 @@
-//! Regions and PD.
+//! Tests region handling and the PD service.
 
 mod support;
 
@@ -39,7 +39,7 @@ async fn requests_are_held_to_their_regions() {
             .expect("splits")
             .into_inner();
     assert_eq!((made.region_error, made.regions.len()), (None, 3));
-    // The old id stays on the right.
+    // The rightmost region keeps the original ID.
     assert_eq!(made.regions[2].id, old.as_ref().expect("a context").region_id);
     let all = c.all_regions().await;
     let (h, p) = (encoded(b"h").to_vec(), encoded(b"p").to_vec());
@@ -121,7 +121,7 @@ async fn requests_are_held_to_their_regions() {
     assert_eq!(get(Some(there), "m").await.region_error, None);
     assert_eq!(c.region(b"m").await.1, leader);
 
-    // Merged again, and all of it over a restart.
+    // Merge two regions, and check that the regions survive a restart.
     let ids: Vec<u64> = all
         .iter()
         .map(|r| r.region.as_ref().expect("a region").id)
@@ -187,7 +187,7 @@ async fn pd_answers() {
     assert_eq!(stores.len(), 3);
     assert_eq!(stores[0].address, served.server.address().to_string());
 
-    // Timestamps of one request are of one millisecond, and nobody else gets them.
+    // The timestamps of one request share one physical millisecond and do not overlap with other requests.
     let first = c.timestamps(1).await;
     let many = c.timestamps(100_000).await;
     assert!((many - 99_999) > first && (many - 99_999) >> 18 == many >> 18);
@@ -228,7 +228,7 @@ async fn pd_answers() {
     assert_eq!((ten.count, ten.id), (10, one + 10));
 }
 
-/// Stores answer without it, until it is back.
+/// While a fault makes PD unavailable, store calls still succeed. PD works again once the fault is cleared.
 #[tokio::test(flavor = "multi_thread")]
 async fn pd_is_away_on_demand() {
     let served = Served::new().await;
@@ -317,7 +317,7 @@ async fn safe_points_hold_back_garbage_collection() {
             .expect("moves")
             .into_inner();
     assert_eq!(moved.new_safe_point, now);
-    // Over a restart, too.
+    // The service safe point survives a restart.
     let served = served.reopen().await;
     let c = served.client().await;
     served.store.run_gc().expect("collects");
@@ -365,7 +365,7 @@ async fn large_regions_are_split() {
     .await;
     let c = served.client().await;
     let s = c.ts().await;
-    // Values that do not compress.
+    // Generate incompressible values.
     let mut state = 1u64;
     let mut value = || {
         (0..1000)
@@ -413,8 +413,8 @@ async fn large_regions_are_split() {
     assert_eq!(count, rows.len());
 }
 
-/// What lies in memory belongs to the regions by their shares: counted whole for each, every region would be too large,
-/// and splitting would never end.
+/// Data in the memtable must be attributed to regions proportionally. If each region counted all of it, every
+/// region would look too large and splitting would never end.
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_in_memory_do_not_split_regions_without_end() {
     let temp = tempfile::tempdir().expect("a directory");
@@ -432,7 +432,7 @@ async fn rows_in_memory_do_not_split_regions_without_end() {
     for begin in (0..8000).step_by(50) {
         let keys: Vec<String> = (begin..begin + 50).map(|i| format!("r{i:06}")).collect();
         let pairs: Vec<(&str, Option<&str>)> = keys.iter().map(|k| (k.as_str(), Some(&*value))).collect();
-        // Tried again when the region has just been split.
+        // Retry if the region has just been split.
         for attempt in 0.. {
             let request = PrewriteRequest {
                 try_one_pc: true,

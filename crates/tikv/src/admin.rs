@@ -1,4 +1,5 @@
-//! Regions for planning, versions of one key, and ranges deleted for good.
+//! Administrative operations: region size estimates for planning, the MVCC versions of a key, and permanent
+//! range deletion.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -20,19 +21,21 @@ use crate::links::is_row_store;
 use crate::resolve::{Met, is_pessimistic};
 use crate::{key, region};
 
-/// Rows up to which a region's exact size is asked for: TiKV reads the region through for it.
+/// The maximum row count of a region whose exact size is requested. TiKV scans the whole region to compute
+/// the exact size.
 const EXACT_ROWS: u64 = 200_000;
-/// Regions of which it is asked at most.
+/// The maximum number of regions in a range for which exact sizes are requested.
 const EXACT_REGIONS: usize = 64;
-/// Regions asked at the same time.
+/// The number of regions whose sizes are requested concurrently.
 const SIZE_CONCURRENCY: usize = 8;
 const SIZE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Rows looked at to tell the size of the others.
+/// The number of rows sampled to estimate a region's average row size.
 const SAMPLE_ROWS: u32 = 64;
-/// Assumed of a row, and of a region, of which nothing else is known.
+/// The default sizes of a row (`ROW_BYTES`) and of a region (`REGION_BYTES`), used when the store reports
+/// none.
 const ROW_BYTES: u64 = 100;
 const REGION_BYTES: u64 = 64 << 20;
-/// Deleting a large range takes a store a while.
+/// The timeout for destroying a range on one store. It is long because deleting a large range is slow.
 const DESTROY_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Default, Clone, Copy)]
@@ -58,7 +61,8 @@ impl Cluster {
         let regions = found.iter().zip(sizes).map(|(region, size)| {
             let start = region.start.clone().max(range.start.clone());
             let end = key::least_end(&region.end, &range.end);
-            // Nothing told: a lone region may well be empty, one of many is not.
+            // If the store reported no size, assume that a single region is empty, but that each of several
+            // regions has the default size.
             let bytes = size.bytes.unwrap_or(if lone { 0 } else { REGION_BYTES });
             Region {
                 id: region.id,
@@ -70,7 +74,8 @@ impl Cluster {
         Ok(regions.collect())
     }
 
-    /// As far as the store will tell: planning does without.
+    /// Returns the size of the region, as far as its store reports it. Errors are ignored because planning
+    /// can proceed without sizes.
     async fn size_of(&self, region: &region::Region, exact: bool) -> Size {
         let mut size = Size::default();
         let Ok(link) = self.links.get(region.leader.store_id).await else {
@@ -104,7 +109,7 @@ impl Cluster {
         size
     }
 
-    /// Of the region's first rows.
+    /// Returns the average size in bytes of the region's first rows.
     async fn row_bytes(&self, region: &region::Region) -> Option<u64> {
         let request = ScanRequest {
             start_key: region.start.clone(),
@@ -119,7 +124,8 @@ impl Cluster {
         (bytes as u64).checked_div(answer.pairs.len() as u64)
     }
 
-    /// Newest first. Waits for commits under way on the key, so that none at or before now is missed.
+    /// Returns the versions of `key` committed at or after `since`, newest first. Waits for any commit in
+    /// progress on the key, so that no version up to the current timestamp is missed.
     pub(crate) async fn versions_of(
         self: &Arc<Self>,
         key: &[u8],
@@ -149,7 +155,8 @@ impl Cluster {
         }
     }
 
-    /// `Store::delete_ranges`.
+    /// Implements `Store::delete_ranges`. First resolves locks outside the ranges whose primary key is about
+    /// to be deleted.
     pub(crate) async fn delete_ranges(&self, mut ranges: Vec<KeyRange>) -> Result<()> {
         ranges.retain(|range| !range.is_empty());
         if ranges.is_empty() {
@@ -166,12 +173,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// From every store, past the regions.
+    /// Deletes the range directly on every store, bypassing regions and Raft.
     async fn destroy_range(&self, range: KeyRange) -> Result<()> {
         let mut backoff = self.backoff("delete range");
         let mut done = HashSet::new();
         loop {
-            // Also those that came meanwhile.
+            // List the stores again on each pass, to include stores that joined in the meantime.
             let mut stores = self.pd.stores().await?;
             stores.retain(|store| is_row_store(store) && !done.contains(&store.id));
             if stores.is_empty() {
@@ -201,7 +208,8 @@ impl Cluster {
             range.end.clone()
         };
         let mut request = Request::new(UnsafeDestroyRangeRequest {
-            // TiKV panics on an empty bound. No key is empty, so the range is the same.
+            // TiKV panics on an empty bound. Keys are never empty, so starting at `[0]` covers the same
+            // range.
             start_key: range.start.clone().max(Bytes::from_static(&[0])),
             end_key,
             ..UnsafeDestroyRangeRequest::default()
@@ -223,7 +231,8 @@ impl Cluster {
     }
 }
 
-/// A lock that a commit may be under way with. A pessimistic one says nothing of versions.
+/// Returns the key's lock if it may belong to a commit in progress. Pessimistic locks are ignored because
+/// they do not imply a new version.
 fn lock_in_the_way(info: &MvccInfo, key: &Bytes) -> Option<LockInfo> {
     let lock = info.lock.as_ref().filter(|lock| lock.start_ts > 0)?;
     let lock = LockInfo {
@@ -247,14 +256,15 @@ fn versions(info: MvccInfo, since: Timestamp) -> Result<Vec<(Timestamp, Option<B
     let commits: HashSet<u64> = info.writes.iter().map(|w| w.commit_ts).collect();
     let mut versions = Vec::new();
     for write in info.writes {
-        // With a fence the version only counts while the one it stands for is there.
+        // A version with a GC fence is valid only while the version at the fence's timestamp still exists.
         let fenced_off = write.gc_fence > 0 && !commits.contains(&write.gc_fence);
         if write.commit_ts < since.0 || fenced_off {
             continue;
         }
         let value = match write.r#type() {
             Op::Put if !write.short_value.is_empty() => Some(write.short_value),
-            // An empty value is a short one, and looks like none.
+            // An empty value is stored as a short value, which is indistinguishable from a missing short
+            // value.
             Op::Put => Some(long.get(&write.start_ts).cloned().unwrap_or_default()),
             Op::Del => None,
             _ => continue,

@@ -1,5 +1,5 @@
-//! Waiting before trying again: longer each time, with jitter, bounded in count and in total time. The wait ends at once
-//! when its future is dropped.
+//! Exponential backoff with jitter, bounded in number of attempts and in total time. Dropping the future
+//! cancels the wait immediately.
 
 use std::time::Duration;
 
@@ -9,21 +9,21 @@ use tokio::time::Instant;
 
 use crate::metrics::METRICS;
 
-/// No operation is tried more often than this, however short its waits.
+/// The maximum number of attempts of any operation, however short the waits between them.
 const MAX_ATTEMPTS: u32 = 500;
 
-/// Why one waits; each reason grows by itself.
+/// The reason for a backoff. The delay grows separately for each reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Pause {
-    /// The cache was out of date: the next try goes by what is new.
+    /// The region cache was stale, and the next attempt uses refreshed routing information.
     Region,
-    /// Something is being elected, merged, recovered.
+    /// The region is temporarily unavailable because of a leader election, merge or recovery.
     Settle,
-    /// The store asks to be left alone for a while.
+    /// The store is overloaded and asks clients to back off.
     Busy,
-    /// A connection, or PD.
+    /// A connection failed, or PD is unavailable.
     Network,
-    /// Another transaction's lock.
+    /// Another transaction's lock blocks the request.
     Lock,
 }
 
@@ -40,7 +40,8 @@ impl Pause {
         }
     }
 
-    /// From the first wait to the longest. What bounds the tries is the operation.
+    /// Returns the initial and maximum delay for this reason. The operation's `Backoff` limits the number of
+    /// attempts.
     const fn waits(self) -> RetryPolicy {
         let (first_ms, longest_ms) = match self {
             Pause::Region => (1, 200),
@@ -55,7 +56,7 @@ impl Pause {
 
 pub(crate) struct Backoff {
     what: &'static str,
-    /// Of all its waits together, whatever they are for.
+    /// The limits on attempts and elapsed time, shared by all backoff reasons.
     bounds: RetryPolicy,
     began: Instant,
     attempts: u32,
@@ -81,12 +82,13 @@ impl Backoff {
         self.bounds.max_elapsed.saturating_sub(self.began.elapsed())
     }
 
-    /// Waits, or says that the bounds are reached, with the last error. `reason` is for the metric.
+    /// Sleeps before the next attempt, or fails with the error `last` if the retry limits are reached.
+    /// `reason` is the label of the retry metric.
     pub(crate) async fn wait(&mut self, pause: Pause, reason: &str, last: Error) -> Result<()> {
         self.wait_at_least(pause, Duration::ZERO, reason, last).await
     }
 
-    /// `wait`, for no less than `least` (what the store asked for).
+    /// Like `wait`, but adds `least`, the delay that the store requested.
     pub(crate) async fn wait_at_least(
         &mut self,
         pause: Pause,
@@ -106,7 +108,8 @@ impl Backoff {
         Ok(())
     }
 
-    /// The error to end with when nothing more is tried.
+    /// Returns the final error after retries are exhausted. An `Unavailable` error gains the operation name,
+    /// attempt count and elapsed time.
     pub(crate) fn give_up(&self, last: Error) -> Error {
         match last {
             Error::Unavailable(text) => Error::Unavailable(format!(

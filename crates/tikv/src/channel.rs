@@ -1,4 +1,4 @@
-//! Connections to PD and stores, with TLS or without, and why there is none.
+//! Creates gRPC connections to PD and the stores, with or without TLS, and classifies connection errors.
 
 use std::error::Error as StdError;
 use std::sync::Arc;
@@ -20,26 +20,31 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{ConnectError, Status};
 use tower::{Service, service_fn};
 
-/// Largest message taken or sent. TiKV's own bound for a raft entry is 8 MiB; scans and batches are cut far below.
+/// The maximum size of a sent or received message. TiKV limits a Raft entry to 8 MiB, and scans and batches
+/// are split far below this limit.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 128 << 20;
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
-/// Each frame is a system call at both ends, and HTTP/2's own 16 KiB are an eighth of a batch.
+/// The maximum HTTP/2 frame size. Each frame costs a system call at both ends, and the default of 16 KiB
+/// holds only an eighth of a batch.
 const FRAME_BYTES: u32 = 256 << 10;
-/// Carrying rows is the lesser part of what is done with them.
+/// The number of CPUs per background connection thread. Transferring rows takes much less CPU than processing
+/// them.
 const PROCESSORS_A_THREAD: usize = 4;
-/// For the connection, and again for the TLS handshake on it.
+/// The timeout for the TCP connection. It applies a second time to the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Only while calls are under way: servers of this protocol cut off clients that ping idle connections.
+/// The interval of keepalive pings. Pings are sent only while calls are in flight, because TiKV and PD
+/// disconnect clients that ping idle connections.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How the cluster's members are connected to.
+/// Opens connections to the PD members and stores of the cluster.
 #[derive(Clone)]
 pub(crate) struct Dialer {
     tls: Option<Arc<Fresh<TlsConnector>>>,
-    /// Where it was made. A connection is served by the runtime that it is made on, and who first needs one may be a background
-    /// thread, or one whose runtime ends soon.
+    /// The runtime on which the dialer was created, which serves all foreground connections. A connection is
+    /// served by the runtime that creates it, and the first caller to need a connection may be on a
+    /// background thread or a short-lived runtime.
     usual: Handle,
     background: Arc<Background>,
 }
@@ -49,7 +54,7 @@ fn connector(files: &PemFiles) -> std::result::Result<TlsConnector, String> {
         .authorities()?
         .ok_or("the authority of its certificates is not given")?;
     let mut config = client_config(trusted, files.identity()?)?;
-    // TiKV's server insists on being asked for it.
+    // TiKV's server requires HTTP/2 to be negotiated through ALPN.
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(TlsConnector::from(Arc::new(config)))
 }
@@ -66,7 +71,8 @@ async fn connect_secured(tls: Arc<Fresh<TlsConnector>>, mut tcp: HttpConnector, 
 }
 
 impl Dialer {
-    /// Errors: the files, where there are some.
+    /// Creates a dialer. Fails if TLS files are given and cannot be loaded, or if the background threads
+    /// cannot be started.
     pub(crate) fn new(tls: Option<PemFiles>) -> Result<Self> {
         let tls = tls.map(|files| Fresh::new(files, connector)).transpose();
         let tls = tls.map_err(|e| Error::Invalid(format!("TLS to the cluster: {e}")))?;
@@ -80,12 +86,14 @@ impl Dialer {
         })
     }
 
-    /// A connection that is made when first used, and again after it broke. `address`: HOST:PORT, with or without a scheme.
+    /// Returns a channel that connects on first use and reconnects after a failure. `address` is HOST:PORT,
+    /// with or without a scheme.
     pub(crate) fn connect_lazy(&self, address: &str) -> Result<Channel> {
         self.connect_with(address, STREAM_WINDOW_BYTES, &self.usual)
     }
 
-    /// The same for the rows of background work. Background threads serve it here, and in an `ilmenite store` as well.
+    /// Like `connect_lazy`, but for the bulk data of background work. Background threads serve the
+    /// connection, both in this process and in an `ilmenite store` server.
     pub(crate) fn connect_background(&self, address: &str) -> Result<Channel> {
         self.connect_with(address, BACKGROUND_WINDOW_BYTES, &self.background.handle())
     }
@@ -121,7 +129,7 @@ impl Dialer {
     }
 }
 
-/// HOST:PORT of an address.
+/// Returns the HOST:PORT part of an address.
 pub(crate) fn bare(address: &str) -> &str {
     let place = address.split_once("://").map_or(address, |(_, place)| place);
     place.trim_end_matches('/')
@@ -131,12 +139,12 @@ fn sources(status: &Status) -> impl Iterator<Item = &(dyn StdError + 'static)> {
     std::iter::successors(status.source(), |&error| error.source())
 }
 
-/// Did the call fail before there was a connection to send it on?
+/// Returns whether the call failed while connecting, before the request was sent.
 pub(crate) fn is_connect_error(status: &Status) -> bool {
     sources(status).any(|error| error.is::<ConnectError>())
 }
 
-/// For people: what was said, and what lies behind it.
+/// Formats a gRPC status for users, as its message followed by its root cause.
 pub(crate) fn text(status: &Status) -> String {
     let cause = sources(status)
         .last()

@@ -1,4 +1,5 @@
-//! Requests to whichever store leads the region of a key, made again while that may help.
+//! Routes requests to the leader of the region that contains a key, and retries them after retryable
+//! failures.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -26,18 +27,20 @@ use crate::reaction::{Cached, Failure, Next, plan};
 use crate::region::{Batch, Region, RegionCache};
 use crate::request::{OF_BUILDS, RegionRequest};
 
-/// Clean-ups and second phases that run on by themselves; beyond these, whoever wants one more does it itself.
+/// The maximum number of cleanups and secondary commits running in the background. Beyond this limit, the
+/// caller runs the work inline.
 const BACKGROUND_TASKS: usize = 256;
 
-/// What everything of the engine shares.
+/// The state shared by all parts of the engine: the PD client, region cache, store connections and background
+/// tasks.
 pub(crate) struct Cluster {
     pub options: Arc<TikvOptions>,
     pub pd: Arc<Pd>,
     pub regions: RegionCache,
     pub links: Links,
-    /// Outcomes of transactions whose locks were met.
+    /// The cached outcomes of transactions whose locks this node encountered.
     pub outcomes: Outcomes,
-    /// Fires when the store closes: the background ends.
+    /// Cancelled when the store closes, to stop the background tasks.
     pub stop: CancellationToken,
     pub background: TaskTracker,
     background_room: Arc<Semaphore>,
@@ -65,7 +68,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// By what a request says that it is of a build.
+    /// Returns the request context that marks a request as part of an index build: its request source and
+    /// optional resource group.
     pub(crate) fn of_build(&self) -> kvrpcpb::Context {
         let group = &self.options.build_resource_group;
         let named = || kvrpcpb::ResourceControlContext {
@@ -82,12 +86,12 @@ impl Cluster {
         self.pd.timestamp().await
     }
 
-    /// A budget of tries for one operation.
+    /// Returns a new retry budget for one operation. `what` names the operation in error messages.
     pub(crate) fn backoff(&self, what: &'static str) -> Backoff {
         Backoff::new(what, self.options.retry_time)
     }
 
-    /// Runs `work` in the background, or at once when there is too much of it already.
+    /// Runs `work` in the background, or inline if the limit of background tasks is reached.
     pub(crate) async fn in_background(&self, work: impl Future<Output = ()> + Send + 'static) {
         match self.background_room.clone().try_acquire_owned() {
             Ok(permit) => {
@@ -100,7 +104,8 @@ impl Cluster {
         }
     }
 
-    /// One try, without a retry. `timeout`: for the answer.
+    /// Sends the request to the region's leader once, without retrying. `timeout` limits the wait for the
+    /// response.
     pub(crate) async fn send<Q: RegionRequest>(
         &self,
         region: &Region,
@@ -193,7 +198,8 @@ impl Cluster {
         }
     }
 
-    /// Corrects the caches and waits; an error when the request is not to be made again.
+    /// Handles a failed request by updating the caches and backing off. Returns an error if the request must
+    /// not be retried.
     pub(crate) async fn react(
         &self,
         region: &Region,
@@ -228,7 +234,8 @@ impl Cluster {
         }
     }
 
-    /// A request about one key. `unknown` is set when a try may have been carried out without our knowing.
+    /// Sends a request to the region that contains `key`, with retries. Sets `unknown` if a failed attempt
+    /// may nevertheless have been executed.
     pub(crate) async fn by_key_noting<Q: RegionRequest>(
         &self,
         key: &[u8],
@@ -263,8 +270,9 @@ impl Cluster {
         self.by_key_noting(key, request, backoff, &mut false).await
     }
 
-    /// One request to each batch of keys, several at a time; `make` builds it, `take` gets the batch back with its
-    /// answer and returns what of it is to be done again (after having waited, if it must).
+    /// Groups the keys into batches by region and sends one request per batch, several concurrently. `make`
+    /// builds the request. `take` receives the batch and its response, backs off if necessary, and returns
+    /// the keys to retry.
     pub(crate) async fn by_keys<Q, M, T, Fut>(
         &self,
         keys: Vec<Bytes>,
@@ -283,7 +291,7 @@ impl Cluster {
         self.by_items(keys, of, batch_bytes, backoff, make, take).await
     }
 
-    /// `by_keys`, of items that have a key and a size.
+    /// Like `by_keys`, but for arbitrary items. `of` returns an item's key and its size in bytes.
     pub(crate) async fn by_items<I, Q, M, T, Fut>(
         &self,
         items: Vec<I>,

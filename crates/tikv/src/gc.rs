@@ -1,21 +1,27 @@
-//! Garbage collection: what holds it back, and who moves the safe point.
+//! Coordinates MVCC garbage collection: protects the timestamps that are still in use and advances the GC
+//! safe point.
 //!
-//! PD keeps the safe point, which stores collect behind, and *service safe points*, one to a service with a time to live;
-//! nobody may move the safe point past the least of them.
+//! PD stores the GC safe point, below which stores discard old versions. PD also stores one *service safe
+//! point* per service, each with a TTL. No client may advance the GC safe point past the minimum service safe
+//! point.
 //!
-//! - **A node** registers `ilmenite/node/<uuid>` just below the oldest timestamp that somebody on it may still read at: of its
-//!   transactions, unless they are too old, and of its ingests; at the present when there are none. The registration
-//!   outlives the node by two minutes.
-//! - **A hold** (`set_gc_hold`) is a service safe point `ilmenite/hold/<id>` without end and a row under
-//!   `i/gc/cluster/hold/`. PD
-//!   has no list of services, so the row is what `gc_holds` reads. The service safe point is set first and removed last:
-//!   should a crash come between the two, garbage is kept too long and never too short. Such an orphan shows when it is
-//!   the least of all services, which every round is told: a hold seen so twice without a row is removed.
-//! - **A round** is made by whichever node finds that the last one is `gc_life_time` ago, and gets the row
-//!   `i/gc/cluster/round` for itself: it takes now less the life time, bounded by the rows of holds and by all services (asked for by setting the
-//!   service `gc_worker`, as TiDB does), resolves every lock that began before it, and only then moves the safe point.
-//! - **Another client** may move the safe point too, as a backup tool or an operator does. It must respect the service safe
-//!   points, so this is safe. Rounds log a warning and continue from the new safe point.
+//! - **Each node** registers `ilmenite/node/<uuid>` just below the oldest timestamp that it may still read
+//!   at. That is the oldest timestamp of its ingests and of its transactions that have not exceeded the
+//!   maximum age, or the current time if there are none. The registration expires two minutes after its last
+//!   renewal.
+//! - **A hold** (`set_gc_hold`) consists of a service safe point `ilmenite/hold/<id>` without expiry and a
+//!   row under `i/gc/cluster/hold/`. `gc_holds` reads the rows, because PD cannot list services. The service
+//!   safe point is set first and removed last, so a crash between the two steps retains garbage too long but
+//!   never collects it too early. PD reports the minimum service safe point to every GC round. If that is a
+//!   hold without a row in two consecutive rounds, the orphaned hold is removed.
+//! - **A GC round** is run by the first node that finds the last round to be at least `gc_life_time` old and
+//!   claims the row `i/gc/cluster/round`. The target is the current time minus `gc_life_time`, limited by the
+//!   hold rows and by the minimum service safe point. The node learns that minimum by updating the service
+//!   `gc_worker`, as TiDB does. It resolves all locks older than the target and only then advances the safe
+//!   point.
+//! - **Another client**, such as a backup tool or an operator, may also advance the safe point. This is safe
+//!   because that client must respect the service safe points. The next round logs a warning and continues
+//!   from the new safe point.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,36 +39,38 @@ use crate::lock::Engine;
 use crate::metrics::METRICS;
 use crate::scan::TikvScan;
 
-/// Not the embedded engine's rows, which an `ilmenite store` has too, for the services it is told of.
+/// The key prefix of GC hold rows. It differs from the embedded engine's prefix, because an `ilmenite store`
+/// server uses the embedded engine's rows to record service safe points.
 const HOLD_PREFIX: &[u8] = b"i/gc/cluster/hold/";
 const ROUND_KEY: &[u8] = b"i/gc/cluster/round";
 const HOLD_SERVICE: &str = "ilmenite/hold/";
 const NODE_SERVICE: &str = "ilmenite/node/";
-/// The service in whose name the safe point is moved; PD expects it to be there for ever.
+/// The service name under which the GC safe point is advanced. PD expects this service never to expire.
 const WORKER_SERVICE: &str = "gc_worker";
 const NODE_TTL_SECONDS: i64 = 120;
 
-/// The row that says who made the last round.
+/// The stored record of the last GC round and of the node that ran it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Round {
     node: String,
-    /// When it began, and the safe point that rounds have reached, or are about to.
+    /// The start time of the round. `safe_point` is the safe point that GC rounds have reached or are about
+    /// to set.
     began: Timestamp,
     safe_point: Timestamp,
 }
 
 pub(crate) struct Gc {
     engine: Arc<Engine>,
-    /// Of this node, for PD and the round's row.
+    /// This node's random ID, used in its service safe point name and in the GC round record.
     node: String,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// The last safe point PD told.
+    /// The latest GC safe point reported by PD.
     safe_point: Timestamp,
-    /// The hold that was the least of all services in the last round, and has no row.
+    /// The ID of the hold that was the minimum service safe point in the last round but had no row.
     orphan: Option<String>,
 }
 
@@ -98,8 +106,9 @@ impl Gc {
         &self.engine.cluster
     }
 
-    /// Runs until the store closes. The first turn comes after an interval: what begins until then is younger than the
-    /// life time of old versions.
+    /// Periodically renews this node's service safe point and runs GC rounds, until the store closes. The
+    /// first iteration can wait for one interval, because transactions that start before then are younger
+    /// than `gc_life_time`.
     pub(crate) async fn run(self: Arc<Self>) {
         let interval = self.cluster().options.gc_interval;
         let stop = self.cluster().stop.clone();
@@ -113,7 +122,7 @@ impl Gc {
                 _ = self.once() => {}
             }
         }
-        // Best effort: it runs out by itself.
+        // Removing the service safe point is best effort, because it expires anyway.
         let service = format!("{NODE_SERVICE}{}", self.node);
         let gone = self
             .cluster()
@@ -133,13 +142,15 @@ impl Gc {
         }
     }
 
-    /// Tells PD what this node still needs, and learns the safe point.
+    /// Registers the oldest timestamp that this node still needs as its service safe point, and refreshes the
+    /// cached GC safe point.
     pub(crate) async fn register(&self) -> Result<()> {
         let cluster = self.cluster();
         let (registry, age) = (&self.engine.registry, cluster.options.max_transaction_age);
         registry.give_up_older_than(age);
         let now = cluster.timestamp().await?;
-        // One less, because other collectors roll back transactions that began at the safe point.
+        // Subtract one, because other GC workers roll back transactions that started exactly at the safe
+        // point.
         let oldest = registry.oldest(age).unwrap_or(now).min(now).prev();
         let service = format!("{NODE_SERVICE}{}", self.node);
         cluster
@@ -150,7 +161,7 @@ impl Gc {
         Ok(())
     }
 
-    /// The safe point as PD has it now.
+    /// Fetches the current GC safe point from PD and caches it.
     pub(crate) async fn refresh(&self) -> Result<Timestamp> {
         let safe_point = self.cluster().pd.gc_safe_point().await?;
         let mut state = self.state.lock();
@@ -158,8 +169,8 @@ impl Gc {
         Ok(state.safe_point)
     }
 
-    /// By the safe point as last heard of, which is at most `gc_interval` old: whoever moves it stays the life time away
-    /// from the present.
+    /// Fails if `ts` is below the cached GC safe point. The cached value can be up to `gc_interval` old,
+    /// which is acceptable because the safe point always stays `gc_life_time` behind the current time.
     pub(crate) fn check_readable(&self, ts: Timestamp) -> Result<()> {
         let safe_point = self.state.lock().safe_point;
         if ts < safe_point {
@@ -186,7 +197,8 @@ impl Gc {
         if least.safe_point > hold.ts {
             return Err(too_old(least.safe_point));
         }
-        // A round that had asked before may have moved it meanwhile.
+        // Check again, because a GC round that read the service safe points before this hold was set may have
+        // advanced the safe point since.
         let safe_point = self.refresh().await?;
         if hold.ts < safe_point {
             return Err(too_old(safe_point));
@@ -250,7 +262,8 @@ impl Gc {
         written.map(drop)
     }
 
-    /// A round, if one is due (`now`: in any case). Returns the safe point it moved to.
+    /// Runs a GC round if one is due, or unconditionally if `now` is set. Returns the new safe point if it
+    /// advanced.
     pub(crate) async fn round(&self, now: bool) -> Result<Option<Timestamp>> {
         let cluster = self.cluster();
         let began = cluster.timestamp().await?;
@@ -259,7 +272,8 @@ impl Gc {
         let before = self.refresh().await?;
         if let Some(last) = &last {
             let since = Duration::from_millis(began.millis().saturating_sub(last.began.millis()));
-            // A round scans the locks of every region, so it is much rarer than a registration.
+            // A GC round scans the locks of every region, so it runs much less often than the renewal of the
+            // service safe point.
             if !now && since < cluster.options.gc_interval.max(cluster.options.gc_life_time) {
                 return Ok(None);
             }
@@ -275,7 +289,7 @@ impl Gc {
             began,
             safe_point: last.map_or(Timestamp::ZERO, |l| l.safe_point).max(before),
         };
-        // Whoever writes it first makes the round.
+        // The first node to commit the round record runs the round.
         let claimed = self
             .write_at(
                 began,
@@ -292,9 +306,10 @@ impl Gc {
         let Some(target) = self.target(began, before).await? else {
             return Ok(None);
         };
-        // A transaction that began at the target may be alive, such as an ingest through the Raft log at a held timestamp.
+        // Exclude the target itself, because a transaction that started at the target may be alive, such as
+        // an ingest through the Raft log at a held timestamp.
         cluster.resolve_left(target.prev(), |_| true).await?;
-        // Recorded first, so that the next round does not take this move for another client's.
+        // Record the target first, so that the next round does not attribute this advance to another client.
         round.safe_point = round.safe_point.max(target);
         self.write(Bytes::from_static(ROUND_KEY), Some(encode(&round)?), Check::None)
             .await?;
@@ -305,7 +320,8 @@ impl Gc {
         Ok(Some(reached))
     }
 
-    /// Where the safe point may go, if that is beyond `before`.
+    /// Returns the timestamp to which the safe point may advance, or `None` if that is not greater than
+    /// `before`.
     async fn target(&self, now: Timestamp, before: Timestamp) -> Result<Option<Timestamp>> {
         let cluster = self.cluster();
         let life = cluster.options.gc_life_time.as_millis() as u64;
@@ -325,7 +341,8 @@ impl Gc {
         Ok(Some(target.min(least.safe_point)).filter(|target| *target > before))
     }
 
-    /// The least of all services is a hold: it should have a row.
+    /// Removes an orphaned hold: one that is the minimum service safe point and has no row in two consecutive
+    /// rounds.
     async fn look_for_orphan(&self, service_id: &str, holds: &[GcHold]) -> Result<()> {
         let orphan = service_id
             .strip_prefix(HOLD_SERVICE)

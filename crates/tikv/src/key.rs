@@ -1,15 +1,16 @@
-//! Keys as PD speaks of them: memcomparable-encoded. Everywhere else in this crate keys are raw. And how long they may be.
+//! Key size limits, and conversion between raw keys and the memcomparable encoding that PD uses. Everywhere
+//! else in this crate, keys are raw.
 
 use bytes::Bytes;
 use ilmenite_codec::memcomparable;
 use ilmenite_store::{Error, Mutation, Result};
 
-/// Greater than every key.
+/// A key that sorts after every real key.
 pub(crate) const BEYOND_ALL: [u8; 256] = [0xff; 256];
 
-/// TiKV lets in no encoded key over 8 KiB.
+/// The maximum raw key size, chosen because TiKV rejects encoded keys over 8 KiB.
 pub(crate) const MAX_KEY_BYTES: usize = 7200;
-/// Key and value of one mutation: below what one entry of a region's log may hold.
+/// The maximum size of one mutation's key and value, chosen to stay below TiKV's limit for a Raft log entry.
 pub(crate) const MAX_ENTRY_BYTES: usize = 6 << 20;
 
 pub(crate) fn encode(raw: &[u8]) -> Bytes {
@@ -18,18 +19,19 @@ pub(crate) fn encode(raw: &[u8]) -> Bytes {
     out.into()
 }
 
-/// The start of a range: the first key is the empty string, and PD's word for it too.
+/// Encodes the start of a range. An empty start stays empty, which PD treats as unbounded.
 pub(crate) fn encode_start(raw: &[u8]) -> Bytes {
     if raw.is_empty() { Bytes::new() } else { encode(raw) }
 }
 
-/// The end of a range; empty stays empty: to the last key.
+/// Encodes the end of a range. An empty end stays empty, which means unbounded.
 pub(crate) fn encode_end(raw: &[u8]) -> Bytes {
     encode_start(raw)
 }
 
-/// A region's bound. One that is no encoded key (cut by hand somewhere else) is taken for the raw key just below which
-/// it lies; a request that this sends to a neighbour is put right by the region's own refusal.
+/// Decodes a region boundary. A boundary that is not a valid encoded key, for example after a manual split,
+/// is approximated by the raw key just above it. If that routes a request to the neighbouring region, the
+/// resulting region error corrects the routing.
 pub(crate) fn decode_bound(encoded: &[u8]) -> Bytes {
     let mut raw = Vec::with_capacity(encoded.len());
     if encoded.is_empty() || memcomparable::decode_bytes(encoded, &mut raw).is_ok() {
@@ -42,7 +44,7 @@ pub(crate) fn decode_bound(encoded: &[u8]) -> Bytes {
     raw.into()
 }
 
-/// The first key after `key`.
+/// Returns the smallest key that is greater than `key`.
 pub(crate) fn after(key: &[u8]) -> Bytes {
     let mut next = Vec::with_capacity(key.len() + 1);
     next.extend_from_slice(key);
@@ -50,7 +52,7 @@ pub(crate) fn after(key: &[u8]) -> Bytes {
     next.into()
 }
 
-/// The lesser of two ends of ranges, where empty means "to the last key".
+/// Returns the smaller of two range ends, where an empty end means unbounded.
 pub(crate) fn least_end(a: &Bytes, b: &Bytes) -> Bytes {
     match (a.is_empty(), b.is_empty()) {
         (true, _) => b.clone(),
@@ -73,7 +75,7 @@ pub(crate) fn check_key(key: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// Returns the mutation's size.
+/// Checks a mutation against the size limits and returns its size in bytes.
 pub(crate) fn check_mutation(m: &Mutation) -> Result<usize> {
     check_key(&m.key)?;
     let size = m.key.len() + m.value.as_ref().map_or(0, Bytes::len) + 64;

@@ -1,4 +1,4 @@
-//! What a store says about a key, as an error of the trait.
+//! Converts TiKV key errors into errors of the `Store` trait.
 
 use ilmenite_proto::kvrpcpb::KeyError;
 use ilmenite_proto::kvrpcpb::write_conflict::Reason;
@@ -6,10 +6,12 @@ use ilmenite_store::{Error, Timestamp};
 
 use crate::metrics::METRICS;
 
-/// Of which an `ilmenite store` may have too much.
+/// The message prefixes of the errors that `ilmenite store` returns when its in-memory locks exceed a size
+/// limit.
 const KEPT_IN_MEMORY: [&str; 2] = ["a transaction's locks", "the lock table"];
 
-/// `seen_at`: the timestamp a newer version conflicts with. Locks are to be resolved before.
+/// Converts a key error. `seen_at` is the timestamp to report as the transaction's side of a write conflict.
+/// Callers should resolve lock errors first.
 pub(crate) fn to_error(e: KeyError, seen_at: Timestamp) -> Error {
     let count = |kind: &str| METRICS.conflicts.with_label_values(&[kind]).inc();
     if let Some(lock) = e.locked {
@@ -64,7 +66,7 @@ pub(crate) fn to_error(e: KeyError, seen_at: Timestamp) -> Error {
         return Error::Bug(format!("not the transaction's primary: {mismatch:?}"));
     }
     let text = if e.abort.is_empty() { e.retryable } else { e.abort };
-    // These have no field of their own in the protocol.
+    // The protocol has no dedicated field for these errors, so they are recognized by their text.
     if text.contains("PessimisticLockNotFound")
         || text.contains("TxnLockNotFound")
         || text.contains("PessimisticLockRolledBack")
@@ -72,7 +74,7 @@ pub(crate) fn to_error(e: KeyError, seen_at: Timestamp) -> Error {
         count("locks_lost");
         return Error::LocksLost(text);
     }
-    // Of an `ilmenite store`, which collects garbage as soon as it is told to.
+    // This message comes from `ilmenite store`, which collects garbage as soon as the safe point advances.
     if let Some(rest) = text.strip_prefix("the snapshot at ") {
         let number = |word: Option<&str>| Timestamp(word.and_then(|w| w.parse().ok()).unwrap_or_default());
         return Error::SnapshotTooOld {
@@ -80,7 +82,7 @@ pub(crate) fn to_error(e: KeyError, seen_at: Timestamp) -> Error {
             safe_point: number(rest.rsplit(' ').next()),
         };
     }
-    // Likewise: it keeps locks in memory.
+    // These messages also come from `ilmenite store`, which keeps locks in memory and limits their size.
     if let Some(what) = KEPT_IN_MEMORY.into_iter().find(|what| text.starts_with(what)) {
         let mut numbers = text.split(' ').filter_map(|word| word.parse().ok());
         if let (Some(size), Some(limit)) = (numbers.next(), numbers.next()) {

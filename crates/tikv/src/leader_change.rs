@@ -1,8 +1,9 @@
-//! Detects that a region has elected another leader while a request to the old one is unanswered.
+//! Detects that a region has elected a new leader while a request to the old leader is still unanswered.
 //!
-//! A frozen store keeps its connections open, so a request to it fails only at its deadline. The followers of an idle
-//! region hibernate, and start an election only after they receive a request. Asking them for the leader therefore both
-//! starts the failover and ends the wait as soon as it is complete. A store that is merely slow loses nothing by it.
+//! A frozen store keeps its connections open, so a request to it fails only at its deadline. The followers of
+//! an idle region hibernate and start an election only after they receive a request. Asking them for the
+//! leader therefore both starts the failover and ends the wait as soon as the failover completes. The probe
+//! does no harm if the store is merely slow.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use ilmenite_proto::metapb::Peer;
 use crate::cluster::Cluster;
 use crate::region::Region;
 
-/// How long a request waits before the followers are asked. It exceeds the store's longest lock wait of one second.
+/// The time that a request waits before the followers are probed. It exceeds the store's longest lock wait of
+/// one second.
 pub(crate) const SUSPECT_AFTER: Duration = Duration::from_millis(1500);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -34,7 +36,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the store that `peer` takes for the region's leader, or `None` if it knows none or does not answer.
+    /// Returns the ID of the store that `peer` believes to be the region's leader, or `None` if the peer
+    /// knows no leader or does not respond.
     async fn leader_known_to(&self, peer: Peer, region: &Region) -> Option<u64> {
         let request = GetRequest {
             context: Some(Context {
@@ -47,7 +50,7 @@ impl Cluster {
         let link = self.links.get(peer.store_id).await.ok()?;
         let answer = link.tikv(false).kv_get(request).await.ok()?.into_inner();
         match answer.region_error {
-            // Only a leader serves the read.
+            // The read succeeded, so this peer is the leader.
             None => Some(peer.store_id),
             Some(error) => Some(error.not_leader?.leader?.store_id).filter(|store| *store != 0),
         }

@@ -1,8 +1,12 @@
-//! Locks that nobody has met. Only the record at a transaction's primary key says that it is committed: before garbage collection
-//! or the deletion of a range removes that, its other locks must have become versions. Whoever met one later would roll it back.
+//! Resolves leftover locks that no reader or writer has encountered, before garbage collection, range
+//! deletion or an ingest.
 //!
-//! And who reads through the lock of a committed transaction takes it for the newest version of its key, which an ingest, passing by
-//! locks, would make untrue.
+//! Only the record at a transaction's primary key shows that the transaction committed. Its secondary locks
+//! must be resolved before garbage collection or range deletion removes that record. Otherwise, a later
+//! reader would roll them back.
+//!
+//! Also, a reader that reads through the lock of a committed transaction assumes that the lock holds the
+//! key's newest version. An ingest bypasses locks and could break that assumption.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +24,8 @@ const LOCKS_PER_PAGE: u32 = 1024;
 const WHAT: &str = "resolving locks that were left";
 
 impl Cluster {
-    /// Removes the `wanted` locks of transactions that began at or before `began`, which end now if they have not. It asks every
-    /// region of the cluster.
+    /// Resolves the locks that match `wanted` and belong to transactions that started at or before `began`.
+    /// Live transactions among them are rolled back. Scans every region of the cluster.
     pub(crate) async fn resolve_left(
         &self,
         began: Timestamp,
@@ -48,9 +52,10 @@ impl Cluster {
             .await
     }
 
-    /// Before pairs are ingested at `ts`: afterwards no lock in the range becomes an older version.
+    /// Prepares `range` for an ingest at `ts`. After this call, no lock in the range can commit at a
+    /// timestamp older than `ts`.
     pub(crate) async fn resolve_under(&self, range: KeyRange, ts: Timestamp) -> Result<()> {
-        // Not those of the ingest itself, where it goes through the log.
+        // Exclude the ingest's own locks, which start at `ts - 1` when it writes through the Raft log.
         let began = ts.prev().prev();
         let mut rest = Some(range);
         while let Some(range) = rest {
@@ -62,7 +67,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Those of one request, and what is left of the range.
+    /// Returns the first page of locks in `range` from transactions that started at or before `began`, and
+    /// the part of the range that remains to be scanned.
     pub(crate) async fn first_locks(
         &self,
         range: KeyRange,
@@ -87,7 +93,8 @@ impl Cluster {
                 }
             };
             if let Some(e) = answer.error {
-                // TiKV reports a one-phase commit in progress as a lock. It ends without help.
+                // TiKV reports a one-phase commit in progress as a lock. That lock needs no resolution, so
+                // wait and retry.
                 let is_committing = e.locked.is_some();
                 let error = to_error(*e, began);
                 if !is_committing {
@@ -105,9 +112,11 @@ impl Cluster {
         }
     }
 
-    /// Transactions that live may go on, to commit `after` that; `None`: they end now.
+    /// Resolves the locks of finished transactions. If `after` is set, live transactions may continue, but
+    /// must commit after that timestamp. If it is `None`, they are rolled back.
     async fn resolve_owners(&self, locks: Vec<LockInfo>, after: Option<Timestamp>) -> Result<()> {
-        // A pessimistic lock may name a key that is the primary no more: what is found there says nothing of the others.
+        // Group by primary key and lock kind too, because a pessimistic lock may name a former primary key,
+        // whose status does not apply to the transaction's other locks.
         let mut alike: BTreeMap<_, Vec<LockInfo>> = BTreeMap::new();
         for lock in locks {
             let owner = (

@@ -1,14 +1,26 @@
-//! The `tikv` engine: the [`Store`](ilmenite_store::Store) trait over PD's and TiKV's gRPC protocol, so over a TiKV
-//! cluster (8.5 or later) or an `ilmenite store`.
+//! The `tikv` storage engine. Implements the [`Store`](ilmenite_store::Store) trait over the gRPC protocol of
+//! PD and TiKV, for a TiKV cluster (8.5 or later) or an `ilmenite store` server.
 //!
-//! From below: `channel` (connections), `pd` (timestamps, where things are), `links` (the stores), `region` (the cache of that), `request`
-//! and `reaction` (one request to one region, and what to do when it is refused), `cluster` (requests by key, retried),
-//! `resolve` (locks met on the way; `outcome`: how their transactions ended). On them stand `read` and `scan`, `lock` and `commit` over `registry` (what this
-//! node's transactions hold), `flush` (what is too large for a commit), `ingest`, `admin` (regions, versions, delete range) and `gc`;
-//! the last three see to `left_locks` first.
+//! The lower layers route requests:
+//! - `channel`: gRPC connections, with or without TLS.
+//! - `pd`: timestamps, and the locations of regions and stores.
+//! - `links`: the connections to each store.
+//! - `region`: the region cache.
+//! - `request` and `reaction`: a single request to a region, and the retry policy for each kind of failure.
+//! - `cluster`: requests routed by key, with retries.
+//! - `resolve` and `outcome`: resolution of other transactions' locks, and a cache of those transactions'
+//!   outcomes.
 //!
-//! Every call has a deadline, every retry a bound in count and time. Dropping a future cancels what it waits for;
-//! commits and clean-ups, once begun, run on by themselves.
+//! The upper layers implement the trait:
+//! - `read` and `scan`: snapshot reads.
+//! - `lock` and `commit`: pessimistic locks and commits. `registry` tracks this node's transactions and their
+//!   locks.
+//! - `flush`: pipelined transactions, which are too large for a single commit.
+//! - `ingest`, `admin` (regions, key versions and range deletion) and `gc`. These three first resolve
+//!   leftover locks through `left_locks`.
+//!
+//! Every call has a deadline, and retries are bounded in count and time. Dropping a future cancels the call
+//! that it awaits, but a commit or cleanup that has started continues in the background.
 
 mod admin;
 mod backoff;

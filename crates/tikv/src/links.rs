@@ -1,4 +1,4 @@
-//! Stores, and the connections to them.
+//! Caches the connections to each TiKV store and tracks which stores are unreachable.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,18 +19,18 @@ use crate::channel::{Dialer, MAX_MESSAGE_BYTES};
 use crate::options::TikvOptions;
 use crate::pd::Pd;
 
-/// One store, as far as one talks to it.
+/// The address of one store and the connections to it.
 pub(crate) struct StoreLink {
     pub id: u64,
     pub address: String,
     channels: Vec<Channel>,
-    /// For import, which a store may serve elsewhere.
+    /// The connection for SST import, which a store may serve at a different address.
     import: Channel,
-    /// For the rows of background work, which statements are not to wait behind.
+    /// A separate connection for the bulk data of background work, so that statements do not queue behind it.
     background: Channel,
     background_import: Channel,
     next: AtomicUsize,
-    /// Back-pressure: requests beyond these wait.
+    /// Limits the concurrent requests to the store, for backpressure.
     pub room: Semaphore,
 }
 
@@ -60,7 +60,9 @@ impl StoreLink {
         self.channels[i].clone()
     }
 
-    /// `is_of_build`: no statement waits for it if a background thread asks. Locks and commits never are.
+    /// Returns a client for the store. Uses the background connection if `is_of_build` is set and the caller
+    /// is a background thread, since no statement then waits for the response. Lock and commit requests never
+    /// set `is_of_build`.
     pub(crate) fn tikv(&self, is_of_build: bool) -> TikvClient<Channel> {
         let channel = match is_of_build && background::entered() {
             true => self.background.clone(),
@@ -86,20 +88,21 @@ impl StoreLink {
     }
 }
 
-/// Does the store hold rows? (Column replicas take no part in anything of ours.)
+/// Returns whether the store is a TiKV row store that has not been removed. Ilmenite does not use TiFlash
+/// stores.
 pub(crate) fn is_row_store(store: &Store) -> bool {
     let tiflash =
         |l: &ilmenite_proto::metapb::StoreLabel| l.key == "engine" && l.value.starts_with("tiflash");
     store.state() != StoreState::Tombstone && !store.labels.iter().any(tiflash)
 }
 
-/// The stores that were asked for, by id.
+/// The connections to the stores used so far, by store ID.
 pub(crate) struct Links {
     pd: Arc<Pd>,
     dialer: Dialer,
     options: Arc<TikvOptions>,
     links: Mutex<HashMap<u64, Arc<StoreLink>>>,
-    /// Those that did not answer when they were to take files: since when, and when they were asked last.
+    /// The stores that did not respond to SST writes, with the times of their first and latest failure.
     missing: Mutex<HashMap<u64, (Instant, Instant)>>,
 }
 
@@ -133,7 +136,8 @@ impl Links {
             .clone())
     }
 
-    /// The store did not answer. Is it away by now? It may come back at another address.
+    /// Records that the store did not respond, and returns whether it has been failing for at least
+    /// `store_patience`. Also drops its connections, because it may come back at a different address.
     pub(crate) fn missed(&self, store_id: u64) -> bool {
         self.forget(store_id);
         let now = Instant::now();
@@ -147,7 +151,8 @@ impl Links {
         self.missing.lock().remove(&store_id);
     }
 
-    /// One of the stores that is away: it has not answered for longer than one waits for it. It is asked again as often.
+    /// Returns one of `stores` that is considered down because it has been failing for at least
+    /// `store_patience`. A store is omitted once its last failure is that old, so that it gets probed again.
     pub(crate) fn absent(&self, stores: impl Iterator<Item = u64>) -> Option<u64> {
         let missing = self.missing.lock();
         let patience = self.options.store_patience;
@@ -159,7 +164,7 @@ impl Links {
         stores.find(is_away)
     }
 
-    /// Its address is asked for anew when it is next needed.
+    /// Drops the store's connections, so that the next request fetches its address from PD again.
     pub(crate) fn forget(&self, store_id: u64) {
         self.links.lock().remove(&store_id);
     }

@@ -1,4 +1,4 @@
-//! Pessimistic locks: taking them (all or none), keeping them alive, giving them back.
+//! Pessimistic locks: all-or-nothing acquisition, heartbeats and release.
 
 mod attempt;
 
@@ -26,20 +26,23 @@ use crate::region::Batch;
 use crate::registry::{Held, Registry, TOO_OLD, Txn};
 use crate::resolve::{Met, ReadView};
 
-/// A store is asked to wait no longer than this in one request: then one looks whether the holder is alive.
+/// The maximum lock wait in a single request. After each wait, the client checks whether the lock holder is
+/// still alive.
 const LONGEST_WAIT: Duration = Duration::from_secs(3);
-/// A commit under way ends by itself; even NOWAIT waits for one this long.
+/// The time that even a NOWAIT request waits for a lock of a commit in progress, since such a lock is
+/// released soon.
 const COMMIT_WAIT: Duration = Duration::from_secs(3);
-/// Bytes of keys in one request.
+/// The maximum total size of the keys in one request.
 const BATCH_BYTES: usize = 64 << 10;
 
-/// What the engine's transactional calls work on.
+/// The state that transactional operations use: the cluster client and the registry of this node's
+/// transactions.
 pub(crate) struct Engine {
     pub cluster: Arc<Cluster>,
     pub registry: Arc<Registry>,
 }
 
-/// What of a `LockRequest` is the same for all of its keys.
+/// The parameters of a `LockRequest` that apply to all of its keys.
 #[derive(Clone, Copy)]
 struct Asked {
     for_update_ts: Timestamp,
@@ -49,9 +52,10 @@ struct Asked {
 
 enum Answer {
     Locked(Vec<Option<Bytes>>),
-    /// Held by others.
+    /// Other transactions hold these locks.
     Held(Vec<LockInfo>),
-    /// The holder rolled back while the request waited. TiKV never hands a lock to a waiter, so it must ask again.
+    /// The lock holder rolled back while the request waited. TiKV never hands a lock to a waiter, so the
+    /// request must be retried.
     Released(Bytes, Timestamp),
 }
 
@@ -83,7 +87,7 @@ fn answer(
     }
     let mut not_found = response.not_founds.into_iter();
     let values = response.values.into_iter().map(|value| {
-        // A store too old to tell sends an empty value for none.
+        // Older stores omit `not_founds` and send an empty value for a missing key.
         let missing = not_found.next().unwrap_or(value.is_empty());
         (!missing).then_some(value)
     });
@@ -98,12 +102,13 @@ impl Engine {
             keys,
             for_update_ts,
             wait,
-            // TiKV has but one kind of pessimistic lock.
+            // TiKV has only exclusive pessimistic locks.
             shared: _,
             keep_on_conflict,
         } = request;
         let txn = self.registry.begin(start_ts);
-        // A transaction makes one request at a time; the others' waiting counts as theirs.
+        // A transaction runs one request at a time. A request's wait for its turn counts toward its lock
+        // time.
         let _turn = txn.turn.lock().await;
         let (held, new): (Vec<Bytes>, Vec<Bytes>) = {
             let locks = txn.locks.lock();
@@ -141,7 +146,8 @@ impl Engine {
             .collect())
     }
 
-    /// Under a lock the newest version is the one it was taken on.
+    /// Reads the values of keys that the transaction has already locked. Their newest versions cannot have
+    /// changed since they were locked.
     async fn values_of_held(
         &self,
         txn: &Txn,
@@ -190,7 +196,7 @@ impl Engine {
             longest_wait: wait.min(LONGEST_WAIT),
             armed: true,
         };
-        // The primary's lock must stand before one that points to it.
+        // The primary lock must exist before any lock that points to it.
         let (before, after): (Vec<Bytes>, Vec<Bytes>) = if has_locks {
             (Vec::new(), new)
         } else {
@@ -212,7 +218,7 @@ impl Engine {
         };
         let outcome = async {
             waiting.take(before, values).await?;
-            // From here on others may be waited for.
+            // Start the heartbeat now, because locking the remaining keys may wait for other transactions.
             txn.locks.lock().primary = Some(chosen);
             self.start_heartbeat(txn);
             waiting.take(after, values).await
@@ -238,17 +244,19 @@ impl Engine {
         conflict.map_or(Ok(()), Err)
     }
 
-    /// Retries go on for as long as one would wait for the lock, besides their own bound.
+    /// Returns a retry budget of the usual retry time plus the lock wait timeout `wait`.
     fn backoff_for(&self, wait: Duration) -> Backoff {
         Backoff::new("lock", self.cluster.options.retry_time.saturating_add(wait))
     }
 
-    /// The time to live of a lock taken now, from the transaction's start.
+    /// Returns the TTL in milliseconds for a lock taken now. TiKV counts a TTL from the start of the
+    /// transaction.
     pub(crate) fn ttl_ms(&self, txn: &Txn) -> u64 {
         (txn.began.elapsed() + self.cluster.options.lock_ttl).as_millis() as u64
     }
 
-    /// Returns keys that are not the transaction's (any more), with bounded retries. What stays runs out.
+    /// Releases the store's pessimistic locks on keys that the transaction does not hold or no longer needs.
+    /// Retries are bounded, and any remaining locks expire through their TTL.
     pub(crate) async fn give_back(&self, txn: &Txn, for_update_ts: Timestamp, keys: Vec<Bytes>) {
         let mut backoff = self.cluster.backoff("giving back locks");
         let given = self
@@ -260,7 +268,7 @@ impl Engine {
         }
     }
 
-    /// `give_back` of those that a later request has not got meanwhile.
+    /// Like `give_back`, but skips the keys that a later request has locked in the meantime.
     async fn give_back_unheld(&self, txn: &Txn, for_update_ts: Timestamp, keys: &[Bytes]) {
         let _turn = txn.turn.lock().await;
         let unheld: Vec<Bytes> = {
@@ -275,10 +283,11 @@ impl Engine {
         }
     }
 
-    /// `Store::unlock`.
+    /// Implements `Store::unlock`.
     pub(crate) async fn unlock(&self, start_ts: Timestamp, keys: Option<&[Bytes]>) -> Result<()> {
         self.give_locks_back(start_ts, keys).await?;
-        // A commit in one phase needs no lock: only a record at its primary keeps it from coming late.
+        // A one-phase commit needs no lock, so only a rollback record at its primary key can stop a delayed
+        // request from committing.
         if let (None, Some(primary)) = (keys, self.registry.undecided(start_ts)) {
             self.cluster.decide(&primary, start_ts).await?;
             self.registry.decided(start_ts);
@@ -293,7 +302,7 @@ impl Engine {
         if txn.locks.lock().flushed.is_some() {
             return match keys {
                 None => self.give_up_flushed(&txn).await,
-                // Those it had were given back.
+                // The first flush already released the transaction's pessimistic locks.
                 Some(_) => Ok(()),
             };
         }
@@ -315,7 +324,8 @@ impl Engine {
                         .collect();
                     given.sort_unstable();
                     given.dedup();
-                    // The primary says of all others that their transaction is alive, so it goes last.
+                    // Release the primary lock last, because it shows that the transaction holding the other
+                    // locks is alive.
                     let goes =
                         |given: &Vec<Bytes>, k: &Bytes, h: &Held| h.ghost || given.binary_search(k).is_ok();
                     if locks.keys.iter().all(|(k, h)| goes(&given, k, h)) {
@@ -345,7 +355,7 @@ impl Engine {
                 .pessimistic_rollback(start_ts.0, for_update_ts.0, given.clone(), &mut backoff)
                 .await
         };
-        // Even when it failed: nobody keeps them alive any more.
+        // Forget the locks even if the rollback failed. Heartbeats no longer need to keep them alive.
         match keys {
             None => self.registry.end(start_ts),
             Some(_) => self.registry.release(&txn, &given),
@@ -353,7 +363,7 @@ impl Engine {
         result
     }
 
-    /// Signs of life, until the transaction ends, is too old, or the store says that its locks are gone.
+    /// Starts sending heartbeats until the transaction ends, exceeds its maximum age, or loses its locks.
     pub(crate) fn start_heartbeat(self: &Arc<Self>, txn: &Arc<Txn>) {
         let token = {
             let mut locks = txn.locks.lock();
@@ -384,13 +394,14 @@ impl Engine {
             match self.heartbeat(txn).await {
                 Ok(()) => {}
                 Err(Error::LocksLost(_)) => return,
-                // The store may come back before the lock runs out.
+                // Keep trying, because the store may recover before the lock expires.
                 Err(e) => tracing::debug!(error = %e, start_ts = %txn.start_ts, "no sign of life"),
             }
         }
     }
 
-    /// Keeps the transaction's locks for a while longer. `LocksLost`: it has none any more.
+    /// Extends the TTL of the transaction's primary lock. Fails with `LocksLost` if that lock no longer
+    /// exists.
     pub(crate) async fn heartbeat(&self, txn: &Txn) -> Result<()> {
         let Some(primary) = txn.locks.lock().primary.clone() else {
             return Ok(());
@@ -413,21 +424,23 @@ impl Engine {
     }
 }
 
-/// One request for locks under way.
+/// The state of a lock request in progress, including its deadlines and retry budget.
 struct Waiting<'e> {
     engine: &'e Arc<Engine>,
     txn: &'e Txn,
     primary: Bytes,
-    /// A later one than asked for after a conflict.
+    /// The timestamp at which keys are locked. After a write conflict, it advances past the requested
+    /// timestamp.
     for_update_ts: &'e mut Timestamp,
     keep_on_conflict: bool,
-    /// The first that was met: the locks are taken all the same.
+    /// The first write conflict encountered. With `keep_on_conflict`, the locks are still acquired and the
+    /// conflict is reported afterwards.
     conflict: Option<Error>,
     no_wait: bool,
-    /// `None`: so far away that it does not matter.
+    /// The lock wait deadline, or `None` if it is too far in the future to represent.
     deadline: Option<Instant>,
     commit_deadline: Instant,
-    /// The transaction's first lock: it cannot be part of a deadlock.
+    /// Whether this is the transaction's first lock, which cannot be part of a deadlock.
     first: bool,
     backoff: Backoff,
 }
@@ -456,7 +469,7 @@ impl Waiting<'_> {
             lock_ttl: self.engine.ttl_ms(self.txn),
             for_update_ts: self.for_update_ts.0,
             is_first_lock: self.first,
-            // 0 would be the store's default.
+            // Send -1 for no wait, because 0 selects the store's default timeout.
             wait_timeout: match wait.as_millis() as i64 {
                 0 => -1,
                 ms => ms,
@@ -468,7 +481,7 @@ impl Waiting<'_> {
         (request, self.engine.cluster.options.call_timeout + wait)
     }
 
-    /// Locks all of `keys`, several regions at a time. On an error some may be locked.
+    /// Locks all of `keys`, in several regions concurrently. After an error, some of the keys may be locked.
     async fn take(
         &mut self,
         keys: Vec<Bytes>,
@@ -515,7 +528,8 @@ impl Waiting<'_> {
                     Err(conflict @ Error::WriteConflict { .. }) if self.keep_on_conflict => {
                         let mut keys = batch.items;
                         self.overtaken(conflict, keys.len()).await?;
-                        // All or none of a request's keys are locked: of fewer it is less likely that one has changed again.
+                        // A request locks all of its keys or none. Split the batch, because a smaller batch
+                        // is less likely to conflict again.
                         let half = keys.split_off(keys.len().div_ceil(2));
                         for keys in [keys, half] {
                             let batches = cluster
@@ -538,7 +552,8 @@ impl Waiting<'_> {
         }
     }
 
-    /// One of so many keys has changed since: from now on they are locked as they are.
+    /// Handles a write conflict in a batch of `keys` keys: records the conflict and takes a new
+    /// `for_update_ts`, so that the retry locks the latest versions.
     async fn overtaken(&mut self, conflict: Error, keys: usize) -> Result<()> {
         if keys == 1 && self.conflict.is_some() {
             self.backoff
@@ -550,7 +565,8 @@ impl Waiting<'_> {
         Ok(())
     }
 
-    /// Another transaction's lock is still there after the store waited.
+    /// Handles another transaction's lock that outlasted the store's wait: resolves it, backs off, or fails
+    /// with a timeout or NOWAIT error.
     async fn meet(&mut self, lock: &LockInfo) -> Result<()> {
         let Met::Alive {
             start_ts,

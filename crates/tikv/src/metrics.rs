@@ -1,26 +1,28 @@
-//! What the engine counts, in the default Prometheus registry under `ilmenite_tikv_…`.
+//! The engine's metrics, registered in the default Prometheus registry with the prefix `ilmenite_tikv_`.
 
 use std::sync::LazyLock;
 
 use ilmenite_base::metrics::*;
 
 pub(crate) struct Metrics {
-    /// Calls made, by `method` and `outcome`: ok, region_error, failed.
+    /// The number of gRPC calls, by `method` and `outcome` (`ok`, `region_error` or `failed`).
     pub requests: IntCounterVec,
     pub request_seconds: HistogramVec,
-    /// Retries, by `reason`: the region error's name, unreachable, lock, …
+    /// The number of retries, by `reason`, such as the name of a region error, `unreachable` or `lock`.
     pub retries: IntCounterVec,
     pub region_lookups: IntCounter,
-    /// Timestamps asked for in one request.
+    /// The number of timestamp requests batched into one call to PD.
     pub tso_batch_size: Histogram,
-    /// Commits acknowledged, by `kind`: one_phase, two_phase, flushed.
+    /// The number of acknowledged commits, by `kind` (`one_phase`, `two_phase` or `flushed`).
     pub commits: IntCounterVec,
-    /// Commits and locks refused, by `kind`: write_conflict, key_exists, precondition, too_late, locks_lost.
+    /// The number of rejected commits and lock requests, by `kind` (`write_conflict`, `key_exists`,
+    /// `precondition`, `too_late` or `locks_lost`).
     pub conflicts: IntCounterVec,
     pub lock_wait_seconds: Histogram,
     pub lock_timeouts: IntCounter,
     pub deadlocks: IntCounter,
-    /// Locks of other transactions met, by what became of them: committed, rolled_back, alive.
+    /// The number of other transactions' locks encountered, by the owner's status (`committed`, `rolled_back`
+    /// or `alive`).
     pub locks_met: IntCounterVec,
     pub ingest_entries: IntCounter,
     pub ingest_bytes: IntCounter,

@@ -1,4 +1,4 @@
-//! Settings of the engine, and the URL that names a cluster.
+//! The engine's options, and the parser for `tikv://` cluster URLs.
 
 use std::time::Duration;
 
@@ -7,45 +7,52 @@ use ilmenite_tls::PemFiles;
 
 #[derive(Debug, Clone)]
 pub struct TikvOptions {
-    /// For TLS to PD and stores: whom to trust, and what to show them.
+    /// The CA certificate and client identity for TLS connections to PD and the stores.
     pub tls: Option<PemFiles>,
-    /// The resource group of the cluster whose share builds take; empty: `default`.
+    /// The TiKV resource group that index builds are charged to. An empty name means `default`.
     pub build_resource_group: String,
-    /// How long `connect` tries to reach a PD.
+    /// The time for which `connect` keeps trying to reach PD.
     pub connect_timeout: Duration,
-    /// Deadline of one call that reads or writes a few rows.
+    /// The timeout of a single call that reads or writes a few rows.
     pub call_timeout: Duration,
-    /// How long one operation goes on retrying before it is `Unavailable`. It must outlast a Raft election, which takes up to
-    /// 20 seconds with TiKV's defaults.
+    /// The time for which an operation retries before it fails with `Unavailable`. It must outlast a Raft
+    /// election, which takes up to 20 seconds with TiKV's defaults.
     pub retry_time: Duration,
-    /// A lock outlives its node's last sign of life by this.
+    /// The time for which a lock stays valid after its node's last heartbeat.
     pub lock_ttl: Duration,
-    /// How often signs of life are given.
+    /// The interval between transaction heartbeats.
     pub heartbeat_interval: Duration,
-    /// Requests to one store at the same time; those beyond wait here.
+    /// The maximum number of concurrent requests to one store. Further requests wait in the client.
     pub requests_per_store: usize,
-    /// Connections to one store.
+    /// The number of connections to each store.
     pub channels_per_store: usize,
-    /// Regions that one operation asks at the same time.
+    /// The maximum number of concurrent region requests per operation.
     pub concurrency: usize,
-    /// Keys and values of one transaction.
+    /// The maximum total size of the keys and values in one commit.
     pub max_transaction_bytes: usize,
-    /// Memory for the locks of one transaction, and of all of this node's.
+    /// The memory limit for the locks of one transaction. `max_lock_bytes` limits the locks of all
+    /// transactions on this node.
     pub max_transaction_lock_bytes: usize,
     pub max_lock_bytes: usize,
-    /// A transaction older than this is given up: its locks run out, and it no longer holds back garbage collection.
+    /// The maximum age of a transaction. An older transaction is aborted: its locks expire, and it no longer
+    /// blocks garbage collection.
     pub max_transaction_age: Duration,
-    /// Does this node take its turn in moving the safe point? Off where something else does it.
+    /// Whether this node takes part in advancing the GC safe point. Disable it if another component runs
+    /// garbage collection.
     pub gc: bool,
-    /// How long old versions stay readable. It is also the time between two rounds of garbage collection.
+    /// The time for which old versions stay readable. It is also the time between two garbage collection
+    /// rounds.
     pub gc_life_time: Duration,
-    /// How often this node renews what it holds and looks whether a round of garbage collection is due.
+    /// The interval at which this node renews its service safe point and checks whether a garbage collection
+    /// round is due.
     pub gc_interval: Duration,
-    /// Pairs of an ingest are collected up to so many bytes before they are sent; twice that much is held at most.
+    /// The number of bytes that an ingest buffers before sending them. An ingest holds at most twice this
+    /// amount in memory.
     pub ingest_job_bytes: usize,
-    /// How long an ingest waits for a store that does not answer, before it goes on without.
+    /// The time that an ingest waits for an unresponsive store before it falls back to writing through the
+    /// Raft log.
     pub store_patience: Duration,
-    /// An ingest splits a region into which it has put more than this.
+    /// The number of bytes that an ingest writes to one region before splitting it.
     pub ingest_region_bytes: usize,
 }
 
@@ -78,7 +85,7 @@ impl Default for TikvOptions {
 
 const SCHEME: &str = "tikv://";
 
-/// `tikv://HOST:PORT[,HOST:PORT…]`: the PDs' addresses.
+/// Parses `tikv://HOST:PORT[,HOST:PORT…]` into a list of PD addresses.
 pub(crate) fn parse_url(url: &str) -> Result<Vec<String>> {
     let bad = |why: String| Error::Invalid(format!("store URL {url:?}: {why}"));
     let Some(rest) = url.strip_prefix(SCHEME) else {

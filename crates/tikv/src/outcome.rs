@@ -1,21 +1,21 @@
-//! How transactions ended whose locks were met.
+//! A cache of the outcomes of transactions whose locks this node encountered.
 
 use std::collections::{HashMap, VecDeque};
 
 use ilmenite_store::Timestamp;
 use parking_lot::Mutex;
 
-/// Outcomes remembered.
+/// The maximum number of cached outcomes.
 const MAX_OUTCOMES: usize = 4096;
 
-/// How a transaction ended. Never changes.
+/// The final outcome of a transaction, which never changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Committed(Timestamp),
     RolledBack,
 }
 
-/// Outcomes of transactions by start timestamp, the last few thousand.
+/// The most recent `MAX_OUTCOMES` transaction outcomes, by start timestamp.
 #[derive(Default)]
 pub(crate) struct Outcomes {
     known: Mutex<(HashMap<u64, Outcome>, VecDeque<u64>)>,

@@ -1,6 +1,7 @@
-//! What to do when a request to a region is refused or gets no answer: one reaction to each kind of region error.
+//! The retry policy for failed region requests. It maps each region error or transport failure to a cache
+//! update and to a backoff or final error.
 //!
-//! `plan` decides and has no effect; `cluster` carries the decision out.
+//! `plan` makes the decision and has no side effects. `cluster` applies it.
 
 use std::time::Duration;
 
@@ -13,22 +14,23 @@ use crate::backoff::Pause;
 use crate::channel::text;
 use crate::key::MAX_ENTRY_BYTES;
 
-/// Why a request to a region came to nothing.
+/// The reason why a request to a region failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// The store refused it.
+    /// The store rejected the request with a region error.
     Region(Box<errorpb::Error>),
-    /// No answer, or a failed call: it may have been carried out.
+    /// The call failed or timed out, and the request may have been executed.
     Call(Status),
-    /// The store could not even be asked.
+    /// The request was never sent to the store.
     NotSent(Error),
-    /// Not of the leader's store, but of another on which the region has a peer.
+    /// A failure on the store of a specific peer, which need not be the region's leader.
     Peer { store_id: u64, failure: Box<Failure> },
 }
 
 impl Failure {
-    /// Classifies a failed call of the import service. TiKV reports its refusals as the gRPC status UNKNOWN with the
-    /// error's name in the message. A transport failure has the same code, but also has a source.
+    /// Classifies a failed call to the import service. TiKV reports a rejection as the gRPC status UNKNOWN
+    /// with the error's name in the message. A transport failure has the same code, but also has a source
+    /// error.
     pub(crate) fn of_import(status: Status, store_id: u64) -> Failure {
         if status.code() != Code::Unknown || std::error::Error::source(&status).is_some() {
             return Failure::Call(status);
@@ -46,7 +48,7 @@ impl Failure {
         Failure::Region(Box::new(errorpb::Error { message, ..error }))
     }
 
-    /// May the request have been carried out?
+    /// Returns whether the request may have been executed despite the failure.
     pub(crate) fn outcome_unknown(&self) -> bool {
         match self {
             Failure::Region(e) => e.undetermined_result.is_some(),
@@ -56,7 +58,7 @@ impl Failure {
         }
     }
 
-    /// The store it is of, where `leader` is that of the region's leader.
+    /// Returns the ID of the store that failed. `leader` is the store ID of the region's leader.
     pub(crate) fn store(&self, leader: u64) -> u64 {
         match self {
             Failure::Peer { store_id, .. } => *store_id,
@@ -64,7 +66,8 @@ impl Failure {
         }
     }
 
-    /// The store that could not be reached, if it is not the leader's: another leader will not help.
+    /// Returns the ID of the unreachable store if it holds a follower. Finding a new leader does not fix such
+    /// a failure.
     pub(crate) fn unreachable_follower(&self, leader: u64) -> Option<u64> {
         match self {
             Failure::Peer { store_id, failure } if *store_id != leader => {
@@ -75,7 +78,7 @@ impl Failure {
         }
     }
 
-    /// Was the request too large for one entry of the region's log?
+    /// Returns the entry size if the request was too large for one Raft log entry.
     pub(crate) fn too_large(&self) -> Option<u64> {
         match self {
             Failure::Region(e) => e.raft_entry_too_large.as_ref().map(|e| e.entry_size),
@@ -83,7 +86,7 @@ impl Failure {
         }
     }
 
-    /// Was the answer larger than messages may be?
+    /// Returns whether the response exceeded the maximum message size.
     pub(crate) fn answer_too_large(&self) -> bool {
         matches!(self, Failure::Call(s) if matches!(s.code(), Code::OutOfRange | Code::ResourceExhausted))
     }
@@ -103,31 +106,31 @@ impl Failure {
     }
 }
 
-/// What becomes of the cached region.
+/// The update to apply to the cached region after a failure.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Cached {
     Keep,
-    /// Ask PD.
+    /// Evict the region, so that the next request fetches it from PD.
     Forget,
-    /// Go by what the store said.
+    /// Use the leader that the store reported. `Current` likewise uses the regions that the store reported.
     Leader(Peer),
     Current(Vec<metapb::Region>),
 }
 
 #[derive(Debug, Clone)]
 pub(crate) enum Next {
-    /// Try again, after a wait.
+    /// Retry after a backoff of kind `pause`, extended by `least`.
     Retry { pause: Pause, least: Duration },
-    /// Nothing to be gained by trying again.
+    /// Fail with this error, because a retry cannot succeed.
     Fail(Error),
 }
 
 #[derive(Debug, Clone)]
 pub(crate) struct Reaction {
-    /// For the metric.
+    /// The label for the retry metric.
     pub reason: &'static str,
     pub cached: Cached,
-    /// The store's address is to be asked for anew.
+    /// Whether to drop the store's connections and fetch its address from PD again.
     pub forget_store: bool,
     pub next: Next,
 }
@@ -153,7 +156,7 @@ fn fail(reason: &'static str, error: Error) -> Reaction {
     }
 }
 
-/// The longest a store may ask us to leave it alone.
+/// The upper limit on the backoff that a busy store can request.
 const LONGEST_BUSY: Duration = Duration::from_secs(5);
 
 pub(crate) fn plan(failure: &Failure, store_id: u64) -> Reaction {
@@ -168,7 +171,7 @@ pub(crate) fn plan(failure: &Failure, store_id: u64) -> Reaction {
         ),
         Failure::Peer { store_id, failure } => plan(failure, *store_id),
         Failure::Call(_) | Failure::NotSent(_) => Reaction {
-            // The leader may be elsewhere by now, and the store may come back under another address.
+            // The leader may have moved, and the store may come back at a different address.
             forget_store: true,
             ..retry("unreachable", Cached::Forget, Pause::Network)
         },
@@ -179,7 +182,7 @@ fn plan_region(e: &errorpb::Error) -> Reaction {
     if let Some(not_leader) = &e.not_leader {
         return match &not_leader.leader {
             Some(leader) if leader.id != 0 => retry("not_leader", Cached::Leader(*leader), Pause::Region),
-            // An election is under way.
+            // A leader election is in progress.
             _ => retry("not_leader", Cached::Forget, Pause::Settle),
         };
     }
@@ -218,7 +221,7 @@ fn plan_region(e: &errorpb::Error) -> Reaction {
         );
     }
     if e.store_not_match.is_some() {
-        // Another store answers at that address.
+        // A different store is listening at that address.
         return Reaction {
             forget_store: true,
             ..retry("store_not_match", Cached::Forget, Pause::Region)
@@ -237,14 +240,14 @@ fn plan_region(e: &errorpb::Error) -> Reaction {
     } else if e.bucket_version_not_match.is_some() {
         retry("bucket_version_not_match", Cached::Keep, Pause::Region)
     } else if e.stale_command.is_some() {
-        // It went by in a change of leaders, and was not carried out.
+        // The request was dropped during a leader change and was not executed.
         retry("stale_command", Cached::Keep, Pause::Region)
     } else if e.max_timestamp_not_synced.is_some() {
         settle("max_timestamp_not_synced")
     } else if e.read_index_not_ready.is_some() {
         settle("read_index_not_ready")
     } else if e.proposal_in_merging_mode.is_some() {
-        // Its keys will be another region's.
+        // The region is being merged, so its keys will belong to another region.
         retry("proposal_in_merging_mode", Cached::Forget, Pause::Settle)
     } else if e.data_is_not_ready.is_some() {
         settle("data_is_not_ready")
@@ -253,7 +256,8 @@ fn plan_region(e: &errorpb::Error) -> Reaction {
     } else if e.recovery_in_progress.is_some() {
         retry("recovery_in_progress", Cached::Forget, Pause::Busy)
     } else if e.flashback_in_progress.is_some() || e.flashback_not_prepared.is_some() {
-        // It takes as long as it takes, and undoes what one would have waited to do.
+        // Do not retry, because a flashback can take arbitrarily long and reverts the data that the request
+        // was based on.
         fail(
             "flashback_in_progress",
             Error::Unavailable(format!("the region is being taken back in time: {}", e.message)),
@@ -265,7 +269,7 @@ fn plan_region(e: &errorpb::Error) -> Reaction {
     }
 }
 
-/// A region error in words, without the regions it carries.
+/// Describes a region error in text, omitting the region metadata that it carries.
 fn describe(e: &errorpb::Error) -> String {
     let reason = plan_region(e).reason;
     let detail = match (&e.server_is_busy, e.message.is_empty()) {
@@ -288,7 +292,7 @@ mod tests {
         }
     }
 
-    /// The store that is away is the one that is named, and whose address is asked for anew.
+    /// The error must name the unreachable follower's store, and that store's address must be fetched again.
     #[test]
     fn what_fails_on_a_follower_is_not_said_of_the_leader() {
         let away = Failure::Peer {
@@ -315,8 +319,8 @@ mod tests {
         plan(&Failure::Region(Box::new(e)), 1)
     }
 
-    /// Each kind of region error, with what becomes of the cache, whether the store's address is asked for anew, and how
-    /// one waits (`None`: it fails).
+    /// Each case lists a region error, the expected cache update, whether the store's address is fetched
+    /// again, and the backoff kind (`None` if the request fails).
     #[test]
     fn each_region_error_has_its_reaction() {
         use Pause::*;

@@ -1,4 +1,4 @@
-//! Reads of single keys at a timestamp.
+//! Point reads and batch reads at a timestamp.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use crate::cluster::Cluster;
 use crate::key_error::to_error;
 use crate::resolve::ReadView;
 
-/// Bytes of keys in one request. Their values are counted as this much each beforehand; an answer may take up to
-/// `channel::MAX_MESSAGE_BYTES`.
+/// The maximum total size of the keys in one request. Value sizes are unknown in advance; the response may be
+/// as large as `channel::MAX_MESSAGE_BYTES`.
 const BATCH_BYTES: usize = 128 << 10;
 
 impl ReadView {
@@ -56,7 +56,7 @@ impl Cluster {
         }
     }
 
-    /// In the order of `keys`.
+    /// Reads `keys` at `ts` and returns their values in the same order.
     pub(crate) async fn batch_get(
         self: &Arc<Self>,
         keys: &[Bytes],

@@ -1,4 +1,5 @@
-//! Where each key lives: a cache of PD's regions, corrected by what the stores answer.
+//! The region cache, which maps keys to regions. It is filled from PD and corrected by the stores' region
+//! errors.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
@@ -15,7 +16,7 @@ use crate::key;
 use crate::pd::{Pd, PdRegion};
 use crate::request::OF_STATEMENTS;
 
-/// A region as it was when we last heard of it. Bounds are raw keys; an empty end: to the last key.
+/// The last known state of a region. The bounds are raw keys, and an empty end means unbounded.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Region {
     pub id: u64,
@@ -27,7 +28,8 @@ pub(crate) struct Region {
 }
 
 impl Region {
-    /// `None`: without a leader one cannot do anything with it.
+    /// Builds a region from its metadata. Returns `None` if the leader or epoch is missing, because requests
+    /// need both.
     fn new(meta: metapb::Region, leader: Option<Peer>) -> Option<Self> {
         Some(Region {
             id: meta.id,
@@ -43,7 +45,7 @@ impl Region {
         key >= &self.start[..] && (self.end.is_empty() || key < &self.end[..])
     }
 
-    /// The stores that have its rows, without the leader's.
+    /// Returns the store IDs of the region's followers, excluding witnesses, which hold no data.
     pub(crate) fn followers(&self) -> impl Iterator<Item = u64> + '_ {
         let leader = self.leader.store_id;
         let peers = self.peers.iter().filter(|peer| !peer.is_witness);
@@ -76,7 +78,7 @@ impl Map {
         region.contains(key).then_some(region)
     }
 
-    /// The region that holds the keys just below `end`.
+    /// Returns the cached region that contains the keys just below `end`.
     fn before(&self, end: &[u8]) -> Option<&Arc<Region>> {
         let below = if end.is_empty() {
             Bound::Unbounded
@@ -99,7 +101,8 @@ impl Map {
         }
     }
 
-    /// Unless something newer is known of any part of it, which is PD being late.
+    /// Inserts the region and evicts the regions that it overlaps. Does nothing if the cache has a newer
+    /// epoch for any part of the range, which happens when PD's information is stale.
     fn insert(&mut self, region: Arc<Region>) {
         let known = self.start_of.get(&region.id);
         if let Some(known) = known.and_then(|start| self.by_start.get(start))
@@ -149,7 +152,7 @@ impl RegionCache {
         }
     }
 
-    /// The region that holds `key`.
+    /// Returns the region that contains `key`, fetching it from PD on a cache miss.
     pub(crate) async fn locate(&self, key: &[u8], backoff: &mut Backoff) -> Result<Arc<Region>> {
         loop {
             if let Some(region) = self.map.read().at(key) {
@@ -165,7 +168,7 @@ impl RegionCache {
         }
     }
 
-    /// The region that holds the keys just below `end`; empty: the last one.
+    /// Returns the region that contains the keys just below `end`, or the last region if `end` is empty.
     pub(crate) async fn locate_before(&self, end: &[u8], backoff: &mut Backoff) -> Result<Arc<Region>> {
         loop {
             if let Some(region) = self.map.read().before(end) {
@@ -202,7 +205,8 @@ impl RegionCache {
         Some(region)
     }
 
-    /// What a store told with `EpochNotMatch`. The leader stays where it was, if there is still a peer.
+    /// Caches the regions that a store reported, for example in `EpochNotMatch`. Each region's leader is
+    /// assumed to be on `leader_store` if the region has a peer there.
     pub(crate) fn learn_current(&self, regions: Vec<metapb::Region>, leader_store: u64) {
         let mut map = self.map.write();
         for meta in regions {
@@ -214,7 +218,7 @@ impl RegionCache {
         }
     }
 
-    /// `region` is led by `leader` now.
+    /// Records `leader` as the new leader of `region`.
     pub(crate) fn set_leader(&self, region: &Region, leader: Peer) {
         let mut map = self.map.write();
         let known = map.start_of.get(&region.id).cloned();
@@ -228,7 +232,8 @@ impl RegionCache {
         }
     }
 
-    /// Asks PD the next time, unless something newer than `region` is known already.
+    /// Evicts `region` so that the next lookup goes to PD, unless the cache already holds a different epoch
+    /// of it.
     pub(crate) fn forget(&self, region: &Region) {
         let mut map = self.map.write();
         let start = map.start_of.get(&region.id);
@@ -238,7 +243,8 @@ impl RegionCache {
         }
     }
 
-    /// The regions from `start` to `end` as PD knows them now: contiguous, at least one. Also remembers them.
+    /// Fetches the regions from `start` to `end` from PD and caches them. The result is contiguous and not
+    /// empty.
     pub(crate) async fn scan(
         &self,
         start: &[u8],
@@ -255,7 +261,8 @@ impl RegionCache {
                     .await?;
                 let mut came_on = false;
                 for found in page {
-                    // A region that has no leader now is as good for planning; the next request waits for one.
+                    // A region without a leader is still usable for planning. The next request to it waits
+                    // for a leader.
                     let leader = found.leader.or(found.meta.peers.first().cloned());
                     let Some(region) = Region::new(found.meta, leader) else {
                         continue;
@@ -266,7 +273,7 @@ impl RegionCache {
                         region.start == next
                     };
                     if !fits {
-                        // A hole, or two answers of different times.
+                        // The regions have a gap, or two pages reflect different points in time.
                         break;
                     }
                     came_on = true;
@@ -286,8 +293,8 @@ impl RegionCache {
         }
     }
 
-    /// Sorts `items` into batches by region, of about `batch_bytes` at most each, in key order. `of` tells an item's key
-    /// and bytes.
+    /// Sorts `items` by key and groups them into per-region batches of at most about `batch_bytes` each. `of`
+    /// returns an item's key and its size in bytes.
     pub(crate) async fn group<T>(
         &self,
         mut items: Vec<T>,
@@ -322,7 +329,7 @@ impl RegionCache {
     }
 }
 
-/// Items whose keys lie in one region.
+/// Items whose keys all belong to one region.
 pub(crate) struct Batch<T> {
     pub region: Arc<Region>,
     pub items: Vec<T>,
@@ -357,7 +364,7 @@ mod tests {
         let mut map = Map::default();
         map.insert(region(1, "", "", 1));
         assert_eq!(map.at(b"m").unwrap().id, 1);
-        // Split at m: the upper half keeps the id.
+        // Split at `m`. The upper half keeps the region ID.
         map.insert(region(2, "", "m", 2));
         assert!(
             map.at(b"z").is_none(),
@@ -367,10 +374,10 @@ mod tests {
         assert_eq!(ids(&map), [2, 1]);
         assert_eq!(map.at(b"a").unwrap().id, 2);
         assert_eq!(map.at(b"m").unwrap().id, 1);
-        // An old answer changes nothing.
+        // A stale region does not change the cache.
         map.insert(region(1, "", "", 1));
         assert_eq!(ids(&map), [2, 1]);
-        // Merged into 2.
+        // Region 1 is merged into region 2.
         map.insert(region(2, "", "", 3));
         assert_eq!(ids(&map), [2]);
         map.insert(region(1, "m", "", 2));

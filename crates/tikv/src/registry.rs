@@ -1,5 +1,5 @@
-//! What this node's transactions hold: their pessimistic locks, the primary among them, and that they are alive at all,
-//! which holds back garbage collection.
+//! Tracks this node's active transactions with their pessimistic locks and primary keys. The oldest active
+//! transaction or ingest limits garbage collection.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -14,36 +14,38 @@ use tokio_util::sync::CancellationToken;
 
 use crate::flush::Flushed;
 
-/// What a lock takes besides the bytes of its key, about.
+/// The approximate memory used per lock in addition to its key.
 const LOCK_OVERHEAD_BYTES: usize = 160;
 
-/// How old a transaction may become that writes before it commits, as in TiDB.
+/// The maximum age of a pipelined transaction, as in TiDB.
 const LONGEST_FLUSHED: Duration = Duration::from_secs(24 * 3600);
 
-/// Why a transaction lost its locks.
+/// The reason reported when a transaction loses its locks because it exceeded the maximum age.
 pub(crate) const TOO_OLD: &str = "the transaction is too old";
 
-/// A lock of a transaction.
+/// A pessimistic lock that a transaction holds.
 #[derive(Debug, Clone)]
 pub(crate) struct Held {
     pub for_update_ts: Timestamp,
-    /// Had the key a value when it was locked? It cannot change while the lock is held.
+    /// Whether the key had a value when it was locked. This cannot change while the lock is held.
     pub exists: bool,
-    /// Given back by the transaction, but kept in the store because it is the primary of others.
+    /// Set if the transaction released the lock, but the lock stays in the store because it is the primary
+    /// for other locks.
     pub ghost: bool,
 }
 
 #[derive(Default)]
 pub(crate) struct Locks {
-    /// Every lock points to it: whoever meets one asks there whether the transaction is alive.
+    /// The primary key. Every lock points to it, and other transactions check it to learn whether this
+    /// transaction is alive.
     pub primary: Option<Bytes>,
     pub keys: HashMap<Bytes, Held, RandomState>,
     bytes: usize,
-    /// Why the locks can no longer be relied on.
+    /// The reason why the transaction's locks are no longer valid, if they were lost.
     pub lost: Option<String>,
-    /// Ends the signs of life.
+    /// The token that stops the heartbeat task.
     pub heartbeat: Option<CancellationToken>,
-    /// What it has written in the store already.
+    /// The flush state, set once the transaction has flushed writes to the store.
     pub flushed: Option<Flushed>,
 }
 
@@ -65,13 +67,13 @@ pub(crate) struct Txn {
     pub start_ts: Timestamp,
     pub began: Instant,
     pub locks: Mutex<Locks>,
-    /// Requests for locks and their return, and the commit, come one at a time.
+    /// Serializes the transaction's lock requests, unlock requests and commit.
     pub turn: tokio::sync::Mutex<()>,
-    /// Nobody waits any more for its commit to end.
+    /// Set when no caller is waiting for the commit any longer.
     abandoned: AtomicBool,
 }
 
-/// Somebody waits for a commit.
+/// A guard held while a caller waits for a commit. Dropping it marks the commit as abandoned.
 pub(crate) struct Waiting(Arc<Txn>);
 
 impl Drop for Waiting {
@@ -86,7 +88,8 @@ impl Txn {
         Waiting(self.clone())
     }
 
-    /// Whose commit nobody waits for is not tried again: who looks what became of it must not see it come later.
+    /// Fails if the caller has stopped waiting for the commit. An abandoned commit is not retried, so that it
+    /// cannot take effect after a client has checked its outcome.
     pub(crate) fn check_not_abandoned(&self) -> Result<()> {
         match self.abandoned.load(Ordering::Relaxed) {
             true => Err(Error::Unavailable("nobody waits for the commit any more".into())),
@@ -94,7 +97,8 @@ impl Txn {
         }
     }
 
-    /// After a request for the first locks that failed.
+    /// Clears the primary key and stops the heartbeat if the transaction has no locks or flushed writes, for
+    /// example after its first lock request failed.
     pub(crate) fn forget_primary_without_locks(&self) {
         let mut locks = self.locks.lock();
         if locks.keys.is_empty() && locks.flushed.is_none() {
@@ -105,7 +109,8 @@ impl Txn {
         }
     }
 
-    /// Is it older than transactions may become?
+    /// Returns whether the transaction is older than `age`. A pipelined transaction is allowed at least
+    /// `LONGEST_FLUSHED`.
     pub(crate) fn is_older_than(&self, age: Duration) -> bool {
         let large = self.locks.lock().flushed.is_some();
         self.began.elapsed() > if large { age.max(LONGEST_FLUSHED) } else { age }
@@ -118,10 +123,11 @@ impl Txn {
     }
 }
 
-/// All transactions of this node that began and have not ended, and the timestamps of ingests under way.
+/// All active transactions of this node, and the timestamps of running ingests.
 pub(crate) struct Registry {
     txns: Mutex<BTreeMap<Timestamp, Arc<Txn>>>,
-    /// Those whose commit may still be under way though it was given up: the primary, and since when.
+    /// The transactions whose commit has an unknown outcome and may still take effect, each with its primary
+    /// key and the time it was recorded.
     undecided: Mutex<BTreeMap<Timestamp, (Bytes, Instant)>>,
     ingests: Mutex<BTreeMap<u64, Timestamp>>,
     bytes: AtomicUsize,
@@ -145,7 +151,8 @@ impl Registry {
         self.txns.lock().get(&start_ts).cloned()
     }
 
-    /// Also for one that was begun elsewhere.
+    /// Returns the transaction, registering it first if necessary. This also works for a transaction that
+    /// started elsewhere.
     pub(crate) fn begin(&self, start_ts: Timestamp) -> Arc<Txn> {
         let mut txns = self.txns.lock();
         let txn = txns.entry(start_ts).or_insert_with(|| {
@@ -160,7 +167,8 @@ impl Registry {
         txn.clone()
     }
 
-    /// Forgets it. Whatever locks it had must have been dealt with.
+    /// Removes the transaction from the registry. The caller must already have committed or released its
+    /// locks.
     pub(crate) fn end(&self, start_ts: Timestamp) {
         let Some(txn) = self.txns.lock().remove(&start_ts) else {
             return;
@@ -170,12 +178,13 @@ impl Registry {
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Nobody could be asked what became of its commit. That is remembered beyond `end`.
+    /// Records that the outcome of the transaction's commit could not be determined. The record outlives
+    /// `end`.
     pub(crate) fn leave_undecided(&self, start_ts: Timestamp, primary: Bytes) {
         self.undecided.lock().insert(start_ts, (primary, Instant::now()));
     }
 
-    /// The primary of such a transaction.
+    /// Returns the primary key of the transaction if the outcome of its commit is unknown.
     pub(crate) fn undecided(&self, start_ts: Timestamp) -> Option<Bytes> {
         let undecided = self.undecided.lock();
         undecided.get(&start_ts).map(|(primary, _)| primary.clone())
@@ -185,8 +194,8 @@ impl Registry {
         self.undecided.lock().remove(&start_ts);
     }
 
-    /// Gives up transactions that are older than transactions may become. They stay known until their owners end them: what
-    /// was locked or written for one may be gone, so it must not commit the rest.
+    /// Aborts the transactions that exceed the maximum age. They stay registered until their owners end them,
+    /// because their locks and writes may be gone and they must not commit partially.
     pub(crate) fn give_up_older_than(&self, age: Duration) {
         self.undecided
             .lock()
@@ -199,7 +208,8 @@ impl Registry {
         }
     }
 
-    /// The oldest timestamp that somebody here may still read at. `age`: see `give_up_older_than`.
+    /// Returns the oldest timestamp that a transaction or ingest on this node may still read at. Transactions
+    /// older than `age` are ignored; see `give_up_older_than`.
     pub(crate) fn oldest(&self, age: Duration) -> Option<Timestamp> {
         let txns = self.txns.lock();
         let txn = txns.values().find(|t| !t.is_older_than(age)).map(|t| t.start_ts);
@@ -222,7 +232,7 @@ impl Registry {
         self.ingests.lock().remove(&id);
     }
 
-    /// Would these further locks be within bounds?
+    /// Checks that locking `keys` stays within the per-transaction and per-node lock memory limits.
     pub(crate) fn check_room<'k>(&self, txn: &Txn, keys: impl Iterator<Item = &'k Bytes>) -> Result<()> {
         let more: usize = keys.map(|k| k.len() + LOCK_OVERHEAD_BYTES).sum();
         let own = txn.locks.lock().bytes + more;
@@ -237,7 +247,7 @@ impl Registry {
         Err(Error::TooLarge { what, size, limit })
     }
 
-    /// Counts locks as the transaction's.
+    /// Registers the locks as held by the transaction and accounts for their memory.
     pub(crate) fn hold(&self, txn: &Txn, locked: Vec<(Bytes, Held)>) {
         let mut locks = txn.locks.lock();
         for (key, held) in locked {

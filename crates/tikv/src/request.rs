@@ -1,4 +1,4 @@
-//! Requests to one region: what they have in common.
+//! The common interface of requests that are sent to a single region.
 
 use std::future::Future;
 
@@ -7,13 +7,14 @@ use ilmenite_proto::{errorpb, kvrpcpb};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-/// Whom a request is from, unless it says so itself.
+/// The default request source, used for requests from SQL statements.
 pub(crate) const OF_STATEMENTS: &str = "ilmenite";
-/// By what stands behind the last `_`, stores know which requests are to be held back for others: `ddl` is TiDB's name for
-/// builds, so that its resource groups' BACKGROUND = (TASK_TYPES = 'ddl') counts for ours, too.
+/// The request source of index builds. Stores use the part after the last `_` to decide which requests to
+/// throttle as background work. `ddl` is TiDB's task type for index builds, so a resource group's
+/// `BACKGROUND = (TASK_TYPES = 'ddl')` setting also applies to Ilmenite's builds.
 pub(crate) const OF_BUILDS: &str = "internal_ilmenite_ddl";
 
-/// A unary call of TiKV's service that goes to one region's leader.
+/// A unary TiKV call that is sent to the leader of one region.
 pub(crate) trait RegionRequest: Clone + Send + Sync + 'static {
     type Response: Send;
     const NAME: &'static str;

@@ -1,9 +1,10 @@
-//! Locks of other transactions, met by reads and writes: what became of their owner (its primary key tells), and their
-//! removal when it ended.
+//! Resolves other transactions' locks that reads and writes encounter. The status of a lock's owner is read
+//! from its primary key, and the locks are removed once the owner has ended.
 //!
-//! But for those of an ingest, a reader never waits for a committed or rolled-back transaction's locks to be removed: it is told to read through
-//! them or past them, and they are removed in the background. A lock whose owner gave no sign of life for its time to
-//! live is rolled back.
+//! A reader does not wait for the locks of a committed or rolled-back transaction to be removed, unless they
+//! belong to an ingest. It tells the store to return the values in those locks or to ignore them, and the
+//! locks are removed in the background. A lock whose owner has sent no heartbeat within the lock's TTL is
+//! rolled back.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,9 +22,10 @@ use crate::cluster::Cluster;
 use crate::metrics::METRICS;
 use crate::outcome::Outcome;
 
-/// Keys of one transaction in a region up to which they are resolved one by one, and not by going through the region.
+/// The transaction size, in keys per region, below which locks are resolved key by key instead of by scanning
+/// the region.
 const LITE_KEYS: u64 = 64;
-/// Bytes of keys in one request.
+/// The maximum total size of the keys in one request.
 const BATCH_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,17 +33,18 @@ pub(crate) enum Status {
     Ended(Outcome),
     Alive {
         left: Duration,
-        /// It can no longer commit at or before the reader's timestamp.
+        /// Whether the transaction can no longer commit at or before the reader's timestamp.
         pushed: bool,
     },
 }
 
-/// What one reader at one timestamp has learned of transactions whose locks it met; goes with its requests.
+/// The status of the transactions whose locks a reader has encountered at its timestamp. It is sent with each
+/// of the reader's requests.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ReadView {
-    /// Read past their locks.
+    /// The start timestamps of transactions whose locks the reader ignores.
     pub resolved: Vec<u64>,
-    /// Read through their locks.
+    /// The start timestamps of committed transactions whose locks hold values that are visible to the reader.
     pub committed: Vec<u64>,
 }
 
@@ -51,10 +54,10 @@ impl ReadView {
     }
 }
 
-/// What a writer does about a lock.
+/// The result of a writer's attempt to resolve a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Met {
-    /// It is gone.
+    /// The lock was removed.
     Cleared,
     Alive {
         start_ts: Timestamp,
@@ -73,7 +76,7 @@ fn locked(lock: &LockInfo) -> Error {
     ))
 }
 
-/// The time a lock has left, seen from `now`.
+/// Returns the remaining TTL of a lock at the time `now`.
 fn time_left(start_ts: u64, ttl_ms: u64, now: Timestamp) -> Duration {
     let end = Timestamp(start_ts).millis().saturating_add(ttl_ms);
     Duration::from_millis(end.saturating_sub(now.millis()))
@@ -83,7 +86,8 @@ fn ended(answer: &CheckTxnStatusResponse) -> (Outcome, bool) {
     if answer.commit_version > 0 {
         return (Outcome::Committed(Timestamp(answer.commit_version)), true);
     }
-    // A pessimistic lock that went leaves no trace, so its transaction may lock again: not to be remembered.
+    // Removing a pessimistic lock leaves no rollback record, so its transaction may lock again. That outcome
+    // is not final and must not be cached.
     let for_good = matches!(
         answer.action(),
         Action::NoAction | Action::LockNotExistRollback | Action::TtlExpireRollback
@@ -92,8 +96,9 @@ fn ended(answer: &CheckTxnStatusResponse) -> (Outcome, bool) {
 }
 
 impl Cluster {
-    /// What became of the transaction that owns `lock`. `reader`: whom it must not get in the way of any more (zero for
-    /// a writer). `force`: it is to end now, alive or not.
+    /// Returns the status of the transaction that owns `lock`. If the owner is alive, the store tries to push
+    /// its commit timestamp past `reader`, which is zero for a writer. With `force`, an uncommitted owner is
+    /// rolled back even if it is alive.
     pub(crate) async fn txn_status(
         &self,
         lock: &LockInfo,
@@ -130,8 +135,8 @@ impl Cluster {
                         request.rollback_if_not_exist = true;
                         continue;
                     }
-                    // The primary's prewrite is on its way, or waits for us; a pessimistic lock's primary was given
-                    // back while this one was not yet.
+                    // Either the primary key's prewrite is still in flight or blocked by the caller, or the
+                    // owner has released its primary pessimistic lock but not yet this lock.
                     return Ok(Status::Alive { left, pushed: false });
                 }
                 Some(e) if e.primary_mismatch.is_some() && pessimistic => {
@@ -154,7 +159,8 @@ impl Cluster {
                         self.outcomes.put(lock.lock_version, outcome);
                         return Ok(Status::Ended(outcome));
                     }
-                    // One of its locks is an ordinary one: so it commits, or not, in two phases.
+                    // One of the locks is not an async commit lock, so the transaction fell back to two-phase
+                    // commit.
                     None => {
                         request.force_sync_commit = true;
                         backoff.wait(Pause::Region, "async_commit", locked(lock)).await?;
@@ -169,8 +175,9 @@ impl Cluster {
         }
     }
 
-    /// Whoever commits a transaction does not know whether it is committed: asks the primary, and if it is not, sees to it that
-    /// it never will be. An error means that nobody could be asked, so nobody knows.
+    /// Determines the outcome of this node's own commit when that outcome is unknown. Checks the primary key
+    /// and rolls the transaction back if it has not committed. An error means that the outcome is still
+    /// unknown.
     pub(crate) async fn decide(&self, primary: &Bytes, start_ts: Timestamp) -> Result<Outcome> {
         let own = LockInfo {
             primary_lock: primary.clone(),
@@ -188,18 +195,19 @@ impl Cluster {
         }
     }
 
-    /// A lock's time to live, where the store has kept it to itself, as it does in answers to pessimistic transactions.
-    /// One that is gone meanwhile counts as living on: whoever met it looks again.
+    /// Fetches a lock's TTL when the store omitted it, as it does in responses to pessimistic transactions. A
+    /// lock that has since disappeared is reported as never expiring, so that the caller retries its request.
     async fn ttl_of(&self, lock: &LockInfo) -> Result<u64> {
-        // MvccGetByKey would report zero for a pessimistic lock.
+        // Scan for the lock, because `MvccGetByKey` reports a TTL of zero for a pessimistic lock.
         let range = KeyRange::point(lock.key.to_vec());
         let (found, _) = self.first_locks(range, Timestamp(lock.lock_version)).await?;
         let same = found.iter().find(|l| l.lock_version == lock.lock_version);
         Ok(same.map_or(u64::MAX, |l| l.lock_ttl))
     }
 
-    /// An expired transaction of another client that commits asynchronously: it is committed when all its keys are
-    /// locked, at the greatest of their `min_commit_ts`. `None`: not of that kind after all.
+    /// Determines the outcome of another client's expired async commit transaction. It is committed if all of
+    /// its keys are locked, at the greatest of their `min_commit_ts` values. Returns `None` if the
+    /// transaction fell back to two-phase commit.
     async fn async_commit_outcome(
         &self,
         primary: &LockInfo,
@@ -244,7 +252,7 @@ impl Cluster {
         })
     }
 
-    /// Removes locks of one transaction that has ended.
+    /// Resolves locks that all belong to one finished transaction.
     pub(crate) async fn clear_locks(
         &self,
         locks: &[LockInfo],
@@ -326,8 +334,8 @@ impl Cluster {
         .await
     }
 
-    /// A read at `ts` met `locks`: afterwards it is to be tried again, with what `view` says. Waits while their owners are
-    /// alive and in the way.
+    /// Handles the locks that a read at `ts` encountered, after which the caller retries the read with the
+    /// updated `view`. Backs off if any of the locks still blocks the read.
     pub(crate) async fn meet_for_read(
         self: &Arc<Self>,
         locks: Vec<LockInfo>,
@@ -349,7 +357,8 @@ impl Cluster {
             let again = view.knows(start_ts);
             match status {
                 Status::Ended(outcome) => {
-                    // Its locks may lie over newer versions: see `ingest::log`.
+                    // An ingest's locks may be older than committed versions of the same keys, so they cannot
+                    // be read through. See `ingest::log`.
                     let may_be_ingest = outcome == Outcome::Committed(Timestamp(start_ts).next());
                     if !again && !may_be_ingest {
                         match outcome {
@@ -358,7 +367,7 @@ impl Cluster {
                         }
                         self.clear_in_background(locks, outcome).await;
                     } else {
-                        // Whoever does not read past it must wait until it is gone.
+                        // The reader cannot bypass this lock, so it must wait until the lock is removed.
                         self.clear_locks(&locks, outcome, backoff).await?;
                         in_the_way = Some(first);
                     }
@@ -384,7 +393,8 @@ impl Cluster {
         .await;
     }
 
-    /// A write met `lock`. Does not wait.
+    /// Handles a lock that a write encountered. Removes the lock if its owner has ended, and does not wait
+    /// for a live owner.
     pub(crate) async fn meet_for_write(&self, lock: &LockInfo, backoff: &mut Backoff) -> Result<Met> {
         let status = self.txn_status(lock, Timestamp::ZERO, false, backoff).await?;
         count_met(status);

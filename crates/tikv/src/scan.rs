@@ -1,5 +1,5 @@
-//! Scans: region after region, answer after answer, the next one on its way while the last is given out in batches; but for a build that
-//! is held back, since reading is most of its work.
+//! Range scans, region by region. The next response is prefetched while the current response is returned in
+//! batches. A throttled index build does not prefetch, because reading is most of its work.
 
 use std::sync::Arc;
 
@@ -16,29 +16,30 @@ use crate::key;
 use crate::key_error::to_error;
 use crate::resolve::ReadView;
 
-/// Pairs of a first batch, when nothing is known of their size.
+/// The number of pairs in the first request, when their size is still unknown.
 const FIRST_PAIRS: usize = 256;
 const MAX_PAIRS: usize = 64 << 10;
-/// From one batch to the next, as the pairs may grow too.
+/// The maximum growth factor of the pair limit between requests. Growth is limited because later pairs may be
+/// larger.
 const GROWTH: usize = 4;
-/// A batch is never asked to be larger than this.
+/// The maximum requested size of a batch.
 const MAX_BATCH_BYTES: usize = 8 << 20;
-/// A build that is not held back asks for so many batches at once, up to so many bytes: a request wakes several threads on both sides,
-/// which costs about as much as a batch's rows do.
+/// An unthrottled index build fetches `BUILD_BATCHES` batches per request, up to `BUILD_ANSWER_BYTES`. Each
+/// request wakes several threads on both ends, which costs about as much as transferring one batch.
 const BUILD_BATCHES: usize = 8;
 const BUILD_ANSWER_BYTES: usize = 1 << 20;
 
-/// What is left of a scan, between two requests.
+/// The position and state of a scan between two requests.
 struct Cursor {
     cluster: Arc<Cluster>,
     ts: Timestamp,
     options: ScanOptions,
-    /// Not yet read.
+    /// The part of the range that has not been read yet.
     range: KeyRange,
     remaining: usize,
-    /// Bytes of a pair, about, once some were seen.
+    /// The estimated size of a pair in bytes, or 0 before any pair has been read.
     pair_bytes: usize,
-    /// Asked for the last time.
+    /// The number of pairs asked for in the previous request.
     last_pairs: usize,
     view: ReadView,
     ended: bool,
@@ -46,9 +47,9 @@ struct Cursor {
 
 pub(crate) struct TikvScan {
     state: State,
-    /// So far: reading ahead begins with the second.
+    /// The number of responses received so far. Prefetching starts after the second response.
     answers: usize,
-    /// The last, and how far it is given out.
+    /// The latest response. `given_bytes` is the offset up to which it has been returned to the caller.
     answer: Pairs<KvPair>,
     given_bytes: usize,
     batch_bytes: usize,
@@ -83,7 +84,8 @@ impl TikvScan {
             answers: 0,
             answer: Pairs::default(),
             given_bytes: 0,
-            // Others may stop after a batch, and would have to ask again for what had come with it.
+            // Only cache-bypassing scans split a response into batches. Other callers may stop after one
+            // batch and would then have to fetch the rest of the response again.
             batch_bytes: match options.bypass_cache {
                 true => options.batch_bytes.max(1),
                 false => usize::MAX,
@@ -91,7 +93,7 @@ impl TikvScan {
         }
     }
 
-    /// Empty at the end.
+    /// Returns the pairs of the next response, or no pairs at the end of the scan.
     async fn next_answer(&mut self) -> Result<Pairs<KvPair>> {
         let gone = || State::Failed(Error::Cancelled);
         let fetched = match std::mem::replace(&mut self.state, gone()) {
@@ -141,7 +143,7 @@ impl Scan for TikvScan {
 }
 
 impl Cursor {
-    /// The next pairs in scan order; none at the end.
+    /// Returns the next pairs in scan order, or no pairs at the end of the scan.
     async fn fetch(mut self: Box<Self>) -> Result<(Box<Self>, Pairs<KvPair>)> {
         let mut pairs = Pairs::default();
         while pairs.is_empty() && !self.ended {
@@ -167,7 +169,7 @@ impl Cursor {
         wanted.clamp(1, most).min(self.remaining)
     }
 
-    /// From one region. May be nothing, which is not the end.
+    /// Fetches pairs from one region. An empty result does not mean that the scan has ended.
     async fn fetch_some(&mut self) -> Result<Pairs<KvPair>> {
         let cluster = self.cluster.clone();
         let mut backoff = cluster.backoff("scan");
@@ -183,7 +185,8 @@ impl Cursor {
             };
             let (from, to) = if reverse {
                 let from = key::least_end(&self.range.end, &region.end);
-                // TiKV takes an empty upper bound for the first key.
+                // In a reverse scan, TiKV interprets an empty upper bound as the smallest key, so send an
+                // explicit maximum.
                 let from = if from.is_empty() {
                     Bytes::from_static(&key::BEYOND_ALL)
                 } else {
@@ -199,7 +202,8 @@ impl Cursor {
             let limit = self.wanted_pairs();
             let seen = self.view.context();
             let context = match self.options.bypass_cache {
-                // So only builds and checks read.
+                // Only index builds and consistency checks bypass the cache, so mark the request as
+                // background work.
                 true => kvrpcpb::Context {
                     not_fill_cache: true,
                     resolved_locks: seen.resolved_locks,
@@ -251,7 +255,8 @@ impl Cursor {
         }
     }
 
-    /// `more`: the region may hold further pairs; otherwise it was read as far as `to`.
+    /// Moves the cursor past `pairs`. `more` means that the region may hold further pairs; otherwise the
+    /// region has been read up to `to`.
     fn advance(&mut self, pairs: &Pairs<KvPair>, more: bool, to: Bytes) {
         let reverse = self.options.reverse;
         if let Some((last, _)) = pairs.last_plain() {
@@ -266,7 +271,7 @@ impl Cursor {
             }
         }
         if !more {
-            // An empty bound here is the end, or the start, of all keys.
+            // An empty `to` is the end of the key space, or its start in a reverse scan.
             let all_read = if reverse {
                 to <= self.range.start
             } else {
@@ -283,7 +288,7 @@ impl Cursor {
     }
 }
 
-/// Keeps the pairs before the first locked key, and returns the locks met.
+/// Truncates `pairs` at the first locked key and returns the locks found from there on.
 fn cut_at_lock(pairs: &mut Pairs<KvPair>, ts: Timestamp) -> Result<Vec<LockInfo>> {
     let mut locks = Vec::new();
     for pair in pairs.take_rest() {

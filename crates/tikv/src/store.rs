@@ -1,4 +1,4 @@
-//! The engine as the trait has it.
+//! `TikvStore`, the implementation of the `Store` trait for TiKV.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,21 +24,25 @@ use crate::resolve::ReadView;
 use crate::scan::TikvScan;
 use crate::version::warn_about_old_stores;
 
-/// How long `close` waits for commits and clean-ups that are under way.
+/// The maximum time that `close` waits for running commits and cleanups.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A TiKV cluster, or an `ilmenite store`.
+/// A client of a TiKV cluster or of an `ilmenite store` server.
 pub struct TikvStore {
     engine: Arc<Engine>,
     gc: Arc<Gc>,
 }
 
 impl TikvStore {
-    /// `url`: `tikv://HOST:PORT[,HOST:PORT…]`, the PDs' addresses. Within `options.connect_timeout`.
-    /// Errors: `Invalid` (the URL, TLS files), `Unavailable` (no PD answers, with what each said).
+    /// Connects to the cluster within `options.connect_timeout`. `url` lists the PD addresses as
+    /// `tikv://HOST:PORT[,HOST:PORT…]`.
+    ///
+    /// Fails with `Invalid` for a bad URL or bad TLS files. Fails with `Unavailable`, listing the problem
+    /// with each address, if no PD responds.
     pub fn connect(url: &str, options: TikvOptions) -> BoxFuture<'_, Result<Self>> {
-        // Boxed here, as are the other ways into a crate that the binary awaits: all that an async function awaits is otherwise
-        // compiled with whoever polls it, in the end with the binary.
+        // The future is boxed, like other crate entry points that the binary awaits. Otherwise, all code that
+        // this function awaits would be compiled as part of the crate that polls it, which is ultimately the
+        // binary.
         Box::pin(async move {
             let endpoints = parse_url(url)?;
             let dialer = Dialer::new(options.tls.clone())?;
@@ -63,13 +67,13 @@ impl TikvStore {
         &self.engine.cluster
     }
 
-    /// Tells PD now, and not only at the next interval, what this node still reads.
+    /// Renews this node's service safe point in PD immediately instead of at the next `gc_interval`.
     pub async fn register(&self) -> Result<()> {
         self.cluster().check_open()?;
         self.gc.register().await
     }
 
-    /// A round of garbage collection, now. Returns the safe point if it moved.
+    /// Runs a garbage collection round immediately. Returns the new safe point if it advanced.
     pub async fn run_gc(&self) -> Result<Option<Timestamp>> {
         self.cluster().check_open()?;
         self.gc.register().await?;
@@ -78,7 +82,7 @@ impl TikvStore {
 }
 
 impl Drop for TikvStore {
-    /// What is under way ends as it can; `close` waits for it.
+    /// Signals the background tasks to stop without waiting for them. Use `close` to wait.
     fn drop(&mut self) {
         self.engine.cluster.stop.cancel();
     }
@@ -108,7 +112,7 @@ impl Store for TikvStore {
         Ok(self.cluster().pd.last_timestamp())
     }
 
-    /// At the greatest there is, TiKV reads the newest.
+    /// Returns the maximum timestamp, at which TiKV reads the newest version of a key without a call to PD.
     async fn timestamp_of_one(&self) -> Result<Timestamp> {
         Ok(Timestamp::MAX)
     }
@@ -156,7 +160,7 @@ impl Store for TikvStore {
         txn.map_or_else(Vec::new, |txn| txn.locks.lock().keys.keys().cloned().collect())
     }
 
-    /// Of a part of a transaction TiKV can undo nothing.
+    /// Returns a stage only if `whole` is set, because TiKV cannot undo part of a pipelined transaction.
     fn stage(&self, start_ts: Timestamp, whole: bool) -> Option<Box<dyn Stage>> {
         let stage = || TikvStage::new(self.engine.clone(), self.gc.clone(), start_ts);
         whole.then(|| Box::new(stage()) as Box<dyn Stage>)

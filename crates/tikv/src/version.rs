@@ -1,10 +1,11 @@
-//! Warns about TiKV releases in which an ingest is unsafe while transactions write.
+//! Warns about TiKV releases in which an ingest is unsafe during concurrent transactional writes.
 
 use ilmenite_proto::metapb::Store;
 
 use crate::links::is_row_store;
 
-/// Earlier releases can be left with inconsistent MVCC state when an ingest races with foreground writes.
+/// The first safe TiKV version. Earlier releases can be left with inconsistent MVCC state when an ingest
+/// races with foreground writes.
 const FIRST_SAFE: [u64; 3] = [8, 5, 8];
 
 pub(crate) fn warn_about_old_stores(stores: &[Store]) {
@@ -20,7 +21,7 @@ pub(crate) fn warn_about_old_stores(stores: &[Store]) {
     }
 }
 
-/// A version that cannot be parsed counts as too old.
+/// Returns whether `version` is older than `FIRST_SAFE`. A version that cannot be parsed counts as too old.
 fn is_too_old(version: &str) -> bool {
     let parts = version.trim_start_matches('v').split(['.', '-', '+']);
     let numbers: Vec<u64> = parts.map_while(|part| part.parse().ok()).collect();

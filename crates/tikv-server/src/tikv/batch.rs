@@ -1,4 +1,4 @@
-//! Many commands on one stream: each is carried out by itself, and answered when it is done.
+//! The `BatchCommands` stream. Each command runs independently and is answered as soon as it finishes.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,9 +14,10 @@ use tonic::{Status, Streaming};
 use super::{locks, read, txn};
 use crate::call::TikvService;
 
-/// Commands of one stream under way; those beyond wait, and the client with them.
+/// The maximum number of concurrent commands per stream. Further commands wait, which applies backpressure to
+/// the client.
 const MAX_IN_FLIGHT: usize = 2048;
-/// Answers sent together, at most.
+/// The maximum number of responses in one message.
 const MAX_GROUP: usize = 128;
 
 pub(super) fn serve(
@@ -25,7 +26,8 @@ pub(super) fn serve(
 ) -> Pin<Box<dyn Stream<Item = Result<BatchCommandsResponse, Status>> + Send>> {
     let (answers, done) = mpsc::channel(MAX_GROUP);
     let room = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
-    // Ends with the client's stream; commands under way still end, and find nobody to answer to.
+    // The task ends with the client's stream. Running commands still finish, and their responses are
+    // discarded.
     tokio::spawn(async move {
         while let Ok(Some(batch)) = requests.message().await {
             for (request, id) in batch.requests.into_iter().zip(batch.request_ids) {
@@ -35,7 +37,7 @@ pub(super) fn serve(
                 let (service, answers) = (service.clone(), answers.clone());
                 tokio::spawn(async move {
                     let answer = carry_out(&service, request).await;
-                    // Nobody waits for it any more.
+                    // Sending fails only if the client is no longer listening.
                     let _ = answers.send(answer.map(|cmd| (id, cmd))).await;
                     drop(permit);
                 });
@@ -57,11 +59,12 @@ pub(super) fn serve(
     Box::pin(groups)
 }
 
-/// A failed call has no answer of its own here: the stream ends with it.
+/// Executes one command. The batch protocol has no per-command status, so a failed call ends the whole
+/// stream.
 async fn carry_out(s: &TikvService, request: Request) -> Result<Option<response::Cmd>, Status> {
     use response::Cmd as Done;
     let Some(cmd) = request.cmd else {
-        // A command we do not know, which the client must not wait for.
+        // Fail on an unknown command, so that the client does not wait for a response forever.
         return Err(Status::unimplemented("an unknown command"));
     };
     Ok(Some(match cmd {

@@ -1,4 +1,4 @@
-//! Pessimistic locks, and looking at locks.
+//! Handlers for pessimistic locks, heartbeats, lock scans and lock wait information.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use crate::convert::{Refused, key_error, lock_info, wait_entry};
 use crate::keys::own;
 use crate::regions::RegionInfo;
 
-/// The longest wait for a lock, and the usual one. A client that wants to wait longer asks again: so it learns of
-/// locks whose owners are gone.
+/// The maximum and default lock wait. A client that wants to wait longer must retry, which lets it detect
+/// locks whose owners have died.
 const MAX_WAIT: Duration = Duration::from_secs(1);
-/// Locks in one answer, when no limit is given.
+/// The maximum number of locks in a response when the request sets no limit.
 const MAX_LOCKS: usize = 100_000;
 
 pub(super) async fn lock(

@@ -1,4 +1,5 @@
-//! TiKV's service: which call is whose. The calls themselves: `read`, `txn`, `locks`, `ranges`; many of them in one: `batch`.
+//! The TiKV service. Dispatches each call to its handler in `read`, `txn`, `locks` or `ranges`. `batch`
+//! serves multiplexed commands.
 
 mod batch;
 mod locks;

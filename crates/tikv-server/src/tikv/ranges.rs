@@ -1,4 +1,4 @@
-//! Whole ranges: deleting, splitting.
+//! Handlers for range deletion, garbage collection and region splits.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ pub(super) async fn delete(
     })
 }
 
-/// Of all regions, and without looking at them.
+/// Handles `UnsafeDestroyRange`, which deletes a range across all regions without a region check.
 pub(super) async fn destroy(
     s: &TikvService,
     request: UnsafeDestroyRangeRequest,
@@ -77,7 +77,8 @@ pub(super) async fn destroy(
     with_faults(&s.0, target, refuse, work).await
 }
 
-/// Versions are collected by themselves, up to the safe point that PD is told.
+/// Does nothing, because the engine collects old versions automatically up to the safe point set through the
+/// PD service.
 pub(super) async fn gc(_: TikvService, _: Arc<RegionInfo>, _: GcRequest) -> Refused<GcResponse> {
     Ok(GcResponse::default())
 }
@@ -108,7 +109,7 @@ pub(super) async fn split(
     let split = tokio::task::spawn_blocking(move || cluster.regions.split(&cuts)).await;
     let split = split.unwrap_or_else(|e| Err(ilmenite_store::Error::Bug(e.to_string())));
     if let Err(e) = split {
-        // There is no place in the answer for it but this.
+        // The response has no error field other than the region error.
         let error = key_error(TxnError::Store(e))?;
         return Err(Box::new(ilmenite_proto::errorpb::Error {
             message: error.abort,

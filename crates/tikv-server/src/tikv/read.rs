@@ -1,4 +1,4 @@
-//! Reads.
+//! Handlers for point reads, scans and MVCC version queries.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use crate::call::TikvService;
 use crate::convert::{self, Refused, key_error};
 use crate::regions::RegionInfo;
 
-/// Longer values stand apart from their version's record.
+/// The maximum size of a value inlined in its write record. Longer values are reported separately.
 const SHORT_VALUE_BYTES: usize = 255;
-/// A scan that has found so many pairs will likely find all that it wants: its answer gets room for them at once, up to so many bytes,
-/// instead of being copied again and again as it grows.
+/// The number of pairs after which a scan is expected to reach its limit. The response buffer is then
+/// preallocated, up to `MAX_RESERVED_BYTES`, to avoid repeated copying as it grows.
 const TELLING_PAIRS: usize = 256;
 const MAX_RESERVED_BYTES: usize = 2 << 20;
 
@@ -100,7 +100,7 @@ pub(super) async fn batch_get(
     }
 }
 
-/// Of a deleted key the value is empty.
+/// Returns the transaction's own flushed writes. A deleted key has an empty value.
 pub(super) async fn buffer_batch_get(
     s: TikvService,
     region: Arc<RegionInfo>,
@@ -134,7 +134,7 @@ pub(super) async fn scan(
     let range = if request.reverse {
         KeyRange::new(request.end_key.clone(), request.start_key.clone())
     } else {
-        // The lower bound tells which region is meant; the upper one may lie anywhere.
+        // The lower bound must be in the region. The upper bound may be anywhere.
         if !request.start_key.is_empty() {
             region.check_key(&request.start_key)?;
         }
@@ -154,7 +154,7 @@ pub(super) async fn scan(
                     .saturating_mul(limit);
                 answer.pairs.reserve(bytes.min(MAX_RESERVED_BYTES));
             }
-            // Reverse scans do not follow the pointers of Lock records.
+            // In TiKV, reverse scans do not follow the version pointers of Lock records.
             let misread = match request.reverse {
                 true => Ok(None),
                 false => s.0.lock_records.misread(&s.0.txns, key, options.ts),
@@ -196,7 +196,8 @@ pub(super) async fn scan(
     }
 }
 
-/// Of versions it is not kept when their transactions began; as with ingested ones, it is taken to be their commit.
+/// Returns the lock and MVCC versions of a key. The engine does not store a version's start timestamp, so the
+/// commit timestamp is reported for both, as for ingested versions.
 pub(super) async fn versions(
     s: TikvService,
     region: Arc<RegionInfo>,
@@ -254,7 +255,7 @@ pub(super) async fn versions(
             start_ts: lock.start_ts.0,
             value,
         }));
-        // TiKV leaves out the time to live and `for_update_ts` here.
+        // TiKV also omits the TTL and `for_update_ts` here.
         info.lock = Some(MvccLock {
             r#type: convert::lock_kind(lock.kind).into(),
             start_ts: lock.start_ts.0,

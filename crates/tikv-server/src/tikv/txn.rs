@@ -1,4 +1,4 @@
-//! Prewriting, committing, and what becomes of transactions.
+//! Handlers for prewrite, flush, commit, rollback, transaction status checks and lock resolution.
 
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ pub(super) async fn prewrite(
         Ok(Err(errors)) => errors,
         Err(e) => vec![e],
     };
-    // Without `min_commit_ts`: asynchronous commit is declined, and the client goes on in two phases.
+    // Leaving `min_commit_ts` at 0 declines async commit, so the client continues with two-phase commit.
     Ok(PrewriteResponse {
         errors: key_errors(errors)?,
         ..Default::default()
@@ -51,7 +51,7 @@ fn key_errors(errors: Vec<TxnError>) -> Refused<Vec<KeyError>> {
     errors.into_iter().map(|e| key_error(e).map(|e| *e)).collect()
 }
 
-/// A prewrite long before the commit.
+/// Handles a flush, which is a prewrite of a pipelined transaction long before its commit.
 pub(super) async fn flush(
     s: TikvService,
     region: Arc<RegionInfo>,

@@ -1,4 +1,4 @@
-//! A store served on a real socket, and a client that is no more than the protocol.
+//! Test helpers: a server on a real socket, and a minimal client that sends raw protocol requests.
 #![allow(dead_code)]
 
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ use ilmenite_store::Store;
 use ilmenite_tikv_server::{Server, ServerOptions};
 use tonic::transport::{Channel, Endpoint};
 
-/// As in the real thing: keys of tables have keyspaces of their own.
+/// Partitions keys as in production, where table data is stored in separate keyspaces.
 pub(crate) fn partition(key: &[u8]) -> Option<usize> {
     ilmenite_codec::key::partition_prefix_len(key)
 }
@@ -77,7 +77,7 @@ impl Served {
         }
     }
 
-    /// As after a crash of nothing: all closed and opened again.
+    /// Shuts down the server and the store cleanly, then starts both again.
     pub(crate) async fn reopen(self) -> Served {
         let Served {
             dir,
@@ -87,7 +87,7 @@ impl Served {
         } = self;
         server.stop(Duration::from_millis(100)).await;
         store.close().await.expect("closes");
-        // Handlers of cut-off connections may still hold it for a moment.
+        // Handlers of closed connections may still hold a reference to the store for a moment.
         for _ in 0..200 {
             if Arc::strong_count(&store) == 1 {
                 break;
@@ -130,7 +130,7 @@ impl Served {
     }
 }
 
-/// A client without a region cache: it asks PD each time.
+/// A client without a region cache, which asks PD before every request.
 #[derive(Clone)]
 pub(crate) struct Client {
     pub pd: PdClient<Channel>,
@@ -226,7 +226,7 @@ impl Client {
         self.kv.clone().kv_get(request).await.expect("get").into_inner()
     }
 
-    /// The value, where nothing must stand in the way.
+    /// Reads a value and asserts that there is no lock or region error.
     pub(crate) async fn value(&self, key: &str, ts: u64) -> Option<String> {
         let answer = self.get(key, ts).await;
         assert_eq!((answer.region_error, answer.error), (None, None), "{key}");
@@ -323,7 +323,8 @@ impl Client {
         assert_eq!((answer.region_error, answer.errors), (None, vec![]));
     }
 
-    /// Writes in one phase; a `None` deletes.
+    /// Writes the pairs with a one-phase commit and returns the commit timestamp. A `None` value deletes the
+    /// key.
     pub(crate) async fn write(&self, pairs: &[(&str, Option<&str>)]) -> u64 {
         let start_ts = self.ts().await;
         let answer = self
@@ -365,7 +366,7 @@ pub(crate) fn mutation(op: Op, key: &str, value: &str) -> Mutation {
     }
 }
 
-/// A prewrite in two phases of an optimistic transaction; the first key is the primary.
+/// Builds the prewrite of an optimistic two-phase commit. The first key is the primary.
 pub(crate) fn prewrite(start_ts: u64, pairs: &[(&str, Option<&str>)]) -> PrewriteRequest {
     let of = |(key, value): &(&str, Option<&str>)| match value {
         Some(value) => mutation(Op::Put, key, value),
@@ -382,7 +383,7 @@ pub(crate) fn prewrite(start_ts: u64, pairs: &[(&str, Option<&str>)]) -> Prewrit
     }
 }
 
-/// A request for pessimistic locks; the first key is the primary.
+/// Builds a pessimistic lock request. The first key is the primary.
 pub(crate) fn lock(start_ts: u64, for_update_ts: u64, keys: &[&str]) -> PessimisticLockRequest {
     PessimisticLockRequest {
         mutations: keys
@@ -398,7 +399,7 @@ pub(crate) fn lock(start_ts: u64, for_update_ts: u64, keys: &[&str]) -> Pessimis
     }
 }
 
-/// Writes the pairs as a file for the region that `meta` names.
+/// Writes the pairs as an import file for the region named in `meta`.
 pub(crate) async fn send_file(
     c: &Client,
     meta: SstMeta,
@@ -429,7 +430,8 @@ pub(crate) async fn send_file(
     Ok(answer.metas)
 }
 
-/// A file for the region as it is, and what is to be ingested.
+/// Writes an import file for the current region of the first key. Returns the context and metadata needed to
+/// ingest it.
 pub(crate) async fn write_file(
     c: &Client,
     uuid: u8,

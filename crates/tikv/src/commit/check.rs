@@ -1,4 +1,5 @@
-//! What must hold of a commit besides what the store checks at prewrite.
+//! Commit checks that the client performs in addition to the store's prewrite checks: the lease deadline and
+//! preconditions.
 
 use std::sync::Arc;
 
@@ -19,7 +20,8 @@ pub(super) fn check_not_too_late(commit_ts: Timestamp, max_commit_ts: Option<Tim
     }
 }
 
-/// Are the keys as required at `ts`? Locks of the transaction itself are read past.
+/// Checks that the keys have their required values at `ts`. The read ignores the committing transaction's own
+/// locks.
 pub(super) async fn check_required(
     cluster: &Arc<Cluster>,
     required: &[Required],

@@ -1,35 +1,47 @@
-//! Commits: in one phase where everything lies in one region, in two otherwise.
+//! Commits transactions, in one phase if all writes fit in one request to one region, and otherwise in two
+//! phases.
 //!
-//! **Checks** become what TiKV checks at prewrite. A key the transaction holds a lock on must still be locked by it
-//! (`DO_PESSIMISTIC_CHECK`); for the others `Unchanged` is the optimistic check against the start timestamp, `None` skips
-//! it (`SKIP_PESSIMISTIC_CHECK`, for which the transaction counts as a pessimistic one), and `MustNotExist` is an `Insert`.
-//! Locked keys that are not written are prewritten as `Op::Lock`, so that a lock the store lost is found. They
-//! become Lock records, which hide later ingests below them: see `Store::keys_leaving_lock_records`.
+//! **Checks** are mapped to TiKV's prewrite checks. A key that the transaction has locked must still hold
+//! that lock (`DO_PESSIMISTIC_CHECK`). For other keys, `Unchanged` is the optimistic conflict check against
+//! the start timestamp, `None` skips that check (`SKIP_PESSIMISTIC_CHECK`, which makes the transaction count
+//! as pessimistic), and `MustNotExist` becomes an `Insert`. Keys that are locked but not written are
+//! prewritten as `Op::Lock`, so that a lock lost by the store is detected. They become Lock records, which
+//! hide versions ingested later at an older timestamp; see `Store::keys_leaving_lock_records`.
 //!
-//! **Preconditions** are on keys that the transaction does not write and that many share (the owner's row guards every
-//! step of every job). A lock on such a key would make all of them wait for, or conflict with, each other. Instead they
-//! are read *at the commit timestamp*, between the two phases: all keys are prewritten; then the commit timestamp C is
-//! taken; then the guarded keys are read at C; only if they are as required is the primary committed, with C. A snapshot
-//! never changes: a version of a guarded key with a lesser timestamp that is still being committed is met as a lock by
-//! this read, and either waited for or pushed past C; and whoever writes the key afterwards gets a timestamp greater
-//! than C, because it asks for it later, or, where the store chooses it, because the read has told the store of C. So at
-//! C the condition holds and the transaction's writes take effect, which is what atomic means; whoever changes the guard
-//! later and reads these keys then meets the locks, and learns of the outcome or pushes C away: then the whole check is
-//! made again with a new C. Sharers only read, so they never conflict.
+//! **Preconditions** apply to keys that the transaction does not write and that many transactions share. For
+//! example, the DDL owner's row guards every step of every job. Locking such a key would make all of those
+//! transactions wait for or conflict with each other. The guard keys are therefore read *at the commit
+//! timestamp*, between the two phases:
 //!
-//! Where every precondition is on a key that the transaction writes (a row replaced as it was read), it is read once
-//! beforehand, and the prewrite's own check, that the key has not changed since the start, takes care of the rest: one phase
-//! is enough. If the key did change in between, to what is required, the way above is taken.
+//! 1. Prewrite all keys.
+//! 2. Get the commit timestamp C.
+//! 3. Read the guard keys at C.
+//! 4. If they have the required values, commit the primary key at C.
 //!
-//! **The lease's end** (`max_commit_ts`) goes with a one-phase commit, where the store compares it; in two phases it is
-//! compared with the timestamp before the primary is committed. A store that cannot meet it in one phase leaves ordinary
-//! locks, which are then rolled back here.
+//! This is atomic because the snapshot at C never changes. If a version of a guard key with a smaller
+//! timestamp is still being committed, the read encounters its lock and either waits for it or pushes its
+//! commit timestamp past C. Any later writer of the key gets a timestamp greater than C, either because it
+//! asks PD later or, if the store chooses the timestamp, because the read has reported C to the store. The
+//! precondition therefore holds at C, where the transaction's writes take effect. A transaction that later
+//! changes the guard key and reads the written keys encounters their locks. It either learns the outcome or
+//! pushes the commit timestamp past C, in which case the check is repeated with a new C. Transactions that
+//! share a guard key only read it, so they never conflict.
 //!
-//! **A large transaction** has most of its writes in the store already (`flush`): the rest is flushed too, and the second phase
-//! is that of its primary alone.
+//! If every precondition is on a key that the transaction writes (a compare-and-swap of a row), the keys are
+//! read once before the prewrite. The prewrite's own check that the keys have not changed since the start
+//! timestamp then covers the rest, so one phase is enough. If a key did change, but to the required value,
+//! the commit falls back to the steps above.
 //!
-//! A commit runs in a task of its own: a caller that stops waiting does not leave half of it behind. What has failed by then is
-//! not tried again, but taken back.
+//! **The lease deadline** (`max_commit_ts`) is sent with a one-phase commit and checked by the store. In a
+//! two-phase commit, the client compares it with the commit timestamp before committing the primary key. A
+//! store that cannot meet the deadline in one phase writes ordinary locks instead, and this module rolls them
+//! back.
+//!
+//! **A pipelined transaction** already has most of its writes in the store (see `flush`). The commit flushes
+//! the remaining writes, and the second phase commits only the primary key.
+//!
+//! A commit runs in its own task, so cancelling the caller does not leave it half done. After the caller has
+//! been cancelled, a failed prewrite is rolled back instead of retried.
 
 mod check;
 mod phases;
@@ -74,8 +86,9 @@ impl Engine {
     }
 
     async fn commit_in_turn(self: &Arc<Self>, txn: &Arc<Txn>, request: CommitRequest) -> Result<Timestamp> {
-        // Later than everything acknowledged before somebody began to wait for this commit, and so will the commit be. With locks
-        // there is more: of keys without one it must not be older than what was written to them since.
+        // With `at_once`, the start timestamp is later than every commit acknowledged before this commit was
+        // requested, so it can serve as `now`. A transaction with locks needs a fresh timestamp, because
+        // `now` must not be older than any write to its unlocked keys since the start.
         let now = match request.at_once && txn.locks.lock().keys.is_empty() {
             true => txn.start_ts,
             false => self.cluster.timestamp().await?,
@@ -94,7 +107,8 @@ impl Engine {
         };
         if plan.writes.is_empty() {
             check_required(&self.cluster, &plan.required, now, txn.start_ts).await?;
-            // Who has only locked is told, too, if that kept nobody out.
+            // A transaction that only took locks must also fail if its locks were lost, because they then
+            // excluded no other writer.
             if !txn.locks.lock().keys.is_empty() {
                 self.heartbeat(txn).await?;
             }
@@ -104,7 +118,7 @@ impl Engine {
         let outcome = self.commit_writes(txn, plan, now).await;
         match &outcome {
             Ok(_) => self.registry.end(txn.start_ts),
-            // Locks stay until `unlock`.
+            // After a failed commit, the pessimistic locks remain until `unlock` is called.
             Err(_) => txn.forget_primary_without_locks(),
         }
         outcome

@@ -1,4 +1,5 @@
-//! The phases of a commit: prewrite, the primary, the rest; and the way back.
+//! The phases of a commit: prewrite, commit of the primary key, commit of the secondary keys, and rollback
+//! after a failure.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,13 +25,15 @@ use crate::outcome::Outcome;
 use crate::region::Batch;
 use crate::registry::Txn;
 
-/// Bytes of one prewrite, and so of a one-phase commit.
+/// The maximum size of one prewrite request, and therefore of a one-phase commit.
 const PREWRITE_BYTES: usize = 256 << 10;
-/// Bytes of keys in one commit or rollback request.
+/// The maximum total size of the keys in one commit or rollback request.
 const KEYS_BYTES: usize = 64 << 10;
-/// Commit timestamps tried: readers may push one away.
+/// The maximum number of commit timestamps to try. Readers can invalidate a commit timestamp by pushing the
+/// lock's `min_commit_ts` past it.
 const COMMIT_TIMESTAMPS: u32 = 20;
-/// Of a transaction in a region whose size is not known: its locks are then not resolved one by one.
+/// The `txn_size` reported for a large batch. It makes other clients resolve the transaction's locks for the
+/// whole region instead of key by key.
 const UNKNOWN_TXN_SIZE: u64 = u64::MAX;
 
 pub(super) struct Phases {
@@ -38,16 +41,16 @@ pub(super) struct Phases {
     txn: Arc<Txn>,
     plan: Arc<Plan>,
     backoff: Backoff,
-    /// Indices of writes that may be locked in the store.
+    /// The indices of the writes that may have been prewritten and therefore need a rollback on failure.
     touched: Vec<usize>,
-    /// A one-phase commit was sent whose outcome we do not know.
+    /// Whether a one-phase commit was sent whose outcome is unknown.
     unknown: bool,
     rolled_back: bool,
 }
 
 enum Primary {
     Committed(Vec<Bytes>),
-    /// A reader pushed the timestamp away.
+    /// A reader pushed the lock's `min_commit_ts` past the commit timestamp, so a new timestamp is needed.
     Pushed,
 }
 
@@ -65,7 +68,8 @@ impl Phases {
         }
     }
 
-    /// After an error: the store holds no trace of the attempt, so the transaction may try another way.
+    /// Returns whether a failed attempt left no trace in the store, so that the transaction may retry with a
+    /// different plan.
     pub(super) fn nothing_touched(&self) -> bool {
         !self.unknown && !self.rolled_back
     }
@@ -99,7 +103,8 @@ impl Phases {
                 METRICS.commits.with_label_values(&["two_phase"]).inc();
                 Ok(commit_ts)
             }
-            // What became of it decides the primary, for whoever asks.
+            // Do not roll back, because the commit may have succeeded. The primary key determines the outcome
+            // for any transaction that encounters the locks.
             Err(e @ Error::Undetermined(_)) => Err(e),
             Err(e) => {
                 self.roll_back().await;
@@ -170,13 +175,15 @@ impl Phases {
         self.engine.start_heartbeat(&self.txn);
     }
 
-    /// The commit timestamp if that was all; `None`: every key is locked now.
+    /// Prewrites all keys. Returns the commit timestamp if the store committed in one phase, or `None` if all
+    /// keys are locked and a second phase is needed.
     async fn prewrite(&mut self) -> Result<Option<Timestamp>> {
         let cluster = self.engine.cluster.clone();
         let mut queue = self.group((0..self.plan.writes.len()).collect()).await?;
         let mut one_phase = queue.len() == 1 && self.plan.required.is_empty();
         let mut retry = false;
-        // An optimistic transaction is tried again. Who has taken locks was promised that COMMIT meets no conflict.
+        // An optimistic transaction can be retried after a conflict. A pessimistic transaction waits longer,
+        // because its COMMIT is expected not to fail with a conflict.
         let patience = match self.plan.for_update_ts > Timestamp::ZERO {
             true => cluster.options.lock_ttl,
             false => Duration::ZERO,
@@ -186,7 +193,8 @@ impl Phases {
         loop {
             if queue.len() > 1 && one_phase {
                 if self.unknown {
-                    // As one piece it may have been committed: that must be known before it is taken apart.
+                    // The single one-phase request may have committed. Its outcome must be determined before
+                    // the writes are split into several requests.
                     return Err(Error::Unavailable(
                         "the region was split while the reply was lost".into(),
                     ));
@@ -228,7 +236,7 @@ impl Phases {
                         .await?;
                 }
                 Err(failure) => {
-                    // Even a refused request may have been applied, for example after `stale_command`.
+                    // Even a rejected request may have been applied, for example after `stale_command`.
                     retry = true;
                     self.unknown |= one_phase && failure.outcome_unknown();
                     if failure.too_large().is_some() && writes.len() > 1 {
@@ -245,12 +253,12 @@ impl Phases {
         }
     }
 
-    /// What a store answered to a prewrite: the locks in its way.
+    /// Processes a prewrite response. Returns the blocking locks, or an error for any other key error.
     fn prewritten(&mut self, writes: &[usize], answer: &PrewriteResponse) -> Result<Vec<LockInfo>> {
         if answer.errors.is_empty() {
             return Ok(Vec::new());
         }
-        // It is one command: with an error none of it was done.
+        // A prewrite request is atomic, so an error means that none of its keys were written.
         if !self.unknown {
             self.touched.retain(|i| !writes.contains(i));
         }
@@ -264,7 +272,8 @@ impl Phases {
         Ok(locks)
     }
 
-    /// Every key is locked: takes the commit timestamp, checks what must hold at it, commits.
+    /// Runs the second phase once all keys are locked: gets a commit timestamp, checks the lease and the
+    /// preconditions at that timestamp, and commits.
     pub(super) async fn second_phase(&mut self) -> Result<Timestamp> {
         for _ in 0..COMMIT_TIMESTAMPS {
             let commit_ts = self.cluster().timestamp().await?;
@@ -287,10 +296,10 @@ impl Phases {
         ))
     }
 
-    /// Commits the primary and those that happen to lie in its region.
+    /// Commits the primary key together with other keys in the same region.
     async fn commit_primary(&mut self, commit_ts: Timestamp) -> Result<Primary> {
         let cluster = self.engine.cluster.clone();
-        // A budget of its own: what was prewritten should not fail for the time that took.
+        // Use a new retry budget, so that a slow prewrite does not make the commit time out.
         let mut backoff = cluster.backoff("commit of the primary");
         let mut unknown = false;
         let failed = loop {
@@ -308,7 +317,7 @@ impl Phases {
                 Ok(answer) => match answer.error {
                     None => return Ok(Primary::Committed(keys)),
                     Some(e) if e.commit_ts_expired.is_some() => return Ok(Primary::Pushed),
-                    // The lock is gone, and it was not committed: somebody rolled it back.
+                    // The lock is gone and was not committed, so another transaction rolled it back.
                     Some(e) => return Err(to_error(*e, self.txn.start_ts)),
                 },
                 Err(failure) => {
@@ -355,7 +364,7 @@ impl Phases {
         }
     }
 
-    /// Replies were lost: what became of the transaction?
+    /// Determines the transaction's outcome from its primary key after responses were lost.
     async fn decide(&self) -> Result<Outcome> {
         let (primary, start_ts) = (self.plan.primary_key(), self.txn.start_ts);
         let outcome = self.cluster().decide(primary, start_ts).await;
@@ -389,7 +398,8 @@ impl Phases {
                     None => Ok(Vec::new()),
                 })
             };
-            // The transaction is committed: what stays locked is resolved by whoever meets it.
+            // The transaction is already committed. Any transaction that encounters a remaining lock will
+            // resolve it.
             if let Err(e) = cluster.by_keys(rest, KEYS_BYTES, &mut backoff, make, take).await {
                 tracing::warn!(error = %e, %start_ts, "committing secondary keys failed");
             }
@@ -397,7 +407,8 @@ impl Phases {
         self.cluster().in_background(work).await;
     }
 
-    /// Takes back what may have been prewritten, in the background. What that misses runs out.
+    /// Rolls back, in the background, the keys that may have been prewritten. Locks that the rollback misses
+    /// expire through their TTL.
     async fn roll_back(&mut self) {
         let mut touched = std::mem::take(&mut self.touched);
         touched.sort_unstable();

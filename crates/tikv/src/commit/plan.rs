@@ -1,4 +1,5 @@
-//! What a commit request means for TiKV: operations, actions, primary.
+//! Translates a commit request into TiKV's terms: mutation operations, pessimistic actions and the primary
+//! key.
 
 use std::collections::HashSet;
 
@@ -26,28 +27,29 @@ impl Write {
     }
 }
 
-/// What a key must be at the commit timestamp.
+/// The value that a key must have at the commit timestamp.
 pub(super) struct Required {
     pub key: Bytes,
     pub value: Option<Bytes>,
-    /// The transaction inserted it and took it away again, so a value is the error of an insert.
+    /// Set if the transaction inserted the key and then deleted it. An existing value is then reported as a
+    /// duplicate key instead of a failed precondition.
     pub not_inserted: bool,
 }
 
 pub(super) struct Plan {
-    /// In key order.
+    /// The writes in key order.
     pub writes: Vec<Write>,
-    /// In `writes`.
+    /// The index of the primary key in `writes`.
     pub primary: usize,
     pub required: Vec<Required>,
-    /// Zero: an optimistic transaction.
+    /// The `for_update_ts` of the prewrite, or zero for an optimistic transaction.
     pub for_update_ts: Timestamp,
     pub min_commit_ts: Timestamp,
     max_commit_ts: Option<Timestamp>,
     lease: Option<LeaseEnd>,
 }
 
-/// Bounds and sense of a request, before anything is done.
+/// Validates a commit request before any work is done: checks the size limits and rejects duplicate keys.
 pub(super) fn check(request: &CommitRequest, max_transaction_bytes: usize) -> Result<()> {
     let mut bytes = 0;
     let mut unique: HashSet<&[u8], RandomState> = HashSet::default();
@@ -80,7 +82,8 @@ fn required_by(preconditions: Vec<Precondition>) -> Vec<Required> {
 }
 
 impl Plan {
-    /// Of a transaction that has flushed all it writes: only its primary is left.
+    /// Builds the plan for a pipelined transaction that has flushed all of its writes, so that only its
+    /// primary key remains to be committed.
     pub(super) fn of_flushed(primary: Bytes, request: CommitRequest) -> Self {
         Plan {
             writes: vec![Write {
@@ -98,7 +101,7 @@ impl Plan {
         }
     }
 
-    /// `now`: a timestamp taken after the request came.
+    /// Builds the plan for a commit request. `now` is a timestamp obtained after the request arrived.
     pub(super) fn new(request: CommitRequest, locks: &Locks, now: Timestamp) -> Result<Self> {
         let CommitRequest {
             mutations,
@@ -159,7 +162,7 @@ impl Plan {
         }
         writes.sort_by(|a, b| a.key.cmp(&b.key));
         let primary = match &locks.primary {
-            // Locks that stand point to it.
+            // Keep the existing primary key, because the transaction's pessimistic locks point to it.
             Some(primary) => writes.iter().position(|w| w.key == primary),
             None => None,
         };
@@ -177,8 +180,9 @@ impl Plan {
         })
     }
 
-    /// When every required key is one the transaction writes, and `required` held at a timestamp after its start: the same
-    /// with the checks of a prewrite in place of them, so that it can be committed in one phase.
+    /// Returns an equivalent plan that uses prewrite conflict checks instead of preconditions and can
+    /// therefore commit in one phase. Returns `None` unless the transaction writes every required key. The
+    /// caller must verify that `required` held at some timestamp after the transaction's start.
     pub(super) fn with_required_as_checks(&self) -> Option<Plan> {
         if self.required.is_empty() {
             return None;
@@ -201,7 +205,8 @@ impl Plan {
         })
     }
 
-    /// Returns the end of the lease as it is now, because a commit can wait for locks for longer than one lease.
+    /// Returns the current end of the lease, because a commit can wait for locks for longer than one lease
+    /// period.
     pub(super) fn max_commit_ts(&self) -> Option<Timestamp> {
         LeaseEnd::extend(self.lease.as_ref(), self.max_commit_ts)
     }
@@ -271,7 +276,8 @@ mod tests {
         assert_eq!(ops["b"].0, Op::Del);
         assert_eq!(ops["c"].0, Op::Insert);
 
-        // One key without a check makes it a pessimistic one, so that the check can be left out.
+        // A single unchecked key makes the transaction pessimistic, because only then can TiKV skip the
+        // conflict check.
         let mutations = [("a", Some("1"), Check::Unchanged), ("n", Some("1"), Check::None)];
         let plan = Plan::new(request(&mutations), &locks(&[]), Timestamp(100)).unwrap();
         assert_eq!(plan.for_update_ts, Timestamp(100));
@@ -317,7 +323,7 @@ mod tests {
         assert!(plan.writes.is_empty());
         assert_eq!(plan.required.len(), 2);
         assert!(plan.required[1].not_inserted && plan.required[1].value.is_none());
-        // Locks alone are nothing to write.
+        // A transaction that only holds locks has no writes.
         let plan = Plan::new(CommitRequest::default(), &locks(&[("l", true)]), Timestamp(100)).unwrap();
         assert!(plan.writes.is_empty());
     }

@@ -1,4 +1,5 @@
-//! Meeting other transactions' locks on the way: two that write may each hold what the other needs.
+//! Handles other transactions' locks that block a prewrite or flush. Waits are bounded because two writers
+//! can each hold a lock that the other needs.
 
 use std::time::{Duration, Instant};
 
@@ -10,12 +11,12 @@ use crate::cluster::Cluster;
 use crate::metrics::METRICS;
 use crate::resolve::Met;
 
-/// How long one that holds locks already waits for those of others.
+/// The maximum time for which a transaction that already holds locks waits for other transactions' locks.
 const LONGEST: Duration = Duration::from_millis(1500);
 
 pub(crate) struct Standoff {
     start_ts: Timestamp,
-    /// Added to the time for which others are waited for.
+    /// Extra time added to the lock wait limit.
     patience: Duration,
     waited: Duration,
 }
@@ -29,8 +30,10 @@ impl Standoff {
         }
     }
 
-    /// Locks that were in the way: afterwards one looks again. Pessimistic ones are never waited for; a commit under way ends
-    /// by itself. `holds_locks`: otherwise the transaction is in nobody's way.
+    /// Resolves or waits for the blocking locks, after which the caller retries its request. A live
+    /// pessimistic lock causes an immediate write conflict. A prewrite lock is waited for, because its commit
+    /// finishes without further input. The wait limit applies only if `holds_locks` is set, because a
+    /// transaction without locks cannot block others.
     pub(crate) async fn meet(
         &mut self,
         cluster: &Cluster,
@@ -47,7 +50,7 @@ impl Standoff {
             else {
                 continue;
             };
-            // The younger one gives way first.
+            // The younger transaction has the shorter limit, so it aborts first.
             let longest = match start_ts < self.start_ts {
                 true => LONGEST / 5,
                 false => LONGEST,

@@ -1,4 +1,4 @@
-//! The end of a transaction that has flushed writes.
+//! Ends a pipelined transaction and resolves its flushed locks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,25 +16,26 @@ use crate::lock::Engine;
 use crate::outcome::Outcome;
 use crate::registry::Txn;
 
-/// For the locks of one region, which may be a million.
+/// The timeout for resolving the locks of one region, which can number a million.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(60);
 const RESOLVE_TIME: Duration = Duration::from_secs(600);
 
 impl Engine {
-    /// Rolls the transaction back, unless it is committed: then its commit was not known to have succeeded.
+    /// Rolls the transaction back. If it turns out to be committed, because an earlier commit had an unknown
+    /// outcome, commits its remaining locks instead.
     pub(crate) async fn give_up_flushed(&self, txn: &Txn) -> Result<()> {
         let _turn = txn.turn.lock().await;
         txn.stop_heartbeat();
         let decided = self.cluster.decide(&primary_of(txn.start_ts), txn.start_ts).await;
         match decided {
             Ok(outcome) => self.end_flushed(txn, outcome).await,
-            // The primary's lock runs out.
+            // The primary lock will expire through its TTL.
             Err(_) => self.registry.end(txn.start_ts),
         }
         decided.map(drop)
     }
 
-    /// The transaction is decided: sees to its locks, in the background.
+    /// Ends a transaction whose outcome is decided, and resolves its locks in the background.
     pub(crate) async fn end_flushed(&self, txn: &Txn, outcome: Outcome) {
         let start_ts = txn.start_ts;
         let flushed = txn.locks.lock().flushed.take();
@@ -59,7 +60,7 @@ impl Engine {
 }
 
 impl Cluster {
-    /// Resolves all locks of the transaction from `start` to `end`.
+    /// Resolves all of the transaction's locks in the regions that cover `start..end`.
     async fn resolve_range(
         self: &Arc<Self>,
         start_ts: Timestamp,

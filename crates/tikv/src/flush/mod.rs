@@ -1,19 +1,22 @@
-//! Transactions larger than memory should be, by TiKV's pipelined DML: what they write is *flushed*, that is prewritten, long
-//! before the commit.
+//! Supports transactions too large to buffer in memory through TiKV's pipelined DML. Their writes are
+//! *flushed*, that is prewritten, long before the commit.
 //!
-//! **Generations**: a later flush writes over what an earlier one did of the same key, and one that comes late changes
-//! nothing.
+//! **Generations** order the flushes. A later flush overwrites an earlier flush of the same key, and a
+//! delayed earlier flush has no effect.
 //!
-//! **The primary** is a key of the transaction's own, flushed first and never read: a lock that writes nothing. All other locks
-//! point to it, so whoever meets one learns there whether the transaction lives, and may end it when its node is gone. It is
-//! kept alive as for pessimistic locks.
+//! **The primary key** is a dedicated key that is flushed first, as a lock without a value, and is never
+//! read. All other locks point to it. A transaction that encounters one of those locks checks the primary key
+//! to learn whether the owner is alive, and may roll the owner back if its node is gone. Heartbeats keep the
+//! primary lock alive, as for pessimistic locks.
 //!
-//! **The end** is that of the primary, one key, however much was written. The locks in the regions that were written to are
-//! resolved afterwards, by us, or one region at a time by whoever is faster.
+//! **Commit and rollback** change only the primary key, regardless of the transaction's size. The locks in
+//! the written regions are resolved afterwards, either by this node or, one region at a time, by any
+//! transaction that encounters them first.
 //!
-//! **Locks**: TiKV knows flushes of optimistic transactions only (asked for what it has flushed of a key that is locked
-//! pessimistically, it even aborts). So the first flush gives back what locks there are; what was written under them is
-//! checked to be unchanged since the transaction began, as everything else.
+//! **Pessimistic locks** cannot be combined with flushes. TiKV supports flushes only for optimistic
+//! transactions, and it even aborts when asked for the flushed value of a pessimistically locked key. The
+//! first flush therefore releases all pessimistic locks. The keys that they protected are then checked, like
+//! all other keys, to be unchanged since the transaction started.
 
 mod end;
 mod read;
@@ -40,12 +43,13 @@ pub(crate) fn primary_of(start_ts: Timestamp) -> Bytes {
     [PRIMARY_PREFIX, &start_ts.0.to_be_bytes()].concat().into()
 }
 
-/// What a transaction has flushed.
+/// The flush state of a pipelined transaction.
 #[derive(Default)]
 pub(crate) struct Flushed {
-    /// Of the last flush.
+    /// The generation number of the last flush.
     generation: u64,
-    /// The regions it went to, as they were then: each one's end by its start. Some may overlap.
+    /// The key ranges of the regions that were flushed to, as a map from start key to end key. The bounds
+    /// date from the time of each flush, so ranges may overlap.
     regions: BTreeMap<Bytes, Bytes>,
 }
 
@@ -57,7 +61,7 @@ impl Flushed {
     }
 }
 
-/// `Store::stage`.
+/// The implementation of `Store::stage`, which stages a large transaction's writes by flushing them to TiKV.
 pub(crate) struct TikvStage {
     engine: Arc<Engine>,
     gc: Arc<Gc>,
@@ -75,7 +79,7 @@ impl TikvStage {
         }
     }
 
-    /// What was committed, past the transaction's own locks.
+    /// Returns a view that reads only committed data and ignores the transaction's own locks.
     fn view(&self) -> ReadView {
         ReadView {
             resolved: vec![self.txn.start_ts.0],
@@ -89,7 +93,8 @@ impl Stage for TikvStage {
     async fn write(&mut self, mutations: Vec<Mutation>) -> Result<Vec<Mutation>> {
         self.engine.cluster.check_open()?;
         self.written += 1;
-        // Read back, they would be deleted keys.
+        // Empty values are not flushed, because TiKV would report them as deleted keys when they are read
+        // back. They are returned to the caller instead.
         let is_empty = |m: &Mutation| m.value.as_ref().is_some_and(Bytes::is_empty);
         let (empty, mutations): (Vec<_>, Vec<_>) = mutations.into_iter().partition(is_empty);
         let _turn = self.txn.turn.lock().await;
@@ -105,7 +110,8 @@ impl Stage for TikvStage {
         self.written
     }
 
-    /// Nobody asks: it is only given to whole transactions.
+    /// Marks the transaction as failed, because flushed writes cannot be partially undone. This should never
+    /// be called, since `Store::stage` returns this stage only to transactions that promise not to call it.
     fn undo_to(&mut self, _written: usize) {
         self.txn.locks.lock().lost = Some("flushed writes cannot be undone by themselves".into());
     }

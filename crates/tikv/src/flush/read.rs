@@ -1,4 +1,4 @@
-//! Reading back what was flushed.
+//! Reads a pipelined transaction's own flushed writes.
 
 use std::collections::HashMap;
 
@@ -10,11 +10,11 @@ use ilmenite_store::{Result, Timestamp};
 use crate::cluster::Cluster;
 use crate::key_error::to_error;
 
-/// Of keys in one request.
+/// The maximum total size of the keys in one request.
 const BATCH_BYTES: usize = 128 << 10;
 
 impl Cluster {
-    /// What the transaction has flushed of these keys: of a deleted one the value is empty.
+    /// Returns the values that the transaction has flushed for `keys`. A deleted key has an empty value.
     pub(super) async fn flushed(
         &self,
         start_ts: Timestamp,

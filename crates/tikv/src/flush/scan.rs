@@ -1,7 +1,8 @@
-//! Scans with flushed writes over what was committed.
+//! Scans that merge a pipelined transaction's flushed writes with committed data.
 //!
-//! TiKV does not scan what a transaction has flushed. But a reader at the present that is told that the transaction is
-//! committed finds all keys it has put, among those that are there anyway; and each found key can be asked for.
+//! TiKV cannot scan a transaction's flushed writes. Instead, a scan at the current timestamp treats the
+//! transaction as committed, and so returns all keys that it has put along with the existing keys. Each
+//! returned key is then looked up among the flushed writes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,11 +15,11 @@ use crate::cluster::Cluster;
 use crate::resolve::ReadView;
 use crate::scan::TikvScan;
 
-/// One of the two scans that are merged.
+/// One of the two merged scans: either the committed data or the flushed writes.
 struct Side {
     scan: TikvScan,
     batch: KvBatch,
-    /// The next ones first.
+    /// The buffered pairs in scan order.
     pairs: VecDeque<(Bytes, Bytes)>,
     ended: bool,
 }
@@ -33,7 +34,8 @@ impl Side {
         }
     }
 
-    /// Has the next pairs, if there are any: those the transaction has flushed, or the others.
+    /// Refills `pairs` if it is empty and the scan has more data. Keeps the pairs that the transaction has
+    /// flushed if `flushed` is set, and otherwise the pairs whose keys it has not written.
     async fn fill(&mut self, cluster: &Cluster, start_ts: Timestamp, flushed: bool) -> Result<()> {
         while self.pairs.is_empty() && !self.ended {
             self.ended = !self.scan.next_batch(&mut self.batch).await?;
@@ -67,12 +69,12 @@ pub(super) struct FlushedScan {
     options: ScanOptions,
     remaining: usize,
     committed: Side,
-    /// From the first batch on.
+    /// The scan of the flushed writes, created when the first batch is read.
     own: Option<Side>,
 }
 
 impl FlushedScan {
-    /// `view`: past the transaction's locks.
+    /// Creates the scan. `view` must ignore the transaction's own locks.
     pub(super) fn new(
         cluster: Arc<Cluster>,
         start_ts: Timestamp,
@@ -82,7 +84,7 @@ impl FlushedScan {
         view: ReadView,
     ) -> Self {
         let below = ScanOptions {
-            // Some of it may be written over.
+            // The limit cannot be pushed down, because flushed writes may replace or delete committed rows.
             limit: usize::MAX,
             ..options
         };

@@ -1,4 +1,4 @@
-//! Flushing.
+//! Flushes a pipelined transaction's writes to TiKV.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,15 +16,16 @@ use crate::lock::Engine;
 use crate::region::Region;
 use crate::registry::Txn;
 
-/// Of one request.
+/// The maximum size of one flush request.
 const FLUSH_BYTES: usize = 256 << 10;
 
-/// What is not checked, being under a lock, is checked like the rest: the lock is gone.
+/// Converts a mutation for a flush. A mutation that skips the conflict check because its key was locked is
+/// checked like any other, since the first flush releases the locks.
 fn operation(m: Mutation) -> kvrpcpb::Mutation {
     let op = match (&m.value, m.check) {
         (Some(_), Check::MustNotExist) => Op::Insert,
         (Some(_), _) => Op::Put,
-        // Inserted, and taken away again.
+        // The transaction inserted the key and then deleted it.
         (None, Check::MustNotExist) => Op::CheckNotExists,
         (None, _) => Op::Del,
     };
@@ -41,7 +42,8 @@ fn size(m: &kvrpcpb::Mutation) -> usize {
 }
 
 impl Engine {
-    /// Writes the mutations over what the transaction has flushed before. Whoever calls has its turn.
+    /// Flushes the mutations, overwriting the transaction's earlier flushes of the same keys. The caller must
+    /// hold `txn.turn`.
     pub(crate) async fn flush(self: &Arc<Self>, txn: &Arc<Txn>, mutations: Vec<Mutation>) -> Result<()> {
         let mut bytes = 0;
         for m in &mutations {
@@ -55,7 +57,7 @@ impl Engine {
         if first {
             self.begin_flushing(txn).await?;
         }
-        // A store may take its time: a second more for each MiB.
+        // Large flushes are slow, so allow one extra second per MiB.
         let limit = self.cluster.options.retry_time + Duration::from_secs(bytes as u64 >> 20);
         let mut backoff = Backoff::new("flush", limit);
         self.send_flush(txn, mutations.into_iter().map(operation).collect(), &mut backoff)
@@ -85,7 +87,7 @@ impl Engine {
             locks.primary = Some(primary.key.clone());
             locks.flushed = Some(Flushed::default());
         }
-        // It must stand before locks that point to it.
+        // The primary lock must exist before any lock that points to it.
         self.send_flush(txn, vec![primary], &mut backoff).await?;
         self.start_heartbeat(txn);
         Ok(())
@@ -105,7 +107,8 @@ impl Engine {
             generation: self.begin_generation(txn, &left, backoff).await?,
             ..FlushRequest::default()
         };
-        // Too much is lost with the transaction to give way to one whose node is gone.
+        // Wait a full lock TTL longer, because aborting a large transaction is too costly when the blocking
+        // lock may belong to a dead node.
         let mut standoff = Standoff::new(txn.start_ts, cluster.options.lock_ttl);
         while !left.is_empty() {
             let (mut again, mut locks, mut exists) = (Vec::new(), Vec::new(), None);
@@ -145,7 +148,8 @@ impl Engine {
         Ok(())
     }
 
-    /// The number of a flush, which is about to write to these keys' regions.
+    /// Records the regions that the mutations will be written to, and returns the generation number for the
+    /// flush.
     async fn begin_generation(
         &self,
         txn: &Txn,
@@ -175,8 +179,8 @@ impl Engine {
         Ok(flushed.generation)
     }
 
-    /// Inserts of keys that the transaction has deleted, which TiKV refuses for what was committed before, become puts. `false`:
-    /// there are none.
+    /// Turns inserts of keys that this transaction has already deleted into puts, because TiKV rejects such
+    /// inserts if an older committed version exists. Returns `false` if there are no such keys.
     async fn write_over_deleted(
         &self,
         start_ts: Timestamp,

@@ -1,5 +1,6 @@
-//! One job of an ingest: sorted pairs, brought into whichever regions they lie in. Files are written on every store of a
-//! region (`Write`), then its leader takes them in with one entry of its log (`MultiIngest`).
+//! One ingest job, which loads sorted pairs into the regions that contain them. For each region, the job
+//! writes SST files on every store that has a peer (`Write`), and the leader then ingests the files with a
+//! single Raft log entry (`MultiIngest`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,25 +26,25 @@ use crate::metrics::METRICS;
 use crate::reaction::Failure;
 use crate::region::Region;
 
-/// A store writes a file of a job within this, or is taken for dead.
+/// The timeout for writing one SST file. A store that exceeds it is treated as unreachable.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 const INGEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long one job is tried: stores may stall on writing for a while.
+/// The retry time limit of a job. It is long because stores can have write stalls.
 pub(super) const JOB_TIME: Duration = Duration::from_secs(180);
-/// The leader is asked to take in written files this often, before they are written anew.
+/// The maximum number of ingest attempts with the same SST files before the files are written again.
 const MAX_INGEST_ATTEMPTS: u32 = 20;
 
-/// Where the last pairs went, and how much went there since it was last split.
+/// The region that received the last pairs, and the number of bytes ingested into it since it was last split.
 #[derive(Default, Clone, Copy)]
 pub(crate) struct Placed {
     region_id: u64,
     bytes: usize,
 }
 
-/// At least one pair, and all of them plain.
+/// The pairs of one write message. There is at least one pair, and every pair has only a key and a value.
 pub(super) type Piece = Pairs<Pair>;
 
-/// A pair's place in a job: (piece, byte).
+/// The position of a pair in a job, as (piece index, byte offset).
 pub(super) type At = (usize, usize);
 
 pub(super) struct Job {
@@ -90,15 +91,16 @@ pub(super) async fn run(
         }
         placed.bytes += job.between(at, end).iter().map(Piece::plain_bytes).sum::<usize>();
         at = end;
-        // What went well does not count against what comes.
+        // Reset the retry budget after each region that succeeds.
         backoff = Backoff::new("ingest", JOB_TIME);
     }
     Ok(placed)
 }
 
 impl Job {
-    /// One attempt at the pairs from `from` to `end`, which lie in the region: by files, or through its log where a store is
-    /// away. A [`Failure`] is worth another attempt, an [`Error`] is not.
+    /// Makes one attempt to ingest the pairs in `from..end`, which all belong to `region`. Uses SST files, or
+    /// the Raft log if a follower's store is unreachable. A [`Failure`] is retryable, but an [`Error`] is
+    /// not.
     async fn bring_in(
         &self,
         region: &Region,
@@ -115,7 +117,8 @@ impl Job {
                     return Ok(Ok(()));
                 };
                 self.tell(Some(&failure.error(leader, region.id)));
-                // Decided here and not at the next attempt: after a long pause the store would be due to be asked again.
+                // Fall back to the Raft log in this attempt, because after a long backoff the next attempt
+                // would probe the unreachable store again.
                 match failure.unreachable_follower(leader) {
                     Some(store) if links.missed(store) => store,
                     _ => return Ok(Err(failure)),
@@ -131,7 +134,8 @@ impl Job {
         self.write_to_log(from, end).await.map(Ok)
     }
 
-    /// What holds it up; `None`: nothing does any more.
+    /// Reports the error that is delaying the ingest to the caller's callback. `None` means that the ingest
+    /// is progressing again.
     fn tell(&self, hindrance: Option<&Error>) {
         if let Some(told) = &self.told {
             told(hindrance);
@@ -159,7 +163,8 @@ impl Job {
         }
     }
 
-    /// The place behind the last pair that lies in the region, as that at `at` does.
+    /// Returns the position after the last pair that belongs to `region`. The pair at `at` must belong to the
+    /// region.
     fn up_to(&self, at: At, region: &Region) -> At {
         let ends_within = |piece: &Piece| piece.last_plain().is_some_and(|(key, _)| region.contains(key));
         let mut end = at.max((at.0 + self.pieces[at.0..].partition_point(ends_within), 0));
@@ -177,7 +182,8 @@ impl Job {
         (from.0..end.0 + usize::from(end.1 > 0)).map(part).collect()
     }
 
-    /// Cuts off what comes, so that it does not all pile up in one region. Not having done so is no error.
+    /// Splits the region at `at` and scatters the parts, so that the remaining pairs do not all accumulate in
+    /// one region. Failures are ignored.
     async fn split(&self, region: &Region, at: Bytes, backoff: &mut Backoff) {
         let request = SplitRegionRequest {
             split_keys: vec![at],
@@ -252,7 +258,7 @@ impl Job {
         self.take_in(region, metas, backoff).await
     }
 
-    /// Writes the pairs into files of the peer's store.
+    /// Writes the pairs into SST files on the peer's store.
     async fn write(
         &self,
         peer: Peer,
@@ -334,7 +340,8 @@ impl Job {
                 None => return Ok(()),
                 Some(e) => Failure::Region(e),
             };
-            // The files are still there, and the region is the same.
+            // After a busy or not-ready error, the SST files and the region are unchanged, so the same files
+            // can be ingested again.
             let Failure::Region(e) = &failure else {
                 return Err(failure);
             };
@@ -349,7 +356,7 @@ impl Job {
                 .wait_at_least(Pause::Busy, least, "server_is_busy", last)
                 .await;
             if waited.is_err() {
-                // Whoever reacts to it finds the same.
+                // The caller shares this backoff, so it will also find the retry budget exhausted.
                 return Err(failure);
             }
         }

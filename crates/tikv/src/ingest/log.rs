@@ -1,11 +1,14 @@
-//! Past a store that is away. A peer that missed a file which its region has taken in would not survive to find out, so a region
-//! with a peer on a store that cannot be reached gets its pairs through its log instead: as writes of a transaction that began
-//! just before the ingest's timestamp and commits at it, so that they lie under whatever is newer, as ingested ones do. That is
-//! slower, and done for such regions only. Not one later: that may be the commit timestamp of a statement, whose version of a key would be
-//! written over.
+//! The fallback that ingests pairs through the Raft log when a store is unreachable.
 //!
-//! Statements that write one of the keys wait while it is locked. So each request's pairs are a transaction by themselves, which is
-//! committed as soon as it is prewritten, and holds nothing while it waits.
+//! A peer crashes if its region ingests an SST file that the peer never received. A region with a peer on an
+//! unreachable store therefore receives its pairs as ordinary transactional writes. The transaction starts
+//! just before the ingest timestamp and commits exactly at it, so newer versions take precedence, as they do
+//! over ingested files. The commit timestamp cannot be one higher, because a statement may have committed at
+//! that timestamp and its version of a key would be overwritten. This path is slower, so it is used only for
+//! the affected regions.
+//!
+//! Statements that write one of the keys must wait while it is locked. Each request is therefore a separate
+//! transaction, which commits immediately after its prewrite and holds no locks while it waits.
 
 use std::time::Duration;
 
@@ -20,16 +23,18 @@ use super::job::{At, JOB_TIME, Job};
 use crate::backoff::{Backoff, Pause};
 use crate::key_error::to_error;
 
-/// Bytes of pairs, and of keys, in one entry of a region's log.
+/// The maximum size of the pairs (`PAIRS_BYTES`) and of the keys (`KEYS_BYTES`) in one Raft log entry.
 const PAIRS_BYTES: usize = 256 << 10;
 const KEYS_BYTES: usize = 64 << 10;
-/// More would wait in the region's queue, locked.
+/// The number of Raft log entries written concurrently. Further entries would only queue in the region while
+/// holding locks.
 const ENTRIES_AT_ONCE: usize = 4;
-/// Locks of so old a transaction would be taken for left ones at once: they count as young for this long.
+/// The lock TTL, counted from the current time. The start timestamp is old, so without this extension the
+/// locks would look expired immediately.
 const LOCKS_LAST: Duration = Duration::from_secs(60);
 
 impl Job {
-    /// Brings the pairs from `from` to `end` into whichever regions they lie in.
+    /// Writes the pairs in `from..end` to their regions as transactions.
     pub(super) async fn write_to_log(&self, from: At, end: At) -> Result<()> {
         let mut at = from;
         let entries = std::iter::from_fn(|| {
@@ -58,7 +63,8 @@ impl Job {
         };
         let take = |_, answer: CommitResponse| {
             std::future::ready(match answer.error {
-                // The same pairs at the same time again do no harm.
+                // Report a retryable error, because writing the same pairs at the same timestamp again is
+                // idempotent.
                 Some(e) => Err(Error::Unavailable(to_error(*e, self.ts.prev()).to_string())),
                 None => Ok(Vec::new()),
             })
@@ -85,7 +91,7 @@ impl Job {
             start_version: self.ts.prev().0,
             lock_ttl,
             txn_size: some.len() as u64,
-            // What is newer stays in front.
+            // Newer versions are not a conflict. They keep precedence over the ingested version.
             skip_constraint_check: true,
             ..PrewriteRequest::default()
         };

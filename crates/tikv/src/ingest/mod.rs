@@ -1,15 +1,16 @@
-//! Ingest: sorted pairs go past transactions straight into files of the stores, region by region, as versions of one
-//! commit timestamp.
+//! Bulk ingest. Writes sorted pairs directly into SST files on the stores, region by region, bypassing
+//! transactions. All pairs get the same commit timestamp.
 //!
-//! Pairs are collected up to `ingest_job_bytes`, then a job (`job`) brings them into the regions they lie in while the
-//! next ones are collected; so about twice that much is held. A job is repeated whole after any trouble: the same pairs
-//! at the same timestamp again change nothing.
+//! Pairs are buffered up to `ingest_job_bytes`. A job (`job`) then ingests them into their regions while the
+//! next pairs are buffered, so memory use is about twice that size. A job can be retried in full after any
+//! failure, because ingesting the same pairs at the same timestamp is idempotent.
 //!
-//! Unlike the embedded engine's, an ingest here becomes visible job by job, before `finish`; and one that is dropped leaves
-//! behind what went in already. That is harmless under the trait's own terms: the range is not readable yet, and whoever
-//! gives it up deletes it.
+//! Unlike in the embedded engine, the data becomes visible job by job, before `finish`, and a dropped ingest
+//! leaves the already ingested pairs behind. The trait's contract allows this: the range is not yet readable,
+//! and a caller that abandons the ingest deletes the range.
 //!
-//! Where a store is away, `log` brings the pairs into the regions that have a peer there.
+//! If a store is unreachable, the regions with a peer on that store receive their pairs through the Raft log
+//! instead (see `log`).
 
 mod job;
 mod log;
@@ -26,12 +27,13 @@ use crate::metrics::METRICS;
 use crate::registry::Registry;
 use job::{Piece, Placed};
 
-/// Pairs are collected as the messages that they are sent in, to each store of a region: of so many bytes, or of one pair.
+/// The maximum size of a piece, which is the buffer of pairs sent as one message to each store of a region. A
+/// larger pair gets a piece of its own.
 const PIECE_BYTES: usize = 128 << 10;
-/// What a message has of a pair beside key and value, at most: three tags and lengths.
+/// The maximum protobuf overhead per pair: three tags and three lengths.
 const FRAMING_BYTES: usize = 18;
 
-/// Keeps versions at the ingest's timestamp from being collected.
+/// A guard that protects the versions at the ingest's timestamp from garbage collection.
 struct Hold {
     registry: Arc<Registry>,
     id: u64,
@@ -50,14 +52,15 @@ pub(crate) struct TikvIngest {
     pieces: Vec<Piece>,
     piece: Piece,
     bytes: usize,
-    /// Empty before the first, as no key is.
+    /// The last key written. It is empty before the first write, which is unambiguous because keys are never
+    /// empty.
     last_key: Vec<u8>,
     summary: IngestSummary,
-    /// The job under way.
+    /// The ingest job that is currently running.
     running: Option<AbortOnDropHandle<Result<Placed>>>,
     placed: Placed,
     told: Option<Hindered>,
-    /// It failed, or was given up half-way.
+    /// Set if a write failed or was cancelled midway.
     broken: bool,
     _hold: Hold,
 }
@@ -98,7 +101,7 @@ impl TikvIngest {
         let mut last = &self.last_key[..];
         for (at, (key, _)) in batch.iter().enumerate() {
             check_key(key)?;
-            // The others lie between these.
+            // The keys are sorted, so only the first and last need a range check.
             if (at == 0 || at + 1 == batch.len()) && !self.range.contains(key) {
                 return Err(Error::IngestOrder(format!(
                     "the key {key:02x?} lies outside of {:?}",
@@ -141,7 +144,7 @@ impl TikvIngest {
         }
     }
 
-    /// Starts a job with what was collected, once the one before it has ended.
+    /// Waits for the previous job to finish, then starts a job with the buffered pairs.
     async fn send(&mut self) -> Result<()> {
         self.end_piece();
         self.settle().await?;
@@ -179,7 +182,7 @@ impl Ingest for TikvIngest {
         if self.broken {
             return Err(Error::IngestOrder("the ingest has failed before".into()));
         }
-        // Also when this is dropped half-way.
+        // Set the flag first, so that it stays set if this future is dropped midway.
         self.broken = true;
         self.add(batch).await?;
         self.broken = false;

@@ -1,4 +1,4 @@
-//! Locks on their way.
+//! Releases the locks of a lock request that failed or was cancelled.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use ilmenite_store::Timestamp;
 use super::Engine;
 use crate::registry::Txn;
 
-/// Locks that were asked for and are not the transaction's yet. Dropped, it gives them back in the background, those
-/// included that a request still under way may yet get.
+/// A guard for locks that were requested but are not yet registered to the transaction. Dropping the guard
+/// releases them in the background, including locks that an in-flight request may still acquire.
 pub(super) struct Attempt {
     pub engine: Arc<Engine>,
     pub txn: Arc<Txn>,
@@ -22,7 +22,8 @@ pub(super) struct Attempt {
 }
 
 impl Attempt {
-    /// Gives back what was got. Completes when that is done; goes on if nobody waits for it.
+    /// Releases the locks acquired so far and waits for the release. The release continues if this future is
+    /// dropped.
     pub(super) async fn undo(mut self) {
         self.armed = false;
         self.txn.forget_primary_without_locks();
@@ -32,15 +33,16 @@ impl Attempt {
         let undone = cluster.background.spawn(async move {
             engine.give_back(&txn, for_update_ts, keys).await;
         });
-        // It only fails when the runtime ends.
+        // The task fails only if the runtime is shutting down.
         let _ = undone.await;
-        // One request at most, and that was answered: nothing can come later.
+        // With a single key, the only request has already been answered, so no lock can be granted later.
         if self.keys.len() > 1 {
             cluster.background.spawn(self.later());
         }
     }
 
-    /// A request that was given up may be waiting in the store and still get its locks.
+    /// Returns a future that releases the locks again after the longest lock wait, because an abandoned
+    /// request may still be waiting in the store and acquire them.
     fn later(&mut self) -> impl Future<Output = ()> + Send + 'static {
         let (engine, txn, keys) = (
             self.engine.clone(),

@@ -1,4 +1,4 @@
-//! Who leads PD, and calls to the leader.
+//! Discovers the PD leader and sends calls to it, with retries.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -20,11 +20,11 @@ use crate::channel::{Dialer, MAX_MESSAGE_BYTES, bare, text};
 use crate::metrics::METRICS;
 use crate::options::TikvOptions;
 
-/// Deadline of one call to one member: it answers within milliseconds, or something is wrong with it.
+/// The timeout of one call to a PD member. A healthy member responds within milliseconds.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// Looking for the leader more often than this helps nobody.
+/// The minimum interval between two leader discoveries.
 const REDISCOVER_INTERVAL: Duration = Duration::from_millis(100);
-/// Between tries to reach any of them at all.
+/// The delay between attempts to make the initial connection to PD.
 const CONNECT_PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Clone)]
@@ -35,25 +35,25 @@ pub(super) struct Leader {
 
 struct State {
     leader: Leader,
-    /// HOST:PORT of every member that was ever told, the URL's own included.
+    /// The HOST:PORT addresses of all members ever reported, plus the addresses in the cluster URL.
     known: BTreeSet<String>,
 }
 
-/// What callers and the timestamps' task share.
+/// The PD connection state, shared by callers and the timestamp task.
 pub(super) struct PdCore {
     cluster_id: u64,
     dialer: Dialer,
     pub options: Arc<TikvOptions>,
     state: Mutex<State>,
-    /// One looks for the leader at a time; when it was last done.
+    /// Serializes leader discovery and holds the time of the last discovery.
     search: tokio::sync::Mutex<Option<Instant>>,
 }
 
-/// What a member says.
+/// The cluster ID, leader and member list reported by a PD member.
 struct Told {
     cluster_id: u64,
     leader: Leader,
-    /// All addresses.
+    /// The addresses of all members.
     known: Vec<String>,
 }
 
@@ -75,7 +75,8 @@ async fn ask_member(dialer: &Dialer, address: &str, within: Duration) -> std::re
     let Some(leader) = answer.leader else {
         return Err("it knows of no leader".into());
     };
-    // A lone member leads; the address it was reached by works even where the one it tells (behind a NAT) does not.
+    // A single member is always the leader. Keep the address that reached it, because its advertised address
+    // may be unreachable behind a NAT.
     let is_itself = answer.members.len() <= 1 || leader.client_urls.iter().any(|u| bare(u) == bare(address));
     let (url, channel) = match leader.client_urls.first() {
         _ if is_itself => (address, channel),
@@ -92,8 +93,9 @@ async fn ask_member(dialer: &Dialer, address: &str, within: Duration) -> std::re
     })
 }
 
-/// Asks all of them at once; the first that knows who leads is believed. `cluster`: theirs, where it is known. An error: what
-/// each of them said.
+/// Queries all addresses concurrently and returns the first response that names a leader. If `cluster` is
+/// set, responses with a different cluster ID are rejected. On failure, the error lists the problem with each
+/// address.
 async fn ask(
     dialer: &Dialer,
     addresses: &[String],
@@ -120,7 +122,8 @@ async fn ask(
 }
 
 impl PdCore {
-    /// Within `options.connect_timeout`, or an error that names what each endpoint said.
+    /// Connects to PD within `options.connect_timeout`. On failure, the error lists the problem with each
+    /// endpoint.
     pub(super) async fn connect(
         endpoints: Vec<String>,
         dialer: Dialer,
@@ -172,7 +175,7 @@ impl PdCore {
         }
     }
 
-    /// Looks for the leader. Callers that come while one looks share what it finds.
+    /// Rediscovers the PD leader. Callers that arrive during a discovery share its result.
     pub(super) async fn rediscover(&self) {
         let came = Instant::now();
         let mut last = self.search.lock().await;
@@ -198,7 +201,7 @@ impl PdCore {
         *last = Some(Instant::now());
     }
 
-    /// One call to the leader, made again within the bounds while it may help.
+    /// Sends a call to the PD leader, retrying after transient errors within the retry budget.
     pub(super) async fn call<Q, R, F, Fut>(&self, name: &'static str, mut request: Q, call: F) -> Result<R>
     where
         Q: PdRequest,

@@ -1,4 +1,4 @@
-//! The headers of PD's messages.
+//! Traits that give uniform access to the headers of PD requests and responses.
 
 use ilmenite_proto::pdpb::{self, RequestHeader, ResponseHeader};
 

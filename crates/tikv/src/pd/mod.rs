@@ -1,7 +1,8 @@
-//! PD: who leads it, timestamps (`tso`), where regions and stores are, safe points.
+//! The Placement Driver (PD) client: leader discovery, timestamps (`tso`), region and store lookups, and GC
+//! safe points.
 //!
-//! Only the leader answers. It is looked for among all members at once whenever a call fails, at most a few times a second, and
-//! the call is made again within its bounds.
+//! Only the PD leader serves requests. When a call fails, the client asks all members concurrently for the
+//! current leader, at most ten times per second, and retries the call within its retry budget.
 
 mod core;
 mod message;
@@ -21,17 +22,17 @@ use crate::options::TikvOptions;
 use core::PdCore;
 use tso::Tso;
 
-/// Regions asked for in one call.
+/// The maximum number of regions fetched in one call.
 pub(crate) const REGION_PAGE: i32 = 128;
 
-/// A region as PD knows it.
+/// A region's metadata and leader, as reported by PD.
 #[derive(Debug, Clone)]
 pub(crate) struct PdRegion {
     pub meta: ilmenite_proto::metapb::Region,
     pub leader: Option<ilmenite_proto::metapb::Peer>,
 }
 
-/// The least of all services' safe points.
+/// The minimum service safe point and the service that holds it.
 #[derive(Debug, Clone)]
 pub(crate) struct ServiceMinimum {
     pub service_id: String,
@@ -44,7 +45,8 @@ pub(crate) struct Pd {
 }
 
 impl Pd {
-    /// Within `options.connect_timeout`, or an error that names what each endpoint said.
+    /// Connects to PD within `options.connect_timeout`. On failure, the error lists the problem with each
+    /// endpoint.
     pub(crate) async fn connect(
         endpoints: Vec<String>,
         dialer: Dialer,
@@ -55,17 +57,17 @@ impl Pd {
         Ok(Pd { core, tso })
     }
 
-    /// A timestamp nobody else gets, greater than every one given before.
+    /// Returns a unique timestamp that is greater than all previously allocated timestamps.
     pub(crate) async fn timestamp(&self) -> Result<Timestamp> {
         self.timestamps(1).await
     }
 
-    /// So many that follow each other; the last of them.
+    /// Allocates `count` consecutive timestamps and returns the last.
     pub(crate) async fn timestamps(&self, count: usize) -> Result<Timestamp> {
         self.tso.get(count, self.core.options.retry_time).await
     }
 
-    /// The greatest timestamp seen so far, without asking.
+    /// Returns the greatest timestamp received so far, without calling PD.
     pub(crate) fn last_timestamp(&self) -> Timestamp {
         self.tso.last()
     }
@@ -81,7 +83,7 @@ impl Pd {
         Ok(found(answer))
     }
 
-    /// The region before the one that holds the key.
+    /// Returns the region that precedes the region containing the key.
     pub(crate) async fn previous_region(&self, encoded_key: Bytes) -> Result<Option<PdRegion>> {
         METRICS.region_lookups.inc();
         let request = pdpb::GetRegionRequest {
@@ -93,7 +95,7 @@ impl Pd {
         Ok(found(answer))
     }
 
-    /// One page of the regions from `start` to `end`, in key order.
+    /// Returns one page of the regions from `start` to `end`, in key order.
     pub(crate) async fn scan_regions(&self, start: Bytes, end: Bytes) -> Result<Vec<PdRegion>> {
         METRICS.region_lookups.inc();
         let request = pdpb::ScanRegionsRequest {
@@ -137,10 +139,10 @@ impl Pd {
         Ok(answer.stores)
     }
 
-    /// Asks PD to move regions that were just split off to stores of their own choice. Nothing rests on it.
+    /// Asks PD to spread newly split regions across the stores. This is only an optimization.
     pub(crate) async fn scatter(&self, region_ids: Vec<u64>) -> Result<()> {
         let request = pdpb::ScatterRegionRequest {
-            // For a PD that does not know the list.
+            // Older PD versions ignore `regions_id` and read only this field.
             region_id: region_ids.first().copied().unwrap_or_default(),
             regions_id: region_ids,
             skip_store_limit: true,
@@ -158,7 +160,8 @@ impl Pd {
         Ok(Timestamp(answer.safe_point))
     }
 
-    /// Returns the safe point that holds now: this one, or a later one.
+    /// Advances the GC safe point. Returns the effective safe point, which may be later than the requested
+    /// value.
     pub(crate) async fn update_gc_safe_point(&self, safe_point: Timestamp) -> Result<Timestamp> {
         let request = pdpb::UpdateGcSafePointRequest {
             safe_point: safe_point.0,
@@ -170,8 +173,9 @@ impl Pd {
         Ok(Timestamp(answer.new_safe_point))
     }
 
-    /// Holds the safe point at or before `safe_point` for `ttl_seconds` (0: no longer; the greatest: for ever), in the
-    /// name of `service_id`. It took effect if the minimum returned is not greater.
+    /// Sets the service safe point of `service_id`, which keeps the GC safe point at or before `safe_point`
+    /// for `ttl_seconds`. A TTL of 0 removes it, and `i64::MAX` never expires. The update took effect if the
+    /// returned minimum is not greater than `safe_point`.
     pub(crate) async fn update_service_safe_point(
         &self,
         service_id: &str,

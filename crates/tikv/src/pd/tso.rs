@@ -1,4 +1,5 @@
-//! Timestamps in batches: one task, one stream, one request under way; whoever comes meanwhile is served by the next.
+//! Fetches timestamps from PD's timestamp oracle (TSO) in batches. A single task keeps one request in flight
+//! on one stream, and callers that arrive in the meantime are served by the next request.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,14 +18,14 @@ use super::core::PdCore;
 use crate::channel::text;
 use crate::metrics::METRICS;
 
-/// Waiters; those beyond wait for a place.
+/// The capacity of the waiter queue. Further callers block until there is space.
 const MAX_WAITERS: usize = 16 << 10;
-/// PD answers within a millisecond or not at all.
+/// The timeout for a TSO response. A healthy PD responds within a millisecond.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Between requests that fail. Whoever waits for a timestamp has bounds of his own.
+/// The backoff between failed requests. It never stops retrying, because each caller has its own timeout.
 const PAUSE: RetryPolicy = RetryPolicy::endless(Duration::from_millis(40), Duration::from_millis(1280));
 
-/// Of so many timestamps; it is told the last.
+/// A caller waiting for `count` consecutive timestamps. It receives the last of them through `told`.
 struct Waiter {
     count: usize,
     told: oneshot::Sender<Timestamp>,
@@ -42,7 +43,7 @@ struct Shared {
 }
 
 impl Tso {
-    /// The task ends when the `Tso` is dropped.
+    /// Starts the batching task, which ends when the `Tso` is dropped.
     pub(super) fn start(core: Arc<PdCore>) -> Self {
         let (waiters, queue) = mpsc::channel(MAX_WAITERS);
         let shared = Arc::new(Shared::default());
@@ -72,7 +73,8 @@ impl Tso {
     }
 }
 
-/// An open stream. The first request must be on its way before the answer's head comes.
+/// An open TSO stream. The first request must be queued when the stream is opened, because PD sends the
+/// response headers only after receiving it.
 struct Stream {
     requests: mpsc::Sender<TsoRequest>,
     answers: Streaming<TsoResponse>,
@@ -83,7 +85,7 @@ async fn run(core: Arc<PdCore>, mut queue: mpsc::Receiver<Waiter>, shared: Arc<S
     let mut waiting: Vec<Waiter> = Vec::new();
     let mut failures = 0u32;
     loop {
-        // Those whose caller has gone cost nothing more.
+        // Do not request timestamps for callers that were cancelled.
         waiting.retain(|w| !w.told.is_closed());
         if waiting.is_empty() {
             match queue.recv().await {
@@ -116,7 +118,7 @@ async fn run(core: Arc<PdCore>, mut queue: mpsc::Receiver<Waiter>, shared: Arc<S
                 let mut next = first;
                 for waiter in waiting.drain(..) {
                     next += waiter.count as u64;
-                    // One that has gone leaves its timestamp unused.
+                    // If the caller was cancelled, its timestamps stay unused.
                     let _ = waiter.told.send(Timestamp(next - 1));
                 }
             }
@@ -148,7 +150,7 @@ async fn ask(
         }
         None => {
             let (requests, outgoing) = mpsc::channel(1);
-            // There is room for it: the channel is new.
+            // This cannot fail, because the channel is new and empty.
             let _ = requests.try_send(request);
             let mut client = PdClient::new(core.leader().channel);
             let answers = client
@@ -166,7 +168,7 @@ async fn ask(
     }
 }
 
-/// First and last of the timestamps in an answer.
+/// Returns the first and last timestamp of a response.
 fn timestamps(answer: TsoResponse, asked: usize) -> std::result::Result<(u64, u64), String> {
     let error = answer.header.and_then(|h| h.error);
     if let Some(error) = error.filter(|e| e.r#type() != ErrorType::Ok) {

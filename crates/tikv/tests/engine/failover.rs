@@ -1,4 +1,4 @@
-//! A store that stops answering without closing its connections.
+//! Tests failover from a store that stops responding without closing its connections.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! Holds and the safe point, where PD and the rows could disagree.
+//! Tests GC holds and the GC safe point, including cases where PD's service safe points and the stored hold
+//! rows disagree.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +23,7 @@ async fn settle() {
     tokio::time::sleep(Duration::from_millis(5)).await;
 }
 
-/// For what the nodes do at their interval.
+/// Polls until `done` returns true, to wait for the nodes' periodic work.
 async fn until(what: &str, done: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(20);
     while !done() {
@@ -40,7 +41,7 @@ async fn a_hold_is_a_service_and_a_row() {
     let service = |fake: &Fake| fake.world.lock().services.get("ilmenite/hold/ddl/42").copied();
     assert_eq!(service(&fake), Some((ts.0, i64::MAX)));
     assert_eq!(s.gc_holds().await.unwrap(), vec![hold("ddl/42", ts)]);
-    // Again: moves it.
+    // Setting the hold again moves it to the new timestamp.
     let later = s.timestamp().await.unwrap();
     s.set_gc_hold(hold("ddl/42", later)).await.unwrap();
     assert_eq!(s.gc_holds().await.unwrap(), vec![hold("ddl/42", later)]);
@@ -58,7 +59,7 @@ async fn a_hold_is_a_service_and_a_row() {
     assert!(s.gc_holds().await.unwrap().is_empty());
 }
 
-/// The row alone holds, should PD have forgotten the service.
+/// The hold's row alone limits garbage collection if PD has lost the service safe point.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_without_a_service_holds() {
     let fake = Fake::start(1).await;
@@ -70,7 +71,8 @@ async fn a_row_without_a_service_holds() {
     assert_eq!(s.run_gc().await.unwrap(), Some(ts));
 }
 
-/// A crash between the two leaves a service without a row: kept for one round, then taken away.
+/// A crash can leave a hold's service safe point without its row. The orphan is honoured for one round and
+/// then removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_service_without_a_row_is_found() {
     let fake = Fake::start(1).await;
@@ -89,7 +91,7 @@ async fn a_service_without_a_row_is_found() {
     assert!(!fake.world.lock().services.contains_key("ilmenite/hold/gone"));
 }
 
-/// Locks of the dead go before the safe point moves past them.
+/// Locks of dead transactions are resolved before the safe point advances past them.
 #[tokio::test(flavor = "multi_thread")]
 async fn old_locks_are_resolved_first() {
     let fake = Fake::start(2).await;
@@ -104,7 +106,8 @@ async fn old_locks_are_resolved_first() {
             start_ts: start_ts.0,
             primary: b("b"),
             value: b("left"),
-            // Far from running out: it is too old all the same.
+            // The lock is far from expiring, but GC resolves it anyway because it is older than the safe
+            // point.
             ttl_ms: 3_600_000,
             for_update_ts: 0,
             min_commit_ts: 0,
@@ -118,7 +121,7 @@ async fn old_locks_are_resolved_first() {
     assert_eq!(s.get(b"z", safe_point).await.unwrap(), Some(b("1")));
 }
 
-/// Each node says what its oldest transaction needs, and no longer than it lives.
+/// Each node registers a service safe point for its oldest transaction, and removes it when the node closes.
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_register_their_oldest_transaction() {
     let fake = Fake::start(1).await;
@@ -141,7 +144,8 @@ async fn nodes_register_their_oldest_transaction() {
     assert_eq!(node(&fake), None);
 }
 
-/// What it had locked another may have written since.
+/// A transaction that exceeded the maximum age must not commit, because another transaction may have written
+/// the keys that it had locked.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_that_was_given_up_does_not_commit() {
     let fake = Fake::start(1).await;
@@ -171,7 +175,8 @@ async fn a_transaction_that_was_given_up_does_not_commit() {
     assert_eq!(fake.world.lock().mvcc.locks(), 0);
 }
 
-/// Rounds are made by one node at a time, at their interval, and continue after another client has moved the safe point.
+/// Only one node runs a GC round per interval, and rounds continue after another client advances the safe
+/// point.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn rounds_are_shared_and_survive_another_collector() {
     let fake = Fake::start(1).await;
@@ -188,7 +193,7 @@ async fn rounds_are_shared_and_survive_another_collector() {
     let rounds = fake.calls("UpdateGCSafePoint");
     let at_most = began.elapsed().div_duration_f64(quick.gc_interval) as usize + 1;
     assert!(rounds <= at_most, "{rounds} rounds of four nodes, not {at_most}");
-    // More than once, because a round in progress takes the move for its own.
+    // Repeat the move, because a round that is already in progress mistakes it for its own.
     for _ in 0..3 {
         let moved = nodes[0].timestamp().await.unwrap().0 + 1;
         fake.world.lock().safe_point = moved;
@@ -225,7 +230,7 @@ async fn a_round_leaves_the_oldest_transaction_alive() {
     s.commit(request).await.unwrap();
 }
 
-/// A round that failed after moving the safe point does not stop later rounds.
+/// A GC round that fails midway does not stop later rounds.
 #[tokio::test(flavor = "multi_thread")]
 async fn rounds_go_on_after_one_that_broke_off() {
     let fake = Fake::start(1).await;
@@ -234,7 +239,7 @@ async fn rounds_go_on_after_one_that_broke_off() {
     let s = fake.connect_with(quick.clone()).await;
     s.run_gc().await.unwrap().unwrap();
     settle().await;
-    // The round is claimed; then its row cannot be written any more.
+    // The write that claims the round succeeds, but all later writes of the round record fail.
     fake.plan("KvPrewrite", 1, Trouble::Delay(Duration::ZERO));
     fake.plan("KvPrewrite", usize::MAX, Trouble::Fail);
     s.run_gc().await.unwrap_err();

@@ -1,4 +1,5 @@
-//! Ingest: refusals of each step, regions that change under it, and what is asked of the stores.
+//! Tests ingest: rejections at each step, concurrent region changes, unreachable stores, and the requests
+//! that the stores receive.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,7 +23,7 @@ fn small() -> TikvOptions {
 }
 
 fn rows(n: usize) -> Vec<(String, String)> {
-    // Some values are longer than fits into a write record.
+    // Some values are too long to be inlined in a write record.
     (0..n)
         .map(|i| (format!("i{i:05}"), "v".repeat(1 + i % 7 * 50)))
         .collect()
@@ -32,7 +33,8 @@ async fn ingest(s: &TikvStore, ts: Timestamp, rows: &[(String, String)]) -> Resu
     ingest_telling(s, ts, rows).await.map(drop)
 }
 
-/// With what it told of hindrances; an empty text for none any more.
+/// Ingests `rows` and returns the delay reasons that the ingest reported. An empty string means that the
+/// ingest was progressing again.
 async fn ingest_telling(s: &TikvStore, ts: Timestamp, rows: &[(String, String)]) -> Result<Vec<String>> {
     let mut ingest = s.ingest(KeyRange::prefix(b"i"), ts).await?;
     let told = Arc::new(Mutex::new(Vec::new()));
@@ -61,7 +63,8 @@ async fn check(s: &TikvStore, ts: Timestamp, rows: &[(String, String)]) {
     assert!(before.is_empty());
 }
 
-/// Against F12 of docs/faults.md.
+/// Each ingest step is retried after a region error, and the entries still get the ingest's commit timestamp
+/// instead of 0.
 #[tokio::test(flavor = "multi_thread")]
 async fn each_step_refused_and_done_again() {
     type Fill = fn(&mut errorpb::Error);
@@ -85,7 +88,7 @@ async fn each_step_refused_and_done_again() {
         fake.refuse(method, 2, fill);
         ingest(&s, ts, &rows).await.unwrap();
         check(&s, ts, &rows).await;
-        // Again: nothing changes.
+        // Ingesting the same rows again changes nothing.
         ingest(&s, ts, &rows).await.unwrap();
         check(&s, ts, &rows).await;
         assert_eq!(s.versions(b"i00007", Timestamp(1)).await.unwrap().len(), 1);
@@ -109,10 +112,10 @@ async fn calls_that_fail_and_replies_that_are_lost() {
     }
 }
 
-/// A region is not given a file that one of its peers would miss.
+/// A region must not ingest an SST file that one of its peers did not receive.
 #[tokio::test(flavor = "multi_thread")]
 async fn it_goes_on_while_a_store_is_away() {
-    // Also where each pause between attempts is longer than the patience.
+    // The 1 ms case covers a backoff between attempts that is longer than `store_patience`.
     for patience_ms in [300, 1] {
         past_a_store_that_is_away(Duration::from_millis(patience_ms)).await;
     }
@@ -129,7 +132,7 @@ async fn past_a_store_that_is_away(patience: Duration) {
         .await;
     let rows = rows(300);
     let ts = s.ingest_timestamp().await.unwrap();
-    // What is newer stays in front, be it there or gone.
+    // Newer puts and deletes take precedence over the ingested versions.
     write(&*s, &[("i00005", None), ("i00006", Some("new"))]).await;
     fake.kill_store(3);
     let began = std::time::Instant::now();
@@ -140,14 +143,16 @@ async fn past_a_store_that_is_away(patience: Duration) {
     assert_eq!(fake.calls("MultiIngest"), 0);
     let seen =
         async |s: &TikvStore, ts| scan_all(s, KeyRange::prefix(b"i"), ts, ScanOptions::default()).await;
-    // At that very timestamp: the next may be somebody's commit.
+    // The rows are committed exactly at `ts`, because the next timestamp may belong to another transaction's
+    // commit.
     assert_eq!(seen(&s, ts).await, rows);
     let mut now = rows.clone();
     now[6].1 = "new".into();
     now.remove(5);
     assert_eq!(seen(&s, s.timestamp().await.unwrap()).await, now);
 
-    // It is back, and asked again after a while: the same once more changes nothing.
+    // After the store recovers, it is probed again. Ingesting the same rows through SST files changes
+    // nothing.
     fake.revive_store(3);
     tokio::time::sleep(patience).await;
     let told = ingest_telling(&s, ts, &rows).await.unwrap();
@@ -156,7 +161,8 @@ async fn past_a_store_that_is_away(patience: Duration) {
     assert_eq!(seen(&s, s.timestamp().await.unwrap()).await, now);
 }
 
-/// Three stores, of which one is known to be away.
+/// Starts three stores and kills one, with a `store_patience` so short that it is treated as down almost
+/// immediately.
 async fn without_a_store() -> (Fake, Arc<TikvStore>) {
     let fake = Fake::start(3).await;
     let options = TikvOptions {
@@ -168,7 +174,7 @@ async fn without_a_store() -> (Fake, Arc<TikvStore>) {
     (fake, s)
 }
 
-/// Until more than `before` calls have arrived; one that is delayed counts from its arrival.
+/// Waits until more than `before` calls of `method` have arrived. A delayed call is counted when it arrives.
 pub(crate) async fn until_called(fake: &Fake, method: &'static str, before: usize) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while fake.calls(method) <= before {
@@ -195,7 +201,8 @@ async fn what_goes_through_the_log_is_not_kept_locked_for_the_rest() {
     assert_eq!(read, rows);
 }
 
-/// Its row is locked, the row's entries are not: it does not give way to the older transaction that has one of them.
+/// A pessimistic transaction locks its row but not the row's index entries. Its commit must wait instead of
+/// aborting when an older ingest transaction holds a lock on one of those entries.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_with_locks_waits_for_what_goes_through_the_log() {
     let (fake, s) = without_a_store().await;
@@ -224,7 +231,8 @@ async fn a_commit_with_locks_waits_for_what_goes_through_the_log() {
     assert_eq!(read.len(), 9);
 }
 
-/// Stores hold back for statements what says that it is of a build.
+/// Index build requests carry the build's request source and resource group, which stores use to throttle
+/// them in favour of statements.
 #[tokio::test(flavor = "multi_thread")]
 async fn builds_say_that_they_are() {
     let fake = Fake::start(1).await;
@@ -255,7 +263,8 @@ async fn builds_say_that_they_are() {
     assert_eq!(of("KvScan"), [statement, build]);
 }
 
-/// Busy is no reason to write the files anew. Against F67 of docs/faults.md.
+/// When the leader is busy, the ingest call is retried without writing the SST files again and without
+/// failing the job.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_busy_leader_is_only_asked_again() {
     let fake = Fake::start(2).await;
@@ -264,13 +273,13 @@ async fn a_busy_leader_is_only_asked_again() {
     fake.refuse("MultiIngest", 2, |e| e.server_is_busy = Some(Default::default()));
     let told = ingest_telling(&s, ts, &rows(10)).await.unwrap();
     assert_eq!((fake.calls("Write"), fake.calls("MultiIngest")), (2, 3));
-    // Whoever watches the job is told why it is slow.
+    // The ingest reports the reason for the delay, so that users can see why the job is slow.
     let (last, busy) = told.split_last().unwrap();
     assert!(last.is_empty() && busy.len() == 2, "{told:?}");
     assert!(busy.iter().all(|why| why.contains("server_is_busy")), "{told:?}");
 }
 
-/// Against F65 of docs/faults.md.
+/// A full disk ends the ingest with `DiskFull`, so that the caller can distinguish it from other failures.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_ends_it() {
     let fake = Fake::start(1).await;
@@ -309,7 +318,8 @@ async fn regions_that_move_under_it() {
     check(&s, ts, &rows).await;
 }
 
-/// Of a job of several messages, with three pairs each and one that is longer than any should be; by files, and through the log.
+/// Region boundaries can fall anywhere within a job's write messages, both with SST files and through the
+/// Raft log. Each message holds three pairs, and one pair exceeds the message size.
 #[tokio::test(flavor = "multi_thread")]
 async fn regions_end_anywhere_in_a_message() {
     let mut rows = rows(13);
@@ -333,7 +343,7 @@ async fn regions_end_anywhere_in_a_message() {
     }
 }
 
-/// What comes does not pile up in one region.
+/// An ingest splits regions so that its data does not accumulate in one region.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_region_that_got_much_is_split() {
     let fake = Fake::start(1).await;
@@ -341,7 +351,7 @@ async fn a_region_that_got_much_is_split() {
     options.ingest_region_bytes = 16 << 10;
     let s = fake.connect_with(options).await;
     let ts = s.ingest_timestamp().await.unwrap();
-    // One split is refused, which is no error.
+    // One split is rejected, which must not fail the ingest.
     fake.refuse("SplitRegion", 1, |e| e.stale_command = Some(Default::default()));
     let rows = rows(1000);
     ingest(&s, ts, &rows).await.unwrap();
@@ -351,7 +361,8 @@ async fn a_region_that_got_much_is_split() {
     assert!(fake.calls("ScatterRegion") > 3);
 }
 
-/// Against I02 of docs/faults.md.
+/// While a job is being retried, writes block once the next job's buffer is full. This bounds memory use when
+/// a store is unavailable.
 #[tokio::test(flavor = "multi_thread")]
 async fn while_a_job_is_tried_again_no_third_is_taken() {
     let fake = Fake::start(1).await;
@@ -379,7 +390,7 @@ async fn one_that_is_dropped_stops() {
         e.server_is_busy = Some(Default::default())
     });
     let mut batch = KvBatch::new();
-    // One job and a half.
+    // Write enough rows for one and a half jobs.
     for (k, v) in rows(40) {
         batch.push(k.as_bytes(), v.as_bytes());
     }
@@ -409,11 +420,11 @@ async fn ranges_are_deleted_on_every_store() {
     );
     fake.revive_store(2);
     deleting.await.unwrap().unwrap();
-    // The one that failed, again, and the other.
+    // The three calls are the failed call, its retry, and the call to the other store.
     assert_eq!(fake.calls("UnsafeDestroyRange"), 3);
 }
 
-/// TiKV reports these as the gRPC status UNKNOWN, and not in the reply.
+/// TiKV reports these import errors as the gRPC status UNKNOWN instead of in the response.
 #[tokio::test(flavor = "multi_thread")]
 async fn import_errors_in_the_status_keep_their_meaning() {
     let fake = Fake::start(3).await;

@@ -1,4 +1,4 @@
-//! Requests that were given up, and arrive after all.
+//! Tests requests that reach the store after the client has abandoned them.
 
 use std::time::Duration;
 
@@ -7,7 +7,8 @@ use ilmenite_store::{Check, CommitRequest, Error, Store};
 
 use crate::fake::{Fake, Trouble, options};
 
-/// A node keeps schema changes waiting until `unlock` has succeeded: a row that came later would have no entry in a new index.
+/// A node blocks schema changes until `unlock` succeeds, so no commit may take effect after that. A row
+/// committed later would be missing from a new index.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_of_unknown_outcome_does_not_come_after_its_transaction_has_ended() {
     let fake = Fake::start(1).await;
@@ -27,7 +28,7 @@ async fn a_commit_of_unknown_outcome_does_not_come_after_its_transaction_has_end
     s.unlock(start_ts, None).await.unwrap_err();
     fake.calm();
     s.unlock(start_ts, None).await.unwrap();
-    // The request that was on its way all the time.
+    // Simulate the original request arriving late.
     late.commit(request).await.unwrap_err();
     let now = s.timestamp().await.unwrap();
     assert_eq!(s.get(b"a", now).await.unwrap(), None);

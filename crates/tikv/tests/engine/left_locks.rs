@@ -1,4 +1,5 @@
-//! A node dies when it has committed a primary: the transaction's other keys must not be lost with the record of that.
+//! Tests locks left by a node that crashed after committing its primary key. The secondary keys must not be
+//! lost when the primary's commit record is removed.
 
 use std::time::Duration;
 
@@ -30,12 +31,13 @@ fn leave(fake: &Fake, op: Op, start_ts: Timestamp, key: &str, primary: &str) {
     });
 }
 
-/// Its primary `d` is committed, `z` is still locked. Returns its start.
+/// Creates a transaction whose primary key `d` is committed while `z` is still locked. Returns its start
+/// timestamp.
 async fn half_committed(fake: &Fake, s: &TikvStore) -> Timestamp {
     let start_ts = s.timestamp().await.unwrap();
     leave(fake, Op::Put, start_ts, "d", "d");
     leave(fake, Op::Put, start_ts, "z", "d");
-    // Not the very next one, as of an ingest.
+    // Skip a timestamp, because a commit at `start_ts + 1` would look like an ingest.
     s.timestamp().await.unwrap();
     let commit_ts = s.timestamp().await.unwrap();
     let primary = |key: &[u8]| key == b"d";
@@ -52,7 +54,8 @@ async fn assert_committed(s: &TikvStore) {
     assert_eq!(s.get(b"z", now).await.unwrap(), Some(b("written")));
 }
 
-/// The primary is an entry of an index that is dropped, or a note of a build that has ended.
+/// Deleting the range that contains a transaction's primary key must not lose the commit. This happens when
+/// the primary is an entry of a dropped index or a record of a finished index build.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_outlives_the_range_of_its_primary() {
     let fake = Fake::start(2).await;
@@ -67,7 +70,8 @@ async fn a_commit_outlives_the_range_of_its_primary() {
     assert!(is_left_alone, "it has nothing to do with the range");
 }
 
-/// A statement that failed has left a pessimistic lock, which names a primary that the transaction gave up.
+/// A failed statement left a pessimistic lock that names a former primary key. That key must not determine
+/// the outcome of the transaction's other locks.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_former_primary_does_not_decide() {
     let fake = Fake::start(1).await;
@@ -93,7 +97,8 @@ async fn a_region_that_tells_no_locks_is_not_asked_for_ever() {
     assert_eq!(fake.world.lock().safe_point, 0);
 }
 
-/// Who read through such a lock took it for the newest version of its key: verification missed an entry that was there.
+/// A reader that reads through a committed lock treats it as the key's newest version. Such locks must be
+/// resolved before an ingest, or index verification would miss the ingested entry.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_older_commit_is_left_as_a_lock_over_what_is_ingested() {
     for op in [Op::Del, Op::Put] {
@@ -106,7 +111,7 @@ async fn no_older_commit_is_left_as_a_lock_over_what_is_ingested() {
         if let Some(lock) = &mut fake.world.lock().mvcc.keys.entry(b("y")).or_default().lock {
             (lock.ttl_ms, lock.min_commit_ts) = (600_000, living.0 + 1);
         }
-        // A reader does not wait for that.
+        // Delay lock resolution. A reader does not wait for it, so the ingest must have resolved the lock.
         fake.plan(
             "KvResolveLock",
             usize::MAX,

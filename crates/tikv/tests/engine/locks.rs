@@ -1,4 +1,4 @@
-//! Locks of many keys, while others write some of them.
+//! Tests locking many keys while other transactions write some of them.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ async fn lock(s: &TikvStore, start_ts: Timestamp, request: LockRequest) -> Resul
     s.lock(LockRequest { start_ts, ..request }).await
 }
 
-/// A statement over many rows is not overtaken for ever by those that change one: what it has locked it keeps.
+/// With `keep_on_conflict`, a multi-row statement keeps its locks after a write conflict, so that single-row
+/// writers cannot starve it.
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_conflict_the_locks_are_kept_where_that_is_asked_for() {
     for keep_on_conflict in [true, false] {
@@ -62,7 +63,7 @@ async fn after_a_conflict_the_locks_are_kept_where_that_is_asked_for() {
             }
             s.unlock(other, None).await.unwrap();
         }
-        // The next attempt has them, as they are now.
+        // The retry already holds the locks and sees the current values.
         let again = LockRequest {
             for_update_ts: now,
             ..request

@@ -1,4 +1,4 @@
-//! Commits that wait for another transaction's lock for longer than a lease or a heartbeat interval.
+//! Tests commits that wait for another transaction's lock for longer than a lease or a heartbeat interval.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The engine against a fake of PD and TiKV in this process.
+//! Tests the engine against in-process fakes of PD and TiKV.
 
 mod failover;
 mod fake;
@@ -18,7 +18,7 @@ mod rules {
 
     use crate::fake::Fake;
 
-    /// One region, one store.
+    /// The `Store` conformance tests with one region on one store.
     mod whole {
         use super::*;
 
@@ -31,7 +31,8 @@ mod rules {
         ilmenite_store::conformance_tests!(fixture());
     }
 
-    /// Regions cut through the tests' keys, led by several stores.
+    /// The `Store` conformance tests with the test keys split across regions whose leaders are on several
+    /// stores.
     mod parts {
         use super::*;
 

@@ -1,4 +1,4 @@
-//! What is given up says where it failed: on which store, and for which region.
+//! Checks that the error after exhausted retries names the store and the region that failed.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use ilmenite_tikv::TikvStore;
 
 use crate::fake::{Fake, Trouble, options};
 
-/// What a client wants of the region, and the call that it takes.
+/// Each client operation and the gRPC method that it uses.
 const WANTED: [(&str, &str); 5] = [
     ("get", "KvGet"),
     ("batch_get", "KvBatchGet"),
@@ -19,7 +19,7 @@ const WANTED: [(&str, &str); 5] = [
     ("commit", "KvPrewrite"),
 ];
 
-/// What the store does instead, without end.
+/// The kinds of permanent fault to inject into the store.
 const TROUBLES: [&str; 6] = ["busy", "leaderless", "full", "failing", "silent", "dead"];
 
 async fn want(s: &TikvStore, what: &str) -> Result<()> {
@@ -73,7 +73,8 @@ fn refusal(trouble: &str) -> RegionError {
     error
 }
 
-/// `None`: it says all that it should.
+/// Runs one operation against one fault. Returns `None` if it fails in time with an error that names the
+/// store and the region, and otherwise a description of the problem.
 async fn untold((what, method): (&str, &'static str), trouble: &str) -> Option<String> {
     let fake = Fake::start(2).await;
     let mut options = options();

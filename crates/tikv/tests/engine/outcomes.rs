@@ -1,4 +1,5 @@
-//! Commits whose replies are lost, transactions whose node is gone, and what others make of their locks.
+//! Tests commits whose responses are lost, transactions whose node has died, and how other transactions
+//! resolve their locks.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,7 +16,8 @@ use crate::fake::mvcc::{Lock, Write};
 use crate::fake::{Fake, Trouble, options};
 use crate::ingest::until_called;
 
-/// Time for a test to act while a request is held, even on a busy machine; less than `call_timeout`.
+/// The delay of a request during which a test acts. It is long enough for a busy machine, but shorter than
+/// `call_timeout`.
 const HELD: Duration = Duration::from_millis(1500);
 
 async fn cut() -> Fake {
@@ -45,7 +47,7 @@ async fn all(s: &TikvStore) -> Vec<(String, String)> {
     scan_all(s, KeyRange::default(), ts, ScanOptions::default()).await
 }
 
-/// Background work may still be at it.
+/// Waits until all locks are gone, since background tasks may still be resolving them.
 async fn no_locks(fake: &Fake) {
     let deadline = Instant::now() + Duration::from_secs(5);
     while fake.world.lock().mvcc.locks() > 0 {
@@ -76,7 +78,8 @@ async fn a_lost_reply_of_any_phase_changes_nothing() {
     }
 }
 
-/// A one-phase commit that was done, whose reply is lost, and whose region is then split: it must not be taken apart.
+/// If the response to a one-phase commit is lost and the region then splits, the writes must not be retried
+/// as separate requests before the outcome is known.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_reply_and_a_split_region() {
     for done in [true, false] {
@@ -99,7 +102,7 @@ async fn a_lost_reply_and_a_split_region() {
         let rows = all(&s).await;
         match committed {
             Ok(_) => assert_eq!(rows, pairs(&[("a", "1"), ("z", "2")])),
-            // Rolled back for certain.
+            // This error guarantees that the transaction was rolled back.
             Err(Error::Unavailable(_)) => assert_eq!(rows, pairs(&[("a", "0")])),
             Err(e) => panic!("{e}"),
         }
@@ -110,7 +113,8 @@ async fn a_lost_reply_and_a_split_region() {
     }
 }
 
-/// A client that was cut off looks what became of its write: what is not there then must not come later.
+/// A disconnected client may check whether its write took effect. A write that is absent at that point must
+/// not appear later.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_that_nobody_waits_for_is_not_tried_again() {
     let fake = Fake::start(1).await;
@@ -119,13 +123,13 @@ async fn a_commit_that_nobody_waits_for_is_not_tried_again() {
     fake.plan("KvPrewrite", 4, Trouble::Fail);
     let given_up = tokio::time::timeout(Duration::from_millis(10), commit(&s, &[("a", "1")]));
     assert!(given_up.await.is_err(), "the store is away");
-    // Were it tried again, it would be through by now.
+    // A retried commit would have completed within this time.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(all(&s).await, pairs(&[("a", "0")]));
     no_locks(&fake).await;
 }
 
-/// Only when nobody can be asked is the outcome unknown.
+/// The outcome is undetermined only if the primary key's status cannot be checked either.
 #[tokio::test(flavor = "multi_thread")]
 async fn undetermined_when_nobody_can_be_asked() {
     let fake = Fake::start(1).await;
@@ -168,7 +172,7 @@ async fn the_lease_is_compared_before_the_primary_is_committed() {
     let fake = cut().await;
     let s = fake.connect().await;
     let start_ts = s.begin_timestamp().await.unwrap();
-    // It ends while the prewrite is under way.
+    // The lease expires while the prewrite is in flight.
     fake.plan("KvPrewrite", 1, Trouble::Delay(Duration::from_millis(150)));
     let late = s
         .commit(CommitRequest {
@@ -186,7 +190,7 @@ async fn the_lease_is_compared_before_the_primary_is_committed() {
     assert_eq!(fake.calls("KvCommit"), 0);
     assert!(all(&s).await.is_empty());
 
-    // In one phase the store compares, and leaves ordinary locks.
+    // In a one-phase commit, the store checks the deadline and falls back to ordinary locks.
     let start_ts = s.begin_timestamp().await.unwrap();
     let max_commit_ts = start_ts.plus(Duration::from_millis(400));
     fake.world.lock().mvcc.max_ts = start_ts.plus(Duration::from_secs(1)).0;
@@ -218,7 +222,7 @@ fn leave_lock(fake: &Fake, key: &str, primary: &str, start_ts: Timestamp, ttl: D
     });
 }
 
-/// A client died at each point of a commit in two phases.
+/// Simulates a client that crashed before or after committing the primary key of a two-phase commit.
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_of_the_dead_are_resolved_by_readers_and_writers() {
     for committed in [true, false] {
@@ -232,7 +236,7 @@ async fn locks_of_the_dead_are_resolved_by_readers_and_writers() {
             let ttl = Duration::from_millis(150);
             leave_lock(&fake, "z", "a", start_ts, ttl);
             if committed {
-                // The primary was committed, the secondary not yet.
+                // The primary key is committed, but the secondary key is not.
                 let mut world = fake.world.lock();
                 let writes = &mut world.mvcc.keys.get_mut("a".as_bytes()).unwrap().writes;
                 writes.insert(
@@ -291,7 +295,8 @@ async fn locks_of_the_dead_are_resolved_by_readers_and_writers() {
                 }
             }
             if !committed && reading == "get" {
-                // A read only pushes the others away as long as they live.
+                // A read only pushes the commit timestamp of an unexpired lock, so wait for the lock to
+                // expire and then write.
                 tokio::time::sleep(ttl).await;
                 commit(&s, &[("a", "mine"), ("z", "mine")]).await.unwrap();
             }
@@ -303,8 +308,8 @@ async fn locks_of_the_dead_are_resolved_by_readers_and_writers() {
     }
 }
 
-/// A reader does not wait for a living transaction: it pushes its commit timestamp.
-/// Against F25 of docs/faults.md.
+/// A reader does not wait for a live transaction. It pushes that transaction's commit timestamp past its own
+/// snapshot, so the snapshot cannot miss a commit that was in progress.
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_push_commits_away() {
     let fake = cut().await;
@@ -328,7 +333,7 @@ async fn readers_push_commits_away() {
     assert_eq!(s.get(b"a", commit_ts).await.unwrap(), Some(b("new")));
 }
 
-/// The guard changes between the prewrite and the commit.
+/// A precondition's key changes between the prewrite and the commit.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_guard_that_changes_in_the_middle_is_noticed() {
     let fake = cut().await;
@@ -383,7 +388,7 @@ fn short_lived() -> ilmenite_tikv::TikvOptions {
     options
 }
 
-/// A node that gives no sign of life loses its locks, and its transaction cannot be committed any more.
+/// A node that sends no heartbeats loses its locks, and its transaction can no longer commit.
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_run_out_and_the_loser_is_told() {
     let fake = cut().await;
@@ -427,7 +432,7 @@ async fn who_has_only_locked_is_told_at_the_commit() {
     s.unlock(start_ts, None).await.unwrap();
 }
 
-/// Told by the heartbeat, before anything is written.
+/// The heartbeat detects the lost lock before the transaction writes anything.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_heartbeat_tells_that_locks_are_gone() {
     let fake = cut().await;
@@ -474,12 +479,12 @@ async fn signs_of_life_keep_locks_and_end_with_the_transaction() {
     other.unlock(two, None).await.unwrap();
 }
 
-/// A caller that stops waiting leaves no half of a commit behind.
+/// Cancelling the caller does not leave a commit half done.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dropped_commit_goes_on() {
     let fake = cut().await;
     let s = fake.connect().await;
-    // Far from `call_timeout`: a dropped commit whose call fails is taken back.
+    // Keep the delay well below `call_timeout`, because a dropped commit is rolled back if its call fails.
     fake.plan("KvPrewrite", 2, Trouble::Delay(Duration::from_millis(750)));
     let rows = [("a", "1"), ("z", "2")];
     tokio::select! {
@@ -493,7 +498,8 @@ async fn a_dropped_commit_goes_on() {
     assert_eq!(all(&s).await, pairs(&rows));
 }
 
-/// Each may hold what the other needs: they give way, and nobody waits for a lock to run out.
+/// When two commits each hold a lock that the other needs, one aborts instead of waiting for a lock to
+/// expire.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn commits_that_cross_do_not_stand_still() {
     let fake = cut().await;
@@ -529,7 +535,8 @@ async fn commits_that_cross_do_not_stand_still() {
 
 const CALLS_BETWEEN_CHANGES: usize = 10;
 
-/// Transfers while every kind of trouble goes on: nothing is lost and no half of anything is seen.
+/// Runs bank transfers under continuous faults and region changes. No write may be lost, and no partial
+/// transaction may be visible.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn trouble_without_end_loses_nothing() {
     let fake = Arc::new(cut().await);
@@ -552,7 +559,7 @@ async fn trouble_without_end_loses_nothing() {
                     "KvResolveLock",
                 ][round % 6];
                 match round % 5 {
-                    // Not more than can be met with.
+                    // Limit the pending faults so that the client can still make progress.
                     _ if fake.planned() > 3 => {}
                     0 => fake.plan(method, 1, Trouble::LoseReply),
                     1 => fake.plan(method, 1, Trouble::Fail),
@@ -574,7 +581,8 @@ async fn trouble_without_end_loses_nothing() {
                     }
                 }
                 round += 1;
-                // However slow the machine is: no change before the client had time to learn of the one before.
+                // Wait for the client to make some calls, so that it can adapt to each change before the next
+                // one, even on a slow machine.
                 let before = fake.all_calls();
                 tokio::time::sleep(Duration::from_millis(10)).await;
                 while fake.all_calls() < before + CALLS_BETWEEN_CHANGES && !stop.is_cancelled() {

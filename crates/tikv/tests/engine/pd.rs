@@ -1,4 +1,4 @@
-//! PD: finding it, losing it, timestamps.
+//! Tests PD discovery, PD failover and timestamp allocation.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +19,7 @@ async fn refused(url: &str) -> Error {
 async fn connecting_says_what_is_wrong_within_its_time() {
     assert!(matches!(refused("tikv://").await, Error::Invalid(_)));
     let began = Instant::now();
-    // One refuses, one never answers.
+    // One endpoint refuses the connection, and the other never responds.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let silent = silent.local_addr().unwrap();
     let error = refused(&format!("tikv://127.0.0.1:1,{silent}")).await;
@@ -32,7 +32,7 @@ async fn connecting_says_what_is_wrong_within_its_time() {
     assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
 }
 
-/// Against I25 of docs/faults.md.
+/// A stale address in the PD list must not prevent connecting.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_of_several_endpoints_is_enough() {
     let fake = Fake::start(1).await;
@@ -41,7 +41,7 @@ async fn one_of_several_endpoints_is_enough() {
     s.timestamp().await.unwrap();
 }
 
-/// Against F62 of docs/faults.md.
+/// Calls keep succeeding after the PD leader changes or becomes unreachable.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_is_followed() {
     let fake = Fake::start_with(1, 3).await;
@@ -49,7 +49,7 @@ async fn the_leader_is_followed() {
     let before = s.timestamp().await.unwrap();
     fake.world.lock().pd_leader = 2;
     assert!(s.timestamp().await.unwrap() > before);
-    // Known only from what a member told, and the old one is gone.
+    // Move the leadership to another member and stop both previous leaders.
     fake.kill_pd(0);
     fake.world.lock().pd_leader = 1;
     fake.kill_pd(2);
@@ -109,7 +109,8 @@ async fn without_a_pd_a_timestamp_fails_in_time() {
     assert!(began.elapsed() < Duration::from_secs(2));
 }
 
-/// Against F46 of docs/faults.md.
+/// A gap in PD's region list, which is common for a large busy table, causes a retry instead of a planning
+/// failure.
 #[tokio::test(flavor = "multi_thread")]
 async fn holes_between_regions_are_asked_for_again() {
     let fake = Fake::start(1).await;
@@ -143,7 +144,8 @@ async fn a_closed_store_says_so() {
     assert!(s.get(b"a", ilmenite_store::Timestamp(1)).await.is_err());
 }
 
-/// A commit or a rollback at the same timestamp would leave its record in the place of an ingested entry.
+/// An ingest reserves two timestamps, because a commit or rollback record at the same timestamp would replace
+/// an ingested entry.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_else_has_the_timestamps_of_an_ingest() {
     let fake = Fake::start(1).await;

@@ -1,5 +1,4 @@
-//! Each refusal of a store has its reaction: the request succeeds in the end, and what was asked of whom meanwhile is as it
-//! should be.
+//! Tests the retry policy for each region error, including which calls to PD and the stores each retry makes.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +10,7 @@ use ilmenite_store::{Check, CommitRequest, Error, Mutation, Store};
 
 use crate::fake::{Fake, Trouble};
 
-/// A store with a row `a`, whose region is known to the client.
+/// Returns a client that has written the row `a` and cached its region.
 async fn warm(fake: &Fake) -> std::sync::Arc<ilmenite_tikv::TikvStore> {
     let s = fake.connect().await;
     write(&*s, &[("a", Some("1"))]).await;
@@ -24,7 +23,8 @@ async fn read(s: &ilmenite_tikv::TikvStore) -> ilmenite_store::Result<Option<Byt
     s.get(b"a", ts).await
 }
 
-/// Refuses one `KvGet`, reads, and returns how often PD and the stores were asked for it.
+/// Rejects one `KvGet` and then reads. Returns the numbers of `KvGet`, `GetRegion` and `GetStore` calls that
+/// the read needed.
 async fn asked(fill: impl FnOnce(&mut errorpb::Error)) -> (usize, usize, usize) {
     let fake = Fake::start(2).await;
     let s = warm(&fake).await;
@@ -42,9 +42,9 @@ async fn asked(fill: impl FnOnce(&mut errorpb::Error)) -> (usize, usize, usize) 
     )
 }
 
-/// Only asked again: the region is where it was.
+/// The expected call counts when the request is retried with the cached region.
 const AGAIN: (usize, usize, usize) = (2, 0, 0);
-/// PD is asked where the region is.
+/// The expected call counts when the region is fetched from PD again.
 const ASK_PD: (usize, usize, usize) = (2, 1, 0);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -64,7 +64,7 @@ async fn not_leader_with_a_leader_goes_there() {
         lookups,
         "the refusal told all that was needed"
     );
-    // And it is remembered.
+    // The new leader is cached.
     let gets = fake.calls("KvGet");
     read(&s).await.unwrap();
     assert_eq!(fake.calls("KvGet"), gets + 1);
@@ -219,7 +219,7 @@ async fn what_is_too_large_for_one_entry_goes_in_pieces() {
     let ts = write(&*s, &rows).await;
     assert!(fake.calls("KvPrewrite") >= prewrites + 3);
     assert_eq!(s.get(b"k7", ts).await.unwrap(), Some(b("7")));
-    // One row alone cannot be cut.
+    // A single row cannot be split into smaller requests.
     fake.refuse("KvPrewrite", 1, |e| {
         e.raft_entry_too_large = Some(Default::default())
     });

@@ -1,5 +1,6 @@
-//! What an index build asks of the store, with nothing around it, so that there are many: entries are ingested in the past beside
-//! writers, and compared with the rows in one snapshot after another. `ILMENITE_ROUNDS` says how many builds.
+//! Runs the storage operations of an index build in isolation, so that many builds fit in one test. Entries
+//! are ingested at a past timestamp while writers run, and are then compared with the rows in several
+//! snapshots. `ILMENITE_ROUNDS` sets the number of builds.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +22,8 @@ const TABLE: &str = "pZ";
 const INDEXES: [&str; 3] = ["pA", "pB", "pC"];
 const SNAPSHOTS: usize = 4;
 
-/// The index that writers keep up. They hold it while they commit, as by the metadata lock.
+/// The index that writers currently maintain. Writers hold the read lock until they commit, like a metadata
+/// lock.
 type Written = Arc<RwLock<&'static str>>;
 
 fn below(bound: usize) -> usize {
@@ -40,7 +42,7 @@ fn entry(index: &str, row_key: &str, value: &str) -> String {
     format!("{index}{value}{row_key}")
 }
 
-/// Inserts, changes and deletes rows of its own.
+/// Inserts, updates and deletes rows that no other writer touches, and maintains their index entries.
 async fn writer(store: StoreRef, number: usize, written: Written, stop: CancellationToken) {
     while !stop.is_cancelled() {
         let index = written.read().await;
@@ -65,7 +67,7 @@ async fn move_regions(store: StoreRef, mut chaos: Chaos, stop: CancellationToken
     while !stop.is_cancelled() {
         let regions = store.regions(&KeyRange::default()).await.unwrap();
         let within = INDEXES.get(below(INDEXES.len() + 1)).unwrap_or(&TABLE);
-        // What cannot be done just now is left out.
+        // Ignore a split or merge that is not possible at this moment.
         let _ = match regions.windows(2).nth(below(12)) {
             Some(two) => chaos.merge(two[0].id, two[1].id).await,
             None => chaos
@@ -77,7 +79,7 @@ async fn move_regions(store: StoreRef, mut chaos: Chaos, stop: CancellationToken
     }
 }
 
-/// As a build reads: both ends first, then what lies between them.
+/// Reads a prefix like an index build: finds the first and last key, then scans the range between them.
 async fn read(store: &dyn Store, prefix: &str, ts: Timestamp) -> Vec<(String, String)> {
     let mut ends = Vec::new();
     for reverse in [false, true] {
@@ -102,7 +104,7 @@ async fn entries_due(store: &dyn Store, index: &str, ts: Timestamp) -> BTreeSet<
     rows.iter().map(|(key, value)| entry(index, key, value)).collect()
 }
 
-/// Entries that are missing, and those that are too many; each side is read by another node.
+/// Returns the missing and the extra index entries. The rows and the index are read through different nodes.
 async fn differences(nodes: &[StoreRef], index: &str, ts: Timestamp) -> [Vec<String>; 2] {
     let (due, found) = tokio::join!(entries_due(&*nodes[0], index, ts), read(&*nodes[1], index, ts));
     let found: BTreeSet<String> = found.into_iter().map(|(key, _)| key).collect();
@@ -147,7 +149,7 @@ async fn what_is_ingested_beside_writers_equals_the_rows_in_every_snapshot() {
         let snapshot = store.ingest_timestamp().await.unwrap();
         let due = entries_due(store, index, snapshot).await;
         let pairs: Vec<_> = due.iter().map(|key| (&key[..], "0")).collect();
-        // Twice, where a node has died over it.
+        // Sometimes ingest twice, as happens when a node crashes during an ingest.
         for _ in 0..=below(2) {
             ingest(store, KeyRange::prefix(index.as_bytes()), snapshot, &pairs).await;
         }

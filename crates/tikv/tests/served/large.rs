@@ -1,4 +1,4 @@
-//! Transactions that write before they commit.
+//! Tests pipelined transactions, which flush their writes before they commit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,7 +64,7 @@ async fn scanned(
     found
 }
 
-/// Three regions, one of them cut through the keys of the tests.
+/// Starts a server with three regions, with one boundary in the middle of the test keys.
 async fn served() -> Served {
     let served = Served::start().await;
     for at in ["pA0500", "pB"] {
@@ -75,7 +75,7 @@ async fn served() -> Served {
 
 const ROW_BYTES: usize = 1 << 20;
 
-/// `rows` rows of a MiB, through a transaction's buffer.
+/// Writes `rows` rows of 1 MiB each through a transaction's write buffer.
 async fn write_rows(s: &StoreRef, rows: usize) -> Transaction {
     let mut txn = Transaction::begin(s, TxnMode::Pessimistic).await.unwrap();
     txn.count_memory(&Arc::new(Tracker::default()));
@@ -92,7 +92,7 @@ async fn write_rows(s: &StoreRef, rows: usize) -> Transaction {
     txn
 }
 
-/// Far more than a transaction's buffer, or one commit, may hold.
+/// The transaction writes far more than its buffer or a single commit can hold.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_transaction_above_the_limit_is_all_or_nothing() {
     const ROWS: usize = 200;
@@ -155,14 +155,14 @@ async fn readers_and_writers_meet_flushed_locks() {
     ];
     flush(&mut *stage, &changes).await.unwrap();
 
-    // Readers go by, at once.
+    // Readers bypass the flushed locks without waiting.
     let began = std::time::Instant::now();
     assert_eq!(value(&*other, "pA1").await, Some(b("old")));
     assert_eq!(value(&*other, "pB1").await, Some(b("old")));
     assert_eq!(value(&*other, "pB2").await, None);
     assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
 
-    // Writers wait for the end, as long as they would for any lock.
+    // Writers wait for the transaction to end, subject to the usual lock timeout.
     let (waiter, refused) = lock(&*other, "pA1", Duration::from_millis(200)).await;
     assert!(matches!(refused, Err(Error::LockTimeout { holder, .. }) if holder == large));
     let request = CommitRequest {
@@ -182,7 +182,7 @@ async fn readers_and_writers_meet_flushed_locks() {
     assert!(!waiting.is_finished());
     let committed = commit(&*s, large).await.unwrap();
     let found = waiting.await.unwrap();
-    // It began before the commit, and is to try again with a newer timestamp.
+    // The waiter started before the commit, so it must retry with a newer timestamp.
     assert!(matches!(found, Err(Error::WriteConflict { .. })), "{found:?}");
     let other = served.connect().await;
     assert_eq!(other.get(b"pA1", committed).await.unwrap(), Some(b("new")));
@@ -207,7 +207,7 @@ async fn what_others_wrote_since_the_beginning_is_a_conflict() {
     }
     s.unlock(large, None).await.unwrap();
 
-    // Nor is another's lock taken away.
+    // A flush also conflicts with another transaction's pessimistic lock.
     let (holder, locked) = lock(&*s, "pA2", Duration::ZERO).await;
     locked.unwrap();
     let large = s.begin_timestamp().await.unwrap();
@@ -221,7 +221,7 @@ async fn what_others_wrote_since_the_beginning_is_a_conflict() {
     assert_eq!(value(&*s, "pA1").await, Some(b("newer")));
 }
 
-/// Each reader that meets a lock pushes the commit away from it.
+/// Each reader that encounters a lock pushes the commit timestamp. Many readers must not starve the commit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_crowd_of_readers_does_not_keep_it_from_its_commit() {
     let served = served().await;
@@ -255,7 +255,8 @@ async fn a_crowd_of_readers_does_not_keep_it_from_its_commit() {
     assert_eq!(value(&*s, "pA1").await, Some(b("new")));
 }
 
-/// Whoever meets its locks learns that it is gone once they have outlived their time.
+/// After a dead client's locks expire, a transaction that encounters them rolls the client's transaction
+/// back.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_dies_leaves_nothing() {
     let served = served().await;
@@ -272,7 +273,7 @@ async fn a_client_that_dies_leaves_nothing() {
         ("pB1", Some("new"), Check::None),
     ];
     flush(&mut *stage, &changes).await.unwrap();
-    // As long as it lives, so do its locks.
+    // Heartbeats keep the locks alive while the client runs.
     tokio::time::sleep(Duration::from_millis(1200)).await;
     let (_, refused) = lock(&*s, "pB1", Duration::ZERO).await;
     assert!(
@@ -288,7 +289,7 @@ async fn a_client_that_dies_leaves_nothing() {
     write(&*s, &[("pA1", Some("mine"))]).await;
 }
 
-/// It reads what it wrote, in whichever flush, one by one and in scans of every kind.
+/// A transaction reads its own writes from every flush, through point reads and every kind of scan.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_reads_what_it_has_flushed() {
     let served = served().await;
@@ -305,7 +306,7 @@ async fn a_transaction_reads_what_it_has_flushed() {
 
     let large = s.begin_timestamp().await.unwrap();
     let mut stage = s.stage(large, true).unwrap();
-    // Nobody else's later writes show.
+    // Later writes of other transactions are not visible.
     write(&*s, &[("pA0001", Some("another's")), ("pA0003", None)]).await;
     for round in 0..4 {
         let mut changes = Vec::new();
@@ -316,7 +317,7 @@ async fn a_transaction_reads_what_it_has_flushed() {
             }
             let before = expected.get(&key);
             let change = match (before, i % 4) {
-                // Deleted before, or never there.
+                // The key was deleted earlier or never existed.
                 (None, _) => (Some(format!("in {round}")), Check::MustNotExist),
                 (Some(_), 0 | 1) => (None, Check::Unchanged),
                 (Some(_), _) => (Some(format!("again {round}")), Check::Unchanged),
@@ -372,14 +373,14 @@ async fn a_transaction_reads_what_it_has_flushed() {
             }
         }
     }
-    // What is there twice is there twice.
+    // Inserting an existing key is still a duplicate key error.
     let (key, _) = expected.first_key_value().unwrap();
     let refused = flush(&mut *stage, &[(key, Some("x"), Check::MustNotExist)]).await;
     assert!(matches!(refused, Err(Error::KeyExists { .. })), "{refused:?}");
     s.unlock(large, None).await.unwrap();
 }
 
-/// Requests fail, replies are lost and regions move while transactions are flushed: each is there once, or not at all.
+/// Pipelined transactions stay atomic while requests fail, responses are lost and regions move.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn flushes_go_on_through_trouble() {
     const METHODS: &[&str] = &["", "KvFlush", "KvResolveLock", "KvCommit", "KvBufferBatchGet"];
@@ -418,7 +419,8 @@ async fn flushes_go_on_through_trouble() {
     running.await.unwrap();
 }
 
-/// Who reads while a commit's locks go finds what it wrote, or the locks: never what was there before.
+/// A scan that runs while a commit's locks are being resolved sees the committed values and never the
+/// previous ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_scan_behind_a_commit_sees_all_of_it() {
     let served = served().await;

@@ -1,5 +1,5 @@
-//! The engine against an `ilmenite store` in this process, over a socket: the rules of the trait, and the same while
-//! regions move and requests fail.
+//! Tests the engine against an in-process `ilmenite store` server over a socket. Runs the `Store` conformance
+//! tests, and further tests with region changes and injected faults.
 
 mod support;
 

@@ -1,4 +1,4 @@
-//! The server goes away in the middle and comes back.
+//! Tests the client across restarts of the server.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::support::{Served, options};
 
-/// Counters go on over restarts: no acknowledged increment is lost, none is made twice.
+/// Across server restarts, no acknowledged increment is lost or applied twice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn increments_survive_restarts() {
     let mut served = Served::start().await;
@@ -37,7 +37,7 @@ async fn increments_survive_restarts() {
                     .await;
                 match committed {
                     Ok(_) => expected += 1,
-                    // It is known not to be there; the next read agrees.
+                    // These errors guarantee that nothing was committed, which the next read verifies.
                     Err(Error::Unavailable(_) | Error::LocksLost(_) | Error::WriteConflict { .. }) => {}
                     Err(e) => panic!("worker {w}: {e}"),
                 }
@@ -108,7 +108,8 @@ async fn scans_ingests_and_locks_over_a_restart() {
     }
     assert_eq!(read, rows.len());
 
-    // The lock held through both, or the loss of it is told: never a write under a lock that was not there.
+    // Either the lock survived the restart or the commit reports its loss. A write must never commit under a
+    // lost lock.
     let committed = s
         .commit(CommitRequest {
             start_ts: txn,

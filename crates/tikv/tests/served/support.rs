@@ -1,4 +1,4 @@
-//! A store served in this process, and trouble on demand.
+//! Test helpers: an in-process `ilmenite store` server and a client for injecting faults.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,7 +31,7 @@ fn embedded(dir: &Path) -> ilmenite_store::Result<EmbeddedStore> {
         two_phase: true,
         ..EmbeddedOptions::default()
     };
-    // The background threads of the server before may hold it for a moment.
+    // The previous server's background threads may still hold the directory lock for a moment.
     for _ in 0..1000 {
         match EmbeddedStore::open(dir, options.clone()) {
             Err(ilmenite_store::Error::Locked { .. }) => std::thread::sleep(Duration::from_millis(10)),
@@ -41,13 +41,13 @@ fn embedded(dir: &Path) -> ilmenite_store::Result<EmbeddedStore> {
     EmbeddedStore::open(dir, options)
 }
 
-/// A server on a runtime of its own: when that ends, everything of it goes, connections included.
+/// A server on its own runtime. Shutting down the runtime closes all of the server's tasks and connections.
 struct Running {
     stop: CancellationToken,
     thread: std::thread::JoinHandle<()>,
 }
 
-/// Returns when it serves, with its address.
+/// Starts a server and returns its address once it is listening.
 async fn serve(dir: PathBuf, listen: String) -> (String, Running) {
     let (told, address) = tokio::sync::oneshot::channel();
     let stop = CancellationToken::new();
@@ -106,7 +106,7 @@ impl Served {
         Arc::new(TikvStore::connect(&url, options).await.unwrap())
     }
 
-    /// Cuts all connections off, closes the store, and serves it again at the same address.
+    /// Drops all connections, closes the store, and restarts the server at the same address after `pause`.
     pub(crate) async fn restart(&mut self, pause: Duration) {
         if let Some(running) = self.running.take() {
             running.stop.cancel();
@@ -126,7 +126,7 @@ impl Served {
         )
     }
 
-    /// Returns the id of the region that begins at `at`.
+    /// Splits a region at `at` and returns the ID of the region that starts there.
     pub(crate) async fn split(&self, at: &str) -> u64 {
         self.chaos().await.split(at.as_bytes()).await.unwrap()
     }
@@ -136,8 +136,8 @@ impl Served {
     }
 }
 
-/// A store to try the rules of the trait on: one that is served here, or the one that `ILMENITE_TEST_STORE` names, emptied.
-/// See scripts/real-tikv.
+/// Returns a store for the conformance tests. If `ILMENITE_TEST_STORE` names a cluster, deletes all of its
+/// data and uses it (see `scripts/real-tikv`). Otherwise starts an in-process server.
 pub(crate) async fn for_rules() -> (Option<Served>, StoreRef) {
     let Ok(url) = std::env::var("ILMENITE_TEST_STORE") else {
         let served = Served::start().await;
@@ -198,7 +198,7 @@ impl Chaos {
         self.act(Action::AddFault(fault)).await.map(drop)
     }
 
-    /// Returns how often faults had struck.
+    /// Clears all faults and returns the number of times that they were triggered.
     pub(crate) async fn clear(&mut self) -> Result<u64, tonic::Status> {
         let answer = self.act(Action::ClearFaults(ClearFaults { fault_id: 0 })).await?;
         Ok(answer.struck)

@@ -1,4 +1,5 @@
-//! Requests fail, replies are lost, regions are split, merged and moved, while transactions, scans and ingests go on.
+//! Tests transactions, scans and ingests while requests fail, responses are lost, and regions split, merge
+//! and change leaders.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +24,7 @@ const KINDS: [FaultKind; 8] = [
     FaultKind::LostReply,
 ];
 
-/// Every kind of fault, one after another, on whichever request comes next, and regions that move, until stopped.
+/// Injects each kind of fault in turn and splits, merges and moves regions, until `stop` is cancelled.
 pub(crate) fn nuisance(
     chaos: Chaos,
     store: StoreRef,
@@ -46,7 +47,8 @@ pub(crate) fn nuisance(
                 })
                 .await
                 .unwrap();
-            // What cannot be done just now (no such neighbours, the bound of a region) is left out.
+            // Skip a change that is not possible at this moment, such as merging non-adjacent regions or
+            // splitting at a boundary.
             let at = format!("{}{:04}", ["a", "pA"][round % 2], round * 7 % 20);
             let moved = match round % 5 {
                 0 | 1 => chaos.split(at.as_bytes()).await.map(drop),
@@ -110,7 +112,7 @@ async fn guarded_commits_go_on() {
     running.await.unwrap();
 }
 
-/// Every acknowledged increment is there, once.
+/// Every acknowledged increment is applied exactly once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn no_increment_is_lost_or_made_twice() {
     let served = Served::start().await;
@@ -121,7 +123,8 @@ async fn no_increment_is_lost_or_made_twice() {
     for w in 0..4 {
         let store = served.connect().await;
         workers.push(tokio::spawn(async move {
-            // In one region, mostly, and over several.
+            // Even-numbered workers write one key. The others write two keys, which may be in different
+            // regions.
             let keys = [format!("a{:04}", w * 5), format!("pA{:04}", w * 5)];
             let keys = if w % 2 == 0 { &keys[..1] } else { &keys[..] };
             for expected in 0..40u64 {
@@ -155,7 +158,7 @@ async fn no_increment_is_lost_or_made_twice() {
 async fn scans_and_ingests_go_on() {
     let served = Served::start().await;
     let mut small = options();
-    // Many jobs, and splits on the way.
+    // Use small limits to force many ingest jobs and region splits.
     small.ingest_job_bytes = 40 << 10;
     small.ingest_region_bytes = 100 << 10;
     let store = served.connect_with(small).await;
@@ -214,7 +217,7 @@ async fn scans_and_ingests_go_on() {
     );
 }
 
-/// Two nodes of one store see each other's writes, locks and holds.
+/// Two nodes that share a store see each other's writes and GC holds.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_nodes() {
     let served = Served::start().await;
@@ -251,7 +254,7 @@ async fn garbage_is_collected_behind_holds() {
     s.run_gc().await.unwrap();
     assert_eq!(s.gc_safe_point().await.unwrap(), held);
     assert_eq!(s.get(b"a", held).await.unwrap(), Some(b("1")));
-    // Another node's old transaction holds it back too.
+    // An old transaction on another node also limits the safe point.
     let other = served.connect_with(options()).await;
     let old = other.begin_timestamp().await.unwrap();
     other.run_gc().await.unwrap();
@@ -279,7 +282,7 @@ async fn garbage_is_collected_behind_holds() {
     assert_eq!(s.get(b"a", now).await.unwrap(), Some(b("3")));
 }
 
-/// The last region is looked for by a key behind all others.
+/// With an empty region cache, the last region is located through a key that sorts after all others.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scan_back_from_the_end_by_a_new_node() {
     let served = Served::start().await;

@@ -1,4 +1,4 @@
-//! The import service of a fake store.
+//! The SST import service of a fake store.
 
 use bytes::Bytes;
 use ilmenite_proto::errorpb;
@@ -89,7 +89,7 @@ impl ImportSst for Store {
         let refused = |e| sst::IngestResponse { error: Some(e) };
         self.on("MultiIngest", r.context, refused, |w, region, _| {
             for meta in &r.ssts {
-                // The files must be on every store.
+                // The SST files must have been written to every store.
                 let mut pairs = Vec::new();
                 for store in 1..=w.stores.len() as u64 {
                     let name = [&meta.uuid[..], &store.to_be_bytes()].concat();

@@ -1,7 +1,8 @@
-//! A PD and some stores in this process, over real sockets, with trouble on demand: refusals, lost replies, silence.
+//! An in-process fake cluster of PD members and stores on real sockets. It can inject region errors, lost
+//! responses and delays.
 
 mod import;
-// Errors are the protocol's own, as large as they are.
+// The functions return the protocol's own error types, which are large.
 #[allow(clippy::result_large_err)]
 pub(crate) mod mvcc;
 mod pd;
@@ -36,15 +37,16 @@ pub(crate) struct FakeRegion {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Trouble {
-    /// Refused, not done.
+    /// Returns this region error without executing the request.
     Refuse(Box<errorpb::Error>),
-    /// Done, and the call fails.
+    /// Executes the request, then fails the call.
     LoseReply,
-    /// Not done, and the call fails.
+    /// Fails the call without executing the request.
     Fail,
-    /// Not done, and the call ends with the status UNKNOWN and this message, as import errors do.
+    /// Fails the call with the status UNKNOWN and this message, like a TiKV import error, without executing
+    /// the request.
     Status(&'static str),
-    /// Done after a while.
+    /// Executes the request after this delay.
     Delay(Duration),
 }
 
@@ -58,21 +60,21 @@ struct Planned {
 pub(crate) struct World {
     pub mvcc: Mvcc,
     pub regions: Vec<FakeRegion>,
-    /// By id.
+    /// The store addresses, indexed by store ID minus one.
     pub stores: Vec<String>,
-    /// Addresses of PDs, and which of them leads.
+    /// The addresses of the PD members. `pd_leader` is the index of the leader.
     pub pds: Vec<String>,
     pub pd_leader: usize,
     last_ts: u64,
     next_id: u64,
     planned: Vec<Planned>,
     pub calls: HashMap<&'static str, usize>,
-    /// Whom the requests said they were from, by their kind.
+    /// The (request source, resource group) pairs seen for each method.
     pub sources: HashMap<&'static str, BTreeSet<(String, String)>>,
     pub services: HashMap<String, (u64, i64)>,
     pub safe_point: u64,
     pub files: HashMap<Bytes, Vec<(Bytes, Bytes, u64)>>,
-    /// What `ScanRegions` leaves out, as often as said.
+    /// The number of upcoming `ScanRegions` responses that omit a region.
     pub holes: usize,
 }
 
@@ -107,7 +109,7 @@ impl World {
         self.regions.insert(i, left);
     }
 
-    /// The region that begins at `at` goes into the one before it.
+    /// Merges the region that starts at `at` into the preceding region.
     pub(crate) fn merge(&mut self, at: &[u8]) {
         let i = self.regions.iter().position(|r| r.start == at).unwrap();
         let gone = self.regions.remove(i);
@@ -149,7 +151,7 @@ impl World {
         }
     }
 
-    /// TiKV's checks before a request is looked at.
+    /// Applies the region, store, leader and epoch checks that TiKV runs before executing a request.
     fn check(&self, store: u64, ctx: &pb::Context) -> Result<FakeRegion, Box<errorpb::Error>> {
         let mut e = errorpb::Error::default();
         let Some(region) = self.regions.iter().find(|r| r.id == ctx.region_id) else {
@@ -202,7 +204,7 @@ pub(crate) fn encode(raw: &[u8]) -> Bytes {
     out.into()
 }
 
-/// The cluster; dropped, its sockets close.
+/// The fake cluster. Dropping it closes its sockets.
 pub(crate) struct Fake {
     pub world: Arc<Mutex<World>>,
     stops: Vec<CancellationToken>,
@@ -217,7 +219,7 @@ impl Drop for Fake {
     }
 }
 
-/// Serves on a runtime of its own, so that all its connections close when it is stopped.
+/// Runs a server on its own runtime, so that stopping it closes all of its connections.
 fn serve<F: Future<Output = ()>>(
     run: impl FnOnce(TcpListenerStream, CancellationToken) -> F + Send + 'static,
 ) -> (String, CancellationToken) {
@@ -301,12 +303,12 @@ impl Fake {
         self.plan(method, times, Trouble::Refuse(e));
     }
 
-    /// No more trouble.
+    /// Clears all pending injected faults.
     pub(crate) fn calm(&self) {
         self.world.lock().planned.clear();
     }
 
-    /// Trouble that has not come yet.
+    /// Returns the number of injected faults that have not been triggered yet.
     pub(crate) fn planned(&self) -> usize {
         self.world.lock().planned.iter().map(|p| p.times).sum()
     }
@@ -319,7 +321,7 @@ impl Fake {
         self.world.lock().calls.values().sum()
     }
 
-    /// The store's sockets close, those open included. It can be brought back under another address.
+    /// Closes the store's listener and open connections. `revive_store` restarts it at a different address.
     pub(crate) fn kill_store(&self, store: u64) {
         self.stops[store as usize - 1].cancel();
     }
@@ -355,7 +357,7 @@ pub(crate) fn options() -> TikvOptions {
         retry_time: Duration::from_secs(5),
         lock_ttl: Duration::from_secs(3),
         heartbeat_interval: Duration::from_millis(400),
-        // Rounds are run by the tests.
+        // The tests run GC rounds explicitly.
         gc: false,
         ..TikvOptions::default()
     }

@@ -1,4 +1,4 @@
-//! Percolator in memory: just enough of TiKV's rules to try a client of it.
+//! An in-memory Percolator implementation with just enough of TiKV's MVCC and locking rules to test a client.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -31,7 +31,7 @@ pub(crate) struct Write {
 #[derive(Default, Debug)]
 pub(crate) struct Key {
     pub lock: Option<Lock>,
-    /// Newest first.
+    /// The write records, newest first.
     pub writes: Vec<Write>,
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct Mvcc {
     pub keys: BTreeMap<Bytes, Key>,
     pub max_ts: u64,
     pub lock_records: LockRecords,
-    /// Who waits for whom.
+    /// The wait-for graph, as a map from the waiter's start timestamp to the lock holder's.
     pub waits: HashMap<u64, u64>,
 }
 
@@ -87,7 +87,7 @@ fn abort(text: &str) -> KeyError {
 }
 
 impl Key {
-    /// The newest put or delete.
+    /// Returns the newest put or delete.
     fn newest(&self) -> Option<&Write> {
         self.writes.iter().find(|w| matches!(w.op, Op::Put | Op::Del))
     }
@@ -160,7 +160,8 @@ impl Mvcc {
                 if r.for_update_ts > 0
                     && let Some(lock) = &mut e.locked
                 {
-                    // As TiKV: the client is to find out for itself.
+                    // Like TiKV, hide the TTL from pessimistic transactions, so that the client must look it
+                    // up.
                     lock.lock_ttl = 0;
                 }
                 return Err(e);
@@ -168,7 +169,8 @@ impl Mvcc {
             Some(lock) if lock.op != Op::PessimisticLock => return Ok(()),
             Some(_) if action == Some(PessimisticAction::DoPessimisticCheck) => return Ok(()),
             None if action == Some(PessimisticAction::DoPessimisticCheck) => {
-                // An in-memory lock may be lost; no harm if nobody wrote since.
+                // An in-memory pessimistic lock may be lost. That is harmless if the key has not been written
+                // since the transaction started.
                 return match state.writes.first() {
                     Some(w) if w.commit_ts >= r.start_version => Err(abort("PessimisticLockNotFound")),
                     _ => Ok(()),
@@ -217,7 +219,7 @@ impl Mvcc {
 
     pub(crate) fn prewrite(&mut self, r: pb::PrewriteRequest) -> pb::PrewriteResponse {
         let mut answer = pb::PrewriteResponse::default();
-        // A retry of what was committed in one phase.
+        // This is a retry of a one-phase commit that already succeeded.
         if r.try_one_pc
             && let Some(done) = self.keys.get(&r.primary_lock)
             && let Some(w) = done
@@ -344,7 +346,7 @@ impl Mvcc {
         }
     }
 
-    /// All or none. The error `locked` may be waited for.
+    /// Locks all keys or none. After a `locked` error, the caller may wait and retry.
     pub(crate) fn pessimistic_lock(
         &mut self,
         r: &pb::PessimisticLockRequest,
@@ -396,8 +398,8 @@ impl Mvcc {
         Ok(values)
     }
 
-    /// The answer to a waiter once the lock it waited for is gone. TiKV never hands it the lock. The conflict has no
-    /// commit timestamp if the holder rolled back.
+    /// Returns the error that a waiter receives once the lock that it waited for is gone. TiKV never hands
+    /// the lock to the waiter. The conflict has no commit timestamp if the holder rolled back.
     pub(crate) fn wake_up(&self, r: &pb::PessimisticLockRequest, lock: &pb::LockInfo) -> Option<KeyError> {
         let state = self.keys.get(&lock.key)?;
         if state
@@ -422,7 +424,7 @@ impl Mvcc {
         ))
     }
 
-    /// Notes a wait; the error if it closes a circle.
+    /// Records a lock wait, or returns a deadlock error if the wait would close a cycle.
     pub(crate) fn wait_for(&mut self, waiter: u64, lock: &pb::LockInfo) -> Result<(), KeyError> {
         let mut at = lock.lock_version;
         while let Some(next) = self.waits.get(&at) {
@@ -467,7 +469,7 @@ impl Mvcc {
                 return answer;
             }
             if r.caller_start_ts > 0 && lock.op != Op::PessimisticLock {
-                // Who reads the newest holds nobody up.
+                // A read at the maximum timestamp does not push the lock's `min_commit_ts`.
                 if r.caller_start_ts < u64::MAX {
                     lock.min_commit_ts = lock.min_commit_ts.max(r.caller_start_ts + 1);
                 }

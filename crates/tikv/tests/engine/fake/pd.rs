@@ -112,7 +112,7 @@ impl Pd for FakePd {
                         for _ in 0..request.count {
                             last = world.timestamp();
                         }
-                        // As PD: all of one batch in one millisecond.
+                        // Like PD, keep all timestamps of a batch within one physical millisecond.
                         if last & ((1 << 18) - 1) < u64::from(request.count) {
                             last += u64::from(request.count);
                             world.last_ts = last;

@@ -1,4 +1,4 @@
-//! The services of a fake store, over the world.
+//! The transactional and debug gRPC services of a fake store, backed by the shared cluster state.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ pub(super) fn raw(encoded: &[u8]) -> Bytes {
 }
 
 impl Store {
-    /// What every request goes through: planned trouble, the region's checks, the work.
+    /// Handles a request by applying any injected fault, checking the region, and then running `work`.
     pub(super) async fn on<R: Default>(
         &self,
         method: &'static str,
