@@ -1,5 +1,8 @@
-//! A second opinion on a difference. MySQL and MariaDB have faults too, and ways that no document promises: they show in that the two,
-//! two versions of one, or two plans of one, do not agree with each other. Asking is exact where a pattern in a list of known differences is not.
+//! Gets a second opinion on a difference from additional reference servers, called arbiters.
+//!
+//! MySQL and MariaDB have bugs and undocumented behaviour too. These show up as disagreements between the two
+//! products, between two versions of one product, or between two plans on one server. Consulting an arbiter
+//! is more precise than matching a pattern from the list of known differences.
 
 use crate::check::{Case, Difference, Stand};
 use crate::client::Outcome;
@@ -8,33 +11,34 @@ use crate::make::Dialect;
 use crate::server::Server;
 use crate::tree::Style;
 
-/// Errors of a server that lacks a construct, or the table or view that was to be made with one.
+/// The error codes of a server that does not support a construct, or that failed to create a table or view
+/// using that construct.
 const NOT_UNDERSTOOD: &[u16] = &[1054, 1064, 1146, 1221, 1235, 1305, 1582, 1630];
 
-/// Another server beside Ilmenite, which is given a case's tables only when it is asked.
+/// An additional reference server. A test case's tables are created on it only when it is consulted.
 pub(crate) struct Arbiter {
     pub(crate) stand: Stand,
     pub(crate) dialect: Dialect,
-    /// It is the peer itself, asked in other words.
+    /// Whether this arbiter is the peer itself, queried in a form that its optimizer cannot rewrite.
     is_peer: bool,
 }
 
-/// The later, the more it speaks for Ilmenite's answer.
+/// An arbiter's verdict on a difference. Later variants are stronger evidence that Ilmenite is right.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Opinion {
-    /// It does not understand the case.
+    /// The arbiter cannot run or judge the case.
     None,
-    /// It answers as the peer does.
+    /// The arbiter agrees with the peer.
     AsPeer,
-    /// It has an answer of its own: there is none that applications can rely on.
+    /// The arbiter returns a third result, so there is no behaviour that applications can rely on.
     Third,
     AsIlmenite,
-    /// The peer has two answers to one question, and Ilmenite's is the one that no plan has a part in.
+    /// The peer's result depends on its plan, and Ilmenite agrees with the peer's unoptimized result.
     PeerAsIlmenite,
 }
 
 impl Arbiter {
-    /// With tables of its own in `database`.
+    /// Creates an arbiter that keeps its own copies of the tables in `database`.
     pub(crate) fn new(ours: &Server, server: &Server, dialect: Dialect, database: &str) -> Arbiter {
         let mut stand = Stand::new(ours, std::slice::from_ref(server), database);
         stand.style = Style::NoIndex;
@@ -51,7 +55,8 @@ impl Arbiter {
         arbiter
     }
 
-    /// Arbiters read no index and rewrite no query: many faults of theirs lie there.
+    /// Returns the statement that disables query rewrites on the arbiter. Arbiters use neither indexes nor
+    /// rewrites, because those cause many of MySQL's and MariaDB's bugs.
     pub(crate) fn plain_plans(&self) -> String {
         let pushdown = match self.dialect {
             Dialect::MariaDb => "condition_pushdown_for_derived",
@@ -60,8 +65,9 @@ impl Arbiter {
         format!("SET optimizer_switch = 'derived_merge=off,semijoin=off,materialization=off,{pushdown}=off'")
     }
 
-    /// The arbiter is held against Ilmenite on new tables. Where that has another answer now, nothing is said of the one that was
-    /// found: it may have come of what a cache or the store had kept.
+    /// Returns whether Ilmenite gave the same result on the arbiter's fresh tables as in the original run. If
+    /// not, the arbiter's verdict does not apply, because the original result may have depended on stale
+    /// state in a cache or in the store.
     async fn answers_as_before(&mut self, case: &Case, found: &Difference) -> bool {
         let given = case.given.of_statement(&case.subject[0].sql(Style::Plain));
         let is_same = match (found.seen.first(), &self.stand.our_outcome) {
@@ -92,7 +98,8 @@ impl Arbiter {
                 false => Opinion::AsIlmenite,
             };
         }
-        // That the peer has yet another answer says nothing for Ilmenite's. To MariaDB, JSON is text.
+        // A third result from the peer itself is no evidence for Ilmenite. Neither is a result from MariaDB
+        // that involves JSON, which MariaDB treats as text.
         if self.is_peer || self.dialect == Dialect::MariaDb && case.mentions("JSON") {
             return Opinion::None;
         }
@@ -105,7 +112,8 @@ impl Arbiter {
     }
 }
 
-/// The most that any of them says for Ilmenite. Nothing speaks for a fault that needs no peer to be seen.
+/// Returns the arbiters' verdict that most favours Ilmenite. Outcomes that are bugs regardless of the peer's
+/// result are never excused.
 pub(crate) async fn ask(arbiters: &mut [Arbiter], case: &Case, found: &Difference) -> Opinion {
     let mut best = Opinion::None;
     for arbiter in arbiters {

@@ -1,4 +1,5 @@
-//! Chance that repeats itself: a generator of our own, so that a seed means the same with every version of every library.
+//! A deterministic random number generator. It is implemented here so that a seed produces the same sequence
+//! regardless of library versions.
 
 #[derive(Debug, Clone)]
 pub(crate) struct Chance {
@@ -10,7 +11,7 @@ impl Chance {
         Chance { state: seed }
     }
 
-    /// SplitMix64: neighbouring seeds give unrelated numbers.
+    /// Returns the next value of SplitMix64, for which adjacent seeds produce unrelated sequences.
     fn next(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut n = self.state;
@@ -19,7 +20,7 @@ impl Chance {
         n ^ (n >> 31)
     }
 
-    /// From 0 to `end`, exclusive.
+    /// Returns a number in `0..end`.
     pub(crate) fn below(&mut self, end: usize) -> usize {
         (self.next() % end.max(1) as u64) as usize
     }
@@ -36,7 +37,7 @@ impl Chance {
         &of[self.below(of.len())]
     }
 
-    /// The earlier, the likelier: what is drawn here and there is often the same.
+    /// Picks an item with a bias towards the start of the list, so that independent picks often coincide.
     pub(crate) fn pick_early<'a, T>(&mut self, of: &'a [T]) -> &'a T {
         let end = self.below(of.len()) + 1;
         &of[self.below(end)]

@@ -1,4 +1,5 @@
-//! The ways in which a statement's answer is held against another one that must be the same.
+//! Implements the test oracles. Each oracle compares a statement's result with another result that must be
+//! equivalent.
 
 use std::collections::BTreeMap;
 
@@ -12,28 +13,33 @@ use crate::tree::{Style, Tree};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// One statement, here and on another server; after a change, all tables.
+    /// Runs one statement on Ilmenite and on the peer. After a write, also compares the contents of all
+    /// tables.
     Peer,
-    /// A query by other indexes, without any, in other orders of its tables, and under each of the settings that follow it.
+    /// Runs a query with different indexes, with no index, with a forced join order, and under each SET
+    /// statement listed after it in the case.
     Paths,
-    /// A query as text and as a prepared statement with its literals as parameters.
+    /// Runs a query as SQL text and as a prepared statement whose parameters are the query's literals.
     Prepared,
-    /// Values, tables and a condition: the rows for which it is true, false and unknown are all rows.
+    /// Ternary logic partitioning, given a select list, a FROM clause and a predicate. The rows for which the
+    /// predicate is true, false and unknown must together equal all rows.
     Partition,
-    /// The same: the rows that a condition lets through are those for which it is true.
+    /// Non-optimizing reference check, with the same inputs as `Partition`. A predicate in WHERE must select
+    /// as many rows as it evaluates to true for in the select list.
     Counted,
-    /// A table and a condition: DELETE takes the rows that SELECT shows.
+    /// Checks that DELETE removes exactly the rows that SELECT returns for the same table and predicate.
     Deleted,
-    /// A change: all indexes have what the rows say.
+    /// Runs a write or a schema change, and then checks that all indexes are consistent with their tables.
     Checked,
-    /// A query, and an ALTER that must not change its answer.
+    /// Runs a query before and after an ALTER that must not change its result.
     Altered,
-    /// A query, two changes, and settings: in a transaction it sees the first change as after its commit, by all paths, and
-    /// nothing of the second once that is undone.
+    /// Checks read-your-writes, given a query, two writes and optimizer settings. Inside a transaction, the
+    /// query must see the first write exactly as it does after commit, and all access paths must agree. The
+    /// second write must be invisible after it is rolled back to a savepoint.
     Uncommitted,
 }
 
-/// What is checked, after which statements.
+/// A test case: the setup statements, the statements under test, and the oracle that checks them.
 #[derive(Debug, Clone)]
 pub(crate) struct Case {
     pub(crate) way: Way,
@@ -56,14 +62,15 @@ impl Case {
 
 #[derive(Debug, Clone)]
 pub(crate) struct Difference {
-    /// The same fault has the same kind however small its statements are.
+    /// A short description of the difference. It stays the same while the reducer shrinks a case that
+    /// triggers the same bug.
     pub(crate) kind: String,
-    /// Statements with what came of them.
+    /// The executed statements and their outcomes.
     pub(crate) seen: Vec<(String, Outcome)>,
 }
 
 impl Difference {
-    /// Whether Ilmenite's outcome is wrong whatever another one is.
+    /// Returns whether one of Ilmenite's outcomes is a bug regardless of the result that it is compared with.
     pub(crate) fn is_fault(&self) -> bool {
         self.seen
             .iter()
@@ -71,34 +78,38 @@ impl Difference {
     }
 }
 
-/// The connections to the servers.
+/// Runs test cases over connections to Ilmenite and to the peers.
 pub(crate) struct Stand {
     pub(crate) ours: Client,
-    /// Of one other server, or of nodes of one cluster: each case is the next one's.
+    /// The connections to a reference server, or to the nodes of one cluster. Test cases use them
+    /// round-robin.
     pub(crate) peers: Vec<Client>,
-    /// How many checks there were of statements that end in an error, by its number: they say little.
+    /// The number of checked statements that failed, by error code. Such statements provide little coverage.
     pub(crate) refused: BTreeMap<u16, usize>,
-    /// What Ilmenite made of the last case's statement.
+    /// Ilmenite's outcome for the last case's statement.
     pub(crate) our_outcome: Option<Outcome>,
-    /// With which the peer ended the last case's statement.
+    /// The error code that the peer returned for the last case's statement, if any.
     pub(crate) peers_error: Option<u16>,
-    /// It has not answered that at all.
+    /// Whether the peer failed to respond to the last case's statement.
     pub(crate) is_peer_gone: bool,
-    /// A statement that made the tables was refused by one server only: they differ from the start.
+    /// Whether a setup statement failed on only one server, so that the tables differed before the test
+    /// began.
     pub(crate) is_uneven: bool,
-    /// How the peers are given a case's statement.
+    /// The style in which a case's statement is rendered for the peers.
     pub(crate) style: Style,
     database: String,
-    /// The CREATE statements of what is in it; `None`: not known.
+    /// The CREATE statements of the objects that exist in the database, or `None` if they are unknown.
     made: Option<Vec<String>>,
 }
 
 const NO_SUCH_KEY: u16 = 1176;
 const NOT_GROUPED: [u16; 2] = [1055, 1140];
 const OUT_OF_QUOTA: u16 = 8175;
-/// Stands for the statement before it, as the peer was given it.
+/// The label that replaces the SQL text of the peer's outcome. It refers to the preceding statement as run on
+/// the peer.
 const OTHER: &str = "-- the other server";
-/// Without views, and without the table whose numbers are not given (`make/counter.rs`).
+/// The query that lists the tables to compare. It excludes views, and the table `counted`, whose
+/// AUTO_INCREMENT values are unspecified.
 const TABLES: &str = "SELECT table_name FROM information_schema.tables \
                       WHERE table_schema = DATABASE() AND table_type = 'BASE TABLE' AND table_name <> 'counted'";
 pub(crate) const DATABASE: &str = "oracle";
@@ -120,7 +131,7 @@ impl Stand {
         }
     }
 
-    /// What connections begin with from now on.
+    /// Sets the initialization statements that each new connection runs.
     pub(crate) fn greet(&mut self, ours: &[String], peers: &[String]) {
         let name = &self.database;
         let database = [
@@ -133,7 +144,8 @@ impl Stand {
         }
     }
 
-    /// Has the tables as `setup` leaves them. Those that are there are emptied rather than made anew, which takes the others long.
+    /// Resets the database to the state produced by `setup`. Existing tables are emptied instead of
+    /// recreated, because recreating them is slow on the reference servers.
     pub(crate) async fn fresh(&mut self, setup: &[Tree]) {
         let mut statements: Vec<String> = setup.iter().map(|tree| tree.sql(Style::Plain)).collect();
         let (wanted, others): (Vec<String>, Vec<String>) = statements
@@ -164,7 +176,7 @@ impl Stand {
         self.made = others.iter().all(|sql| changes_rows(sql)).then_some(wanted);
         self.is_uneven = false;
         for sql in begin.into_iter().chain(statements) {
-            // A view is a part of the queries that read it.
+            // Render views in the peer's style too, because a view is part of the queries that read it.
             let mut views = setup.iter().filter(|_| sql.starts_with("CREATE VIEW"));
             let view = views.find(|tree| tree.sql(Style::Plain) == sql);
             let theirs = view.map_or_else(|| sql.clone(), |tree| tree.sql(self.style));
@@ -180,7 +192,8 @@ impl Stand {
         }
     }
 
-    /// Whether the statement shows a column of which a group may have several values: any of them would be right.
+    /// Returns whether the statement selects a column that is not functionally dependent on its GROUP BY. Any
+    /// value from the group would be a correct result.
     pub(crate) async fn is_undetermined(&mut self, case: &Case) -> bool {
         let strict = "SET @mode = @@sql_mode, sql_mode = 'ONLY_FULL_GROUP_BY'";
         let explain = format!("EXPLAIN {}", case.subject[0].sql(Style::Plain));
@@ -190,13 +203,13 @@ impl Stand {
         matches!(outcome, Outcome::Error { code, .. } if NOT_GROUPED.contains(&code))
     }
 
-    /// From nothing.
+    /// Resets the database, runs the case, and returns the difference found, if any.
     pub(crate) async fn judge(&mut self, case: &Case) -> Option<Difference> {
         self.fresh(&case.setup).await;
         self.differs(case).await
     }
 
-    /// On the tables as they are.
+    /// Runs the case on the current tables and returns the difference found, if any.
     pub(crate) async fn differs(&mut self, case: &Case) -> Option<Difference> {
         let subject = &case.subject;
         let texts: Vec<String> = subject.iter().map(|tree| tree.sql(Style::Plain)).collect();
@@ -260,10 +273,10 @@ fn fails(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Error { .. })
 }
 
-/// A statement on both servers. Where an error ends it on one of them only, neither keeps what it did.
+/// Runs a statement on both servers. If a write fails on only one of them, it is rolled back on both.
 async fn on_both(ours: &mut Client, peer: &mut Client, sql: &str, theirs: &str) -> (Outcome, Outcome) {
     if !changes_rows(sql) {
-        // How many rows an ALTER counts says how it was done.
+        // Ignore the affected row count of DDL, because it depends on the ALTER algorithm.
         let uncounted = |outcome| match outcome {
             Outcome::Done { .. } => Outcome::Done { affected: 0 },
             other => other,
@@ -282,14 +295,14 @@ async fn on_both(ours: &mut Client, peer: &mut Client, sql: &str, theirs: &str) 
     outcomes
 }
 
-/// One check at work.
+/// The state of one running check, including the outcomes recorded so far.
 struct Look<'a> {
     ours: &'a mut Client,
     given: Given,
     seen: Vec<(String, Outcome)>,
 }
 
-/// `Err`: an outcome that is a fault by itself.
+/// A statement's outcome. `Err` describes an outcome that is a bug without any comparison.
 type Answer = Result<Outcome, String>;
 
 impl Look<'_> {
@@ -320,7 +333,8 @@ impl Look<'_> {
             return Some(kind);
         }
         if sql.starts_with("ALTER") && fails(&ours) != fails(&theirs) {
-            // Whatever the error is: it has looked at all rows, and nothing takes it back on the other server.
+            // Any error counts as a difference here, because an ALTER reads all rows and cannot be rolled
+            // back on the server where it succeeded.
             return Some("only one alters the table".into());
         }
         if matches!(ours, Outcome::Rows(_)) {
@@ -361,7 +375,7 @@ impl Look<'_> {
             self.seen.truncate(shown);
             match self.ask(sql).await {
                 Err(kind) => return Some(kind),
-                // The key went with an ALTER, or the reducer took it.
+                // The index was dropped by an ALTER or removed by the reducer.
                 Ok(Outcome::Error {
                     code: NO_SUCH_KEY, ..
                 }) => {}
@@ -401,7 +415,8 @@ impl Look<'_> {
         };
         let (sql, literals) = query.with_parameters();
         let parameters: Vec<Value> = literals.iter().map(|literal| parameter(literal)).collect();
-        // The plan that is kept must have nothing of the values that it was made for.
+        // Execute with other values first, to check that the cached plan does not depend on the values that
+        // it was built for.
         let others = parameters.iter().map(another).collect();
         if let Some(kind) = fault(&self.ours.execute(&sql, others).await) {
             return Some(kind);
@@ -410,7 +425,8 @@ impl Look<'_> {
         match self.saw(format!("{sql} -- with {}", literals.join(", ")), outcome) {
             Err(kind) => Some(kind),
             Ok(outcome) => {
-                // A function of times knows the digits of a literal, not those of a parameter.
+                // Ignore trailing zeros, because a time function knows the fractional precision of a literal
+                // but not of a parameter.
                 let given = Given {
                     zeros: false,
                     ..self.given
@@ -446,7 +462,7 @@ impl Look<'_> {
         }
         match (errors.first(), errors.len()) {
             (None, _) => {}
-            // The condition itself is one.
+            // All three queries failed, so the predicate itself is invalid.
             (_, 3) => return None,
             (Some(error), _) => return difference(&whole, error, self.given),
         }
@@ -480,7 +496,7 @@ impl Look<'_> {
         let left = self.ask(format!("SELECT * FROM {table}")).await;
         self.ours.run("ROLLBACK").await;
         match (kept, done, left) {
-            // Strict, a value that cannot be converted ends a DELETE, and no SELECT.
+            // In strict mode, a failed value conversion aborts a DELETE but not a SELECT.
             (Ok(_), Ok(Outcome::Error { .. }), Ok(_)) => None,
             (Ok(kept), Ok(_), Ok(left)) => difference(&kept, &left, self.given),
             (Err(kind), ..) | (_, Err(kind), _) | (.., Err(kind)) => Some(kind),
@@ -545,7 +561,8 @@ impl Look<'_> {
     }
 }
 
-/// Numbers as numbers, all else as strings.
+/// Converts a literal to a parameter. Unquoted integers are sent as integers, and all other literals as
+/// strings.
 fn parameter(literal: &str) -> Value {
     let text = literal.trim_matches('\'');
     if text.len() == literal.len()
@@ -559,7 +576,7 @@ fn parameter(literal: &str) -> Value {
     Value::Bytes(unescaped(text).into_bytes())
 }
 
-/// Of the same type.
+/// Returns a different parameter value of the same type.
 fn another(parameter: &Value) -> Value {
     match parameter {
         Value::Int(number) => Value::Int(number ^ 1),

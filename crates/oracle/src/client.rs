@@ -1,4 +1,5 @@
-//! One connection: statements in, outcomes out, as text whatever the protocol.
+//! A database connection that returns each statement's outcome as text, for both the text and the binary
+//! protocol.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -8,7 +9,8 @@ use mysql_async::consts::{ColumnFlags, ColumnType};
 use mysql_async::prelude::{Protocol, Queryable};
 use mysql_async::{Column, Conn, Error, OptsBuilder, Params, QueryResult, Value};
 
-/// A statement over a few dozen rows that takes longer hangs.
+/// The default statement timeout. The tables have only a few dozen rows, so a slower statement is considered
+/// hung.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 pub(crate) const NO_ANSWER: &str = "no answer";
@@ -22,19 +24,20 @@ pub(crate) enum Place {
 pub(crate) struct Client {
     place: Place,
     conn: Option<Conn>,
-    /// Statements of each new connection.
+    /// The initialization statements that each new connection runs.
     greeting: Vec<String>,
-    /// A connection that was given up, with its statement perhaps still at work.
+    /// The ID of an abandoned connection whose statement may still be running. It is killed on reconnect.
     given_up: Option<u32>,
-    /// To Ilmenite, which is held to what it says of columns. Others are not: they are known to err in that.
+    /// Whether the server is Ilmenite, whose result column metadata is validated. Other servers are exempt
+    /// because their metadata is known to be wrong at times.
     is_ours: bool,
-    /// How long a statement may take.
+    /// The statement timeout.
     patience: Duration,
-    /// How long the last statement was waited for.
+    /// The time spent waiting for the last statement.
     waited: Duration,
 }
 
-/// `None` is NULL.
+/// A result row with each value as text, and `None` for NULL.
 pub(crate) type Row = Vec<Option<String>>;
 
 #[derive(Debug, Clone)]
@@ -47,7 +50,7 @@ pub(crate) enum Outcome {
         code: u16,
         text: String,
     },
-    /// The connection is gone, nothing came in time, or what came contradicts itself.
+    /// The connection was lost, the statement timed out, or the result contradicts its column metadata.
     Broken(String),
 }
 
@@ -75,13 +78,13 @@ impl Client {
         Client { patience, ..self }
     }
 
-    /// What every connection from now on begins with.
+    /// Sets the initialization statements for new connections, and closes the current connection.
     pub(crate) fn greet(&mut self, statements: Vec<String>) {
         self.greeting = statements;
         self.conn = None;
     }
 
-    /// To a server that was started again.
+    /// Points the client at the new address of a restarted server.
     pub(crate) fn move_to(&mut self, place: Place) {
         (self.place, self.conn) = (place, None);
     }
@@ -98,7 +101,7 @@ impl Client {
         };
         let mut conn = Conn::new(opts).await?;
         if let Some(id) = self.given_up.take() {
-            // It may be gone by now.
+            // Ignore errors, because the old connection may already be closed.
             drop(conn.query_drop(format!("KILL {id}")).await);
         }
         for statement in &self.greeting {
@@ -108,7 +111,8 @@ impl Client {
         Ok(())
     }
 
-    /// Whether the last statement was given up here, and took the other long too: it is much work then, and does not hang.
+    /// Returns whether the last statement timed out here and was also slow on `other`. Such a statement is
+    /// expensive rather than hung.
     pub(crate) fn is_overworked_like(&self, other: &Client) -> bool {
         self.waited >= PATIENCE && other.waited >= PATIENCE / 4
     }
@@ -123,7 +127,7 @@ impl Client {
             .await
     }
 
-    /// By the binary protocol.
+    /// Runs a prepared statement over the binary protocol.
     pub(crate) async fn execute(&mut self, sql: &str, parameters: Vec<Value>) -> Outcome {
         let parameters = match parameters.is_empty() {
             true => Params::Empty,
@@ -185,7 +189,8 @@ async fn read<P: Protocol>(mut result: QueryResult<'_, '_, P>, is_ours: bool) ->
     Ok(Outcome::Rows(rows))
 }
 
-/// As the text protocol has it; fractions of binary floating point to nine digits, since sums depend on the order of rows.
+/// Formats a value as the text protocol would. Doubles are rounded to nine significant digits, because
+/// floating-point sums depend on row order.
 fn text(value: Value, column: &Column) -> Option<String> {
     let digits = usize::from(column.decimals().min(6));
     let fraction = |micros: u32| match digits {
@@ -195,9 +200,10 @@ fn text(value: Value, column: &Column) -> Option<String> {
     let rounded = |number: f64| format!("{:.8e}", if number == 0.0 { 0.0 } else { number });
     let is_double = column.column_type() == ColumnType::MYSQL_TYPE_DOUBLE;
     let is_float = column.column_type() == ColumnType::MYSQL_TYPE_FLOAT;
-    // As text it has six digits only.
+    // Round FLOAT further, because the text protocol sends only six significant digits for it.
     let rounded_float = |number: f64| format!("{:.4e}", if number == 0.0 { 0.0 } else { number });
-    // FLOAT(M,D), and what is computed of it. From 31 on the digits are not fixed.
+    // Apply the fixed scale of FLOAT(M,D) and of values computed from it. A scale of 31 or more means that
+    // the scale is not fixed.
     let as_shown = |number: f64| match usize::from(column.decimals()) {
         digits @ ..31 => format!("{number:.digits$}").parse().unwrap_or(number),
         _ => number,

@@ -1,37 +1,39 @@
-//! Whether two outcomes are the same, as far as MySQL says what they are.
+//! Compares two statement outcomes, ignoring the aspects that MySQL leaves unspecified.
 
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
 
 use crate::client::{Outcome, Row};
 
-/// What of a result counts.
+/// The aspects of a result that are deterministic and therefore compared.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Given {
-    /// The order of its rows.
+    /// Whether row order is compared.
     pub(crate) order: bool,
-    /// Which of several equal strings stands for all.
+    /// Whether strings are compared exactly. If not, strings that some collation treats as equal are
+    /// interchangeable.
     pub(crate) strings: bool,
-    /// How many zeros end a fraction.
+    /// Whether trailing zeros in a fraction are compared.
     pub(crate) zeros: bool,
 }
 
 impl Given {
-    /// Every row, wherever it stands.
+    /// Compares all values exactly and ignores row order.
     pub(crate) const ROWS: Given = Given {
         order: false,
         strings: true,
         zeros: true,
     };
 
-    /// What holds of any query.
+    /// The weakest comparison, which is valid for any query.
     pub(crate) const LOOSE: Given = Given {
         order: false,
         strings: false,
         zeros: false,
     };
 
-    /// What is left of it for a statement that may have been cut down: without its ORDER BY it has no order.
+    /// Adjusts the comparison for a possibly reduced statement. Row order is ignored if the statement has
+    /// lost its top-level ORDER BY.
     pub(crate) fn of_statement(self, sql: &str) -> Given {
         let last = sql.rsplit_once(" ORDER BY ");
         Given {
@@ -41,18 +43,19 @@ impl Given {
     }
 }
 
-/// The kind of difference where the rows are the same, and stand at other places.
+/// The kind of difference for results that contain the same rows in a different order.
 pub(crate) const BY_ORDER: &str = "other values by order alone";
 
-/// Errors of values: whether one is met depends on which rows and conditions are looked at first.
+/// The codes of data-dependent errors. Whether such an error occurs depends on the order in which rows and
+/// predicates are evaluated.
 const OF_VALUES: &[u16] = &[
     1210, 1242, 1292, 1300, 1365, 1411, 1441, 1525, 1690, 3020, 3064, 3140, 3141, 3143, 3144, 3146, 3147,
     3156, 3513, 3514, 3685, 3688, 3691, 3696, 3887,
 ];
-/// An error without a number of its own: nobody has thought of it.
+/// MySQL's code for an unknown error. It indicates a failure that Ilmenite does not handle explicitly.
 const UNKNOWN: u16 = 1105;
 
-/// What is wrong with an outcome whatever another one is.
+/// Describes an outcome that is a bug regardless of any other result: a broken response or an unknown error.
 pub(crate) fn fault(of: &Outcome) -> Option<String> {
     match of {
         Outcome::Broken(text) => Some(format!("broken off: {text}")),
@@ -67,10 +70,10 @@ pub(crate) fn fault(of: &Outcome) -> Option<String> {
     }
 }
 
-/// The kind of difference, if there is one.
+/// Returns the kind of difference between two outcomes, or `None` if they are equivalent.
 pub(crate) fn difference(one: &Outcome, other: &Outcome, given: Given) -> Option<String> {
     match (one, other) {
-        // As most are; there may be millions.
+        // Fast path for identical results, which are the common case and may have millions of rows.
         (Outcome::Rows(one), Outcome::Rows(other)) if one == other => None,
         (Outcome::Rows(one), Outcome::Rows(other)) => {
             let differ = |given: Given| prepared(one, given) != prepared(other, given);
@@ -103,7 +106,8 @@ pub(crate) fn difference(one: &Outcome, other: &Outcome, given: Given) -> Option
     }
 }
 
-/// Is it the very same answer? One that is merely not held against the other, as an error of values, is not.
+/// Returns whether two outcomes are the same. Unlike `difference`, this function does not tolerate a
+/// data-dependent error on one side.
 pub(crate) fn is_repeated(before: &Outcome, now: &Outcome, given: Given) -> bool {
     match (before, now) {
         (Outcome::Error { code: before, .. }, Outcome::Error { code: now, .. }) => before == now,
@@ -114,7 +118,7 @@ pub(crate) fn is_repeated(before: &Outcome, now: &Outcome, given: Given) -> bool
     }
 }
 
-/// Without what is not given.
+/// Normalizes rows by removing the aspects that are not compared.
 fn prepared(rows: &[Row], given: Given) -> Vec<Row> {
     let mut rows = rows.to_vec();
     for text in rows.iter_mut().flatten().flatten() {
@@ -131,16 +135,16 @@ fn prepared(rows: &[Row], given: Given) -> Vec<Row> {
     rows
 }
 
-/// What the loosest collations see of a string.
+/// Folds a string so that all strings that are equal under the least sensitive collations become identical.
 fn fold(text: &str) -> String {
     let letters = text.nfkd().filter(|c| !is_combining_mark(*c));
-    // To some of them ß is ss, to others s.
+    // Some collations treat ß as ss, and others as s.
     let folded = letters
         .collect::<String>()
         .to_lowercase()
         .replace('ß', "s")
         .replace("ss", "s");
-    // JSON's 1 and 1.0 are equal.
+    // Remove `.0` because the JSON values 1 and 1.0 are equal.
     folded.trim_end_matches([' ', '\t', '\n', '\0']).replace(".0", "")
 }
 

@@ -1,10 +1,13 @@
-//! Differences that are right: where TiDB's way is kept, or MariaDB is not MySQL 8.
+//! Matches accepted differences, such as those where Ilmenite follows TiDB or where MariaDB differs from
+//! MySQL 8.
 //!
-//! `known.txt` has three lines for each: a pattern over the smallest statement and the kind of difference, the reason, and its source.
+//! Each entry in `known.txt` has three lines: a regular expression over the kind of difference and the
+//! minimized script, the reason, and the source for that reason.
 
 use regex::Regex;
 
-/// What `{answer}` stands for: one cause shows in the rows of a query, in those that a change counts, or in those that it leaves.
+/// The expansion of `{answer}` in a pattern. A single cause can show up in a query's rows, in a write's
+/// affected row count, or in the table contents after a write.
 const ANSWER: &str = "(other values|more or fewer rows|affected rows|the table)";
 
 pub(crate) struct Known {

@@ -1,16 +1,17 @@
-//! Each character of the basic plane, sorted and grouped by each case-insensitive collation that the other server has too.
+//! Compares how Ilmenite and a reference server sort and group the characters of the Basic Multilingual
+//! Plane, in each case-insensitive collation that both support.
 
 use std::path::Path;
 
 use crate::client::{Client, Outcome, Row};
 use crate::server::Server;
 
-/// Rows of one INSERT.
+/// The number of rows per INSERT.
 const BATCH: usize = 4000;
-/// Differences shown of one collation.
+/// The maximum number of differences reported per collation.
 const SHOWN: usize = 20;
 
-/// What differs, a text for each collation.
+/// Compares the collations and returns a report for each collation that differs.
 pub async fn letters(program: &Path, peer: Option<&Path>) -> Result<Vec<String>, String> {
     let (other, _) = Server::peer(peer).await?;
     let ilmenite = Server::ilmenite(program).await?;
@@ -54,7 +55,8 @@ pub async fn letters(program: &Path, peer: Option<&Path>) -> Result<Vec<String>,
     Ok(differences)
 }
 
-/// A table of all characters, each before another letter: spaces count there.
+/// Creates a table of all characters. Each character is followed by a letter, so that spaces are not ignored
+/// as trailing padding.
 async fn fill(client: &mut Client) -> Result<(), String> {
     client.greet(vec![
         "SET NAMES utf8mb4".into(),
@@ -79,7 +81,7 @@ async fn fill(client: &mut Client) -> Result<(), String> {
     Ok(())
 }
 
-/// The characters that count as the same, class by class in order.
+/// Returns the query that lists a collation's classes of equal characters in sort order.
 fn classes(collation: &[String]) -> String {
     let [name, charset] = collation else {
         return String::new();

@@ -1,18 +1,24 @@
-//! Machines that find wrong answers: random tables and statements, and two ways to have each answer.
+//! Differential testing for Ilmenite. Generates random tables and statements, and obtains each result in two
+//! ways that must agree. The reference server in a comparison is called the *peer*.
 //!
-//! - [`make`] makes tables, queries and changes from a seed, as trees of text ([`tree`]).
-//! - [`round`] draws what is checked next; [`check`] has the ways: beside MySQL or MariaDB, and beside itself by other indexes, other
-//!   orders of joins, as a prepared statement, cut in three by a condition, through a DELETE, before and after an ALTER or a commit.
-//! - [`compare`] says whether two outcomes are the same; [`arbiter`] asks further servers about a difference, and
-//!   [`known`] lists those that are right though no server says so.
-//! - [`history`] runs long sequences of schema changes on one table, and compares the table with MySQL's after each.
-//! - [`letters`](mod@letters) holds each character beside MySQL's or MariaDB's, collation by collation.
-//! - [`pairs`](mod@pairs) holds each function of each pair of types beside theirs.
-//! - [`reduce`] cuts the statements down to the smallest that still differ.
-//! - [`server`] starts the programs, [`client`] talks to them; [`zones`] are what the others are told of time.
+//! - [`make`] generates tables, queries and DML from a seed, as trees of SQL text ([`tree`]).
+//! - [`round`] chooses the next test case, and [`check`] runs it. A case compares Ilmenite with MySQL or
+//!   MariaDB, or with itself: with different indexes or join orders, as a prepared statement, partitioned
+//!   three ways by a predicate, through a DELETE, or before and after an ALTER or a commit.
+//! - [`compare`] decides whether two outcomes are equivalent. [`arbiter`] consults additional servers about a
+//!   difference, and [`known`] lists accepted differences that no server confirms.
+//! - [`history`] runs long sequences of schema changes on one table, and compares the table with MySQL's
+//!   after each step.
+//! - [`letters`](mod@letters) compares the order and equality of characters with MySQL or MariaDB, for each
+//!   collation.
+//! - [`pairs`](mod@pairs) compares every function on every pair of types with MySQL or MariaDB.
+//! - [`reduce`] minimizes a failing case.
+//! - [`server`] starts the servers, [`client`] sends statements to them, and [`zones`] loads time zone data
+//!   into the reference servers.
 //!
-//! The ideas are those of SQLancer's oracles (ternary logic partitioning, non-optimising reference, differential plans and
-//! differential execution) and of random query generators; the reducer cuts trees, as hierarchical delta debugging does.
+//! The techniques come from SQLancer's oracles (ternary logic partitioning, non-optimizing reference engine
+//! construction, differential query plans and differential query execution) and from random query generators.
+//! The reducer uses hierarchical delta debugging.
 
 mod arbiter;
 mod chance;

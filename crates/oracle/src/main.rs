@@ -1,4 +1,4 @@
-//! The command line of the oracles.
+//! The command-line interface of `ilmenite-oracle`.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -7,47 +7,55 @@ use std::time::Duration;
 use clap::Parser;
 use ilmenite_oracle::{Family, HistorySettings, HistoryStore, Settings, Theme};
 
-/// Finds wrong answers: random statements, each answered in two ways that must agree.
+/// Finds wrong results by running each random statement in two ways that must agree.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// The first seed; by default one from the time of day. Of several, only these are run.
+    /// The first seed; by default, it is derived from the current time. If several seeds are given, only
+    /// those are run.
     #[arg(long, value_delimiter = ',')]
     seed: Vec<u64>,
     #[arg(long, default_value_t = 5.0)]
     minutes: f64,
     #[arg(long, value_enum, default_value = "beside-itself")]
     family: Family,
-    /// The program of the other server: a mysqld or a mariadbd. By default the one that is installed.
+    /// Path of the reference server's binary (mysqld or mariadbd). The default is the installed server.
     #[arg(long)]
     peer: Option<PathBuf>,
-    /// A further mysqld or mariadbd, asked where the peer answers otherwise than Ilmenite. May be given several times.
+    /// An additional mysqld or mariadbd to consult when the reference server disagrees with Ilmenite. May be
+    /// repeated.
     #[arg(long = "arbiter")]
     arbiters: Vec<PathBuf>,
-    /// Shows differences also where the other servers do not agree with each other, unless one answers as Ilmenite does.
+    /// Also report differences on which the other servers disagree with each other, unless one of them agrees
+    /// with Ilmenite.
     #[arg(long)]
     disputed: bool,
-    /// Only this seed, with all its statements.
+    /// Run only the given seed, and print all of its statements.
     #[arg(long)]
     replay: bool,
-    /// What all rounds beside another server are about; by default each seed has its own.
+    /// The kind of tables and statements to use when comparing with another server. By default, each seed
+    /// selects its own theme.
     #[arg(long, value_enum)]
     theme: Option<Theme>,
-    /// Functions and constructs that are not made, such as SOUNDEX, UNION or "mixed types".
+    /// Functions and constructs to exclude from generated statements, such as SOUNDEX, UNION or "mixed
+    /// types".
     #[arg(long, value_delimiter = ',')]
     without: Vec<String>,
-    /// Instead of random statements, each character of Unicode's basic plane in the collations that the other server has too.
+    /// Instead of running random statements, compare every character of Unicode's Basic Multilingual Plane in
+    /// each case-insensitive collation that both servers support.
     #[arg(long)]
     letters: bool,
-    /// Instead of random statements, each function and comparison of each pair of types.
+    /// Instead of running random statements, compare every function and comparison operator on every pair of
+    /// types.
     #[arg(long)]
     pairs: bool,
-    /// Instead of random statements, this many histories of schema changes, compared with --peer or else a second Ilmenite.
+    /// Instead of running random statements, run this many random sequences of schema changes and compare
+    /// with --peer, or by default with a second Ilmenite.
     #[arg(long, value_name = "COUNT")]
     histories: Option<u64>,
     /// The store for --histories: embedded, process (a new `ilmenite store`), or the tikv:// URL of a test cluster.
     #[arg(long, default_value = "embedded", requires = "histories", value_parser = history_store)]
     store: HistoryStore,
-    /// The server under test; by default the `ilmenite` beside this program.
+    /// The server binary to test. The default is `ilmenite` in this program's directory.
     #[arg(long)]
     server: Option<PathBuf>,
 }
@@ -118,7 +126,7 @@ async fn main() -> ExitCode {
     };
     let found = tokio::select! {
         found = run => found,
-        // The servers go with what is dropped here.
+        // Dropping the `run` future kills the servers.
         _ = tokio::signal::ctrl_c() => Err("interrupted".to_owned()),
     };
     match found {

@@ -1,4 +1,5 @@
-//! Every function and comparison over every pair of types, beside MySQL or MariaDB: what random statements seldom bring together.
+//! Compares every function and comparison operator on every pair of types with MySQL or MariaDB. Random
+//! statements rarely produce these combinations.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +9,7 @@ use crate::known::Known;
 use crate::make::{Dialect, FUNCTION_TABLES, Function};
 use crate::server::Server;
 
-/// Columns by their types, with what they hold; NULL comes last.
+/// The column types and their sample values. The table also has a final row of NULLs.
 const COLUMNS: &[(&str, [&str; 6])] = &[
     ("INT", ["1", "-1", "0", "2020", "7", "20200101"]),
     (
@@ -84,7 +85,7 @@ const COLUMNS: &[(&str, [&str; 6])] = &[
     ),
 ];
 
-/// What differs, a text for each function.
+/// Runs the comparison and returns a report for each function that differs.
 pub async fn pairs(program: &Path, peer: Option<&Path>, arbiters: &[PathBuf]) -> Result<Vec<String>, String> {
     let mut others = Vec::new();
     for arbiter in arbiters {
@@ -100,7 +101,7 @@ pub async fn pairs(program: &Path, peer: Option<&Path>, arbiters: &[PathBuf]) ->
             .iter()
             .map(|(server, dialect)| (Client::new(server.place.clone()), *dialect))
             .collect(),
-        // To MariaDB, JSON is text.
+        // Leave out the JSON column for MariaDB, which treats JSON as text.
         columns: COLUMNS.len() - usize::from(dialect == Dialect::MariaDb),
     };
     stand.fill().await?;
@@ -119,7 +120,8 @@ pub async fn pairs(program: &Path, peer: Option<&Path>, arbiters: &[PathBuf]) ->
 struct Pairs {
     ours: Client,
     peer: Client,
-    /// A difference counts where all of them that know the function answer as the peer does.
+    /// The additional reference servers. A difference is reported only if all arbiters that support the
+    /// function agree with the peer.
     arbiters: Vec<(Client, Dialect)>,
     known: Known,
     columns: usize,
@@ -155,7 +157,7 @@ impl Pairs {
         Ok(())
     }
 
-    /// What is different of it, a line for each pair of types.
+    /// Compares one function and returns a line for each pair of types on which the results differ.
     async fn function(&mut self, function: &Function) -> Vec<String> {
         let takes_two = function.1.chars().filter(|letter| *letter != 's').count() > 1;
         let mut differences = Vec::new();
@@ -196,7 +198,7 @@ impl Pairs {
                 opinions.push(arbiter.run(&sql).await);
             }
         }
-        // As the reducer writes it, so that what is known is known here.
+        // Format the case like a minimized script, so that the patterns of known differences match it.
         let case = |values: &str, ours: &str, theirs: &str| {
             format!(
                 "Peer: {kind}\nCREATE TABLE t (a {types}); {values}, ); SELECT {call}\n--   {ours}\n-- the other server\n--   {theirs}\n"
@@ -235,7 +237,8 @@ impl Pairs {
     }
 }
 
-/// The call: the first argument is the one column, the others are the other, and literals are 2.
+/// Builds the function call. The first argument is the column `one`, the remaining arguments are the column
+/// `other`, and literal arguments are 2.
 fn filled((form, arguments, _): &Function, one: &str, other: &str) -> String {
     let mut columns = std::iter::once(one).chain(std::iter::repeat(other));
     let mut call = (*form).to_owned();

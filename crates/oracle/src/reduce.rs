@@ -1,11 +1,11 @@
-//! Cuts a case down to the smallest statements that still show its difference.
+//! Minimizes a failing test case to the smallest statements that still show the same difference.
 
 use std::time::{Duration, Instant};
 
 use crate::check::{Case, Difference, Stand, Way};
 use crate::compare::Given;
 
-/// For one case; what it is by then will do.
+/// The time limit for reducing one case. The smallest case found by then is used.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(crate) struct Reducer<'a> {
@@ -16,7 +16,8 @@ pub(crate) struct Reducer<'a> {
 }
 
 impl<'a> Reducer<'a> {
-    /// `None`: it does not show again, on tables made anew. The statement itself is cut down at once, since that is quick.
+    /// Starts a reduction by minimizing the statement under test, which is the fast part. Returns `None` if
+    /// the difference does not reproduce on fresh tables.
     pub(crate) async fn begin(stand: &'a mut Stand, case: Case) -> Option<Reducer<'a>> {
         let found = stand.judge(&case).await?;
         let mut reducer = Reducer {
@@ -35,7 +36,8 @@ impl<'a> Reducer<'a> {
         Some(reducer)
     }
 
-    /// A change that comes to another end mostly does because a query in it does: that is the case then.
+    /// Replaces a write with one of its subqueries if that subquery alone shows a difference. A subquery is
+    /// the usual cause when a write's result differs.
     async fn query_within(&mut self) {
         let queries = self.case.subject[0].queries();
         for query in queries.into_iter().filter(|_| self.case.way == Way::Peer) {
@@ -59,9 +61,10 @@ impl<'a> Reducer<'a> {
         }
     }
 
-    /// Cuts tables and rows down as well.
+    /// Completes the reduction by also minimizing the tables and rows.
     pub(crate) async fn finish(mut self) -> (Case, Difference) {
-        // What one pass takes away lets the next take more: a column goes once no key has it.
+        // Repeat until no pass makes progress, because one pass can enable another. For example, a column can
+        // be removed once no index uses it.
         loop {
             let before = self.size();
             self.statements().await;
@@ -85,7 +88,7 @@ impl<'a> Reducer<'a> {
             .sum()
     }
 
-    /// Takes the smaller case if it shows the same kind of difference.
+    /// Keeps the smaller case if it shows the same kind of difference. `anew` resets the database first.
     async fn try_case(&mut self, case: Case, anew: bool) -> bool {
         if !self.has_time() {
             return false;
@@ -97,7 +100,8 @@ impl<'a> Reducer<'a> {
         };
         match found {
             Some(found) if found.kind == self.found.kind => {
-                // A cut in GROUP BY can make a difference of its own, and so can one in the rows that an ALTER meets.
+                // Reject reductions that introduce an unrelated difference, by making GROUP BY
+                // nondeterministic or by changing the rows so that a setup ALTER fails on one server.
                 if self.stand.is_uneven || self.stand.is_undetermined(&case).await {
                     return false;
                 }
@@ -123,7 +127,8 @@ impl<'a> Reducer<'a> {
         }
     }
 
-    /// Whole statements, many at once, then fewer; the last first, since the later ones need the earlier.
+    /// Removes setup statements in chunks of decreasing size. Starts from the end, because later statements
+    /// depend on earlier statements.
     async fn statements(&mut self) {
         let mut size = self.case.setup.len();
         while size > 0 {

@@ -1,4 +1,5 @@
-//! One seed: tables, then statements on them, each held against what must be the same.
+//! Generates the test cases for one seed, which is called a round. A round creates tables and then checks
+//! random statements on them.
 
 use std::collections::VecDeque;
 use std::fmt::Write;
@@ -10,26 +11,27 @@ use crate::make::{Dialect, Made, Maker, TIED_TABLES};
 use crate::tree::{Style, Tree};
 use crate::zones::ZONES;
 
-/// Statements of a round.
+/// The number of test statements per round.
 const STATEMENTS: usize = 80;
-/// So many at the end of a round with a large table are for partial aggregates, which random trees hardly ever come to.
+/// The number of statements at the end of a round with a large table that test partial aggregation. Random
+/// queries rarely trigger that optimization.
 const REPORTS: usize = 6;
 
-/// The name by which rounds with such a table are left out.
+/// The name that `--without` uses to disable rounds with an AUTO_INCREMENT table.
 pub(crate) const COUNTER: &str = "AUTO_INCREMENT";
 
-/// What a round's tables and statements are.
+/// The kind of tables and statements that a round uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Theme {
-    /// Some tables of a few types, and any query or change of them.
+    /// A few tables with a few column types, and arbitrary queries and writes.
     Any,
-    /// One table with all types, and functions of its columns.
+    /// One table with all column types, and function calls on its columns.
     Matrix,
-    /// One table with AUTO_INCREMENT, and its rows after each change.
+    /// One table with AUTO_INCREMENT, whose rows are compared after each write.
     Counter,
-    /// One table of dates and times, in any zone.
+    /// One table of dates and times, in various time zones.
     Times,
-    /// Tables with foreign keys, and changes of them.
+    /// Tables linked by foreign keys, and writes to them.
     Ties,
 }
 
@@ -37,16 +39,17 @@ pub(crate) struct Round {
     maker: Maker,
     dialect: Dialect,
     theme: Theme,
-    /// Of all connections.
+    /// The SET statements that all connections run.
     settings: Vec<String>,
     setup: Vec<Tree>,
-    /// Steps still to come.
+    /// The number of tables still to create. The next two fields count the remaining views and test
+    /// statements.
     tables_left: usize,
     views_left: usize,
     statements_left: usize,
-    /// Tables are analysed with other rows than they have afterwards.
+    /// Whether tables get misleading statistics, by being analyzed before their rows are replaced.
     misleads: bool,
-    /// What is still to be done to a new table.
+    /// The pending statements that populate the newest table.
     filling: VecDeque<Tree>,
 }
 
@@ -88,18 +91,19 @@ impl Round {
         }
     }
 
-    /// What the round's connections to a server of that kind begin with.
+    /// Returns the connection initialization statements for a server of the given dialect.
     pub(crate) fn greeting(&self, to: Dialect) -> Vec<String> {
         let mut statements = self.settings.clone();
         match to {
-            // MySQL rounds fractions of seconds; MariaDB does when asked. It also cuts GROUP_CONCAT later.
+            // Make MariaDB match MySQL, which rounds fractional seconds and truncates GROUP_CONCAT at 1024
+            // bytes.
             Dialect::MariaDb => {
                 statements.push("SET sql_mode = CONCAT(@@sql_mode, ',TIME_ROUND_FRACTIONAL')".into());
                 statements.push("SET group_concat_max_len = 1024".into());
             }
             Dialect::MySql => {}
             Dialect::Ilmenite => {
-                // What CONVERT … USING gives.
+                // Match the reference server's default collation, which `CONVERT … USING` returns.
                 let collation = match self.dialect {
                     Dialect::MariaDb => "utf8mb4_general_ci",
                     Dialect::MySql | Dialect::Ilmenite => "utf8mb4_0900_ai_ci",
@@ -112,7 +116,7 @@ impl Round {
         statements
     }
 
-    /// The next statement to check.
+    /// Returns the next test case, or `None` at the end of the round.
     pub(crate) fn next(&mut self) -> Option<Case> {
         let change = match self.dialect {
             Dialect::Ilmenite => Way::Checked,
@@ -173,7 +177,7 @@ impl Round {
         Some(self.beside_itself(exact))
     }
 
-    /// The statement that makes the next table.
+    /// Generates the next table and returns its CREATE TABLE statement.
     fn table(&mut self) -> Tree {
         let (table, create) = match self.theme {
             Theme::Any => self.maker.table(self.maker.tables.len()),
@@ -194,7 +198,8 @@ impl Round {
         create
     }
 
-    /// The first is asked before and after the statistics are gathered that all of them need.
+    /// Generates a case that tests partial aggregation. The first such case runs its query before and after
+    /// ANALYZE, which collects the statistics that the remaining cases need.
     fn report(&mut self) -> Case {
         let made = self.maker.report();
         if self.statements_left == REPORTS - 1 {
@@ -252,10 +257,12 @@ impl Round {
     }
 
     fn query(&self, way: Way, made: Made, then: impl IntoIterator<Item = Tree>) -> Case {
-        // CASE and IF give a number with the digits of its branch in MySQL, until a temporary table brings them to those of the type.
+        // In MySQL, CASE and IF return a number with the scale of the chosen branch, unless a temporary table
+        // converts it to the result type's scale. Trailing zeros are therefore not compared.
         let text = made.tree.sql(Style::Plain);
         let picks = ["CASE ", "IF("].iter().any(|word| text.contains(word));
-        // What was made as a number may be a text after all: CASE and its kin take their type from their branches.
+        // Compare strings loosely if the query removes duplicates. An expression generated as a number may be
+        // a string, because CASE and similar functions take their type from their branches.
         let merges = ["SELECT DISTINCT", " UNION ", " INTERSECT ", " EXCEPT "]
             .iter()
             .any(|word| text.contains(word));
@@ -267,7 +274,7 @@ impl Round {
         self.case(way, given, std::iter::once(made.tree).chain(then).collect())
     }
 
-    /// After a statement without a difference: whether it has changed what later ones start from.
+    /// Records the write or schema change of a passed case as part of the setup for later cases.
     pub(crate) fn keep(&mut self, case: &Case) {
         let change = match case.way {
             Way::Checked => case.subject.first(),
@@ -278,7 +285,7 @@ impl Round {
         self.setup.extend(change.cloned());
     }
 
-    /// After a difference, the tables are made anew.
+    /// Restores the tables after a difference was found.
     pub(crate) async fn again(&mut self, stand: &mut Stand) {
         stand.fresh(&self.setup).await;
     }
@@ -299,13 +306,13 @@ fn settings(maker: &mut Maker, zone: &str) -> Vec<String> {
     settings
 }
 
-/// A script for the `mysql` client, with what was seen.
+/// Builds a reproduction script for the `mysql` client, with the observed outcomes as comments.
 pub(crate) fn script(greeting: &[String], case: &Case, found: &Difference) -> String {
     let mut text = String::new();
     let database = crate::check::DATABASE;
     let begin = format!("CREATE DATABASE IF NOT EXISTS {database}; USE {database};\n");
     text.push_str(&begin);
-    // The value of a variable that nothing reads would fit the patterns of differences that have other reasons.
+    // Omit unused variables, because their values could match the patterns of unrelated known differences.
     let is_unread = |sql: &str| {
         sql.starts_with("SET @") && sql.split(' ').nth(1).is_some_and(|name| !case.mentions(name))
     };

@@ -1,4 +1,4 @@
-//! Seed after seed, until the time is over.
+//! Runs seeds until the time limit, and minimizes, classifies and reports the differences found.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,51 +16,56 @@ use crate::tree::{Style, Tree};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Family {
-    /// The same statements on MySQL or MariaDB.
+    /// Compare Ilmenite with MySQL or MariaDB.
     BesideMysql,
-    /// The same question asked in several ways.
+    /// Compare equivalent forms of each query on one Ilmenite server.
     BesideItself,
-    /// The same statements on three nodes over one store, each on the next one; the single node is killed and started in between.
+    /// Compare a single node, which is periodically killed and restarted, with a three-node cluster that
+    /// receives the statements round-robin.
     BesideNodes,
 }
 
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// The program under test.
+    /// The path of the server binary under test.
     pub server: PathBuf,
     pub family: Family,
-    /// The other server, for `BesideMysql`; by default the one that is installed.
+    /// The reference server's binary, for `BesideMysql`. The default is the installed server.
     pub peer: Option<PathBuf>,
-    /// Further servers, which are asked where the peer answers otherwise than Ilmenite.
+    /// The binaries of additional servers to consult when the reference server disagrees with Ilmenite.
     pub arbiters: Vec<PathBuf>,
-    /// Differences count also where the other servers do not agree with each other, unless one answers as Ilmenite does.
+    /// Whether to also report differences on which the other servers disagree with each other, unless one of
+    /// them agrees with Ilmenite.
     pub disputed: bool,
-    /// Each is the first of `rounds` seeds.
+    /// The starting seeds. Each starts a range of `rounds` consecutive seeds.
     pub seeds: Vec<u64>,
     pub rounds: u64,
-    /// No round begins later.
+    /// The time limit, after which no new round starts.
     pub patience: Duration,
-    /// Of all rounds beside another server; otherwise their seeds say.
+    /// The theme for all rounds that compare with another server. If it is `None`, each seed selects its own
+    /// theme.
     pub theme: Option<Theme>,
-    /// Functions and constructs that are not made.
+    /// The functions and constructs to exclude from generated statements.
     pub without: Vec<String>,
-    /// Prints every statement.
+    /// Whether to print every statement.
     pub verbose: bool,
 }
 
-/// So many differences of one kind and seed that are not known are cut down: that takes longer than to find them, and they are
-/// mostly one fault.
+/// The maximum number of unexplained differences to minimize per kind and seed. Minimizing takes longer than
+/// finding, and differences of one kind usually come from the same bug.
 const CUT_DOWN: usize = 3;
 
-/// So many of twenty rows each have 64 million combinations, and some orders of joins go through all of them.
+/// The number of joined tables at which a timeout is not reported as a bug. Six tables of 20 rows have 64
+/// million combinations, and some join orders visit all of them.
 const MANY_TABLES: usize = 6;
 
-/// Making a table takes the longer, the more were dropped since the server started (docs/limits.md).
+/// The number of rounds between server restarts. CREATE TABLE slows down with the number of tables dropped
+/// since the server started.
 const ROUNDS_A_START: u64 = 20;
 
-/// Nodes of the cluster.
+/// The number of SQL nodes in the cluster for `BesideNodes`.
 const NODES: usize = 3;
-/// So many checks lie between a kill of the single node and the next.
+/// The number of checks between kills of the single node in `BesideNodes`.
 const RESTART: usize = 30;
 
 struct Findings {
@@ -68,26 +73,28 @@ struct Findings {
     dialect: Dialect,
     known: Known,
     arbiters: Vec<Arbiter>,
-    /// How many differences have which explanation.
+    /// The number of explained differences for each explanation.
     explained: BTreeMap<String, usize>,
-    /// By their shape: what the smallest statements say without names and literals.
+    /// The number of unexplained differences for each statement shape: the minimized SQL without numbers and
+    /// string literals.
     shapes: BTreeMap<String, usize>,
-    /// Of this seed, by their kind.
+    /// The number of unexplained differences of each kind in the current seed.
     kinds: BTreeMap<String, usize>,
     scripts: Vec<String>,
     statements: usize,
     differences: usize,
 }
 
-/// Runs rounds; the scripts of all differences that are not known.
+/// Runs the configured rounds and returns reproduction scripts for the unexplained differences.
 pub async fn run(mut settings: Settings) -> Result<Vec<String>, String> {
     if settings.family == Family::BesideNodes {
-        // LAST_INSERT_ID() is a connection's, and each statement has another.
+        // Disable AUTO_INCREMENT rounds, because `LAST_INSERT_ID()` is per connection and consecutive
+        // statements use different connections.
         settings.without.push(COUNTER.to_owned());
     }
     let began = Instant::now();
     let mut ilmenite = Server::ilmenite(&settings.server).await?;
-    // They run as long as they are held.
+    // The servers run until they are dropped.
     let (mut servers, dialect) = match settings.family {
         Family::BesideItself => (Vec::new(), Dialect::Ilmenite),
         Family::BesideMysql => {
@@ -223,15 +230,15 @@ impl Findings {
             if !is_up {
                 return Ok(());
             }
-            // Not those of the reducer.
+            // Restore the error counts, so that the reducer's statements are not counted.
             stand.refused = refused;
             round.again(stand).await;
         }
         Ok(())
     }
 
-    /// Whether the arbiters explain it. That they have answers of their own counts for the smallest statements only: in larger ones
-    /// the reason for that may be another.
+    /// Returns whether the arbiters explain the difference. Disagreement among the other servers counts only
+    /// for a minimized case, because in a larger case it may have an unrelated cause.
     async fn is_settled(&mut self, case: &Case, found: &Difference, is_smallest: bool) -> bool {
         let explanation = match arbiter::ask(&mut self.arbiters, case, found).await {
             Opinion::PeerAsIlmenite => "The peer answers as Ilmenite does once its planner has no say.",
@@ -245,7 +252,8 @@ impl Findings {
         true
     }
 
-    /// Whether the list has it: by its kind alone, or by the script of its smallest statements.
+    /// Returns whether `known.txt` explains the difference, based on its kind alone or on its minimized
+    /// script.
     fn is_known(&mut self, case: &Case, found: &Difference, script: &str) -> bool {
         let reason = self
             .known
@@ -257,7 +265,8 @@ impl Findings {
         true
     }
 
-    /// Whether it has no explanation.
+    /// Minimizes a difference and tries to explain it. Returns true if it is unexplained, and prints a script
+    /// for each new statement shape.
     async fn found(
         &mut self,
         stand: &mut Stand,
@@ -290,7 +299,8 @@ impl Findings {
                 smallest = Some((case, found));
             }
         }
-        // Otherwise it needs what came before on this connection, or another moment.
+        // Use the original case if the difference did not reproduce. It then depends on timing or on earlier
+        // statements of the connection.
         let (case, found) = smallest.unwrap_or((case, first));
         let subject = case.subject.iter().map(|tree| tree.sql(Style::Plain) + "; ");
         let shape = format!("{}: {}", found.kind, shape(&subject.collect::<String>()));
@@ -325,7 +335,8 @@ impl Findings {
     }
 }
 
-/// How often the statement names a table, also through views; a CTE counts as one more each time that it is read.
+/// Counts the table references in a statement, including those inside views. Each reference to a CTE counts
+/// as one more table.
 fn tables_joined(case: &Case) -> usize {
     let parts = match case.way {
         Way::Partition | Way::Counted | Way::Deleted => &case.subject[..],
@@ -343,7 +354,7 @@ fn tables_joined(case: &Case) -> usize {
         + case.setup.iter().filter_map(through).sum::<usize>()
 }
 
-/// Names without their numbers, and no literals.
+/// Normalizes SQL by removing digits and replacing string literals with `?`.
 fn shape(sql: &str) -> String {
     let mut shape = String::new();
     let mut letters = sql.chars().peekable();

@@ -1,4 +1,5 @@
-//! The servers under test and beside it: started in directories of their own, gone with them.
+//! Starts the server under test and the reference servers. Each server has a temporary directory, and both
+//! are removed on drop.
 
 use std::fs::File;
 use std::net::SocketAddr;
@@ -11,12 +12,12 @@ use tokio::process::{Child, Command};
 use crate::client::{Client, Outcome, Place};
 use crate::make::Dialect;
 
-/// Generous: debug builds on a busy machine.
+/// The startup timeout. It is long enough for debug builds on a busy machine.
 const START: Duration = Duration::from_secs(90);
 
 pub(crate) struct Server {
     dir: TempDir,
-    /// How it is started, also again.
+    /// The binary that is run, with `arguments`, to start or restart the server.
     program: PathBuf,
     arguments: Vec<String>,
     process: Child,
@@ -40,7 +41,7 @@ fn spawn(program: &Path, arguments: &[String], log: &Path) -> Result<Child, Stri
         .map_err(problem)
 }
 
-/// Where the first of these programs is.
+/// Returns the path of the first of these programs that is installed.
 pub(crate) fn find(names: &[&str]) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let usual = ["/usr/sbin", "/usr/local/sbin"].map(PathBuf::from);
@@ -51,7 +52,7 @@ pub(crate) fn find(names: &[&str]) -> Option<PathBuf> {
     files.into_iter().find(|file| file.is_file())
 }
 
-/// What a program prints that does its work and ends.
+/// Runs a program to completion and returns its standard output.
 async fn output(program: &Path, arguments: &[impl AsRef<std::ffi::OsStr>]) -> Result<String, String> {
     let output = Command::new(program).args(arguments).output().await;
     let output = output.map_err(|e| format!("{}: {e}", program.display()))?;
@@ -62,14 +63,14 @@ async fn output(program: &Path, arguments: &[impl AsRef<std::ffi::OsStr>]) -> Re
 }
 
 impl Server {
-    /// The program that is under test.
+    /// Starts the server under test on the embedded store.
     pub(crate) async fn ilmenite(program: &Path) -> Result<Server, String> {
         let dir = directory()?;
         let data = dir.path().join("data").display().to_string();
         Server::node(program, dir, &["--sync", "off", "--store", &data]).await
     }
 
-    /// Several nodes over one store, which comes first.
+    /// Starts a store process and `nodes` SQL nodes. The store is the first element of the result.
     pub(crate) async fn cluster(program: &Path, nodes: usize) -> Result<Vec<Server>, String> {
         let dir = directory()?;
         let data = dir.path().join("data").display().to_string();
@@ -79,7 +80,7 @@ impl Server {
             "127.0.0.1:0",
             "--sync",
             "off",
-            // Imitates TiKV's Lock records.
+            // This flag makes the store emulate TiKV's Lock records.
             "--testing",
             "--path",
             &data,
@@ -95,14 +96,14 @@ impl Server {
         Ok(servers)
     }
 
-    /// A node on a cluster that is running.
+    /// Starts a SQL node connected to a running store.
     pub(crate) async fn on_store(program: &Path, url: &str) -> Result<Server, String> {
         Server::node(program, directory()?, &["--store", url]).await
     }
 
     async fn node(program: &Path, dir: TempDir, store: &[&str]) -> Result<Server, String> {
         let ports = ["server", "--port", "0", "--status-port", "0"];
-        // Backups go to the temporary directory.
+        // Allow backups to the system's temporary directory.
         let files = std::env::temp_dir().display().to_string();
         let arguments = [&ports, store, &["--secure-file-priv", &files]].concat();
         Server::of_ours(program, dir, &arguments).await
@@ -122,7 +123,7 @@ impl Server {
         Ok(server)
     }
 
-    /// MySQL or MariaDB, on a new directory: this program, or the one that is installed.
+    /// Starts MySQL or MariaDB in a new data directory, using `program` or else the installed server.
     pub(crate) async fn peer(program: Option<&Path>) -> Result<(Server, Dialect), String> {
         let program = program.map(Path::to_owned);
         let program = program.or_else(|| find(&["mysqld", "mariadbd"]));
@@ -134,12 +135,13 @@ impl Server {
         };
         let dir = directory()?;
         let mut arguments = vec!["--no-defaults".to_owned()];
-        // The server refuses to run as root unless told so; the directory is ours alone.
+        // The server runs as root only with `--user=root`. The data directory is private to this run.
         if rustix::process::geteuid().is_root() {
             arguments.push("--user=root".to_owned());
         }
         arguments.push(format!("--datadir={}", dir.path().join("data").display()));
-        // As it starts it deletes all temporary tables there, also those of another run.
+        // Use a private `tmpdir`, because the server deletes all temporary tables there at startup, including
+        // those of other runs.
         arguments.push(format!("--tmpdir={}", dir.path().display()));
         let arguments_and = |more: &[&str]| {
             let more = more.iter().map(|argument| (*argument).to_owned());
@@ -200,7 +202,8 @@ impl Server {
         Ok(())
     }
 
-    /// Starts another server again that has crashed, and says whether it had: random statements find their faults too.
+    /// Restarts a reference server if it has crashed, and returns whether it had. Random statements trigger
+    /// bugs in MySQL and MariaDB too.
     pub(crate) async fn revive(&mut self) -> Result<bool, String> {
         if matches!(self.place, Place::Port(_)) || Client::new(self.place.clone()).answers().await {
             return Ok(false);
@@ -214,7 +217,7 @@ impl Server {
         std::fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }
 
-    /// Waits for the line of the log that says where it listens.
+    /// Waits for the server's startup log line and reads the listening address from it.
     async fn listens(&mut self) -> Result<(), String> {
         let deadline = Instant::now() + START;
         loop {
@@ -235,12 +238,13 @@ impl Server {
         }
     }
 
-    /// kill -9. Its processor time counts as this process's children's from now on.
+    /// Kills the server with SIGKILL and reaps it. Its CPU time then counts towards this process's child CPU
+    /// time.
     pub(crate) async fn kill(&mut self) -> Result<(), String> {
         self.process.kill().await.map_err(|e| e.to_string())
     }
 
-    /// kill -9, and another start on the same data.
+    /// Kills the server with SIGKILL and restarts it on the same data.
     pub(crate) async fn restart(&mut self) -> Result<(), String> {
         self.kill().await?;
         self.process = spawn(&self.program, &self.arguments, &self.dir.path().join("log"))?;
@@ -248,11 +252,13 @@ impl Server {
     }
 }
 
-/// Of this process and of the servers that have ended; `None` where there is no `/proc`.
+/// Returns the CPU time of this process and of the servers that have exited, or `None` if `/proc` is
+/// unavailable.
 pub(crate) fn processor_time() -> Option<Duration> {
     const TICK: Duration = Duration::from_millis(10);
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // Fields 14 to 17 of proc_pid_stat(5); the name, which may have blanks, is the second.
+    // Sum fields 14 to 17 of `proc_pid_stat(5)`. The second field is the process name, which may contain
+    // spaces.
     let ticks = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(4);
     ticks.map(|ticks| Some(TICK * ticks.parse::<u32>().ok()?)).sum()
 }

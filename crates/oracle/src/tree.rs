@@ -1,18 +1,19 @@
-//! Statements as trees of text. The generator says where something may be left out or stand for something else; the reducer
-//! cuts statements down by that alone, and the same tree is written in several ways: with other access paths, or with
-//! parameters in place of literals.
+//! Represents statements as trees of SQL text.
+//!
+//! The generator marks which parts can be omitted or replaced, and the reducer relies only on these marks. A
+//! tree can be rendered in several ways: with different access paths, or with parameters instead of literals.
 
 use std::fmt::Write;
 use std::ops::Range;
 
-/// What may stand in whose place.
+/// The syntactic category of a node. The reducer may replace a node with a descendant of the same category.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// An expression, also a condition.
+    /// An expression or predicate.
     Value,
     Query,
     From,
-    /// Nothing stands in its place but itself.
+    /// A node that the reducer never replaces.
     Fixed,
 }
 
@@ -25,39 +26,41 @@ pub(crate) enum Tree {
         kind: Kind,
         parts: Vec<Tree>,
     },
-    /// Items that may go, down to `least`.
+    /// A list from which the reducer may remove items, down to `least` items.
     List {
         items: Vec<Tree>,
         between: &'static str,
         least: usize,
     },
-    /// May give way to a text, which is mostly empty.
+    /// A subtree that the reducer may replace with the text `instead`, which is usually empty.
     Optional {
         tree: Box<Tree>,
         instead: &'static str,
     },
-    /// What belongs to a column of a table: in CREATE TABLE, and in each row of an INSERT. It goes everywhere or nowhere.
+    /// A fragment that belongs to one table column, in CREATE TABLE or in a row of an INSERT. The reducer
+    /// removes all fragments of a column together.
     Column {
         of: (usize, usize),
         tree: Box<Tree>,
     },
-    /// Behind a table's name: the keys that a hint may name.
+    /// The position of an index hint after a table name, with the indexes that the hint may name.
     Keys(Vec<String>),
-    /// Behind SELECT.
+    /// The position of a modifier such as `STRAIGHT_JOIN` after SELECT.
     Order,
 }
 
-/// How to write a tree.
+/// The way in which a tree is rendered as SQL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Style {
     Plain,
-    /// No table is read by an index.
+    /// Disables indexes on all tables.
     NoIndex,
-    /// Each table is read by its key of that number, counted around.
+    /// Forces each table to use its n-th index, modulo its number of indexes.
     Index(usize),
-    /// Tables are joined in the order in which they stand.
+    /// Joins the tables in the order in which they are written.
     Straight,
-    /// As `NoIndex`, and a planner has nothing to rewrite: a condition is computed for each row as it stands, a subquery as a whole.
+    /// Disables indexes and also prevents optimizer rewrites. Predicates are evaluated unchanged for each
+    /// row, and subqueries are evaluated in full.
     Opaque,
 }
 
@@ -66,7 +69,7 @@ impl Tree {
         Tree::Text(text.into())
     }
 
-    /// A text with `{}` where the parts stand.
+    /// Builds a node from a template in which each `{}` is replaced by the next part.
     pub(crate) fn form(kind: Kind, form: &str, parts: Vec<Tree>) -> Tree {
         let mut parts = parts.into_iter();
         let mut all = Vec::new();
@@ -85,7 +88,7 @@ impl Tree {
         Tree::form(Kind::Value, form, parts)
     }
 
-    /// A value without parts.
+    /// Builds an expression node that has no subexpressions.
     pub(crate) fn leaf(tree: Tree) -> Tree {
         Tree::Node {
             kind: Kind::Value,
@@ -109,13 +112,13 @@ impl Tree {
         tree.or("")
     }
 
-    /// This, or something simpler.
+    /// Marks this tree as replaceable by the simpler text `instead`.
     pub(crate) fn or(self, instead: &'static str) -> Tree {
         let tree = Box::new(self);
         Tree::Optional { tree, instead }
     }
 
-    /// Nothing.
+    /// Returns an empty tree.
     pub(crate) fn none() -> Tree {
         Tree::text("")
     }
@@ -126,7 +129,7 @@ impl Tree {
         text
     }
 
-    /// With `?` for literals, and these.
+    /// Renders the SQL with `?` in place of literals, and also returns the literals.
     pub(crate) fn with_parameters(&self) -> (String, Vec<String>) {
         let (mut text, mut parameters) = (String::new(), Some(Vec::new()));
         self.write(Style::Plain, &mut text, &mut parameters);
@@ -170,13 +173,13 @@ impl Tree {
                 _ => {}
             },
             Tree::Order if style == Style::Straight => text.push_str("STRAIGHT_JOIN "),
-            // Groups by sorting: a temporary table changes the types of what it holds.
+            // Force sort-based grouping, because a temporary table changes the types of its values.
             Tree::Order if style == Style::Opaque => text.push_str("SQL_BIG_RESULT "),
             Tree::Order => {}
         }
     }
 
-    /// How many columns' numbers there are below.
+    /// Collects the distinct (table, column) numbers that occur in this tree.
     pub(crate) fn columns(&self, found: &mut Vec<(usize, usize)>) {
         if let Tree::Column { of, .. } = self
             && !found.contains(of)
@@ -231,13 +234,14 @@ impl Tree {
         tree
     }
 
-    /// One after the other, the trees that are one cut smaller; the largest cuts first, as far as they stand one above the other.
+    /// Returns the `nth` tree that is one reduction step smaller than this tree. Reductions of a node come
+    /// before those of its descendants, so larger reductions tend to come first.
     pub(crate) fn smaller(&self, nth: usize) -> Option<Tree> {
         self.cut(&mut { nth })
     }
 
     fn cut(&self, left: &mut usize) -> Option<Tree> {
-        // Lists are long: only the one is made that is asked for.
+        // Build only the requested reduction, because lists can be long.
         if let Tree::List {
             items,
             between,
@@ -282,28 +286,28 @@ impl Tree {
         }
     }
 
-    /// How often it names a table.
+    /// Returns the number of table references.
     pub(crate) fn tables(&self) -> usize {
         usize::from(matches!(self, Tree::Keys(_))) + self.children().iter().map(Tree::tables).sum::<usize>()
     }
 
-    /// Of what stands in FROM: whether it is one query with its name, and no join.
+    /// Returns whether this FROM clause is a single derived table without a join.
     pub(crate) fn is_derived_table(&self) -> bool {
         matches!(self.children(), [one] if one.children().first() == Some(&Tree::text("(")))
     }
 
-    /// The queries in it that stand in no other.
+    /// Returns the outermost queries in this tree.
     pub(crate) fn queries(&self) -> Vec<Tree> {
         let mut found = Vec::new();
         self.nearest(Kind::Query, &mut found);
         found
     }
 
-    /// The nodes of that kind that have none of it above them.
+    /// Collects the outermost nodes of the given kind.
     fn nearest(&self, wanted: Kind, found: &mut Vec<Tree>) {
         match self {
             Tree::Node { kind, .. } if *kind == wanted => found.push(self.clone()),
-            // What a query within an expression says has a meaning there only.
+            // Do not extract expressions from a subquery, because they are valid only in its scope.
             Tree::Node {
                 kind: Kind::Query, ..
             } if wanted == Kind::Value => {}
@@ -315,11 +319,13 @@ impl Tree {
     }
 }
 
-/// What stands around a node behind that text, so that it means the same and no planner looks into it.
+/// Returns a prefix and suffix that hide a node from the optimizer without changing its meaning. `before` is
+/// the SQL that precedes the node.
 fn hiding(kind: Kind, before: &str) -> (&'static str, &'static str) {
     let follows = |words: &[&str]| words.iter().any(|word| before.ends_with(word));
     match kind {
-        // By itself in IF a document is as true as its number; in AND as it is in WHERE.
+        // Add `AND TRUE` so that a JSON value has the same truth value as in WHERE. Directly inside IF, it
+        // would be converted to a number.
         Kind::Value if follows(&[" WHERE ", " ON ", " HAVING "]) => ("IF((", ") AND TRUE, 1, 0)"),
         Kind::Query if follows(&[" IN (", " ANY (", " ALL (", "EXISTS ("]) && !follows(&["UNION ALL ("]) => {
             ("SELECT * FROM (", ") AS whole")
@@ -328,7 +334,7 @@ fn hiding(kind: Kind, before: &str) -> (&'static str, &'static str) {
     }
 }
 
-/// Halves first, single items last.
+/// Returns the ranges of list items that may be removed, from halves down to single items.
 fn runs_that_may_go(items: &[Tree], least: usize) -> Vec<Range<usize>> {
     let sizes = std::iter::successors(Some(items.len().div_ceil(2)), |size| Some(size / 2))
         .take_while(|size| *size > 0);

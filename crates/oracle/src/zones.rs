@@ -1,16 +1,17 @@
-//! Time zones whose clocks change. MySQL and MariaDB begin without any: they are given these, by the tz database that Ilmenite has too.
+//! Provides time zones with daylight saving transitions. MySQL and MariaDB start with empty time zone tables,
+//! so these zones are loaded from the same tz database that Ilmenite uses.
 
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::chance::Chance;
 
-/// Clocks change at two, at midnight, and by half an hour.
+/// The test zones, whose transitions happen at 02:00, at midnight, and by half an hour, respectively.
 pub(crate) const ZONES: &[&str] = &["Europe/Berlin", "America/Sao_Paulo", "Australia/Lord_Howe"];
-/// Those that a TIMESTAMP has, and some days around them.
+/// The range of a TIMESTAMP in Unix seconds, extended by several days at each end.
 const SECONDS: std::ops::Range<i64> = -(1 << 20)..(1 << 31) + (1 << 20);
 
-/// From when on the zone has which offset, in seconds.
+/// Returns the zone's transitions as (Unix time, UTC offset) pairs, both in seconds.
 fn offsets(name: &str) -> Vec<(i64, i32)> {
     let (Ok(zone), Ok(first)) = (TimeZone::get(name), Timestamp::from_second(SECONDS.start)) else {
         unreachable!("the tz database is built in");
@@ -23,7 +24,7 @@ fn offsets(name: &str) -> Vec<(i64, i32)> {
         .collect()
 }
 
-/// The statements that fill a peer's tables of zones.
+/// Returns the statements that populate a reference server's time zone tables.
 pub(crate) fn statements() -> Vec<String> {
     let mut statements = Vec::new();
     for (name, id) in ZONES.iter().zip(1..) {
@@ -56,7 +57,8 @@ pub(crate) fn statements() -> Vec<String> {
     statements
 }
 
-/// What a clock shows, or skips, within some hours of a change in one of the zones.
+/// Generates a local time within a few hours of a transition in one of the zones. The time may fall into a
+/// daylight saving gap.
 pub(crate) fn near_a_change(chance: &mut Chance) -> String {
     let zone = *chance.pick(ZONES);
     let changes = offsets(zone);

@@ -1,7 +1,8 @@
 //! `bench tpch`: runs the 22 TPC-H queries, with the specification's validation parameters, on the same data
 //! in every system.
 //!
-//! `data` generates the tables as files, `system` loads and queries them, and `answer` compares the results.
+//! `data.rs` generates the tables as files, `system.rs` loads and queries them, and `answer.rs` compares the
+//! results.
 
 mod answer;
 mod data;

@@ -1,10 +1,12 @@
-//! Intended differences from MySQL. None of them concerns the rows of a statement that succeeds on both servers.
+//! Recognizes intended differences from MySQL. None of them affects the rows of a statement that succeeds on
+//! both servers.
 
 use super::pair::succeeded;
 use super::shape::{Column, Shape};
 use crate::client::Outcome;
 
-/// Explains a statement that Ilmenite refuses by design. The reference skips it, and the table must be unchanged.
+/// Explains a statement that Ilmenite rejects by design. The reference server skips the statement, and the
+/// table must be unchanged.
 pub(super) fn our_refusal(code: u16) -> Option<&'static str> {
     match code {
         1235 | 8200 => Some("Ilmenite does not support the change"),
@@ -12,7 +14,8 @@ pub(super) fn our_refusal(code: u16) -> Option<&'static str> {
     }
 }
 
-/// Explains a statement that succeeds on only one server. The history ends there. `table` is Ilmenite's, afterwards.
+/// Explains a statement that succeeds on only one server, which ends the history. `table` is Ilmenite's table
+/// definition after the statement.
 pub(super) fn different_outcome(
     sql: &str,
     table: &Shape,
@@ -59,7 +62,7 @@ pub(super) fn different_outcome(
     }
 }
 
-/// The errors for a value that does not fit its column.
+/// The error codes for a value that does not fit its column.
 const MISFITS: [u16; 6] = [1048, 1264, 1265, 1292, 1366, 1406];
 const RECOMPUTES: &str =
     "the servers recompute a generated value that never fitted its column in different UPDATEs";

@@ -1,5 +1,6 @@
-//! Random histories of one table: schema changes, overlapping transactions, dumps, backups, undo and exchange. After every
-//! step the table's definition and rows are compared with those on a reference server.
+//! Runs random histories of operations on one table: schema changes, overlapping transactions, dumps,
+//! backups, undo and partition exchange. After every step, the table's definition and rows are compared with
+//! those on a reference server.
 
 mod known;
 mod pair;
@@ -19,30 +20,33 @@ use pair::{Pair, Stop};
 use statements::Generator;
 use steps::History;
 
-/// The servers are replaced after this many histories, because they slow down with every table that they have had.
+/// The number of histories after which the servers are replaced. Servers slow down with every table that has
+/// been created on them.
 const HISTORIES_PER_SERVER: usize = 20;
 
-/// A schema change on a development build of TiKV can take most of a minute on a busy machine.
+/// The statement timeout. A schema change on a development build of TiKV can take most of a minute on a busy
+/// machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// The store under the server that is tested.
+/// The store used by the server under test.
 #[derive(Debug, Clone)]
 pub enum HistoryStore {
     Embedded,
-    /// A new `ilmenite store`.
+    /// A newly started `ilmenite store` process.
     Process,
     /// A running cluster, such as `tikv://127.0.0.1:2379`.
     Cluster(String),
 }
 
 pub struct HistorySettings {
-    /// The `ilmenite` program.
+    /// The path of the `ilmenite` binary.
     pub server: PathBuf,
     pub store: HistoryStore,
-    /// The `mysqld` program of the reference. Without one, the reference is a second Ilmenite on the embedded store, which
-    /// finds the faults of stores, concurrency, dumps, backups and undo, but none of SQL semantics.
+    /// The path of the reference server's `mysqld` binary. If it is `None`, the reference is a second
+    /// Ilmenite on the embedded store. That setup finds bugs in stores, concurrency, dumps, backups and undo,
+    /// but not in SQL semantics.
     pub mysqld: Option<PathBuf>,
-    /// One history for each.
+    /// The seeds to run. Each seed generates one history.
     pub seeds: Range<u64>,
 }
 
@@ -60,7 +64,7 @@ pub async fn histories(settings: HistorySettings) -> Result<Vec<String>, String>
         Some(mysqld) => Server::peer(Some(mysqld)).await?.0,
         None => Server::ilmenite(program).await?,
     };
-    // MySQL needs this for partitioned tables. A second Ilmenite may refuse it.
+    // MySQL needs this setting for partitioned tables. A second Ilmenite may reject it, which is harmless.
     Client::new(reference.place.clone())
         .run("SET GLOBAL innodb_file_per_table = ON")
         .await;
@@ -68,7 +72,7 @@ pub async fn histories(settings: HistorySettings) -> Result<Vec<String>, String>
     let tally = RefCell::new(Tally::default());
     for first in settings.seeds.clone().step_by(HISTORIES_PER_SERVER) {
         let servers = start(program, &settings.store).await?;
-        // With several nodes, the two connections go to different ones.
+        // With several nodes, the two connections go to different nodes.
         let nodes = [servers.len().saturating_sub(2), servers.len() - 1].map(|at| servers[at].place.clone());
         let seeds = RefCell::new((first..settings.seeds.end).take(HISTORIES_PER_SERVER));
         let next_seed = || seeds.borrow_mut().next();
@@ -78,7 +82,7 @@ pub async fn histories(settings: HistorySettings) -> Result<Vec<String>, String>
                 run_one(seed, &nodes, &reference.place, &backups, &tally).await;
             }
         };
-        // A schema change often waits, so several histories run at once.
+        // Run four histories concurrently, because schema changes spend much of their time waiting.
         tokio::join!(worker(), worker(), worker(), worker());
     }
     let tally = tally.into_inner();

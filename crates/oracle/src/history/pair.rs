@@ -1,10 +1,11 @@
-//! The server under test and the reference server, and the comparison of their outcomes and tables.
+//! Runs statements on the server under test and on the reference server, and compares their outcomes and
+//! tables.
 
 use super::known;
 use super::shape::Shape;
 use crate::client::{Client, Outcome, Row};
 
-/// Why a history ends early.
+/// The reason that a history ends early.
 pub(super) enum Stop {
     Difference(String),
     /// The tables have diverged for a reason in [`known`].
@@ -13,15 +14,16 @@ pub(super) enum Stop {
 
 pub(super) type Checked<T = ()> = Result<T, Stop>;
 
-/// Errors that always indicate a bug: an internal error, and an index or value that fails verification.
+/// The error codes that always indicate a bug: an internal error, and an index or value that fails
+/// verification.
 const FAULTS: [u16; 2] = [1105, 8223];
 
 pub(super) struct Pair {
     pub ours: Client,
     pub reference: Client,
-    /// Every statement so far, for the report.
+    /// All statements executed so far, for the failure report.
     pub log: Vec<String>,
-    /// The reasons of the statements that only the server under test refused.
+    /// The explanation for each statement that only the server under test rejected.
     pub refusals: Vec<&'static str>,
 }
 
@@ -51,7 +53,7 @@ async fn create_table(client: &mut Client, table: &str) -> Checked<String> {
 }
 
 impl Pair {
-    /// Runs a statement that must succeed on the server under test only.
+    /// Runs a statement only on the server under test, where it must succeed.
     pub(super) async fn on_ours(&mut self, sql: &str) -> Checked<Vec<Row>> {
         self.log.push(format!("{sql}; -- Ilmenite only"));
         rows(&mut self.ours, sql).await
@@ -67,7 +69,8 @@ impl Pair {
         self.follow(sql, outcome).await
     }
 
-    /// Repeats on the reference a statement that had the outcome `ours` on the server under test. Both must succeed, or both must fail.
+    /// Replays a statement on the reference server, given its outcome `ours` on the server under test. It
+    /// must succeed on both servers or fail on both.
     pub(super) async fn follow(&mut self, sql: &str, ours: Outcome) -> Checked<bool> {
         self.log.push(format!("{sql}; -- {}", describe(&ours)));
         match &ours {
@@ -87,7 +90,7 @@ impl Pair {
         if succeeded(&ours) == succeeded(&theirs) {
             return Ok(succeeded(&ours));
         }
-        // No explanation excuses an inconsistent table.
+        // Check consistency first, because a known difference never excuses an inconsistent table.
         rows(&mut self.ours, "ADMIN CHECK TABLE t").await?;
         let table = Shape::parse(&self.our_create_table().await?);
         Err(match known::different_outcome(sql, &table, &ours, &theirs) {
@@ -100,7 +103,7 @@ impl Pair {
         })
     }
 
-    /// Compares the definition and the rows of a table, and checks its indexes and constraints.
+    /// Compares a table's definition and rows between the servers, and checks its indexes and constraints.
     pub(super) async fn compare(&mut self, table: &str) -> Checked<Shape> {
         let ours = Shape::parse(&create_table(&mut self.ours, table).await?);
         let theirs = Shape::parse(&create_table(&mut self.reference, table).await?);

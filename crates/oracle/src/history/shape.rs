@@ -1,4 +1,4 @@
-//! A table's definition as SHOW CREATE TABLE gives it, in a form that can be compared between servers.
+//! Parses SHOW CREATE TABLE output into a normalized form that can be compared between servers.
 
 use std::sync::LazyLock;
 
@@ -7,7 +7,7 @@ use regex::Regex;
 #[derive(Debug, Clone)]
 pub(super) struct Column {
     pub name: String,
-    /// The definition without the name.
+    /// The column definition without the column name.
     pub definition: String,
 }
 
@@ -25,14 +25,15 @@ impl Column {
 pub(super) struct Shape {
     pub columns: Vec<Column>,
     pub indexes: Vec<String>,
-    /// The columns of the indexes.
+    /// The names of all indexed columns.
     indexed: Vec<String>,
-    /// Checks and foreign keys.
+    /// The names of the CHECK and foreign key constraints.
     pub constraints: Vec<String>,
     pub has_primary_key: bool,
     pub is_partitioned: bool,
     pub has_foreign_key: bool,
-    /// The columns in order, then the sorted keys and constraints, then the partitioning.
+    /// The normalized definition: the columns in order, then the sorted keys and constraints, then the
+    /// partitioning.
     pub comparable: Vec<String>,
 }
 
@@ -83,7 +84,8 @@ impl Shape {
         shape
     }
 
-    /// An implicit index has the name of its foreign key, and outlives it.
+    /// Returns whether the table has an index that was created implicitly for a foreign key. Such an index
+    /// has the foreign key's name, and remains after the foreign key is dropped.
     pub(super) fn has_implicit_index(&self) -> bool {
         self.indexes.iter().any(|name| name.starts_with('f'))
     }
@@ -92,7 +94,7 @@ impl Shape {
         self.indexed.contains(&column.name)
     }
 
-    /// The columns that an INSERT can name.
+    /// Returns the non-generated columns, which an INSERT can assign.
     pub(super) fn stored_columns(&self) -> impl Iterator<Item = &Column> {
         self.columns.iter().filter(|column| !column.is_generated())
     }

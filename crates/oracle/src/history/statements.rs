@@ -1,12 +1,13 @@
-//! Generates statements for the table `t` from its current definition. Many of them fail, which is intended.
+//! Generates statements for the table `t` from its current definition. Many of the statements are meant to
+//! fail.
 //!
-//! The column `id` is never dropped or renamed, and always gets an explicit value: the servers leave different gaps in
-//! generated ids.
+//! The column `id` is never dropped or renamed. It always receives an explicit value, because the servers
+//! leave different gaps in generated IDs.
 
 use super::shape::{Column, Shape};
 use crate::chance::Chance;
 
-/// Types between which most values convert, and values for them.
+/// A group of column types between which most values can be converted, with sample values.
 struct Family {
     types: &'static [&'static str],
     values: &'static [&'static str],
@@ -117,7 +118,7 @@ fn changed_object(clause: &str) -> Option<&str> {
 
 pub(super) struct Generator {
     pub chance: Chance,
-    /// Numbers new columns, indexes and constraints.
+    /// The counter used to name new columns, indexes and constraints.
     names: usize,
 }
 
@@ -141,7 +142,7 @@ impl Generator {
         }
     }
 
-    /// A column other than `id`.
+    /// Picks a random column other than `id`.
     fn column(&mut self, shape: &Shape) -> Column {
         let others: Vec<&Column> = shape
             .columns
@@ -229,7 +230,7 @@ impl Generator {
         }
     }
 
-    /// Statements that lock rows or keys of `t` and leave them unchanged.
+    /// Generates statements that lock rows or keys of `t` without changing them.
     pub(super) fn lock_only(&mut self, shape: &Shape) -> Vec<String> {
         match self.chance.below(3) {
             0 => vec!["SELECT id FROM t FOR UPDATE".into()],
@@ -246,7 +247,7 @@ impl Generator {
         let mut clauses: Vec<String> = Vec::new();
         for _ in 0..count {
             let clause = self.clause(shape);
-            // MySQL and Ilmenite differ on statements that change one object twice.
+            // Avoid changing one object twice in a statement, because MySQL and Ilmenite differ in that case.
             let changed = changed_object(&clause);
             if changed.is_none() || clauses.iter().all(|earlier| changed_object(earlier) != changed) {
                 clauses.push(clause);
@@ -284,7 +285,8 @@ impl Generator {
             13 if !shape.constraints.is_empty() => {
                 format!("DROP CONSTRAINT {}", self.one_of(&shape.constraints))
             }
-            // MySQL renames an implicit index after each new foreign key on its columns, and Ilmenite does not.
+            // Skip tables that have an implicit index, because MySQL renames that index after each new
+            // foreign key on its columns and Ilmenite does not.
             14 | 15
                 if is_number
                     && !shape.is_partitioned
@@ -318,7 +320,8 @@ impl Generator {
         let family = family_of(from);
         let (ty, expression) = match self.chance.below(3) {
             0 if family.types == NUMBERS.types => ("tinyint", format!("{} * 2", from.name)),
-            // Expressions are evaluated in UTC, and by MySQL in the session's zone.
+            // Avoid temporal expressions, because Ilmenite evaluates generated columns in UTC and MySQL in
+            // the session's time zone.
             _ if family.types == TIMES.types => ("int", "id + 1".into()),
             _ => (*self.chance.pick(family.types), from.name.clone()),
         };
@@ -372,7 +375,7 @@ impl Generator {
         }
     }
 
-    /// A change that ADMIN UNDO DDL JOBS can take back.
+    /// Generates a schema change that ADMIN UNDO DDL JOBS can revert.
     pub(super) fn undoable(&mut self, shape: &Shape) -> String {
         let clause = match self.chance.below(4) {
             0 if !shape.indexes.is_empty() => format!("DROP INDEX {}", self.one_of(&shape.indexes)),

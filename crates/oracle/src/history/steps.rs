@@ -1,4 +1,4 @@
-//! The steps of one history. After each, both servers must have the same table.
+//! Runs the steps of one history. After each step, both servers must have the same table.
 
 use std::path::Path;
 use std::time::Duration;
@@ -27,7 +27,7 @@ impl History<'_> {
         for sql in PARENT.into_iter().chain(["CREATE TABLE log (n int)"]) {
             self.pair.on_both(sql).await?;
         }
-        // A random default may not fit its type.
+        // Retry until the table is created, because a random default value may not fit its column type.
         while !self.pair.on_both(&self.generator.create_table()).await? {}
         let mut shape = self.pair.compare("t").await?;
         self.writes(&shape, 6).await?;
@@ -56,7 +56,8 @@ impl History<'_> {
         Ok(())
     }
 
-    /// A transaction begins before the ALTER and commits while it waits. The reference runs them in that order.
+    /// Runs a transaction that begins before an ALTER and commits while the ALTER waits. The reference server
+    /// runs the transaction first and the ALTER afterwards.
     async fn alter_during_transaction(&mut self, shape: &Shape) -> Checked {
         let alter = self.generator.alter(shape);
         for sql in ["BEGIN", "SELECT id FROM t FOR UPDATE"] {
@@ -86,7 +87,8 @@ impl History<'_> {
         self.pair.follow(&alter, altered).await.map(drop)
     }
 
-    /// Transactions commit locks on the table for as long as the ALTER runs. They change nothing, so the reference skips them.
+    /// Runs an ALTER while other transactions repeatedly lock rows and commit. The transactions do not change
+    /// the table, so the reference server skips them.
     async fn alter_under_lock_only_transactions(&mut self, shape: &Shape) -> Checked {
         let alter = self.generator.alter(shape);
         let locks = self.generator.lock_only(shape);
@@ -107,7 +109,7 @@ impl History<'_> {
                     .map(String::as_str)
                     .chain(["INSERT INTO log VALUES (1)", "COMMIT"])
                 {
-                    // They may fail, for example because a column is gone.
+                    // These statements may fail, for example because a column has been dropped.
                     self.other.run(sql).await;
                 }
                 tokio::time::sleep(OVERLAP).await;
@@ -117,7 +119,8 @@ impl History<'_> {
         self.pair.follow(&alter, altered).await.map(drop)
     }
 
-    /// Creates the table again from its own SHOW CREATE TABLE and rows, with the settings of a dump.
+    /// Recreates the table from its SHOW CREATE TABLE output and its rows, using the session settings of a
+    /// dump.
     async fn dump_and_reload(&mut self, shape: &Shape) -> Checked {
         let create = self.pair.our_create_table().await?;
         let names: Vec<&str> = shape
@@ -137,7 +140,8 @@ impl History<'_> {
         reload.push("SET sql_mode = DEFAULT".into());
         for sql in reload {
             self.pair.on_ours(&sql).await?;
-            // A dump makes the implicit index of a foreign key explicit, on both servers.
+            // Reload the reference too, because a dump turns a foreign key's implicit index into an explicit
+            // index.
             if shape.has_implicit_index() {
                 self.pair.reference.run(&sql).await;
             }
@@ -162,7 +166,8 @@ impl History<'_> {
         self.pair.on_ours("RECOVER TABLE t").await.map(drop)
     }
 
-    /// The reference sees neither the change nor its undo, only the DELETE between them.
+    /// Runs a schema change, a DELETE, and then an undo of the schema change. The reference server runs only
+    /// the DELETE.
     async fn change_and_undo(&mut self, shape: &Shape) -> Checked {
         let change = self.generator.undoable(shape);
         let changed = self.pair.ours.run(&change).await;
@@ -199,12 +204,13 @@ impl History<'_> {
         }
     }
 
-    /// Exchanges a partition with a new table of the same definition, and usually back again.
+    /// Exchanges a partition with a new table of the same definition, and usually exchanges it back.
     async fn exchange(&mut self) -> Checked {
         const EXCHANGE: &str = "ALTER TABLE t EXCHANGE PARTITION p0 WITH TABLE x";
         if self.pair.on_both("CREATE TABLE x LIKE t").await? {
             self.pair.on_both("ALTER TABLE x REMOVE PARTITIONING").await?;
-            // MySQL refuses the exchange until the columns that it added instantly are in the rows.
+            // Rebuild the table, because MySQL rejects the exchange until instantly added columns are stored
+            // in the rows.
             self.pair.reference.run("ALTER TABLE t FORCE").await;
             self.pair.on_both(EXCHANGE).await?;
             self.pair.on_ours("ADMIN CHECK TABLE x").await?;
@@ -217,7 +223,8 @@ impl History<'_> {
         Ok(())
     }
 
-    /// Generated ids are not compared between the servers, but must be greater than every id in the table.
+    /// Checks that the next AUTO_INCREMENT value is greater than every ID in the table. Generated IDs are not
+    /// compared between the servers.
     async fn check_next_id(&mut self, shape: &Shape) -> Checked {
         if !shape
             .columns
@@ -229,7 +236,7 @@ impl History<'_> {
         let ours = &mut self.pair.ours;
         ours.run("BEGIN").await;
         ours.run("SELECT IFNULL(MAX(id), 0) INTO @greatest FROM t").await;
-        // The other columns' defaults may be refused.
+        // The insert may fail if another column's default value is rejected.
         let inserted = succeeded(&ours.run("REPLACE INTO t (id) VALUES (NULL)").await);
         let reused = ours
             .run("SELECT 1 FROM DUAL WHERE LAST_INSERT_ID() <= @greatest")

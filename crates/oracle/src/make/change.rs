@@ -1,4 +1,5 @@
-//! Random changes of rows. What they leave never depends on the order in which rows are met: where it would, ORDER BY gives one.
+//! Generates random INSERT, UPDATE and DELETE statements. Their effects never depend on the order in which
+//! rows are processed, because ORDER BY is added wherever the order matters.
 
 use super::schema::names;
 use super::{Maker, Seen, Table};
@@ -18,7 +19,7 @@ impl Maker {
         }
     }
 
-    /// A table, and a condition on its rows.
+    /// Generates a table name and a predicate for the DELETE oracle.
     pub(crate) fn deletion(&mut self) -> Vec<Tree> {
         self.begin();
         let table = self.any_table();
@@ -28,7 +29,7 @@ impl Maker {
         vec![Tree::text(table.name), condition]
     }
 
-    /// As a query sees a table without an alias.
+    /// Pushes a scope with the table's columns, qualified by the table name.
     pub(super) fn see(&mut self, table: &Table) {
         let seen = table.columns.iter().map(|column| Seen {
             tree: Tree::leaf(Tree::text(format!("{}.{}", table.name, column.name))),
@@ -50,7 +51,8 @@ impl Maker {
             let query = self.query(1, Some(table.columns.len()));
             let order = (1..=table.columns.len()).map(|at| format!("{at}"));
             let order = order.collect::<Vec<_>>().join(", ");
-            // Which of two rows with one key comes first decides which stays. Joins of tables that grew by joins would never end.
+            // ORDER BY makes the result deterministic when two rows have the same key. LIMIT keeps the tables
+            // small, because joins over tables filled from joins would take too long.
             Tree::fixed(
                 &format!("SELECT * FROM ({{}}) AS s ORDER BY {order} LIMIT 12"),
                 vec![query.tree],
@@ -86,7 +88,8 @@ impl Maker {
         Tree::optional(Tree::fixed(" ON DUPLICATE KEY UPDATE {}", vec![set]))
     }
 
-    /// Values for some columns. Keys get literals only, most of the time: few of their changes would go through otherwise.
+    /// Generates the assignments of a SET clause. The values are mostly literals, because few updates of key
+    /// columns would succeed otherwise.
     fn assignments(&mut self, table: &Table, from_row: bool) -> Tree {
         let mut items = Vec::new();
         let first = self.chance.below(table.columns.len());
@@ -148,7 +151,8 @@ impl Maker {
         )
     }
 
-    /// The table joined with another; each row gets the same values whichever row it met.
+    /// Generates the FROM and WHERE clauses of a multi-table write. The write must affect each row of `table`
+    /// in the same way, regardless of which joined row it matches.
     fn joined_with(&mut self, table: &Table) -> (Tree, Tree) {
         self.see(table);
         let own = self.scopes.pop().unwrap_or_default();
@@ -158,7 +162,7 @@ impl Maker {
         self.scopes.push([own, others].concat());
         let on = self.condition(1);
         let word = *self.chance.pick(&["JOIN", "LEFT JOIN"]);
-        // MySQL takes no parentheses around a query by itself.
+        // MySQL does not accept extra parentheses around a lone derived table.
         let joined = if from.is_derived_table() { "{}" } else { "({})" };
         let form = format!("{} {word} {joined} ON {{}}", table.name);
         let tree = Tree::form(Kind::Fixed, &form, vec![from, on]);

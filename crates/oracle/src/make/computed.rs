@@ -1,18 +1,20 @@
-//! What a table computes of its columns: generated columns, and expressions that keys are over. Queries name both.
+//! Generates generated columns and expression indexes. Queries refer to both.
 
 use super::schema::Column;
 use super::types::Class;
 use super::{Dialect, Maker};
 use crate::tree::Tree;
 
-/// What queries may name beside a table's columns; `$` stands for the table.
+/// A generated column or indexed expression that queries may refer to. `$` in `form` stands for the table
+/// name or alias.
 #[derive(Debug, Clone)]
 pub(crate) struct Computed {
     pub(super) form: String,
     pub(super) class: Class,
 }
 
-/// (of what, the expression, the type of a column for it, its class)
+/// The expression templates, as (input type class, expression, SQL type of the generated column, result type
+/// class).
 const FORMS: &[(Class, &str, &str, Class)] = &[
     (Class::Int, "$ % 3", "INT", Class::Int),
     (Class::Int, "$ DIV 2", "DECIMAL(20,0)", Class::Decimal),
@@ -49,14 +51,16 @@ const FORMS: &[(Class, &str, &str, Class)] = &[
 ];
 
 impl Maker {
-    /// One of a column, with what CREATE TABLE says of it behind the columns; the name of its key is added to `keys`.
+    /// Generates a generated column or an expression index over the column `of`, with its CREATE TABLE
+    /// clause. Appends the name of its index to `keys`.
     pub(super) fn computed(
         &mut self,
         of: &Column,
         nth: usize,
         keys: &mut Vec<String>,
     ) -> Option<(Computed, Tree)> {
-        // What a table computes of a TIMESTAMP goes by UTC here, and by the zone of whoever writes in MySQL.
+        // Skip TIMESTAMP columns, because Ilmenite evaluates these expressions in UTC and MySQL in the
+        // writing session's time zone.
         let fitting = FORMS
             .iter()
             .filter(|form| form.0 == of.ty.class && !of.ty.sql.contains("TIMESTAMP"));

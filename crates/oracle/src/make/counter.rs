@@ -1,10 +1,12 @@
-//! A table with AUTO_INCREMENT. Which numbers are left out is not given, so no number is compared: only
-//! their order, and which row `LAST_INSERT_ID()` means.
+//! Generates a table with an AUTO_INCREMENT column, and writes to that table. Gaps in the sequence are
+//! unspecified, so the IDs are not compared. Only their order and the row that `LAST_INSERT_ID()` identifies
+//! are compared.
 
 use super::{Made, Maker};
 use crate::tree::Tree;
 
-/// `$k` and `$l` are keys that rows may have, `$n` and `$m` keys that none has had, `$far` is more than any gap.
+/// The statement templates. `$k` and `$l` are keys that may already exist, `$n` and `$m` are unused keys, and
+/// `$far` is larger than any gap in the ID sequence.
 const CHANGES: &[&str] = &[
     "INSERT INTO counted (k) VALUES ($n)",
     "INSERT INTO counted (id, k) VALUES (NULL, $n), (0, $m)",
@@ -23,7 +25,7 @@ const CHANGES: &[&str] = &[
     "DELETE FROM counted ORDER BY id DESC LIMIT 1",
 ];
 
-/// Keys below this come again and again.
+/// The number of keys that statements reuse, so that conflicts occur.
 const KEYS: usize = 8;
 
 impl Maker {
@@ -49,7 +51,7 @@ impl Maker {
             ("$l", self.chance.below(KEYS)),
             ("$n", new),
             ("$m", new + 1),
-            // Another each time, so that no sum of them is that of others.
+            // Use a different offset each time, so that different sums of offsets do not coincide.
             ("$far", new * new * 100),
         ];
         let form = self.chance.pick(CHANGES).to_string();

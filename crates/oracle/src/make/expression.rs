@@ -1,4 +1,5 @@
-//! Random expressions: mostly of fitting types, often enough of any.
+//! Generates random expressions. Most operands have the expected type, but some deliberately have an
+//! arbitrary type.
 
 use super::functions::{AGGREGATES, CONDITIONS, FUNCTIONS, Function, Letter, NOT_MARIADBS, WINDOWS};
 use super::query::is_strict;
@@ -19,7 +20,7 @@ fn fits(letter: Letter, class: Class) -> bool {
     }
 }
 
-/// What an expression is whose result has that letter.
+/// Returns the type class for a result type code.
 fn class_of(letter: Letter) -> Class {
     match letter {
         'i' | 's' | 'b' => Class::Int,
@@ -31,7 +32,7 @@ fn class_of(letter: Letter) -> Class {
     }
 }
 
-/// The name that switches a function off.
+/// Returns the name under which `--without` disables a function template.
 fn name(form: &str) -> &str {
     let end = form.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     match &form[..end.unwrap_or(form.len())] {
@@ -50,7 +51,7 @@ impl Maker {
         (!fitting.is_empty()).then(|| *self.chance.pick(&fitting))
     }
 
-    /// Something that the place sees; the innermost query's most often.
+    /// Picks a visible column or expression that matches the type code, usually from the innermost query.
     pub(super) fn seen(&mut self, letter: Letter, may_be_loose: bool) -> Option<Seen> {
         let last = self.scopes.len().checked_sub(1)?;
         let level = match self.chance.percent(80) {
@@ -64,7 +65,7 @@ impl Maker {
         (!fitting.is_empty()).then(|| self.chance.pick(&fitting).clone())
     }
 
-    /// A column of that class that the innermost query sees.
+    /// Picks a column of the given type class from the innermost query.
     pub(super) fn seen_of(&mut self, class: Class) -> Option<Tree> {
         let fitting = self.scopes.last()?.iter().filter(|seen| seen.class == class);
         let fitting: Vec<Tree> = fitting.map(|seen| seen.tree.clone()).collect();
@@ -104,7 +105,7 @@ impl Maker {
         literal(&mut self.chance, class)
     }
 
-    /// An expression whose type fits the letter, or, now and then, any other.
+    /// Generates an expression that matches the type code, or occasionally an expression of any type.
     pub(super) fn value(&mut self, letter: Letter, depth: usize) -> Tree {
         if letter == 'e' {
             return self.atom(letter, false);
@@ -128,7 +129,8 @@ impl Maker {
         let not_mariadbs = self.dialect != Dialect::MariaDb && self.chance.percent(20);
         match self.function(if not_mariadbs { NOT_MARIADBS } else { FUNCTIONS }, letter) {
             Some(function) => {
-                // COALESCE and its kin give what their arguments are, whatever was asked for.
+                // COALESCE and similar functions take the type of their arguments, which may differ from the
+                // requested type.
                 self.mixes += usize::from(function.2 == 'a');
                 self.call(function, depth)
             }
@@ -144,14 +146,15 @@ impl Maker {
         Tree::value(form, arguments)
     }
 
-    /// With what it is of.
+    /// Generates an aggregate call and returns it with its type class.
     pub(super) fn aggregate(&mut self, depth: usize) -> (Tree, Class) {
         let function = self.function(AGGREGATES, 'a').unwrap_or(AGGREGATES[0]);
         let call = self.of_own_rows(|maker| maker.call(function, depth));
         (call, class_of(function.2))
     }
 
-    /// A function over a window of this query's rows. `None`: there is nothing to sort them by.
+    /// Generates a window function over the current query's rows. Returns `None` if no column is suitable for
+    /// ORDER BY.
     pub(super) fn windowed(&mut self) -> Option<(Tree, Class)> {
         let function = self.function(WINDOWS, 'a')?;
         let (form, arguments, result) = function;
@@ -164,7 +167,7 @@ impl Maker {
         let order = self.chance.pick(&sorting).clone();
         let arguments = arguments.chars().map(|letter| match letter {
             'o' => order.tree.clone(),
-            // A number would be a position there.
+            // Use a column, because a number in a window's PARTITION BY would be read as a position.
             'a' => self
                 .of_own_rows(|maker| maker.seen('a', false))
                 .map_or(order.tree.clone(), |seen| seen.tree),
@@ -179,8 +182,9 @@ impl Maker {
         Some((tree, class))
     }
 
-    /// An aggregate's arguments, which see their own query's rows alone: one of outer rows only belongs to the outer query, and
-    /// means something else in its WHERE than in its list.
+    /// Runs `make` with only the innermost query's columns in scope, to generate an aggregate's arguments. An
+    /// aggregate over only outer columns would belong to the outer query, and would behave differently in
+    /// that query's WHERE clause and select list.
     pub(super) fn of_own_rows<T>(&mut self, make: impl FnOnce(&mut Maker) -> T) -> T {
         let own = self.scopes.split_off(self.scopes.len().saturating_sub(1));
         let around = std::mem::replace(&mut self.scopes, own);
@@ -190,7 +194,7 @@ impl Maker {
         made
     }
 
-    /// Any expression, and what it is.
+    /// Generates an expression of any type and returns it with its type class.
     pub(super) fn any_value(&mut self, depth: usize) -> (Tree, Class) {
         if (depth == 0 || self.chance.percent(60))
             && let Some(seen) = self.seen('a', false)
@@ -200,7 +204,8 @@ impl Maker {
         let letter = *self.chance.pick(&['i', 'n', 't', 'd', 'h']);
         let mixes = self.mixes;
         let value = self.value(letter, depth);
-        // It may be a document or a text after all, whose order does not tell all values apart.
+        // If types were mixed, treat the value as a string. It may be JSON or a string, for which distinct
+        // values can tie in the sort order.
         let letter = if self.mixes == mixes { letter } else { 't' };
         (value, class_of(letter))
     }
@@ -219,7 +224,8 @@ impl Maker {
         }
     }
 
-    /// Both sides mostly of one kind; a column against a literal most often.
+    /// Generates a comparison. Both sides usually have the same type, and the most common form compares a
+    /// column with a literal.
     fn comparison(&mut self, depth: usize) -> Tree {
         let depth = if self.chance.percent(60) {
             0
@@ -249,7 +255,7 @@ impl Maker {
                 0 => maker.atom(letter, true),
                 _ => maker.value(letter, depth),
             };
-            // Few questions are asked by comparing a column with itself.
+            // Usually avoid comparing a column with itself, because that tests little.
             match value == same && maker.chance.percent(90) {
                 true => maker.constant(letter),
                 false => value,

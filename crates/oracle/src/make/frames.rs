@@ -1,11 +1,12 @@
-//! Windows with frames, and functions that go by a row's place. Those need an order that tells all rows apart: the primary key ends it.
+//! Generates window functions that have frames or that depend on a row's position. Position-dependent
+//! functions need a total order, so their ORDER BY ends with the primary key.
 
 use super::schema::Column;
 use super::types::Class;
 use super::{Dialect, Made, Maker, Table};
 use crate::tree::{Kind, Tree};
 
-/// Of a frame's rows in any order: (form, argument).
+/// The order-independent aggregates over a frame, as (template, argument type code).
 const AGGREGATES: &[(&str, char)] = &[
     ("COUNT(*)", 'a'),
     ("COUNT({})", 'a'),
@@ -17,9 +18,9 @@ const AGGREGATES: &[(&str, char)] = &[
     ("BIT_OR({})", 'i'),
     ("BIT_XOR({})", 'i'),
 ];
-/// By their order.
+/// The functions that depend on the row order within the frame.
 const OF_FRAME: &[&str] = &["FIRST_VALUE({})", "LAST_VALUE({})", "NTH_VALUE({}, 2)"];
-/// These take no frame. MariaDB lacks the last.
+/// The functions that take no frame. MariaDB does not support the last entry.
 const OF_PARTITION: &[&str] = &[
     "ROW_NUMBER()",
     "NTILE(3)",
@@ -39,7 +40,7 @@ const INTERVALS: &[&str] = &[
 ];
 
 impl Maker {
-    /// Some such functions of one table's rows.
+    /// Generates a query with one to three window functions over one table.
     pub(super) fn framed(&mut self) -> Made {
         let table = self.any_table();
         self.see(&table);
@@ -61,7 +62,7 @@ impl Maker {
         Made::of(Tree::form(Kind::Query, &form, parts), false)
     }
 
-    /// What the rows have to keep to for its sake is added to `limits`.
+    /// Generates one window function call. Appends any filters that the call requires to `limits`.
     fn framed_call(&mut self, table: &Table, limits: &mut String) -> Tree {
         let order = self.chance.pick(&table.columns).clone();
         let mut keys = format!("{}{}", order.name, self.chance.pick(&["", " DESC"]));
@@ -82,7 +83,8 @@ impl Maker {
             ),
             0 => {
                 let offsets = self.offsets(&order);
-                // Where a bound leaves its type, MySQL's frame lacks even the current row.
+                // Restrict the value range. If a frame bound overflows its type, MySQL's frame does not even
+                // contain the current row.
                 let within = match order.ty.class {
                     Class::Date | Class::Datetime => Some("'1000-01-01' AND '9000-01-01'"),
                     Class::Time => Some("TIME'-25:00:00' AND TIME'25:00:00'"),
@@ -101,7 +103,8 @@ impl Maker {
                 String::new(),
             ),
         };
-        // Sums of doubles depend on the order in which rows come into a frame and leave it.
+        // Avoid summing doubles, because the result depends on the order in which rows enter and leave the
+        // frame.
         let argument = self
             .seen(letter, false)
             .filter(|seen| letter == 'a' || seen.class != Class::Double);
@@ -118,7 +121,7 @@ impl Maker {
         Tree::fixed(&form, vec![call, partition, Tree::optional(Tree::text(frame))])
     }
 
-    /// How far a RANGE over that column may reach.
+    /// Returns the possible offsets for a RANGE frame ordered by this column.
     fn offsets(&self, order: &Column) -> &'static [&'static str] {
         match order.ty.class {
             Class::Int | Class::Decimal => &["0", "1", "2", "1.5", "100"],
@@ -130,7 +133,8 @@ impl Maker {
     }
 
     fn frame(&mut self, unit: &str, offsets: &[&str]) -> String {
-        // In their order. Between two of one kind there may be no row.
+        // The kinds of frame bound, in ascending order. A frame whose bounds are of the same kind may be
+        // empty.
         let kinds: &[&str] = match offsets.is_empty() {
             true => &["UNBOUNDED PRECEDING", "CURRENT ROW", "UNBOUNDED FOLLOWING"],
             false => &[

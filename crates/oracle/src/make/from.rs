@@ -1,4 +1,4 @@
-//! What queries read from: tables, queries, and joins of every kind and nesting.
+//! Generates FROM clauses: tables, derived tables, and nested joins of every type.
 
 use super::{Dialect, Maker, Seen};
 use crate::tree::{Kind, Tree};
@@ -7,12 +7,12 @@ use crate::tree::{Kind, Tree};
 pub(super) struct Source {
     tree: Tree,
     seen: Vec<Seen>,
-    /// The names of its columns, where it is one table or query.
+    /// The column names, if this source is a single table or derived table. The list is empty for a join.
     names: Vec<String>,
 }
 
 impl Maker {
-    /// What follows FROM, and the columns to be seen then.
+    /// Generates a FROM clause and returns it with the columns that it brings into scope.
     pub(super) fn from(&mut self, depth: usize) -> (Tree, Vec<Seen>) {
         let joins = *self.chance.pick(&[0, 0, 0, 1, 1, 1, 2, 2, 3]);
         let first = self.joined(joins.min(depth + 1), depth);
@@ -68,7 +68,7 @@ impl Maker {
         }
     }
 
-    /// With a query that reads the left side.
+    /// Joins `left` with a LATERAL derived table that may refer to the columns of `left`.
     fn lateral(&mut self, left: Source, depth: usize) -> Source {
         self.scopes.push(left.seen.clone());
         let made = self.query(depth, None);
@@ -95,7 +95,8 @@ impl Maker {
         if scope.len() < 2 || self.chance.percent(20) {
             return self.condition(1);
         }
-        // One column of each side, most likely: the first half's and the second half's.
+        // Pick one column from each half of the scope, which usually gives one column from each side of the
+        // join.
         let half = scope.len() / 2;
         let left = scope[self.chance.below(half)].clone();
         let same: Vec<&Seen> = scope[half..]
@@ -126,7 +127,7 @@ impl Maker {
             return Source::of(Tree::text(format!("{name} AS {alias}")), &alias, outputs);
         }
         if depth > 0 && self.may("derived table", 12) {
-            // A query in FROM sees nothing of what is around it.
+            // A derived table cannot refer to columns of enclosing queries.
             let around = std::mem::take(&mut self.scopes);
             let made = self.query(depth - 1, None);
             self.scopes = around;

@@ -1,15 +1,23 @@
-//! Functions and operators as forms: what they take and what they give, a letter each.
+//! Templates for SQL functions and operators, with a one-letter type code for each argument and result.
 
-/// What an argument has to be, or a result is.
+/// The type code of an argument or result.
 ///
-/// `i` an integer, `n` a number, `t` a string, `d` a date or a date with a time, `h` a time, `b` a condition, `a` anything, `j` JSON;
-/// `s` a small integer as a literal, `e` a member of an ENUM or SET.
+/// - `i`: integer
+/// - `n`: number
+/// - `t`: string
+/// - `d`: date or datetime
+/// - `h`: time
+/// - `b`: predicate
+/// - `a`: any type
+/// - `j`: JSON
+/// - `s`: small integer literal
+/// - `e`: ENUM or SET value
 pub(crate) type Letter = char;
 
-/// (form, arguments, result)
+/// A function template, as (SQL with `{}` placeholders, argument type codes, result type code).
 pub(crate) type Function = (&'static str, &'static str, Letter);
 
-/// For both families.
+/// The functions that both MySQL and MariaDB support.
 pub(super) const FUNCTIONS: &[Function] = &[
     ("({} + {})", "nn", 'n'),
     ("({} - {})", "nn", 'n'),
@@ -51,7 +59,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     ("LEAST({}, {}, {})", "aaa", 'a'),
     ("GREATEST({}, {})", "dd", 'd'),
     ("INTERVAL({}, {}, {})", "nnn", 'i'),
-    //
+    // String functions.
     ("CONCAT({}, {})", "at", 't'),
     ("CONCAT_WS({}, {}, {})", "tta", 't'),
     ("LENGTH({})", "a", 'i'),
@@ -97,7 +105,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     ("OCT({})", "i", 't'),
     ("INET_ATON({})", "t", 'i'),
     ("INET_NTOA({})", "i", 't'),
-    //
+    // Date and time functions.
     ("YEAR({})", "d", 'i'),
     ("MONTH({})", "d", 'i'),
     ("DAY({})", "d", 'i'),
@@ -159,7 +167,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     ("UNIX_TIMESTAMP({})", "d", 'n'),
     ("FROM_UNIXTIME({})", "s", 'd'),
     ("CONVERT_TZ({}, '+00:00', '+05:30')", "d", 'd'),
-    //
+    // Control flow functions and casts.
     ("IF({}, {}, {})", "baa", 'a'),
     ("IF({}, {}, {})", "bnn", 'n'),
     ("IF({}, {}, {})", "btt", 't'),
@@ -191,7 +199,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     ("({} COLLATE utf8mb4_general_ci)", "t", 't'),
 ];
 
-/// What MariaDB has not, or means otherwise.
+/// The functions that MariaDB lacks or defines differently.
 pub(super) const NOT_MARIADBS: &[Function] = &[
     ("REGEXP_REPLACE({}, 'a+', {})", "tt", 't'),
     ("REGEXP_INSTR({}, 'b')", "t", 'i'),
@@ -232,11 +240,11 @@ pub(super) const NOT_MARIADBS: &[Function] = &[
     ("REGEXP_REPLACE({}, '(a)|b*', '$1_', 1, {})", "ts", 't'),
 ];
 
-/// Those that stand by themselves.
+/// All lists of scalar functions, which need neither a group nor a window.
 pub(crate) const FUNCTION_TABLES: &[&[Function]] = &[COMPARISONS, CONDITIONS, FUNCTIONS, NOT_MARIADBS];
 
-/// Over windows; `o` is what the window is sorted by. Rows that are equal in that get the same value: which of them comes first is
-/// not given.
+/// The window functions. The type code `o` is the window's ORDER BY expression. Rows that tie in this order
+/// get the same value, because their relative order is unspecified.
 pub(super) const WINDOWS: &[Function] = &[
     ("RANK() OVER (ORDER BY {})", "o", 'i'),
     ("RANK() OVER (PARTITION BY {} ORDER BY {} DESC)", "ao", 'i'),
@@ -259,7 +267,8 @@ pub(super) const WINDOWS: &[Function] = &[
     ("LAST_VALUE({}) OVER (PARTITION BY {} ORDER BY {})", "oao", 'a'),
 ];
 
-/// Queries make comparisons of their own.
+/// The comparison templates for the type matrix and type pair tests. Random queries generate their
+/// comparisons separately.
 pub(super) const COMPARISONS: &[Function] = &[
     ("({} = {})", "aa", 'b'),
     ("({} < {})", "aa", 'b'),
@@ -269,7 +278,7 @@ pub(super) const COMPARISONS: &[Function] = &[
     ("({} BETWEEN {} AND {})", "aaa", 'b'),
 ];
 
-/// Conditions beside comparisons and subqueries.
+/// The predicates other than comparisons and subqueries.
 pub(super) const CONDITIONS: &[Function] = &[
     ("({} AND {})", "bb", 'b'),
     ("({} AND {})", "bb", 'b'),
@@ -293,7 +302,7 @@ pub(super) const CONDITIONS: &[Function] = &[
     ("{}", "a", 'b'),
 ];
 
-/// For a group of rows.
+/// The aggregate functions.
 pub(super) const AGGREGATES: &[Function] = &[
     ("COUNT(*)", "", 'i'),
     ("COUNT({})", "a", 'i'),
@@ -303,7 +312,7 @@ pub(super) const AGGREGATES: &[Function] = &[
     ("SUM({})", "a", 'n'),
     ("SUM(DISTINCT {})", "n", 'n'),
     ("AVG({})", "n", 'n'),
-    // It shows the digits that an average hides.
+    // Multiplying reveals the extra digits that AVG computes but does not display.
     ("(AVG({}) * 100)", "n", 'n'),
     ("MIN({})", "n", 'n'),
     ("MAX({})", "n", 'n'),
@@ -317,7 +326,8 @@ pub(super) const AGGREGATES: &[Function] = &[
     ("BIT_OR({})", "i", 'i'),
     ("BIT_XOR({})", "i", 'i'),
     ("GROUP_CONCAT(HEX({}) ORDER BY 1)", "t", 't'),
-    // Where types are mixed a text may stand in these, and of 'a' and 'a ' either may come first, or be kept.
+    // Convert the argument to a number. With mixed types it may be a string, and either of 'a' and 'a ' could
+    // sort first or survive DISTINCT.
     (
         "GROUP_CONCAT(CAST({} AS DECIMAL(30, 4)) ORDER BY 1 DESC SEPARATOR ';')",
         "n",

@@ -1,5 +1,5 @@
-//! Forms that applications write and random trees do not come upon, over random columns: names that mean two things, aggregates of
-//! outer rows, operators without parentheses, ids as strings.
+//! Generates query patterns that applications use but random trees rarely produce: ambiguous names,
+//! aggregates over outer columns, operators without parentheses, and IDs passed as strings.
 
 use super::schema::Column;
 use super::types::Class;
@@ -7,7 +7,8 @@ use super::{Made, Maker};
 use crate::chance::Chance;
 use crate::tree::{Kind, Tree};
 
-/// `$t` is a table, `$a` and `$b` are columns of it, `$v` is a value of `$a` as a string, `{}` a condition on its rows.
+/// The query templates. `$t` is a table, `$a` and `$b` are its columns, `$v` is a value of `$a` as a string,
+/// and `{}` is a predicate on its rows.
 const IDIOMS: &[&str] = &[
     "SELECT $a FROM $t WHERE $a IN (SELECT $a FROM $t WHERE {} ORDER BY NULL)",
     "SELECT (SELECT COUNT($t.$a)) FROM $t WHERE {}",
@@ -21,7 +22,7 @@ const IDIOMS: &[&str] = &[
     "SELECT $a FROM $t WHERE $a = (SELECT MAX($a) FROM $t WHERE {})",
 ];
 
-/// What may follow an operand, up to where the next one stands.
+/// The SQL fragments that can appear between two operands.
 const OPERATORS: &[&str] = &[
     "+",
     "-",
@@ -54,7 +55,7 @@ const OPERATORS: &[&str] = &[
     "+ @v0 *",
 ];
 
-/// One that fits, or else any.
+/// Picks a column that satisfies `fits`, or any column if none does.
 fn one_of<'c>(chance: &mut Chance, columns: &'c [Column], fits: impl Fn(&Column) -> bool) -> &'c Column {
     let fitting: Vec<&Column> = columns.iter().filter(|column| fits(column)).collect();
     match fitting.get(chance.below(fitting.len())).copied() {
@@ -64,7 +65,8 @@ fn one_of<'c>(chance: &mut Chance, columns: &'c [Column], fits: impl Fn(&Column)
 }
 
 impl Maker {
-    /// Operators without parentheses, which random trees always have.
+    /// Generates a chain of operators without parentheses, to test precedence. Other generated expressions
+    /// are always parenthesized.
     fn chain(&mut self) -> Tree {
         let links = (0..self.chance.between(2, 4)).map(|_| {
             let operand = self.chance.below(4);
@@ -82,7 +84,8 @@ impl Maker {
         Made::of(tree, true)
     }
 
-    /// Sums of the large table by a column of a small one. With statistics its rows are grouped before they are joined.
+    /// Generates a query that aggregates the large table, grouped by a column of a small table. With
+    /// statistics available, the planner pushes the aggregation below the join.
     pub(crate) fn report(&mut self) -> Made {
         let (many, few) = (&self.tables[0], &self.tables[self.tables.len() - 1]);
         let is_number = |column: &Column| matches!(column.ty.class, Class::Int | Class::Decimal);

@@ -1,4 +1,5 @@
-//! Functions and comparisons over columns of all types, which random queries seldom bring together.
+//! Generates function calls and comparisons over columns of all types, to cover combinations that random
+//! queries rarely produce.
 
 use super::functions::{COMPARISONS, CONDITIONS, FUNCTIONS, NOT_MARIADBS};
 use super::types::{CLASSES, Class, Type, literal};
@@ -6,7 +7,7 @@ use super::{Dialect, Made, Maker, Table};
 use crate::tree::{Kind, Tree};
 
 impl Maker {
-    /// A table with a column of each type.
+    /// Generates a table with one column of each type class.
     pub(crate) fn wide_table(&mut self) -> (Table, Tree) {
         let classes: Vec<Class> = CLASSES
             .iter()
@@ -20,7 +21,7 @@ impl Maker {
         self.table_of(0, types)
     }
 
-    /// One function of that table's columns, for each pair of its rows.
+    /// Generates a query that evaluates one function on the wide table's columns, for each pair of rows.
     pub(crate) fn call_of_columns(&mut self) -> Made {
         self.begin();
         let table = self.tables[0].clone();

@@ -1,7 +1,9 @@
-//! The generator: from a seed to tables, queries and changes of their rows.
+//! Generates random tables, queries and DML from a seed.
 //!
-//! What it makes is mostly valid, and its result never depends on what MySQL leaves open: which of several equal rows a LIMIT
-//! takes, or which of several equal strings stands for a group. A string of that kind is *loose*: it is compared, never measured.
+//! The generated SQL is mostly valid. Its results never depend on behaviour that MySQL leaves unspecified,
+//! such as which of several tied rows a LIMIT returns, or which of several equal strings represents a group.
+//! A string that represents a group is called *loose*. It may be used in comparisons, but is never passed to
+//! a function that could distinguish equal strings.
 
 mod change;
 mod computed;
@@ -30,7 +32,7 @@ use crate::chance::Chance;
 use crate::tree::{Style, Tree};
 use types::{CLASSES, Class, literal};
 
-/// Who has to understand what is made.
+/// The server whose SQL dialect the generated statements must be valid in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Dialect {
     Ilmenite,
@@ -38,7 +40,7 @@ pub(crate) enum Dialect {
     MariaDb,
 }
 
-/// Something that an expression may name.
+/// A column or expression in scope, which a generated expression may refer to.
 #[derive(Debug, Clone)]
 struct Seen {
     tree: Tree,
@@ -49,32 +51,33 @@ struct Seen {
 pub(crate) struct Maker {
     pub(crate) chance: Chance,
     dialect: Dialect,
-    /// Names of functions and constructs that are switched off.
+    /// The names of the disabled functions and constructs.
     without: Vec<String>,
     classes: Vec<Class>,
-    /// What each query around the place sees, the innermost last.
+    /// The columns visible in each enclosing query, with the innermost query last.
     scopes: Vec<Vec<Seen>>,
-    /// Tables with columns and keys that queries read.
+    /// The tables available to queries, with their columns and keys.
     pub(crate) tables: Vec<Table>,
-    /// Views, and what their columns are.
+    /// The views and their output columns.
     views: Vec<(String, Vec<Output>)>,
-    /// Queries with names, of the statement being made.
+    /// The CTEs of the statement being generated.
     named: Vec<(String, Vec<Output>)>,
-    /// User variables of all connections.
+    /// The user variables that are set on all connections.
     variables: Vec<(String, Class)>,
-    /// How often another type was taken than the one that was asked for.
+    /// The number of expressions generated so far whose type may differ from the requested type.
     mixes: usize,
-    /// Whether an expression may have a query in it here.
+    /// Whether a subquery is allowed at the current position.
     may_nest: bool,
-    /// Whether a query may have a LIMIT here.
+    /// Whether a LIMIT is allowed at the current position.
     may_limit: bool,
-    /// The first table has hundreds of rows, so that indexes pay and memory runs out; the others have very few then.
+    /// Whether the first table has hundreds of rows, so that indexes are worth using and memory quotas are
+    /// exceeded. The other tables then have very few rows.
     pub(crate) has_large: bool,
-    /// By the connections' sql_mode.
+    /// Whether the connections use a strict `sql_mode`.
     pub(crate) is_strict: bool,
-    /// The statement reads that table already: twice would take too long.
+    /// Whether the current statement already reads the large table. Reading it twice would take too long.
     reads_large: bool,
-    /// Aliases so far.
+    /// The counter used to generate unique aliases.
     aliases: usize,
 }
 
@@ -87,14 +90,14 @@ impl Maker {
                 .any(|name| name.eq_ignore_ascii_case(&format!("{class:?}")))
         };
         let mut classes: Vec<Class> = CLASSES.iter().copied().filter(is_on).collect();
-        // To MariaDB, JSON is text.
+        // MariaDB treats JSON as text.
         classes.retain(|class| dialect != Dialect::MariaDb || *class != Class::Json);
-        // Few types in one round, so that they meet.
+        // Use few types per round, so that columns of the same type are often combined.
         let types = chance.between(2, 5);
         while classes.len() > types {
             classes.swap_remove(chance.below(classes.len()));
         }
-        // What most columns are.
+        // Favour strings and integers, which are the most common column types in practice.
         classes.extend(
             [Class::Text, Class::Int]
                 .into_iter()
@@ -120,7 +123,7 @@ impl Maker {
         }
     }
 
-    /// The statements that set user variables, one for each of some types.
+    /// Generates statements that set user variables of several types.
     pub(crate) fn set_variables(&mut self) -> Vec<String> {
         let classes = [
             Class::Int,
@@ -138,7 +141,7 @@ impl Maker {
         values.collect()
     }
 
-    /// A new statement.
+    /// Resets the per-statement state.
     fn begin(&mut self) {
         self.scopes.clear();
         self.named.clear();
@@ -146,7 +149,8 @@ impl Maker {
         (self.may_nest, self.may_limit) = (true, true);
     }
 
-    /// Whether something with a name is made now: in so many of a hundred places.
+    /// Decides whether to generate the construct `name`. Returns true with a probability of `share` percent,
+    /// unless the construct is disabled.
     pub(crate) fn may(&mut self, name: &str, share: usize) -> bool {
         let drawn = self.chance.percent(share);
         drawn && self.is_on(name)
@@ -156,7 +160,7 @@ impl Maker {
         !self.without.iter().any(|other| other.eq_ignore_ascii_case(name))
     }
 
-    /// A table for the statement to read or write.
+    /// Picks a table for the statement to read or write.
     fn any_table(&mut self) -> Table {
         let at = self
             .chance

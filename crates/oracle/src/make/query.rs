@@ -1,10 +1,11 @@
-//! Random queries: blocks with grouping, HAVING, DISTINCT, ORDER BY and LIMIT, set operations, WITH, and subqueries.
+//! Generates random queries with GROUP BY, HAVING, DISTINCT, ORDER BY, LIMIT, set operations, CTEs and
+//! subqueries.
 
 use super::types::{Class, literal};
 use super::{Dialect, Maker, Seen};
 use crate::tree::{Kind, Tree};
 
-/// A column of a result.
+/// An output column of a query.
 #[derive(Debug, Clone)]
 pub(crate) struct Output {
     pub(super) name: String,
@@ -12,17 +13,17 @@ pub(crate) struct Output {
     pub(super) is_loose: bool,
 }
 
-/// A query, and what may be said of its result.
+/// A generated query, with the properties that determine how its result is compared.
 #[derive(Debug, Clone)]
 pub(crate) struct Made {
     pub(crate) tree: Tree,
     pub(super) outputs: Vec<Output>,
-    /// The order of its rows is given.
+    /// Whether the row order is fully determined.
     pub(crate) is_ordered: bool,
 }
 
 impl Made {
-    /// Of a whole statement, in no order.
+    /// Wraps a top-level query whose row order is unspecified.
     pub(super) fn of(tree: Tree, is_loose: bool) -> Made {
         let output = Output {
             name: "x0".into(),
@@ -41,13 +42,13 @@ impl Made {
     }
 }
 
-/// The order of such values tells all of them apart.
+/// Returns whether distinct values of this type class never tie in the sort order.
 pub(super) fn is_strict(class: Class) -> bool {
     !matches!(class, Class::Text | Class::Json | Class::Double)
 }
 
 impl Maker {
-    /// A whole statement.
+    /// Generates a top-level query.
     pub(crate) fn statement(&mut self) -> Made {
         self.begin();
         if self.may("idiom", 10) {
@@ -58,7 +59,7 @@ impl Maker {
         }
         let depth = *self.chance.pick(&[0, 1, 1, 2, 2, 3]);
         let mut names = Vec::new();
-        // What has a name may be read several times.
+        // Keep the large table out of CTEs, because a CTE may be read several times.
         self.reads_large = self.has_large;
         let is_recursive = self.may("WITH RECURSIVE", 4);
         if is_recursive {
@@ -83,7 +84,7 @@ impl Maker {
         Made { tree, ..made }
     }
 
-    /// The statement that makes a view, which later queries read.
+    /// Generates a CREATE VIEW statement and makes the view available to later queries.
     pub(crate) fn view(&mut self) -> Tree {
         self.begin();
         self.reads_large = self.has_large;
@@ -93,7 +94,7 @@ impl Maker {
         Tree::fixed(&format!("CREATE VIEW {name} AS {{}}"), vec![made.tree])
     }
 
-    /// From rows of a table to others of it, three steps at most.
+    /// Generates a recursive CTE that follows rows within one table, to a depth of at most three.
     fn recursive(&mut self) -> Tree {
         let table = self.any_table();
         let column = self.chance.pick(&table.columns).clone();
@@ -127,7 +128,8 @@ impl Maker {
         Tree::fixed(&form, vec![condition])
     }
 
-    /// Values, tables and a condition on their rows.
+    /// Generates a select list, a FROM clause and a predicate, for the oracles that assemble their own
+    /// queries.
     pub(crate) fn parts(&mut self) -> Vec<Tree> {
         self.begin();
         let (from, seen) = self.from(1);
@@ -138,7 +140,8 @@ impl Maker {
         vec![Tree::list(values, ", ", 1), from, condition]
     }
 
-    /// A block or several, with so many columns or any number.
+    /// Generates a query block or a set operation. The query has `width` columns, or a random number if
+    /// `width` is `None`.
     pub(super) fn query(&mut self, depth: usize, width: Option<usize>) -> Made {
         if depth == 0 || !self.may("UNION", 8) {
             return self.block(depth, width);
@@ -220,13 +223,15 @@ impl Maker {
         }
     }
 
-    /// Groups, and values that each of them has one of.
+    /// Generates the select list and the GROUP BY and HAVING clauses of a grouped query. Each selected
+    /// expression has a single value per group.
     fn grouped(&mut self, width: usize, depth: usize) -> (Vec<(Tree, Class, bool)>, Tree) {
         let keys: Vec<(Tree, Class)> = (0..self.chance.below(3))
             .filter_map(|_| self.seen('a', true))
             .map(|seen| (seen.tree, seen.class))
             .collect();
-        // MariaDB has no GROUPING, and sorts the levels in its own way.
+        // Skip ROLLUP on MariaDB, which has no GROUPING function and orders the super-aggregate rows
+        // differently.
         let has_levels = !keys.is_empty() && self.dialect != Dialect::MariaDb && self.may("ROLLUP", 12);
         let mut seen: Vec<Seen> = keys
             .iter()
@@ -252,7 +257,7 @@ impl Maker {
                 is_loose: false,
             });
         }
-        // Only what the groups have in common.
+        // Restrict the scope to the group keys and aggregates.
         let rows = self.scopes.pop().unwrap_or_default();
         self.scopes.push(seen.clone());
         let may_nest = std::mem::replace(&mut self.may_nest, false);
@@ -286,7 +291,8 @@ impl Maker {
         (values, Tree::fixed("{}{}", vec![group, having]))
     }
 
-    /// By all columns, so that a LIMIT takes the same rows wherever it is asked.
+    /// Optionally generates ORDER BY and LIMIT. Sorts by all output columns so that LIMIT returns the same
+    /// rows on every server. Also returns whether the order is total.
     fn order(&mut self, outputs: &[Output]) -> (Tree, bool) {
         if !self.may("ORDER BY", 35) {
             return (Tree::none(), false);
@@ -296,7 +302,7 @@ impl Maker {
             .all(|output| is_strict(output.class) && !output.is_loose);
         let items = outputs.iter().enumerate().map(|(at, output)| {
             let word = *self.chance.pick(&["", "", " DESC"]);
-            // By name, or by its place.
+            // Refer to the column by name or by position.
             match self.chance.percent(40) {
                 true => Tree::text(format!("{}{word}", output.name)),
                 false => Tree::text(format!("{}{word}", at + 1)),
@@ -315,7 +321,7 @@ impl Maker {
         (Tree::optional(tree), is_total)
     }
 
-    /// One value: of all rows together, or of the first.
+    /// Generates a scalar subquery, which uses an aggregate to return exactly one value.
     pub(super) fn scalar_subquery(&mut self, letter: char, depth: usize) -> Tree {
         let (from, seen) = self.from(depth.min(1));
         self.scopes.push(seen);
@@ -337,7 +343,7 @@ impl Maker {
     pub(super) fn subquery_condition(&mut self, depth: usize) -> Tree {
         let draw = self.chance.below(10);
         let width = if draw == 9 { 2 } else { 1 };
-        // IN, ANY and ALL take no LIMIT.
+        // MySQL does not allow LIMIT in IN, ANY and ALL subqueries.
         let may_limit = std::mem::replace(&mut self.may_limit, draw < 3);
         let query = self.query(depth.min(1), Some(width));
         self.may_limit = may_limit;
@@ -357,7 +363,8 @@ impl Maker {
             7..9 => {
                 let operator = *self.chance.pick(&["=", "<", ">=", "<>"]);
                 let word = *self.chance.pick(&["ANY", "ALL"]);
-                // MySQL puts MIN or MAX of the query in its place, which means something else beside another type.
+                // Use a value of the subquery's type. MySQL rewrites the subquery to MIN or MAX, which
+                // changes the result if the types differ.
                 let class = query.outputs[0].class;
                 let value = self
                     .seen_of(class)

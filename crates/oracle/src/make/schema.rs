@@ -1,4 +1,4 @@
-//! Random tables: columns of all types, keys of every kind, and rows with many edges and many NULLs.
+//! Generates random tables with all column types and key kinds, and rows with many boundary values and NULLs.
 
 use super::computed::Computed;
 use super::types::{Class, Type};
@@ -10,7 +10,7 @@ pub(crate) struct Column {
     pub(crate) name: String,
     pub(crate) ty: Type,
     pub(crate) may_be_null: bool,
-    /// Part of a unique key.
+    /// Whether the column is part of a unique key.
     pub(crate) is_key: bool,
     default: Option<String>,
 }
@@ -21,17 +21,18 @@ pub(crate) struct Table {
     pub(crate) name: String,
     pub(crate) columns: Vec<Column>,
     computed: Vec<Computed>,
-    /// What a hint may name.
+    /// The index names that an index hint may use.
     pub(crate) keys: Vec<String>,
-    /// Columns that tell rows apart.
+    /// The positions of the columns that uniquely identify a row.
     pub(crate) primary: Vec<usize>,
 }
 
 impl Column {
     fn definition(&self) -> Tree {
-        // TIMESTAMP would get a default otherwise.
+        // Write NULL explicitly, because a TIMESTAMP column would otherwise get an implicit default.
         let null = if self.may_be_null { "NULL" } else { "NOT NULL" };
-        // A type that has no part in a difference keeps out arbiters that lack it.
+        // Let the reducer replace the type with INT. A type that is irrelevant to a difference would exclude
+        // arbiters that do not support it.
         let ty = Tree::text(&self.ty.sql).or("INT");
         let default = self.default.iter().map(|value| format!(" DEFAULT {value}"));
         let default = Tree::optional(Tree::text(default.collect::<String>()));
@@ -40,7 +41,7 @@ impl Column {
 }
 
 impl Table {
-    /// What it computes, as a query sees it that calls it so.
+    /// Returns the table's generated columns and indexed expressions, qualified with `alias`.
     pub(super) fn computed_as(&self, alias: &str) -> impl Iterator<Item = Seen> {
         self.computed.iter().map(move |computed| Seen {
             tree: Tree::leaf(Tree::text(computed.form.replace('$', alias))),
@@ -50,7 +51,7 @@ impl Table {
     }
 }
 
-/// By a table's own number.
+/// The PARTITION BY clauses, all on the `id` column.
 const PARTITIONS: &[&str] = &[
     " PARTITION BY HASH (id) PARTITIONS 3",
     " PARTITION BY KEY (id) PARTITIONS 2",
@@ -65,7 +66,7 @@ fn of_column(table: usize, column: usize, tree: Tree) -> Tree {
     }
 }
 
-/// Of all columns, as an INSERT lists them.
+/// Returns the list of all column names, for an INSERT.
 pub(super) fn names(table: &Table) -> Tree {
     let names = table.columns.iter().enumerate();
     let names = names.map(|(at, column)| of_column(table.number, at, Tree::text(&column.name)));
@@ -73,7 +74,7 @@ pub(super) fn names(table: &Table) -> Tree {
 }
 
 impl Maker {
-    /// A table, and the statement that makes it.
+    /// Generates a table and its CREATE TABLE statement.
     pub(crate) fn table(&mut self, number: usize) -> (Table, Tree) {
         let count = self.chance.between(2, 6);
         let types = (0..count).map(|_| Type::any(&mut self.chance, &self.classes, self.dialect));
@@ -118,7 +119,8 @@ impl Maker {
                 items.push(tree);
             }
         }
-        // A unique key must have the column by which a table is cut.
+        // Partition only if `id` is the only key column, because every unique key must include the
+        // partitioning column.
         let is_cut = keys.first().is_some_and(|key| key == "PRIMARY")
             && columns.last().is_some_and(|column| column.name == "id")
             && columns.iter().filter(|column| column.is_key).count() == 1
@@ -146,7 +148,7 @@ impl Maker {
     }
 
     fn column(&mut self, name: String, ty: Type) -> Column {
-        // Clocks may skip that of a TIMESTAMP.
+        // TIMESTAMP columns get no default, because the value could fall into a daylight saving gap.
         let may_have_default = !ty.is_long && ty.class != Class::Json && !ty.sql.contains("TIMESTAMP");
         Column {
             name,
@@ -157,7 +159,8 @@ impl Maker {
         }
     }
 
-    /// A table that has rows gets a column, or one of them gets another type of its class.
+    /// Generates an ALTER that adds a column to a populated table, or changes a column to another type of the
+    /// same class.
     pub(crate) fn column_change(&mut self) -> Tree {
         let number = self.chance.below(self.tables.len());
         let other = self.chance.below(self.tables[number].columns.len());
@@ -165,7 +168,8 @@ impl Maker {
             self.tables[number].name.clone(),
             self.tables[number].columns[other].clone(),
         );
-        // Ilmenite converts strictly in every mode. Should it be refused, the values of the new type do as well.
+        // Change types only in strict mode, because Ilmenite converts strictly in every mode. If the ALTER
+        // fails, values of the new type are still usable for the column.
         if self.is_strict && !old.is_key && self.chance.percent(50) {
             let ty = Type::any(&mut self.chance, &[old.ty.class], self.dialect);
             let column = Column {
@@ -185,7 +189,8 @@ impl Maker {
             Type::any(&mut self.chance, &self.classes, self.dialect),
         );
         let mut column = self.column(name, ty);
-        // In a strict mode the rows that are there cannot have a date of zeros.
+        // Make a date column without a default nullable, because strict mode does not allow filling existing
+        // rows with zero dates.
         column.may_be_null |=
             column.default.is_none() && matches!(column.ty.class, Class::Date | Class::Datetime);
         let place = self
@@ -201,7 +206,8 @@ impl Maker {
         self.has_large && table == 0
     }
 
-    /// Mostly a number of its own, sometimes one or two of the other columns.
+    /// Generates the primary key, which is usually a dedicated `id` column and sometimes a few of the other
+    /// columns. Returns the positions of the columns that uniquely identify a row.
     fn primary(&mut self, number: usize, columns: &mut Vec<Column>, items: &mut Vec<Tree>) -> Vec<usize> {
         if self.chance.percent(10) {
             return Vec::new();
@@ -246,7 +252,7 @@ impl Maker {
         }
     }
 
-    /// Columns with what a key says of them.
+    /// Generates the parts of an index, as (column position, SQL text) pairs.
     fn key_parts(&mut self, columns: &[Column], unique: bool) -> Option<Vec<(usize, String)>> {
         let mut parts: Vec<(usize, String)> = Vec::new();
         for _ in 0..self.chance.between(1, 3) {
@@ -268,7 +274,8 @@ impl Maker {
         (!parts.is_empty()).then_some(parts)
     }
 
-    /// A change of a table's keys, or of its statistics, which later changes of its rows make wrong.
+    /// Generates a statement that changes a table's indexes or statistics. Later writes make the statistics
+    /// stale.
     pub(crate) fn alteration(&mut self) -> Tree {
         let at = self.chance.below(self.tables.len());
         let table = self.tables[at].clone();
@@ -296,7 +303,8 @@ impl Maker {
         )
     }
 
-    /// Rows for a new table. IGNORE: some would be twice in a unique key.
+    /// Generates the INSERT that populates a new table. It uses IGNORE because some rows may violate a unique
+    /// key.
     pub(crate) fn fill(&mut self, table: &Table) -> Tree {
         let count = *self.chance.pick(match self.has_large {
             true if table.number == 0 => &[150, 600][..],
@@ -306,7 +314,8 @@ impl Maker {
         self.insert_of(table, count)
     }
 
-    /// For a new table: it is analysed with many rows where it will have few, and with one where it will have many.
+    /// Generates statements that give a new table misleading statistics. A small table is analyzed with many
+    /// rows, and the large table with one row.
     pub(crate) fn wrong_statistics(&mut self, table: &Table) -> [Tree; 3] {
         let count = if self.is_large(table.number) { 1 } else { 300 };
         [

@@ -1,4 +1,5 @@
-//! Settings that change how a query is planned and run, and must not change its answer.
+//! Generates session settings that change how a query is planned and executed, but must not change its
+//! result.
 
 use super::Maker;
 use crate::tree::Tree;
@@ -22,7 +23,12 @@ pub(crate) const DEFAULT_SETTINGS: &str = "SET optimizer_switch = DEFAULT, ilmen
     tidb_executor_concurrency = DEFAULT, tidb_mem_quota_query = DEFAULT";
 
 impl Maker {
-    /// SET statements: no optimisation and no index join; few off and no hash join, or merge joins only; in columns on 1 to 8 threads; little memory.
+    /// Generates five SET statements:
+    /// - all optimizations and index joins disabled
+    /// - some optimizations and hash joins disabled
+    /// - the same optimizations disabled, with merge joins only
+    /// - vectorized execution on 1 to 8 threads
+    /// - a small memory quota
     pub(crate) fn settings(&mut self) -> Vec<Tree> {
         let off = |name: &&str| format!("optimizer_switch = '{name}=off'");
         let few: Vec<&str> = SWITCHES

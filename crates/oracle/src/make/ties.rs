@@ -1,4 +1,5 @@
-//! Three tables with foreign keys of every action between them, and changes of their rows. The keys have few values, so that they meet.
+//! Generates three tables linked by foreign keys with every referential action, and writes to those tables.
+//! The keys have few distinct values, so references often match.
 
 use super::Maker;
 use crate::tree::Tree;
@@ -8,7 +9,7 @@ pub(crate) const TIED_TABLES: usize = 3;
 const VALUES: usize = 6;
 
 impl Maker {
-    /// `a` and `b` may refer to `id` or `u` of a table before it.
+    /// Generates a table whose columns `a`, `b` and `u` may reference `id` or `u` of an earlier table.
     pub(crate) fn tied_table(&mut self, number: usize) -> Tree {
         let referring: &[&str] = if number == 0 { &[] } else { &["a", "b", "u"] };
         let mut keys = Vec::new();

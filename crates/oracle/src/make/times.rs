@@ -1,4 +1,5 @@
-//! One table of dates and times of any day, most of them near the ends of months, years and summers, and every unit and format over them.
+//! Generates a table of dates and times, and expressions over it with every interval unit and format
+//! specifier. Most values are near a month end, a year end or a daylight saving transition.
 
 use super::{Dialect, Made, Maker};
 use crate::tree::{Kind, Tree};
@@ -30,7 +31,7 @@ const COMPOSITE_UNITS: &[&str] = &[
     "YEAR_MONTH",
 ];
 const SPECIFIERS: &str = "abcDdefHhIijklMmprSsTUuVvWwXxYy%";
-/// What says a date, and a time, for STR_TO_DATE.
+/// The STR_TO_DATE formats that fully specify a date. `TIME_FORMATS` lists the formats for the time part.
 const DATE_FORMATS: &[&str] = &[
     "%Y-%m-%d",
     "%Y%m%d",
@@ -54,8 +55,18 @@ const TIME_FORMATS: &[&str] = &[
     " %h %p",
 ];
 
-/// `$m` is a date or a moment, `$s` one that the tz database has rules for in all servers, `$t` a time, `$x` any of those; `$u` a
-/// simple unit, `$c` any unit, `$i` an interval; `$f` a format, `$d` one that can be read again; `$z` a zone, `$w` a mode of weeks.
+/// The expression templates, with these placeholders:
+/// - `$m`: a date or datetime
+/// - `$s`: a datetime for which all servers have time zone rules
+/// - `$t`: a time
+/// - `$x`: any of the above
+/// - `$u`: a simple interval unit
+/// - `$c`: any interval unit
+/// - `$i`: an interval
+/// - `$f`: a format string
+/// - `$d`: a format string whose output can be parsed back
+/// - `$z`: a time zone
+/// - `$w`: a week mode
 const FORMS: &[&str] = &[
     "DATE_ADD($x, $i)",
     "DATE_SUB($x, $i)",
@@ -80,7 +91,7 @@ const FORMS: &[&str] = &[
 ];
 
 impl Maker {
-    /// The statements that make and fill the table.
+    /// Generates the statements that create and populate the table.
     pub(crate) fn times_table(&mut self) -> [Tree; 2] {
         let [dt, ts, t] = [(); 3].map(|()| *self.chance.pick(&[0, 0, 3, 6]));
         let create = format!(
@@ -172,7 +183,7 @@ impl Maker {
             self.chance.pick(DATE_FORMATS),
             self.chance.pick(TIME_FORMATS)
         );
-        // MariaDB takes a time that is given where a date is wanted for no date.
+        // Leave out the TIME column for MariaDB, which treats a time passed as a date as an invalid date.
         let any = &["d", "dt", "ts", "s", "t"][..5 - usize::from(self.dialect == Dialect::MariaDb)];
         for piece in pieces {
             let (letter, rest) = piece.split_at(1);
@@ -206,7 +217,7 @@ impl Maker {
     }
 }
 
-/// Those between which a comma stands, so that each can be left out.
+/// Splits a select list at its top-level commas, so that the reducer can remove each item separately.
 fn calls_in(text: &str) -> Tree {
     let mut depth = 0;
     let calls = text.split(|letter| {

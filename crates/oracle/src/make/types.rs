@@ -1,10 +1,10 @@
-//! Types of columns, and values at their edges.
+//! Generates column types and their boundary values.
 
 use super::Dialect;
 use crate::chance::Chance;
 use crate::tree::Tree;
 
-/// What functions and comparisons tell apart.
+/// A group of column types that functions and comparisons treat alike.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Class {
     Int,
@@ -41,13 +41,13 @@ pub(crate) const CLASSES: &[Class] = &[
 #[derive(Debug, Clone)]
 pub(crate) struct Type {
     pub(crate) class: Class,
-    /// As CREATE TABLE has it.
+    /// The type as written in CREATE TABLE.
     pub(crate) sql: String,
-    /// A key on it needs a length.
+    /// Whether an index on this type requires a prefix length.
     pub(crate) is_long: bool,
-    /// A key on it may have a length, up to this.
+    /// The maximum prefix length to use in an index on this type. Zero if prefixes are not allowed.
     pub(crate) chars: usize,
-    /// Literals that fit it, most of them.
+    /// Sample literals, most of which fit the type.
     values: Vec<String>,
 }
 
@@ -202,7 +202,8 @@ const DATETIMES: &[&str] = &[
     "2000-02-29 23:59:59",
     "2020-01-01 00:00:00",
     "2020-01-01 10:11:12",
-    // In Berlin clocks skip the first, and show the second twice.
+    // In Europe/Berlin, the first of these times is skipped by a daylight saving transition, and the second
+    // occurs twice.
     "2021-03-28 02:30:00",
     "2021-10-31 02:30:00",
     "2037-12-31 23:59:59",
@@ -237,7 +238,7 @@ fn quoted(texts: &[&str]) -> Vec<String> {
     texts.iter().map(|text| format!("'{text}'")).collect()
 }
 
-/// Collations that MariaDB has, too.
+/// The collations that MariaDB also supports.
 const COLLATIONS: &[&str] = &[
     "utf8mb4_bin",
     "utf8mb4_general_ci",
@@ -293,7 +294,8 @@ impl Type {
                 let name = *chance.pick(&["DATETIME", "DATETIME", "TIMESTAMP"]);
                 let fraction = *chance.pick(&["", "", "(3)", "(6)"]);
                 let mut values = quoted(DATETIMES);
-                // Beside the hour that comes twice MySQL's answers depend on its plans.
+                // Use times in the repeated daylight saving hour only when comparing Ilmenite with itself,
+                // because MySQL's results for them depend on the plan.
                 if dialect == Dialect::Ilmenite && name == "TIMESTAMP" {
                     values.splice(
                         2..2,
@@ -355,7 +357,7 @@ impl Type {
         ty
     }
 
-    /// As likely the last as the first: keys have to be different.
+    /// Picks a sample value uniformly, because key columns need distinct values.
     pub(super) fn any_value(&self, chance: &mut Chance) -> String {
         chance.pick(&self.values).clone()
     }
@@ -365,7 +367,7 @@ impl Type {
     }
 }
 
-/// A literal of that class, of its usual type.
+/// Generates a literal of the given type class.
 pub(crate) fn literal(chance: &mut Chance, class: Class) -> Tree {
     Tree::leaf(bare_literal(chance, class))
 }
@@ -375,7 +377,7 @@ fn bare_literal(chance: &mut Chance, class: Class) -> Tree {
     match class {
         Class::Int | Class::Bit | Class::Year => {
             let number = *chance.pick_early(INTS);
-            // A minus sign before a number is an operator.
+            // A negative number cannot become a parameter, because its minus sign is parsed as an operator.
             match number < 0 {
                 true => Tree::text(format!("({number})")),
                 false => Tree::Literal(number.to_string()),
