@@ -1,4 +1,4 @@
-//! What evaluation needs beyond the row: the statement's time, modes, session facts, parameters, warnings.
+//! The evaluation context: the statement's time, SQL mode, session values, parameters and warnings.
 
 use std::collections::HashMap;
 use std::ops::Deref;
@@ -20,7 +20,7 @@ use crate::types;
 use crate::value::text_of;
 use crate::wait::Waits;
 
-/// The warnings of a statement: as many as `max_error_count` are kept, all are counted.
+/// Collects the warnings of a statement. Stores at most `max_error_count` warnings, but counts all of them.
 #[derive(Debug)]
 pub struct WarningSink {
     kept: Mutex<Vec<Warning>>,
@@ -49,18 +49,18 @@ impl WarningSink {
         }
     }
 
-    /// What there is so far, to come back to.
+    /// Returns a marker of the current position, for use with `back_to` and `withhold`.
     pub fn mark(&self) -> (usize, u64) {
         (self.kept.lock().len(), self.count())
     }
 
-    /// Forgets what came after.
+    /// Discards the warnings raised since the marker was taken.
     pub fn back_to(&self, (kept, total): &(usize, u64)) {
         self.kept.lock().truncate(*kept);
         self.total.store(*total, Ordering::Relaxed);
     }
 
-    /// Takes out what came after, if anything did.
+    /// Removes and returns the warnings raised since `mark` was taken. Returns `None` if there are none.
     pub fn withhold(self: &Arc<Self>, mark: &(usize, u64)) -> Option<Withheld> {
         let count = self.count().checked_sub(mark.1).filter(|count| *count > 0)?;
         let list: Vec<Warning> = self.kept.lock().iter().skip(mark.0).cloned().collect();
@@ -76,7 +76,7 @@ impl WarningSink {
         self.total.store(0, Ordering::Relaxed);
     }
 
-    /// All that happened, kept or not.
+    /// Returns the total number of warnings raised, including warnings that were not stored.
     pub fn count(&self) -> u64 {
         self.total.load(Ordering::Relaxed)
     }
@@ -92,15 +92,15 @@ impl Default for WarningSink {
     }
 }
 
-/// Warnings of something that was computed before it is known to be wanted.
+/// Warnings from a speculative evaluation, deferred until its result is known to be needed.
 pub struct Withheld {
     sink: Arc<WarningSink>,
-    /// Those that are kept, and how many there were.
+    /// The stored warnings, and the total number raised.
     warnings: Mutex<(Vec<Warning>, u64)>,
 }
 
 impl Withheld {
-    /// They are the statement's after all; once, however often that is said.
+    /// Adds the deferred warnings to the statement. Later calls have no effect.
     pub fn give(&self) {
         let (list, count) = std::mem::take(&mut *self.warnings.lock());
         self.sink.total.fetch_add(count, Ordering::Relaxed);
@@ -109,7 +109,7 @@ impl Withheld {
         kept.extend(list.into_iter().take(room));
     }
 
-    /// What they take, about.
+    /// Returns the approximate memory used by the warnings, in bytes.
     pub fn bytes(&self) -> u64 {
         let warnings = self.warnings.lock();
         let each = |warning: &Warning| (size_of::<Warning>() + warning.message.len()) as u64;
@@ -117,7 +117,7 @@ impl Withheld {
     }
 }
 
-/// What `@x` holds. A string compares as that which was assigned.
+/// The value of a user variable (`@x`). A string keeps the collation of the expression that was assigned.
 #[derive(Debug, Clone, PartialEq)]
 pub struct UserVariable {
     pub value: Datum,
@@ -125,11 +125,13 @@ pub struct UserVariable {
 }
 
 impl UserVariable {
-    /// Of a value of that type: a number or a string, which is what times, documents and members become.
+    /// Creates a variable from a value of type `ty`. Variables hold only numbers and strings, so temporal,
+    /// JSON, ENUM and SET values become strings.
     pub fn new(value: Datum, ty: &FieldType) -> Self {
         let value = match value {
             Datum::Bit(bits) => Datum::UInt(bits),
-            // It may be a part of something large, which the variable would keep. A large one is counted as it is.
+            // Copy a small string, because it may be a slice that would keep a large buffer alive. A large
+            // string is already tracked against the memory quota.
             Datum::Bytes(bytes) if bytes.len() < LARGE_VALUE_BYTES => Datum::Bytes(bytes.to_vec().into()),
             value => value,
         };
@@ -151,32 +153,34 @@ impl UserVariable {
     }
 }
 
-/// `@x` and `@@x`, which the session owns.
+/// Access to the session's user variables (`@x`) and system variables (`@@x`).
 pub trait Variables: Send + Sync {
-    /// The value of user variable `name` (without the `@`, lower case); NULL when never set.
+    /// Returns the value of the user variable `name` (lower case, without `@`), or NULL if it was never set.
     fn user_variable(&self, name: &str) -> Datum;
     fn set_user_variable(&self, name: &str, variable: UserVariable) -> Result<()>;
-    /// The value of system variable `name` (lower case); 1193 when there is none.
+    /// Returns the value of the system variable `name` (lower case). Fails with error 1193 if the variable
+    /// does not exist.
     fn system_variable(&self, name: &str, global: bool) -> Result<Datum>;
 }
 
-/// GET_LOCK and its kin.
+/// The named locks used by `GET_LOCK` and related functions.
 pub trait UserLocks: Send + Sync {
-    /// Whether the connection had the lock within `timeout`.
+    /// Tries to acquire the lock for `connection`, and returns whether it was acquired within `timeout`.
     fn get(self: Arc<Self>, name: String, timeout: Duration, connection: u64) -> LockWait<bool>;
-    /// `None` when nobody holds it, else whether it was this connection's and is now free.
+    /// Releases the lock if `connection` holds it, and returns whether it did. Returns `None` if no
+    /// connection holds the lock.
     fn release(self: Arc<Self>, name: String, connection: u64) -> LockWait<Option<bool>>;
     fn release_all(self: Arc<Self>, connection: u64) -> LockWait<u64>;
-    /// The connection that holds it.
+    /// Returns the ID of the connection that holds the lock.
     fn holder(self: Arc<Self>, name: String) -> LockWait<Option<u64>>;
 }
 
-/// Sequences of the schema, each by database and name.
+/// Access to sequence objects. Each sequence is identified by its database and its name.
 pub trait Sequences: Send + Sync {
     fn next(self: Arc<Self>, name: [String; 2]) -> SequenceValue;
-    /// NULL: the session has had none.
+    /// Returns the last value that this session took from the sequence, or NULL if it has taken none.
     fn last(&self, name: [String; 2]) -> Result<Datum>;
-    /// NULL: it is beyond that value already.
+    /// Advances the sequence to `value`. Returns NULL if the sequence is already past that value.
     fn set(self: Arc<Self>, name: [String; 2], value: i64) -> SequenceValue;
 }
 
@@ -184,88 +188,95 @@ pub type SequenceValue = Pin<Box<dyn Future<Output = Result<Datum>> + Send>>;
 
 pub type LockWait<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 
-/// Names one subquery of a statement; given by the planner, opaque here.
+/// Identifies a subquery within a statement. The planner assigns the ID, and this crate treats it as opaque.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct SubqueryId(pub usize);
 
-/// Runs subqueries for expressions; the executor implements it. A subquery that does not depend on the outer row should be run once and
-/// its rows kept, which is why they are shared.
+/// Supplies subquery results to expressions. The executor implements this trait. Rows are returned in an
+/// `Arc` so that an uncorrelated subquery can run once and have its result cached.
 pub trait Subqueries: Send + Sync {
-    /// For the row that is being evaluated.
+    /// Returns the subquery's rows for the outer row that is being evaluated.
     fn rows(&self, id: SubqueryId) -> Result<Arc<Vec<Vec<Datum>>>>;
 
-    /// `left IN (subquery)`, where that can be told without going through the rows.
+    /// Evaluates `left IN (subquery)` without scanning the rows. Returns `None` if no such shortcut is
+    /// available.
     fn contains(&self, _id: SubqueryId, _left: &[Datum], _ctx: &EvalContext) -> Option<Result<Option<bool>>> {
         None
     }
 }
 
-/// Whom a session belongs to.
+/// The user identity of a session.
 #[derive(Debug, Default)]
 pub struct UserNames {
-    /// `user@host` as the client gave it.
+    /// The `user@host` that the client connected as.
     pub user: String,
-    /// `user@host` of the account it was let in as.
+    /// The `user@host` of the account that the client was authenticated as.
     pub account: String,
     /// The active roles, or `NONE`.
     pub roles: String,
 }
 
-/// What holds for a whole statement. Built once by the session, shared by all who evaluate.
+/// State that applies to a whole statement. The session builds it once, and all evaluation in the statement
+/// shares it.
 pub struct StatementFacts {
-    /// The statement's time: microseconds since 1970-01-01 00:00:00 UTC. `NOW()` is this throughout.
+    /// The statement's start time, in microseconds since the Unix epoch. `NOW()` returns this time throughout
+    /// the statement.
     pub now_micros: i64,
     pub time_zone: TimeZone,
     pub sql_mode: SqlMode,
-    /// The statement writes rows: in strict mode a value that does not fit is then an error, not a warning.
+    /// Whether the statement writes rows. If so, strict mode turns a lossy conversion into an error instead
+    /// of a warning.
     pub writes: bool,
-    /// INSERT IGNORE and its kin: errors of values are warnings.
+    /// Whether the statement has the IGNORE modifier, which downgrades errors about invalid values to
+    /// warnings.
     pub ignore: AtomicBool,
     pub connection_id: u64,
     pub users: Arc<UserNames>,
     pub database: Option<String>,
     pub version: &'static str,
-    /// The text of `tidb_version()`.
+    /// The string that `tidb_version()` returns.
     pub version_detail: &'static str,
-    /// What `LAST_INSERT_ID()` gives.
+    /// The value that `LAST_INSERT_ID()` returns.
     pub last_insert_id: AtomicU64,
-    /// `LAST_INSERT_ID(n)` gave it that; the session takes it over when the statement ends.
+    /// Whether `LAST_INSERT_ID(n)` set `last_insert_id`. If so, the session adopts the value when the
+    /// statement ends.
     pub sets_last_insert_id: AtomicBool,
     pub row_count: i64,
     pub found_rows: u64,
     pub max_allowed_packet: u64,
     pub group_concat_max_len: u64,
     pub div_precision_increment: u8,
-    /// `default_week_format`.
     pub default_week_format: u8,
     pub warnings: Arc<WarningSink>,
     pub cancel: CancellationToken,
-    /// What the client holds, large values among it.
+    /// The tracker of the client connection's memory, to which large values are charged.
     pub memory: Arc<Tracker>,
-    /// Known once the statement is planned, since a copy of them is made only when it names some.
+    /// The session's variables. Set after planning, because they are copied only if the statement refers to a
+    /// variable.
     pub variables: OnceLock<Arc<dyn Variables>>,
     pub locks: Option<Arc<dyn UserLocks>>,
     pub sequences: Option<Arc<dyn Sequences>>,
-    /// Known once the statement is planned.
+    /// The provider of subquery results. Set after planning.
     pub subqueries: OnceLock<Arc<dyn Subqueries>>,
-    /// The row being written, from 1, for messages.
+    /// The 1-based number of the row being written, for error messages.
     pub row_number: AtomicU64,
-    /// Empty, as the next, when the statement begins.
+    /// The state of blocking function calls. Like `random`, it is empty when the statement starts.
     pub waits: Waits,
-    /// Behind `RAND(n)`.
+    /// The generator state for `RAND(n)`.
     pub random: Mutex<RandomState>,
-    /// See [`EvalContext::of_tables`].
+    /// The lazily created context that [`EvalContext::of_tables`] returns.
     pub of_tables: OnceLock<EvalContext>,
 }
 
-/// The generators that `RAND(n)` of one statement has started.
+/// The seeded random number generators of one statement.
 #[derive(Default)]
 pub struct RandomState {
-    /// One generator for each `RAND(n)` of the statement.
+    /// One generator for each `RAND(n)` call in the statement.
     seeded: HashMap<usize, SeededRandom>,
 }
 
-/// The generator behind `RAND(n)`: two linear congruences, MySQL's, so that a seed gives MySQL's sequence.
+/// The generator for `RAND(n)`. It uses the same two linear congruences as MySQL, so that a seed produces the
+/// same sequence.
 struct SeededRandom {
     a: u64,
     b: u64,
@@ -324,8 +335,8 @@ impl Default for StatementFacts {
     }
 }
 
-/// The statement's context plus what changes within it: parameter values and the outer row of a correlated subquery.
-/// Cloning copies two or three pointers.
+/// The statement's shared state, plus the values that vary within a statement: parameters and the outer row
+/// of a correlated subquery. Cloning is cheap because it copies only pointers.
 #[derive(Clone)]
 pub struct EvalContext {
     statement: Arc<StatementFacts>,
@@ -356,9 +367,10 @@ impl EvalContext {
         }
     }
 
-    /// For the expressions that tables have: generated columns, conditions. What they give must not depend on who asks, so
-    /// nothing of the session is in it, neither its time nor its zone, which is UTC. What does not fit becomes the nearest
-    /// that does, and nobody is told.
+    /// Returns a context for expressions in table definitions, such as generated columns and conditions.
+    ///
+    /// Their results must not depend on the session, so the context has no session state or statement time,
+    /// and its time zone is UTC. Values that do not fit are clamped, and warnings are discarded.
     pub fn for_tables() -> Self {
         EvalContext::new(StatementFacts {
             warnings: Arc::new(WarningSink::new(0)),
@@ -366,8 +378,8 @@ impl EvalContext {
         })
     }
 
-    /// The same while the statement writes rows: where it is strict, what does not fit is its error, and otherwise a warning
-    /// of its own.
+    /// Returns a context like `for_tables` for use while this statement writes rows. A value that does not
+    /// fit fails the statement in strict mode, and otherwise adds a warning to the statement.
     pub fn of_tables(&self) -> &EvalContext {
         self.of_tables.get_or_init(|| {
             EvalContext::new(StatementFacts {
@@ -380,13 +392,13 @@ impl EvalContext {
         })
     }
 
-    /// The same with the values of the `?` of a prepared statement, in order.
+    /// Sets the values of a prepared statement's `?` placeholders, in order.
     pub fn with_params(mut self, params: Vec<Datum>) -> Self {
         self.params = params.into();
         self
     }
 
-    /// The same inside a correlated subquery, whose `Outer` slots read from `row`.
+    /// Returns a copy of the context for a correlated subquery, in which `Op::Outer` reads from `row`.
     pub fn with_outer(&self, row: &[Datum]) -> Self {
         EvalContext {
             outer: row.into(),
@@ -404,7 +416,7 @@ impl EvalContext {
 }
 
 impl StatementFacts {
-    /// Remembers a warning.
+    /// Records a warning.
     pub fn warn(&self, error: Error) {
         self.warnings.push(WarningLevel::Warning, error);
     }
@@ -413,12 +425,12 @@ impl StatementFacts {
         self.warnings.push(WarningLevel::Note, error);
     }
 
-    /// INSERT IGNORE and its kin.
+    /// Returns whether the statement has the IGNORE modifier, as in `INSERT IGNORE`.
     pub fn ignores(&self) -> bool {
         self.ignore.load(Ordering::Relaxed)
     }
 
-    /// Another attempt begins, of which nothing has happened yet.
+    /// Resets the per-attempt state before the statement is retried.
     pub fn start_over(&self) {
         self.warnings.clear();
         self.sets_last_insert_id.store(false, Ordering::Relaxed);
@@ -426,12 +438,12 @@ impl StatementFacts {
         *self.random.lock() = RandomState::default();
     }
 
-    /// Whether a value that does not fit ends the statement.
+    /// Returns whether a value that does not fit fails the statement.
     pub fn is_strict(&self) -> bool {
         self.writes && !self.ignores() && self.sql_mode.is_strict()
     }
 
-    /// A value lost something on conversion: an error in a strict write, else a warning.
+    /// Reports a lossy conversion: as an error for a write in strict mode, and otherwise as a warning.
     pub fn lossy(&self, error: Error) -> Result<()> {
         if self.is_strict() {
             return Err(error);
@@ -440,7 +452,8 @@ impl StatementFacts {
         Ok(())
     }
 
-    /// A division by zero: silent, a warning or an error, by mode. The result is NULL.
+    /// Reports a division by zero. Depending on the SQL mode, it is ignored, a warning or an error. Unless it
+    /// is an error, the result of the division is NULL.
     pub(crate) fn division_by_zero(&self) -> Result<()> {
         if self.sql_mode.has(SqlMode::ERROR_FOR_DIVISION_BY_ZERO) {
             return self.lossy(Error::division_by_zero());
@@ -448,7 +461,8 @@ impl StatementFacts {
         Ok(())
     }
 
-    /// A value that was just made: a large one is counted for as long as anyone has it.
+    /// Charges a newly computed value to the memory tracker if it is large. The charge lasts until the last
+    /// reference to the value is dropped.
     #[inline]
     pub(crate) fn made(&self, value: Datum) -> Result<Datum> {
         Ok(match value {
@@ -462,7 +476,7 @@ impl StatementFacts {
         })
     }
 
-    /// 1317 when somebody ended the statement. Cheap enough for every batch.
+    /// Fails with error 1317 if the statement was cancelled. Cheap enough to call for every batch.
     pub fn check_cancelled(&self) -> Result<()> {
         if self.cancel.is_cancelled() {
             return Err(Error::query_interrupted());
@@ -470,7 +484,7 @@ impl StatementFacts {
         Ok(())
     }
 
-    /// The row a message speaks of.
+    /// Returns the row number to use in error messages.
     pub fn row_number(&self) -> u64 {
         self.row_number.load(Ordering::Relaxed)
     }
@@ -479,7 +493,8 @@ impl StatementFacts {
         rng::fraction()
     }
 
-    /// The next of the sequence that `RAND(seed)` at place `call` of the statement gives.
+    /// Returns the next value of `RAND(seed)` at the call site `call`. A non-constant seed restarts the
+    /// generator on every call.
     pub(crate) fn seeded_random(&self, call: usize, seed: u32, constant_seed: bool) -> f64 {
         if !constant_seed {
             return SeededRandom::new(seed).next();

@@ -1,4 +1,4 @@
-//! Expressions as text, for EXPLAIN and messages.
+//! Formats expressions for EXPLAIN output and error messages.
 
 use std::fmt;
 
@@ -132,7 +132,7 @@ fn infix(args: &[Expr], symbol: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result
     f.write_str(")")
 }
 
-/// How a negated predicate says so.
+/// Returns the text to insert into a negated predicate.
 fn not(negated: bool) -> &'static str {
     if negated { " not" } else { "" }
 }
@@ -147,7 +147,7 @@ fn subquery(number: usize, usage: SubqueryUse, args: &[Expr], f: &mut fmt::Forma
                 if negated { "not " } else { "" }
             )
         }
-        // As the bound of a range.
+        // An IN subquery has no left operand when it is used as the bound of an index range.
         SubqueryUse::In { .. } if args.is_empty() => write!(f, "each of subquery#{number}"),
         SubqueryUse::In { negated } => {
             call("", args, f)?;

@@ -1,4 +1,5 @@
-//! What conditions ask of the elements of JSON arrays, for those who have them by value.
+//! Extracts the JSON array elements that a predicate requires, so that the planner can use a multi-valued
+//! index.
 
 use ilmenite_types::{Datum, Json, JsonKind};
 
@@ -6,17 +7,19 @@ use crate::func::{JSON_CONTAINS, JSON_OVERLAPS, MEMBER_OF};
 use crate::node::{Expr, Op};
 use crate::typing::cast::{to_json_document, to_json_value};
 
-/// The condition holds only where `array` has one of `elements`, or all of them. Wherever it holds, there is one.
+/// A necessary condition for a predicate: `array` must contain any of `elements`, or all of them if `all` is
+/// set. Whenever the predicate is true, at least one element is present in the array.
 #[derive(Debug, Clone)]
 pub struct ElementsAsked<'e> {
     pub array: &'e Expr,
-    /// A JSON document: an array of them, or the only one.
+    /// A JSON document: either an array of the required elements, or a single element.
     pub elements: Expr,
     pub all: bool,
 }
 
 impl Expr {
-    /// Of either side of JSON_OVERLAPS the other one asks.
+    /// Returns the element requirements of a `MEMBER OF`, `JSON_CONTAINS` or `JSON_OVERLAPS` predicate.
+    /// `JSON_OVERLAPS` is symmetric, so it yields one requirement for each operand.
     pub fn elements_asked(&self) -> Vec<ElementsAsked<'_>> {
         let Op::Func(def) = &self.op else {
             return Vec::new();
@@ -34,7 +37,8 @@ impl Expr {
                 asked(a, to_json_document(b.clone()), false),
                 asked(b, to_json_document(a.clone()), false),
             ],
-            // Every array contains the empty one, those without an element too.
+            // Every array contains the empty array, even an array without elements, so an empty candidate
+            // requires no element.
             (JSON_CONTAINS, [array, elements]) if has_elements(elements) => {
                 vec![asked(array, to_json_document(elements.clone()), true)]
             }

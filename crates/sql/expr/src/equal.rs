@@ -1,9 +1,10 @@
-//! When two expressions are the same: the same computation over the same slots.
+//! Structural equality of expressions: two expressions are equal if they perform the same computation on the
+//! same row slots.
 
 use crate::node::{Expr, Op, Purity};
 
 impl PartialEq for Expr {
-    /// The same computation over the same slots. Names are not looked at.
+    /// Compares operators, operands and types. Columns are compared by slot, not by name.
     fn eq(&self, other: &Self) -> bool {
         let same_args = || matches!(self.op, Op::Selected(_)) || self.args == other.args;
         self.op == other.op && same_args() && self.ty == other.ty
@@ -54,7 +55,7 @@ impl PartialEq for Op {
             (Subquery { id: a, usage: x, .. }, Subquery { id: b, usage: y, .. }) => a == b && x == y,
             (DateArith { unit: a, subtract: x }, DateArith { unit: b, subtract: y }) => a == b && x == y,
             (Extract(a), Extract(b)) | (TimestampDiff(a), TimestampDiff(b)) => a == b,
-            // A call with an effect or another result each time equals nothing, not even itself.
+            // A volatile call or a call with side effects is not equal to any expression, not even itself.
             (Func(a), Func(b)) => std::ptr::eq(*a, *b) && a.purity < Purity::Volatile,
             _ => false,
         }

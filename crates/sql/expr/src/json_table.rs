@@ -1,4 +1,4 @@
-//! JSON_TABLE: what a document has at a path, as rows.
+//! `JSON_TABLE`: turns the values at a path in a JSON document into rows.
 
 use ilmenite_base::ErrorClass;
 use ilmenite_base::memory::Held;
@@ -14,7 +14,7 @@ use crate::mode::SqlMode;
 use crate::types;
 use crate::value::{self, json};
 
-/// A path, and what each value it finds gives.
+/// A compiled `JSON_TABLE`: the row path, and the columns to extract from each value that the path selects.
 #[derive(Debug)]
 pub struct JsonTable {
     path: JsonPath,
@@ -35,23 +35,25 @@ enum Column {
         on_empty: Otherwise,
         on_error: Otherwise,
     },
-    /// NESTED PATH: the columns of a table within.
+    /// A `NESTED PATH` clause, which has its own columns.
     Nested(JsonTable),
 }
 
-/// What comes where there is no value, or none of the type.
+/// The action of an ON EMPTY or ON ERROR clause, which applies when a value is missing or cannot be
+/// converted.
 #[derive(Debug)]
 pub(crate) enum Otherwise {
     Null,
     Error,
-    /// Of the column's type.
+    /// A default value, already converted to the column's type.
     Default(Datum),
 }
 
 const NAME: &str = "JSON_TABLE";
 
 impl JsonTable {
-    /// From its path and its columns as written. With them the names and types of all, those within others in their place.
+    /// Compiles a `JSON_TABLE` from its path and column definitions. Also returns the names and types of all
+    /// output columns, with nested columns flattened in order.
     pub fn build(path: &Value, columns: &[JsonTableColumn]) -> Result<(JsonTable, Vec<(String, FieldType)>)> {
         let mut named = Vec::new();
         let table = JsonTable::new(path, columns, &mut named)?;
@@ -107,7 +109,7 @@ impl JsonTable {
         self.columns.iter().map(width).sum()
     }
 
-    /// The rows of a document; none of NULL. What they take is counted by `held`.
+    /// Returns the rows for `document`, and charges their memory to `held`. A NULL document gives no rows.
     pub fn rows(&self, document: &Datum, held: &mut Held, ctx: &EvalContext) -> Result<Vec<Vec<Datum>>> {
         let parsed;
         let document = match document {
@@ -134,7 +136,8 @@ impl JsonTable {
         Ok(rows)
     }
 
-    /// Adds the rows of what lies below `node`, their columns from `first` on; the others are as in `row`.
+    /// Appends a row for each match of the path within `node`. This table's columns start at index `first`,
+    /// and the other columns keep their values from `row`.
     fn add_rows(
         &self,
         node: JsonRef<'_>,
@@ -156,7 +159,8 @@ impl JsonTable {
                     }
                 }
             }
-            // One table within after another, the columns of the others being NULL.
+            // Sibling `NESTED PATH` clauses produce their rows one after another, with the columns of the
+            // other siblings set to NULL.
             let before = rows.len();
             let mut at = first;
             for column in &self.columns {
@@ -230,7 +234,7 @@ impl Otherwise {
     }
 }
 
-/// What does not fit is an error, whatever the statement's mode.
+/// Returns a context in which a value that does not fit is an error, regardless of the statement's SQL mode.
 pub(crate) fn strict(ctx: &EvalContext) -> EvalContext {
     EvalContext::new(StatementFacts {
         writes: true,
@@ -243,7 +247,7 @@ pub(crate) fn strict(ctx: &EvalContext) -> EvalContext {
     })
 }
 
-/// What a path has found, as a value of the column's type.
+/// Converts the matches of a path to a value of the column's type.
 pub(crate) fn typed(
     found: &[JsonRef<'_>],
     ty: &FieldType,
@@ -267,14 +271,14 @@ pub(crate) fn typed(
         JsonKind::Decimal(n) if !ty.is_string() => Datum::Decimal(n),
         JsonKind::Time(time) => Datum::Time(time),
         JsonKind::Duration(time) => Datum::Duration(time),
-        // Digits and nothing else.
+        // A string converts to an integer only if the whole string is an integer.
         JsonKind::String(text) if ty.is_integer() && text.parse::<i128>().is_err() => return Err(invalid()),
         JsonKind::String(text) if ty.tp == TypeCode::Double && text.ends_with(' ') => return Err(invalid()),
         _ => value::of_text(only.unquoted()),
     };
     convert_for_column(value, &types::string(0, Collation::UTF8MB4_BIN), ty, name, ctx).map_err(|e| {
         match e.code {
-            // Of memory that ran out, or a statement that was stopped, the value is innocent.
+            // Pass on errors that the value did not cause, such as an exceeded memory quota or cancellation.
             _ if e.class() != ErrorClass::User => e,
             code::out_of_range | code::data_too_long => Error::json_table_value_out_of_range(name),
             _ => invalid(),

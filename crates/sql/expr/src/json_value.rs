@@ -1,4 +1,4 @@
-//! JSON_VALUE: what a document has at a path, as one value of a type.
+//! `JSON_VALUE`: extracts the value at a path in a JSON document and converts it to a given type.
 
 use ilmenite_base::ErrorClass;
 use ilmenite_error::{Error, Result};
@@ -11,7 +11,7 @@ use crate::node::{Expr, Op};
 use crate::types::{self, EvalType};
 use crate::value::{self, json};
 
-/// All of a call but the document.
+/// The compiled path, result type, and ON EMPTY and ON ERROR clauses of a `JSON_VALUE` call.
 #[derive(Debug)]
 pub struct JsonValue {
     path: JsonPath,
@@ -23,7 +23,8 @@ pub struct JsonValue {
 const NAME: &str = "json_value";
 
 impl JsonValue {
-    /// `otherwise`: what comes ON EMPTY and ON ERROR; `None` is an error.
+    /// Compiles the clauses of a call. `otherwise` holds the default values for ON EMPTY and ON ERROR, where
+    /// `None` means that an error is raised.
     pub(crate) fn new(path: &[u8], ty: FieldType, otherwise: [Option<Expr>; 2]) -> Result<JsonValue> {
         let ctx = EvalContext::default();
         let value = |default: Option<Expr>| match default {

@@ -1,24 +1,30 @@
-//! Expressions: compiled once from the parser's tree, typed, and evaluated with MySQL's semantics.
+//! Compiles SQL expressions from the parser's AST into typed trees, and evaluates them with MySQL's
+//! semantics.
 //!
-//! The files, in the order of the data (tree → build → `Expr` → eval → value):
+//! The modules, in the order in which data flows through them (AST → `build` → `Expr` → `eval` → value):
 //!
-//! 1. What a statement says. `options` and `mode` are how its text is read; `scope` is what its names mean, which the
-//!    planner knows; `context` is what evaluation needs beyond the row: the clock, the session's facts, where warnings go.
-//! 2. `build` turns the parser's tree into nodes, one file for each kind of syntax, and computes what is constant (`build/fold`).
-//! 3. `typing` makes the nodes: which operator serves operands of these types, what they are converted to, which
-//!    collation decides, what type the result has. `types` are the result types themselves.
-//! 4. `node` is what comes out: `Expr`, an operator with its operands and type; `display` is its text, `equal` its equality.
-//!    Nothing about types is decided per row. `never_null`: whether it always has a value.
-//! 5. `eval` computes an `Expr` for a row: it evaluates operands and hands their values to a kernel or a function.
-//!    `wait`: calls that wait, since evaluating does not.
-//! 6. `kernel` is what operators do with values: arithmetic, comparison, patterns, casts, intervals, and assignment to
-//!    a column. Kernels know no expressions. `value` underneath them is values as other kinds of values.
-//! 7. `func` is the table of functions: for each name its result type and what it computes.
-//! 8. `agg` is aggregates: what is called, the state that takes in rows, and keys of groups.
-//!    `json_table`: rows of a JSON document; `json_value`: one value of it.
-//! 9. `columns` evaluates expressions and aggregates for many rows at once.
+//! 1. Inputs. `options.rs` and `mode.rs` hold the session settings that affect compilation. `scope.rs` is the
+//!    name resolution interface, which the planner implements. `context.rs` holds the state that evaluation
+//!    needs besides the row: the statement's time, session values and warnings.
+//! 2. `build` compiles the AST into nodes, with one file for each kind of syntax, and folds constants.
+//! 3. `typing` does type inference: it selects the operator for the operand types, inserts implicit casts,
+//!    and derives the collation and the result type. `types.rs` constructs the result types.
+//! 4. `node.rs` defines the compiled form, `Expr`: an operator with its operands and type. All typing
+//!    decisions are made at compile time, not per row. `display.rs` formats an expression, `equal.rs`
+//!    compares two expressions, and `never_null.rs` infers nullability.
+//! 5. `eval` evaluates an `Expr` for one row. It evaluates the operands and passes their values to a kernel
+//!    or a function. Evaluation is synchronous, so `wait.rs` handles functions that must block, such as
+//!    `SLEEP`.
+//! 6. `kernel` implements the operators on values: arithmetic, comparison, pattern matching, casts, intervals
+//!    and column assignment. Kernels do not depend on expressions. They use `value` for conversions between
+//!    value types.
+//! 7. `func` is the registry of built-in functions, with the result type and implementation of each.
+//! 8. `agg` implements aggregate calls, their accumulators and group keys. `json_table.rs` and
+//!    `json_value.rs` implement `JSON_TABLE` and `JSON_VALUE`.
+//! 9. `vectorized` evaluates expressions and aggregates over batches of rows.
 //!
-//! To add a function: a line in the `FUNCTIONS` of a file of `func`, the `fn` it names, and lines in `src/tests/values`.
+//! To add a function, add an entry to `FUNCTIONS` in a file under `func`, write the `fn` that the entry
+//! names, and add test cases under `src/tests/values`.
 
 mod agg;
 mod build;

@@ -1,4 +1,4 @@
-//! `sql_mode`.
+//! Parses and represents the `sql_mode` system variable.
 
 use std::fmt;
 
@@ -57,13 +57,13 @@ impl SqlMode {
         ("TIME_TRUNCATE_FRACTIONAL", Self::TIME_TRUNCATE_FRACTIONAL),
     ];
 
-    /// Of every mode MySQL has.
+    /// Returns the names of all of MySQL's SQL modes.
     pub fn names() -> impl Iterator<Item = &'static str> {
         Self::NAMES.iter().map(|(name, _)| *name)
     }
 
-    /// The modes of a comma-separated list; 1231 for a name that is none, 1235 for one that would change what statements do,
-    /// and does not.
+    /// Parses a comma-separated list of modes. Fails with error 1231 for an unknown name, and with error 1235
+    /// for a mode that would change statement behaviour but is not implemented.
     pub fn parse(text: &str) -> Result<SqlMode> {
         let mut modes = 0;
         for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
@@ -107,7 +107,7 @@ impl SqlMode {
 }
 
 impl Default for SqlMode {
-    /// MySQL 8's default.
+    /// Returns MySQL 8's default modes.
     fn default() -> Self {
         SqlMode(
             Self::ONLY_FULL_GROUP_BY
@@ -121,7 +121,7 @@ impl Default for SqlMode {
 }
 
 impl fmt::Display for SqlMode {
-    /// As `@@sql_mode` shows it.
+    /// Formats the modes as `@@sql_mode` displays them.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut first = true;
         for (name, bit) in Self::NAMES {

@@ -1,4 +1,5 @@
-//! Which expressions are never NULL, as far as MySQL says so too: for what clients are told of a result's columns. In doubt, none.
+//! Infers which expressions are never NULL, for the column metadata of result sets. The analysis is
+//! conservative: it reports NOT NULL only where MySQL does too.
 
 use ilmenite_types::{Datum, TypeCode};
 
@@ -7,7 +8,8 @@ use crate::kernel::cast::CastTarget;
 use crate::kernel::compare::CmpOp;
 use crate::node::{Expr, Op, SubqueryUse};
 
-/// The functions that give NULL only for an argument that is. None makes a text of any length: one that is too long is NULL.
+/// The functions that return NULL only if an argument is NULL. Functions that build strings of unbounded
+/// length are excluded, because an oversized result becomes NULL.
 const WITH_A_VALUE: &[&str] = &[
     "ABS",
     "ASCII",
@@ -44,8 +46,10 @@ const WITH_A_VALUE: &[&str] = &[
 ];
 
 impl Expr {
-    /// Whether it has a value for every row. `known` is asked first, of each part: only the query around it can tell of columns,
-    /// whose types do not say what joins and groups make of them.
+    /// Returns whether the expression is non-NULL for every row.
+    ///
+    /// `known` is consulted first for each subexpression. Only the enclosing query knows whether a column is
+    /// nullable, because the column's type does not reflect outer joins or grouping.
     pub fn is_never_null(&self, known: &dyn Fn(&Expr) -> Option<bool>) -> bool {
         if let Some(known) = known(self) {
             return known;
@@ -78,7 +82,7 @@ impl Expr {
             Op::Bit(_) | Op::BitNot => !self.ty.is_string() && all(),
             Op::Coalesce => self.args.iter().any(has_value),
             Op::Case => {
-                // Each result is the last of its pair, and the ELSE is by itself.
+                // The results are the second item of each WHEN/THEN pair, and the unpaired ELSE at the end.
                 let mut results = self.args.chunks(2).filter_map(|pair| pair.last());
                 !self.args.len().is_multiple_of(2) && results.all(has_value)
             }
@@ -89,7 +93,7 @@ impl Expr {
     }
 }
 
-/// Whether every value of `from` becomes one of `target`.
+/// Returns whether casting any non-NULL value of `from` to `target` gives a non-NULL result.
 fn always_converts(from: &Expr, target: &CastTarget, implicit: bool) -> bool {
     match target {
         CastTarget::Signed
@@ -100,7 +104,7 @@ fn always_converts(from: &Expr, target: &CastTarget, implicit: bool) -> bool {
         | CastTarget::ShownFloat { .. }
         | CastTarget::Decimal { .. }
         | CastTarget::FullYear => true,
-        // Bytes may be no characters.
+        // A binary string may be invalid in the target character set, which gives NULL.
         CastTarget::Char { .. } => implicit && !from.may_be_bytes() && from.ty.tp != TypeCode::Bit,
         CastTarget::Binary { length } => implicit && length.is_none(),
         _ => false,

@@ -1,4 +1,5 @@
-//! The compiled expression: an operator chosen for its operands' types, and its operands.
+//! The compiled expression tree. Each node has an operator, specialized for its operand types, and a list of
+//! operands.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::kernel::time_unit::Unit;
 use crate::options::BuildOptions;
 use crate::{types, value};
 
-/// A compiled expression. Immutable; cheap to share, fairly cheap to clone.
+/// A compiled expression. It is immutable during evaluation, cheap to share and fairly cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Expr {
     pub op: Op,
@@ -25,12 +26,14 @@ pub struct Expr {
     pub(crate) coercibility: Coercibility,
 }
 
-/// Whose collation wins when strings meet: the lower. The numbers are those `COERCIBILITY()` gives.
+/// MySQL's collation coercibility. When strings are combined, the collation with the lowest value wins. The
+/// values match the results of `COERCIBILITY()`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Coercibility {
     Explicit = 0,
-    /// Made of texts of two collations, neither of which wins: it can be shown, and not compared.
+    /// The result of combining two collations of equal coercibility. Such a string can be displayed but not
+    /// compared.
     None = 1,
     Implicit = 2,
     SystemConstant = 3,
@@ -39,33 +42,34 @@ pub enum Coercibility {
     Ignorable = 6,
 }
 
-/// What a constant was written as, where its value does not say it.
+/// The origin of a constant, for cases where it affects conversions and cannot be seen from the value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Written {
     Value,
-    /// `0x…`, `x'…'` or `b'…'`: a string, but a number where one is wanted.
+    /// A `0x…`, `x'…'` or `b'…'` literal. It is a string, but acts as a number in numeric context.
     Hex,
-    /// TRUE, FALSE or a condition: a number, but `true` or `false` in JSON.
+    /// TRUE, FALSE or a folded predicate. It is an integer, but converts to `true` or `false` in JSON.
     Truth,
-    /// A date or time made of a text: a text, but a number where one is wanted.
+    /// The string result of date arithmetic on a string. In numeric context it converts like a temporal
+    /// value.
     Moment,
 }
 
-/// What a subquery is used for.
+/// The way in which an expression uses a subquery's rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SubqueryUse {
-    /// `(SELECT …)`: one value or a row of them.
+    /// A scalar subquery, `(SELECT …)`.
     Scalar,
     Exists {
         negated: bool,
     },
-    /// `x IN (SELECT …)`.
+    /// The predicate `x IN (SELECT …)`.
     In {
         negated: bool,
     },
     Any(CmpOp),
     All(CmpOp),
-    /// `(a, b) = (SELECT …)`: of at most one row.
+    /// A row comparison such as `(a, b) = (SELECT …)`. The subquery must return at most one row.
     Row(CmpOp),
 }
 
@@ -88,19 +92,22 @@ pub enum Op {
         index: usize,
         name: Arc<str>,
     },
-    /// A bit for each operand but the first, the last one's the lowest: is that number not less than the first?
+    /// `GROUPING(…)`. The first operand is the number of grouping keys that are not rolled up, and the others
+    /// are key positions. The result has one bit per position, with the last position in the lowest bit. A
+    /// bit is set if its key is rolled up.
     Grouping,
-    /// The result of a window function, likewise.
+    /// A placeholder for the result of a window function. Like `Aggregate`, the planner replaces it with a
+    /// column.
     Window {
         index: usize,
         name: Arc<str>,
     },
     UserVariable {
         name: Arc<str>,
-        /// The statement itself assigns to it: it may have another value each time.
+        /// Whether the statement also assigns to the variable, so that each read may give a different value.
         assigned: bool,
     },
-    /// `@x := value`
+    /// The user variable assignment `@x := value`.
     Assign(Arc<str>),
     SystemVariable {
         name: Arc<str>,
@@ -117,7 +124,7 @@ pub enum Op {
         truth: bool,
         negated: bool,
     },
-    /// Both sides are signed integers.
+    /// A comparison specialized for two signed integers.
     CompareInt(CmpOp),
     Compare(CmpOp, Comparer),
     Between {
@@ -128,50 +135,54 @@ pub enum Op {
     In {
         negated: bool,
         comparers: Arc<[Comparer]>,
-        /// All of the list, when it is constant and of one plain kind.
+        /// A hash set of the list's items, if they are all constants of one hashable type.
         set: Option<Arc<InSet>>,
     },
     Like {
         negated: bool,
-        /// A third operand says it instead, where it is not known before the statement runs.
+        /// The escape character. If it is known only at run time, a third operand supplies it instead.
         escape: Option<char>,
         collation: Collation,
-        /// The pattern, when it is constant.
+        /// The compiled pattern, if the pattern is constant.
         pattern: Option<Arc<LikePattern>>,
     },
-    /// Conditions and results in turns, and the ELSE last when the number is odd.
+    /// CASE. The operands alternate between conditions and results. With an odd operand count, the last
+    /// operand is the ELSE result.
     Case,
     Coalesce,
     NullIf(Comparer),
     Cast {
         target: Arc<CastTarget>,
-        /// Put in by us, not written: does not show.
+        /// Whether type inference inserted the cast. Implicit casts are omitted when the expression is
+        /// displayed.
         implicit: bool,
     },
-    /// Both sides are signed integers.
+    /// Arithmetic specialized for two signed integers.
     ArithInt(ArithOp),
     Arith(ArithOp, NumberKind),
     Negate(NumberKind),
     Bit(BitOp),
     BitNot,
-    /// `a COLLATE c`: the value is the operand's.
+    /// `a COLLATE c`, which changes the collation and passes the operand's value through.
     Collate,
-    /// Evaluates each operand but the last once, then the last, which reads those values through [`Op::Bound`].
+    /// Evaluates every operand except the last exactly once. Then evaluates the last operand, which reads
+    /// those values through [`Op::Bound`].
     Let,
-    /// The value of this operand of the innermost [`Op::Let`].
+    /// A reference to the operand with this index in the innermost [`Op::Let`].
     Bound(usize),
-    /// A volatile select item. Its copies in GROUP BY and ORDER BY are equal to it, so it is evaluated once per row.
+    /// A volatile select item. Its copies in GROUP BY and ORDER BY compare equal to the item, so it is
+    /// evaluated only once per row.
     Selected(Arc<()>),
     Row,
     Subquery {
         id: SubqueryId,
         usage: SubqueryUse,
         comparers: Arc<[Comparer]>,
-        /// About so many rows it has.
+        /// The estimated number of rows.
         rows: usize,
-        /// It has the same rows for every outer row.
+        /// Whether the subquery returns the same rows for every outer row.
         fixed: bool,
-        /// See [`Expr::has_effect`].
+        /// Whether the subquery has side effects. See [`Expr::has_effect`].
         has_effect: bool,
     },
     DateArith {
@@ -184,27 +195,29 @@ pub enum Op {
     Func(&'static FuncDef),
 }
 
-/// How long a function's result stays what it is.
+/// The volatility class of a function, which determines how long its result stays valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Purity {
-    /// The same arguments, the same result: constants are computed once.
+    /// The result depends only on the arguments, so calls with constant arguments can be folded.
     Pure,
-    /// The same where the time zone, the date and the first day of the week are: for tables they are fixed.
+    /// The result may also depend on the time zone, the current date and the week mode. Expressions in table
+    /// definitions use fixed values for these settings.
     Calendar,
-    /// The same throughout a statement.
+    /// The result is stable within one statement.
     Statement,
-    /// Another with every call, or with an effect.
+    /// The result may differ on every call, or the call has side effects.
     Volatile,
-    /// As `Volatile`, and it may take long without computing: evaluated by [`EvalContext::waiting`] only.
+    /// Volatile, and may also block for a long time. Such a call must be evaluated through
+    /// [`EvalContext::waiting`].
     Waiting,
 }
 
-/// Result type from the arguments, which it may replace by converted ones.
+/// A function that derives a call's result type from its arguments. It may also wrap the arguments in casts.
 pub(crate) type TypeFn = fn(&mut [Expr], &BuildOptions) -> Result<(FieldType, Coercibility)>;
 
-/// One function.
+/// The definition of a built-in function.
 pub struct FuncDef {
-    /// Upper case.
+    /// The function's name in upper case.
     pub(crate) name: &'static str,
     pub(crate) min_args: usize,
     pub(crate) max_args: usize,
@@ -219,14 +232,14 @@ impl fmt::Debug for FuncDef {
     }
 }
 
-/// The arguments of one call, evaluated when asked for. Each getter gives `None` for NULL.
+/// The arguments of one call, evaluated lazily. The typed accessors return `None` for NULL.
 pub(crate) struct Args<'a> {
     pub(crate) expr: &'a Expr,
     pub(crate) row: &'a [Datum],
     pub(crate) ctx: &'a EvalContext,
 }
 
-/// The functions that say whether something is so.
+/// The names of the functions that return a boolean.
 const PREDICATES: [&str; 12] = [
     "IS_IPV4",
     "IS_IPV4_COMPAT",
@@ -242,11 +255,11 @@ const PREDICATES: [&str; 12] = [
     "REGEXP_LIKE",
 ];
 
-/// Characters of a TEXT.
+/// The maximum length of a TEXT value. Types that allow more characters count as long.
 const LONG_TEXT: i32 = 65_535;
 
 impl Op {
-    /// Does it give another value at every call, or have an effect?
+    /// Returns whether the operator may give a different value on each call, or has side effects.
     pub fn is_volatile(&self) -> bool {
         match self {
             Op::Func(def) => def.purity >= Purity::Volatile,
@@ -277,14 +290,15 @@ impl Expr {
         self
     }
 
-    /// So that `eval` gives all digits of a quotient or an average, not only those that its type shows: for who computes on with it.
+    /// Makes `eval` return all digits of a quotient or average instead of rounding to the type's scale. Use
+    /// this when the result feeds further computation.
     pub fn keep_digits(&mut self) {
         if self.ty.tp == TypeCode::NewDecimal {
             self.ty.decimal = -1;
         }
     }
 
-    /// A constant of a type given.
+    /// Creates a constant of the given type.
     pub fn constant(value: Datum, ty: FieldType) -> Expr {
         let ignorable = value == Datum::Null;
         let expr = Expr::new(
@@ -306,7 +320,7 @@ impl Expr {
         self.coercibility
     }
 
-    /// TRUE or FALSE as written.
+    /// Creates the literal TRUE or FALSE.
     pub(crate) fn truth(value: bool) -> Expr {
         let mut expr = Expr::constant(Datum::Int(value.into()), types::boolean());
         expr.op = Op::Const {
@@ -316,7 +330,7 @@ impl Expr {
         expr
     }
 
-    /// Its value, when it is a constant.
+    /// Returns the value if the expression is a constant.
     pub fn const_value(&self) -> Option<&Datum> {
         match &self.op {
             Op::Const { value, .. } => Some(value),
@@ -328,12 +342,12 @@ impl Expr {
         Expr::constant(Datum::Null, types::null())
     }
 
-    /// The `index`th parameter, with the type of the value bound to it.
+    /// Creates a reference to the `index`th parameter. `ty` is the type of the bound value.
     pub fn param(index: usize, ty: FieldType) -> Expr {
         Expr::new(Op::Param(index), Vec::new(), ty)
     }
 
-    /// The column in `slot` of the row; `name` is for EXPLAIN.
+    /// Creates a reference to the column in `slot` of the row. `name` is used for display, as in EXPLAIN.
     pub fn column(slot: usize, ty: FieldType, name: &str) -> Expr {
         Expr::new(
             Op::Column {
@@ -346,7 +360,7 @@ impl Expr {
         .with_column_coercibility()
     }
 
-    /// The column in `slot` of the outer row of a correlated subquery.
+    /// Creates a reference to the column in `slot` of a correlated subquery's outer row.
     pub fn outer(slot: usize, ty: FieldType, name: &str) -> Expr {
         Expr::new(
             Op::Outer {
@@ -359,7 +373,8 @@ impl Expr {
         .with_column_coercibility()
     }
 
-    /// The result of window function `index`, which the planner replaces by a slot.
+    /// Creates a placeholder for the result of window function `index`. The planner replaces it with a column
+    /// reference.
     pub fn window(index: usize, ty: FieldType, name: &str) -> Expr {
         let name = name.into();
         Expr::new(Op::Window { index, name }, Vec::new(), ty).with_column_coercibility()
@@ -368,23 +383,23 @@ impl Expr {
     fn with_column_coercibility(self) -> Expr {
         match types::eval_type(&self.ty) {
             types::EvalType::String | types::EvalType::Json => self.with_coercibility(Coercibility::Implicit),
-            // Beside text, bits are bytes.
+            // In string context, a BIT column acts as a binary string column.
             _ if self.ty.tp == TypeCode::Bit => self.with_coercibility(Coercibility::Implicit),
             _ => self,
         }
     }
 
-    /// The type of the result, with all that a result set's column definition and CREATE … SELECT need.
+    /// Returns the result type, with all details needed for result set metadata and `CREATE TABLE … SELECT`.
     pub fn field_type(&self) -> &FieldType {
         &self.ty
     }
 
-    /// Where it is in the plan: what tells it from others while the plan runs.
+    /// Returns the node's address, which identifies this call site while the plan is executing.
     pub(crate) fn place(&self) -> usize {
         std::ptr::from_ref(self) as usize
     }
 
-    /// The number that a hexadecimal or bit literal is where one is wanted.
+    /// Returns the value of a hexadecimal or bit literal in numeric context, or `None` for other expressions.
     #[inline]
     pub(crate) fn hex_number(&self) -> Option<u64> {
         match &self.op {
@@ -400,12 +415,14 @@ impl Expr {
         types::eval_type(&self.ty) == types::EvalType::String && self.ty.collation.is_binary()
     }
 
-    /// A binary string has as many bits as it is long; a hexadecimal literal by itself is a number of 64.
+    /// Returns whether bitwise operators treat this operand as a binary string of its full length. A bare
+    /// hexadecimal literal is treated as a 64-bit number instead.
     pub(crate) fn is_bytes(&self) -> bool {
         self.may_be_bytes() && self.hex_number().is_none() && !types::is_null_type(&self.ty)
     }
 
-    /// A hexadecimal or bit literal as a number; all else as it is.
+    /// Converts a hexadecimal or bit literal to an unsigned integer constant. Other expressions are
+    /// unchanged.
     pub(crate) fn hex_as_number(self) -> Expr {
         match self.hex_number() {
             Some(number) => Expr::constant(Datum::UInt(number), types::uint(20)),
@@ -413,7 +430,8 @@ impl Expr {
         }
     }
 
-    /// A moment given as text, since it was made of a text: a number where one is wanted.
+    /// Returns whether the expression computes a temporal value but returns it as a string, because its input
+    /// was a string. In numeric context, the result converts like a temporal value.
     pub(crate) fn is_moment_as_text(&self) -> bool {
         let is_moment = match &self.op {
             Op::Const { written, .. } => *written == Written::Moment,
@@ -424,13 +442,15 @@ impl Expr {
         is_moment && types::eval_type(&self.ty) == types::EvalType::String
     }
 
-    /// GREATEST or LEAST with a date among the arguments: all are compared as moments, and one of those is the result.
+    /// Returns whether this is GREATEST or LEAST with a date argument. Such a call compares all arguments as
+    /// temporal values and returns one of them.
     pub(crate) fn is_extreme_of_dates(&self) -> bool {
         matches!(self.op, Op::Func(def) if matches!(def.name, "GREATEST" | "LEAST"))
             && self.args.iter().any(|arg| arg.ty.is_time())
     }
 
-    /// Whether it says if something is so: true and false in JSON, 1 and 0 elsewhere.
+    /// Returns whether the expression is a predicate, whose result is `true` or `false` in JSON and 1 or 0
+    /// elsewhere.
     pub fn is_condition(&self) -> bool {
         match &self.op {
             Op::Const { written, .. } => *written == Written::Truth,
@@ -454,7 +474,8 @@ impl Expr {
         }
     }
 
-    /// Whether it is the same for every row, though it may be known only when the statement runs.
+    /// Returns whether the expression has the same value for every row. The value may still be unknown until
+    /// run time.
     pub(crate) fn is_constant(&self) -> bool {
         let varies = match &self.op {
             Op::Column { .. }
@@ -467,8 +488,8 @@ impl Expr {
         !varies && self.args.iter().all(Expr::is_constant)
     }
 
-    /// What in it gives something else to another session or at another time: a function, or a variable, which has no name.
-    /// `but`: functions that do not count.
+    /// Finds a subexpression whose value depends on the session or the current time. Returns the function's
+    /// name, or an empty string for a variable. Functions listed in `but` are ignored.
     pub fn depends_on_session(&self, but: &[&str]) -> Option<&'static str> {
         match &self.op {
             Op::UserVariable { .. } | Op::SystemVariable { .. } | Op::Assign(_) => Some(""),
@@ -477,10 +498,10 @@ impl Expr {
         }
     }
 
-    /// Whether the session's zone, its weeks or its date have a say in this operator: what a table keeps of it may be something
-    /// else.
+    /// Returns whether this operator depends on the session time zone, the week mode or the current date. If
+    /// so, a value stored in a table may differ from the value that the session would compute.
     pub fn goes_by_settings(&self) -> bool {
-        // Where a date is wanted, a TIME is of today.
+        // Converting a TIME to a date uses the current date.
         let of_time = self.args.iter().any(|arg| arg.ty.tp == TypeCode::Duration);
         match &self.op {
             _ if of_time && self.ty.is_time() => true,
@@ -494,7 +515,7 @@ impl Expr {
         }
     }
 
-    /// Whether the result for a TIMESTAMP operand is the same in every time zone.
+    /// Returns whether the result for a TIMESTAMP operand is the same in every time zone.
     pub fn ignores_time_zone(&self) -> bool {
         match &self.op {
             Op::IsNull { .. } => true,
@@ -503,12 +524,14 @@ impl Expr {
         }
     }
 
-    /// May it give something else with every call?
+    /// Returns whether the expression may give a different value on each evaluation.
     pub fn is_volatile(&self) -> bool {
         self.op.is_volatile() || self.args.iter().any(Expr::is_volatile)
     }
 
-    /// Whether it matters for which rows it is evaluated, and when: it sets or takes something, or reads a variable that is set.
+    /// Returns whether it matters when and for which rows the expression is evaluated. This is the case if it
+    /// has side effects, such as setting a variable or taking a lock, or if it reads a variable that the
+    /// statement assigns to.
     pub fn has_effect(&self) -> bool {
         let own = match &self.op {
             Op::Func(def) => {
@@ -522,34 +545,38 @@ impl Expr {
         own || self.args.iter().any(Expr::has_effect)
     }
 
-    /// Whether a call in it may wait: then it is evaluated by [`EvalContext::waiting`].
+    /// Returns whether the expression contains a blocking call, and must therefore be evaluated through
+    /// [`EvalContext::waiting`].
     pub fn may_wait(&self) -> bool {
         matches!(self.op, Op::Func(def) if def.purity == Purity::Waiting)
             || self.args.iter().any(Expr::may_wait)
     }
 
-    /// Whether it computes with long texts or documents, or makes such, as far as types tell.
+    /// Returns whether, judging by its types, the expression may compute on or produce long strings or JSON
+    /// documents.
     pub fn may_be_long(&self) -> bool {
         let long = |expr: &Expr| types::text_length(&expr.ty) > LONG_TEXT;
         !self.args.is_empty() && (long(self) || self.args.iter().any(|arg| long(arg) || arg.may_be_long()))
     }
 
-    /// `GROUPING(…)`: which of these are rolled up.
+    /// Creates a `GROUPING(…)` node, which reports which grouping keys are rolled up.
     pub fn grouping(args: Vec<Expr>) -> Expr {
         Expr::new(Op::Grouping, args, types::int(21))
     }
 
-    /// Whether MIN and MAX of it go by the order of keys, which have members of ENUM and SET by number and not by name.
+    /// Returns whether MIN and MAX of this expression follow index key order. That is not true for ENUM and
+    /// SET, which indexes order by number but MIN and MAX compare by name.
     pub fn is_ordered_as_key(&self) -> bool {
         !matches!(self.ty.tp, TypeCode::Enum | TypeCode::Set)
     }
 
-    /// `ANY_VALUE(…)`: of a group's rows, the value of any.
+    /// Returns whether this is a call of `ANY_VALUE`, which takes its value from an arbitrary row of the
+    /// group.
     pub fn is_any_value(&self) -> bool {
         matches!(self.op, Op::Func(def) if def.name == "ANY_VALUE")
     }
 
-    /// Whether it reads the outer row of a correlated subquery.
+    /// Returns whether the expression reads the outer row of a correlated subquery.
     pub fn has_outer(&self) -> bool {
         matches!(self.op, Op::Outer { .. }) || self.args.iter().any(Expr::has_outer)
     }

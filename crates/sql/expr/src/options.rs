@@ -1,4 +1,4 @@
-//! What the session says about how expressions are read.
+//! Session settings that affect how expressions are compiled.
 
 use std::sync::Arc;
 
@@ -9,26 +9,27 @@ use ilmenite_types::{Charset, Collation};
 use crate::mode::SqlMode;
 use crate::types;
 
-/// What the session says about how expressions are read.
+/// The session settings that affect how expressions are compiled.
 #[derive(Debug, Clone)]
 pub struct BuildOptions {
     pub sql_mode: SqlMode,
-    /// For 1305.
+    /// The current database, which qualifies the name in error 1305 (function does not exist).
     pub database: Option<String>,
-    /// `collation_connection`: that of string literals, and of casts to CHAR.
+    /// The value of `collation_connection`, which applies to string literals and casts to CHAR.
     pub collation: Collation,
-    /// `default_collation_for_utf8mb4`
+    /// The value of `default_collation_for_utf8mb4`.
     pub utf8mb4_collation: Collation,
     pub div_precision_increment: u8,
     pub max_allowed_packet: u64,
-    /// What the client holds; large constants are of it.
+    /// The tracker of the client connection's memory, to which large constants are charged.
     pub memory: Arc<Tracker>,
-    /// What copies of operands have taken so far, in all expressions that are built with these.
+    /// The bytes used so far by copied operands, summed over all expressions compiled with these options.
     pub copied_bytes: Arc<std::sync::atomic::AtomicU64>,
 }
 
 impl BuildOptions {
-    /// The collation that text has which is said to be of a character set; 1115 for a name that is none.
+    /// Returns the default collation of the named character set. Fails with error 1115 if the name is
+    /// unknown.
     pub(crate) fn collation_of_charset(&self, name: &str) -> Result<Collation> {
         let charset = Charset::by_name(name).ok_or_else(|| Error::unknown_charset(name))?;
         Ok(charset.collation_beside(self.utf8mb4_collation))

@@ -1,4 +1,4 @@
-//! What the names in an expression mean: the planner's side of building.
+//! The name resolution interface between the expression builder and the planner.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ use crate::node::{Coercibility, Expr, SubqueryUse};
 use crate::types;
 use crate::window::WindowCall;
 
-/// A column as written: `[[schema.]table.]column`, in the writer's case.
+/// A column name of the form `[[schema.]table.]column`, in the letter case used in the statement.
 #[derive(Debug, Clone, Copy)]
 pub struct ColumnName<'a> {
     pub schema: Option<&'a str>,
@@ -30,31 +30,34 @@ impl fmt::Display for ColumnName<'_> {
     }
 }
 
-/// A subquery the planner took over.
+/// The planner's description of a subquery that it has bound.
 #[derive(Debug, Clone)]
 pub struct BoundSubquery {
     pub id: SubqueryId,
-    /// The type of each column, and how much its collation counts.
+    /// The type and collation coercibility of each output column.
     pub columns: Vec<(FieldType, Coercibility)>,
-    /// It has the same rows for every outer row.
+    /// Whether the subquery returns the same rows for every outer row.
     pub fixed: bool,
-    /// See [`Expr::has_effect`].
+    /// Whether the subquery has side effects. See [`Expr::has_effect`].
     pub has_effect: bool,
-    /// About so many.
+    /// The estimated number of rows.
     pub rows: usize,
 }
 
-/// What the names in an expression mean. The planner implements it; what it does not offer is an error.
+/// Resolves the names, subqueries and aggregates in an expression. The planner implements this trait. Most
+/// default methods reject the construct with an error.
 pub trait Scope {
-    /// The column (`Expr::column`, `Expr::outer`, or what an alias stands for); 1054 or 1052 when there is not exactly one.
+    /// Resolves a name to an `Expr::column`, an `Expr::outer` or the expression of an alias. Fails with error
+    /// 1054 if the name is unknown, or 1052 if it is ambiguous.
     fn column(&mut self, name: &ColumnName<'_>) -> Result<Expr>;
 
-    /// `VALUES(col)` of ON DUPLICATE KEY UPDATE: the slot of the value that would have been inserted.
+    /// Resolves `VALUES(col)` in ON DUPLICATE KEY UPDATE to the slot of the value that would have been
+    /// inserted.
     fn inserted_value(&mut self, name: &ColumnName<'_>) -> Result<Expr> {
         Err(Error::unknown_column(name, "field list"))
     }
 
-    /// `DEFAULT(col)`.
+    /// Resolves `DEFAULT(col)`.
     fn default_value(&mut self, name: &ColumnName<'_>) -> Result<Expr> {
         Err(Error::unknown_column(name, "field list"))
     }
@@ -63,7 +66,8 @@ pub trait Scope {
         Err(Error::not_supported_yet("a subquery here"))
     }
 
-    /// A subquery's rows are compared in these ways, and are wanted as `columns` make them of its own.
+    /// Tells the scope how a subquery's rows will be compared. `columns` are expressions that convert the
+    /// subquery's output columns to the types that `comparers` expect.
     fn compared(
         &mut self,
         _id: SubqueryId,
@@ -73,61 +77,66 @@ pub trait Scope {
     ) {
     }
 
-    /// The arguments of an aggregate come next.
+    /// Notifies the scope that the arguments of an aggregate are about to be compiled.
     fn aggregate_begins(&mut self) {}
 
-    /// An aggregate call with compiled arguments; gives what stands for its result (`Expr::aggregate` or `Expr::column`).
+    /// Registers a compiled aggregate call, and returns the expression for its result: an `Op::Aggregate`
+    /// placeholder or a column.
     fn aggregate(&mut self, _call: AggregateCall) -> Result<Expr> {
         Err(Error::invalid_group_func())
     }
 
-    /// `GROUPING(…)` of these; 1111 where nothing is rolled up.
+    /// Resolves `GROUPING(…)` with these arguments. Fails with error 1111 if the query has no ROLLUP.
     fn grouping(&mut self, _args: Vec<Expr>) -> Result<Expr> {
         Err(Error::invalid_group_func())
     }
 
-    /// What window `over` says, all of it in one place; names in it come next. 3593 where no window function may stand.
+    /// Resolves `over` to a complete window specification, expanding named windows. The builder compiles the
+    /// specification's expressions next. Fails with error 3593 where window functions are not allowed.
     fn window_begins(&mut self, function: &str, _over: &WindowType) -> Result<WindowSpec> {
         Err(Error::window_function_misplaced(function))
     }
 
-    /// A window function, compiled; gives what stands for its result (`Expr::window`).
+    /// Registers a compiled window function call, and returns the placeholder for its result
+    /// (`Expr::window`).
     fn window(&mut self, _call: WindowCall) -> Result<Expr> {
         Err(Error::bug("a window function where none may stand"))
     }
 
-    /// The `index`th `?`: `Expr::param` with the bound value's type, or the value itself as a constant.
+    /// Resolves the `index`th `?` placeholder, either to an `Expr::param` with the bound value's type or to
+    /// the value itself as a constant.
     fn parameter(&mut self, _index: usize) -> Result<Expr> {
         Err(Error::syntax("'?'"))
     }
 
-    /// An error as soon as the statement is to end: long texts take long to compile.
+    /// Fails if the statement was cancelled. The builder calls this periodically, because long statements
+    /// take a long time to compile.
     fn check_cancelled(&self) -> Result<()> {
         Ok(())
     }
 
-    /// The type of user variable `name`'s value, and whether the statement assigns to it.
+    /// Returns the type of the user variable `name`, and whether the statement assigns to the variable.
     fn user_variable(&mut self, _name: &str) -> (FieldType, bool) {
         (types::string(types::MAX_TEXT, types::DEFAULT_COLLATION), false)
     }
 
-    /// `@name := …`, a value of that type.
+    /// Records that the statement assigns a value of the given type to a user variable (`@name := …`).
     fn assign_variable(&mut self, _name: &str, _ty: &FieldType) -> Result<()> {
         Err(Error::not_supported_yet("an assignment to a variable here"))
     }
 
-    /// May a function read this sequence here, or move it?
+    /// Checks that this sequence may be read here, or modified if `moves` is set.
     fn check_sequence(&mut self, _database: &str, _name: &str, _moves: bool) -> Result<()> {
         Ok(())
     }
 
-    /// The type of a system variable; 1193 when there is none.
+    /// Returns the type of a system variable. Fails with error 1193 if the variable does not exist.
     fn system_variable(&mut self, name: &str, _global: bool) -> Result<FieldType> {
         Err(Error::unknown_system_variable(name))
     }
 }
 
-/// A scope without columns: for SET, LIMIT, VALUES without a table.
+/// A scope without columns, for SET, LIMIT and VALUES without a table.
 pub struct NoColumns;
 
 impl Scope for NoColumns {

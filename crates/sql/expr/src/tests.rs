@@ -1,4 +1,4 @@
-//! Expressions against what MySQL says.
+//! Tests expression evaluation against MySQL's behaviour. This file holds the shared helpers.
 
 mod aggregates;
 mod batches;
@@ -21,7 +21,7 @@ use ilmenite_error::Warning;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{self as parse, LexMode, Statement};
 
-/// The select list's only expression.
+/// Parses `text` as a single select item.
 pub(super) fn parse_expr(text: &str) -> Result<Ast> {
     parse_expr_in(text, LexMode::default())
 }
@@ -44,7 +44,7 @@ pub(super) fn parse_expr_in(text: &str, mode: LexMode) -> Result<Ast> {
     }
 }
 
-/// A table's columns, in slots from 0, and aggregates as they come.
+/// A test scope that assigns a table's columns to slots from 0 and collects aggregate calls in order.
 #[derive(Default)]
 pub(super) struct Table {
     pub(super) columns: Vec<(String, FieldType)>,
@@ -161,7 +161,7 @@ impl Variables for TestVariables {
     }
 }
 
-/// 2024-03-15 10:20:30.123456 UTC.
+/// The fixed statement time for tests: 2024-03-15 10:20:30.123456 UTC.
 pub(super) const NOW_MICROS: i64 = 1_710_498_030_123_456;
 
 pub(super) fn facts() -> StatementFacts {
@@ -202,7 +202,7 @@ pub(super) fn build(text: &str) -> Result<Expr> {
     build_in(&mut Table::default(), text)
 }
 
-/// What a client sees: the text of the value, `NULL` for NULL.
+/// Formats a value as a client would see it, with `NULL` for NULL.
 pub(super) fn shown(value: &Datum, ty: &FieldType) -> String {
     match value {
         Datum::Null => "NULL".into(),
@@ -210,7 +210,7 @@ pub(super) fn shown(value: &Datum, ty: &FieldType) -> String {
     }
 }
 
-/// The value for a row; who waits is waited for.
+/// Evaluates `e` for one row. Starts a runtime if the expression contains a blocking call.
 pub(super) fn value_of(e: &Expr, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
     if !e.may_wait() {
         return e.eval(row, ctx);

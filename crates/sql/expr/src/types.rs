@@ -1,17 +1,17 @@
-//! Result types: constructors, the kind of value a type is computed with, and the common type of several.
+//! Result types: constructors, the evaluation type of each SQL type, and the common type of several types.
 
 use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 
-/// What a value of a type is computed and compared as.
+/// The representation in which values of a SQL type are computed and compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EvalType {
     Int,
     Real,
     Decimal,
     String,
-    /// DATE, DATETIME, TIMESTAMP.
+    /// The SQL types DATE, DATETIME and TIMESTAMP.
     Time,
-    /// TIME.
+    /// The SQL type TIME.
     Duration,
     Json,
 }
@@ -41,9 +41,9 @@ pub(crate) fn is_null_type(ty: &FieldType) -> bool {
 
 pub(crate) const MAX_DECIMAL_PRECISION: i32 = 65;
 pub(crate) const MAX_DECIMAL_SCALE: i32 = 30;
-/// `decimal` of a double whose digits after the point are not fixed.
+/// The value of `FieldType::decimal` for a double without a fixed number of fractional digits.
 pub(crate) const FLOATING_DECIMALS: i32 = 31;
-/// Characters of a LONGTEXT, as far as an i32 says.
+/// The maximum length of a LONGTEXT in characters, capped to fit in an `i32`.
 pub(crate) const MAX_TEXT: i32 = i32::MAX;
 pub(crate) const DEFAULT_COLLATION: Collation = Collation::UTF8MB4_BIN;
 
@@ -57,7 +57,7 @@ fn make(tp: TypeCode, flen: i32, decimal: i32) -> FieldType {
     ty
 }
 
-/// BIGINT of `flen` characters.
+/// Returns a BIGINT type with a display width of `flen`.
 pub(crate) fn int(flen: i32) -> FieldType {
     make(TypeCode::LongLong, flen, 0)
 }
@@ -72,7 +72,7 @@ pub(crate) fn int_signed_or_not(flen: i32, unsigned: bool) -> FieldType {
     if unsigned { uint(flen) } else { int(flen) }
 }
 
-/// What comparisons and logic give: 0 or 1.
+/// Returns the type of comparisons and logical operators, whose value is 0 or 1.
 pub(crate) fn boolean() -> FieldType {
     int(1)
 }
@@ -89,7 +89,8 @@ pub(crate) fn double_with(decimals: i32) -> FieldType {
     make(TypeCode::Double, 17 + decimals.clamp(0, 6), decimals)
 }
 
-/// Digits behind the point, where values of type `ty` always show as many: those of FLOAT(M,D) do, and sums of such.
+/// Returns the number of fractional digits if `ty` always displays the same number, as `FLOAT(M,D)` and sums
+/// of such values do.
 pub(crate) fn fixed_digits(ty: &FieldType) -> Option<i32> {
     match eval_type(ty) {
         EvalType::Real => (0..FLOATING_DECIMALS).contains(&ty.decimal).then_some(ty.decimal),
@@ -98,7 +99,8 @@ pub(crate) fn fixed_digits(ty: &FieldType) -> Option<i32> {
     }
 }
 
-/// A double that is computed of these, and has `more` digits than the finest of them if all have a fixed number.
+/// Returns the type of a double computed from `operands`. If every operand has a fixed scale, the result has
+/// the largest of those scales plus `more`.
 pub(crate) fn double_of(operands: &[&FieldType], more: i32) -> FieldType {
     let finest = operands
         .iter()
@@ -109,7 +111,7 @@ pub(crate) fn double_of(operands: &[&FieldType], more: i32) -> FieldType {
     }
 }
 
-/// DECIMAL with both cut to what is allowed.
+/// Returns a DECIMAL type, with the precision and scale clamped to their allowed ranges.
 pub(crate) fn decimal(precision: i32, scale: i32) -> FieldType {
     let scale = scale.clamp(0, MAX_DECIMAL_SCALE);
     make(
@@ -119,7 +121,7 @@ pub(crate) fn decimal(precision: i32, scale: i32) -> FieldType {
     )
 }
 
-/// A string of at most `flen` characters; TEXT beyond what VARCHAR holds.
+/// Returns a string type of at most `flen` characters. Lengths beyond the VARCHAR limit give a LONGTEXT.
 pub(crate) fn string(flen: i32, collation: Collation) -> FieldType {
     let tp = if flen > 65_535 {
         TypeCode::LongBlob
@@ -162,7 +164,7 @@ fn fsp_width(fsp: i32) -> i32 {
     if fsp > 0 { fsp + 1 } else { 0 }
 }
 
-/// Digits (without sign and point) a value of `ty` can have before the point, and after it.
+/// Returns the maximum numbers of integer digits and fractional digits of a value of type `ty`.
 pub(crate) fn digits(ty: &FieldType) -> (i32, i32) {
     match eval_type(ty) {
         EvalType::Int => {
@@ -172,7 +174,7 @@ pub(crate) fn digits(ty: &FieldType) -> (i32, i32) {
                 TypeCode::Int24 => 8,
                 TypeCode::Long => 10,
                 TypeCode::Year => 4,
-                // A literal or a computed integer knows its length.
+                // A literal or computed integer has an accurate display width.
                 TypeCode::LongLong if ty.flen > 0 && ty.flen < 20 => ty.flen,
                 _ => 20,
             };
@@ -190,7 +192,7 @@ pub(crate) fn digits(ty: &FieldType) -> (i32, i32) {
     }
 }
 
-/// Characters a value of `ty` can have as text.
+/// Returns the maximum length in characters of a value of type `ty` when it is converted to a string.
 pub(crate) fn text_length(ty: &FieldType) -> i32 {
     use TypeCode::*;
     let wide = match ty.tp {
@@ -225,7 +227,8 @@ pub(crate) fn text_length(ty: &FieldType) -> i32 {
     if ty.flen > wide { ty.flen } else { wide }
 }
 
-/// The type that holds values of all of `types`: of CASE, COALESCE, IF, UNION. Collation is the caller's to set.
+/// Returns a type that can hold values of all `types`, as needed for CASE, COALESCE, IF and UNION. The caller
+/// must set the collation.
 pub(crate) fn common(types: &[&FieldType]) -> FieldType {
     let mut known = types.iter().copied().filter(|ty| !is_null_type(ty)).peekable();
     let Some(first) = known.peek().copied() else {
@@ -249,7 +252,8 @@ pub(crate) fn common(types: &[&FieldType]) -> FieldType {
     }
     if numeric {
         if kinds.contains(&EvalType::Real) {
-            // A FLOAT holds integers of up to three bytes, and takes those of eight that come after it.
+            // The result stays FLOAT if the other types are integers of up to three bytes, or BIGINTs that
+            // come after the first FLOAT.
             let fits_float = |ty: &&FieldType| {
                 use TypeCode::{Float, Int24, Short, Tiny, Year};
                 matches!(ty.tp, Float | Tiny | Short | Int24 | Year)
@@ -316,7 +320,8 @@ fn common_int(types: &[&FieldType]) -> FieldType {
     {
         return decimal(20, 0);
     }
-    // Drivers choose their language's type by it: the narrowest that holds all.
+    // Choose the narrowest integer type that holds all values, because client drivers map it to a type of
+    // their host language.
     const WIDTHS: [TypeCode; 4] = [TypeCode::Tiny, TypeCode::Short, TypeCode::Int24, TypeCode::Long];
     let width = |ty: &&FieldType| {
         let own = WIDTHS.iter().position(|tp| *tp == ty.tp).unwrap_or(WIDTHS.len());
@@ -329,10 +334,12 @@ fn common_int(types: &[&FieldType]) -> FieldType {
     }
 }
 
-/// The same type as a value rather than as a column: what says something about the table is dropped.
+/// Converts a column's type to the type of a computed value, by clearing column attributes such as key flags,
+/// NOT NULL and ZEROFILL.
 pub(crate) fn without_key_flags(ty: &FieldType) -> FieldType {
     let mut ty = ty.clone();
-    // To drivers, a TINYINT(1) is a truth value: its greatest and its like are numbers.
+    // Client drivers treat `TINYINT(1)` as a boolean. Widen the type so that computed values, such as MAX of
+    // the column, are read as numbers.
     if ty.tp == TypeCode::Tiny {
         ty.flen = text_length(&ty);
     }

@@ -1,9 +1,14 @@
-//! Calls that wait (SLEEP, GET_LOCK) or take turns (BENCHMARK), in an evaluation that holds a thread and may do neither.
+//! Supports functions that block (`SLEEP`, `GET_LOCK`) or yield (`BENCHMARK`) inside synchronous evaluation,
+//! which can do neither.
 //!
-//! Such a call ends the evaluation and leaves a [`Wait`]. Whoever evaluates ([`EvalContext::waiting`]) awaits it and evaluates
-//! the same once more, where the call finds what the wait gave. Calls that give something else each time or have an effect give
-//! what they gave before, so the evaluation comes the same way to the same place. A call is known by its place in the plan.
-//! An evaluation that ends at a subquery which has not run yet begins again in the same way ([`EvalContext::waiting_after`]).
+//! Such a call aborts the evaluation and leaves a [`Wait`] future behind. The driver,
+//! [`EvalContext::waiting`], awaits the future and evaluates the expression again, and this time the call
+//! returns the future's result. Volatile calls and calls with side effects replay their recorded results, so
+//! the second evaluation takes the same path to the same call. A call is identified by the address of its
+//! node.
+//!
+//! An evaluation that stops at a subquery that has not run yet is restarted in the same way, with
+//! [`EvalContext::waiting_after`].
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,52 +20,57 @@ use parking_lot::Mutex;
 
 use crate::context::EvalContext;
 
-/// What a call waits for: its value, or `None` when it only goes on afterwards.
+/// The future that a blocked call waits for. It yields the call's value, or `None` if the call only yielded
+/// and must be resumed.
 pub(crate) type Wait = Pin<Box<dyn Future<Output = Result<Option<Datum>>> + Send>>;
 
-/// The calls of the row at work that were made before a wait. One for each statement.
+/// The state of a statement's blocking calls, including the results of the calls already made for the current
+/// row.
 #[derive(Default)]
 pub struct Waits {
-    /// Whether there is anything to look for: most statements never wait.
+    /// Whether the statement has evaluated anything that may block. Most statements never do, and this flag
+    /// lets them skip the lock.
     any: AtomicBool,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// Somebody is there who waits, and evaluates again.
+    /// Whether evaluation is running under `waiting`, which can await a future and evaluate again.
     resumable: bool,
     made: Vec<(usize, Made)>,
     wait: Option<(usize, Wait)>,
 }
 
-/// The calls that an evaluation has made, while others evaluate.
+/// The recorded call results of a suspended evaluation, saved while other evaluations run.
 #[derive(Default)]
 pub struct Calls(Vec<(usize, Made)>);
 
 enum Made {
     Value(Datum),
-    /// So many rounds of a BENCHMARK.
+    /// The number of iterations that a `BENCHMARK` call has completed.
     Rounds(i64),
 }
 
-/// So long a BENCHMARK computes before others have their turn.
+/// The time slice after which `BENCHMARK` yields to other tasks.
 const TURN: Duration = Duration::from_millis(2);
 const ROUNDS_PER_LOOK: i64 = 16;
 
 impl EvalContext {
-    /// Evaluates what may wait, over one row. `eval` runs again after each wait and must do the same each time. What the calls
-    /// gave is there for whoever evaluates them over this row afterwards.
+    /// Evaluates an expression that may block, for one row. `eval` runs again after each wait and must behave
+    /// the same each time. The call results stay recorded, so later evaluations of the same calls for this
+    /// row reuse them.
     pub async fn waiting<T>(&self, eval: impl Fn() -> Result<T>) -> Result<T> {
         self.waiting_after(Calls::default(), eval).await
     }
 
-    /// Those of the last evaluation, for [`EvalContext::waiting_after`].
+    /// Removes and returns the recorded call results of the last evaluation, for
+    /// [`EvalContext::waiting_after`].
     pub fn take_calls(&self) -> Calls {
         Calls(std::mem::take(&mut self.waits.state.lock().made))
     }
 
-    /// [`EvalContext::waiting`] for what was begun before, and has made these calls.
+    /// Works like [`EvalContext::waiting`], but resumes an earlier evaluation that has already made `calls`.
     pub async fn waiting_after<T>(&self, calls: Calls, eval: impl Fn() -> Result<T>) -> Result<T> {
         let waits = &self.waits;
         waits.any.store(true, Ordering::Relaxed);
@@ -78,7 +88,7 @@ impl EvalContext {
                 return result;
             };
             drop(result);
-            // They come again.
+            // Discard this attempt's warnings, because the next attempt raises them again.
             self.warnings.back_to(&warned);
             if let Some(value) = wait.await? {
                 waits.state.lock().made.push((place, Made::Value(value)));
@@ -88,7 +98,8 @@ impl EvalContext {
 }
 
 impl Waits {
-    /// A call that gives something else each time, or has an effect: made once for a row that waits.
+    /// Runs a volatile or side-effecting call, or replays its recorded result if the row is being evaluated
+    /// again after a wait.
     pub(crate) fn once(&self, call: usize, make: impl FnOnce() -> Result<Datum>) -> Result<Datum> {
         if !self.any.load(Ordering::Relaxed) {
             return make();
@@ -110,7 +121,8 @@ impl Waits {
 }
 
 impl State {
-    /// Where the rounds of a BENCHMARK are counted, and how many there were.
+    /// Returns the index of the progress entry for the `BENCHMARK` call at `place`, and its completed
+    /// iteration count. Creates the entry if necessary.
     fn rounds(&mut self, place: usize) -> (usize, i64) {
         for (index, (at, made)) in self.made.iter().enumerate() {
             if let Made::Rounds(rounds) = made
@@ -125,7 +137,8 @@ impl State {
 }
 
 impl EvalContext {
-    /// Ends the evaluation at a call until `wait` is over; what that gives is the call's value.
+    /// Suspends the evaluation at `call` until `wait` completes, and uses the future's output as the call's
+    /// value. The caller must propagate the returned error.
     pub(crate) fn wait(
         &self,
         call: usize,
@@ -136,11 +149,11 @@ impl EvalContext {
             return nobody_waits();
         }
         state.wait = Some((call, Box::pin(wait)));
-        // Seen by `waiting` only.
+        // This error only aborts the evaluation. `waiting` discards it.
         Error::query_interrupted()
     }
 
-    /// Evaluates something `count` times for a call, in turns.
+    /// Runs `eval` `count` times on behalf of `call`, yielding to other tasks after each time slice.
     pub(crate) fn repeat(&self, call: usize, count: i64, eval: impl Fn() -> Result<Datum>) -> Result<()> {
         let state = &self.waits.state;
         if !state.lock().resumable {
@@ -155,7 +168,7 @@ impl EvalContext {
                 state.made[index].1 = Made::Rounds(round);
                 return Err(e);
             }
-            // The next round makes its calls anew.
+            // Drop the recorded results, so that the next iteration makes its calls again.
             state.made.truncate(index + 1);
             if round % ROUNDS_PER_LOOK == 0 && began.elapsed() >= TURN {
                 state.made[index].1 = Made::Rounds(round + 1);

@@ -1,4 +1,4 @@
-//! Window functions: what is called, and over which rows of a partition.
+//! Compiled window function calls and their frames.
 
 use std::fmt;
 
@@ -27,7 +27,7 @@ pub enum WindowFunction {
 }
 
 impl WindowFunction {
-    /// That of the name, upper case, besides the aggregates.
+    /// Looks up a non-aggregate window function by its upper-case name.
     pub(crate) fn from_name(name: &str) -> Option<WindowFunction> {
         use WindowFunction::*;
         Some(match name {
@@ -65,32 +65,33 @@ impl WindowFunction {
     }
 }
 
-/// Where a frame begins or ends.
+/// The start or end of a window frame.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Bound {
-    /// With the partition.
+    /// The start or end of the partition.
     Unbounded,
-    /// With the row; where the frame is one of values, with those that are sorted equal to it.
+    /// The current row. In a RANGE frame, the bound includes the row's peers.
     Current,
-    /// So many rows before or after it.
+    /// A ROWS bound: `count` rows before or after the current row.
     Rows { count: Expr, following: bool },
-    /// With the rows whose `value` comes to `limit`, as the row itself has it.
+    /// A RANGE bound: the position at which the sort key `value` reaches `limit`. `limit` is evaluated for
+    /// the current row.
     Value {
         value: Expr,
         limit: Expr,
         comparer: Comparer,
         descending: bool,
-        /// The limit is less than the row's value.
+        /// Whether the limit is less than the current row's value.
         is_below: bool,
     },
 }
 
-/// Of a partition's rows, those that a function sees.
+/// A window frame: the rows of a partition over which a function is computed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Frame {
     pub start: Bound,
     pub end: Bound,
-    /// ROWS: a row stands for itself, not for those that are sorted equal to it.
+    /// Whether this is a ROWS frame, in which the current row does not include its peers.
     pub by_rows: bool,
 }
 
@@ -102,16 +103,16 @@ impl Frame {
     };
 }
 
-/// One window function of a query, compiled.
+/// A compiled call of a window function.
 #[derive(Debug, Clone, PartialEq)]
 pub struct WindowCall {
     pub function: WindowFunction,
-    /// Besides those of an aggregate: the value; of LAG and LEAD also what stands where no row is.
+    /// The arguments of a non-aggregate function: the value and, for LAG and LEAD, the default value.
     pub args: Vec<Expr>,
-    /// The constant that NTILE, NTH_VALUE, LAG and LEAD take.
+    /// The constant count or offset argument of `NTILE`, `NTH_VALUE`, `LAG` and `LEAD`.
     pub(crate) count: Option<Expr>,
     pub partition: Vec<Expr>,
-    /// Whether descending.
+    /// The `ORDER BY` keys. The flag is true for descending order.
     pub order: Vec<(Expr, bool)>,
     pub frame: Frame,
     pub(crate) ty: FieldType,
@@ -122,7 +123,8 @@ impl WindowCall {
         &self.ty
     }
 
-    /// What the function and its frame read, and what the window is parted and sorted by.
+    /// Returns two lists of expressions: the inputs of the function and its frame, and the window's
+    /// `PARTITION BY` and `ORDER BY` keys.
     pub fn exprs_mut(&mut self) -> (Vec<&mut Expr>, Vec<&mut Expr>) {
         let of_call = match &mut self.function {
             WindowFunction::Aggregate(call) => &mut call.args[..],
@@ -142,7 +144,8 @@ impl WindowCall {
         )
     }
 
-    /// What NTILE, NTH_VALUE, LAG or LEAD was given; 1210 where it may not be that.
+    /// Evaluates the count or offset argument, which defaults to 1. Fails with error 1210 if the value is not
+    /// allowed.
     pub fn count(&self, ctx: &EvalContext) -> Result<usize> {
         let Some(count) = &self.count else { return Ok(1) };
         self.checked_count(&count.eval(&[], ctx)?)
@@ -158,12 +161,13 @@ impl WindowCall {
     }
 }
 
-/// The number of rows that a frame reaches to a side; 3586 where it is none.
+/// Converts the offset of a ROWS bound to a row count. Fails with error 3586 unless it is a non-negative
+/// integer.
 pub fn frame_rows(value: &Datum) -> Result<usize> {
     whole_number(value).ok_or_else(|| Error::window_frame_illegal(UNNAMED_WINDOW))
 }
 
-/// What messages call a window without a name.
+/// The name that error messages use for an unnamed window.
 pub const UNNAMED_WINDOW: &str = "<unnamed window>";
 
 fn whole_number(value: &Datum) -> Option<usize> {

@@ -1,4 +1,4 @@
-//! What is called: the aggregate, its arguments, the type of its result.
+//! Compiled aggregate calls: the function, its arguments and its result type.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -31,7 +31,7 @@ pub enum AggregateKind {
 }
 
 impl AggregateKind {
-    /// The aggregate of that name, upper case.
+    /// Looks up an aggregate function by its upper-case name.
     pub fn from_name(name: &str) -> Option<AggregateKind> {
         use AggregateKind::*;
         Some(match name {
@@ -92,7 +92,7 @@ impl AggregateKind {
         statistic || self.bits().is_some()
     }
 
-    /// What an aggregate of bits does with two of them.
+    /// Returns the bitwise operator of `BIT_AND`, `BIT_OR` or `BIT_XOR`, and `None` for other aggregates.
     pub(super) fn bits(self) -> Option<BitOp> {
         match self {
             AggregateKind::BitAnd => Some(BitOp::And),
@@ -103,14 +103,14 @@ impl AggregateKind {
     }
 }
 
-/// One aggregate of a query, compiled.
+/// A compiled call of an aggregate function.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AggregateCall {
     pub kind: AggregateKind,
     pub distinct: bool,
-    /// None for COUNT(*).
+    /// The arguments. Empty for `COUNT(*)`.
     pub args: Vec<Expr>,
-    /// GROUP_CONCAT's order; true is descending.
+    /// The `ORDER BY` keys of `GROUP_CONCAT`. The flag is true for descending order.
     pub order_by: Vec<(Expr, bool)>,
     pub separator: String,
     ty: FieldType,
@@ -135,10 +135,11 @@ impl AggregateCall {
             args[0] = cast::members_to_text(args[0].clone());
         }
         if kind == AggregateKind::GroupConcat {
-            // Bits are their number there.
+            // `GROUP_CONCAT` formats a BIT value as a number, not as bytes.
             let bits = args.iter_mut().filter(|arg| arg.ty.tp == TypeCode::Bit);
             bits.for_each(|arg| *arg = cast::implicit(arg.clone(), types::uint(20)));
-            // MySQL tells values apart by sorting them, and that is the order everybody sees.
+            // MySQL removes duplicates by sorting, so users expect `GROUP_CONCAT(DISTINCT …)` to return
+            // sorted values.
             if distinct && order_by.is_empty() {
                 order_by = args.iter().map(|arg| (arg.clone(), false)).collect();
             }
@@ -148,12 +149,13 @@ impl AggregateCall {
             if kind.bits().is_none() {
                 args[0] = args[0].clone().into_chosen_number();
             }
-            // Texts of one number are one number.
+            // Convert to DOUBLE first, so that different strings with the same numeric value count as
+            // duplicates.
             if distinct && matches!(types::eval_type(&args[0].ty), EvalType::String | EvalType::Json) {
                 args[0] = cast::implicit(args[0].clone(), types::double());
             }
         }
-        // DISTINCT changes nothing about these.
+        // DISTINCT has no effect on MIN and MAX.
         let distinct = distinct && !matches!(kind, AggregateKind::Min | AggregateKind::Max);
         let (ty, coercibility) = result_type(kind, &args, div_increment)?;
         Ok(AggregateCall {
@@ -171,7 +173,8 @@ impl AggregateCall {
         &self.ty
     }
 
-    /// What stands for the result of the call, `index`th of its query, until there is a row with it.
+    /// Returns a placeholder expression for the result of this call, the `index`th aggregate of its query.
+    /// The planner later replaces the placeholder with a column reference.
     pub fn result(&self, index: usize) -> Expr {
         let op = Op::Aggregate {
             index,
@@ -203,10 +206,11 @@ impl fmt::Display for AggregateCall {
     }
 }
 
-/// Bytes of a string that BIT_AND and its kin take.
+/// The maximum length in bytes of a binary string argument of `BIT_AND`, `BIT_OR` and `BIT_XOR`.
 const MAX_BIT_STRING: i32 = 511;
 
-/// What the result is, and how strong its collation. An average has `div_increment` digits behind those of its numbers.
+/// Returns the result type and collation coercibility of an aggregate. The scale of AVG is that of its
+/// argument plus `div_increment`.
 fn result_type(kind: AggregateKind, args: &[Expr], div_increment: u8) -> Result<(FieldType, Coercibility)> {
     use AggregateKind::*;
     let numeric = |extra_whole: i32, extra_scale: i32| {

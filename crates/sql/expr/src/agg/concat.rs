@@ -1,4 +1,4 @@
-//! What GROUP_CONCAT makes of the texts that it has gathered.
+//! Builds the result of `GROUP_CONCAT` from the collected strings.
 
 use std::cmp::Ordering;
 
@@ -10,12 +10,13 @@ use super::call::AggregateCall;
 use crate::context::EvalContext;
 use crate::kernel::compare::Comparer;
 
-/// As `group_concat_max_len` counts: in bytes of the result's character set, which may be others than those it is kept in.
+/// Returns the length of `text` as counted against `group_concat_max_len`: in bytes of the result's character
+/// set, which may differ from the internal encoding.
 pub(super) fn length(text: &[u8], call: &AggregateCall) -> usize {
     call.field_type().charset().encode(text).len()
 }
 
-/// The whole characters at the start of a text that is longer than `room`.
+/// Returns the longest prefix of `text` that consists of whole characters and fits in `room` bytes.
 fn fitting<'t>(text: &'t [u8], mut room: usize, call: &AggregateCall) -> &'t [u8] {
     if call.field_type().collation.is_binary() {
         return &text[..room.min(text.len())];
@@ -31,7 +32,8 @@ fn fitting<'t>(text: &'t [u8], mut room: usize, call: &AggregateCall) -> &'t [u8
     &text[..end]
 }
 
-/// The texts in the order of their keys, as far as they fit.
+/// Sorts the strings by their `ORDER BY` keys, joins them, and truncates the result to
+/// `group_concat_max_len`.
 pub(super) fn finish(
     mut pieces: Vec<(Vec<Datum>, Bytes)>,
     call: &AggregateCall,

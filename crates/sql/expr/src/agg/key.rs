@@ -1,4 +1,4 @@
-//! Keys of groups.
+//! Encodes values as hash keys for grouping, DISTINCT and hash joins.
 
 use ilmenite_error::Result;
 use ilmenite_types::{Collation, Datum};
@@ -7,7 +7,8 @@ use crate::context::EvalContext;
 use crate::kernel::compare::{Comparer, is_number};
 use crate::value::{self, json};
 
-/// Appends bytes that are equal for values that compare as equal under `comparer`: for grouping, DISTINCT and hash joins.
+/// Appends the hash key of `value` to `out`. Values that are equal under `comparer` produce identical bytes.
+/// Used for grouping, DISTINCT and hash joins.
 pub fn append_group_key(
     value: &Datum,
     comparer: &Comparer,
@@ -22,7 +23,7 @@ pub fn append_group_key(
         Comparer::Int => append_int(value::to_i128(value, ctx)?, out),
         Comparer::Real => {
             out.push(1);
-            // -0 equals 0.
+            // Adding 0.0 turns -0.0 into 0.0, so that both get the same key.
             let n = value::to_f64(value, ctx)? + 0.0;
             out.extend_from_slice(&n.to_bits().to_be_bytes());
         }
@@ -69,13 +70,14 @@ pub fn append_group_key(
     Ok(())
 }
 
-/// A number that is no time equals none: only a text that is none counts as the time of zeros.
+/// Appends the key of a number that is not a valid temporal value. Such a number equals no temporal value,
+/// whereas an invalid string compares as the zero value.
 fn append_no_time(number: &Datum, ctx: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
     out.push(2);
     append_group_key(number, &Comparer::Real, ctx, out)
 }
 
-/// `append_group_key` of an integer.
+/// Appends the key that `append_group_key` produces for an integer.
 pub(crate) fn append_int(n: i128, out: &mut Vec<u8>) {
     let mut key = [1; 10];
     key[1] = u8::from(n < 0);
@@ -83,13 +85,14 @@ pub(crate) fn append_int(n: i128, out: &mut Vec<u8>) {
     out.extend_from_slice(&key);
 }
 
-/// What the key of a decimal begins with that does not fit 128 bits; others begin with their scale.
+/// The first key byte of a decimal that does not fit in 128 bits. The keys of other decimals start with their
+/// scale plus one.
 const LONG_DECIMAL: u8 = 0xff;
 
-/// `append_group_key` of `unscaled` / 10^`scale`.
+/// Appends the key that `append_group_key` produces for the decimal `unscaled` / 10^`scale`.
 pub(crate) fn append_small_decimal(unscaled: i128, scale: u8, out: &mut Vec<u8>) {
     let (mut unscaled, mut scale) = (unscaled, scale);
-    // 1.50 equals 1.5.
+    // Strip trailing zeros, so that 1.50 and 1.5 get the same key.
     while scale > 0 && unscaled % 10 == 0 {
         unscaled /= 10;
         scale -= 1;
@@ -98,7 +101,7 @@ pub(crate) fn append_small_decimal(unscaled: i128, scale: u8, out: &mut Vec<u8>)
     out.extend_from_slice(&unscaled.to_be_bytes());
 }
 
-/// `append_group_key` of a string.
+/// Appends the key that `append_group_key` produces for a string.
 pub(crate) fn append_text(text: &[u8], collation: Collation, out: &mut Vec<u8>) {
     out.push(1);
     let start = out.len();
@@ -108,7 +111,7 @@ pub(crate) fn append_text(text: &[u8], collation: Collation, out: &mut Vec<u8>) 
     } else {
         collation.sort_key(text, out);
     }
-    // The length first, so that no two lists of strings run together.
+    // The length prefix keeps multi-column keys unambiguous: ('a', 'bc') must differ from ('ab', 'c').
     let len = (out.len() - start - 4) as u32;
     out[start..start + 4].copy_from_slice(&len.to_be_bytes());
 }

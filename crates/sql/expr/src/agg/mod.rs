@@ -1,4 +1,4 @@
-//! Aggregates: what is called, and the state machines that compute it.
+//! Aggregate functions: compiled calls, and the accumulators that compute their results.
 
 pub(crate) mod call;
 mod concat;

@@ -1,4 +1,5 @@
-//! Aggregates in two steps: of some rows each, and of those results.
+//! Two-phase aggregation: computes partial aggregates over subsets of the rows, then combines the partial
+//! results.
 
 use ilmenite_error::Result;
 use ilmenite_types::{Datum, FieldType, TypeCode};
@@ -10,8 +11,11 @@ use crate::types;
 use crate::typing::cast;
 
 impl AggregateCall {
-    /// The calls of the first step. `None`: the result depends on the order of the rows, as a sum of doubles and the least of
-    /// texts that are equal do; or a row may fail, also one that would not have come to the call.
+    /// Returns the partial aggregates that this call splits into, or `None` if it cannot be split safely.
+    ///
+    /// A call cannot be split if its result depends on row order, as for a sum of doubles or the minimum of
+    /// strings that compare equal. Nor can it be split if an argument can raise an error, because the partial
+    /// phase may see rows that would never have reached the original call.
     pub fn parts(&self) -> Option<Vec<AggregateCall>> {
         use AggregateKind::*;
         if self.distinct || !self.args.iter().all(never_fails) {
@@ -31,7 +35,8 @@ impl AggregateCall {
         }
     }
 
-    /// Of one of the `parts`, the call of the second step, which reads its `results`.
+    /// Returns the final-phase aggregate for this partial aggregate (one of `parts`). `results` reads the
+    /// partial results.
     pub fn total_of(&self, results: Expr) -> Result<AggregateCall> {
         let kind = match self.kind {
             AggregateKind::Count => AggregateKind::Sum,
@@ -40,19 +45,20 @@ impl AggregateCall {
         plain(kind, vec![results])
     }
 
-    /// Its result, from the total of each of its `parts`.
+    /// Returns the expression that computes this call's result from `totals`, the final-phase result of each
+    /// of its `parts`.
     pub fn of_totals(&self, mut totals: Vec<Expr>) -> Expr {
         let ty = self.field_type().clone();
         match self.kind {
             AggregateKind::Avg => {
                 let mut average = Expr::new(Op::Arith(ArithOp::Div, NumberKind::Decimal), totals, ty);
-                // Who reads it rounds it, as one of a single step.
+                // Keep the extra digits and let the consumer round, as with a single-phase AVG.
                 average.keep_digits();
                 average
             }
             AggregateKind::Count => {
                 let count = cast::implicit(totals.remove(0), types::int(21));
-                // The sum of no counts is NULL.
+                // SUM over no partial counts is NULL, but COUNT must return 0.
                 let none = Expr::constant(Datum::Int(0), ty.clone());
                 Expr::new(Op::Coalesce, vec![count, none], ty)
             }
@@ -61,7 +67,8 @@ impl AggregateCall {
     }
 }
 
-/// Of any kind but AVG, which alone goes by a setting.
+/// Builds a call without DISTINCT or ORDER BY. `kind` must not be AVG, the only aggregate that depends on
+/// `div_precision_increment`.
 fn plain(kind: AggregateKind, args: Vec<Expr>) -> Result<AggregateCall> {
     AggregateCall::new(kind, false, args, Vec::new(), String::new(), 0)
 }
@@ -70,7 +77,8 @@ fn is_exact(ty: &FieldType) -> bool {
     ty.is_integer() || ty.tp == TypeCode::NewDecimal
 }
 
-/// No digits of the decimal have been given up for want of room.
+/// Returns whether the decimal type is below the maximum precision and scale, which means that type inference
+/// did not clamp it.
 fn has_room(ty: &FieldType) -> bool {
     ty.flen < types::MAX_DECIMAL_PRECISION && ty.decimal < types::MAX_DECIMAL_SCALE
 }

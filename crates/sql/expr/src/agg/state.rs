@@ -1,4 +1,4 @@
-//! The states aggregates go through.
+//! Accumulators for aggregate functions.
 
 use std::cmp::Ordering;
 
@@ -18,7 +18,7 @@ use crate::node::Expr;
 use crate::types::{self, EvalType};
 use crate::value::{self, json};
 
-/// The state of one aggregate of one group.
+/// The accumulator of one aggregate for one group.
 #[derive(Debug, Clone)]
 pub struct AggregateState {
     distinct: Option<Distinct>,
@@ -28,12 +28,12 @@ pub struct AggregateState {
 #[derive(Debug, Clone, Default)]
 struct Distinct {
     seen: AHashSet<Vec<u8>>,
-    /// The argument values (and order keys), each combination once, in the order they came.
+    /// The distinct argument values with their sort keys, in arrival order.
     rows: Vec<Input>,
     bytes: usize,
 }
 
-/// The evaluated arguments of one row, and what GROUP_CONCAT orders by.
+/// The evaluated arguments of one row, and its `ORDER BY` keys for `GROUP_CONCAT`.
 #[derive(Debug, Clone)]
 struct Input {
     args: Vec<Datum>,
@@ -57,7 +57,7 @@ enum Plain {
     },
     Value(Option<Datum>),
     Bits(u64),
-    /// Of binary strings; NULL before the first.
+    /// The state of a bitwise aggregate over binary strings. NULL until the first value arrives.
     BitString(Datum),
     /// Welford's running mean and sum of squared differences.
     Variance {
@@ -80,7 +80,7 @@ enum Plain {
 }
 
 impl AggregateCall {
-    /// The state of a group without rows.
+    /// Returns the accumulator for an empty group.
     pub fn new_state(&self) -> AggregateState {
         AggregateState::new(self)
     }
@@ -94,10 +94,11 @@ impl AggregateState {
         }
     }
 
-    /// Takes in one row.
+    /// Evaluates the call's arguments for `row` and adds them to the accumulator.
     pub fn update(&mut self, call: &AggregateCall, row: &[Datum], ctx: &EvalContext) -> Result<()> {
         if self.distinct.is_none() && call.order_by.is_empty() {
-            // The common case: nothing is kept, so nothing is copied.
+            // Fast path: without DISTINCT or ORDER BY the row is not buffered, so its values need not be
+            // copied.
             if let [arg] = &call.args[..] {
                 let value = arg.eval_ref(row, ctx)?;
                 return self.plain.add_one(call, &value, ctx);
@@ -140,7 +141,8 @@ impl AggregateState {
         Ok(())
     }
 
-    /// As if the row had never been taken in, where that can be told exactly; else `false`, and the state is of no more use.
+    /// Removes a previously added row from the accumulator. Returns `false` if that cannot be done exactly,
+    /// in which case the caller must discard the accumulator.
     pub fn take_back(&mut self, call: &AggregateCall, row: &[Datum], ctx: &EvalContext) -> Result<bool> {
         if self.distinct.is_some() {
             return Ok(false);
@@ -169,12 +171,12 @@ impl AggregateState {
         Ok(true)
     }
 
-    /// Takes in the one argument's value, evaluated by `eval_exact`.
+    /// Adds the value of a single-argument call. The value must come from `eval_exact`.
     pub(crate) fn add_value(&mut self, call: &AggregateCall, value: &Datum, ctx: &EvalContext) -> Result<()> {
         self.plain.add_one(call, value, ctx)
     }
 
-    /// Takes in a row's arguments, and what GROUP_CONCAT orders by, evaluated by `eval`.
+    /// Adds one row's arguments and `GROUP_CONCAT` sort keys. The values must come from `eval`.
     pub fn add_row(
         &mut self,
         call: &AggregateCall,
@@ -185,13 +187,15 @@ impl AggregateState {
         self.add(call, Input { args, keys }, ctx)
     }
 
-    /// Gives up the different arguments it has had, as they came. From now on the caller tells them apart, these too.
+    /// Removes and returns the distinct argument lists seen so far, in arrival order. The accumulator stops
+    /// deduplicating, so the caller must deduplicate both these rows and later rows.
     pub fn take_distinct(&mut self) -> Vec<Vec<Datum>> {
         let rows = self.distinct.take().into_iter().flat_map(|d| d.rows);
         rows.map(|input| input.args).collect()
     }
 
-    /// SUM or AVG that has come to `sum` / 10^`scale` so far, which is 0 for integers.
+    /// Creates a SUM or AVG accumulator whose running total is `sum` / 10^`scale` over `count` values.
+    /// `scale` is 0 for integers.
     pub(crate) fn of_sum(
         call: &AggregateCall,
         (sum, scale): (i128, u8),
@@ -206,7 +210,8 @@ impl AggregateState {
         Ok(state)
     }
 
-    /// Takes in the rows of another state, which come behind those of this one.
+    /// Merges `other` into this accumulator. The rows of `other` are treated as coming after this
+    /// accumulator's rows.
     pub(crate) fn merge(
         &mut self,
         other: AggregateState,
@@ -220,7 +225,7 @@ impl AggregateState {
         self.plain.merge(other.plain, call, ctx)
     }
 
-    /// Bytes it holds on to, roughly, beyond its own size.
+    /// Returns the approximate heap memory used, in bytes.
     pub fn memory_bytes(&self) -> usize {
         let plain = match &self.plain {
             Plain::Concat { bytes, .. }
@@ -231,7 +236,7 @@ impl AggregateState {
         plain + self.distinct.as_ref().map_or(0, |d| d.bytes)
     }
 
-    /// The result.
+    /// Returns the aggregate's final value.
     pub fn finish(self, call: &AggregateCall, ctx: &EvalContext) -> Result<Datum> {
         let plain = match self.distinct {
             None => self.plain,
@@ -246,7 +251,8 @@ impl AggregateState {
         ctx.made(plain.finish(call, ctx)?)
     }
 
-    /// The result with the digits that its type shows: in MySQL an average over a window has no others.
+    /// Returns the final value, rounded to the scale of the result type. In MySQL, AVG as a window function
+    /// carries no extra digits.
     pub fn finish_over_window(self, call: &AggregateCall, ctx: &EvalContext) -> Result<Datum> {
         Ok(match self.finish(call, ctx)? {
             Datum::Decimal(d) => Datum::Decimal(value::round_decimal(&d, call.field_type().decimal)),
@@ -313,7 +319,9 @@ impl Plain {
                 for (value, arg) in input.args.iter().zip(&call.args) {
                     text.extend_from_slice(&value::text_of(value, arg.field_type()));
                 }
-                // In order of coming, what lies past the limit is never shown. The last separator is not there yet.
+                // Without ORDER BY, values that start beyond `group_concat_max_len` never appear in the
+                // result, so they are dropped. `bytes` includes a trailing separator, which does not count
+                // yet.
                 let separator = concat::length(call.separator.as_bytes(), call);
                 let shown = bytes.saturating_sub(separator) as u64;
                 if call.order_by.is_empty() && shown > ctx.group_concat_max_len {
@@ -343,7 +351,7 @@ impl Plain {
         }
     }
 
-    /// Takes in the one argument's value.
+    /// Adds the value of a single-argument call.
     fn add_one(&mut self, call: &AggregateCall, value: &Datum, ctx: &EvalContext) -> Result<()> {
         if let Plain::JsonArray { values, bytes } = self {
             let value = element(value, &call.args[0], ctx)?;
@@ -552,7 +560,8 @@ fn element(value: &Datum, of: &Expr, ctx: &EvalContext) -> Result<Json> {
     }
 }
 
-/// SUM or AVG of exact numbers. An average is a quotient: it has more digits than its type shows.
+/// Returns the result of SUM or AVG over integers or decimals. Like any quotient, an average keeps more
+/// fractional digits than its type displays.
 pub(crate) fn total(sum: Decimal, count: u64, call: &AggregateCall) -> Result<Datum> {
     let scale = call.field_type().decimal.clamp(0, types::MAX_DECIMAL_SCALE);
     if call.kind != AggregateKind::Avg {

@@ -1,4 +1,4 @@
-//! Aggregate calls: the scope decides what stands for their results.
+//! Compiles aggregate calls. The scope supplies the expression that represents each call's result.
 
 use ilmenite_error::{Error, Result};
 use sqlparser::ast::{Expr as Ast, FunctionArg, FunctionArgExpr, FunctionArgumentClause, OrderBySort, Value};
@@ -73,7 +73,8 @@ impl ExprBuilder<'_> {
     }
 }
 
-/// `ORDER BY 2`: the second argument.
+/// Returns the 1-based argument position if `ast` is a positional reference, as in
+/// `GROUP_CONCAT(a, b ORDER BY 2)`.
 fn position(ast: &Ast) -> Option<usize> {
     match ast {
         Ast::Nested(inner) => position(inner),

@@ -1,4 +1,5 @@
-//! Function calls: the table's functions, and those whose arguments are not all values.
+//! Compiles function calls, both to registered functions and to special functions whose arguments are not all
+//! values.
 
 use ilmenite_error::{Error, Result};
 use sqlparser::ast::{
@@ -16,7 +17,8 @@ use crate::types;
 use crate::typing::{control, time};
 use crate::window::WindowFunction;
 
-/// The arguments of a call that are no columns if they look like names: units, sequences, the `ERROR` of `JSON_VALUE`.
+/// Returns the arguments of a call that look like column names but are keywords or other names: time units,
+/// sequence names, and `ERROR` in `JSON_VALUE`.
 pub fn words_of_call(function: &Function) -> impl Iterator<Item = &Ast> {
     let places = match &*object_name(&function.name).to_ascii_uppercase() {
         "TIMESTAMPADD" | "TIMESTAMPDIFF" | "GET_FORMAT" | "NEXTVAL" | "LASTVAL" | "SETVAL" => 0..1,
@@ -87,7 +89,8 @@ impl ExprBuilder<'_> {
         self.special(&name, &args)
     }
 
-    /// Database and name.
+    /// Resolves a sequence name and returns its database and name as two string constants. `moves` is true if
+    /// the call changes the sequence.
     fn sequence_name(&mut self, name: &Ast, moves: bool) -> Result<Vec<Expr>> {
         let (database, name) = match name {
             Ast::Identifier(name) => (None, name),
@@ -104,7 +107,8 @@ impl ExprBuilder<'_> {
         Ok(vec![self.string(database), self.string(&name.value)])
     }
 
-    /// Functions whose arguments are not all values, and those that are operators in disguise.
+    /// Compiles functions whose arguments are not all values, and functions that map to operators, such as
+    /// `IF` and `MOD`. Other names are looked up in the function registry.
     fn special(&mut self, name: &str, args: &[&Ast]) -> Result<Expr> {
         let wrong_count = || Error::wrong_param_count(name);
         match (name, args) {

@@ -1,5 +1,5 @@
-//! Forms that are compiled to several copies of an operand. Within each other they double the tree with each level, so that the length
-//! of the text says nothing of what they take.
+//! Limits the size of constructs that compile to several copies of an operand. Nesting such constructs
+//! doubles the tree at each level, so the length of the SQL text does not bound their memory use.
 
 use std::sync::atomic::Ordering;
 
@@ -13,11 +13,12 @@ use crate::options::BuildOptions;
 use crate::scope::ColumnName;
 use crate::typing::compare;
 
-/// So much is copied without asking.
+/// The number of bytes of expression copies allowed before the memory quota is checked.
 const FREE_BYTES: u64 = 1 << 20;
 
 impl BuildOptions {
-    /// For so many copies of `x`: all those of the statement must fit its memory, and the planner's of them (8175).
+    /// Accounts for `copies` copies of `x`. Fails with error 8175 if all of the statement's copies, counted
+    /// twice because the planner clones them, exceed the memory quota.
     pub fn count_copies(&self, x: &Expr, copies: usize) -> Result<()> {
         let bytes = (2 * size_of::<Expr>() as u64).saturating_mul(nodes(x) * copies as u64);
         let all = self
@@ -37,7 +38,8 @@ impl ExprBuilder<'_> {
         self.options.count_copies(x, copies)
     }
 
-    /// What a name stands for: that of an alias, or of a view's column, is a whole tree.
+    /// Resolves a column name. An alias or a view column expands to a whole expression tree, which counts
+    /// towards the depth and memory limits.
     pub(super) fn column(&mut self, name: &ColumnName<'_>) -> Result<Expr> {
         let found = self.scope.column(name)?;
         if !found.args.is_empty() {
@@ -49,7 +51,8 @@ impl ExprBuilder<'_> {
         Ok(found)
     }
 
-    /// `l op r`. Rows are put in order by two levels for each of their values.
+    /// Builds `l op r`. An ordering comparison of rows expands to two tree levels per column, so it is
+    /// checked against the depth and memory limits.
     pub(super) fn compared(&self, op: CmpOp, l: Expr, r: Expr) -> Result<Expr> {
         if matches!(l.op, Op::Row) && matches!(op, CmpOp::Lt | CmpOp::Le | CmpOp::Gt | CmpOp::Ge) {
             if 2 * values(&l) + l.depth().max(r.depth()) > MAX_DEPTH {
@@ -70,7 +73,7 @@ fn nodes(x: &Expr) -> u64 {
 }
 
 impl Expr {
-    /// Levels of its tree.
+    /// Returns the height of the expression tree. A leaf has depth 1.
     pub fn depth(&self) -> usize {
         1 + self.args.iter().map(Expr::depth).max().unwrap_or(0)
     }

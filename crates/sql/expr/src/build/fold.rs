@@ -1,4 +1,4 @@
-//! Constants computed when the expression is compiled.
+//! Constant folding: evaluates constant subexpressions at compile time.
 
 use ilmenite_error::Result;
 use ilmenite_types::Datum;
@@ -12,7 +12,8 @@ use crate::node::{Coercibility, Expr, Op, Purity, Written};
 use crate::types::{self, EvalType};
 use crate::value::{TimeConstant, time_of_constant};
 
-/// What takes or gives more is left for when it is asked for: there others go on meanwhile, and it can be stopped.
+/// The maximum size of an operand or result of constant folding. Larger values are computed at run time,
+/// where evaluation does not hold up other tasks and can be cancelled.
 const MAX_BYTES: usize = 4 << 10;
 
 fn bytes_of(value: &Datum) -> usize {
@@ -25,7 +26,8 @@ fn bytes_of(value: &Datum) -> usize {
 
 impl ExprBuilder<'_> {
     pub(super) fn finish(&mut self, mut expr: Expr) -> Result<Expr> {
-        // Constants that were converted to meet the others, but not those that may yet be asked for their own number.
+        // Fold the implicit casts of constant operands, except where numeric context may still need the value
+        // from before the cast (see `chooses_own_number`).
         let chooses = expr.chooses_own_number();
         for arg in &mut expr.args {
             let is_kept = chooses && arg.behind_text().is_some();
@@ -33,7 +35,7 @@ impl ExprBuilder<'_> {
                 *arg = self.fold(std::mem::replace(arg, Expr::null()));
             }
         }
-        // A text that is made of numbers and times alone is the connection's.
+        // A string built only from numbers and temporal values takes the connection's collation.
         if expr.ty.is_string() && !expr.ty.collation.is_binary() && expr.coercibility == Coercibility::Numeric
         {
             (expr.ty.collation, expr.coercibility) = (self.options.collation, Coercibility::Coercible);
@@ -41,7 +43,8 @@ impl ExprBuilder<'_> {
         Ok(self.fold(expr))
     }
 
-    /// The value itself where it is the same for ever. What errs or warns is left for when it is asked for.
+    /// Replaces `expr` with its value if the value can never change. An expression that raises an error or
+    /// warning is left unfolded, so that it does so at run time.
     pub(super) fn fold(&mut self, expr: Expr) -> Expr {
         let constant = |arg: &Expr| match &arg.op {
             Op::Const { value, .. } => bytes_of(value) <= MAX_BYTES,
@@ -67,7 +70,7 @@ impl ExprBuilder<'_> {
             () => Written::Value,
         };
         let before = ctx.warnings.count();
-        // The exact value, so that a folded quotient loses no digits.
+        // Use the unrounded value, so that a folded quotient keeps its extra digits.
         match expr.eval_ref(&[], ctx).map(|value| value.into_owned()) {
             Ok(value) if ctx.warnings.count() == before => Expr {
                 op: Op::Const { value, written },
@@ -80,7 +83,8 @@ impl ExprBuilder<'_> {
     }
 }
 
-/// Whether the operator, given constants, gives the same for ever: may be computed when compiling.
+/// Returns whether the operator always gives the same result for its constant operands, so that it can be
+/// folded at compile time.
 fn is_pure(expr: &Expr) -> bool {
     let says_zone = |arg: &Expr| match arg.const_value() {
         Some(text @ Datum::Bytes(_)) => matches!(time_of_constant(text), TimeConstant::AtRunTime),
@@ -88,10 +92,10 @@ fn is_pure(expr: &Expr) -> bool {
     };
     match &expr.op {
         _ if expr.args.iter().any(says_zone) => false,
-        // Its text would not say which number it is.
+        // Folding would keep only the string result and lose the value that is used in numeric context.
         _ if expr.chooses_own_number() => false,
         Op::Func(def) => def.purity == Purity::Pure,
-        // The current date or the session's time zone may come in.
+        // Casts to temporal types may depend on the current date or the session time zone.
         Op::Cast { target, .. } => {
             let from = types::eval_type(&expr.args[0].ty);
             let to_time = matches!(**target, CastTarget::Time { .. });

@@ -1,4 +1,4 @@
-//! Calls with a syntax of their own: CASE, CAST, EXTRACT, TRIM and the like.
+//! Compiles functions with special syntax, such as CASE, CAST, EXTRACT and TRIM.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Collation, Datum};
@@ -157,7 +157,8 @@ impl ExprBuilder<'_> {
         })
     }
 
-    /// `returned`: a cast to the type; `otherwise`: ON EMPTY and ON ERROR.
+    /// Compiles `JSON_VALUE`. `returned` is a cast node that carries the RETURNING type. `otherwise` holds
+    /// the ON EMPTY and ON ERROR clauses.
     pub(super) fn json_value(
         &mut self,
         document: &Ast,
@@ -174,8 +175,9 @@ impl ExprBuilder<'_> {
             _ => return Err(Error::syntax(format!("'{returned}'"))),
         };
         let mut ty = self.converted(document.clone(), data_type, charset)?.ty;
-        // Texts of documents are compared by their bytes. A connection that does so keeps its collation: with
-        // another of that kind none of its literals could be compared.
+        // Strings extracted from JSON use a binary collation. If the connection uses `utf8mb4_bin`, keep that
+        // collation, because the connection's literals could not be compared with a different `_bin`
+        // collation.
         if charset.is_none()
             && matches!(data_type, Some(DataType::Char(_) | DataType::Character(_)))
             && self.options.collation != Collation::UTF8MB4_BIN
@@ -209,7 +211,8 @@ impl ExprBuilder<'_> {
     }
 }
 
-/// The unit of an interval. Composite units may come as `DAY TO HOUR` for DAY_HOUR.
+/// Returns the unit of an interval. The parser may represent a composite unit such as `DAY_HOUR` as
+/// `DAY TO HOUR`.
 pub(super) fn unit_of(interval: &Interval) -> Result<Unit> {
     let leading = interval
         .leading_field
@@ -221,13 +224,13 @@ pub(super) fn unit_of(interval: &Interval) -> Result<Unit> {
     }
 }
 
-/// A cast to a text of that collation.
+/// Builds a cast of `x` to a string type with the given collation.
 fn cast_in(x: Expr, data_type: &DataType, collation: Collation) -> Result<Expr> {
     let mut plain = cast::cast(x.clone(), data_type)?;
     if plain.ty.charset() == collation.charset() {
         plain.ty.collation = collation;
         return Ok(plain);
     }
-    // Bytes are the set's own before they are cut as characters.
+    // Convert to the target character set first, so that truncation counts characters of that set.
     cast::cast(cast::using(x, collation)?, data_type)
 }

@@ -1,4 +1,4 @@
-//! Literals.
+//! Compiles literals.
 
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
@@ -44,7 +44,8 @@ impl ExprBuilder<'_> {
         }
     }
 
-    /// What the connection's character set does not have is lost in it.
+    /// Builds a string literal in the connection's collation. Characters that the connection's character set
+    /// cannot represent are lost.
     pub(super) fn string(&self, text: &str) -> Expr {
         let collation = self.options.collation;
         match collation.charset().is_kept() {
@@ -53,7 +54,7 @@ impl ExprBuilder<'_> {
         }
     }
 
-    /// `_utf8mb4'…'`.
+    /// Compiles a literal with a character set introducer, such as `_utf8mb4'…'`.
     pub(super) fn introduced(&mut self, prefix: &Ident, value: &Ast) -> Result<Expr> {
         let name = prefix.value.trim_start_matches('_');
         let collation = self.options.collation_of_charset(name)?;
@@ -82,7 +83,7 @@ impl ExprBuilder<'_> {
         }
     }
 
-    /// `DATE '…'`, `TIME '…'`, `TIMESTAMP '…'`.
+    /// Compiles a temporal literal: `DATE '…'`, `TIME '…'` or `TIMESTAMP '…'`.
     pub(super) fn typed_string(&mut self, typed: &TypedString) -> Result<Expr> {
         let text = match &typed.value.value {
             Value::SingleQuotedString(text) | Value::DoubleQuotedString(text) => text.as_bytes(),
@@ -107,7 +108,8 @@ impl ExprBuilder<'_> {
                     .filter(|p| !p.truncated)
                     .ok_or_else(|| incorrect("DATETIME"))?;
                 if parsed.offset_seconds.is_some() {
-                    // What it says in the session's zone is known when it runs.
+                    // A literal with a UTC offset must be converted to the session time zone, which is known
+                    // only at run time.
                     let text = Expr::constant(Datum::Bytes(Bytes::copy_from_slice(text)), types::ascii(40));
                     return Ok(cast::implicit(text, types::datetime(fsp.into())));
                 }
@@ -142,7 +144,7 @@ fn literal(bytes: &[u8], collation: Collation) -> Expr {
     Expr::constant(Datum::Bytes(Bytes::copy_from_slice(bytes)), ty)
 }
 
-/// Digits after the point of a time, 0 to 6.
+/// Returns the number of fractional second digits in a temporal literal, from 0 to 6.
 fn fraction_digits(text: &[u8]) -> u8 {
     match text.iter().rposition(|b| *b == b'.') {
         Some(at) => text[at + 1..]
@@ -178,7 +180,8 @@ fn number(text: &str) -> Result<Expr> {
     let value = parsed.value;
     let ty = types::decimal(i32::from(value.precision()), i32::from(value.scale()));
     if parsed.overflow {
-        // It is the largest decimal there is, and that is said (1292) where it is computed with.
+        // A literal that overflows DECIMAL becomes the largest decimal. Compile it as a cast from a string,
+        // so that warning 1292 is raised when it is evaluated.
         let digits = Bytes::copy_from_slice(text.trim_start_matches('0').trim_end_matches('.').as_bytes());
         let digits = Expr::constant(Datum::Bytes(digits), types::ascii(flen));
         return Ok(cast::implicit(digits, ty));

@@ -1,4 +1,4 @@
-//! From the parser's tree to compiled expressions.
+//! Compiles the parser's AST into typed expressions.
 
 mod aggregates;
 mod calls;
@@ -26,21 +26,21 @@ use crate::node::{Expr, Op, SubqueryUse};
 use crate::options::BuildOptions;
 use crate::scope::Scope;
 
-/// Deeper nesting than this would endanger the stack of the thread that evaluates.
+/// The maximum nesting depth of an expression. Deeper trees could overflow the stack during evaluation.
 const MAX_DEPTH: usize = 500;
 
-/// So many nodes are compiled between two looks whether the statement was ended.
+/// The number of nodes compiled between checks for statement cancellation.
 const NODES_PER_LOOK: usize = 4096;
 
-/// What of a window function is being compiled.
+/// The part of a window function call that is currently being compiled.
 enum InWindow {
     No,
     Arguments,
-    /// Of the window so called.
+    /// The specification of the window with this name.
     Specification(String),
 }
 
-/// Compiles expressions against one scope.
+/// Compiles expressions, resolving names in one scope.
 pub struct ExprBuilder<'a> {
     scope: &'a mut dyn Scope,
     options: &'a BuildOptions,
@@ -64,7 +64,7 @@ impl<'a> ExprBuilder<'a> {
         }
     }
 
-    /// The compiled form of `ast`, which must be one value (not a row).
+    /// Compiles `ast`, which must be a scalar expression and not a row constructor.
     pub fn build(&mut self, ast: &Ast) -> Result<Expr> {
         let expr = self.expr(ast)?;
         if matches!(expr.op, Op::Row) {
@@ -75,7 +75,8 @@ impl<'a> ExprBuilder<'a> {
 
     fn expr(&mut self, ast: &Ast) -> Result<Expr> {
         if let Ast::Value(value) = ast {
-            // The most there is of, in long lists: no tree, and no depth.
+            // Fast path for literals, which dominate long lists. A literal is a leaf, so it needs no depth
+            // check.
             return self.value(&value.value);
         }
         if self.depth >= MAX_DEPTH {
@@ -86,7 +87,7 @@ impl<'a> ExprBuilder<'a> {
             self.scope.check_cancelled()?;
         }
         self.depth += 1;
-        // A node takes much stack to compile and little to evaluate.
+        // Compiling a node needs much more stack than evaluating it, so grow the stack on demand.
         let built = stacker::maybe_grow(128 << 10, 1 << 20, || self.node(ast));
         self.depth -= 1;
         built
@@ -96,7 +97,7 @@ impl<'a> ExprBuilder<'a> {
         self.build(ast)
     }
 
-    /// Leaves and operators; what has a syntax of its own comes after.
+    /// Compiles leaves and operators. Other syntax is passed on to `predicate` and then to `form`.
     fn node(&mut self, ast: &Ast) -> Result<Expr> {
         match ast {
             Ast::Identifier(ident) => self.identifier(ident),

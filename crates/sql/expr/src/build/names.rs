@@ -1,4 +1,4 @@
-//! Names: columns and variables.
+//! Compiles references to columns and variables.
 
 use ilmenite_error::{Error, Result};
 use sqlparser::ast::{Expr as Ast, Ident, ObjectName};
@@ -46,7 +46,7 @@ impl ExprBuilder<'_> {
             .with_coercibility(Coercibility::Implicit)
     }
 
-    /// `@x := value`
+    /// Compiles the user variable assignment `@x := value`.
     pub(super) fn assignment(&mut self, variable: &Ast, value: &Ast) -> Result<Expr> {
         let name = match variable {
             Ast::Identifier(ident) => ident.value.strip_prefix('@'),

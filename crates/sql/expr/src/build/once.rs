@@ -15,7 +15,7 @@ impl Bindings {
             operand.args = operand.args.into_iter().map(|value| self.bind(value)).collect();
             return operand;
         }
-        // A subquery runs before the expression, once per row.
+        // A subquery needs no binding, because it runs once per row before the expression is evaluated.
         if !operand.is_volatile() || matches!(operand.op, Op::Subquery { .. }) {
             return operand;
         }
@@ -24,7 +24,8 @@ impl Bindings {
         bound
     }
 
-    /// Wraps the construct that reads the bound operands.
+    /// Wraps `body` in an `Op::Let` that evaluates the bound operands first. Returns `body` unchanged if no
+    /// operand was bound.
     pub(super) fn around(self, body: Expr) -> Expr {
         let Bindings(mut args) = self;
         if args.is_empty() {
@@ -38,7 +39,8 @@ impl Bindings {
 }
 
 impl Expr {
-    /// Marks a select item, so that clauses which name it share its value. See [`Op::Selected`].
+    /// Marks a volatile select item, so that clauses that refer to the item share one value per row. See
+    /// [`Op::Selected`].
     pub fn into_selected(self) -> Expr {
         if !self.is_volatile() || matches!(self.op, Op::Subquery { .. }) {
             return self;
@@ -49,7 +51,7 @@ impl Expr {
     }
 }
 
-/// A node with the type and collation of `model`.
+/// Returns a node for `op` with the type and collation of `model`.
 fn like(model: &Expr, op: Op) -> Expr {
     Expr::new(op, Vec::new(), model.ty.clone()).with_coercibility(model.coercibility)
 }

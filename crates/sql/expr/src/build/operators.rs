@@ -1,4 +1,4 @@
-//! Operators: logic, comparison, arithmetic, bits.
+//! Compiles logical, comparison, arithmetic and bitwise operators.
 
 use ilmenite_error::{Error, Result};
 use sqlparser::ast::{BinaryOperator, Expr as Ast, UnaryOperator};
@@ -53,7 +53,8 @@ impl ExprBuilder<'_> {
                 Some(op) => Expr::new(Op::Compare(op, comparer.clone()), x.args, x.ty),
                 None => Expr::new(Op::Not, vec![x], types::boolean()),
             },
-            // De Morgan: the planner finds ranges in comparisons, not in their negations.
+            // Apply De Morgan's laws, because the planner derives index ranges from comparisons but not from
+            // negated comparisons.
             Op::And | Op::Or => {
                 let op = if matches!(x.op, Op::And) { Op::Or } else { Op::And };
                 Expr::new(op, x.args.into_iter().map(|arg| self.not(arg)).collect(), x.ty)
@@ -95,7 +96,7 @@ impl ExprBuilder<'_> {
         right: &Ast,
     ) -> Result<Expr> {
         if let Some(logic) = logic_op(op) {
-            // Long chains are one node, so that their length is not depth.
+            // Flatten a chain of AND or OR into one node, so that a long chain does not hit the depth limit.
             let mut parts = Vec::new();
             flatten(whole, logic, &mut parts);
             let args = parts
@@ -183,7 +184,8 @@ fn logic_op(op: &BinaryOperator) -> Option<Logic> {
     }
 }
 
-/// The operands of a chain of one logical operator, in order, without recursion along its spine.
+/// Appends the operands of a chain of one logical operator to `parts`, in order. Uses a loop because
+/// recursion could overflow the stack.
 fn flatten<'t>(whole: &'t Ast, logic: Logic, parts: &mut Vec<&'t Ast>) {
     let mut pending = vec![whole];
     while let Some(ast) = pending.pop() {

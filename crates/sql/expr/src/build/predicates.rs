@@ -1,4 +1,4 @@
-//! Predicates with a form of their own: lists, ranges, patterns.
+//! Compiles the IN, BETWEEN, LIKE and REGEXP predicates.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_types::Datum;
@@ -41,7 +41,8 @@ impl ExprBuilder<'_> {
         let as_moments = compare::are_moments(&x, &list);
         let of_all = compare::collation_among(std::iter::once(&x).chain(&list), "IN")?;
         let all_constant = list.iter().all(Expr::is_constant);
-        // An ENUM meets strings by name and numbers by number: a list for each form that the left side takes.
+        // An ENUM is compared with strings by member name and with numbers by member index. Build a separate
+        // IN list for each converted form of the left operand.
         let mut lists: Vec<(Vec<Expr>, Vec<Comparer>)> = Vec::new();
         for mut item in list {
             if !x.args.is_empty() {
@@ -117,7 +118,7 @@ impl ExprBuilder<'_> {
     }
 }
 
-/// Whether one of the conditions holds, or (`negated`) none.
+/// Returns the OR of `conditions`, or its negation if `negated` is set.
 fn any_or_none(conditions: Vec<Expr>, negated: bool) -> Expr {
     let any = compare::or(conditions);
     match negated {

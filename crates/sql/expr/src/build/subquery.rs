@@ -1,4 +1,4 @@
-//! Subqueries: what their rows are compared with, and how.
+//! Compiles subquery expressions, including the comparisons with the subquery's rows.
 
 use ilmenite_error::{Error, Result};
 use sqlparser::ast::{BinaryOperator, Expr as Ast, Query, SelectItem, SetExpr, Value};
@@ -12,13 +12,14 @@ use crate::types;
 use crate::typing::{cast, compare};
 
 impl ExprBuilder<'_> {
-    /// `x IN (SELECT …)`.
+    /// Compiles `x IN (SELECT …)`.
     pub(super) fn in_subquery(&mut self, x: &Ast, query: &Query, negated: bool) -> Result<Expr> {
         let left = self.expr(x)?;
         self.subquery(Some(left), query, SubqueryUse::In { negated })
     }
 
-    /// `(a, b) = (SELECT …)`, either way round; `None` for other comparisons.
+    /// Compiles a comparison of a row with a subquery, such as `(a, b) = (SELECT …)`, in either operand
+    /// order. Returns `None` for other comparisons.
     pub(super) fn row_with_query(&mut self, op: CmpOp, left: &Ast, right: &Ast) -> Result<Option<Expr>> {
         let (op, row, query) = match (query_of(left), query_of(right)) {
             (None, Some(query)) if is_row(left) => (op, left, query),
@@ -66,7 +67,7 @@ impl ExprBuilder<'_> {
             fixed: bound.fixed,
             has_effect: bound.has_effect,
         };
-        // A member of an ENUM or SET comes out of it as its name.
+        // A subquery returns an ENUM or SET value as a string.
         Ok(cast::members_to_text(
             Expr::new(op, args, ty).with_coercibility(coercibility),
         ))
@@ -93,7 +94,7 @@ impl ExprBuilder<'_> {
         let usage = match (any, op) {
             (true, CmpOp::Eq) => SubqueryUse::In { negated: false },
             (false, CmpOp::Ne) => SubqueryUse::In { negated: true },
-            // Of rows there is no other order than being equal or not.
+            // Row operands are allowed only with `= ANY` and `<> ALL`.
             _ if matches!(left.op, Op::Row) => return Err(Error::operand_columns(1)),
             (true, op) => SubqueryUse::Any(op),
             (false, op) => SubqueryUse::All(op),
@@ -102,7 +103,8 @@ impl ExprBuilder<'_> {
     }
 }
 
-/// `SELECT 1 …` for `SELECT * …`: who asks only whether there are rows reads no column of them.
+/// Rewrites `SELECT * …` to `SELECT 1 …` for EXISTS, which does not need to read any column. Returns `None`
+/// if the rewrite does not apply.
 fn without_columns(query: &Query) -> Option<Query> {
     let SetExpr::Select(select) = &*query.body else {
         return None;
@@ -121,7 +123,7 @@ fn without_columns(query: &Query) -> Option<Query> {
     })
 }
 
-/// The query, where there is nothing else.
+/// Returns the query if `ast` is just a subquery, possibly in parentheses.
 fn query_of(ast: &Ast) -> Option<&Query> {
     match ast {
         Ast::Subquery(query) => Some(query),
@@ -130,7 +132,7 @@ fn query_of(ast: &Ast) -> Option<&Query> {
     }
 }
 
-/// Is it written as a row of several values?
+/// Returns whether `ast` is a row constructor: `(a, b)` or `ROW(a, b)`.
 fn is_row(ast: &Ast) -> bool {
     match ast {
         Ast::Tuple(_) => true,

@@ -1,4 +1,4 @@
-//! Calls with OVER: the function, its window, and the frame within that.
+//! Compiles window function calls: the function, the window specification and the frame.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Decimal, FieldFlags, FieldType, TypeCode};
@@ -60,14 +60,15 @@ impl ExprBuilder<'_> {
         self.specify(&mut call, &spec, &window)?;
         self.in_window = InWindow::No;
         let result = self.scope.window(call)?;
-        // A text is as strong as those that it is chosen from.
+        // A string result inherits the collation coercibility of the function's arguments.
         match result.ty.is_string() {
             true => self.finish(result.with_coercibility(coercibility)),
             false => Ok(result),
         }
     }
 
-    /// A function that there is with OVER only, and how strong the collation of its result is.
+    /// Compiles a non-aggregate window function, such as `RANK` or `LAG`. Also returns the collation
+    /// coercibility of its result.
     fn ranking(&mut self, name: &str, args: &[FunctionArg]) -> Result<(WindowCall, Coercibility)> {
         use WindowFunction::*;
         let wrong = || Error::syntax(format!("'{name}'"));
@@ -187,7 +188,8 @@ impl ExprBuilder<'_> {
         Ok(Bound::Rows { count, following })
     }
 
-    /// RANGE: as far away as what the rows are sorted by differs.
+    /// Compiles a bound of a RANGE frame, where `distance` is an offset from the current row's `ORDER BY`
+    /// value.
     fn values_away(
         &mut self,
         distance: &Ast,
@@ -211,7 +213,7 @@ impl ExprBuilder<'_> {
             (_, EvalType::Time | EvalType::Duration) => return Err(Error::window_range_of_time(window)),
             (Ast::Interval(_), _) => return Err(Error::window_range_of_numbers(window)),
             (_, _) => {
-                // A number without a sign has others below it, too.
+                // Compute in DECIMAL, because the bound of an unsigned integer may be negative.
                 let of = match kind {
                     EvalType::Int => cast::implicit(value.clone(), types::decimal(20, 0)),
                     _ => value.clone(),
@@ -232,7 +234,7 @@ impl ExprBuilder<'_> {
         })
     }
 
-    /// Neither NULL nor negative.
+    /// Compiles the offset of a RANGE bound. The offset must be a constant that is neither NULL nor negative.
     fn distance(&mut self, ast: &Ast, window: &str) -> Result<Expr> {
         let amount = self.operand(ast)?;
         if !amount.is_constant() {

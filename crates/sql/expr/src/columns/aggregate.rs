@@ -1,4 +1,4 @@
-//! Aggregates over columns: one call's states for all groups.
+//! Vectorized aggregation: the accumulators of one aggregate call for all groups.
 
 use std::sync::Arc;
 
@@ -13,16 +13,18 @@ use crate::context::EvalContext;
 use crate::node::Expr;
 use crate::types::{self, EvalType};
 
-/// The states of one aggregate, by the number of the group.
+/// The accumulators of one aggregate, indexed by group number.
 pub struct GroupedStates(States);
 
 enum States {
     Count(Vec<i64>),
-    /// SUM and AVG of exact numbers: the sums times 10^`scale`, and of how many.
+    /// SUM or AVG over integers or decimals. Each group has its sum multiplied by 10^`scale`, and its value
+    /// count.
     Sums {
         sums: Vec<(i128, u64)>,
         scale: u8,
-        /// No sum is further from zero: while this fits, they do.
+        /// An upper bound on the absolute value of every sum. As long as the bound fits in an `i128`, no sum
+        /// can overflow.
         bound: i128,
     },
     Each(Vec<AggregateState>),
@@ -47,7 +49,7 @@ impl GroupedStates {
         })
     }
 
-    /// Makes room for so many groups.
+    /// Extends the accumulators to `count` groups.
     fn grow(&mut self, call: &AggregateCall, count: usize) {
         match &mut self.0 {
             States::Count(counts) => counts.resize(count, 0),
@@ -56,7 +58,8 @@ impl GroupedStates {
         }
     }
 
-    /// Takes in these rows, each into its group; there are `count` groups now.
+    /// Adds each selected row to its group. `groups` holds the group number of each row, and `count` is the
+    /// current number of groups.
     pub fn update(
         &mut self,
         call: &AggregateCall,
@@ -82,7 +85,7 @@ impl GroupedStates {
             return Ok(());
         }
         let [arg] = &call.args[..] else {
-            // COUNT(*)
+            // Only `COUNT(*)` has no argument.
             if let States::Count(counts) = &mut self.0 {
                 groups.iter().for_each(|group| counts[*group as usize] += 1);
             }
@@ -114,7 +117,8 @@ impl GroupedStates {
         Ok(())
     }
 
-    /// Sums that do not fit, or are of other values, go on as states of their own.
+    /// Converts the specialized sums to general per-group accumulators. This is the fallback for sums that
+    /// could overflow and for other value types.
     fn make_each(&mut self, call: &AggregateCall) -> Result<()> {
         if let States::Sums { sums, scale, .. } = &self.0 {
             let state = |(sum, count): &(i128, u64)| AggregateState::of_sum(call, (*sum, *scale), *count);
@@ -123,7 +127,8 @@ impl GroupedStates {
         Ok(())
     }
 
-    /// Takes in another's states, whose rows come behind: its group `n` is `groups[n]` here, of `count`.
+    /// Merges `other`, whose rows come after the rows already added. Group `n` of `other` maps to group
+    /// `groups[n]` here, and `count` is the total number of groups.
     pub fn merge(
         &mut self,
         call: &AggregateCall,
@@ -176,7 +181,7 @@ impl GroupedStates {
         Ok(())
     }
 
-    /// The results of all `count` groups.
+    /// Returns the results of all `count` groups as a column.
     pub fn finish(mut self, call: &AggregateCall, count: usize, ctx: &EvalContext) -> Result<Column> {
         self.grow(call, count);
         let datums = match self.0 {
@@ -216,7 +221,8 @@ impl GroupedStates {
     }
 }
 
-/// Adds exact numbers to the sums of their groups. `false`, and nothing is added: they are of another kind or scale, or too large.
+/// Adds a column of integers or decimals to the per-group sums. Returns `false` without adding anything if
+/// the column has another type or scale, or if a sum could overflow.
 fn add_up(
     sums: &mut [(i128, u64)],
     (scale, bound): (&mut u8, &mut i128),
@@ -225,7 +231,7 @@ fn add_up(
 ) -> bool {
     let (of_column, largest) = match &column.values {
         Of::Decimal { unscaled, scale } => {
-            // Of a negative number the inverse, which is one less than its magnitude.
+            // The XOR gives the bitwise complement of a negative number, which is its magnitude minus one.
             let bits = unscaled
                 .iter()
                 .fold(0, |bits, value| bits | (value ^ (value >> 127)));
@@ -251,7 +257,7 @@ fn add_up(
     true
 }
 
-// By itself, so that the loop has the registers.
+// Not inlined, so that the loop's variables stay in registers.
 #[inline(never)]
 fn add_each<T: Copy + Into<i128>>(sums: &mut [(i128, u64)], groups: &[u32], values: &[T], nulls: &[bool]) {
     let add = |(group, value): (&u32, &T)| {

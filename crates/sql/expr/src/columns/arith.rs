@@ -1,4 +1,4 @@
-//! Arithmetic on columns.
+//! Vectorized arithmetic.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -14,13 +14,13 @@ use crate::kernel::arith::{self, ArithOp, NumberKind};
 use crate::node::Expr;
 use crate::types;
 
-/// Numbers of one kind: one for all rows, or one for each.
+/// A numeric operand: either one constant for all rows, or one value per row.
 pub(super) enum Numbers<'a, T: Copy> {
     One(T),
     Each(Cow<'a, [T]>),
 }
 
-/// Applies `f` to the numbers of each row.
+/// Applies `f` to the pair of operands of each row.
 pub(super) fn zip<T: Copy, R>(
     rows: usize,
     l: &Numbers<'_, T>,
@@ -35,7 +35,7 @@ pub(super) fn zip<T: Copy, R>(
     }
 }
 
-/// `zip`, unless `f` makes nothing of some row.
+/// Works like `zip`, but returns `None` if `f` returns `None` for any row.
 fn zip_checked<T: Copy + Default>(
     rows: usize,
     l: &Numbers<'_, T>,
@@ -52,7 +52,7 @@ fn zip_checked<T: Copy + Default>(
     (!failed.get()).then_some(computed)
 }
 
-/// Of two that fit 64 bits it is one instruction.
+/// Multiplies with an overflow check. If both factors fit in 64 bits, this takes a single instruction.
 #[inline]
 fn product(l: i128, r: i128) -> Option<i128> {
     match (i64::try_from(l), i64::try_from(r)) {
@@ -89,7 +89,7 @@ impl Values<'_> {
         }
     }
 
-    /// The scale of exact numbers.
+    /// Returns the scale of integer or decimal values, and `None` for other types.
     pub(super) fn scale(&self) -> Option<u8> {
         match self {
             Values::One(value) => match &**value {
@@ -105,7 +105,8 @@ impl Values<'_> {
         }
     }
 
-    /// Exact numbers times 10^`scale`, where that is no fraction and fits.
+    /// Returns integer or decimal values multiplied by 10^`scale`. Returns `None` if `scale` is below the
+    /// values' own scale or a result overflows.
     pub(super) fn unscaled(&self, scale: u8) -> Option<Numbers<'_, i128>> {
         let factor = 10i128.checked_pow(u32::from(scale.checked_sub(self.scale()?)?))?;
         match self {
@@ -141,7 +142,7 @@ impl Values<'_> {
         }
     }
 
-    /// Which rows have a NULL; empty: none.
+    /// Returns the per-row NULL flags. An empty slice means that no row is flagged.
     pub(super) fn nulls(&self) -> &[bool] {
         match self {
             Values::One(_) => &[],
@@ -151,7 +152,9 @@ impl Values<'_> {
 }
 
 impl Expr {
-    /// What has no loop here, does not fit, or has to be warned of, is computed row by row. `kind` is `None` for signed integers.
+    /// Evaluates an arithmetic operator over a batch. Falls back to row-at-a-time evaluation if there is no
+    /// specialized loop, a result overflows, or a warning may be needed. `kind` is `None` for signed
+    /// integers.
     pub(super) fn arith_columns<'a>(
         &'a self,
         op: ArithOp,
@@ -181,7 +184,7 @@ impl Expr {
     }
 }
 
-/// Which rows are NULL on one side at least.
+/// Combines the NULL flags of two operands: a row is NULL if either operand is NULL.
 fn either(l: &[bool], r: &[bool]) -> Vec<bool> {
     match (l, r) {
         ([], nulls) | (nulls, []) => nulls.to_vec(),

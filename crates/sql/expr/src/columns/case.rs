@@ -1,4 +1,4 @@
-//! CASE over columns.
+//! Vectorized CASE.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::context::EvalContext;
 use crate::node::Expr;
 
 impl Expr {
-    /// Each branch is evaluated for the rows that come to it, and no others.
+    /// Evaluates a CASE over a batch. Each branch is evaluated only for the rows that reach it.
     pub(super) fn case_columns<'a>(
         &'a self,
         batch: &Batch,

@@ -1,4 +1,4 @@
-//! Conditions over columns: true, false or UNKNOWN for each row.
+//! Vectorized predicates, which yield TRUE, FALSE or UNKNOWN for each row.
 
 use std::cmp::Ordering;
 
@@ -16,7 +16,7 @@ use crate::node::{Expr, Op};
 type Truths = Vec<Option<bool>>;
 
 impl Expr {
-    /// Is it one of those that [`Expr::truths`] has a way of its own for?
+    /// Returns whether [`Expr::truths`] has a specialized implementation for this operator.
     pub(super) fn has_truths(&self) -> bool {
         matches!(
             self.op,
@@ -32,7 +32,7 @@ impl Expr {
         )
     }
 
-    /// `eval_bool` for these rows.
+    /// Evaluates the expression like `eval_bool` for the selected `rows`.
     pub(super) fn truths(&self, batch: &Batch, rows: &[u32], ctx: &EvalContext) -> Result<Truths> {
         let known = match &self.op {
             Op::And => return self.until_columns(false, batch, rows, ctx),
@@ -72,7 +72,8 @@ impl Expr {
         }
     }
 
-    /// AND and OR: each operand for the rows that are not decided yet.
+    /// Evaluates AND or OR with short-circuiting: each operand is evaluated only for the rows that are still
+    /// undecided. `decisive` is false for AND and true for OR.
     fn until_columns(
         &self,
         decisive: bool,
@@ -122,7 +123,8 @@ impl Expr {
         rows: &[u32],
         ctx: &EvalContext,
     ) -> Result<Option<Truths>> {
-        // What is no constant is evaluated only where the other end does not decide.
+        // Non-constant bounds use the row-at-a-time path, which skips the upper bound if the lower bound
+        // decides the result.
         if !self.args[1..].iter().all(Expr::is_constant) {
             return Ok(None);
         }
@@ -150,7 +152,8 @@ impl Expr {
         rows: &[u32],
         ctx: &EvalContext,
     ) -> Result<Option<Truths>> {
-        // Texts among which a TIME is looked for have a rule of their own.
+        // Looking up a TIME in a list of strings has special rules, which only the row-at-a-time path
+        // implements.
         let is_plain = |(item, comparer): (&Expr, &Comparer)| {
             item.is_constant() && !(*comparer == Comparer::Duration && item.ty.is_string())
         };
@@ -163,7 +166,8 @@ impl Expr {
             let found: Option<Truths> = found.map(|found| Some(found?.map(|b| b != negated))).collect();
             return Ok(found);
         }
-        // A member of another kind may be an error, for rows that get as far.
+        // A list item of a different type may raise an error, but must do so only for rows that no earlier
+        // item matched.
         if comparers.windows(2).any(|two| two[0] != two[1]) {
             return Ok(None);
         }
@@ -205,7 +209,7 @@ impl Expr {
     }
 }
 
-/// `l op r` for each row.
+/// Evaluates `l op r` for each row.
 fn compare_values(
     op: CmpOp,
     comparer: &Comparer,
@@ -215,7 +219,7 @@ fn compare_values(
     ctx: &EvalContext,
 ) -> Result<Truths> {
     let known = match op {
-        // NULL is no UNKNOWN to it.
+        // `<=>` does not return UNKNOWN for NULL, so it cannot use the NULL handling below.
         CmpOp::NullSafeEq => None,
         _ => match comparer {
             Comparer::Int => ints(op, l, r, rows).or_else(|| decimals(op, l, r, rows)),
@@ -305,7 +309,8 @@ fn texts(op: CmpOp, collation: Collation, l: &Values<'_>, r: &Values<'_>) -> Opt
         Values::One(one) => {
             let Datum::Bytes(one) = &**one else { return None };
             if matches!(op, CmpOp::Eq | CmpOp::Ne) && collation.has_text_as_key() {
-                // Most differ in their first bytes or in their lengths: seen without a call.
+                // Most strings differ in their first byte or their length, which can be checked without a
+                // function call.
                 let (one, equal) = (collation.trimmed(one), op == CmpOp::Eq);
                 let (data, first) = (&texts.data[..], one.first());
                 let truth = |(start, end): &(u32, u32)| {

@@ -1,19 +1,22 @@
-//! Keys that are one signed integer. Where they lie close together, as ids mostly do, a key is its own place in a list: nothing is
-//! hashed or compared, and keys that come in order go through memory in order.
+//! A key table specialized for a single signed integer column.
+//!
+//! Dense keys, which IDs usually are, index directly into an array. This avoids hashing and comparison, and
+//! ascending keys access memory sequentially. Sparse keys use a hash table.
 
 use ahash::RandomState;
 use hashbrown::HashTable;
 
-/// What stands for the number of a key that is not there.
+/// The key number that means "not found".
 pub const NO_KEY: u32 = u32::MAX;
 
-/// Places of a list for each key, at which it takes about as much memory as hashing does.
+/// The number of array slots per key at which the array takes about as much memory as the hash table.
 const PLACES: u64 = 5;
-/// A short list, which stays in the processor's cache, may be emptier.
+/// The number of slots up to which an array fits in the CPU cache. Such an array may be sparser, with up to
+/// `SHORT_LIST_PLACES` slots per key.
 const SHORT_LIST: u64 = 256 << 10;
 const SHORT_LIST_PLACES: u64 = 32;
 
-/// Different keys, numbered as they come.
+/// A set of distinct integer keys, numbered in order of first appearance.
 pub(super) struct IntKeys {
     numbers: Numbers,
     null: Option<u32>,
@@ -24,19 +27,19 @@ pub(super) struct IntKeys {
 
 enum Numbers {
     Hashed(HashTable<(i64, u32)>),
-    /// Of `first` and the keys behind it.
+    /// A direct-indexed array: `list[i]` is the number of the key `first + i`.
     Listed {
         first: i64,
         list: Vec<u32>,
     },
 }
 
-/// How long a list is worth making for so many keys.
+/// Returns the largest array length that is worthwhile for `keys` distinct keys.
 fn places_for(keys: u64) -> u64 {
     (keys * SHORT_LIST_PLACES).min(SHORT_LIST).max(keys * PLACES)
 }
 
-/// Of a key before the first it is beyond every list.
+/// Returns the array index of `key`. A key below `first` wraps around to an out-of-range index.
 #[inline]
 fn place(key: i64, first: i64) -> usize {
     usize::try_from(key.wrapping_sub(first) as u64).unwrap_or(usize::MAX)
@@ -70,7 +73,7 @@ impl IntKeys {
         }
     }
 
-    /// The number of each key; a new one is added. `None` is a key, too.
+    /// Returns the number of each key, and inserts keys that are new. `None` (NULL) counts as a key.
     pub(super) fn add(
         &mut self,
         keys: impl ExactSizeIterator<Item = Option<i64>> + Clone,
@@ -78,9 +81,10 @@ impl IntKeys {
     ) -> Vec<u32> {
         let wider = |(least, greatest): (i64, i64), key: i64| (least.min(key), greatest.max(key));
         (self.least, self.greatest) = keys.clone().flatten().fold((self.least, self.greatest), wider);
-        // Without any it is the greatest there is.
+        // If there are no keys yet, the width is `u64::MAX`.
         let width = self.greatest.abs_diff(self.least);
-        // A list is kept up to twice the length at which it is made, so that the form changes seldom.
+        // An existing array may grow to twice the length at which an array would be created. This hysteresis
+        // avoids frequent switches between array and hash table.
         if width < 2 * places_for(u64::from(self.count) + keys.len() as u64) {
             self.widen_list();
         } else {
@@ -109,7 +113,8 @@ impl IntKeys {
                         return *null.get_or_insert_with(|| next(count));
                     };
                     let at = place(key, first);
-                    // Without a branch: whether a key is new cannot be guessed. All numbers are below `count`.
+                    // Branch-free, because whether a key is new is unpredictable. Assigned numbers are below
+                    // `count`, so `min` changes only empty slots.
                     let number = list[at].min(*count);
                     list[at] = number;
                     *count += u32::from(number == *count);
@@ -124,7 +129,7 @@ impl IntKeys {
         numbers
     }
 
-    /// The number of each key, or [`NO_KEY`]. `None` equals nothing.
+    /// Returns the number of each key, or [`NO_KEY`] if the key is absent. `None` (NULL) never matches.
     pub(super) fn find(&self, keys: impl Iterator<Item = Option<i64>>, hasher: &RandomState) -> Vec<u32> {
         match &self.numbers {
             Numbers::Hashed(table) => {
@@ -142,13 +147,13 @@ impl IntKeys {
         }
     }
 
-    /// A list gets places from the least key to the greatest.
+    /// Grows the array to cover all keys from `least` to `greatest`. Does nothing if the keys are hashed.
     fn widen_list(&mut self) {
         let Numbers::Listed { first, list } = &mut self.numbers else {
             return;
         };
         if self.least < *first {
-            // With room to spare: keys may go on falling.
+            // Leave spare slots at the front, because the keys may keep decreasing.
             let lower = self.least.min(first.saturating_sub(list.len() as i64 / 2));
             let mut longer = vec![NO_KEY; place(*first, lower)];
             longer.extend_from_slice(list);

@@ -1,4 +1,4 @@
-//! Rows found by what they are equal in: for groups and for joins.
+//! A hash table that maps key columns to dense key numbers, for grouping and hash joins.
 
 use std::hash::{BuildHasher, Hasher};
 
@@ -14,7 +14,7 @@ use crate::agg::key::{append_group_key, append_int, append_small_decimal, append
 use crate::context::EvalContext;
 use crate::kernel::compare::Comparer;
 
-/// Different keys, numbered as they come.
+/// A set of distinct keys, numbered in order of first appearance.
 pub struct KeyTable {
     comparers: Vec<Comparer>,
     hasher: RandomState,
@@ -22,9 +22,9 @@ pub struct KeyTable {
 }
 
 enum Keys {
-    /// One column of signed integers.
+    /// Keys that consist of one signed integer column.
     Ints(IntKeys),
-    /// `append_group_key` of each column.
+    /// General keys, encoded by concatenating the `append_group_key` bytes of each column.
     Bytes {
         table: HashTable<(u64, u32)>,
         data: Vec<u8>,
@@ -33,7 +33,8 @@ enum Keys {
 }
 
 impl KeyTable {
-    /// `ints`: all values there will be are signed integers, of one column.
+    /// Creates an empty table. `ints` promises that the key is a single column that contains only signed
+    /// integers.
     pub fn new(comparers: Vec<Comparer>, ints: bool) -> KeyTable {
         let keys = match ints && comparers[..] == [Comparer::Int] {
             true => Keys::Ints(IntKeys::new()),
@@ -50,7 +51,7 @@ impl KeyTable {
         }
     }
 
-    /// How many different ones there are.
+    /// Returns the number of distinct keys.
     pub fn len(&self) -> usize {
         match &self.keys {
             Keys::Ints(ints) => ints.count(),
@@ -71,7 +72,7 @@ impl KeyTable {
         }
     }
 
-    /// The number of each row's key; a new one is added. NULL equals NULL.
+    /// Returns the key number of each row, and inserts keys that are new. NULL equals NULL.
     pub fn add(&mut self, columns: &[&Column], rows: usize, ctx: &EvalContext) -> Result<Vec<u32>> {
         let hasher = &self.hasher;
         match &mut self.keys {
@@ -110,7 +111,8 @@ impl KeyTable {
         }
     }
 
-    /// The number of each row's key, or [`NO_KEY`]. NULL equals nothing.
+    /// Returns the key number of each row, or [`NO_KEY`] if the key is absent. A key that contains NULL never
+    /// matches.
     pub fn find(&self, columns: &[&Column], rows: usize, ctx: &EvalContext) -> Result<Vec<u32>> {
         match &self.keys {
             Keys::Ints(ints) => Ok(match plain_ints(columns[0]) {
@@ -150,7 +152,7 @@ fn hash_of(hasher: &RandomState, key: &[u8]) -> u64 {
     state.finish()
 }
 
-/// The values, if they are signed integers and none is NULL.
+/// Returns the column's values if they are signed integers and none is NULL.
 fn plain_ints(column: &Column) -> Option<&[i64]> {
     match &column.values {
         Of::Int(values) if column.nulls().is_empty() => Some(values),
@@ -158,7 +160,8 @@ fn plain_ints(column: &Column) -> Option<&[i64]> {
     }
 }
 
-/// A signed integer; `None` for NULL, and for one that is too large to equal any.
+/// Returns the value in row `at` as a signed integer. Returns `None` for NULL, and for an unsigned value too
+/// large to equal any signed integer.
 #[inline]
 fn int_at(column: &Column, at: usize) -> Option<i64> {
     match &column.values {

@@ -1,8 +1,8 @@
-//! Expressions over many rows at once, each column's values side by side.
+//! Vectorized evaluation of expressions and aggregates over columnar batches.
 //!
-//! The commonest operators have loops of their own here, by kind of value; every other expression, and every value of a kind
-//! they do not know, is evaluated row by row, so that both ways give the same. Only what needs nothing but the row may be
-//! evaluated so: see [`Expr::suits_columns`].
+//! The most common operators have loops specialized by value type. All other expressions and value types fall
+//! back to row-at-a-time evaluation, so both paths give the same results. Only expressions that depend on
+//! nothing but the row can be vectorized; see [`Expr::suits_columns`].
 
 mod aggregate;
 mod arith;
@@ -27,7 +27,8 @@ pub use aggregate::GroupedStates;
 pub use int_keys::NO_KEY;
 pub use keys::KeyTable;
 
-/// Rows by columns: for each slot its values, or `None` where all are NULL.
+/// A batch of rows in columnar form. `columns` has one entry per row slot, and `None` means that the column
+/// is entirely NULL.
 #[derive(Debug, Clone, Default)]
 pub struct Batch {
     pub rows: usize,
@@ -42,7 +43,7 @@ impl Batch {
         }
     }
 
-    /// Of whole rows, all as wide as the first.
+    /// Transposes rows into a batch. All rows must have the same width.
     pub fn of_rows(rows: Vec<Vec<Datum>>) -> Batch {
         let mut batch = Batch::new(rows.len(), rows.first().map_or(0, Vec::len));
         let mut columns = vec![Vec::with_capacity(rows.len()); batch.columns.len()];
@@ -58,17 +59,18 @@ impl Batch {
         batch
     }
 
-    /// Gives strings memory of their own, where they are small parts of something larger.
+    /// Copies strings that are small slices of a larger buffer, so that the batch does not keep that buffer
+    /// alive.
     pub fn compact(&mut self) {
         for column in self.columns.iter_mut().flatten() {
-            // Others may be shared, and would be copied for nothing.
+            // Skip non-string columns: if one is shared, `make_mut` would copy it needlessly.
             if matches!(column.values, ilmenite_types::column::Values::Text(_)) {
                 Arc::make_mut(column).compact();
             }
         }
     }
 
-    /// Of these rows.
+    /// Returns a batch with only the rows at the given indexes, which must be in ascending order.
     pub fn take(&self, rows: &[u32]) -> Batch {
         if rows.len() == self.rows {
             return self.clone();
@@ -85,7 +87,7 @@ impl Batch {
         self.columns.iter().map(datum).collect()
     }
 
-    /// What it takes of memory, about.
+    /// Returns the approximate memory used, in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.columns
             .iter()
@@ -95,10 +97,10 @@ impl Batch {
     }
 }
 
-/// The value of an expression for some rows.
+/// The values of an expression for the selected rows of a batch.
 #[derive(Debug, Clone)]
 pub(crate) enum Values<'a> {
-    /// The same for all.
+    /// A single value that applies to every row.
     One(Cow<'a, Datum>),
     Each(Arc<Column>),
 }
@@ -127,8 +129,11 @@ impl Values<'_> {
 }
 
 impl Expr {
-    /// May it be evaluated for many rows at once, on any thread, its subqueries having been run? Not what waits, or runs
-    /// subqueries for each row, gives something else each time, or computes with long values: many of those would take too much memory, and time.
+    /// Returns whether the expression can be evaluated in vectorized form on any thread, once its subqueries
+    /// have run.
+    ///
+    /// This excludes blocking functions, correlated subqueries and volatile expressions. It also excludes
+    /// computations on long values, because a whole batch of such values would take too much memory and time.
     pub fn suits_columns(&self) -> bool {
         let suits = match &self.op {
             Op::Subquery { fixed: false, .. } | Op::Assign(_) | Op::Aggregate { .. } | Op::Window { .. } => {
@@ -139,17 +144,17 @@ impl Expr {
         suits && !self.may_wait() && !self.may_be_long() && self.args.iter().all(Expr::suits_columns)
     }
 
-    /// `eval` for these rows, which are in their order.
+    /// Evaluates the expression like `eval` for the selected `rows`, which must be in ascending order.
     pub fn eval_column(&self, batch: &Batch, rows: &[u32], ctx: &EvalContext) -> Result<Arc<Column>> {
         Ok(self.shown_values(batch, rows, ctx)?.into_column(rows.len()))
     }
 
-    /// The same with all digits that a quotient has, as comparisons see it.
+    /// Evaluates like `eval_column`, but keeps the extra digits of a quotient, which comparisons use.
     pub fn exact_column(&self, batch: &Batch, rows: &[u32], ctx: &EvalContext) -> Result<Arc<Column>> {
         Ok(self.values(batch, rows, ctx)?.into_column(rows.len()))
     }
 
-    /// With a decimal's digits as its type shows them.
+    /// Evaluates like `values`, and rounds decimals to the scale of the expression's type.
     fn shown_values<'a>(&'a self, batch: &Batch, rows: &[u32], ctx: &'a EvalContext) -> Result<Values<'a>> {
         let values = self.values(batch, rows, ctx)?;
         if self.ty.tp != TypeCode::NewDecimal || self.ty.decimal < 0 {
@@ -177,7 +182,7 @@ impl Expr {
         })
     }
 
-    /// `eval_exact` for these rows.
+    /// Evaluates the expression like `eval_exact` for the selected `rows`.
     pub(crate) fn values<'a>(
         &'a self,
         batch: &Batch,
@@ -219,7 +224,8 @@ impl Expr {
         Ok(Values::Each(Arc::new(Column::of_datums(datums))))
     }
 
-    /// What `eval` makes of each of these rows, of which it is given what the expression reads.
+    /// Calls `eval` for each selected row. Only the slots that this expression reads are filled in; the other
+    /// slots are NULL.
     fn by_row<T>(
         &self,
         batch: &Batch,
@@ -243,7 +249,7 @@ impl Expr {
             .collect()
     }
 
-    /// Adds the slots that it reads.
+    /// Adds the row slots that the expression reads to `into`, without duplicates.
     pub fn slots(&self, into: &mut Vec<usize>) {
         if let Op::Column { slot, .. } = &self.op
             && !into.contains(slot)
@@ -254,7 +260,7 @@ impl Expr {
     }
 }
 
-/// Those of `rows` for which all conditions hold.
+/// Returns the subset of `rows` for which all conditions are true.
 pub fn rows_where(
     conditions: &[Expr],
     batch: &Batch,
@@ -266,7 +272,7 @@ pub fn rows_where(
             break;
         }
         let truths = condition.truths(batch, &rows, ctx)?;
-        // Without a branch, which would be guessed wrong all the time.
+        // Compact without a branch, because the branch would often be mispredicted.
         let mut kept = 0;
         for (at, truth) in truths.iter().enumerate() {
             rows[kept] = rows[at];

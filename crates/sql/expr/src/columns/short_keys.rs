@@ -1,5 +1,7 @@
-//! Keys of a few bytes, as flags, states and codes are. Rows with the same bytes have the same key under every collation, so where there
-//! are few keys most rows need none made: their bytes were seen a moment ago.
+//! A lookup cache for low-cardinality keys of a few bytes, such as flags, states and codes.
+//!
+//! Rows with identical bytes have the same key under every collation. With few distinct keys, most rows hit
+//! the cache and skip key encoding.
 
 use ilmenite_error::Result;
 use ilmenite_types::Column;
@@ -7,21 +9,22 @@ use ilmenite_types::column::{Texts, Values};
 
 use super::int_keys::NO_KEY;
 
-/// More keys than this drive each other out of their places.
+/// The maximum number of distinct keys for which the cache is used. More keys would keep evicting each other.
 pub(super) const FEW_KEYS: usize = 128;
 const PLACE_BITS: u32 = 9;
-/// What the length of a text takes, which is that of 15 bytes at most.
+/// The number of bits that store a string's length, which is at most 15 bytes.
 const LENGTH_BITS: usize = 4;
 
-/// The rows of a batch, and the numbers of the keys that were seen last.
+/// The packed keys of a batch, and a cache of recently seen key numbers.
 pub(super) struct ShortKeys {
-    /// Each row's values side by side.
+    /// The key columns of each row, packed into one integer.
     rows: Vec<u128>,
     seen: Vec<(u128, u32)>,
 }
 
 impl ShortKeys {
-    /// `None`: the values are neither integers nor texts, some are NULL, or they are too long together.
+    /// Packs the key columns of each row. Returns `None` if a column is neither integer nor string, a value
+    /// is NULL, or the columns need more than 128 bits together.
     pub(super) fn of(columns: &[&Column], rows: usize) -> Option<ShortKeys> {
         let (mut packed, mut used) = (vec![0u128; rows], 0);
         for column in columns {
@@ -37,7 +40,7 @@ impl ShortKeys {
             if used > 128 || !column.nulls().is_empty() {
                 return None;
             }
-            // Multiplying is quicker than a shift by what is not known when compiling.
+            // Multiplication is faster than a 128-bit shift by a variable amount.
             let (up, rows) = (1u128 << shift, packed.iter_mut());
             match &column.values {
                 Values::Int(values) => {
@@ -60,9 +63,9 @@ impl ShortKeys {
         })
     }
 
-    /// The number of each row's key. `number_of` is asked for those rows that are like none seen a moment ago.
+    /// Returns the key number of each row. Calls `number_of` only for rows that miss the cache.
     pub(super) fn numbers(mut self, number_of: &mut dyn FnMut(usize) -> Result<u32>) -> Result<Vec<u32>> {
-        // Fibonacci hashing.
+        // The multiplier for Fibonacci hashing.
         const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
         let mut numbers = vec![NO_KEY; self.rows.len()];
         for (at, (row, number)) in self.rows.iter().zip(&mut numbers).enumerate() {
@@ -77,7 +80,7 @@ impl ShortKeys {
     }
 }
 
-/// All bits of so many low bytes.
+/// Bit masks: entry `n` selects the low `n` bytes.
 const LOW_BYTES: [u128; 16] = {
     let (mut masks, mut len) = ([0; 16], 0);
     while len < 16 {
@@ -87,12 +90,12 @@ const LOW_BYTES: [u128; 16] = {
     masks
 };
 
-/// Its bytes above its length.
+/// Packs a string into an integer, with its length in the low bits and its bytes above them.
 #[inline]
 fn text_as_number(data: &[u8], (start, end): (u32, u32)) -> u128 {
     let (text, len) = (&data[start as usize..], (end - start) as usize);
     let bytes = match text.first_chunk::<16>() {
-        // With what follows, which takes no loop, and cut off.
+        // Load 16 bytes and mask off those after the string, which avoids a loop.
         Some(chunk) => u128::from_le_bytes(*chunk) & LOW_BYTES[len % 16],
         None => (text[..len].iter().rev()).fold(0, |bytes, byte| bytes << 8 | u128::from(*byte)),
     };

@@ -1,4 +1,4 @@
-//! Parts of texts over columns: other places in the same memory.
+//! Vectorized substring functions. The results are slices of the input buffer, so no bytes are copied.
 
 use ilmenite_types::column::{Texts, Values};
 use ilmenite_types::{Column, Datum};
@@ -8,7 +8,8 @@ use crate::func::string::part;
 use crate::node::{Expr, Op};
 
 impl Expr {
-    /// SUBSTRING or LEFT of a column, at places that are constants. `None`: it is something else.
+    /// Evaluates SUBSTRING or LEFT of a column with constant position and length. Returns `None` for any
+    /// other call.
     pub(super) fn parts_of_texts(&self, function: &str, batch: &Batch, rows: &[u32]) -> Option<Column> {
         let int = |arg: &Expr| match arg.const_value() {
             Some(Datum::Int(number)) => Some(*number),

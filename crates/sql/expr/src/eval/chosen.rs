@@ -1,6 +1,9 @@
-//! The number of a choice. A choice between a text or number and a document, time, member, bits or hexadecimal literal is a text,
-//! but what is chosen is asked for its own number, not for that of its text: 20240131 and not 2024. Only CAST to an integer goes by
-//! the text, as in MySQL.
+//! Evaluates string-typed conditional expressions (IF, CASE and similar) in numeric context.
+//!
+//! If one branch is a string or number and another is a JSON, temporal, ENUM, SET or BIT value or a
+//! hexadecimal literal, the result type is a string. In numeric context, however, the selected value is
+//! converted directly and not through its string form: the date 2024-01-31 gives 20240131, not 2024. As in
+//! MySQL, only a CAST to an integer uses the string.
 
 use std::borrow::Cow;
 
@@ -12,7 +15,8 @@ use crate::node::{Expr, Op};
 use crate::value;
 
 impl Expr {
-    /// The document, time, member or bits of which this is the text that nobody asked for.
+    /// Returns the operand if this expression is an implicit cast of a JSON, temporal, ENUM, SET or BIT value
+    /// to a string.
     pub(crate) fn behind_text(&self) -> Option<&Expr> {
         let (Op::Cast { implicit: true, .. }, [of]) = (&self.op, &self.args[..]) else {
             return None;
@@ -27,7 +31,9 @@ impl Expr {
         (self.ty.is_string() && (of.ty.is_time() || codes.contains(&of.ty.tp))).then_some(of)
     }
 
-    /// Whether it is such a choice: by IF, CASE or NULLIF, or by GREATEST or LEAST with a TIME.
+    /// Returns whether this is a string-typed conditional expression whose selected branch supplies its own
+    /// value in numeric context. This applies to IF, CASE and NULLIF, and to GREATEST and LEAST with a TIME
+    /// argument.
     pub(crate) fn chooses_own_number(&self) -> bool {
         let has_own = |result: &Expr| {
             result.behind_text().is_some() || result.hex_number().is_some() || result.chooses_own_number()
@@ -47,7 +53,8 @@ impl Expr {
         }
     }
 
-    /// As `eval_ref`, where a number is wanted: such a choice gives what it chooses as what that is.
+    /// Evaluates like `eval_ref`, for numeric context. A conditional expression (see `chooses_own_number`)
+    /// returns the selected value in its original type.
     #[inline]
     pub(crate) fn eval_for_number<'a>(
         &'a self,
@@ -60,7 +67,8 @@ impl Expr {
         }
     }
 
-    /// The number of such a choice, or of one of the values that it is among. `None` is NULL.
+    /// Returns the numeric value of a conditional expression (see `chooses_own_number`) or of one of its
+    /// branches. `None` means NULL.
     pub(super) fn chosen_number(&self, row: &[Datum], ctx: &EvalContext) -> Result<Option<f64>> {
         match self.chosen(row, ctx)? {
             Datum::Null => Ok(None),

@@ -1,4 +1,4 @@
-//! Evaluation as a condition: true, false or UNKNOWN.
+//! Evaluates predicates with three-valued logic: TRUE, FALSE or UNKNOWN.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ use crate::node::{Expr, Op};
 use crate::value;
 
 impl Expr {
-    /// The value as a condition: `None` is UNKNOWN.
+    /// Evaluates the expression as a predicate. `None` means UNKNOWN.
     pub fn eval_bool(&self, row: &[Datum], ctx: &EvalContext) -> Result<Option<bool>> {
         match &self.op {
             Op::CompareInt(op) => {
@@ -83,7 +83,8 @@ impl Expr {
         }
     }
 
-    /// AND and OR: the operands in order until one is `decisive`.
+    /// Evaluates AND or OR, stopping at the first operand that equals `decisive` (false for AND, true for
+    /// OR).
     #[inline]
     fn until(&self, decisive: bool, row: &[Datum], ctx: &EvalContext) -> Result<Option<bool>> {
         let mut unknown = false;
@@ -132,7 +133,8 @@ impl Expr {
         {
             return Ok(found);
         }
-        // A text among numbers is converted, and warned of, once.
+        // Convert a string that is compared with a list of numbers only once, so that it raises at most one
+        // warning.
         let value = match &*value {
             Datum::Bytes(_) if comparers.iter().all(|comparer| *comparer == Comparer::Real) => {
                 Cow::Owned(Datum::Double(value::to_f64(&value, ctx)?))
@@ -143,7 +145,8 @@ impl Expr {
         for (arg, comparer) in self.args[1..].iter().zip(comparers) {
             let item = arg.eval_ref(row, ctx)?;
             let equal = match (comparer, &*value, &*item) {
-                // A text that is no TIME is not 00:00:00 here, and a row's text of a moment is not its time of day.
+                // In an IN list, a string that is not a valid TIME does not match 00:00:00, and a
+                // non-constant datetime string does not match its time of day.
                 (Comparer::Duration, Datum::Duration(time), Datum::Bytes(text)) => {
                     let listed = value::to_duration(&item, ctx)?;
                     let is_equal = listed.is_some_and(|listed| listed.micros() == time.micros());

@@ -1,4 +1,5 @@
-//! Evaluation: the dispatch over operators. Operands are evaluated here, what is done with their values is the kernels'.
+//! Row-at-a-time evaluation. This module dispatches on the operator and evaluates the operands, and the
+//! kernels compute the results.
 
 mod chosen;
 mod condition;
@@ -19,10 +20,11 @@ use crate::types::{self, EvalType};
 use crate::value;
 
 impl Expr {
-    /// The value for one row.
+    /// Evaluates the expression for one row. A decimal result is rounded to the scale of its type.
     pub fn eval(&self, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
         let value = self.eval_exact(row, ctx)?;
-        // Decimals are computed with the digits they need, a quotient with more than it shows so that (1/3)*3 is 1.
+        // Intermediate decimals keep extra digits, so that (1/3)*3 is 1. Round only the final result to the
+        // type's scale.
         if let Datum::Decimal(d) = &value
             && i32::from(d.scale()) != self.ty.decimal
             && self.ty.tp == TypeCode::NewDecimal
@@ -32,8 +34,8 @@ impl Expr {
         Ok(value)
     }
 
-    /// The value, borrowed where it stands in the row, among the parameters or in the expression. A decimal may have more
-    /// digits than its type shows: what is shown comes from `eval`.
+    /// Evaluates the expression, borrowing the value if it is a column, parameter or constant. A decimal may
+    /// have more digits than its type's scale, so use `eval` for values that the client sees.
     pub fn eval_ref<'a>(&'a self, row: &'a [Datum], ctx: &'a EvalContext) -> Result<Cow<'a, Datum>> {
         match &self.op {
             Op::Const { value, .. } => Ok(Cow::Borrowed(value)),
@@ -48,7 +50,8 @@ impl Expr {
         }
     }
 
-    /// The value as a column is given it: a quotient has more digits than it shows.
+    /// Evaluates the expression without rounding to the type's scale, so a quotient keeps its extra digits.
+    /// This is the value used for assignment to a column.
     pub fn eval_exact(&self, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
         let operand = |at: usize| self.args[at].eval_ref(row, ctx);
         let number = |at: usize| self.args[at].eval_for_number(row, ctx);
@@ -144,7 +147,8 @@ impl Expr {
         }
     }
 
-    /// The value of a variable that the statement assigns to: it may have become one of another kind than its type says.
+    /// Reads a user variable that the statement also assigns to. The assignment may have changed the
+    /// variable's type, so the value is converted to the compiled type.
     fn assigned_variable(&self, name: &str, ctx: &EvalContext) -> Result<Datum> {
         let value = user_variable(name, ctx);
         Ok(match (types::eval_type(&self.ty), &value) {
@@ -162,7 +166,8 @@ impl Expr {
         })
     }
 
-    /// What arithmetic is told of its result.
+    /// Describes this expression's result to the arithmetic kernel: its signedness, and its text for overflow
+    /// errors.
     pub(crate) fn target(&self) -> Target<'_> {
         Target {
             unsigned: self.ty.is_unsigned(),
@@ -185,13 +190,15 @@ impl Expr {
         };
         let value = cast::cast(&from, &x.ty, target, ctx)?;
         match (&*from, &value) {
-            // Most often the same text.
+            // A result that is no longer than the input usually shares the input's buffer, so it is not
+            // charged to the memory tracker again.
             (Datum::Bytes(from), Datum::Bytes(to)) if to.len() <= from.len() => Ok(value),
             _ => ctx.made(value),
         }
     }
 
-    /// Evaluates an [`Op::Let`]. The values follow the row in reverse order, where [`Op::Bound`] finds them.
+    /// Evaluates an [`Op::Let`]. The bound values are appended to the row in reverse order, where
+    /// [`Op::Bound`] reads them.
     fn with_bound_values(&self, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
         let (body, operands) = self
             .args
@@ -206,7 +213,8 @@ impl Expr {
         body.eval_exact(&extended, ctx)
     }
 
-    /// The result that a CASE takes for this row.
+    /// Returns the result expression that a CASE selects for this row, or `None` if no branch matches and
+    /// there is no ELSE.
     fn branch(&self, row: &[Datum], ctx: &EvalContext) -> Result<Option<&Expr>> {
         let mut args = self.args.chunks_exact(2);
         for pair in args.by_ref() {
@@ -245,7 +253,8 @@ impl Expr {
         time_arith::date_arith(&date, &amount, (unit, subtract), &self.ty, ctx)
     }
 
-    /// A value of this expression where no text is wanted: a moment that is given as text is that moment again.
+    /// Prepares `given`, a value of this expression, for a non-string context. If the expression returns a
+    /// temporal value as a string, converts the string back to the temporal value.
     pub(crate) fn as_moment<'v>(&self, given: Cow<'v, Datum>) -> Cow<'v, Datum> {
         if !self.is_moment_as_text() {
             return given;
@@ -254,7 +263,8 @@ impl Expr {
         moment.map_or(given, Cow::Owned)
     }
 
-    /// An operand that a time or a length of time is read from.
+    /// Evaluates operand `at` for use as a date, time or interval. ENUM and SET values are converted to their
+    /// names.
     fn named<'a>(&'a self, at: usize, row: &'a [Datum], ctx: &'a EvalContext) -> Result<Cow<'a, Datum>> {
         let ty = &self.args[at].ty;
         Ok(match self.args[at].eval_ref(row, ctx)? {

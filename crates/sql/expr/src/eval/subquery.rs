@@ -1,4 +1,4 @@
-//! Subqueries inside expressions: the executor runs them, here is what their rows mean.
+//! Evaluates subquery expressions from the rows that the executor supplies.
 
 use std::cmp::Ordering;
 
@@ -9,7 +9,8 @@ use crate::context::{EvalContext, SubqueryId};
 use crate::kernel::compare::{self, CmpOp, Comparer};
 use crate::node::{Expr, SubqueryUse};
 
-/// The value of a subquery used as `usage` says; `args` are the values it is compared with.
+/// Evaluates a subquery according to `usage`. `args` are the left-hand operands that are compared with its
+/// rows.
 pub(super) fn eval(
     args: &[Expr],
     row: &[Datum],
@@ -67,7 +68,7 @@ pub(super) fn eval(
         }
         SubqueryUse::Row(op) => {
             let rows = runner.rows(id)?;
-            // With all digits, as the one row has them.
+            // Keep the extra digits of quotients, because the subquery's row keeps them too.
             let left = args.iter().map(|arg| arg.eval_exact(row, ctx));
             let left = left.collect::<Result<Vec<_>>>()?;
             let nothing = vec![Datum::Null; left.len()];
@@ -81,7 +82,7 @@ pub(super) fn eval(
     }
 }
 
-/// Two rows compared as one value each: the first column in which they differ decides what is less.
+/// Compares two rows lexicographically: the first column that differs decides the order.
 fn order_rows(
     left: &[Datum],
     right: &[Datum],
@@ -133,7 +134,8 @@ fn any(
     Ok(if unknown { None } else { Some(false) })
 }
 
-/// Column by column; more than one column only ever meets `=`.
+/// Compares two rows column by column and ANDs the results. Rows with several columns are only ever compared
+/// for equality here.
 fn compare_row(
     left: &[Datum],
     row: &[Datum],

@@ -1,4 +1,4 @@
-//! Addresses of networks, and UUIDs.
+//! IP address and UUID functions.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::LazyLock;
@@ -31,7 +31,7 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("IS_UUID", 1, 1, t_bool, is_uuid),
 ];
 
-/// As many as an address or a UUID has.
+/// Returns the type `VARBINARY(16)`, which fits an IPv6 address or a UUID.
 fn t_bytes(_: &mut [Expr], _: &BuildOptions) -> Typed {
     of_bytes(16)
 }
@@ -43,7 +43,7 @@ fn inet_aton(a: &Args<'_>) -> Result<Datum> {
         .map(|part| part.parse::<u64>().ok().filter(|n| *n <= 255))
         .collect();
     let parts: Option<Vec<u64>> = parts.into_iter().collect();
-    // Missing parts stand before the last: 127.1 is 127.0.0.1.
+    // In a short-form address, the omitted octets come before the last one: 127.1 means 127.0.0.1.
     let Some([rest @ .., last]) = parts.as_deref().filter(|parts| parts.len() <= 4) else {
         return incorrect(a, s.as_bytes());
     };
@@ -73,13 +73,13 @@ fn inet6_aton(a: &Args<'_>) -> Result<Datum> {
     }
 }
 
-/// NULL, since what was given makes no sense.
+/// Reports `given` as an invalid argument and returns NULL.
 fn incorrect(a: &Args<'_>, given: &[u8]) -> Result<Datum> {
     let error = Error::wrong_value_for_function("string", value::shown(given), a.name());
     a.ctx.lossy(error).map(|()| Datum::Null)
 }
 
-/// Four numbers, which may have zeros before them.
+/// Parses a dotted-quad IPv4 address. Leading zeros are allowed.
 fn ipv4(s: &str) -> Option<Ipv4Addr> {
     let mut octets = [0u8; 4];
     let mut parts = s.split('.');
@@ -107,7 +107,7 @@ fn inet6_ntoa(a: &Args<'_>) -> Result<Datum> {
     text(address.to_string())
 }
 
-/// Sixteen bytes, not characters.
+/// Interprets `bytes` as an IPv6 address. The argument must be a binary string of exactly 16 bytes.
 fn ipv6_of(a: &Args<'_>, bytes: &[u8]) -> Option<Ipv6Addr> {
     let octets = <[u8; 16]>::try_from(bytes).ok().filter(|_| a.is_binary(0));
     octets.map(Ipv6Addr::from)
@@ -121,14 +121,14 @@ fn is_ipv6(a: &Args<'_>) -> Result<Datum> {
     int(i64::from(arg!(a.string(0)).parse::<Ipv6Addr>().is_ok()))
 }
 
-/// Whether it is the address of sixteen bytes that `is` knows.
+/// Returns 1 if the argument is a 16-byte IPv6 address that satisfies `is`, and 0 otherwise.
 fn is_address(a: &Args<'_>, is: impl Fn(Ipv6Addr) -> bool) -> Result<Datum> {
     let address = ipv6_of(a, &arg!(a.text(0)));
     int(i64::from(address.is_some_and(is)))
 }
 
 fn is_ipv4_compat(a: &Args<'_>) -> Result<Datum> {
-    // `::` and `::1` are addresses of their own.
+    // `::` and `::1` are native IPv6 addresses, not IPv4-compatible addresses.
     is_address(a, |address| {
         let bits = address.to_bits();
         bits > 1 && bits <= u128::from(u32::MAX)
@@ -143,21 +143,24 @@ fn uuid(_: &Args<'_>) -> Result<Datum> {
     text(Builder::from_random_bytes(rng::bytes()).into_uuid().to_string())
 }
 
-/// MySQL counts on from the server's id and the second of its start. Nodes have no such ids, so chance stands for both: two processes
-/// meet only where the billions that they have given out overlap among 2^62.
+/// Implements `UUID_SHORT`. MySQL starts its counter from the server ID and the startup time. Ilmenite nodes
+/// have no server ID, so the counter starts at a random 62-bit value. Two processes collide only if their
+/// ranges overlap, which is unlikely even after billions of values.
 fn uuid_short(_: &Args<'_>) -> Result<Datum> {
     static NEXT: LazyLock<AtomicU64> =
         LazyLock::new(|| AtomicU64::new(u64::from_le_bytes(rng::bytes()) >> 2));
     Ok(Datum::UInt(NEXT.fetch_add(1, Ordering::Relaxed)))
 }
 
-/// 32 digits, with dashes or without, and with dashes perhaps in braces.
+/// Parses a UUID of 32 hexadecimal digits, with or without dashes. The form with dashes may be enclosed in
+/// braces.
 fn parse_uuid(s: &[u8]) -> Option<Uuid> {
     let known_length = matches!(s.len(), 32 | 36 | 38);
     known_length.then(|| Uuid::try_parse_ascii(s).ok()).flatten()
 }
 
-/// Whether the parts that say the time change places, so that UUIDs made one after another are sorted so.
+/// Returns whether the swap flag is set. The flag swaps the time-low and time-high fields, so that time-based
+/// UUIDs sort in creation order.
 fn swaps(a: &Args<'_>) -> Result<bool> {
     Ok(a.len() > 1 && a.int(1)?.is_some_and(|swap| swap != 0))
 }
@@ -173,7 +176,7 @@ fn uuid_to_bin(a: &Args<'_>) -> Result<Datum> {
     };
     let mut bytes = uuid.into_bytes();
     if swaps(a)? {
-        // low, middle, high → high, middle, low
+        // Reorder the time fields from (low, middle, high) to (high, middle, low).
         bytes[..8].rotate_left(4);
         bytes[..4].rotate_left(2);
     }

@@ -1,4 +1,4 @@
-//! The arguments of a call, as the kinds of values functions want.
+//! Typed accessors for the arguments of a function call.
 
 use std::borrow::Cow;
 
@@ -9,11 +9,11 @@ use ilmenite_types::{Datum, Decimal, Duration, FieldType, Time, TypeCode};
 use crate::node::{Args, FuncDef, Op};
 use crate::{types, value};
 
-/// Longer values are worth a look whether the statement was ended.
+/// The string length above which reading an argument also checks for statement cancellation.
 const LONG_BYTES: usize = 64 << 10;
 
 impl<'a> Args<'a> {
-    /// The function's value. One that is longer than a packet may be is NULL, with a warning.
+    /// Calls the function. A result longer than `max_allowed_packet` becomes NULL with a warning.
     pub(crate) fn call(&self, def: &FuncDef) -> Result<Datum> {
         let value = (def.eval)(self)?;
         match &value {
@@ -37,7 +37,7 @@ impl<'a> Args<'a> {
         self.expr.args[at].eval_ref(self.row, self.ctx)
     }
 
-    /// As `datum`, where a number is wanted.
+    /// Evaluates an argument like `datum`, but for numeric context.
     pub(super) fn number(&self, at: usize) -> Result<Cow<'a, Datum>> {
         let arg = &self.expr.args[at];
         match arg.hex_number() {
@@ -46,7 +46,8 @@ impl<'a> Args<'a> {
         }
     }
 
-    /// As `datum`, members of ENUM and SET by name, bits as bytes, and a moment that is given as text as that moment.
+    /// Evaluates an argument like `datum`, but converts ENUM and SET values to their names, BIT values to
+    /// bytes, and string-typed temporal results back to temporal values.
     pub(super) fn by_name(&self, at: usize) -> Result<Option<Datum>> {
         let datum = self.expr.args[at].as_moment(self.datum(at)?);
         Ok(match &*datum {
@@ -55,7 +56,7 @@ impl<'a> Args<'a> {
         })
     }
 
-    /// As text.
+    /// Evaluates an argument as a string in the internal encoding.
     pub(super) fn text(&self, at: usize) -> Result<Option<Bytes>> {
         let datum = self.datum(at)?;
         let text = match &*datum {
@@ -64,18 +65,18 @@ impl<'a> Args<'a> {
             other => value::text_of(other, self.ty(at)),
         };
         if text.len() > LONG_BYTES {
-            // Going through it takes a while, and there may be many calls.
+            // Processing a long string is slow, and a statement may make many such calls.
             self.ctx.check_cancelled()?;
         }
         Ok(Some(text))
     }
 
-    /// As bytes: text as its own character set has it.
+    /// Evaluates an argument as bytes, encoded in the argument's own character set.
     pub(super) fn bytes(&self, at: usize) -> Result<Option<Bytes>> {
         Ok(self.text(at)?.map(|text| value::in_own_bytes(text, self.ty(at))))
     }
 
-    /// As text of characters.
+    /// Evaluates an argument as a Rust string, replacing invalid UTF-8.
     pub(super) fn string(&self, at: usize) -> Result<Option<String>> {
         Ok(self.text(at)?.map(|b| String::from_utf8_lossy(&b).into_owned()))
     }
@@ -112,7 +113,8 @@ impl<'a> Args<'a> {
         value::to_decimal(&datum, self.ctx).map(Some)
     }
 
-    /// As a date and time; also `None`, with a warning, when it is none.
+    /// Evaluates an argument as a datetime. Returns `None` for NULL, and also, with a warning, for an invalid
+    /// value.
     pub(super) fn time(&self, at: usize) -> Result<Option<Time>> {
         match self.by_name(at)? {
             None => Ok(None),
@@ -127,13 +129,14 @@ impl<'a> Args<'a> {
         }
     }
 
-    /// Whether the text of argument `at` is bytes rather than characters.
+    /// Returns whether argument `at` is a binary string or a BIT value, as opposed to a character string.
     pub(super) fn is_binary(&self, at: usize) -> bool {
         let ty = self.ty(at);
         ty.tp == TypeCode::Bit || ty.collation.is_binary() && types::eval_type(ty) == types::EvalType::String
     }
 
-    /// The result, or NULL with a warning when it is longer than a packet may be.
+    /// Builds a result of `len` bytes with `make`. Returns NULL with a warning instead if `len` exceeds
+    /// `max_allowed_packet`.
     pub(super) fn bounded(&self, len: u64, make: impl FnOnce() -> Vec<u8>) -> Datum {
         if len > self.ctx.max_allowed_packet {
             return self.too_long();
@@ -147,7 +150,7 @@ impl<'a> Args<'a> {
         Datum::Null
     }
 
-    /// The function's name as messages have it.
+    /// Returns the function's name in lower case, as used in error messages.
     pub(crate) fn name(&self) -> String {
         match self.expr.op {
             Op::Func(def) => def.name.to_lowercase(),
@@ -155,13 +158,13 @@ impl<'a> Args<'a> {
         }
     }
 
-    /// Fractional digits of the result.
+    /// Returns the fractional seconds precision of the function's result type.
     pub(super) fn own_fsp(&self) -> u8 {
         self.expr.ty.decimal.clamp(0, 6) as u8
     }
 }
 
-/// The value of an argument, or NULL as the result of the whole function.
+/// Unwraps an evaluated argument. If the argument is NULL, returns NULL from the enclosing function.
 macro_rules! arg {
     ($value:expr) => {
         match $value? {

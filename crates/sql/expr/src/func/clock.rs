@@ -1,4 +1,4 @@
-//! What time it is: the statement's clock, the epoch, time zones.
+//! Functions for the current time, Unix timestamps and time zone conversion.
 
 use ilmenite_base::clock::since_epoch;
 use ilmenite_error::{Error, Result};
@@ -33,7 +33,7 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     of_calendar("CONVERT_TZ", 3, 3, t_convert_tz, convert_tz),
 ];
 
-/// The fractional digits asked for as a constant argument.
+/// Returns the fractional seconds precision requested by the optional constant argument, as in `NOW(3)`.
 fn constant_fsp(args: &[Expr], name: &str) -> Result<i32> {
     match args.first().map(|a| &a.op) {
         None => Ok(0),
@@ -128,7 +128,7 @@ fn unix_timestamp(a: &Args<'_>) -> Result<Datum> {
         let t = t.with_kind(TimeKind::DateTime);
         t.after_skipped(zone).unwrap_or(t).to_unix_micros(zone).ok()
     });
-    // What is no date is 0, as what lies before the epoch or past what fits.
+    // Invalid dates, dates before the epoch and dates beyond the supported range all give 0.
     let micros = micros.filter(|micros| (0..=32_536_771_199_999_999).contains(micros));
     let micros = micros.unwrap_or(0);
     if types::eval_type(&a.expr.ty) == EvalType::Int {
@@ -163,7 +163,8 @@ fn convert_tz(a: &Args<'_>) -> Result<Datum> {
     if t.has_zero_in_date() {
         return Ok(Datum::Null);
     }
-    // What lies outside of the range of timestamps is left as it is, and so is their second 0.
+    // Values outside the Unix timestamp range, and values in the first second of the epoch, are returned
+    // unconverted.
     let micros = t.after_skipped(&from).unwrap_or(t).to_unix_micros(&from);
     let converted = match micros {
         Ok(micros) if (1_000_000..=32_536_771_199_999_999).contains(&micros) => {

@@ -1,4 +1,4 @@
-//! AES, by `block_encryption_mode`, and bytes nobody can guess.
+//! Cryptographic functions: AES in the mode set by `block_encryption_mode`, and `RANDOM_BYTES`.
 
 use aes::cipher::{Block, BlockCipherDecrypt, BlockCipherEncrypt, BlockSizeUser, KeyInit};
 use aes::{Aes128, Aes192, Aes256};
@@ -12,7 +12,8 @@ use crate::node::{Args, Expr, FuncDef};
 use crate::options::BuildOptions;
 use crate::types;
 
-/// The builder gives the AES functions `@@block_encryption_mode` behind what is written.
+/// The cryptographic functions. For AES, the argument counts include `@@block_encryption_mode`, which the
+/// builder appends as a hidden last argument.
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("AES_ENCRYPT", 3, 4, t_aes, aes_encrypt),
     pure("AES_DECRYPT", 3, 4, t_aes, aes_decrypt),
@@ -40,7 +41,7 @@ fn random_bytes(a: &Args<'_>) -> Result<Datum> {
     text((0..count).flat_map(|_| rng::bytes::<1>()).collect::<Vec<u8>>())
 }
 
-/// How blocks hang together.
+/// The block cipher mode of operation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Chaining {
     Ecb,
@@ -49,7 +50,7 @@ enum Chaining {
     Ofb,
 }
 
-/// A block one way or the other.
+/// A function that encrypts or decrypts one block in place.
 type OnBlock = Box<dyn Fn(&mut [u8; BLOCK_BYTES])>;
 
 fn on_block<C: BlockSizeUser>(work: impl Fn(&mut Block<C>) + 'static) -> OnBlock {
@@ -68,7 +69,8 @@ struct Cipher {
 }
 
 impl Cipher {
-    /// As `block_encryption_mode` says, `aes-128-ecb` and the like, and with a key of any length.
+    /// Creates the cipher for a `block_encryption_mode` value such as `aes-128-ecb`. The key may have any
+    /// length. Returns `None` for an unsupported mode.
     fn of(mode: &str, key: &[u8]) -> Option<Cipher> {
         let mut parts = mode.split('-').skip(1);
         let (bits, chaining) = (parts.next()?, parts.next()?);
@@ -80,7 +82,7 @@ impl Cipher {
             _ => return None,
         };
         let key_bytes = bits.parse::<usize>().ok()? / 8;
-        // A long key is folded, a short one filled with zeros.
+        // A long key is XOR-folded to the key size, and a short key is padded with zeros.
         let mut folded = vec![0; key_bytes];
         for (at, byte) in key.iter().enumerate() {
             folded[at % key_bytes] ^= byte;
@@ -134,7 +136,8 @@ impl Cipher {
         text
     }
 
-    /// `None` for what no such key encrypted.
+    /// Decrypts `text` with `last` as the initialization vector. Returns `None` if the length or padding is
+    /// invalid, for example because the key is wrong.
     fn decrypt(&self, mut text: Vec<u8>, mut last: [u8; BLOCK_BYTES]) -> Option<Vec<u8>> {
         if !self.pads() {
             for block in text.chunks_mut(BLOCK_BYTES) {
@@ -174,7 +177,7 @@ fn xor(into: &mut [u8], with: &[u8]) {
     into.iter_mut().zip(with).for_each(|(a, b)| *a ^= b);
 }
 
-/// The text, the cipher and what its first block hangs on.
+/// The input data, the cipher and the initialization vector of an AES call.
 type Given = (Vec<u8>, Cipher, [u8; BLOCK_BYTES]);
 
 fn given(a: &Args<'_>) -> Result<Option<Given>> {
@@ -214,7 +217,7 @@ fn aes_decrypt(a: &Args<'_>) -> Result<Datum> {
 mod tests {
     use super::*;
 
-    /// Key, vector and texts of NIST SP 800-38A.
+    /// Uses the test vectors from NIST SP 800-38A.
     #[test]
     fn each_mode_encrypts_as_the_standard_says_and_decrypts_again() {
         let bytes = |digits: &str| hex::decode(digits).unwrap();
@@ -243,7 +246,7 @@ mod tests {
             let encrypted = cipher.encrypt(plain.clone(), first);
             assert_eq!(hex::encode(&encrypted[..32]), expected, "{mode}");
             assert_eq!(cipher.decrypt(encrypted, first), Some(plain.clone()), "{mode}");
-            // What is no whole number of blocks, and with longer keys.
+            // Round-trip a partial block with the longer key sizes.
             for bits in [192, 256] {
                 let cipher = Cipher::of(&format!("aes-{bits}-{mode}"), &key).unwrap();
                 let encrypted = cipher.encrypt(plain[..21].to_vec(), first);

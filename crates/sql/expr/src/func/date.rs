@@ -1,4 +1,4 @@
-//! Dates: their parts, calendars, formats.
+//! Date functions: field extraction, calendar calculations, formatting and parsing.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_types::time::{date_of_day_number, day_number, days_in_month};
@@ -51,7 +51,8 @@ fn t_timestamp(args: &mut [Expr], _: &BuildOptions) -> Typed {
     Ok((types::datetime(fsp), Coercibility::Numeric))
 }
 
-/// What a constant format can give decides the type.
+/// Returns the result type of `STR_TO_DATE`. The specifiers in a constant format decide between DATE, TIME
+/// and DATETIME.
 fn t_str_to_date(args: &mut [Expr], _: &BuildOptions) -> Typed {
     let ty = match &args[1].op {
         Op::Const {
@@ -67,7 +68,8 @@ fn t_str_to_date(args: &mut [Expr], _: &BuildOptions) -> Typed {
     Ok((ty, Coercibility::Numeric))
 }
 
-/// DATE(x) is CAST(x AS DATE), and TIMESTAMP(x) a cast to DATETIME.
+/// Casts the first argument to `kind`. `DATE(x)` is `CAST(x AS DATE)`, and `TIMESTAMP(x)` is
+/// `CAST(x AS DATETIME)`.
 fn cast_to(a: &Args<'_>, kind: TimeKind) -> Result<Datum> {
     let target = CastTarget::Time {
         kind,
@@ -102,7 +104,7 @@ fn day(a: &Args<'_>) -> Result<Datum> {
     int(arg!(a.time(0)).day().into())
 }
 
-/// A date that is a day of the calendar; NULL for zero dates.
+/// Evaluates argument `at` as a calendar date. A date with a zero month or day gives `None` and a warning.
 fn real_date(a: &Args<'_>, at: usize) -> Result<Option<Time>> {
     let time = a.time(at)?;
     if let Some(t) = &time
@@ -217,7 +219,7 @@ fn str_to_date(a: &Args<'_>) -> Result<Datum> {
     } else {
         TimeKind::DateTime
     };
-    // The parts must be in their range; no month is too short.
+    // Each field must be within its range, but the day is not checked against the length of the month.
     let flags = DateFlags {
         invalid_dates: true,
         ..value::date_flags(a.ctx.sql_mode)
@@ -239,7 +241,7 @@ fn str_to_date(a: &Args<'_>) -> Result<Datum> {
 }
 
 fn datediff(a: &Args<'_>) -> Result<Datum> {
-    // Each is warned of.
+    // Evaluate both arguments before returning NULL, so that each invalid date raises a warning.
     let (x, y) = (real_date(a, 0), real_date(a, 1));
     let (x, y) = (arg!(x), arg!(y));
     int(x.day_number() - y.day_number())
@@ -276,14 +278,14 @@ fn to_seconds(a: &Args<'_>) -> Result<Datum> {
 }
 
 fn from_days(a: &Args<'_>) -> Result<Datum> {
-    // The days of the year 0 are none.
+    // Day numbers that fall in year 0 give the zero date.
     Ok(match date_of_day_number(arg!(a.int(0))) {
         Some((year @ 1.., month, day)) => Datum::Time(Time::from_date(year, month, day, DateFlags::ZEROS)?),
         _ => Datum::Time(Time::zero(TimeKind::Date, 0)),
     })
 }
 
-/// Months of a period YYYYMM or YYMM.
+/// Converts a period in YYYYMM or YYMM format to a month count. Returns `None` if the period is invalid.
 fn period_months(period: i64) -> Option<i64> {
     let (mut year, month) = (period / 100, period % 100);
     if !(1..=999_999_999_999).contains(&period) || !(1..=12).contains(&month) {

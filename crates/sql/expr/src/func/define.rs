@@ -1,4 +1,5 @@
-//! How the table of functions is written: definitions, and the result types that several functions share.
+//! Helpers for declaring functions: `FuncDef` constructors, and result type rules that several functions
+//! share.
 
 use ilmenite_error::Result;
 use ilmenite_types::{Collation, Datum, FieldType};
@@ -9,10 +10,10 @@ use crate::options::BuildOptions;
 use crate::types;
 use crate::typing::collation::string_type;
 
-/// What a function's result is, and how strong its collation.
+/// The result type and collation coercibility of a function call.
 pub(super) type Typed = Result<(FieldType, Coercibility)>;
 
-/// More arguments than any call can have.
+/// The maximum argument count of a variadic function.
 pub(super) const MANY: usize = usize::MAX;
 
 pub(super) const fn pure(
@@ -92,7 +93,8 @@ pub(super) fn t_int(_: &mut [Expr], _: &BuildOptions) -> Typed {
     Ok((types::int(21), Coercibility::Numeric))
 }
 
-/// Of ten digits at most: FLOOR of a quotient of it is an integer, where that of a longer one is a decimal.
+/// Returns an integer type of at most ten digits. The width matters because FLOOR of a quotient is an integer
+/// for a narrow operand, but a decimal for a wide operand.
 pub(super) fn t_short_int(_: &mut [Expr], _: &BuildOptions) -> Typed {
     Ok((types::int(11), Coercibility::Numeric))
 }
@@ -109,7 +111,8 @@ pub(super) fn t_double(_: &mut [Expr], _: &BuildOptions) -> Typed {
     Ok((types::double(), Coercibility::Numeric))
 }
 
-/// Text of digits and the like, in the connection's collation.
+/// Returns a string type of `LENGTH` characters in the connection's collation, for ASCII results such as
+/// digits.
 pub(super) fn t_ascii<const LENGTH: i32>(_: &mut [Expr], options: &BuildOptions) -> Typed {
     of_connection(LENGTH, options)
 }
@@ -118,7 +121,7 @@ pub(super) fn of_connection(flen: i32, options: &BuildOptions) -> Typed {
     Ok((types::string(flen, options.collation), Coercibility::Coercible))
 }
 
-/// A time under the format that is the second argument.
+/// Returns the type of a temporal value formatted with the format string in the second argument.
 pub(super) fn t_formatted(args: &mut [Expr], options: &BuildOptions) -> Typed {
     let flen = match args[1].const_value() {
         Some(Datum::Bytes(format)) => time_format::max_length(format),
@@ -128,7 +131,8 @@ pub(super) fn t_formatted(args: &mut [Expr], options: &BuildOptions) -> Typed {
     Ok((ty, coercibility.min(args[1].coercibility)))
 }
 
-/// The most that an argument says which counts characters or times.
+/// Returns an upper bound for a length or repeat count argument: its value if it is constant, and otherwise
+/// the maximum string length.
 pub(super) fn count_of(arg: Option<&Expr>) -> i32 {
     match arg.and_then(Expr::const_value) {
         Some(Datum::Int(count)) => (*count).clamp(0, types::MAX_TEXT.into()) as i32,
@@ -147,18 +151,19 @@ pub(super) fn t_binary(args: &mut [Expr], _: &BuildOptions) -> Typed {
     of_bytes(args.first().map_or(255, |a| types::text_length(&a.ty)))
 }
 
-/// Bytes that a function makes give way to a column's collation, as those of a literal do.
+/// Returns a binary string type of `flen` bytes. Like a literal, the result is coercible, so a column's
+/// collation takes precedence.
 pub(super) fn of_bytes(flen: i32) -> Typed {
     Ok((types::binary(flen), Coercibility::Coercible))
 }
 
-/// Text as long as the first argument, in its collation.
+/// Returns a string type with the length and collation of the first argument.
 pub(super) fn t_first(args: &mut [Expr], _: &BuildOptions) -> Typed {
     let flen = types::text_length(&args[0].ty);
     string_type(&[&args[0]], flen, "function")
 }
 
-/// Text as long as all arguments together, in the collation they agree on.
+/// Returns a string type with the total length and the common collation of all arguments.
 pub(super) fn t_sum(args: &mut [Expr], _: &BuildOptions) -> Typed {
     let flen = args
         .iter()
@@ -167,7 +172,7 @@ pub(super) fn t_sum(args: &mut [Expr], _: &BuildOptions) -> Typed {
     string_type(&refs, flen, "concat")
 }
 
-/// Long text in the collation of the first argument.
+/// Returns a string type of maximum length with the collation of the first argument.
 pub(super) fn t_long_first(args: &mut [Expr], _: &BuildOptions) -> Typed {
     string_type(&[&args[0]], types::MAX_TEXT, "function")
 }

@@ -1,4 +1,4 @@
-//! Encodings, digests, compression, and numbers written in other ways.
+//! Functions for encoding, hashing, compression, base conversion and number formatting.
 
 use std::io::Read;
 
@@ -118,7 +118,7 @@ fn conv(a: &Args<'_>) -> Result<Datum> {
     in_base(a, arg!(a.int(1)), arg!(a.int(2)))
 }
 
-/// The number that the first argument is in base `from`, in base `to`.
+/// Converts the first argument from base `from` to base `to`.
 fn in_base(a: &Args<'_>, from: i64, to: i64) -> Result<Datum> {
     if ![from, to]
         .iter()
@@ -126,7 +126,7 @@ fn in_base(a: &Args<'_>, from: i64, to: i64) -> Result<Datum> {
     {
         return Ok(Datum::Null);
     }
-    // Bits are a number already.
+    // A BIT value is already a number, so the source base does not apply.
     let (s, from) = match a.ty(0).tp {
         TypeCode::Bit => (arg!(a.bits(0)).to_string(), from.signum() * 10),
         _ => (arg!(a.string(0)), from),
@@ -148,7 +148,7 @@ fn in_base(a: &Args<'_>, from: i64, to: i64) -> Result<Datum> {
                 .and_then(|n| n.checked_add(u64::from(digit)))
                 .unwrap_or(u64::MAX)
         });
-    // A negative base takes the number as signed.
+    // A negative source base means that the number is signed.
     let bits = match (from < 0, negative) {
         (true, true) => -(magnitude.min(1 << 63) as i128) as i64 as u64,
         (true, false) => magnitude.min(i64::MAX as u64),
@@ -175,7 +175,7 @@ fn in_base(a: &Args<'_>, from: i64, to: i64) -> Result<Datum> {
 
 fn to_base64(a: &Args<'_>) -> Result<Datum> {
     let encoded = STANDARD.encode(arg!(a.bytes(0)));
-    // Lines of 76 characters.
+    // MySQL breaks the output into lines of 76 characters.
     let lines: Vec<&[u8]> = encoded.as_bytes().chunks(76).collect();
     Ok(a.bounded(encoded.len() as u64, || lines.join(&b"\n"[..])))
 }
@@ -249,12 +249,13 @@ fn format_number(a: &Args<'_>) -> Result<Datum> {
 }
 
 fn md5(a: &Args<'_>) -> Result<Datum> {
-    // Another generation of the trait than that of SHA.
+    // The `md5` crate uses a different version of the `Digest` trait than the SHA crates.
     let digest = <Md5 as md5::Digest>::digest(&arg!(a.bytes(0)));
     text(hex::encode(digest))
 }
 
-/// `value` in the largest of the units, which grow from the first on, of which it is at least one.
+/// Formats the first argument in the largest unit that does not exceed it. `units` must be in ascending
+/// order.
 fn in_units(a: &Args<'_>, width: usize, units: &[(&str, f64)]) -> Result<Datum> {
     if *a.datum(0)? == Datum::Null {
         return Ok(Datum::Null);
@@ -272,7 +273,7 @@ fn in_units(a: &Args<'_>, width: usize, units: &[(&str, f64)]) -> Result<Datum> 
     if value.abs() < 100_000.0 {
         return text(format!("{value:.2} {name}"));
     }
-    // As C writes an exponent.
+    // Format the exponent as C's `printf` does, with a sign and at least two digits.
     let scientific = format!("{value:.2e}");
     let (digits, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
     text(format!("{digits}e+{exponent:0>2} {name}"))
@@ -304,7 +305,8 @@ fn format_pico_time(a: &Args<'_>) -> Result<Datum> {
     in_units(a, 3, &units)
 }
 
-/// A compressed text begins with its length in four bytes, the lower first, of which two bits are not its.
+/// The size of the header of a `COMPRESS` result. The header holds the uncompressed length in little-endian
+/// order, and its top two bits are not part of the length.
 const LENGTH_BYTES: usize = 4;
 const LENGTH_MASK: u32 = 0x3FFF_FFFF;
 
@@ -316,14 +318,15 @@ fn compress(a: &Args<'_>) -> Result<Datum> {
     let mut out = (plain.len() as u32 & LENGTH_MASK).to_le_bytes().to_vec();
     let mut encoder = ZlibEncoder::new(&plain[..], flate2::Compression::default());
     off_the_runtime(|| encoder.read_to_end(&mut out)).map_err(|e| Error::bug(e.to_string()))?;
-    // A column of CHAR loses blanks at the end.
+    // Append a period, because a CHAR column would strip a trailing space.
     if out.last() == Some(&b' ') {
         out.push(b'.');
     }
     text(out)
 }
 
-/// The length that a compressed text says it has; `None` with a warning when there is no room for one.
+/// Returns the uncompressed length from the header. Returns `None` with a warning if the input is too short
+/// to be valid.
 fn length_within(a: &Args<'_>, compressed: &[u8]) -> Option<u32> {
     let length = compressed.first_chunk::<LENGTH_BYTES>();
     let length = length.filter(|_| compressed.len() > LENGTH_BYTES);
@@ -355,7 +358,8 @@ fn uncompress(a: &Args<'_>) -> Result<Datum> {
         a.ctx.warn(Error::zlib_too_big(max));
         return Ok(Datum::Null);
     }
-    // What it says is not believed: memory is taken as there is something to put there.
+    // The length in the header is untrusted, so the buffer grows with the actual output instead of being
+    // preallocated.
     let mut plain = Vec::new();
     let mut decoder = ZlibDecoder::new(&compressed[LENGTH_BYTES..]).take(u64::from(length) + 1);
     let read = off_the_runtime(|| decoder.read_to_end(&mut plain));

@@ -1,4 +1,4 @@
-//! Fractional digits of times.
+//! Infers the fractional seconds precision (fsp) of temporal function arguments.
 
 use ilmenite_types::Datum;
 
@@ -6,7 +6,8 @@ use crate::node::{Expr, Op};
 use crate::types::{self, EvalType};
 use crate::typing::time::fsp_of_fraction;
 
-/// Fractional digits of a time given as this: a text may have six.
+/// Returns the fractional seconds precision of `arg` when it is used as a temporal value. A string is assumed
+/// to have six digits.
 pub(super) fn fsp_of(arg: &Expr) -> i32 {
     let ty = &arg.ty;
     match types::eval_type(ty) {
@@ -18,7 +19,7 @@ pub(super) fn fsp_of(arg: &Expr) -> i32 {
     }
 }
 
-/// As `fsp_of`, but a constant text has as many as it is written with.
+/// Works like `fsp_of`, but a constant string has the precision with which it is written.
 pub(super) fn fsp_of_arg(arg: &Expr) -> i32 {
     match &arg.op {
         Op::Const {

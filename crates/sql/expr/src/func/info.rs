@@ -1,4 +1,4 @@
-//! What the session and the server say of themselves, and locks by name.
+//! Session and server information functions, named locks, and miscellaneous functions such as `SLEEP`.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -53,7 +53,7 @@ fn t_any_value(args: &mut [Expr], _: &BuildOptions) -> Typed {
     Ok((types::without_key_flags(&args[0].ty), args[0].coercibility))
 }
 
-/// What MySQL says where the component `validate_password` is not installed.
+/// Returns 0, as MySQL does when the `validate_password` component is not installed.
 fn validate_password_strength(a: &Args<'_>) -> Result<Datum> {
     arg!(a.text(0));
     int(0)
@@ -90,7 +90,8 @@ fn connection_id(a: &Args<'_>) -> Result<Datum> {
     Ok(Datum::UInt(a.ctx.connection_id))
 }
 
-/// Without an argument it only reads: rows can be looked up by it.
+/// `LAST_INSERT_ID()` without an argument. This form has no side effect, so the planner can use it in an
+/// index lookup.
 pub(super) static READ_LAST_INSERT_ID: FuncDef = of_statement("LAST_INSERT_ID", 0, 0, t_uint, last_insert_id);
 
 fn last_insert_id(a: &Args<'_>) -> Result<Datum> {
@@ -135,7 +136,7 @@ fn benchmark(a: &Args<'_>) -> Result<Datum> {
     int(0)
 }
 
-/// 0 when it slept through, 1 when it was interrupted.
+/// Implements `SLEEP`. The result is 0 if the full time elapsed, and 1 if the sleep was interrupted.
 fn sleep(a: &Args<'_>) -> Result<Datum> {
     let seconds = match a.real(0)? {
         Some(seconds) if seconds >= 0.0 => seconds,
@@ -153,10 +154,10 @@ fn sleep(a: &Args<'_>) -> Result<Datum> {
     }))
 }
 
-/// Longer than anybody waits, and short enough for any clock.
+/// An effectively infinite timeout that is still small enough not to overflow clock arithmetic.
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// The longest name of a lock, in characters.
+/// The maximum length of a lock name, in characters.
 const MAX_LOCK_NAME: usize = 64;
 
 fn lock_name(a: &Args<'_>) -> Result<String> {
@@ -172,7 +173,8 @@ fn locks(a: &Args<'_>) -> Result<std::sync::Arc<dyn UserLocks>> {
     locks.ok_or_else(|| Error::not_supported_yet("user-level locks here"))
 }
 
-/// The call's value is what `show` makes of the answer, when that has come.
+/// Suspends the call until the lock operation `answer` completes. `show` converts the operation's result to
+/// the call's value.
 fn answered<T: 'static>(a: &Args<'_>, answer: LockWait<T>, show: fn(T) -> Datum) -> Result<Datum> {
     let cancel = a.ctx.cancel.clone();
     Err(a.ctx.wait(a.expr.place(), async move {
@@ -186,7 +188,7 @@ fn answered<T: 'static>(a: &Args<'_>, answer: LockWait<T>, show: fn(T) -> Datum)
 fn get_lock(a: &Args<'_>) -> Result<Datum> {
     let name = lock_name(a)?;
     let seconds = arg!(a.real(1));
-    // Negative: without a limit.
+    // A negative timeout means no limit.
     let timeout = Duration::try_from_secs_f64(seconds).map_or(FOR_EVER, |timeout| timeout.min(FOR_EVER));
     let had = locks(a)?.get(name, timeout, a.ctx.connection_id);
     answered(a, had, |had| Datum::Int(had.into()))

@@ -44,7 +44,8 @@ pub(super) fn t_text(_: &mut [Expr], _: &BuildOptions) -> Typed {
     Ok((ty, Coercibility::Coercible))
 }
 
-/// Whether the argument may hold documents: members of ENUM and SET are none.
+/// Returns whether the argument's type can hold a JSON document. JSON and string types can, except for ENUM
+/// and SET.
 fn may_be_document(a: &Args<'_>, at: usize) -> bool {
     let ty = a.ty(at);
     let is_text = matches!(
@@ -54,7 +55,7 @@ fn may_be_document(a: &Args<'_>, at: usize) -> bool {
     is_text && !matches!(ty.tp, TypeCode::Enum | TypeCode::Set)
 }
 
-/// Argument `at` as a document: JSON as it is, text parsed, anything else 3146.
+/// Evaluates argument `at` as a JSON document, parsing it if it is a string. Other types fail with error 3146.
 pub(super) fn document(a: &Args<'_>, at: usize) -> Result<Option<Json>> {
     let name = a.name();
     if !may_be_document(a, at) {
@@ -73,7 +74,7 @@ pub(super) fn document(a: &Args<'_>, at: usize) -> Result<Option<Json>> {
     }
 }
 
-/// Argument `at` as a document to be changed, with the memory for it.
+/// Evaluates argument `at` as a mutable JSON tree, and also returns the memory reservation for the tree.
 fn nodes(a: &Args<'_>, at: usize) -> Result<Option<(JsonTree, Option<Held>)>> {
     let Some(document) = document(a, at)? else {
         return Ok(None);
@@ -82,7 +83,8 @@ fn nodes(a: &Args<'_>, at: usize) -> Result<Option<(JsonTree, Option<Held>)>> {
     Ok(Some((document.root().into(), room)))
 }
 
-/// Argument `at` as a value to be put into a document: text is a JSON string.
+/// Evaluates argument `at` as a value to insert into a document. A string becomes a JSON string and is not
+/// parsed.
 pub(super) fn element(a: &Args<'_>, at: usize) -> Result<Json> {
     match &*a.datum(at)? {
         Datum::Null => Ok(Json::null()),
@@ -95,7 +97,7 @@ pub(super) fn element(a: &Args<'_>, at: usize) -> Result<Json> {
 }
 
 pub(super) fn path(a: &Args<'_>, at: usize) -> Result<Option<JsonPath>> {
-    // There may be many, and each may go through the whole document.
+    // A call may have many paths, and each path may traverse the whole document.
     a.ctx.check_cancelled()?;
     let Some(text) = a.string(at)? else {
         return Ok(None);
@@ -105,7 +107,7 @@ pub(super) fn path(a: &Args<'_>, at: usize) -> Result<Option<JsonPath>> {
         .map_err(|_| Error::invalid_json_path(text.chars().count()))
 }
 
-/// A path that names one place.
+/// Evaluates argument `at` as a JSON path that selects at most one value. Wildcards and ranges are an error.
 fn plain_path(a: &Args<'_>, at: usize) -> Result<Option<JsonPath>> {
     let parsed = path(a, at)?;
     if parsed.as_ref().is_some_and(JsonPath::is_multiple) {
@@ -138,7 +140,8 @@ fn extract(a: &Args<'_>) -> Result<Datum> {
     })
 }
 
-/// Only characters are quoted and unquoted. It is asked of what is not NULL.
+/// Checks that the argument of `JSON_QUOTE` or `JSON_UNQUOTE` is a character string. Call this only for
+/// non-NULL values.
 fn check_quotable(a: &Args<'_>) -> Result<()> {
     if types::eval_type(a.ty(0)) != types::EvalType::String {
         return Err(Error::incorrect_type_for_argument(1, a.name()));
@@ -155,7 +158,7 @@ fn unquote(a: &Args<'_>) -> Result<Datum> {
         other => {
             check_quotable(a)?;
             let s = value::to_text(&other);
-            // Only what is quoted is unquoted.
+            // A string that is not enclosed in double quotes is returned unchanged.
             if s.len() < 2 || s.first() != Some(&b'"') || s.last() != Some(&b'"') {
                 return text(s);
             }
@@ -173,7 +176,7 @@ fn quote(a: &Args<'_>) -> Result<Datum> {
     text(Json::string(&s).to_string())
 }
 
-/// Whether a document of all these is no longer than a packet may be.
+/// Returns whether the total size of `values` is within `max_allowed_packet`.
 fn fits(a: &Args<'_>, values: &[Json]) -> bool {
     let bytes: usize = values.iter().map(|value| value.as_slice().len()).sum();
     bytes as u64 <= a.ctx.max_allowed_packet
@@ -212,7 +215,7 @@ fn array(a: &Args<'_>) -> Result<Datum> {
 }
 
 fn valid(a: &Args<'_>) -> Result<Datum> {
-    // What is neither text nor JSON is none, be it NULL.
+    // A type other than string or JSON is never valid JSON, even if the value is NULL.
     if !may_be_document(a, 0) {
         return int(0);
     }
@@ -260,10 +263,11 @@ fn contains(a: &Args<'_>) -> Result<Datum> {
     })
 }
 
-/// Elements of which each meets each of the other's at once, about.
+/// The approximate number of element comparisons below which `JSON_CONTAINS` runs directly on the async
+/// runtime's thread.
 const FEW_PAIRS: usize = 1 << 16;
 
-/// Whether `target` contains `candidate` in the sense of JSON_CONTAINS.
+/// Returns whether `target` contains `candidate`, as defined by `JSON_CONTAINS`.
 fn holds_all(target: &JsonRef<'_>, candidate: &JsonRef<'_>, a: &Args<'_>) -> Result<bool> {
     let compare = || holds(target, candidate, a.ctx);
     if target.len().saturating_mul(candidate.len()) < FEW_PAIRS {
@@ -372,7 +376,8 @@ fn change(a: &Args<'_>, how: Change) -> Result<Datum> {
     Ok(Datum::Json(Json::from_tree(&value)?))
 }
 
-/// Writes `new` where `legs` lead, if what stands there (or not) allows it.
+/// Writes `new` at the path `legs`. `how` specifies whether to replace an existing value, insert a missing
+/// value, or both.
 fn put(target: &mut JsonTree, legs: &[PathLeg], new: JsonTree, how: Change) {
     let Some((leg, rest)) = legs.split_first() else {
         if how != Change::Insert {
@@ -392,7 +397,7 @@ fn put(target: &mut JsonTree, legs: &[PathLeg], new: JsonTree, how: Change) {
             }
         }
         PathLeg::Element(index) => {
-            // Anything but an array counts as an array of itself.
+            // A non-array value is treated as a single-element array.
             let len = match target {
                 JsonTree::Array(elements) => elements.len(),
                 _ => 1,
@@ -422,7 +427,7 @@ fn put(target: &mut JsonTree, legs: &[PathLeg], new: JsonTree, how: Change) {
     }
 }
 
-/// Adds `new` at the end (or the front) of an array; anything else becomes an array of itself first.
+/// Adds `new` at the end or the front of an array. A non-array target is first wrapped in an array.
 fn append(target: &mut JsonTree, new: JsonTree, at_front: bool) {
     if !matches!(target, JsonTree::Array(_)) {
         *target = JsonTree::Array(vec![std::mem::take(target)]);
@@ -445,7 +450,7 @@ fn replace(a: &Args<'_>) -> Result<Datum> {
     change(a, Change::Replace)
 }
 
-/// The value at `legs`, to be changed.
+/// Returns a mutable reference to the value at the path `legs`.
 fn place<'v>(target: &'v mut JsonTree, legs: &[PathLeg]) -> Option<&'v mut JsonTree> {
     let Some((leg, rest)) = legs.split_first() else {
         return Some(target);
@@ -539,7 +544,8 @@ fn merge_patch(a: &Args<'_>) -> Result<Datum> {
     let mut merged = nodes(a, 0)?;
     for at in 1..a.len() {
         merged = match (merged, nodes(a, at)?) {
-            // Members of an object need something to go into; all else takes the place of what was there, be that nothing.
+            // An object patch needs a target, so patching SQL NULL gives NULL. Any other patch replaces the
+            // target, even a NULL target.
             (None, Some((JsonTree::Object(_), _))) => None,
             (None, change) | (_, change @ None) => change,
             (Some((mut target, room)), Some((change, _more))) => {

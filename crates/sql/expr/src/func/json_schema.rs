@@ -1,4 +1,4 @@
-//! Documents held against a schema, as draft 4 of JSON Schema has it.
+//! Validates JSON documents against a schema, following JSON Schema draft 4.
 
 use std::collections::HashMap;
 
@@ -53,7 +53,7 @@ fn schema(a: &Args<'_>) -> Result<Option<Json>> {
     }
 }
 
-/// What did not hold, and where: places in the schema and the document.
+/// A validation failure: the keyword that failed, and its positions in the schema and in the document.
 #[derive(Debug, Clone, Copy)]
 struct Failure {
     schema: usize,
@@ -74,11 +74,11 @@ impl From<Error> for Stop {
 
 type Checked = std::result::Result<(), Stop>;
 
-/// A schema's references may nest further than documents do.
+/// The maximum recursion depth of validation. Through `$ref`, a schema can nest more deeply than a document.
 const MAX_DEPTH: usize = 256;
 
 fn failure(schema: &Json, document: &Json, ctx: &EvalContext) -> Result<Option<Failure>> {
-    // About as much as is kept of a value that references lead to.
+    // Reserve roughly the memory needed to memoize the results of `$ref` validations.
     let _room = json::room_for_nodes(document.as_slice(), false, ctx)?;
     let mut check = Check {
         schema: schema.root(),
@@ -95,14 +95,14 @@ fn failure(schema: &Json, document: &Json, ctx: &EvalContext) -> Result<Option<F
 
 struct Check<'a> {
     schema: JsonRef<'a>,
-    /// What came of a value where a reference led to a schema, by the places of both. Without it, schemas that refer to each
-    /// other would have no end, or would be gone through more often than anyone can wait for.
+    /// The memoized results of `$ref` validations, keyed by schema position and value position. Without
+    /// memoization, mutually recursive schemas would loop forever or take exponential time.
     referred: HashMap<(usize, usize), Option<Failure>>,
     depth: usize,
     ctx: &'a EvalContext,
 }
 
-/// A value, and the schema it is held against.
+/// A value and the schema that it is validated against.
 #[derive(Clone, Copy)]
 struct Pair<'a> {
     schema: JsonRef<'a>,
@@ -121,7 +121,8 @@ impl<'a> Pair<'a> {
         }
     }
 
-    /// `holds` for the number that the keyword has, where it has one.
+    /// Checks a size limit such as `minItems`: if the schema gives `keyword` a number, `holds` must accept
+    /// that number.
     fn bound(&self, keyword: &'static str, holds: impl FnOnce(usize) -> bool) -> Checked {
         let bound = match self.schema.member(keyword).map(|bound| bound.kind()) {
             Some(JsonKind::Int(bound)) => usize::try_from(bound).ok(),
@@ -184,7 +185,8 @@ fn number(value: &JsonRef<'_>) -> Option<f64> {
     }
 }
 
-/// An object's member that is one too: a schema, or several by name.
+/// Returns the schema's member `keyword` if it is an object, which is either a subschema or a map of
+/// subschemas.
 fn object_in<'a>(schema: &JsonRef<'a>, keyword: &str) -> Option<JsonRef<'a>> {
     schema
         .member(keyword)
@@ -213,7 +215,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// What a reference leads to; one that leads nowhere asks for nothing.
+    /// Validates `value` against the schema that a `$ref` points to. A dangling reference accepts any value.
     fn reference(&mut self, target: &str, value: JsonRef<'a>) -> Checked {
         let Some(pointer) = target.strip_prefix('#') else {
             return Err(Error::not_supported_yet("references to other documents in a JSON schema").into());
@@ -231,7 +233,7 @@ impl<'a> Check<'a> {
         let known = match self.referred.get(&place) {
             Some(known) => *known,
             None => {
-                // Where it leads back to itself, that asks for nothing more.
+                // Record success first, so that a reference cycle adds no further constraint.
                 self.referred.insert(place, None);
                 let failure = match self.value(schema, value) {
                     Ok(()) => None,
@@ -384,14 +386,15 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// What is no pattern asks for nothing. A text of which it cannot be found out does not pass.
+    /// Returns whether `text` matches the regular expression. An invalid pattern accepts any string. If
+    /// matching fails with an error, the string is rejected.
     fn name_matches(&self, pattern: &str, text: &str) -> bool {
         let regex = Regex::of(pattern.to_owned().into(), Flags::default(), text).ok();
         regex.is_none_or(|regex| regex.is_match(text, self.ctx) == Ok(true))
     }
 }
 
-/// Where in `root` the value of that place is, as JSON pointers have it.
+/// Returns the JSON Pointer of the value at position `place` within `root`.
 fn pointer(root: JsonRef<'_>, place: usize) -> String {
     fn steps(value: JsonRef<'_>, place: usize, found: &mut Vec<String>) -> bool {
         if value.place() == place {

@@ -1,4 +1,4 @@
-//! JSON functions that look for something in a document, or at how it is written and kept.
+//! JSON functions for searching, pretty-printing and storage size.
 
 use std::collections::HashSet;
 use std::fmt::Write as _;
@@ -14,7 +14,7 @@ use crate::kernel::like::LikePattern;
 use crate::node::{Args, Coercibility, FuncDef};
 use crate::types::{self, EvalType};
 
-/// Of what MEMBER OF is built; its name is none that can be called.
+/// The registry name of the `MEMBER OF` operator. The space in the name prevents calling it as a function.
 pub(crate) const MEMBER_OF: &str = "MEMBER OF";
 pub(crate) const JSON_OVERLAPS: &str = "JSON_OVERLAPS";
 
@@ -27,14 +27,14 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("JSON_STORAGE_FREE", 1, 1, t_uint, storage_free),
 ];
 
-/// Texts in JSON are told apart by every bit.
+/// The binary collation with which JSON strings are compared.
 const JSON_COLLATION: Collation = Collation::UTF8MB4_BIN;
 
-/// Finds the texts of a document that fit a pattern.
+/// The state of `JSON_SEARCH`, which finds the strings in a document that match a LIKE pattern.
 struct Search<'a> {
     pattern: LikePattern,
     collation: Collation,
-    /// Only what is in one of these places, where there are any.
+    /// The positions of the subtrees to search. `None` means the whole document.
     within: Option<HashSet<usize>>,
     all: bool,
     ctx: &'a EvalContext,
@@ -43,7 +43,8 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// `path` is where `value` is.
+    /// Searches `value`, which is located at `path`. `inside` is true if an ancestor is one of the subtrees
+    /// to search.
     fn visit(&mut self, value: JsonRef<'_>, path: &mut String, inside: bool) -> Result<()> {
         let inside = inside
             || self
@@ -99,7 +100,7 @@ impl Search<'_> {
     }
 }
 
-/// May the name stand in a path without quotes?
+/// Returns whether `key` can appear in a JSON path without quotes.
 fn is_plain_name(key: &str) -> bool {
     let plain = |c: char| c.is_alphanumeric() || matches!(c, '_' | '$');
     !key.is_empty() && key.chars().all(plain) && !key.starts_with(|c: char| c.is_numeric())
@@ -122,7 +123,8 @@ fn search(a: &Args<'_>) -> Result<Datum> {
         let within = within.get_or_insert_with(HashSet::new);
         within.extend(places.iter().map(JsonRef::place));
     }
-    // The document's texts give way to a column's collation, as literals do.
+    // The document's strings are coercible like literals, so the collation of a pattern column takes
+    // precedence.
     let is_stronger = a.expr.args[2].coercibility < Coercibility::Coercible;
     let collation = match types::eval_type(a.ty(2)) {
         EvalType::String if is_stronger => a.ty(2).collation,
@@ -149,7 +151,7 @@ fn search(a: &Args<'_>) -> Result<Datum> {
     })
 }
 
-/// The elements, sorted; what is no array is the one element of one.
+/// Returns the sorted elements of an array. A non-array value is treated as a single-element array.
 fn sorted<'j>(value: JsonRef<'j>) -> Vec<JsonRef<'j>> {
     let mut elements: Vec<JsonRef<'j>> = match value.kind() {
         JsonKind::Array => value.elements().collect(),
@@ -178,7 +180,7 @@ fn overlaps(a: &Args<'_>) -> Result<Datum> {
     })))
 }
 
-/// `value MEMBER OF(array)`
+/// Implements `value MEMBER OF(array)`.
 fn member_of(a: &Args<'_>) -> Result<Datum> {
     if a.by_name(0)?.is_none() {
         return Ok(Datum::Null);
@@ -200,7 +202,7 @@ fn pretty(a: &Args<'_>) -> Result<Datum> {
     text(out)
 }
 
-/// A value on lines of its own, each two blanks further in than what it is in.
+/// Pretty-prints `value` with one element per line, indented by two spaces per level.
 fn write_pretty(value: JsonRef<'_>, depth: usize, out: &mut String, a: &Args<'_>) -> Result<()> {
     let (open, close, members) = match value.kind() {
         JsonKind::Array if !value.is_empty() => {
@@ -220,7 +222,7 @@ fn write_pretty(value: JsonRef<'_>, depth: usize, out: &mut String, a: &Args<'_>
             return Ok(());
         }
     };
-    // Far in, blanks are most of it.
+    // Stop early, because indentation can make a deeply nested document's output far larger than its input.
     if out.len() as u64 > a.ctx.max_allowed_packet {
         return Ok(());
     }
@@ -249,7 +251,7 @@ fn storage_size(a: &Args<'_>) -> Result<Datum> {
     Ok(Datum::UInt(arg!(document(a, 0)).as_slice().len() as u64))
 }
 
-/// A document is always written whole: there is never room left in it.
+/// Returns 0, because documents are always rewritten in full and never contain free space.
 fn storage_free(a: &Args<'_>) -> Result<Datum> {
     arg!(document(a, 0));
     Ok(Datum::UInt(0))

@@ -1,4 +1,5 @@
-//! Which of several, and what texts are sorted and found by.
+//! Miscellaneous functions that select from a list (`EXPORT_SET`, `INTERVAL`, `GET_FORMAT`, `NAME_CONST`) or
+//! compute string keys (`SOUNDEX`, `WEIGHT_STRING`).
 
 use ilmenite_error::{Error, Result};
 use ilmenite_types::Datum;
@@ -30,7 +31,7 @@ fn export_set(a: &Args<'_>) -> Result<Datum> {
     let (on, off) = (arg!(a.text(1)), arg!(a.text(2)));
     let separator = if a.len() > 3 { arg!(a.text(3)) } else { ",".into() };
     let count = if a.len() > 4 { arg!(a.int(4)) } else { 64 };
-    // Below none there are all, as above.
+    // A negative count selects all 64 bits, as does a count above 64.
     let count = usize::try_from(count).unwrap_or(64).min(64);
     let parts: Vec<&[u8]> = (0..count)
         .map(|bit| if bits >> bit & 1 == 1 { &on[..] } else { &off[..] })
@@ -42,7 +43,7 @@ fn export_set(a: &Args<'_>) -> Result<Datum> {
     Ok(a.bounded(length as u64, || parts.join(&separator[..])))
 }
 
-/// How many of the numbers, which grow, are not greater than the first.
+/// Implements `INTERVAL(n, n1, n2, …)`, which returns how many of the ascending bounds are at most `n`.
 fn interval(a: &Args<'_>) -> Result<Datum> {
     let exact = (0..a.len()).all(|at| {
         matches!(
@@ -68,7 +69,7 @@ fn interval(a: &Args<'_>) -> Result<Datum> {
     int(reached as i64)
 }
 
-/// The first argument is a word that the builder has made a text.
+/// Implements `GET_FORMAT`. The first argument is a keyword, which the builder has converted to a string.
 fn get_format(a: &Args<'_>) -> Result<Datum> {
     let kind = arg!(a.string(0)).to_uppercase();
     let place = arg!(a.string(1)).to_uppercase();
@@ -104,7 +105,8 @@ fn t_soundex(args: &mut [Expr], _: &BuildOptions) -> Typed {
     string_type(&[&args[0]], types::text_length(&args[0].ty).max(4), "function")
 }
 
-/// The first letter, and digits for the sounds of those that follow.
+/// Implements `SOUNDEX`: the first letter, followed by digits that encode the sounds of the remaining
+/// letters.
 fn soundex(a: &Args<'_>) -> Result<Datum> {
     let sound = |letter: char| match letter.to_ascii_uppercase() {
         'B' | 'F' | 'P' | 'V' => Some('1'),
@@ -116,7 +118,8 @@ fn soundex(a: &Args<'_>) -> Result<Datum> {
         _ => None,
     };
     let s = arg!(a.string(0));
-    // Among bytes only those of ASCII are letters; in a text, all from À on too.
+    // In a binary string, only ASCII letters count as letters. In a character string, so does every character
+    // from À (U+00C0) upwards.
     let is_text = !a.ty(0).collation.is_binary();
     let mut letters = s
         .chars()
@@ -143,7 +146,8 @@ fn t_weight_string(args: &mut [Expr], _: &BuildOptions) -> Typed {
     Ok((types::binary(types::MAX_TEXT), Coercibility::Implicit))
 }
 
-/// The bytes that a text is sorted by; NULL for what is none.
+/// Implements `WEIGHT_STRING`, which returns a string's collation sort key. Returns NULL for non-string
+/// arguments.
 fn weight_string(a: &Args<'_>) -> Result<Datum> {
     if types::eval_type(a.ty(0)) != types::EvalType::String {
         return Ok(Datum::Null);
@@ -151,7 +155,7 @@ fn weight_string(a: &Args<'_>) -> Result<Datum> {
     let s = arg!(a.text(0));
     let collation = a.ty(0).collation;
     if collation.has_text_as_key() && !collation.is_binary() {
-        // By the characters' numbers, three bytes each.
+        // In a `_bin` collation, the weight of a character is its code point in three bytes.
         let characters = String::from_utf8_lossy(&s);
         let weights = characters
             .chars()

@@ -1,10 +1,10 @@
-//! How languages write numbers: the third argument of FORMAT.
+//! Locale-specific number formats, for the third argument of `FORMAT`.
 
-/// What stands between the digits of a number.
+/// The thousands separator, decimal point and digit grouping of a locale.
 pub(super) struct Punctuation {
     groups: &'static str,
     pub(super) point: char,
-    /// Digits of the groups before the last one, which has three.
+    /// The number of digits in each group except the rightmost, which always has three.
     group_size: usize,
 }
 
@@ -18,7 +18,7 @@ const fn punctuation(groups: &'static str, point: char, group_size: usize) -> Pu
     }
 }
 
-/// By the names that MySQL's manual lists in "MySQL Server Locale Support".
+/// The number formats of the locales listed in the MySQL manual under "MySQL Server Locale Support".
 static LOCALES: &[(Punctuation, &str)] = &[
     (
         ENGLISH,
@@ -46,7 +46,7 @@ static LOCALES: &[(Punctuation, &str)] = &[
 ];
 
 impl Punctuation {
-    /// `None`: there is no such place.
+    /// Looks up a locale by name. Returns `None` if the locale is unknown.
     pub(super) fn of(name: &str) -> Option<&'static Punctuation> {
         let has = |names: &str| names.split(' ').any(|known| known.eq_ignore_ascii_case(name));
         let found = LOCALES.iter().find(|(_, names)| has(names));
@@ -57,7 +57,7 @@ impl Punctuation {
         &ENGLISH
     }
 
-    /// Digits in their groups.
+    /// Inserts thousands separators into a string of digits.
     pub(super) fn grouped(&self, digits: &str) -> String {
         let mut grouped = String::with_capacity(digits.len() * 3 / 2);
         for (at, digit) in digits.chars().enumerate() {

@@ -68,7 +68,8 @@ fn t_same_number(args: &mut [Expr], _: &BuildOptions) -> Typed {
     Ok((ty, Coercibility::Numeric))
 }
 
-/// CEIL and FLOOR of a decimal that fits are integers.
+/// Returns the result type of CEIL and FLOOR. A decimal argument gives an integer if the result is certain to
+/// fit.
 fn t_whole(args: &mut [Expr], _: &BuildOptions) -> Typed {
     let kind = numeric(args, 0)?;
     let (whole, _) = types::digits(&args[0].ty);
@@ -110,12 +111,14 @@ fn t_pi(_: &mut [Expr], _: &BuildOptions) -> Typed {
     Ok((types::double_with(6), Coercibility::Numeric))
 }
 
-/// Bring all to what they are compared as.
+/// Returns the result type of GREATEST and LEAST, and casts the arguments to the type in which they are
+/// compared.
 fn t_extreme(args: &mut [Expr], _: &BuildOptions) -> Typed {
     for arg in args.iter_mut() {
         *arg = compare::without_json(arg.clone(), false);
     }
-    // Parameters are numbers among numbers, however they were sent.
+    // If the other arguments are numbers, parameters are compared as numbers even if the client sent them as
+    // strings.
     let others = args.iter().filter(|arg| !cast::is_text_parameter(arg));
     let of_others = types::common(&others.map(|arg| &arg.ty).collect::<Vec<_>>());
     if types::eval_type(&of_others).is_number() {
@@ -136,7 +139,8 @@ fn t_extreme(args: &mut [Expr], _: &BuildOptions) -> Typed {
     Ok((ty, coercibility))
 }
 
-/// As what GREATEST and LEAST compare where a date meets something else than times. Their result is the text of it.
+/// Returns the temporal type in which GREATEST and LEAST compare a mix of dates and non-temporal arguments,
+/// or `None` if there is no such mix. The function's result is then a string.
 fn moments(args: &[Expr], ty: &FieldType) -> Option<TimeKind> {
     let is_asked = types::eval_type(ty) == EvalType::String && args.iter().any(|arg| arg.ty.is_time());
     let has_clock = |arg: &Expr| {
@@ -270,7 +274,7 @@ fn real_or_null(x: f64, a: &Args<'_>) -> Result<Datum> {
     arith::finite(a.expr, x)
 }
 
-/// A function that is not defined for its argument: NULL, and 3020 as MySQL warns.
+/// Handles an argument outside the domain of a logarithm. Like MySQL, returns NULL with warning 3020.
 fn undefined(a: &Args<'_>) -> Result<Datum> {
     a.ctx.lossy(Error::invalid_argument_for_logarithm())?;
     Ok(Datum::Null)
@@ -389,7 +393,7 @@ fn atan(a: &Args<'_>) -> Result<Datum> {
     Ok(Datum::Double(y.atan2(arg!(a.real(1)))))
 }
 
-/// In another unit. The sum makes 0 of -0.
+/// Converts an angle by multiplying it by `factor`. Adding 0.0 turns -0.0 into 0.0.
 fn angle(a: &Args<'_>, factor: f64) -> Result<Datum> {
     Ok(Datum::Double(arg!(a.real(0)) * factor + 0.0))
 }
@@ -402,9 +406,11 @@ fn radians(a: &Args<'_>) -> Result<Datum> {
     angle(a, std::f64::consts::PI / 180.0)
 }
 
-/// What is no date counts as the date of zeros; where that is the result, all are compared as texts instead.
+/// Computes GREATEST or LEAST with temporal comparison. An invalid date counts as the zero date. If the zero
+/// date wins, all arguments are compared as strings instead.
 fn extreme_moment(a: &Args<'_>, wanted: Ordering, kind: TimeKind) -> Result<Datum> {
-    // To GREATEST a text that is no moment may have any digits; a hexadecimal literal has none.
+    // For GREATEST, a constant string that is not a valid datetime counts as having six fractional digits,
+    // unless it is a hexadecimal literal.
     let digits = |arg: &Expr| match arg.const_value() {
         Some(text @ Datum::Bytes(_))
             if wanted.is_gt()
@@ -423,7 +429,7 @@ fn extreme_moment(a: &Args<'_>, wanted: Ordering, kind: TimeKind) -> Result<Datu
     let (mut best, mut all) = (None::<Time>, Vec::with_capacity(a.len()));
     for at in 0..a.len() {
         let given = match arg!(a.by_name(at)) {
-            // As a number 101 would be a date.
+            // Parse a number from its string form, because as a number even 101 would be a valid date.
             number if is_number(&number) => Datum::Bytes(value::text_of(&number, a.ty(at))),
             other => other,
         };
@@ -459,7 +465,7 @@ fn extreme(a: &Args<'_>, wanted: Ordering) -> Result<Datum> {
         let is_better = match &best {
             Some(best) => {
                 let order = comparer.order(&datum, best, a.ctx)?;
-                // Of equal texts the last is the greatest, and the first the least.
+                // Among strings that compare equal, GREATEST returns the last and LEAST returns the first.
                 order == wanted || order.is_eq() && wanted.is_gt()
             }
             None => true,
@@ -492,7 +498,7 @@ fn rand(a: &Args<'_>) -> Result<Datum> {
     }
     let seed = a.int(0)?.unwrap_or(0) as u32;
     let constant = matches!(a.expr.args[0].op, Op::Const { .. } | Op::Param(_));
-    // The expression's place in memory tells one call from another for as long as the statement lives.
+    // The node's address identifies the call site for the duration of the statement.
     let call = std::ptr::from_ref(a.expr) as usize;
     Ok(Datum::Double(a.ctx.seeded_random(call, seed, constant)))
 }

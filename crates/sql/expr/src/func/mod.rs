@@ -1,4 +1,4 @@
-//! The table of functions. Each file has a part of it, and what its functions compute.
+//! The registry of built-in functions. Each submodule declares and implements one group of functions.
 
 mod address;
 mod args;
@@ -53,12 +53,12 @@ static BY_NAME: LazyLock<HashMap<&'static str, &'static FuncDef>> = LazyLock::ne
     tables.into_iter().flatten().map(|def| (def.name, def)).collect()
 });
 
-/// The function of that name, upper case.
+/// Looks up a function by its upper-case name.
 pub(crate) fn find(name: &str) -> Option<&'static FuncDef> {
     BY_NAME.get(name).copied()
 }
 
-/// The compiled call; 1582 for a wrong number of arguments.
+/// Compiles a call of `def`. Fails with error 1582 if the number of arguments is wrong.
 pub(crate) fn build(def: &'static FuncDef, mut args: Vec<Expr>, options: &BuildOptions) -> Result<Expr> {
     let reading = &info::READ_LAST_INSERT_ID;
     let def = if args.is_empty() && def.name == reading.name {
@@ -73,7 +73,7 @@ pub(crate) fn build(def: &'static FuncDef, mut args: Vec<Expr>, options: &BuildO
     Ok(Expr::new(Op::Func(def), args, ty).with_coercibility(coercibility))
 }
 
-/// All there are.
+/// Returns all registered functions.
 #[cfg(test)]
 pub(crate) fn all() -> impl Iterator<Item = &'static FuncDef> {
     BY_NAME.values().copied()

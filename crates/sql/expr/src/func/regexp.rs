@@ -1,4 +1,4 @@
-//! Functions of regular expressions.
+//! Regular expression functions.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -42,12 +42,13 @@ fn t_instr(args: &mut [Expr], options: &BuildOptions) -> Typed {
     t_int(args, options)
 }
 
-/// An argument's characters. Where bytes are searched, they are each a byte.
+/// Evaluates an argument as UTF-8 text. If the subject is a binary string, each byte is mapped to one
+/// character.
 fn characters(a: &Args<'_>, at: usize) -> Result<Option<Bytes>> {
     Ok(a.text(at)?.map(|text| value::by_characters(text, a.is_binary(0))))
 }
 
-/// The text of such characters.
+/// Converts a result back to the subject's representation, reversing the mapping of `characters`.
 fn of_characters(a: &Args<'_>, found: String) -> Result<Datum> {
     match a.is_binary(0) {
         true => text(found.chars().map(|c| c as u32 as u8).collect::<Vec<u8>>()),
@@ -55,7 +56,8 @@ fn of_characters(a: &Args<'_>, found: String) -> Result<Datum> {
     }
 }
 
-/// The second argument, by the `match_type` at `flags_at`, for searching `text`.
+/// Compiles the pattern in the second argument for searching `text`, with the `match_type` flags in argument
+/// `flags_at`.
 fn regex_of(a: &Args<'_>, flags_at: usize, text: &str) -> Result<Option<Arc<Regex>>> {
     let letters = if flags_at < a.len() {
         a.text(flags_at)?
@@ -82,7 +84,7 @@ fn regex_of(a: &Args<'_>, flags_at: usize, text: &str) -> Result<Option<Arc<Rege
     Regex::of(pattern, flags, text).map(Some)
 }
 
-/// An argument that may be left out.
+/// Evaluates an optional integer argument, which defaults to `otherwise`.
 fn int_or(a: &Args<'_>, at: usize, otherwise: i64) -> Result<Option<i64>> {
     if at < a.len() {
         a.int(at)
@@ -91,7 +93,8 @@ fn int_or(a: &Args<'_>, at: usize, otherwise: i64) -> Result<Option<i64>> {
     }
 }
 
-/// The byte at which the character at `position`, from 1, starts; the text's end is one.
+/// Returns the byte offset of the character at the 1-based `position`. The position just past the last
+/// character is valid.
 fn start_of(a: &Args<'_>, text: &str, position: i64) -> Result<usize> {
     let Some(before) = usize::try_from(position).ok().and_then(|at| at.checked_sub(1)) else {
         return Err(Error::wrong_native_parameters(a.name()));
@@ -100,7 +103,7 @@ fn start_of(a: &Args<'_>, text: &str, position: i64) -> Result<usize> {
     starts.nth(before).ok_or_else(Error::regexp_index_out_of_bounds)
 }
 
-/// Where the match of that number is, from 1.
+/// Returns the byte range of match number `occurrence`, counting from 1.
 fn nth_match(
     a: &Args<'_>,
     regex: &Regex,
@@ -123,7 +126,7 @@ fn regexp_like(a: &Args<'_>) -> Result<Datum> {
     int(arg!(regex_of(a, 2, &s)).is_match(&s, a.ctx)?.into())
 }
 
-/// `(text, pattern, position, occurrence, match_type)`
+/// Implements `REGEXP_SUBSTR(text, pattern, position, occurrence, match_type)`.
 fn regexp_substr(a: &Args<'_>) -> Result<Datum> {
     let s = arg!(characters(a, 0));
     let s = String::from_utf8_lossy(&s);
@@ -133,7 +136,7 @@ fn regexp_substr(a: &Args<'_>) -> Result<Datum> {
     of_characters(a, s[found].to_owned())
 }
 
-/// `(text, pattern, position, occurrence, return_option, match_type)`
+/// Implements `REGEXP_INSTR(text, pattern, position, occurrence, return_option, match_type)`.
 fn regexp_instr(a: &Args<'_>) -> Result<Datum> {
     let s = arg!(characters(a, 0));
     let s = String::from_utf8_lossy(&s);
@@ -153,7 +156,8 @@ fn regexp_instr(a: &Args<'_>) -> Result<Datum> {
     if position != 1 && !(1..=s.chars().count() as i64).contains(&position) {
         return Err(Error::regexp_index_out_of_bounds());
     }
-    // For this function alone the text begins there.
+    // Unlike the other regular expression functions, `REGEXP_INSTR` treats `position` as the start of the
+    // string, so anchors match there.
     let rest = &s[start_of(a, &s, position)?..];
     int(nth_match(a, &regex, rest, 0, occurrence)?.map_or(0, |found| {
         let before = &rest[..if gives_end { found.end } else { found.start }];
@@ -161,7 +165,8 @@ fn regexp_instr(a: &Args<'_>) -> Result<Datum> {
     }))
 }
 
-/// `(text, pattern, replacement, position, occurrence, match_type)`; occurrence 0 is all.
+/// Implements `REGEXP_REPLACE(text, pattern, replacement, position, occurrence, match_type)`. Occurrence 0
+/// replaces all matches.
 fn regexp_replace(a: &Args<'_>) -> Result<Datum> {
     let (s, to) = (arg!(characters(a, 0)), arg!(characters(a, 2)));
     let (s, to) = (String::from_utf8_lossy(&s), String::from_utf8_lossy(&to));
@@ -169,7 +174,7 @@ fn regexp_replace(a: &Args<'_>) -> Result<Datum> {
     let (position, occurrence) = (arg!(int_or(a, 3, 1)), arg!(int_or(a, 4, 0)));
     let from = start_of(a, &s, position)?;
     let (mut out, mut done) = (String::new(), 0);
-    // Nothing is put into an empty text.
+    // An empty subject stays empty, even if the pattern matches it.
     let matches = regex.matches(&s, from, a.ctx).take_while(|_| !s.is_empty());
     for (found, number) in matches.zip(1..) {
         let (whole, groups) = found?;
@@ -181,7 +186,7 @@ fn regexp_replace(a: &Args<'_>) -> Result<Datum> {
         let mut rest = &to[..];
         while !rest.is_empty() {
             out.push_str(next_piece(&mut rest, &regex, &groups, &s)?);
-            // Not at the end only: by then it may be larger than any memory.
+            // Check the limit after every piece, because the complete output could exhaust memory.
             if out.len() as u64 > a.ctx.max_allowed_packet {
                 return Ok(a.too_long());
             }
@@ -194,8 +199,8 @@ fn regexp_replace(a: &Args<'_>) -> Result<Datum> {
     of_characters(a, out)
 }
 
-/// Takes from a replacement what it starts with, and gives what that stands for: `$1`, `${name}`, a character behind a backslash, or
-/// plain text.
+/// Consumes the next token of a replacement string and returns its expansion. A token is `$1`, `${name}`, a
+/// backslash-escaped character or literal text.
 fn next_piece<'t>(rest: &mut &'t str, regex: &Regex, groups: &Groups, text: &'t str) -> Result<&'t str> {
     let Some(named) = rest.strip_prefix('$') else {
         let plain = rest.strip_prefix('\\').unwrap_or(rest);
@@ -215,7 +220,7 @@ fn next_piece<'t>(rest: &mut &'t str, regex: &Regex, groups: &Groups, text: &'t 
             return Err(Error::regexp_invalid_group_name());
         }
         None => {
-            // As many digits as make the number of a group.
+            // Consume the longest run of digits that is a valid group number.
             let number = |length: usize| Some((named.get(..length)?.parse::<usize>().ok()?, length));
             let known = (1..6)
                 .map_while(number)

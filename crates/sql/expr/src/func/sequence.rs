@@ -1,4 +1,5 @@
-//! Values of sequences. Which sequence is meant is said by name: the first two arguments, which `build/calls.rs` makes of it.
+//! The sequence functions `NEXTVAL`, `LASTVAL` and `SETVAL`. The builder passes the sequence's database and
+//! name as the first two arguments.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_types::Datum;

@@ -103,7 +103,8 @@ fn count_chars(s: &[u8]) -> usize {
     }
 }
 
-/// One character stays one, whatever stands around it, and one of its character set: ß has no upper case of its own.
+/// Converts case one character at a time, regardless of context. A character is unchanged unless it maps to a
+/// single character in the same character set, so ß stays ß.
 fn in_case(a: &Args<'_>, other: fn(char) -> Option<char>) -> Result<Datum> {
     let s = arg!(a.text(0));
     if a.is_binary(0) {
@@ -133,11 +134,11 @@ fn lower(a: &Args<'_>) -> Result<Datum> {
     in_case(a, |c| c.to_lowercase().next())
 }
 
-/// A text by its characters. Nothing is noted of them: texts are long.
+/// A view of a string as a sequence of characters. It stores no offset index, because strings can be long.
 #[derive(Clone, Copy)]
 struct Chars<'a> {
     text: &'a [u8],
-    /// Each byte is one.
+    /// Whether every byte is one character, as in binary and ASCII strings.
     bytes: bool,
 }
 
@@ -149,7 +150,7 @@ impl<'a> Chars<'a> {
         }
     }
 
-    /// Where a character starts: not at a continuation byte.
+    /// Returns whether byte offset `at` is a character boundary, meaning not a UTF-8 continuation byte.
     fn is_start(&self, at: usize) -> bool {
         self.bytes || at == self.text.len() || self.text[at] & 0xC0 != 0x80
     }
@@ -161,7 +162,8 @@ impl<'a> Chars<'a> {
         }
     }
 
-    /// The byte at which character `index`, from 0, starts; the text's end when it has no more.
+    /// Returns the byte offset of the character at the 0-based `index`, or the string's length if `index` is
+    /// past the end.
     fn start(&self, index: usize) -> usize {
         if self.bytes {
             return index.min(self.text.len());
@@ -178,7 +180,7 @@ fn substring(a: &Args<'_>) -> Result<Datum> {
     text(s.slice(part(&s, a.is_binary(0), start, count)))
 }
 
-/// The bytes of SUBSTRING.
+/// Returns the byte range that `SUBSTRING(text, start, count)` selects.
 pub(crate) fn part(text: &[u8], is_binary: bool, start: i64, count: i64) -> Range<usize> {
     let chars = Chars::of(text, is_binary);
     let from = match start {
@@ -259,7 +261,7 @@ fn pad(a: &Args<'_>, on_the_left: bool) -> Result<Datum> {
         return text("");
     }
     let missing = width - chars;
-    // Worst case of bytes to a character, so that nothing too long is ever built.
+    // Assume the maximum number of bytes per character, so that an oversized result is never allocated.
     let per_char = if binary { 1 } else { 4 };
     if missing.saturating_mul(per_char).saturating_add(s.len() as u64) > a.ctx.max_allowed_packet {
         return Ok(a.too_long());
@@ -267,7 +269,7 @@ fn pad(a: &Args<'_>, on_the_left: bool) -> Result<Datum> {
     let chars_of_fill = Chars::of(&fill, binary);
     let fill_chars = chars_of_fill.count() as u64;
     if fill_chars == 0 {
-        // Its bytes are no character.
+        // The pad string contains no valid character.
         return Ok(Datum::Null);
     }
     let mut padding = fill.repeat((missing / fill_chars) as usize);
@@ -327,7 +329,8 @@ fn reverse(a: &Args<'_>) -> Result<Datum> {
     text(String::from_utf8_lossy(&s).chars().rev().collect::<String>())
 }
 
-/// The position of `needle` in `s` from character `from` on, both counted from 1; 0 when it is not there.
+/// Returns the position of `needle` in `s`, searching from character `from`, or 0 if it is not found.
+/// Positions are 1-based.
 fn position(s: &Bytes, needle: &Bytes, from: i64, collation: Collation, binary: bool) -> Result<Datum> {
     let chars = Chars::of(s, binary);
     if from < 1 || from > chars.count() as i64 + 1 {
@@ -350,7 +353,8 @@ fn position(s: &Bytes, needle: &Bytes, from: i64, collation: Collation, binary: 
     int(found.map_or(0, |at| at as i64 + 1))
 }
 
-/// How a text is searched: by its own collation, whatever that of the other text is.
+/// Returns the collation for searching in argument `at`. A character string is searched in its own collation
+/// regardless of the needle's, unless their common collation is binary.
 fn searched_by(a: &Args<'_>, at: usize) -> Collation {
     let is_text = types::eval_type(a.ty(at)) == types::EvalType::String;
     match collation::of_operands(&[&a.expr.args[0], &a.expr.args[1]], "locate") {
@@ -439,7 +443,8 @@ fn field(a: &Args<'_>) -> Result<Datum> {
     let kind = |at: usize| types::eval_type(a.ty(at));
     let all = |k: types::EvalType| (0..a.len()).all(|at| kind(at) == k);
     let comparer = if all(types::EvalType::String) {
-        // What is looked for says how, though all must agree on some way.
+        // Compare in the collation of the search value, although all arguments must have compatible
+        // collations.
         Comparer::Bytes(a.ty(0).collation)
     } else if all(types::EvalType::Int) {
         Comparer::Int
@@ -472,7 +477,8 @@ fn find_in_set(a: &Args<'_>) -> Result<Datum> {
     if list.is_empty() {
         return int(0);
     }
-    // Blanks at the end count here; those of what is looked for are counted once.
+    // Trailing spaces are significant in `FIND_IN_SET`. The search value's trailing spaces are counted once,
+    // outside the loop.
     let parts = |text: &[u8]| {
         let trimmed = collation.trimmed(text).len();
         (trimmed, text.len() - trimmed)
@@ -483,7 +489,7 @@ fn find_in_set(a: &Args<'_>) -> Result<Datum> {
         let of_member = parts(member);
         of_member.1 == blanks && collation.compare(&member[..of_member.0], &wanted[..end]).is_eq()
     });
-    // Of a SET it is the place in the type, not in the value.
+    // For a SET argument, the result is the member's position in the type definition, not in the value.
     let at = found.and_then(|(at, member)| match &a.ty(1).elems {
         Some(all) if a.ty(1).tp == TypeCode::Set => all.iter().position(|name| name.as_bytes() == member),
         _ => Some(at),

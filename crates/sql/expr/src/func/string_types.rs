@@ -1,4 +1,5 @@
-//! The types of what string functions give. Lengths are the most there can be: tables and keys are made of them.
+//! Result types of the string functions. Each length must be an upper bound, because table columns and keys
+//! are derived from these types.
 
 use super::define::{Typed, count_of, of_connection, t_short_int, t_sum};
 use crate::node::{Coercibility, Expr};
@@ -10,12 +11,13 @@ fn length(arg: &Expr) -> i32 {
     types::text_length(&arg.ty)
 }
 
-/// In the collation of the first argument.
+/// Returns a string type of length `flen` with the collation of the first argument.
 fn as_first(args: &[Expr], flen: i32) -> Typed {
     collation::string_type(&[&args[0]], flen, "function")
 }
 
-/// A part of the first argument, of as many characters as that at `COUNT` says.
+/// Returns the type of a substring of the first argument. The argument at index `COUNT` limits its length in
+/// characters.
 pub(super) fn t_part<const COUNT: usize>(args: &mut [Expr], _: &BuildOptions) -> Typed {
     as_first(args, length(&args[0]).min(count_of(args.get(COUNT))))
 }
@@ -37,7 +39,8 @@ pub(super) fn t_replace(args: &mut [Expr], _: &BuildOptions) -> Typed {
     edited(&[&args[0], &args[1], &args[2]], flen, "replace")
 }
 
-/// The first argument with pieces of the others in it. It keeps its collation, unless those may have what its character set lacks.
+/// Returns the type of the first argument with parts of the other arguments inserted. The result keeps the
+/// first argument's collation, unless the other arguments may contain characters outside its character set.
 fn edited(args: &[&Expr], flen: i32, name: &str) -> Typed {
     let fits = |arg: &&Expr| arg.ty.is_string() && arg.ty.charset() == args[0].ty.charset();
     let deciding = if args.iter().all(fits) { &args[..1] } else { args };
@@ -68,9 +71,10 @@ pub(super) fn t_char(args: &mut [Expr], _: &BuildOptions) -> Typed {
     Ok((types::binary(flen), Coercibility::Coercible))
 }
 
-/// FIELD compares as numbers when all are numbers, as strings when all are strings, else as doubles.
+/// Returns the result type of FIELD. FIELD compares as integers if all arguments are integers, as strings if
+/// none is a number, and otherwise as doubles.
 pub(super) fn t_field(args: &mut [Expr], _: &BuildOptions) -> Typed {
-    // Without a number all are texts.
+    // If no argument is a number, convert all arguments to strings.
     if !args.iter().any(|arg| types::eval_type(&arg.ty).is_number()) {
         for arg in args.iter_mut() {
             *arg = cast::to_text(arg.clone());

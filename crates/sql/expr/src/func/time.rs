@@ -1,4 +1,4 @@
-//! Times of day and lengths of time.
+//! Functions on TIME values, which represent times of day and durations.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Decimal, Duration, TimeKind};
@@ -29,7 +29,7 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
 ];
 
 fn t_time_format(args: &mut [Expr], options: &BuildOptions) -> Typed {
-    // A TIME has a sign.
+    // Add one character for the sign of a negative TIME.
     of_connection(t_formatted(args, options)?.0.flen.saturating_add(1), options)
 }
 
@@ -89,8 +89,11 @@ fn time_format_fn(a: &Args<'_>) -> Result<Datum> {
     Ok(time_format::format_duration(&d, &format).map_or(Datum::Null, value::of_text))
 }
 
-/// What is a moment rather than a length of time: a text or a number that has a time of day behind a date, and beside a moment
-/// any text and any number.
+/// Returns the kind of date that `datum` represents, or `None` if it is a duration.
+///
+/// A string or number is a datetime if it has both a date and a time of day. If `beside_moment` is set,
+/// meaning that one of the call's arguments has a date type, every string or number is treated as a date or
+/// datetime.
 fn moment_kind(datum: &Datum, beside_moment: bool) -> Option<TimeKind> {
     match datum {
         Datum::Time(t) if t.kind() == TimeKind::Date => Some(TimeKind::Date),
@@ -115,7 +118,7 @@ fn timediff(a: &Args<'_>) -> Result<Datum> {
     let micros = if kind.is_some() {
         let (x, y) = (arg!(value::to_time(&x, a.ctx)), arg!(value::to_time(&y, a.ctx)));
         let (x, y) = (x.with_kind(TimeKind::DateTime), y.with_kind(TimeKind::DateTime));
-        // There is none between days that are not in the calendar.
+        // The difference is undefined if either date is not a valid calendar date.
         let Ok(micros) = x.micros_since(&y) else {
             return Ok(Datum::Null);
         };
@@ -134,7 +137,7 @@ fn clamped(a: &Args<'_>, micros: i64) -> Result<Datum> {
     Ok(Datum::Duration(duration))
 }
 
-/// The second argument as a length of time; a moment is none.
+/// Evaluates the second argument as a duration. Returns `None` if the argument is a date or datetime.
 pub(super) fn added(a: &Args<'_>) -> Result<Option<Duration>> {
     match a.by_name(1)? {
         Some(length) if moment_kind(&length, false).is_none() => value::to_duration(&length, a.ctx),

@@ -31,7 +31,8 @@ impl ArithOp {
         }
     }
 
-    /// On signed integers; `None` where the result does not fit or the divisor is 0.
+    /// Applies the operator to signed integers. Returns `None` on overflow, on division by zero, and for `/`,
+    /// whose result is not an integer.
     #[inline]
     pub(crate) fn on_ints(self, l: i64, r: i64) -> Option<i64> {
         match self {
@@ -66,7 +67,7 @@ impl BitOp {
     }
 }
 
-/// What the numbers of an operation are.
+/// The numeric type in which an operation is computed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum NumberKind {
     Int,
@@ -74,7 +75,8 @@ pub enum NumberKind {
     Real,
 }
 
-/// What an operand of `ty` counts as in arithmetic: strings are doubles, times are numbers with their fraction.
+/// Returns the numeric type of an operand of type `ty` in arithmetic. Strings become doubles. Temporal values
+/// become integers, or decimals if they have fractional seconds.
 pub(crate) fn number_kind(ty: &FieldType) -> NumberKind {
     match types::eval_type(ty) {
         EvalType::Int => NumberKind::Int,
@@ -91,11 +93,11 @@ pub(crate) fn is_unsigned(ty: &FieldType) -> bool {
     ty.is_unsigned() || matches!(ty.tp, Bit | Year)
 }
 
-/// What a whole number is computed for.
+/// The signedness of an arithmetic result, and the expression to name in an overflow error.
 #[derive(Clone, Copy)]
 pub(crate) struct Target<'a> {
     pub(crate) unsigned: bool,
-    /// The expression as a message shows it.
+    /// The expression to display in error messages.
     pub(crate) shown: &'a dyn Display,
 }
 
@@ -110,7 +112,7 @@ impl Target<'_> {
     }
 }
 
-/// The double, or 1690 when it left the range.
+/// Returns `result` as a datum. Fails with error 1690 (out of range) if it is not finite.
 pub(crate) fn finite(shown: &dyn Display, result: f64) -> Result<Datum> {
     if result.is_finite() {
         Ok(Datum::Double(result))
@@ -147,7 +149,7 @@ fn int(to: Target<'_>, op: ArithOp, l: i128, r: i128, ctx: &EvalContext) -> Resu
     let result = match op {
         ArithOp::Add => l + r,
         ArithOp::Sub => l - r,
-        // Both fit 65 bits, so the product fits 130: it is checked.
+        // Each operand needs up to 65 bits, so the product can overflow an `i128`.
         ArithOp::Mul => l.checked_mul(r).ok_or_else(|| to.out_of_range())?,
         ArithOp::Div | ArithOp::IntDiv | ArithOp::Mod if r == 0 => {
             ctx.division_by_zero()?;
@@ -198,8 +200,8 @@ fn decimal(to: Target<'_>, op: ArithOp, l: &Decimal, r: &Decimal, ctx: &EvalCont
     }
 }
 
-/// A quotient with the digits MySQL computes with: whole groups of nine behind the point, cut and not rounded. What is shown is
-/// rounded from it later.
+/// Divides with MySQL's intermediate precision: the scale is a multiple of nine digits, and the quotient is
+/// truncated. The result is rounded to the displayed scale later.
 pub(crate) fn divide(
     l: &Decimal,
     r: &Decimal,
@@ -212,7 +214,8 @@ pub(crate) fn divide(
     let scale = group(lg + rg + more);
     let scale = match ls + i32::from(increment) < types::MAX_DECIMAL_SCALE {
         true => scale.min(types::MAX_DECIMAL_SCALE),
-        // All digits that a decimal has are shown: none would be left to round by later.
+        // The displayed scale is already the maximum, so capping the scale here would leave no extra digit
+        // for rounding.
         false => scale,
     };
     l.div_to_scale(r, scale as u8)

@@ -1,4 +1,4 @@
-//! Assignment: a value as a column stores it.
+//! Converts values to a column's type for storage, following MySQL's rules for assignment.
 
 mod members;
 pub(crate) mod plain;
@@ -13,10 +13,12 @@ use crate::mode::SqlMode;
 use crate::types::{self, EvalType};
 use crate::value::{self, json};
 
-/// `value` (of an expression of type `from`) as column `column` of type `target` stores it.
+/// Converts `value`, the result of an expression of type `from`, for storage in the column named `column` of
+/// type `target`.
 ///
-/// In strict mode what does not fit is an error; otherwise the nearest that fits is stored, with a warning. NULL stays NULL:
-/// whether the column takes it is the caller's to say (1048, 1364). Messages speak of `ctx.row_number()`.
+/// A value that does not fit is an error in strict mode. Otherwise the nearest value that fits is returned,
+/// with a warning. NULL stays NULL, and the caller must check whether the column allows it (errors 1048 and
+/// 1364). Messages refer to row `ctx.row_number()`.
 pub fn convert_for_column(
     value: Datum,
     from: &FieldType,
@@ -39,7 +41,8 @@ pub fn convert_for_column(
             };
             time
         }
-        // Only an identical type keeps the number: an ENUM stores a position, a SET a bit mask.
+        // An ENUM stores a position and a SET stores a bit mask, so the number is valid only for an identical
+        // type. Convert by member name otherwise.
         Datum::Enum(_) | Datum::Set(_)
             if !types::eval_type(target).is_number()
                 && (from.tp, &from.elems) != (target.tp, &target.elems) =>
@@ -72,12 +75,13 @@ struct Target<'a> {
     ctx: &'a EvalContext,
 }
 
-/// Where there is no sign it is out of range, be it ever so near to zero; a text or a double is rounded first.
+/// Returns whether `value` is a negative decimal. Such a value is out of range for an unsigned column even if
+/// it rounds to zero, whereas strings and doubles are rounded first.
 fn is_negative_decimal(value: &Datum) -> bool {
     matches!(value, Datum::Decimal(number) if number.is_negative())
 }
 
-/// The least and greatest integer of a type.
+/// Returns the minimum and maximum values of an integer type.
 fn int_limits(ty: &FieldType) -> (i128, i128) {
     let bits = match ty.tp {
         TypeCode::Tiny => 8,
@@ -93,7 +97,7 @@ fn int_limits(ty: &FieldType) -> (i128, i128) {
     }
 }
 
-/// Bytes or characters the column holds at most.
+/// Returns the column's maximum length, in bytes for binary, BLOB and TEXT types and otherwise in characters.
 fn max_length(ty: &FieldType) -> usize {
     let own = match ty.tp {
         TypeCode::TinyBlob => 255,
@@ -103,7 +107,8 @@ fn max_length(ty: &FieldType) -> usize {
         _ => 1,
     };
     match usize::try_from(ty.flen) {
-        // The length of a TEXT is in bytes and only a hint.
+        // For BLOB and TEXT, the declared length is only a hint. The type itself determines the limit in
+        // bytes.
         Ok(flen) if !ty.is_blob() => flen,
         _ => own,
     }
@@ -120,13 +125,14 @@ impl Target<'_> {
             .lossy(Error::data_truncated(self.column, self.ctx.row_number()))
     }
 
-    /// 1366.
+    /// Returns error 1366 (incorrect value for column).
     fn incorrect(&self, kind: &str, value: &Datum) -> Error {
         let text = value::shown(&value::to_text(value));
         Error::incorrect_value_for_column(kind, text, self.column, self.ctx.row_number())
     }
 
-    /// 1292 where that ends the statement; as a warning it is 1264 or 1265.
+    /// Reports an invalid temporal value: as error 1292 in strict mode, and otherwise as warning 1264 (out of
+    /// range) or 1265 (truncated).
     fn misfit_time(&self, kind: &str, value: &Datum, is_out_of_range: bool) -> Result<()> {
         if !self.ctx.is_strict() {
             return if is_out_of_range {
@@ -144,7 +150,8 @@ impl Target<'_> {
         ))
     }
 
-    /// A number without the fraction that the column drops; others are rounded by it.
+    /// Truncates the fraction of a floating-point value, and of a decimal assigned to an ENUM or SET. Other
+    /// values are returned unchanged and rounded later.
     fn whole(&self, value: &Datum) -> Datum {
         match value {
             Datum::Float(number) => Datum::Double(f64::from(*number).trunc()),
@@ -156,7 +163,8 @@ impl Target<'_> {
         }
     }
 
-    /// The exact number a text holds; what follows it is 1265, no number at all 1366.
+    /// Parses the leading number of a string as a decimal. Reports trailing garbage as 1265 (data truncated),
+    /// and a string with no number as 1366 (incorrect value).
     fn number_of_text(&self, text: &Bytes, kind: &str) -> Result<Decimal> {
         let parsed = Decimal::parse_prefix(text);
         if parsed.consumed == 0 || !parsed.complete && kind == "decimal" && self.ctx.is_strict() {
@@ -231,7 +239,7 @@ impl Target<'_> {
             self.out_of_range()?;
             number = 0.0;
         }
-        // FLOAT(M,D): rounded to D digits, M of them in all.
+        // `FLOAT(M,D)` rounds to D fractional digits and allows M digits in total.
         if (0..types::FLOATING_DECIMALS).contains(&self.ty.decimal) && self.ty.flen > 0 {
             number = super::cast::rounded(number, self.ty.decimal);
             let limit = 10f64.powi(self.ty.flen - self.ty.decimal) - 1.0 / 10f64.powi(self.ty.decimal);
@@ -343,20 +351,22 @@ impl Target<'_> {
         Ok(Datum::Time(time))
     }
 
-    /// The time, irregular dates included, and whether something of the value was left over.
+    /// Converts `value` to a date or datetime without rejecting irregular dates, such as zero dates. Also
+    /// returns whether trailing input was ignored.
     fn parse_time(&self, value: &Datum, kind: TimeKind, fsp: u8) -> Option<(Time, bool)> {
         let flags = value::reading_flags(self.ctx.sql_mode);
         match value {
             Datum::Bytes(b) => {
                 let parsed = Time::parse(b, TimeKind::DateTime, fsp, flags).ok()?;
-                // With an offset the conversion to the session's zone is the reader's.
+                // A string with a UTC offset goes through `to_time_of`, which converts it to the session time
+                // zone.
                 if parsed.offset_seconds.is_some() {
                     let time = value::to_time_of(value, kind, fsp, flags, self.ctx).ok()??;
                     return Some((time, parsed.truncated));
                 }
                 Some((parsed.time, parsed.truncated))
             }
-            // The last half second of a day is the next one's, for a DATE as well.
+            // A time in the last half second of a day rounds up to the next day, even for a DATE column.
             Datum::Time(t) => Some((t.round_to_fsp(fsp).ok()?.with_kind(kind), false)),
             Datum::Int(n) => Some((Time::from_number(*n, kind, fsp, flags).ok()?, false)),
             Datum::UInt(n) => Some((
@@ -397,7 +407,8 @@ impl Target<'_> {
                 let micros = parsed.duration.micros() / unit * unit;
                 Ok(Datum::Duration(Duration::from_micros(micros, fsp)?))
             }
-            // A number beyond the greatest time is that, whatever its minutes are.
+            // A number beyond the TIME range is clamped to the limit, even if its minutes or seconds are
+            // invalid.
             Err(_)
                 if !matches!(value, Datum::Bytes(_))
                     && value::to_f64(value, self.ctx)?.abs() > 8_385_959.0 =>
@@ -431,13 +442,14 @@ impl Target<'_> {
                 (value::bits_of_bytes(significant), significant.len() <= 8)
             }
             Datum::Bit(n) | Datum::UInt(n) => (*n, true),
-            // Below zero there are no bits; of an integer they are those that it has.
+            // A negative decimal is out of range, whereas a negative integer is stored as its two's
+            // complement bits.
             Datum::Decimal(number) if number.is_negative() => {
                 self.out_of_range()?;
                 (0, true)
             }
             Datum::Json(document) => return self.bits(&Datum::Bytes(document.to_string().into())),
-            // With its time, which is midnight.
+            // A DATE is converted as the datetime at midnight, YYYYMMDD000000.
             Datum::Time(t) if t.kind() == TimeKind::Date => (t.to_number() as u64 * 1_000_000, true),
             other => (value::to_bits(&self.whole(other), self.ctx)?, true),
         };
@@ -465,21 +477,22 @@ impl Target<'_> {
         }
     }
 
-    /// A value as a text for this column.
+    /// Formats a non-string value for storage in this string column.
     fn text_of(&self, value: &Datum, from: &FieldType) -> Result<Bytes> {
         Ok(match value {
-            // A quotient has more digits than it shows.
+            // Store all digits of a quotient, including those beyond its type's scale.
             Datum::Decimal(d) => d.to_string().into(),
             Datum::Double(number) => self.text_of_double(*number)?,
             Datum::Float(number) if !self.ty.is_blob() => self.text_of_double(f64::from(*number))?,
-            // The numbers that they are, not what is shown of them.
+            // Store BIT and YEAR values as plain numbers, not in their display format.
             Datum::Bit(n) if !self.ty.is_blob() => n.to_string().into(),
             Datum::Int(n) if from.tp == TypeCode::Year => n.to_string().into(),
             _ => value::text_of(value, from),
         })
     }
 
-    /// With as many digits as there is room for; none is an error.
+    /// Formats a double with as many digits as fit in the column. If the number cannot fit at all, strict
+    /// mode raises an error.
     fn text_of_double(&self, number: f64) -> Result<Bytes> {
         let max = max_length(self.ty);
         let (text, fits) = format_double_within(number, max);
@@ -503,12 +516,13 @@ impl Target<'_> {
             false => self.checked_charset(text, from)?,
         };
         let max = max_length(self.ty);
-        // The bytes are those of the column's set, not those that it is kept in.
+        // A TEXT limit counts bytes in the column's character set, not in the internal encoding. For a
+        // single-byte character set, that means counting characters.
         let by_bytes = binary || self.ty.is_blob() && self.ty.charset().max_len > 1;
         let end = if by_bytes || text.len() <= max {
             text.len().min(max)
         } else {
-            // In characters: where the one after the last that fits begins.
+            // The limit is in characters, so find the byte offset of the first character that does not fit.
             let starts = (0..text.len()).filter(|at| text[*at] & 0xC0 != 0x80);
             starts.take(max + 1).nth(max).unwrap_or(text.len())
         };
@@ -524,7 +538,7 @@ impl Target<'_> {
                     text = padded.into();
                 }
             } else {
-                // CHAR(n) is stored without its trailing blanks.
+                // CHAR(n) is stored without trailing spaces.
                 let end = text.iter().rposition(|b| *b != b' ').map_or(0, |at| at + 1);
                 text = text.slice(..end);
             }
@@ -539,7 +553,7 @@ impl Target<'_> {
         }
         let row = self.ctx.row_number();
         if !binary && text[end..].iter().all(|b| *b == b' ') {
-            // Only blanks are lost: never an error, and for CHAR not worth a word.
+            // Truncating only trailing spaces is never an error. It adds a note, except for CHAR.
             if self.ty.tp != TypeCode::String {
                 self.ctx.note(Error::data_truncated(self.column, row));
             }
@@ -551,13 +565,14 @@ impl Target<'_> {
         Ok(text.slice(..end))
     }
 
-    /// Text in the column's character set: 1366 for bytes that are none of its characters.
+    /// Validates `text` against the column's character set. Reports 1366 (incorrect value) for invalid or
+    /// unrepresentable characters.
     fn checked_charset(&self, text: Bytes, from: &FieldType) -> Result<Bytes> {
         let charset = self.ty.charset();
         let is_bytes = || from.collation.is_binary() && types::eval_type(from) == EvalType::String;
         let text = match charset.is_kept() || !is_bytes() {
             true => text,
-            // Bytes are taken for those of the column's set.
+            // A binary string is interpreted as being encoded in the column's character set.
             false => cast::characters(&text, charset).unwrap_or(text),
         };
         if text.is_ascii() {
@@ -583,7 +598,7 @@ impl Target<'_> {
         ))?;
         Ok(match std::str::from_utf8(&text) {
             Ok(_) => cast::narrow(text, charset),
-            // Behind bytes that are no character nothing is known.
+            // The string is cut at the first invalid byte, because the rest cannot be decoded reliably.
             Err(_) => text.slice(..at),
         })
     }

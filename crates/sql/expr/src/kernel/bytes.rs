@@ -1,4 +1,4 @@
-//! Bit operations on binary strings, which have as many bits as they are long.
+//! Bitwise operations on binary strings, which operate on the full length of the string.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_types::Datum;
@@ -36,7 +36,7 @@ pub(crate) fn bit_not(x: &Datum) -> Datum {
     }
 }
 
-/// `bytes` moved by so many bits towards their start or end, with zeros behind.
+/// Shifts `bytes` by `by` bits towards the start or the end, filling with zeros.
 fn shifted(bytes: &[u8], by: u64, to_start: bool) -> Vec<u8> {
     let whole = usize::try_from(by / 8).unwrap_or(usize::MAX);
     let bits = (by % 8) as u32;

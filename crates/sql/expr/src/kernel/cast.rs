@@ -1,4 +1,4 @@
-//! CAST and CONVERT: what a value is converted to, and how.
+//! Implements CAST and CONVERT, and the implicit casts that type inference inserts.
 
 use std::borrow::Cow;
 
@@ -10,18 +10,19 @@ use crate::context::EvalContext;
 use crate::types::{self, EvalType};
 use crate::value::{self, json};
 
-/// What a value is converted to.
+/// The target type of a cast.
 #[derive(Debug, Clone, PartialEq)]
 pub enum CastTarget {
     Signed,
     Unsigned,
     Double,
     Float,
-    /// A double with no more than so many digits behind the point.
+    /// A double rounded to `scale` fractional digits.
     Rounded {
         scale: u8,
     },
-    /// The FLOAT that shows this number with so many digits behind the point; where there is none, the number.
+    /// The single-precision FLOAT that displays as the input at `scale` fractional digits. If no such FLOAT
+    /// exists, the input is unchanged.
     ShownFloat {
         scale: u8,
     },
@@ -29,12 +30,12 @@ pub enum CastTarget {
         precision: u8,
         scale: u8,
     },
-    /// Text of at most `length` characters in `charset`.
+    /// A string of at most `length` characters in `charset`.
     Char {
         length: Option<usize>,
         charset: &'static Charset,
     },
-    /// Bytes; padded with zeros to `length` when CAST to BINARY(n) says so.
+    /// A binary string. `CAST(… AS BINARY(n))` pads it with zero bytes to `length`.
     Binary {
         length: Option<usize>,
     },
@@ -46,20 +47,21 @@ pub enum CastTarget {
         fsp: u8,
     },
     Year,
-    /// As a column of years would hold it; what it could not hold stays the number it is.
+    /// The value that a YEAR column would store, with two-digit years expanded. An out-of-range number is
+    /// unchanged.
     FullYear,
-    /// The number of a moment that is given as text.
+    /// The numeric value of a date or time that is represented as a string.
     Moment,
-    /// Texts are parsed.
+    /// JSON, where a string is parsed as a document.
     Json,
-    /// Texts become JSON strings.
+    /// JSON, where a string becomes a JSON string without being parsed.
     JsonValue,
-    /// A condition: `true` or `false`.
+    /// The result of a predicate as JSON `true` or `false`.
     JsonTruth,
 }
 
 impl CastTarget {
-    /// As CAST's second argument shows it.
+    /// Returns the type name as written in a CAST.
     pub(crate) fn name(&self) -> String {
         let with = |name: &str, n: Option<usize>| n.map_or_else(|| name.into(), |n| format!("{name}({n})"));
         let fsp = |name: &str, fsp: u8| {
@@ -90,7 +92,7 @@ impl CastTarget {
         }
     }
 
-    /// The conversion to a result of type `ty`.
+    /// Returns the cast target that produces a value of type `ty`.
     pub(crate) fn for_type(ty: &FieldType) -> CastTarget {
         let fsp = ty.decimal.clamp(0, 6) as u8;
         match types::eval_type(ty) {
@@ -132,10 +134,11 @@ pub(crate) fn checked_fsp(fsp: u64, what: &str) -> Result<u8> {
     }
 }
 
-/// At `scale` digits behind the point, as a column of DOUBLE(M,D) holds it.
+/// Rounds to `scale` fractional digits, as a `DOUBLE(M,D)` column does.
 pub(super) fn rounded(number: f64, scale: i32) -> f64 {
     let unit = 10f64.powi(scale);
-    // Beyond this there is nothing to round, and the way there and back would change the last bit.
+    // From 2^53 upwards there is no fraction to round, and scaling up and back down could change the last
+    // bit.
     match (number * unit).abs() < 2f64.powi(53) {
         true => (number * unit).round_ties_even() / unit,
         false => number,
@@ -150,7 +153,7 @@ fn shown_float(number: f64, scale: u8) -> f64 {
     }
 }
 
-/// The value of type `from` as `target`.
+/// Casts `x`, a value of type `from`, to `target`.
 pub(crate) fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalContext) -> Result<Datum> {
     if *x == Datum::Null {
         return Ok(Datum::Null);
@@ -203,7 +206,8 @@ pub(crate) fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalC
         }
         CastTarget::Time { kind, fsp } => {
             let flags = match x {
-                // What a column holds passes.
+                // A value that is already temporal, such as one read from a column, may be a zero date in any
+                // SQL mode.
                 Datum::Time(_) => DateFlags::ZEROS,
                 _ => value::date_flags(ctx.sql_mode),
             };
@@ -232,9 +236,10 @@ pub(crate) fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalC
         CastTarget::FullYear => {
             let number = match x {
                 Datum::Time(_) | Datum::Duration(_) => year_of(x, ctx)?,
-                // All of its number counts: '1e1' is 2010.
+                // Parse the string as a floating-point number, so that '1e1' is the year 2010.
                 Datum::Bytes(_) => value::to_f64(x, ctx)?.round() as i64,
-                // Cut, as when it is stored; a decimal is rounded. What is beyond the last year stays so.
+                // Floating-point values are truncated, as on assignment, whereas decimals are rounded. A
+                // value above the maximum year must stay above it.
                 Datum::Float(_) | Datum::Double(_) => match value::to_f64(x, ctx)? {
                     beyond if beyond > 2155.0 => beyond.ceil() as i64,
                     within => within.floor() as i64,
@@ -255,17 +260,19 @@ fn show(x: &Datum) -> String {
     value::shown(&value::to_text(x))
 }
 
-/// The year of a date, or of a TIME, which counts from the beginning of today.
+/// Returns the year of a date. A TIME is interpreted as an offset from midnight of the current date.
 pub(crate) fn year_of(time: &Datum, ctx: &EvalContext) -> Result<i64> {
     Ok(value::to_time(time, ctx)?.map_or(0, |time| i64::from(time.year())))
 }
 
-/// '0000' and what is no number are the year zero; '0', '00' and whatever else is 0 are 2000.
+/// Returns whether a string with the value 0 means the year 2000, as '0' and '00' do. '0000' and non-numeric
+/// strings mean the zero year.
 pub(crate) fn is_short_year(text: &[u8]) -> bool {
     text.len() != 4 && value::double_prefix(text).1 > 0
 }
 
-/// A year as YEAR stores it: 1901 to 2155 or 0; two digits are 1970 to 2069. The text '0' is 2000, the number 0 is 0.
+/// Converts a number to a YEAR value, which is 0 or 1901 to 2155. Two-digit years map to 1970 through 2069.
+/// The string '0' means 2000, but the number 0 means 0.
 pub(crate) fn year(number: i64, from_text: bool) -> Option<i64> {
     Some(match number {
         0 if from_text => 2000,
@@ -282,7 +289,7 @@ fn to_signed(x: &Datum, ctx: &EvalContext) -> Result<Datum> {
     if let Ok(n) = i64::try_from(number) {
         return Ok(Datum::Int(n));
     }
-    // Integers keep their bits; what was never an integer is clamped.
+    // An out-of-range integer keeps its bit pattern. Non-integer values are clamped.
     Ok(Datum::Int(match x {
         Datum::UInt(n) | Datum::Bit(n) | Datum::Set(n) => *n as i64,
         Datum::Json(document) if matches!(json::as_number(document), Some(Datum::UInt(_))) => number as i64,
@@ -335,7 +342,7 @@ fn to_char(
 ) -> Result<Datum> {
     let mut text = value::text_of(x, from);
     if from.collation.is_binary() && matches!(x, Datum::Bytes(_) | Datum::Bit(_)) {
-        // Bytes become characters only if they are some.
+        // A binary string can be converted only if its bytes are valid in the character set.
         text = match characters(&text, charset) {
             Some(characters) => characters,
             None => {
@@ -345,7 +352,7 @@ fn to_char(
                 if ctx.sql_mode.is_strict() {
                     return Ok(Datum::Null);
                 }
-                // What comes before is some.
+                // Keep the valid prefix.
                 text.slice(..from)
             }
         };
@@ -365,7 +372,7 @@ fn to_char(
     Ok(Datum::Bytes(text))
 }
 
-/// Bytes of the character set as text; `None`: they are none.
+/// Decodes `bytes` from `charset` into the internal encoding, UTF-8. Returns `None` if the bytes are invalid.
 pub(crate) fn characters(bytes: &Bytes, charset: &Charset) -> Option<Bytes> {
     let text = match charset.decode(bytes) {
         Cow::Borrowed(_) => bytes.clone(),
@@ -375,7 +382,7 @@ pub(crate) fn characters(bytes: &Bytes, charset: &Charset) -> Option<Bytes> {
     is_text.then_some(text)
 }
 
-/// Text with question marks for what the character set has not.
+/// Replaces the characters that `charset` cannot represent with question marks.
 pub(crate) fn narrow(text: Bytes, charset: &Charset) -> Bytes {
     let known = match charset.narrow(&text) {
         Cow::Borrowed(_) => None,
@@ -384,7 +391,8 @@ pub(crate) fn narrow(text: Bytes, charset: &Charset) -> Bytes {
     known.map_or(text, Bytes::from)
 }
 
-/// The start of bytes that are not text, as messages show them.
+/// Formats up to six bytes as hexadecimal escapes for an error message, starting at the first invalid UTF-8
+/// byte.
 pub(crate) fn hex_of(bytes: &[u8]) -> String {
     let from = std::str::from_utf8(bytes).err().map_or(0, |e| e.valid_up_to());
     let shown: String = bytes[from..]

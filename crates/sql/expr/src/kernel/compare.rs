@@ -1,4 +1,4 @@
-//! Comparison: how two operands are compared is settled when the expression is compiled.
+//! Comparison kernels. The comparison method for a pair of operands is chosen at compile time.
 
 use std::cmp::Ordering;
 
@@ -19,14 +19,14 @@ pub enum CmpOp {
     Le,
     Gt,
     Ge,
-    /// `<=>`: NULL equals NULL.
+    /// The `<=>` operator, for which NULL equals NULL.
     NullSafeEq,
 }
 
 impl CmpOp {
     #[inline]
     pub(crate) fn holds(self, ordering: Ordering) -> bool {
-        // A bit each for greater, equal and less: in a loop over rows nothing is left to branch on.
+        // The mask has one bit each for greater, equal and less, so that loops over rows need no branches.
         let holds_of: u8 = match self {
             CmpOp::Eq | CmpOp::NullSafeEq => 0b010,
             CmpOp::Ne => 0b101,
@@ -38,7 +38,7 @@ impl CmpOp {
         (holds_of >> (ordering as i8 + 1)) & 1 == 1
     }
 
-    /// `a op b` is `b op.swapped() a`.
+    /// Returns the operator for swapped operands: `a op b` is equivalent to `b op.swapped() a`.
     pub fn swapped(self) -> CmpOp {
         match self {
             CmpOp::Lt => CmpOp::Gt,
@@ -49,7 +49,8 @@ impl CmpOp {
         }
     }
 
-    /// `NOT a op b` is `a op.negated() b`; `<=>` has no such operator.
+    /// Returns the opposite operator: `NOT (a op b)` is equivalent to `a op.negated() b`. `<=>` has no
+    /// opposite.
     pub(crate) fn negated(self) -> Option<CmpOp> {
         Some(match self {
             CmpOp::Eq => CmpOp::Ne,
@@ -75,15 +76,15 @@ impl CmpOp {
     }
 }
 
-/// As what two values are compared.
+/// The type in which two values are compared.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Comparer {
-    /// Signed, unsigned and mixed alike.
+    /// Integer comparison, for any mix of signed and unsigned operands.
     Int,
     Real,
     Decimal,
-    /// An integer and a text that is known only when the statement runs: exactly where the text is a number and nothing
-    /// else, as doubles otherwise.
+    /// Comparison of an integer with a string that is known only at run time. The comparison is exact if the
+    /// whole string is a number, and uses doubles otherwise.
     IntAndText,
     Bytes(Collation),
     Time,
@@ -92,7 +93,8 @@ pub enum Comparer {
 }
 
 impl Comparer {
-    /// How values of one type are ordered: for ORDER BY, GROUP BY, MIN, MAX and merge joins. Members of ENUM and SET go by number.
+    /// Returns the comparer for two values of type `ty`, as used by ORDER BY, GROUP BY, MIN, MAX and merge
+    /// joins. ENUM and SET values are ordered by their numeric value.
     pub fn for_type(ty: &FieldType) -> Comparer {
         if matches!(ty.tp, TypeCode::Enum | TypeCode::Set) {
             return Comparer::Int;
@@ -108,8 +110,8 @@ impl Comparer {
         }
     }
 
-    /// The order of two values, neither NULL. A text that is no time counts as the time of zeros; a number that is none meets the
-    /// time as a number.
+    /// Compares two non-NULL values. In a temporal comparison, an invalid string counts as the zero value,
+    /// and a number that is not a valid temporal value is compared numerically.
     pub fn order(&self, l: &Datum, r: &Datum, ctx: &EvalContext) -> Result<Ordering> {
         Ok(match (self, l, r) {
             (Comparer::Int | Comparer::Decimal, Datum::Int(l), Datum::Int(r)) => l.cmp(r),
@@ -149,13 +151,14 @@ impl Comparer {
         })
     }
 
-    /// The order with NULL first and equal to NULL: for sorting.
+    /// Compares two values for sorting. NULL sorts first and equals NULL.
     pub fn sort_order(&self, l: &Datum, r: &Datum, ctx: &EvalContext) -> Result<Ordering> {
         match (l, r) {
             (Datum::Null, Datum::Null) => Ok(Ordering::Equal),
             (Datum::Null, _) => Ok(Ordering::Less),
             (_, Datum::Null) => Ok(Ordering::Greater),
-            // In the hour that comes twice clocks do not tell what was first.
+            // Local time is ambiguous in the hour that repeats when daylight saving time ends, so compare in
+            // UTC.
             (Datum::Time(l), Datum::Time(r)) if l.is_repeated() != r.is_repeated() => {
                 let zone = &ctx.time_zone;
                 Ok(match (l.to_unix_micros(zone), r.to_unix_micros(zone)) {
@@ -167,8 +170,8 @@ impl Comparer {
         }
     }
 
-    /// A number for the value, if there is one that costs next to nothing: of two values that have one, that with the lesser is
-    /// first by `sort_order`. Equal ones say nothing.
+    /// Returns an abbreviated sort key for the value, if one is cheap to compute. A smaller key sorts first
+    /// under `sort_order`. Values with equal keys still need a full comparison.
     pub fn leading(&self, value: &Datum) -> Option<u64> {
         let of_int = |n: i64| (n as u64) ^ (1 << 63);
         match (self, value) {
@@ -188,7 +191,7 @@ pub(crate) fn is_number(value: &Datum) -> bool {
     )
 }
 
-/// `l op r` for two values; `None` is UNKNOWN.
+/// Evaluates `l op r`. `None` means UNKNOWN.
 #[inline]
 pub(crate) fn compare(
     op: CmpOp,
@@ -204,7 +207,7 @@ pub(crate) fn compare(
     }
 }
 
-/// The constants of an IN list, for looking up instead of comparing with each.
+/// A hash set of the constants in an IN list, which avoids comparing with each item.
 #[derive(Debug, PartialEq)]
 pub struct InSet {
     members: Members,
@@ -214,7 +217,7 @@ pub struct InSet {
 #[derive(Debug, PartialEq)]
 enum Members {
     Ints(AHashSet<i128>),
-    /// Without trailing blanks, where they do not count (`padded`).
+    /// Strings in a `_bin` collation. Trailing spaces are stripped if the collation is PAD SPACE (`padded`).
     Bytes {
         set: AHashSet<Bytes>,
         padded: bool,
@@ -229,7 +232,8 @@ fn sort_key(text: &[u8], collation: Collation) -> Vec<u8> {
 }
 
 impl InSet {
-    /// A set of the list's `constants`, if `comparers` are all of one kind for which equal values have equal bits, or equal sort keys.
+    /// Builds a set from the list's `constants`. Returns `None` if the list is too short to benefit, or
+    /// unless the `comparers` all compare integers or all compare strings in a compatible collation.
     pub(crate) fn build(constants: &[&Datum], comparers: &[Comparer]) -> Option<InSet> {
         const WORTH_IT: usize = 4;
         if constants.len() < WORTH_IT {
@@ -276,7 +280,8 @@ impl InSet {
         Some(InSet { members, has_null })
     }
 
-    /// Whether `value` is a member: `Some(None)` is UNKNOWN, `None` means the set cannot tell.
+    /// Tests whether `value` is in the set. `Some(None)` means UNKNOWN, and `None` means that the set does
+    /// not support the value's type.
     pub(crate) fn contains(&self, value: &Datum) -> Option<Option<bool>> {
         let found = match (&self.members, value) {
             (_, Datum::Null) => return Some(None),

@@ -1,4 +1,4 @@
-//! LIKE: compiled patterns.
+//! Compiles and matches LIKE patterns.
 
 use ilmenite_base::off_the_runtime;
 use ilmenite_error::{Error, Result};
@@ -11,31 +11,32 @@ use crate::value;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Piece {
     Char(char),
-    /// `_`
+    /// The `_` wildcard, which matches one character.
     One,
-    /// `%`
+    /// The `%` wildcard, which matches any number of characters.
     Many,
 }
 
-/// So many steps of matching are done in a millisecond or two.
+/// The number of matching steps after which a match moves off the async runtime. These steps take 1 to 2 ms.
 const FEW_STEPS: usize = 1 << 18;
-/// Of a plain pattern: what finds one takes hundreds of bytes.
+/// The maximum number of literal parts for the byte-wise fast path, because each part's substring searcher
+/// takes hundreds of bytes.
 const MAX_PARTS: usize = 16;
 
 /// A compiled LIKE pattern.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LikePattern {
     pieces: Vec<Piece>,
-    /// Set when there is no `_` in it, and bytes decide: the usual case.
+    /// The fast path for the common case: a pattern without `_` in a collation that compares bytes.
     plain: Option<Plain>,
 }
 
-/// The bytes before, between and behind the `%` of a pattern.
+/// A pattern split into the literal byte strings before, between and after its `%` wildcards.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Plain {
     first: Vec<u8>,
     between: Vec<Part>,
-    /// `None`: there is no `%`.
+    /// The literal after the last `%`, or `None` if the pattern has no `%`.
     last: Option<Vec<u8>>,
 }
 
@@ -68,7 +69,8 @@ impl Plain {
         })
     }
 
-    /// It goes through the text once: each part is taken where it is found first.
+    /// Returns `Some` if `text` matches. Makes a single pass over the text, matching each part at its first
+    /// occurrence.
     fn fits(&self, text: &[u8]) -> Option<()> {
         let mut rest = text;
         if !self.first.is_empty() {
@@ -93,7 +95,8 @@ impl LikePattern {
         while at < pattern.len() {
             let (c, len) = next_char(&pattern[at..], collation);
             at += len;
-            // The escape character may be `%` or `_`; at the end it stands for itself.
+            // Check for the escape character first, because it may be `%` or `_`. At the end of the pattern
+            // it is a literal.
             if Some(c) == escape {
                 let (literal, len) = match pattern.get(at..) {
                     Some(rest @ [_, ..]) => next_char(rest, collation),
@@ -102,7 +105,7 @@ impl LikePattern {
                 at += len;
                 pieces.push(Piece::Char(literal));
             } else if c == '%' {
-                // Several in a row are one.
+                // Consecutive `%` wildcards are equivalent to one.
                 if pieces.last() != Some(&Piece::Many) {
                     pieces.push(Piece::Many);
                 }
@@ -128,7 +131,8 @@ impl LikePattern {
         if let Some(fits) = few {
             return Ok(fits);
         }
-        // As many steps as the text is long, for each character of the pattern.
+        // The worst case is text length times pattern length steps, so restart off the async runtime, with
+        // cancellation checks.
         let all = off_the_runtime(|| {
             self.fits(text, collation, || {
                 steps += 1;
@@ -138,10 +142,12 @@ impl LikePattern {
         all.ok_or_else(Error::query_interrupted)
     }
 
-    /// `None` when `go_on`, asked at each step, says no.
+    /// Matches `text` character by character. Calls `go_on` at each step, and returns `None` if it returns
+    /// false.
     fn fits(&self, text: &[u8], collation: Collation, mut go_on: impl FnMut() -> bool) -> Option<bool> {
         let (mut piece, mut at) = (0, 0);
-        // Where to go on when what follows the last `%` does not fit: that `%` takes one character more.
+        // The backtracking point. If the pattern after the last `%` does not match, that `%` consumes one
+        // more character.
         let mut retry: Option<(usize, usize)> = None;
         while go_on() {
             match self.pieces.get(piece) {
@@ -179,7 +185,8 @@ impl LikePattern {
     }
 }
 
-/// The character that ESCAPE names: an empty text none, and NULL the usual one.
+/// Returns the escape character that an ESCAPE clause specifies. An empty string disables escaping, and NULL
+/// selects the default.
 pub(crate) fn escape_of(given: &Datum, no_backslash: bool) -> Result<Option<char>> {
     if *given == Datum::Null {
         return Ok((!no_backslash).then_some('\\'));
@@ -194,7 +201,7 @@ pub(crate) fn escape_of(given: &Datum, no_backslash: bool) -> Result<Option<char
     }
 }
 
-/// Literal characters as a text has them.
+/// Encodes the literal characters of a pattern as bytes.
 fn bytes_of(pieces: &[Piece], collation: Collation) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(pieces.len());
     for piece in pieces {
@@ -208,7 +215,8 @@ fn bytes_of(pieces: &[Piece], collation: Collation) -> Vec<u8> {
     bytes
 }
 
-/// The first character and its length; a byte that is no character stands for itself.
+/// Returns the first character and its length in bytes. An invalid UTF-8 byte is treated as a single
+/// character.
 fn next_char(text: &[u8], collation: Collation) -> (char, usize) {
     let first = text[0];
     if first < 0x80 || collation.is_binary() {
@@ -231,7 +239,7 @@ fn next_char(text: &[u8], collation: Collation) -> (char, usize) {
 mod tests {
     use super::*;
 
-    /// All of up to so many of these characters.
+    /// Returns all strings of up to `most` characters over the alphabet `chars`.
     fn texts(chars: &[char], most: usize) -> Vec<String> {
         let mut all = vec![String::new()];
         for _ in 0..most {

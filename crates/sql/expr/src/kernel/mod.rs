@@ -1,4 +1,4 @@
-//! What operators do with values: functions of datums and a context. None of them knows an expression.
+//! Operator kernels: functions that compute on datums and an evaluation context, and do not depend on `Expr`.
 
 pub(crate) mod arith;
 pub(crate) mod assign;

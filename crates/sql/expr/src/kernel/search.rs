@@ -1,20 +1,21 @@
-//! Finding a text in another, in time linear in both.
+//! Substring search, in time linear in the lengths of the text and the needle.
 
 use ilmenite_types::Collation;
 use memchr::memmem;
 
-/// Where `needle` stands in `text`, at or after byte `from`.
+/// Returns the offset of the first occurrence of `needle` in `text` at or after byte `from`.
 pub(crate) fn find(text: &[u8], needle: &[u8], from: usize) -> Option<usize> {
     Some(from + memmem::find(text.get(from..)?, needle)?)
 }
 
-/// All places where `needle`, which is not empty, stands in `text`, each behind the end of the one before.
+/// Returns the offsets of all non-overlapping occurrences of `needle` in `text`. The needle must not be
+/// empty.
 pub(crate) fn places<'a>(text: &'a [u8], needle: &'a [u8]) -> impl Iterator<Item = usize> + 'a {
     memmem::find_iter(text, needle)
 }
 
-/// `find` in characters, some of which count as the same. What is found has as many bytes as the needle, as in MySQL: É is found
-/// for é, and e is not.
+/// Works like `find`, but compares characters under `collation` and counts positions in characters. As in
+/// MySQL, a match must have the same byte length as the needle, so é matches É but not e.
 pub(crate) fn find_chars(text: &str, needle: &str, from: usize, collation: Collation) -> Option<usize> {
     let classes: Vec<u64> = needle.chars().map(|c| collation.char_class(c)).collect();
     if classes.is_empty() {
@@ -42,8 +43,8 @@ pub(crate) fn find_chars(text: &str, needle: &str, from: usize, collation: Colla
     None
 }
 
-/// Of each beginning of the needle: how long the longest other beginning is that it ends with. So much still fits when the
-/// next character does not (Knuth, Morris and Pratt).
+/// Computes the Knuth-Morris-Pratt failure function: for each prefix of the needle, the length of its longest
+/// proper prefix that is also a suffix.
 fn borders(needle: &[u64]) -> Vec<usize> {
     let mut borders = vec![0; needle.len()];
     let mut matched = 0;

@@ -1,4 +1,4 @@
-//! Adding intervals, taking parts, differences.
+//! Date arithmetic: adding intervals, EXTRACT and TIMESTAMPDIFF.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Duration, FieldType, Time, TimeKind, TypeCode};
@@ -8,7 +8,7 @@ use crate::context::EvalContext;
 use crate::types::{self, EvalType};
 use crate::value;
 
-/// `date + INTERVAL amount unit` as a value of type `to`.
+/// Computes `date + INTERVAL amount unit`, or the subtraction, as a value of type `to`.
 pub(crate) fn date_arith(
     date: &Datum,
     amount: &Datum,
@@ -57,7 +57,7 @@ pub(crate) fn date_arith(
         ctx.warn(Error::incorrect_time("datetime", time));
         return Ok(Datum::Null);
     }
-    // A text of a date only, and whole days: the result is a date only.
+    // A date-only string plus an interval of whole days gives a date-only result.
     let date_text = from_text && unit.keeps_dates() && is_date_text(date);
     let moved = add(&time, span);
     let Ok(moved) = moved else {
@@ -83,7 +83,7 @@ pub(crate) fn date_arith(
 }
 
 fn add(time: &Time, span: Span) -> Result<Time, ilmenite_types::Error> {
-    // The kind decides whether the time of day counts.
+    // Promote a DATE to DATETIME before adding microseconds, because a DATE ignores the time of day.
     let exact = time.with_kind(if span.micros == 0 {
         time.kind()
     } else {
@@ -110,20 +110,20 @@ fn is_date_text(value: &Datum) -> bool {
     }
 }
 
-/// Shorter texts are a time of day or a date, not both.
+/// The minimum length of a string that contains both a date and a time of day.
 const FULL_TIME_LEN: usize = 12;
 
-/// EXTRACT(unit FROM from).
+/// Implements `EXTRACT(unit FROM from)`.
 pub(crate) fn extract(from: &Datum, unit: Unit, ctx: &EvalContext) -> Result<Datum> {
     if *from == Datum::Null {
         return Ok(Datum::Null);
     }
-    // Days and hours are of a time unless the value says a date too.
+    // For units such as `DAY_HOUR`, the value is read as a TIME unless it includes a date.
     let has_date = match from {
         Datum::Time(_) => true,
         Datum::Duration(_) => false,
         Datum::Bytes(text) if Duration::is_in_moment(text) => true,
-        // A long fraction makes no date.
+        // A TIME string that is long only because of its fractional seconds does not contain a date.
         Datum::Bytes(text) => text.len() >= FULL_TIME_LEN && value::duration_of_constant(from).is_none(),
         Datum::Json(_) => value::to_text(from).len() >= FULL_TIME_LEN,
         number => value::is_number_of_moment(number),
@@ -188,7 +188,7 @@ fn compose(unit: Unit, day: i64, hour: i64, minute: i64, second: i64, micros: i6
     }
 }
 
-/// TIMESTAMPDIFF(unit, a, b): whole units from a to b.
+/// Implements `TIMESTAMPDIFF(unit, a, b)`, the number of whole units from `a` to `b`.
 pub(crate) fn timestamp_diff(a: &Datum, b: &Datum, unit: Unit, ctx: &EvalContext) -> Result<Datum> {
     if *a == Datum::Null || *b == Datum::Null {
         return Ok(Datum::Null);

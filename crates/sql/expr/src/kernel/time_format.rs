@@ -1,11 +1,11 @@
-//! The `%` formats of DATE_FORMAT, TIME_FORMAT and STR_TO_DATE.
+//! Implements the `%` format specifiers of `DATE_FORMAT`, `TIME_FORMAT` and `STR_TO_DATE`.
 
 use std::fmt::Write;
 
 use ilmenite_types::time::{date_of_day_number, day_number};
 use ilmenite_types::{Duration, Time};
 
-/// From Monday.
+/// The weekday names, starting with Monday.
 pub(crate) const WEEKDAYS: [&str; 7] = [
     "Monday",
     "Tuesday",
@@ -31,7 +31,7 @@ pub(crate) const MONTHS: [&str; 12] = [
     "December",
 ];
 
-/// The time of day of a format.
+/// The time-of-day fields of a value being formatted.
 struct Clock {
     hour: u32,
     minute: u32,
@@ -40,7 +40,8 @@ struct Clock {
 }
 
 impl Clock {
-    /// Writes what `spec` stands for; false when it is not about the time of day.
+    /// Writes the field for the format specifier `spec`. Returns `false` if `spec` is not a time-of-day
+    /// specifier.
     fn write(&self, spec: char, out: &mut String) -> bool {
         let twelve = match self.hour % 12 {
             0 => 12,
@@ -65,7 +66,8 @@ impl Clock {
     }
 }
 
-/// The date under a format; `None` where it asks for a name that a zero month or day does not have.
+/// Formats a date or datetime. Returns `None` if the format needs a month name or weekday that is undefined
+/// because the date has zero fields.
 pub(crate) fn format(t: &Time, format: &[u8]) -> Option<String> {
     let clock = Clock {
         hour: t.hour().into(),
@@ -117,10 +119,10 @@ pub(crate) fn format(t: &Time, format: &[u8]) -> Option<String> {
     Some(out)
 }
 
-/// A format gives at most so many times its own length.
+/// The maximum ratio of output length to format string length.
 pub(crate) const MAX_GROWTH: i32 = 6;
 
-/// The most characters that a format gives.
+/// Returns the maximum number of characters that `format` can produce.
 pub(crate) fn max_length(format: &[u8]) -> i32 {
     let mut bytes = format.iter();
     let mut length = 0i32;
@@ -128,7 +130,7 @@ pub(crate) fn max_length(format: &[u8]) -> i32 {
         length = length.saturating_add(match (*byte == b'%').then(|| bytes.next()).flatten() {
             None | Some(b'%' | b'w') => 1,
             Some(b'r') => 11,
-            // A TIME has hundreds of hours.
+            // `%T` needs nine characters, because a TIME can have a three-digit hour.
             Some(b'M' | b'W' | b'T') => 9,
             Some(b'f') => 6,
             Some(b'Y' | b'X' | b'x' | b'D' | b'H' | b'k') => 4,
@@ -149,7 +151,7 @@ fn ordinal(day: u8) -> &'static str {
     }
 }
 
-/// A TIME under a format; `None` where it asks for a date.
+/// Formats a TIME. Returns `None` if the format needs a calendar value, such as a month name or week number.
 pub(crate) fn format_duration(d: &Duration, format: &[u8]) -> Option<String> {
     let clock = Clock {
         hour: d.hour().into(),
@@ -183,7 +185,7 @@ pub(crate) fn format_duration(d: &Duration, format: &[u8]) -> Option<String> {
     Some(out)
 }
 
-/// What a format speaks of: a date, a time of day, microseconds.
+/// Returns whether `format` contains specifiers for a date, a time of day and microseconds, in that order.
 pub(crate) fn parts_of(format: &[u8]) -> (bool, bool, bool) {
     let (mut date, mut time, mut micros) = (false, false, false);
     let mut bytes = format.iter();
@@ -207,7 +209,7 @@ pub(crate) fn parts_of(format: &[u8]) -> (bool, bool, bool) {
     (date, time, micros)
 }
 
-/// What STR_TO_DATE read; what was not given is 0.
+/// The fields parsed by `STR_TO_DATE`. Fields missing from the input are 0 or `None`.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Read {
     year: u16,
@@ -219,26 +221,26 @@ pub(crate) struct Read {
     micros: u32,
     day_of_year: Option<u16>,
     week: Option<Week>,
-    /// 1 for Monday to 7 for Sunday.
+    /// The day of the week, from 1 for Monday to 7 for Sunday.
     weekday: Option<u16>,
-    /// The year that a week of `%V` or `%v` is of.
+    /// The week-based year (`%X` or `%x`) to which a `%V` or `%v` week belongs.
     week_year: Option<u16>,
-    /// 12-hour clock: whether it was PM.
+    /// Whether the `%p` specifier of a 12-hour time was PM.
     afternoon: Option<bool>,
     twelve_hours: bool,
 }
 
-/// A week by its number, which names a day once a weekday is read too.
+/// A parsed week number. Together with a weekday, it identifies a date.
 #[derive(Debug, Clone, Copy)]
 struct Week {
     number: u16,
     from_sunday: bool,
-    /// `%V` and `%v` go with a year of their own.
+    /// Whether the week needs a week-based year, as `%V` and `%v` do.
     own_year: bool,
 }
 
 impl Week {
-    /// The number of the day that is `weekday` of the week in `year`.
+    /// Returns the day number of `weekday` in this week of `year`.
     fn day(self, year: u16, weekday: u16) -> i64 {
         let first = day_number(year, 1, 1);
         let days = match self.from_sunday {
@@ -261,7 +263,8 @@ impl Read {
         }
     }
 
-    /// `[year, month, day, hour, minute, second]` and microseconds.
+    /// Returns `[year, month, day, hour, minute, second]` and the microseconds, resolving a day of the year
+    /// or a week number to a date.
     pub(crate) fn fields(&self) -> Option<([u16; 6], u32)> {
         let (mut year, mut month, mut day) = (self.year, self.month, self.day);
         if let Some(number) = self.day_of_year {
@@ -299,7 +302,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// A number of one to `max` digits.
+    /// Consumes a number of one to `max` digits.
     fn number(&mut self, max: usize) -> Option<u32> {
         let len = self
             .text
@@ -318,7 +321,8 @@ impl Reader<'_> {
         (number <= limit).then_some(number as u16)
     }
 
-    /// The next word is the beginning of just one of `names`, or of its first `short` letters, in any case: its index.
+    /// Consumes a word and returns the index of the only name that starts with it, ignoring case. If `short`
+    /// is set, the names are first cut to that many letters.
     fn name(&mut self, names: &[&str], short: Option<usize>) -> Option<usize> {
         let letters = self.text.iter().take_while(|b| b.is_ascii_alphabetic()).count();
         let (word, rest) = self.text.split_at(letters);
@@ -343,8 +347,8 @@ impl Reader<'_> {
     }
 }
 
-/// Reads `text` by `format`, and says whether something is left of it; `None` when it does not fit. Text that ends early
-/// leaves the rest at 0.
+/// Parses `text` according to `format`, and also returns whether unparsed text remains. Returns `None` if the
+/// text does not match. If the text ends early, the remaining fields are 0.
 pub(crate) fn parse(text: &[u8], format: &[u8]) -> Option<(Read, bool)> {
     let mut read = Read::default();
     let mut reader = Reader { text };

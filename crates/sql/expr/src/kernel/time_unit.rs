@@ -1,4 +1,4 @@
-//! Units of intervals, and what an interval's value says in them.
+//! Interval units, and the parsing of interval values.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Decimal};
@@ -31,7 +31,7 @@ pub enum Unit {
     YearMonth,
 }
 
-/// A length of time: calendar months and exact microseconds.
+/// An interval, expressed in calendar months and exact microseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Span {
     pub(crate) months: i64,
@@ -90,12 +90,12 @@ impl Unit {
         Unit::from_name(&field.to_string())
     }
 
-    /// No month and no year in it.
+    /// Returns whether the unit has a fixed length, meaning that it involves no months or years.
     pub(crate) fn is_exact(self) -> bool {
         !matches!(self, Unit::Month | Unit::Quarter | Unit::Year | Unit::YearMonth)
     }
 
-    /// Days at least, so that a DATE stays one.
+    /// Returns whether the unit is a whole number of days, so that adding it to a DATE gives a DATE.
     pub(crate) fn keeps_dates(self) -> bool {
         matches!(
             self,
@@ -103,7 +103,7 @@ impl Unit {
         )
     }
 
-    /// Hours at most.
+    /// Returns whether the unit involves only hours and smaller fields.
     pub(crate) fn is_time_of_day(self) -> bool {
         use Unit::*;
         matches!(
@@ -129,7 +129,7 @@ impl Unit {
         )
     }
 
-    /// Digits of what EXTRACT gives.
+    /// Returns the display width, in digits, of the result of EXTRACT with this unit.
     pub(crate) fn extract_width(self) -> i32 {
         use Unit::*;
         match self {
@@ -147,7 +147,8 @@ impl Unit {
         }
     }
 
-    /// The parts a composite unit is written in, largest first, in microseconds; months for YEAR_MONTH.
+    /// Returns the size of each of the unit's fields, largest first. Sizes are in microseconds, or in months
+    /// for calendar units such as `YEAR_MONTH`.
     fn parts(self) -> &'static [i64] {
         use Unit::*;
         match self {
@@ -178,13 +179,13 @@ impl Unit {
         self.parts().len() > 1
     }
 
-    /// `value` of these units; `None` when it is more than any date can take.
+    /// Converts `value` in this unit to an interval. Returns `None` on overflow.
     pub(crate) fn span(self, value: &Datum, ctx: &EvalContext) -> Result<Option<Span>> {
         let parts = self.parts();
         let total = if parts.len() > 1 {
             self.composite(&value::to_text(value))
         } else if self == Unit::Second && !matches!(value, Datum::Int(_) | Datum::UInt(_)) {
-            // Seconds have a fraction.
+            // SECOND is the only simple unit that accepts a fraction.
             let exact = value::to_decimal(value, ctx)?;
             exact
                 .checked_mul(&Decimal::from(SECOND))
@@ -209,13 +210,15 @@ impl Unit {
         }))
     }
 
-    /// Whether a value has no more parts than the unit: `'1:2:3'` is no interval of minutes and seconds.
+    /// Returns whether `value` has no more fields than the unit. For example, `'1:2:3'` is not a valid
+    /// `MINUTE_SECOND` interval.
     pub(crate) fn takes(self, value: &Datum) -> bool {
         let parts = self.parts().len();
         parts == 1 || numbers(&value::to_text(value)).nth(parts).is_none()
     }
 
-    /// `'1 2:3'` and the like: numbers with anything between; when some are missing, it is the largest parts.
+    /// Parses the value of a composite unit, such as `'1 2:3'`. Any non-digits separate the fields. If there
+    /// are too few fields, the largest are taken to be missing.
     fn composite(self, text: &[u8]) -> Option<i64> {
         let parts = self.parts();
         let negative = text.iter().find(|b| !b.is_ascii_whitespace()) == Some(&b'-');
@@ -227,7 +230,7 @@ impl Unit {
             for digit in group.iter() {
                 number = number.checked_mul(10)?.checked_add(i64::from(digit - b'0'))?;
             }
-            // The last of `s.ffffff` is a fraction: .5 is 500000 microseconds.
+            // The last field of `s.ffffff` is a fraction, so .5 is 500000 microseconds.
             if self.has_micros() && at + 1 == groups.len() && group.len() < 6 {
                 number *= 10i64.pow(6 - group.len() as u32);
             }
@@ -237,7 +240,7 @@ impl Unit {
     }
 }
 
-/// The runs of digits in a text.
+/// Splits a string into its runs of digits.
 fn numbers(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     text.split(|b| !b.is_ascii_digit())
         .filter(|group| !group.is_empty())

@@ -1,3 +1,5 @@
+//! Tests the results and types of aggregate functions, and the encoding of group keys.
+
 use super::*;
 use ilmenite_types::Collation;
 

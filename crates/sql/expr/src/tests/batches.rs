@@ -1,10 +1,11 @@
-//! Expressions over columns give what they give row by row.
+//! Tests that vectorized evaluation gives the same results as row-at-a-time evaluation.
 
 use super::*;
 use crate::columns::{Batch, GroupedStates, KeyTable, rows_where};
 use ilmenite_types::{Column, DateFlags, Decimal, Time};
 
-/// Every value of each column meets every one of the others: their numbers have no divisor in common.
+/// The number of test rows. The factors are the columns' value counts. They are pairwise coprime, so cycling
+/// through the values produces every combination.
 const ROWS: usize = 4 * 5 * 7 * 3 * 11;
 
 fn table() -> Table {
@@ -124,7 +125,7 @@ const EXPRESSIONS: &[&str] = &[
 fn columns_give_what_rows_give() {
     let rows = rows();
     let batch = Batch::of_rows(rows.clone());
-    // All of them, and some.
+    // Test with all rows selected, and with every third row.
     for step in [1, 3] {
         let named: Vec<u32> = (0..ROWS as u32).step_by(step).collect();
         for text in EXPRESSIONS {
@@ -161,7 +162,7 @@ fn groups_give_what_states_give_in_whatever_parts() {
         "COUNT(n)",
         "SUM(n)",
         "SUM(i)",
-        // Each fits 128 bits, and their sum does not.
+        // Each value fits in 128 bits, but the sum does not.
         "SUM(n * n * 100000000000000000)",
         "SUM(n * n * 1000000000000000)",
         "AVG(n)",
@@ -202,7 +203,8 @@ fn groups_give_what_states_give_in_whatever_parts() {
 #[test]
 fn integers_keep_their_numbers_however_close_together_they_lie() {
     let ctx = context();
-    // Rising, falling, one far off, those between, and one that no list reaches.
+    // The batches cover ascending keys, descending keys, a distant outlier and the keys in the gap. A final
+    // batch has a range too wide for any array.
     let steps = [
         0..50,
         40..300,

@@ -1,3 +1,6 @@
+//! Tests expressions over columns of every type: their values, result types and collations, as well as
+//! parameters and subqueries.
+
 use super::*;
 use crate::node::Coercibility;
 use ilmenite_types::{DateFlags, Decimal, Time};
@@ -160,7 +163,7 @@ fn collations_are_derived() {
     assert_eq!(collate("CONCAT(1, 2)"), "utf8mb4_bin");
     assert_eq!(collate("UPPER(ci)"), "utf8mb4_general_ci");
     assert_eq!(collate("IF(i, ci, 'a')"), "utf8mb4_general_ci");
-    // Of two columns in one character set, the binary collation decides.
+    // Between two columns of the same character set, the `_bin` collation wins.
     assert_eq!(collate("CONCAT(ci, s)"), "utf8mb4_bin");
 }
 
@@ -171,7 +174,7 @@ fn equal_computations_are_equal_expressions() {
     assert_eq!(e, built("i + u * i > LENGTH(s)"));
     assert_ne!(e, built("i + u * u > LENGTH(s)"));
     assert_eq!(e.to_string(), "((i + (u * i)) > length(s))");
-    // Two calls give two numbers.
+    // Two calls of `RAND()` are different expressions, because they give different values.
     assert_ne!(built("RAND()"), built("RAND()"));
 }
 
@@ -182,7 +185,7 @@ fn constants_are_computed_when_compiled_and_only_if_they_stay() {
     assert_eq!(built("NOW()").const_value(), None);
     assert_eq!(built("RAND()").const_value(), None);
     assert!(built("RAND()").op.is_volatile());
-    // A computation that errs is left for when it is asked for.
+    // An expression that raises an error is not folded, so the error occurs at run time.
     assert_eq!(built("9223372036854775807 + 1").const_value(), None);
 }
 

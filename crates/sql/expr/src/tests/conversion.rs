@@ -1,3 +1,5 @@
+//! Tests the conversion of values on assignment to a column, in strict and non-strict mode.
+
 use super::*;
 
 fn writing(mode: &str) -> EvalContext {
@@ -10,7 +12,8 @@ fn writing(mode: &str) -> EvalContext {
 
 const STRICT: &str = "STRICT_TRANS_TABLES,NO_ZERO_DATE,NO_ZERO_IN_DATE";
 
-/// What is stored of `text`, and the first warning's number.
+/// Assigns the expression `text` to a column of type `target`. Returns the stored value and the code of the
+/// first warning (0 if none), or the error's message and code.
 fn store(text: &str, target: &FieldType, ctx: &EvalContext) -> (String, u16) {
     let e = build(text).expect(text).into_assignment(target);
     let value = e.eval(&[], ctx).expect(text);
@@ -48,7 +51,8 @@ fn values_are_fitted_or_refused() {
     let bit = sized(TypeCode::Bit, 4, 0);
     let json = ty(TypeCode::Json);
     let float = ty(TypeCode::Float);
-    // text, type, strict result and number, lax result and number
+    // Each case has an expression, a column type, and the expected result and code in strict mode and in
+    // non-strict mode.
     type Stored = (&'static str, u16);
     const OUT_OF_RANGE: Stored = ("ERROR: Out of range value for column 'c' at row 1", 1264);
     let cases: Vec<(&str, &FieldType, Stored, Stored)> = vec![

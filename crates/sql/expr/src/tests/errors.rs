@@ -1,3 +1,5 @@
+//! Tests the errors and warnings that expressions raise.
+
 use super::*;
 
 fn error(text: &str) -> (u16, String) {
@@ -159,13 +161,14 @@ fn deep_nesting_is_refused_and_long_chains_are_not() {
         .map(|i| format!("1={i}"))
         .collect::<Vec<_>>()
         .join(" OR ");
-    // The parser's own tree of a chain is deep; evaluation is not.
+    // The parser's AST for a long chain is deep and needs a large stack, although the compiled expression is
+    // flat.
     let handle = std::thread::Builder::new()
         .stack_size(64 << 20)
         .spawn(move || run(&chain, &context()))
         .expect("a thread");
     assert_eq!(handle.join().expect("no overflow"), "1");
-    // As deep as is allowed, on the stack of an ordinary thread.
+    // A deeply nested but allowed expression must work with the default stack size.
     let allowed = (0..100).fold("1".to_string(), |e, _| format!("{e}+i"));
     let handle = std::thread::Builder::new()
         .stack_size(2 << 20)

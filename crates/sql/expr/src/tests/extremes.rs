@@ -1,4 +1,4 @@
-//! Whatever the arguments, evaluation ends in a value or an error, never in a panic.
+//! Tests that evaluation with extreme arguments returns a value or an error, and never panics.
 
 use ilmenite_types::{DateFlags, Decimal, Duration, Json, Time, TimeKind};
 
@@ -56,7 +56,7 @@ fn small() -> EvalContext {
     })
 }
 
-/// Evaluates; gives whether there was a value.
+/// Evaluates the expression, and returns whether it produced a value.
 fn evaluate(built: Result<Expr>, ctx: &EvalContext) -> bool {
     match built {
         Ok(e) => {
@@ -64,7 +64,7 @@ fn evaluate(built: Result<Expr>, ctx: &EvalContext) -> bool {
             let value = e.eval(&[], ctx);
             let condition = e.eval_bool(&[], ctx);
             assert!(!shown.is_empty());
-            // Both ways of evaluating agree on whether it can be done at all, warnings aside.
+            // The expression counts as successful only if it evaluates both as a value and as a predicate.
             value.is_ok() && condition.is_ok()
         }
         Err(_) => false,
@@ -82,7 +82,7 @@ fn calls(
         return usize::from(evaluate(func::build(def, args.clone(), &options()), ctx));
     }
     let mut values = 0;
-    // Every third value is enough where there are many places.
+    // With more than two arguments, try only every third value to limit the number of combinations.
     let step = if args.len() + left > 2 { 3 } else { 1 };
     for (at, arg) in pool.iter().enumerate() {
         if (at + args.len()).is_multiple_of(step) {
@@ -175,7 +175,7 @@ fn columns_take_anything() {
             for value in pool() {
                 let datum = value.eval(&[], &ctx).expect("a constant");
                 let stored = convert_for_column(datum, value.field_type(), target, "c", &ctx);
-                // In lax mode only JSON refuses.
+                // In non-strict mode, only JSON columns reject values.
                 assert!(
                     stored.is_ok() || !mode.is_empty() || target.tp == TypeCode::Json,
                     "{value} as {:?}: {stored:?}",

@@ -1,3 +1,5 @@
+//! Tests functions that depend on the evaluation context: cancellation, the time zone and random numbers.
+
 use super::*;
 use ilmenite_types::time_zone;
 
@@ -33,7 +35,7 @@ fn random_numbers_are_between_zero_and_one_and_differ() {
     assert_ne!(a, b);
     let a: f64 = a.parse().expect("a number");
     assert!((0.0..1.0).contains(&a));
-    // A seeded sequence goes on from row to row.
+    // A seeded sequence continues from one row to the next.
     let e = build("RAND(1)").expect("compiles");
     let first = e.eval(&[], &ctx).expect("evaluates");
     let second = e.eval(&[], &ctx).expect("evaluates");
@@ -45,7 +47,8 @@ fn random_numbers_are_between_zero_and_one_and_differ() {
 fn backtracking_ends_when_the_statement_does() {
     let ctx = context();
     ctx.cancel.cancel();
-    // Each character looks through all that follow it, and nothing is taken back.
+    // The lookahead scans the rest of the string at every character. This is slow without any backtracking,
+    // so a backtracking limit would not stop it.
     let endless = "CONCAT(REPEAT('a', 60000), 'b') REGEXP '^(?:(?=.*b).)*c'";
     assert!(run(endless, &ctx).starts_with("ERROR 1317"));
 }

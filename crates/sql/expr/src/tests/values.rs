@@ -1,16 +1,23 @@
-//! Tables of values, `tests/values/*.txt`: what MySQL 8.0 gives, line by line, built and evaluated without a store or a session.
+//! Table-driven tests. Each line of `tests/values/*.txt` holds an expression and the result that MySQL 8.0
+//! gives. The expressions are compiled and evaluated without a store or a session.
 //!
-//! A line is `expression => value`, and behind it may stand ` | type` and ` | warnings` (their numbers, in order). A line
-//! that names no warnings has none; the type is looked at only where it is named. A value that starts or ends with blanks
-//! stands in single quotes, an error is `ERROR` and its number. Lines that start with `#` are for people.
+//! A line has the form `expression => value`, optionally followed by ` | type` and ` | warnings` (the warning
+//! codes, in order). A line without warning codes expects no warnings. The type is checked only if it is
+//! given. A value with leading or trailing spaces is enclosed in single quotes. An error is written as
+//! `ERROR` and its code. Lines that start with `#` are comments.
 //!
-//! A section in brackets says under what the lines after it hold; each begins from the defaults:
-//! `[sql_mode = …]`, `[time_zone = …]`, `[now = …]` (in UTC), `[collation = …]`, `[div_precision_increment = …]`,
-//! `[group_concat_max_len = …]`, `[writes]` (as INSERT and UPDATE evaluate), `[rows a, b = (1, 'x'); (2, 'y')]` (aggregates
-//! are over these rows), several of them with `;;` between. Columns `bit8`, `e`, `f`, `st`, `u8`, `y` are there for the types
-//! that no expression gives.
+//! A section header in brackets configures the lines that follow it. Each section starts from the defaults,
+//! and `;;` separates several settings. The settings are:
+//! - `[sql_mode = …]`, `[time_zone = …]`, `[collation = …]`, `[div_precision_increment = …]` and
+//!   `[group_concat_max_len = …]`
+//! - `[now = …]`, the statement time in UTC
+//! - `[writes]`, which evaluates as INSERT and UPDATE do
+//! - `[rows a, b = (1, 'x'); (2, 'y')]`, the input rows for aggregates
 //!
-//! Under `[known wrong]` stand lines that should hold and do not: one that comes to hold fails the test, to be moved.
+//! The predefined columns `bit8`, `e`, `f`, `st`, `u8` and `y` provide types that no expression produces.
+//!
+//! Lines under `[known wrong]` are expected failures. If such a line starts to pass, the test fails until the
+//! line is moved out of that section.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -22,7 +29,7 @@ use jiff::tz::TimeZone;
 use super::*;
 use ilmenite_types::time_zone;
 
-/// What the lines of a section are evaluated under.
+/// The settings under which the lines of one section are evaluated.
 #[derive(Default)]
 struct Section {
     options: BuildOptions,
@@ -36,7 +43,7 @@ struct Section {
 }
 
 impl Section {
-    /// The section of a header without its brackets.
+    /// Parses a section header, given without its brackets.
     fn read(header: &str) -> Section {
         let mut section = Section {
             options: options(),
@@ -91,7 +98,7 @@ impl Section {
         }
     }
 
-    /// The columns' types are what all rows have in common.
+    /// Sets the input rows. Each column gets the common type of its values.
     fn set_rows(&mut self, names: &str, rows: &str) {
         let built: Vec<Vec<Expr>> = rows
             .split(';')
@@ -167,7 +174,7 @@ impl Section {
         Ok((text, type_name(expr.field_type())))
     }
 
-    /// What a line gives, as a line writes it: value, type, warnings.
+    /// Evaluates an expression, and returns its value, type and warnings in the format of the test files.
     fn outcome(&self, text: &str) -> [String; 3] {
         let ctx = self.context();
         let (value, ty) = match self.evaluate(text, &ctx) {
@@ -179,7 +186,7 @@ impl Section {
     }
 }
 
-/// The expression with aggregates' results in their places.
+/// Replaces the aggregate placeholders in `expr` with their results.
 fn with_results(mut expr: Expr, results: &[Datum]) -> Expr {
     if let Op::Aggregate { index, .. } = expr.op {
         return Expr::constant(results[index].clone(), expr.field_type().clone());
@@ -192,7 +199,7 @@ fn with_results(mut expr: Expr, results: &[Datum]) -> Expr {
     expr
 }
 
-/// A type as a line writes it.
+/// Formats a type as the test files write it.
 fn type_name(ty: &FieldType) -> String {
     use TypeCode::*;
     let unsigned = if ty.is_unsigned() { " unsigned" } else { "" };
@@ -223,7 +230,7 @@ fn type_name(ty: &FieldType) -> String {
     }
 }
 
-/// A line's expression, and what it is to give: value, type, warnings.
+/// Splits a line into its expression and the expected value, type and warnings.
 fn split(line: &str) -> (&str, [&str; 3]) {
     let (text, given) = line.rsplit_once(" => ").unwrap_or((line, "no value given"));
     let mut parts = given.splitn(3, " |").map(str::trim);
@@ -231,7 +238,7 @@ fn split(line: &str) -> (&str, [&str; 3]) {
     (text.trim(), [next(), next(), next()])
 }
 
-/// Checks a file; returns how many lines it has.
+/// Checks the test cases in one file, and returns their number.
 fn check_file(name: &str, content: &str, failures: &mut Vec<String>) -> usize {
     let mut section = Section::read("defaults");
     let mut checked = 0;

@@ -1,4 +1,4 @@
-//! Arithmetic as nodes: what the operands count as, and the type of the result.
+//! Type inference for arithmetic: operand conversions and result types.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Decimal};
@@ -10,7 +10,7 @@ use crate::mode::SqlMode;
 use crate::node::{Expr, Op};
 use crate::types::{self, EvalType};
 
-/// The compiled `l op r`.
+/// Builds the node for `l op r`.
 pub(crate) fn arith(op: ArithOp, l: Expr, r: Expr, mode: SqlMode, div_increment: u8) -> Result<Expr> {
     let (l, r) = (numeric_operand(l)?, numeric_operand(r)?);
     let (l, r) = match op {
@@ -26,13 +26,14 @@ pub(crate) fn arith(op: ArithOp, l: Expr, r: Expr, mode: SqlMode, div_increment:
         _ if op == ArithOp::Div => NumberKind::Decimal,
         _ => NumberKind::Int,
     };
-    // A whole quotient is exact, whatever it is of.
+    // DIV is computed in exact arithmetic, even for floating-point operands.
     let kind = match (op, kind) {
         (ArithOp::IntDiv, NumberKind::Real) => NumberKind::Decimal,
         _ => kind,
     };
     let ((lw, ls), (rw, rs)) = (types::digits(&l.ty), types::digits(&r.ty));
-    // To MySQL a variable's decimal has thirty digits behind the point. A quotient is where they are not all zeros.
+    // MySQL gives a decimal user variable a scale of 30. This matters only for division, where the extra
+    // digits are not all zeros.
     let ls = match op == ArithOp::Div && is_of_variable(&l) {
         true => types::MAX_DECIMAL_SCALE,
         false => ls,
@@ -86,8 +87,9 @@ pub(crate) fn arith(op: ArithOp, l: Expr, r: Expr, mode: SqlMode, div_increment:
     Ok(Expr::new(op, vec![l, r], ty))
 }
 
-/// A variable that the statement assigns to may hold what its type when the statement began has no room for: a running total
-/// begins as the integer 0. Exact numbers and doubles are read as what they are by now.
+/// Widens the type of a user variable that the statement assigns to, in decimal or floating-point arithmetic.
+/// The variable may outgrow the type that it had when the statement started. For example, a running total may
+/// start as the integer 0.
 fn as_it_is_now(mut x: Expr, kind: NumberKind) -> Expr {
     if matches!(x.op, Op::UserVariable { assigned: true, .. }) {
         match kind {
@@ -101,7 +103,7 @@ fn as_it_is_now(mut x: Expr, kind: NumberKind) -> Expr {
     x
 }
 
-/// `-x`.
+/// Builds the node for `-x`.
 pub(crate) fn negate(x: Expr) -> Result<Expr> {
     let x = numeric_operand(x)?;
     // The literal 9223372036854775808 is unsigned, but -9223372036854775808 is a BIGINT.
@@ -145,7 +147,7 @@ pub(crate) fn negate(x: Expr) -> Result<Expr> {
     Ok(Expr::new(Op::Negate(kind), vec![x], ty))
 }
 
-/// An operand as a number; a row is refused.
+/// Prepares an operand for numeric context. Fails if the operand is a row.
 pub(crate) fn numeric_operand(x: Expr) -> Result<Expr> {
     if matches!(x.op, Op::Row) {
         return Err(Error::operand_columns(1));

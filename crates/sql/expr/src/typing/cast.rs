@@ -1,4 +1,4 @@
-//! Conversions as nodes: CAST, CONVERT and COLLATE, and those put in where an operand's type must change.
+//! Builds the nodes for CAST, CONVERT, COLLATE and implicit casts.
 
 use std::sync::Arc;
 
@@ -23,20 +23,20 @@ fn node(x: Expr, target: CastTarget, ty: FieldType, implicit: bool) -> Expr {
         ty,
     );
     match (implicit, text) {
-        // Not asked for, so as strong as it was.
+        // An implicit cast keeps the collation coercibility of its operand.
         (true, true) => cast.with_coercibility(coercibility),
         (false, _) if text || is_json => cast.with_coercibility(Coercibility::Implicit),
         _ => cast,
     }
 }
 
-/// `x` as type `ty`, converted without being asked; constants at once.
+/// Wraps `x` in an implicit cast to `ty`. The builder later folds casts of constants.
 pub(crate) fn implicit(x: Expr, ty: FieldType) -> Expr {
     let target = CastTarget::for_type(&ty);
     node(x, target, ty, true)
 }
 
-/// `x` as a value of the kind `ty` is of, if it is not already.
+/// Wraps `x` in an implicit cast to `ty`, unless its values already have the required representation.
 pub fn coerced(x: Expr, ty: &FieldType) -> Expr {
     let same_kind = types::eval_type(&x.ty) == types::eval_type(ty)
         && (x.ty.tp == TypeCode::Float) == (ty.tp == TypeCode::Float);
@@ -59,7 +59,8 @@ pub fn coerced(x: Expr, ty: &FieldType) -> Expr {
     implicit(x, ty.clone())
 }
 
-/// Drivers send decimals as texts. A parameter is a decimal beside one: money is not to become a double on its way.
+/// Casts a string parameter to DECIMAL if the other operand, of type `beside`, is a DECIMAL. Client drivers
+/// send decimals as strings, and monetary amounts must not lose precision by passing through a double.
 pub(crate) fn exact_parameter(x: Expr, beside: &FieldType) -> Expr {
     if !(is_text_for_a_parameter(&x) && beside.tp == TypeCode::NewDecimal) {
         return x;
@@ -70,12 +71,13 @@ pub(crate) fn exact_parameter(x: Expr, beside: &FieldType) -> Expr {
     )
 }
 
-/// A parameter that came as a text, or a choice between such and exact numbers, as `COALESCE(?, 0)`.
+/// Returns whether `x` is a string parameter, or a COALESCE of string parameters and exact numbers, such as
+/// `COALESCE(?, 0)`.
 pub(crate) fn is_text_for_a_parameter(x: &Expr) -> bool {
     let is_number = |arg: &Expr| {
         let of = match (&arg.op, &arg.args[..]) {
             (Op::Cast { .. }, [of]) => of,
-            // It is a text by now.
+            // Constant folding has already converted a numeric literal to a string.
             (
                 Op::Const {
                     value: Datum::Bytes(text),
@@ -97,7 +99,7 @@ pub(crate) fn is_text_parameter(x: &Expr) -> bool {
     matches!(x.op, Op::Param(_)) && x.ty.is_string()
 }
 
-/// ENUM and SET as the names of their members.
+/// Casts an ENUM or SET expression to a string of member names. Other expressions are unchanged.
 pub(crate) fn members_to_text(x: Expr) -> Expr {
     if !matches!(x.ty.tp, TypeCode::Enum | TypeCode::Set) {
         return x;
@@ -106,8 +108,8 @@ pub(crate) fn members_to_text(x: Expr) -> Expr {
     implicit(x, ty)
 }
 
-/// Text or bytes as `collation` compares them. Bytes are those of the text's character set, which may be others than those it is
-/// kept in.
+/// Converts a string operand for comparison under `collation`. A character string that is compared as binary
+/// must use the bytes of its own character set, which may differ from the internal encoding.
 pub(crate) fn to_meet(x: Expr, collation: Collation) -> Expr {
     let x = members_to_text(x);
     let (own, other) = (x.ty.collation, collation);
@@ -118,7 +120,7 @@ pub(crate) fn to_meet(x: Expr, collation: Collation) -> Expr {
     implicit(x, ty)
 }
 
-/// Whatever is not text as text.
+/// Casts a non-string expression to a string.
 pub(crate) fn to_text(x: Expr) -> Expr {
     let x = members_to_text(x);
     match types::eval_type(&x.ty) {
@@ -134,12 +136,12 @@ pub(crate) fn to_text(x: Expr) -> Expr {
     }
 }
 
-/// A constant as a year with its century, to be compared with a column of years.
+/// Casts a constant to a four-digit year, for comparison with a YEAR column.
 pub(crate) fn to_full_year(x: Expr) -> Expr {
     node(x.hex_as_number(), CastTarget::FullYear, types::int(4), true)
 }
 
-/// A double without what computing has left behind its last `scale` digits.
+/// Rounds a double to `scale` fractional digits, which removes accumulated floating-point error.
 pub(crate) fn to_rounded(x: Expr, scale: i32) -> Expr {
     node(
         x,
@@ -149,7 +151,8 @@ pub(crate) fn to_rounded(x: Expr, scale: i32) -> Expr {
     )
 }
 
-/// A number as the FLOAT that shows it with `scale` digits, to be compared with such ones.
+/// Casts a number to the FLOAT that displays as that number with `scale` fractional digits, for comparison
+/// with `FLOAT(M,D)` values.
 pub(crate) fn to_shown_float(x: Expr, scale: i32) -> Expr {
     node(
         x,
@@ -159,7 +162,7 @@ pub(crate) fn to_shown_float(x: Expr, scale: i32) -> Expr {
     )
 }
 
-/// What is not JSON as a JSON value; texts become JSON strings.
+/// Casts a non-JSON expression to a JSON value. Strings become JSON strings and are not parsed.
 pub(crate) fn to_json_value(x: Expr) -> Expr {
     let x = members_to_text(x);
     let target = if x.is_condition() {
@@ -170,7 +173,7 @@ pub(crate) fn to_json_value(x: Expr) -> Expr {
     node(x, target, types::json(), true)
 }
 
-/// JSON as it is, and texts as the JSON that they say.
+/// Casts a string to JSON by parsing it. Other expressions are unchanged.
 pub(crate) fn to_json_document(x: Expr) -> Expr {
     match types::eval_type(&x.ty) {
         EvalType::String => node(x, CastTarget::Json, types::json(), true),
@@ -178,7 +181,8 @@ pub(crate) fn to_json_document(x: Expr) -> Expr {
     }
 }
 
-/// What is cast, as the kind of value that casting it to `target` starts from.
+/// Prepares the operand of a cast for the context that `target` implies. For example, a hexadecimal literal
+/// becomes a number for a numeric target.
 fn source(x: Expr, target: &CastTarget) -> Expr {
     use CastTarget::{Decimal, Double, Float, Signed, Unsigned, Year};
     match target {
@@ -189,7 +193,7 @@ fn source(x: Expr, target: &CastTarget) -> Expr {
     }
 }
 
-/// CAST(x AS data_type).
+/// Builds the node for `CAST(x AS data_type)`.
 pub(crate) fn cast(x: Expr, data_type: &DataType) -> Result<Expr> {
     let exact = |info: &ExactNumberInfo| match info {
         ExactNumberInfo::None => Ok((10, 0)),
@@ -280,7 +284,8 @@ pub(crate) fn cast(x: Expr, data_type: &DataType) -> Result<Expr> {
     Ok(node(source(x, &target), target, ty, false))
 }
 
-/// CONVERT(x USING charset), by the collation that text of it has.
+/// Builds the node for `CONVERT(x USING charset)`. `collation` is the result's collation, which determines
+/// the character set.
 pub(crate) fn using(x: Expr, collation: Collation) -> Result<Expr> {
     let ty = types::string(types::text_length(&x.ty), collation);
     let target = if collation.is_binary() {
@@ -294,12 +299,12 @@ pub(crate) fn using(x: Expr, collation: Collation) -> Result<Expr> {
     Ok(node(x, target, ty, false))
 }
 
-/// `x COLLATE name`.
+/// Builds the node for `x COLLATE name`.
 pub(crate) fn collate(x: Expr, name: &str) -> Result<Expr> {
     let collation = Collation::by_name(name).ok_or_else(|| Error::unknown_collation(name))?;
     let x = to_text(x);
     let charset = x.ty.charset();
-    // Numbers and NULL take any collation, and so does a parameter whose value is to come.
+    // Numbers, NULL and parameters that are not yet bound accept any collation.
     let is_to_come = matches!(x.op, Op::Param(_)) && types::is_null_type(&x.ty);
     let takes_any = is_to_come || x.coercibility >= Coercibility::Numeric;
     if charset != collation.charset() && !collation.is_binary() && !takes_any {
@@ -311,7 +316,8 @@ pub(crate) fn collate(x: Expr, name: &str) -> Result<Expr> {
 }
 
 impl Expr {
-    /// Where a double is wanted: the conversion asks a choice for the number of what it chooses.
+    /// Casts a string-typed conditional expression to DOUBLE for numeric context, so that its selected branch
+    /// supplies the number. See `chooses_own_number`.
     pub(crate) fn into_chosen_number(self) -> Expr {
         match self.chooses_own_number() {
             true => implicit(self, types::double()),
@@ -319,7 +325,8 @@ impl Expr {
         }
     }
 
-    /// What counts as a number without being one by type: hexadecimal literals, and moments given as text.
+    /// Converts the string-typed expressions that have their own numeric value: hexadecimal literals, and
+    /// temporal results returned as strings.
     pub(crate) fn into_number(self) -> Expr {
         match self.is_moment_as_text() {
             true => node(self, CastTarget::Moment, types::double(), true),
@@ -327,7 +334,8 @@ impl Expr {
         }
     }
 
-    /// Where a time is wanted: a date that was computed of a text is no time of day, however short its text.
+    /// Prepares the expression for TIME context. A string result of date arithmetic is cast to DATETIME, so
+    /// that a date-only string is not misread as a time of day.
     pub(crate) fn into_moment(self) -> Expr {
         let is_date = match &self.op {
             Op::Const { value, .. } => !crate::value::to_text(value).contains(&b':'),
@@ -340,7 +348,8 @@ impl Expr {
         }
     }
 
-    /// Whether it is a literal of more digits than a decimal has: its argument is their text.
+    /// Returns whether this is a numeric literal too large for DECIMAL. Such a literal is compiled as an
+    /// implicit cast of its digit string.
     fn is_beyond_decimals(&self) -> bool {
         let is_beyond = |digits: &Expr| match digits.const_value() {
             Some(Datum::Bytes(text)) => Decimal::parse_prefix(text).overflow,
@@ -351,8 +360,10 @@ impl Expr {
             && self.args.first().is_some_and(is_beyond)
     }
 
-    /// The expression as the value of a column of type `target`: a hexadecimal literal is a number for a numeric column. For BIT a
-    /// time is its text, unless it is copied from a column. A literal that no decimal holds comes whole to a text or a DOUBLE.
+    /// Prepares the expression for assignment to a column of type `target`:
+    /// - A hexadecimal literal becomes a number for a numeric column.
+    /// - A temporal value becomes a string for a BIT column, unless it is copied from another column.
+    /// - A literal too large for DECIMAL keeps all its digits for a string or DOUBLE column.
     pub fn into_assignment(mut self, target: &FieldType) -> Expr {
         if self.is_beyond_decimals() && (target.is_string() || target.tp == TypeCode::Double) {
             return self.args.swap_remove(0);

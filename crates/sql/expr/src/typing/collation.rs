@@ -1,4 +1,4 @@
-//! Collations: which one decides when strings meet, and comparing by it.
+//! Collation derivation: decides which collation applies when strings are compared or combined.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Collation, FieldType, TypeCode};
@@ -6,14 +6,14 @@ use ilmenite_types::{Collation, FieldType, TypeCode};
 use crate::node::{Coercibility, Expr};
 use crate::types;
 
-/// What strings meeting decide: the collation, and how strongly.
+/// The collation and coercibility derived for a list of operands.
 #[derive(Clone, Copy)]
 struct Derived {
     collation: Collation,
     coercibility: Coercibility,
 }
 
-/// As errors name it.
+/// Formats an operand's collation and coercibility for an error message.
 fn describe(arg: &Expr) -> String {
     let strength = match arg.coercibility {
         Coercibility::Explicit => "EXPLICIT",
@@ -27,7 +27,8 @@ fn describe(arg: &Expr) -> String {
     format!("({},{strength})", arg.ty.collation)
 }
 
-/// The error of `args` that agree on no collation: it names up to three of them.
+/// Returns the "Illegal mix of collations" error for `args`. The message lists the operands if there are two
+/// or three.
 pub(super) fn illegal_mix(args: &[&Expr], operation: &str) -> Error {
     match args {
         [a, b] => Error::illegal_mix_2(describe(a), describe(b), operation),
@@ -36,16 +37,19 @@ pub(super) fn illegal_mix(args: &[&Expr], operation: &str) -> Error {
     }
 }
 
-/// MySQL's rules: the stronger side wins; of equals, binary beats text, `_bin` beats the others, and else there is no telling.
-/// That is an error only where they are compared (`to_compare`).
+/// Derives the collation of `args` by MySQL's rules.
+///
+/// The operand with the lowest coercibility wins. In a tie, a binary string beats a character string, and a
+/// `_bin` collation beats the other collations of its character set. Otherwise the collation is undetermined,
+/// which is an error only if the operands are compared (`to_compare`).
 fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<Derived> {
     let mut best: Option<Derived> = None;
-    // The queries of a UNION meet two at a time.
+    // The queries of a UNION are combined pairwise, so an error names only two operands.
     let is_union = operation == "UNION";
     for (at, arg) in args.iter().enumerate() {
         let text = types::eval_type(&arg.ty) == types::EvalType::String && !types::is_null_type(&arg.ty);
         let json = types::eval_type(&arg.ty) == types::EvalType::Json;
-        // Numbers and times become ASCII text, which agrees with everything.
+        // Numbers and temporal values become ASCII strings, which are compatible with every collation.
         let candidate = if arg.ty.tp == TypeCode::Bit {
             Derived {
                 collation: Collation::BINARY,
@@ -66,7 +70,8 @@ fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<Derived> 
             best = Some(candidate);
             continue;
         };
-        // A Unicode column keeps its collation against a literal of any charset, and so does the stronger side generally.
+        // The lower coercibility wins regardless of character set. For example, a Unicode column keeps its
+        // collation against any literal.
         if current.collation == candidate.collation || candidate.coercibility != current.coercibility {
             if candidate.coercibility < current.coercibility {
                 best = Some(candidate);
@@ -84,7 +89,8 @@ fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<Derived> 
             continue;
         }
         let (ours, theirs) = (current.collation, candidate.collation);
-        // One of the two may be of a column that keeps older weights.
+        // Two collations can share a name if one belongs to a column that uses an older version of the
+        // weights. The current version wins.
         let takes_over = if theirs.name() == ours.name() {
             ours.has_first_weights()
         } else if theirs.is_binary() {
@@ -109,9 +115,9 @@ fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<Derived> 
             match (unicode(ours), unicode(theirs)) {
                 (true, false) => false,
                 (false, true) => true,
-                // All others have its characters.
+                // ASCII is a subset of every other character set.
                 (false, false) if ascii(ours) || ascii(theirs) => ascii(ours),
-                // utf8mb4 holds all of the others.
+                // utf8mb4 is a superset of the other Unicode character sets.
                 (true, true) => ours.charset().name != "utf8mb4",
                 _ => return Err(mix()),
             }
@@ -132,21 +138,22 @@ fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<Derived> 
     }))
 }
 
-/// The collation to compare `args` by.
+/// Returns the collation in which `args` are compared.
 pub(crate) fn of_operands(args: &[&Expr], operation: &str) -> Result<Collation> {
     derive(args, operation, true).map(|d| d.collation)
 }
 
-/// A string type of `flen` characters with the collation of `args`, and its strength.
+/// Returns a string type of `flen` characters with the derived collation of `args`, and its coercibility.
 pub(crate) fn string_type(args: &[&Expr], flen: i32, operation: &str) -> Result<(FieldType, Coercibility)> {
     let derived = derive(args, operation, false)?;
-    // As bytes, characters are longer.
+    // A binary result is measured in bytes, and one character can take several bytes.
     let widest = args.iter().map(|arg| arg.ty.charset().max_len as i32).max();
     let flen = flen.saturating_mul(widest.filter(|_| derived.collation.is_binary()).unwrap_or(1));
     Ok((types::string(flen, derived.collation), derived.coercibility))
 }
 
-/// The type that holds the values of all of `args`, of which a result may be any: of CASE, COALESCE, UNION.
+/// Returns the common type and coercibility for a result that may be any of `args`, as in CASE, COALESCE and
+/// UNION.
 pub fn common_type(args: &[&Expr], operation: &str) -> Result<(FieldType, Coercibility)> {
     let tys: Vec<&FieldType> = args.iter().map(|a| &a.ty).collect();
     let mut ty = types::common(&tys);

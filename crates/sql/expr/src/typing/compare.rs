@@ -1,4 +1,4 @@
-//! Comparisons as nodes: how two operands are compared is settled here, once.
+//! Type inference for comparisons: chooses the comparison method for two operands at compile time.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Collation, Datum, TimeKind, TypeCode};
@@ -10,21 +10,25 @@ use crate::node::{Expr, Op};
 use crate::types::{self, EvalType};
 use crate::value::{self, TimeConstant};
 
-/// How `l` and `r` are compared: the one place that decides it, for operators, IN, BETWEEN, CASE, joins and ranges of keys.
-/// Operands are converted where that is done once instead of for every row. MySQL's rules, in their order:
+/// Decides how `l` and `r` are compared. Operators, IN, BETWEEN, CASE, joins and index ranges all use this
+/// logic. Operands are converted in place where that avoids a conversion for every row. MySQL's rules apply
+/// in this order:
 ///
-/// 1. JSON meets everything as JSON.
-/// 2. A column of numbers, years or times meets a constant as a value that it could hold: `2` is the year 2002, and ids sent
-///    as strings keep all their digits.
-/// 3. Dates meet dates, times and strings as moments; strings meet strings and TIMEs by their collation.
-/// 4. All else meets as numbers: exact ones exactly, and as doubles as soon as a string or a double is among them.
-/// 5. Doubles with a fixed number of digits meet by those digits, though not in lists, BETWEEN and CASE.
+/// 1. If either operand is JSON, both are compared as JSON.
+/// 2. A constant that is compared with a numeric, YEAR or temporal column is converted to the column's type.
+///    For example, `2` becomes the year 2002, and an ID sent as a string keeps all its digits.
+/// 3. A date is compared with dates, TIMEs and strings as a datetime. A string is compared with strings and
+///    TIMEs under a collation.
+/// 4. All other operands are compared as numbers: exactly for integers and decimals, and as doubles if either
+///    operand is a string or a double.
+/// 5. Doubles with a fixed scale are compared at that scale, except in IN lists, BETWEEN and CASE.
 pub(crate) fn settle(l: &mut Expr, r: &mut Expr, operation: &str) -> Result<Comparer> {
     settle_among(l, r, None, Holder::Either, operation)
 }
 
-/// Which side, if it is a column of years or times, makes a constant a value of its own type, by the second rule. What is compared
-/// with several others is not changed by any of them, and changes them only in some constructs.
+/// Specifies which operand, if it is a YEAR or temporal column, may convert a constant to its own type (rule
+/// 2 of `settle`). An operand that is compared with several others is never converted to their types, and
+/// converts them only in some constructs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Holder {
     Either,
@@ -32,9 +36,11 @@ enum Holder {
     Neither,
 }
 
-/// The collation of texts that are compared with one another in one construct: IN, BETWEEN and CASE have one for all of theirs.
-/// JSON and bits have a say in it. `None`: the first side, which the others meet, is a number; or two sides at most are texts, and settle it by
-/// themselves.
+/// Derives the single collation that IN, BETWEEN and CASE use for all their string operands. JSON and BIT
+/// operands take part in the derivation.
+///
+/// Returns `None` if the first operand, with which the others are compared, is a number. Also returns `None`
+/// if there are at most two string operands, because the pair then derives its own collation.
 pub(crate) fn collation_among<'e>(
     sides: impl IntoIterator<Item = &'e Expr>,
     operation: &str,
@@ -56,7 +62,8 @@ pub(crate) fn collation_among<'e>(
     }
 }
 
-/// As `settle`, with texts by the collation of all that take part.
+/// Works like `settle`, but compares strings under `of_all`, the collation derived for the whole construct,
+/// if it is given.
 fn settle_among(
     l: &mut Expr,
     r: &mut Expr,
@@ -80,7 +87,7 @@ fn settle_among(
         });
         return Ok(Comparer::Json);
     }
-    // A hexadecimal literal is a string, but a number beside numbers.
+    // A hexadecimal literal is a string, but acts as a number when it is compared with a number.
     if is_number(l) || is_number(r) {
         convert_both(l, r, |side| side.into_number().into_chosen_number());
     }
@@ -126,8 +133,11 @@ fn settle_among(
     })
 }
 
-/// The fifth rule: 19.99 finds itself in a FLOAT(7,2), and a sum of DOUBLE(7,2) equals what it shows. MySQL allows half a unit of
-/// the last digit; here the values are made the same, so that keys and hashes serve. A column that an index may find stays as it is.
+/// Applies rule 5 of `settle`, so that 19.99 matches itself in a `FLOAT(7,2)` column and a sum of
+/// `DOUBLE(7,2)` values equals its displayed value.
+///
+/// MySQL compares with a tolerance of half a unit in the last digit. Ilmenite normalizes the values instead,
+/// so that index lookups and hashing work. Columns are left unconverted so that they can use an index.
 fn by_fixed_digits(l: &mut Expr, r: &mut Expr) {
     let both = types::fixed_digits(&l.ty).zip(types::fixed_digits(&r.ty));
     let finer = both.map(|(l, r)| l.max(r));
@@ -145,7 +155,8 @@ fn by_fixed_digits(l: &mut Expr, r: &mut Expr) {
         (_, TypeCode::Float) => (r, l),
         _ => return,
     };
-    // A constant may have come as a text or a double, and with any number of zeros.
+    // Use the FLOAT's own scale for a constant, which may have been given as a string or a double, or with
+    // extra trailing zeros.
     let scale = match other.is_constant() && (is_column(float) || finer.is_some()) {
         true => types::fixed_digits(&float.ty),
         false => finer,
@@ -155,7 +166,8 @@ fn by_fixed_digits(l: &mut Expr, r: &mut Expr) {
     }
 }
 
-/// How `x` meets an item of an IN list. Its type is that of the items where all are constants, and of the texts if it is a TIME.
+/// Decides how `x` is compared with one item of an IN list. The items are converted to the type of `x` if
+/// they are all constants. If `x` is a TIME, string items are converted to TIME even in a non-constant list.
 pub(crate) fn settle_listed(
     x: &mut Expr,
     item: &mut Expr,
@@ -175,7 +187,8 @@ pub(crate) fn settle_listed(
     settle_among(x, item, of_all, holder, "IN")
 }
 
-/// Whether an IN list compares all as moments: a date is among texts and times. Texts that are none are the same moment then.
+/// Returns whether an IN list compares all operands as datetimes. It does if at least one operand is a date
+/// and the rest are strings or TIMEs. Invalid date strings then all compare as the same value.
 pub(crate) fn are_moments(x: &Expr, list: &[Expr]) -> bool {
     let mut kinds = std::iter::once(x)
         .chain(list)
@@ -194,8 +207,11 @@ pub(crate) fn settle_moments(l: &mut Expr, r: &mut Expr) -> Comparer {
     Comparer::Time
 }
 
-/// How BETWEEN compares: all three are moments as soon as a date is among them and no number. Otherwise a column may meet each
-/// bound by itself; if not, all three are numbers as soon as one is, and texts as soon as one is.
+/// Decides how BETWEEN compares `x` with each bound.
+///
+/// If there is a date and no number among the three operands, all are compared as datetimes. Otherwise a
+/// column may be compared with each bound separately (see `meets_bounds_singly`). Failing that, all are
+/// compared as numbers if any is a number, and as strings if any is a string.
 pub(crate) fn settle_between(x: &mut Expr, low: &mut Expr, high: &mut Expr) -> Result<(Comparer, Comparer)> {
     let has_number = is_number(x) || is_number(low) || is_number(high);
     let has_date = x.ty.is_time() || low.ty.is_time() || high.ty.is_time();
@@ -243,7 +259,8 @@ pub(crate) fn settle_between(x: &mut Expr, low: &mut Expr, high: &mut Expr) -> R
     ))
 }
 
-/// Whether `x BETWEEN` is `>=` and `<=` together: `x` is a column of numbers or times, and a bound a constant that it could hold.
+/// Returns whether `x BETWEEN …` is typed like separate `>=` and `<=` comparisons. This requires that `x` is
+/// a numeric or temporal column, and that a bound is a constant that the column could store.
 fn meets_bounds_singly(x: &Expr, bounds: [&Expr; 2]) -> bool {
     let has_constant = |fits: fn(&Datum) -> bool| {
         bounds
@@ -252,7 +269,7 @@ fn meets_bounds_singly(x: &Expr, bounds: [&Expr; 2]) -> bool {
     };
     let are_plain = bounds.iter().all(|bound| bound.is_constant() || is_number(bound));
     match types::eval_type(&x.ty) {
-        // The constants beside a year are years already.
+        // For a YEAR column, the constant bounds have already been converted to years.
         _ if !is_column(x) || x.ty.tp == TypeCode::Year => false,
         EvalType::String | EvalType::Json => false,
         EvalType::Time => has_constant(|known: &Datum| {
@@ -284,7 +301,8 @@ fn is_text(side: &Expr) -> bool {
     types::eval_type(&side.ty) == EvalType::String
 }
 
-/// Whether the second rule holds in every construct: for numbers, and for a parameter, which has the type of the time it meets.
+/// Returns whether rule 2 of `settle` applies in every construct. It does for a numeric column, and for a
+/// parameter compared with a temporal column, because the parameter takes the column's type.
 fn always_holds(column: &Expr, constant: &Expr) -> bool {
     match types::eval_type(&column.ty) {
         EvalType::Time | EvalType::Duration => matches!(constant.op, Op::Param(_)),
@@ -296,7 +314,8 @@ fn is_column(side: &Expr) -> bool {
     matches!(side.op, Op::Column { .. } | Op::Outer { .. })
 }
 
-/// A year beside a moment is the instant before all others of it: 2020 is 2020-00-00 00:00:00. Both are numbers then.
+/// Prepares a comparison of a YEAR with a date. The year sorts before every date in it, so 2020 becomes
+/// 2020-00-00 00:00:00. Both operands are then compared as numbers.
 fn year_as_moment(year: &mut Expr, moment: &Expr) -> Comparer {
     let factor = match moment.ty.tp {
         TypeCode::Date => 10_000,
@@ -310,7 +329,8 @@ fn year_as_moment(year: &mut Expr, moment: &Expr) -> Comparer {
     Comparer::Decimal
 }
 
-/// The second rule, where `column` is one and `constant` something that it could hold.
+/// Applies rule 2 of `settle`: converts `constant` to the type of `column`. Returns `None` unless `column` is
+/// a column and `constant` is a constant that the column could store.
 fn as_column(column: &Expr, constant: &mut Expr) -> Option<Comparer> {
     if !is_column(column) || !constant.is_constant() {
         return None;
@@ -341,7 +361,7 @@ fn as_column(column: &Expr, constant: &mut Expr) -> Option<Comparer> {
                 Comparer::Decimal
             })
         }
-        // As doubles, neighbours beyond 2^53 are equal.
+        // Above 2^53, adjacent integers are equal as doubles, so compare them as integers.
         EvalType::Int => {
             let Some(Datum::Double(number)) = known else {
                 return None;
@@ -377,7 +397,8 @@ fn as_column(column: &Expr, constant: &mut Expr) -> Option<Comparer> {
     }
 }
 
-/// One side of a comparison of moments: a TIME is of today, and a constant text is read once.
+/// Prepares one operand of a datetime comparison. A TIME is combined with the current date, and a constant
+/// string is parsed at compile time.
 fn to_moment(side: Expr) -> Expr {
     match (types::eval_type(&side.ty), &side.op) {
         (EvalType::Duration, _) => {
@@ -392,7 +413,7 @@ fn to_moment(side: Expr) -> Expr {
     }
 }
 
-/// One side of a comparison of TIMEs: a constant is read once.
+/// Prepares one operand of a TIME comparison. A constant is parsed at compile time.
 fn to_duration(side: Expr) -> Expr {
     match side.const_value().and_then(value::duration_of_constant) {
         Some(time) => Expr::constant(Datum::Duration(time), types::time(6)),
@@ -400,7 +421,8 @@ fn to_duration(side: Expr) -> Expr {
     }
 }
 
-/// 1525 for a constant text that is compared with a date and is none. (IN, BETWEEN and CASE only warn.)
+/// Fails with error 1525 if a date is compared with a constant string that is not a valid date. IN, BETWEEN
+/// and CASE only warn in that case.
 fn check_times(sides: &[Expr]) -> Result<()> {
     let [l, r] = sides else { return Ok(()) };
     for (time, text) in [(l, r), (r, l)] {
@@ -418,7 +440,7 @@ fn check_times(sides: &[Expr]) -> Result<()> {
     Ok(())
 }
 
-/// The compiled `l op r`, rows included.
+/// Builds the node for `l op r`. The operands may be rows.
 pub fn comparison(op: CmpOp, l: Expr, r: Expr) -> Result<Expr> {
     let compared = compared(op, l, r)?;
     if let Op::Compare(_, Comparer::Time) = &compared.op {
@@ -427,7 +449,8 @@ pub fn comparison(op: CmpOp, l: Expr, r: Expr) -> Result<Expr> {
     Ok(compared)
 }
 
-/// For CASE, BETWEEN, GREATEST and LEAST, which know no JSON: a document is its text to them, or its number beside one.
+/// Converts a JSON operand for CASE, BETWEEN, GREATEST and LEAST, which do not use JSON comparison. The
+/// operand becomes a double if it is compared with a number, and a string otherwise.
 pub(crate) fn without_json(side: Expr, beside_number: bool) -> Expr {
     let ty = match side.ty.tp {
         TypeCode::Json if beside_number => types::double(),
@@ -437,8 +460,10 @@ pub(crate) fn without_json(side: Expr, beside_number: bool) -> Expr {
     cast::implicit(side, ty)
 }
 
-/// `CASE x WHEN y`: here JSON is not compared as such but by its text, or as a number with one, and the other side
-/// becomes what a text or a TIME is that is looked for. No constant becomes a value of a column's type: 1 is not the year 2001.
+/// Builds the equality test for `CASE x WHEN y`, which has its own conversion rules:
+/// - JSON is compared as a string, or as a number if the other operand is a number.
+/// - If `x` is a string, a temporal `y` becomes a string. If `x` is a TIME, a string `y` becomes a TIME.
+/// - Constants are not converted to a YEAR or temporal column's type, so 1 does not match the year 2001.
 pub(crate) fn case_equality(x: Expr, y: Expr, of_all: Option<Collation>) -> Result<Expr> {
     let (x_is_number, y_is_number) = (is_number(&x), is_number(&y));
     let (x, y) = (without_json(x, y_is_number), without_json(y, x_is_number));
@@ -453,7 +478,8 @@ pub(crate) fn case_equality(x: Expr, y: Expr, of_all: Option<Collation>) -> Resu
     compared_among(CmpOp::Eq, x, y, of_all, Holder::Neither)
 }
 
-/// `l = r` for CASE and lists of rows.
+/// Builds `l = r` for NULLIF and for IN lists of rows. Unlike `comparison`, it does not reject invalid date
+/// strings.
 pub(crate) fn equality(l: Expr, r: Expr) -> Result<Expr> {
     compared(CmpOp::Eq, l, r)
 }
@@ -483,7 +509,8 @@ fn compared_among(
     Ok(Expr::new(op, vec![l, r], types::boolean()))
 }
 
-/// Rows compare column by column: `(a,b) < (c,d)` is `a < c OR (a = c AND b < d)`.
+/// Expands a row comparison column by column. For example, `(a,b) < (c,d)` becomes
+/// `a < c OR (a = c AND b < d)`.
 fn build_rows(op: CmpOp, l: Expr, r: Expr) -> Result<Expr> {
     if l.args.len() != r.args.len() {
         return Err(Error::operand_columns(l.args.len()));

@@ -1,4 +1,4 @@
-//! CASE and its kin as nodes: results of several kinds brought to one.
+//! Type inference for CASE, IF, COALESCE and NULLIF, which convert their possible results to a common type.
 
 use ilmenite_error::Result;
 use ilmenite_types::TypeCode;
@@ -8,7 +8,8 @@ use super::{cast, collation};
 use crate::node::{Expr, Op};
 use crate::types;
 
-/// IF and CASE over `args` as `Op::Case` has them, with results brought to their common type.
+/// Builds the node for IF or CASE, and casts the results to their common type. `args` has the operand layout
+/// of `Op::Case`.
 pub(crate) fn case(mut args: Vec<Expr>, name: &str) -> Result<Expr> {
     let last = args.len() - 1;
     let is_result = |at: usize| at % 2 == 1 || at == last;
@@ -21,16 +22,17 @@ pub(crate) fn case(mut args: Vec<Expr>, name: &str) -> Result<Expr> {
         if is_result(at) {
             *arg = cast::coerced(arg.clone(), &ty);
         } else if arg.ty.tp == TypeCode::Json {
-            // Here, unlike in WHERE, a document is as true as its number.
+            // Unlike in WHERE, a JSON condition here is converted to a number to decide whether it is true.
             *arg = cast::implicit(arg.clone(), types::double());
         }
     }
     Ok(Expr::new(Op::Case, args, ty).with_coercibility(coercibility))
 }
 
-/// IFNULL and COALESCE.
+/// Builds the node for IFNULL or COALESCE.
 pub(crate) fn coalesce(args: Vec<Expr>, name: &str) -> Result<Expr> {
-    // Unlike IF they give members as texts, also where only one has a type.
+    // Unlike IF, these functions return ENUM and SET values as strings, even if all other arguments are NULL
+    // literals.
     let args: Vec<Expr> = args.into_iter().map(cast::members_to_text).collect();
     let refs: Vec<&Expr> = args.iter().collect();
     let (ty, coercibility) = collation::common_type(&refs, name)?;
@@ -38,11 +40,11 @@ pub(crate) fn coalesce(args: Vec<Expr>, name: &str) -> Result<Expr> {
     Ok(Expr::new(Op::Coalesce, args, ty).with_coercibility(coercibility))
 }
 
-/// NULLIF(a, b).
+/// Builds the node for `NULLIF(a, b)`.
 pub(crate) fn null_if(mut a: Expr, mut b: Expr) -> Result<Expr> {
     let coercibility = a.coercibility;
     let kept = match a.ty.tp {
-        // It gives a year and bits as numbers, and members as texts.
+        // NULLIF returns YEAR and BIT values as integers, and ENUM and SET values as strings.
         TypeCode::Year => cast::implicit(a.clone(), types::uint(4)),
         TypeCode::Bit => cast::implicit(a.clone(), types::uint(a.ty.flen)),
         _ => cast::members_to_text(a.clone()),
@@ -52,7 +54,7 @@ pub(crate) fn null_if(mut a: Expr, mut b: Expr) -> Result<Expr> {
     let node = if a.ty == kept.ty {
         Expr::new(Op::NullIf(comparer), vec![a, b], ty)
     } else {
-        // The value itself is given, not what it was compared as.
+        // The comparison converted `a`, so use a CASE that returns the original value.
         let equal = equality(a, b)?;
         Expr::new(Op::Case, vec![equal, Expr::null(), kept], ty)
     };

@@ -1,4 +1,4 @@
-//! Nodes made from compiled operands: how the operands are converted, and what type the result has.
+//! Type inference: builds nodes from compiled operands, inserting implicit casts and deriving result types.
 
 pub(crate) mod arith;
 pub(crate) mod cast;

@@ -1,4 +1,4 @@
-//! LIKE as a node.
+//! Type inference for LIKE.
 
 use std::sync::Arc;
 
@@ -10,7 +10,8 @@ use crate::kernel::like::LikePattern;
 use crate::node::{Expr, Op};
 use crate::types;
 
-/// The character behind ESCAPE, or what gives it when the statement runs.
+/// The ESCAPE clause of a LIKE: either a character known at compile time, or an expression evaluated at run
+/// time.
 pub(crate) enum Escape {
     Known(Option<char>),
     Given(Expr),

@@ -1,4 +1,4 @@
-//! Interval arithmetic as nodes.
+//! Type inference for date and interval arithmetic.
 
 use ilmenite_types::TypeCode;
 
@@ -6,7 +6,8 @@ use crate::kernel::time_unit::Unit;
 use crate::node::{Coercibility, Expr, Op};
 use crate::types::{self, EvalType};
 
-/// Fractional digits of a time that is made of a decimal or a double. A user variable has no scale of its own: it may have all there are.
+/// Returns the fractional seconds precision of a temporal value computed from a decimal or double. A user
+/// variable has no declared scale, so it gets the maximum of 6.
 pub(crate) fn fsp_of_fraction(number: &Expr) -> i32 {
     match is_of_variable(number) {
         true => 6,
@@ -14,7 +15,7 @@ pub(crate) fn fsp_of_fraction(number: &Expr) -> i32 {
     }
 }
 
-/// Whether a decimal is a user variable, or computed of one.
+/// Returns whether `number` is a decimal user variable, or decimal arithmetic on such a variable.
 pub(crate) fn is_of_variable(number: &Expr) -> bool {
     match number.op {
         _ if number.ty.tp != TypeCode::NewDecimal => false,
@@ -24,8 +25,9 @@ pub(crate) fn is_of_variable(number: &Expr) -> bool {
     }
 }
 
-/// What is added to a time. A moment that is written there or that a function gives stands for its time of day; any other stays a
-/// moment, which cannot be added.
+/// Prepares the duration argument of functions such as ADDTIME. A datetime from a literal, parameter or
+/// function is cast to its time of day. Any other datetime is unchanged and cannot be added, so the result is
+/// NULL.
 pub(crate) fn addend(x: Expr) -> Expr {
     let is_given = matches!(
         x.op,
@@ -38,7 +40,7 @@ pub(crate) fn addend(x: Expr) -> Expr {
     super::cast::implicit(x, ty)
 }
 
-/// `date + INTERVAL amount unit`.
+/// Builds the node for `date + INTERVAL amount unit`, or for the subtraction.
 pub(crate) fn date_arith(date: Expr, amount: Expr, unit: Unit, subtract: bool) -> Expr {
     let amount = match unit.is_composite() {
         true => amount,
@@ -53,7 +55,8 @@ pub(crate) fn date_arith(date: Expr, amount: Expr, unit: Unit, subtract: bool) -
         unit if unit.has_micros() => 6,
         _ => 0,
     };
-    // Its digits are parts of the interval, so it has those that it shows.
+    // For a composite unit, the digits of a decimal are separate interval fields, so use exactly the digits
+    // that its type displays.
     let amount = match amount.ty.tp == TypeCode::NewDecimal && unit.is_composite() {
         true => super::cast::to_text(amount),
         false => amount,

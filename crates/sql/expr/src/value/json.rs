@@ -1,4 +1,4 @@
-//! JSON values from and to the other kinds.
+//! Conversions between JSON and other value types.
 
 use std::cmp::Ordering;
 
@@ -10,7 +10,7 @@ use super::text::{text_of, to_text};
 use crate::context::EvalContext;
 use crate::types;
 
-/// The order of two values of which one at least is JSON; the other counts as a scalar.
+/// Compares two values, at least one of which is JSON. A non-JSON value is converted to a JSON scalar.
 pub(crate) fn compare(l: &Datum, r: &Datum) -> Result<Ordering> {
     let order = |l: &Json, r: &Json| l.root().compare(&r.root());
     match (l, r) {
@@ -25,7 +25,8 @@ pub(crate) fn unquoted(j: &Json) -> String {
     j.root().unquoted()
 }
 
-/// A document as a moment, or as a time of day: what was one when it was put in, or a text that is one and nothing else.
+/// Converts a JSON scalar to a datetime, or to a TIME if `of_day` is set. Accepts a JSON temporal value of
+/// that kind, or a string that parses completely as that kind.
 pub(crate) fn as_time(document: &Json, of_day: bool) -> Option<Datum> {
     match document.root().kind() {
         JsonKind::Time(moment) if !of_day => Some(Datum::Time(moment)),
@@ -45,7 +46,8 @@ pub(crate) fn as_time(document: &Json, of_day: bool) -> Option<Datum> {
     }
 }
 
-/// What a document is to arithmetic: the value that it holds. `None`: null, a container, bytes.
+/// Returns the scalar that a JSON document contributes to arithmetic. Returns `None` for JSON null, arrays,
+/// objects, and temporal and opaque values.
 pub(crate) fn as_number(document: &Json) -> Option<Datum> {
     Some(match document.root().kind() {
         JsonKind::Bool(b) => Datum::Int(b.into()),
@@ -59,7 +61,7 @@ pub(crate) fn as_number(document: &Json) -> Option<Datum> {
     })
 }
 
-/// A value as a JSON scalar; texts become JSON strings, and JSON stays what it is.
+/// Converts a value to a JSON scalar. Strings become JSON strings, and JSON values are unchanged.
 pub(crate) fn from_datum(value: &Datum) -> Result<Json> {
     Ok(match value {
         Datum::Null => Json::null(),
@@ -67,7 +69,7 @@ pub(crate) fn from_datum(value: &Datum) -> Result<Json> {
         Datum::UInt(n) | Datum::Enum(n) | Datum::Set(n) => Json::uint(*n),
         Datum::Float(f) => Json::double(f64::from(*f))?,
         Datum::Double(d) => Json::double(*d)?,
-        // A sum of integers is one.
+        // A decimal without a fraction, such as a SUM of integers, becomes a JSON integer.
         Datum::Decimal(d) if d.scale() == 0 => match (d.to_i64(), d.to_u64()) {
             (Ok(n), _) => Json::int(n),
             (_, Ok(n)) => Json::uint(n),
@@ -85,7 +87,8 @@ pub(crate) fn from_datum(value: &Datum) -> Result<Json> {
     })
 }
 
-/// As `from_datum`, by the value's type: bytes are not taken for text, and members of ENUM and SET are their names.
+/// Works like `from_datum`, but takes the SQL type into account: binary strings become opaque values, and
+/// ENUM and SET values become their names.
 pub(crate) fn of_type(value: &Datum, ty: &FieldType) -> Result<Json> {
     match value {
         Datum::Enum(_) | Datum::Set(_) => from_datum(&Datum::Bytes(text_of(value, ty))),
@@ -96,14 +99,14 @@ pub(crate) fn of_type(value: &Datum, ty: &FieldType) -> Result<Json> {
             };
             Ok(Json::opaque(code, b))
         }
-        // All bytes of the column, zeros at the front as well.
+        // Keep the column's full width, including leading zero bytes.
         Datum::Bit(_) => Ok(Json::opaque(TypeCode::Bit, &text_of(value, ty))),
         other => from_datum(other),
     }
 }
 
-/// Memory for a document while it is taken apart, as reading and changing one does: each value is a node then, be it `1`. Small ones
-/// are not counted.
+/// Reserves memory for the tree that is built when a document is parsed or modified. Every value takes a
+/// whole node, however short its text. Small documents are not tracked.
 pub(crate) fn room_for_nodes(document: &[u8], is_text: bool, ctx: &EvalContext) -> Result<Option<Held>> {
     const NODE_BYTES: u64 = 64;
     if document.len() < LARGE_VALUE_BYTES {
@@ -114,22 +117,24 @@ pub(crate) fn room_for_nodes(document: &[u8], is_text: bool, ctx: &EvalContext) 
             .iter()
             .filter(|b| matches!(b, b',' | b'[' | b'{' | b':'))
             .count() as u64,
-        // An element has five bytes at least, and what is not an element is text.
+        // Estimate the node count of a binary document: an element takes at least five bytes, and the rest of
+        // the document is string data.
         false => document.len() as u64 / 10,
     };
     Ok(Some(ctx.memory.hold(nodes * NODE_BYTES + document.len() as u64)?))
 }
 
-/// Where in a text JSON stops being JSON, and why.
+/// A JSON syntax error, with its byte offset in the input.
 pub(crate) struct Fault {
     pub(crate) detail: String,
     pub(crate) position: usize,
 }
 
-/// JSON text as JSON.
+/// Parses JSON text.
 pub(crate) fn parse(text: &[u8]) -> Result<Json, Fault> {
     Json::parse(text).map_err(|e| {
-        // The parser of the codec reports the text only; where it stops is what people look for.
+        // `Json::parse` does not report the error position, which users need, so parse again with
+        // `serde_json` to find it.
         match serde_json::from_slice::<serde::de::IgnoredAny>(text) {
             Err(fault) => Fault {
                 detail: "Invalid value.".into(),
@@ -156,7 +161,7 @@ fn offset_of(text: &[u8], line: usize, column: usize) -> usize {
     (before + column.saturating_sub(1)).min(text.len())
 }
 
-/// CAST(x AS JSON): texts are parsed, other values become scalars.
+/// Implements `CAST(x AS JSON)`. Strings are parsed, and other values become JSON scalars.
 pub(crate) fn parse_datum(x: &Datum, from: &FieldType, ctx: &EvalContext) -> Result<Datum> {
     let is_text = types::eval_type(from) == types::EvalType::String;
     match x {

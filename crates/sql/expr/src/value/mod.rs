@@ -1,4 +1,4 @@
-//! Values as other kinds of values: the conversions that happen unasked, with their warnings.
+//! Implicit conversions between value types, and the warnings that they raise.
 
 pub(crate) mod json;
 mod number;

@@ -1,4 +1,4 @@
-//! Values as numbers and as conditions.
+//! Converts values to numbers and booleans.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Decimal, Json, format_double};
@@ -8,7 +8,7 @@ use super::text::shown;
 use crate::context::EvalContext;
 use crate::types;
 
-/// Whether a value counts as true; `None` for NULL.
+/// Returns the truth value of `value`, or `None` for NULL.
 pub(crate) fn truth(value: &Datum, ctx: &EvalContext) -> Result<Option<bool>> {
     Ok(Some(match value {
         Datum::Null => return Ok(None),
@@ -17,7 +17,7 @@ pub(crate) fn truth(value: &Datum, ctx: &EvalContext) -> Result<Option<bool>> {
         Datum::Decimal(d) => !d.is_zero(),
         Datum::Time(t) => !t.is_zero(),
         Datum::Duration(d) => d.micros() != 0,
-        // Whatever is not the number 0, `false` and `[]` as well.
+        // Every JSON value other than the number 0 is true, including `false` and `[]`.
         Datum::Json(_) => json::compare(value, &Datum::Int(0))?.is_ne(),
         other => to_f64(other, ctx)? != 0.0,
     }))
@@ -27,7 +27,8 @@ fn truncated(kind: &str, text: &[u8], ctx: &EvalContext) -> Result<()> {
     ctx.lossy(Error::truncated_wrong_value(kind, shown(text)))
 }
 
-/// The number a text starts with, and how many bytes of it that took (0 when it starts with none).
+/// Parses the leading number of a string. Returns the number and the count of bytes consumed, which is 0 if
+/// the string does not start with a number.
 pub(crate) fn double_prefix(text: &[u8]) -> (f64, usize) {
     let mut at = text.iter().take_while(|b| b.is_ascii_whitespace()).count();
     let start = at;
@@ -58,7 +59,7 @@ pub(crate) fn double_prefix(text: &[u8]) -> (f64, usize) {
         .ok()
         .and_then(|s| s.parse::<f64>().ok())
         .unwrap_or(0.0);
-    // What a double cannot hold is the largest it can.
+    // Clamp on overflow instead of returning infinity.
     (number.clamp(f64::MIN, f64::MAX), at)
 }
 
@@ -68,7 +69,7 @@ fn only_spaces(text: &[u8]) -> bool {
 
 fn text_to_f64(text: &[u8], ctx: &EvalContext) -> Result<f64> {
     let (number, used) = double_prefix(text);
-    // The empty text is 0 without a word: forms send it for what was left empty.
+    // The empty string converts to 0 without a warning, because web forms submit it for blank fields.
     if !only_spaces(&text[used..]) {
         truncated("DOUBLE", text, ctx)?;
     }
@@ -90,7 +91,8 @@ pub fn to_f64(value: &Datum, ctx: &EvalContext) -> Result<f64> {
     })
 }
 
-/// A double as a decimal; the largest there is for one that is larger, with a warning.
+/// Converts a double to a decimal. A value that is too large is clamped to the largest decimal, with a
+/// warning.
 fn f64_to_decimal(value: f64, ctx: &EvalContext) -> Result<Decimal> {
     if let Ok(d) = Decimal::from_f64(value) {
         return Ok(d);
@@ -121,7 +123,7 @@ pub fn to_decimal(value: &Datum, ctx: &EvalContext) -> Result<Decimal> {
     })
 }
 
-/// The whole number a text starts with; digits after a point are not looked at.
+/// Parses the leading integer of a string. A fractional part is truncated, not rounded.
 fn text_to_i128(text: &[u8], ctx: &EvalContext) -> Result<i128> {
     let start = text.iter().take_while(|b| b.is_ascii_whitespace()).count();
     let body = &text[start..];
@@ -141,12 +143,13 @@ fn text_to_i128(text: &[u8], ctx: &EvalContext) -> Result<i128> {
     })
 }
 
-/// A double as a whole number: rounded half to even, as the processor does.
+/// Rounds half to even, which is the CPU's default rounding mode.
 fn round_f64(value: f64) -> f64 {
     value.round_ties_even()
 }
 
-/// The value as a whole number. Everything that has 64 bits fits; larger numbers are cut to just beyond them.
+/// Converts a value to an integer. All signed and unsigned 64-bit values are exact. Larger magnitudes are
+/// clamped to a value outside the 64-bit range, so callers can detect the overflow.
 pub fn to_i128(value: &Datum, ctx: &EvalContext) -> Result<i128> {
     const LIMIT: i128 = u64::MAX as i128 + 1;
     Ok(match value {
@@ -177,13 +180,13 @@ fn decimal_to_i128(d: &Decimal) -> i128 {
     }
 }
 
-/// The value as a signed integer, clamped without a word: for lengths, counts and positions.
+/// Converts a value to a signed integer, clamping without a warning. Used for lengths, counts and positions.
 pub(crate) fn to_i64(value: &Datum, ctx: &EvalContext) -> Result<i64> {
     let number = to_i128(value, ctx)?;
     Ok(number.clamp(i128::from(i64::MIN), i128::from(i64::MAX)) as i64)
 }
 
-/// The 64 bits that bit operations work on.
+/// Converts a value to the 64-bit pattern that bitwise operators use.
 pub(crate) fn to_bits(value: &Datum, ctx: &EvalContext) -> Result<u64> {
     let number = to_i128(value, ctx)?;
     Ok(if number < 0 {
@@ -193,12 +196,13 @@ pub(crate) fn to_bits(value: &Datum, ctx: &EvalContext) -> Result<u64> {
     })
 }
 
-/// A hexadecimal or bit literal as a number: its last 8 bytes, the first the highest.
+/// Interprets the last 8 bytes of a hexadecimal or bit literal as a big-endian integer.
 pub(crate) fn bits_of_bytes(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0u64, |n, b| n << 8 | u64::from(*b))
 }
 
-/// A text that is a number and nothing else: an integer if it is one, else a decimal. `None` for all other texts.
+/// Parses a string that consists only of an exact number. Returns an integer if possible and a decimal
+/// otherwise, or `None` for any other string.
 pub fn exact_number(text: &[u8]) -> Option<Datum> {
     let text = std::str::from_utf8(text).ok()?.trim();
     if let Ok(n) = text.parse::<i64>() {
@@ -207,7 +211,7 @@ pub fn exact_number(text: &[u8]) -> Option<Datum> {
     if let Ok(n) = text.parse::<u64>() {
         return Some(Datum::UInt(n));
     }
-    // Exponents belong to doubles.
+    // A number with an exponent is a double, not an exact number.
     if text.contains(['e', 'E']) {
         return None;
     }

@@ -1,4 +1,4 @@
-//! Values as text.
+//! Converts values to strings.
 
 use std::borrow::Cow;
 
@@ -7,13 +7,13 @@ use ilmenite_types::{Datum, Decimal, FieldFlags, FieldType, TypeCode, format_dou
 
 use crate::types;
 
-/// Bytes as they stand in a message: at most 128 characters.
+/// Formats bytes for an error message, truncated to 128 characters.
 pub(crate) fn shown(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(text);
     text.chars().take(128).collect()
 }
 
-/// The value as text, where its type says nothing more.
+/// Converts a value to a string without using its SQL type. See `text_of` for type-aware formatting.
 pub fn to_text(value: &Datum) -> Bytes {
     match value {
         Datum::Null => Bytes::new(),
@@ -30,7 +30,7 @@ pub fn to_text(value: &Datum) -> Bytes {
     }
 }
 
-/// BIT(`width`) as bytes; `width` 0: as few as the number needs.
+/// Encodes a `BIT(width)` value as big-endian bytes. A `width` of 0 means as few bytes as the value needs.
 fn bit_bytes(n: u64, width: i32) -> Bytes {
     let bytes = n.to_be_bytes();
     let len = match width {
@@ -40,7 +40,8 @@ fn bit_bytes(n: u64, width: i32) -> Bytes {
     Bytes::copy_from_slice(&bytes[8 - len..])
 }
 
-/// A decimal at the digits its type shows; as it is where the type does not say.
+/// Rounds or pads a decimal to `decimals` fractional digits. The value is unchanged if the scale is
+/// unspecified.
 pub(crate) fn round_decimal(d: &Decimal, decimals: i32) -> Decimal {
     match u8::try_from(decimals) {
         Ok(scale) if i32::from(scale) <= types::MAX_DECIMAL_SCALE => d.with_scale(scale),
@@ -48,13 +49,14 @@ pub(crate) fn round_decimal(d: &Decimal, decimals: i32) -> Decimal {
     }
 }
 
-/// The value as text, as a column of type `ty` shows it: names of members, leading zeros, fixed digits.
+/// Converts a value to a string as a column of type `ty` displays it, with ENUM and SET names, ZEROFILL
+/// padding and a fixed scale.
 ///
-/// NULL gives the empty text; ask first.
+/// NULL gives the empty string, so the caller must check for NULL first.
 pub fn text_of(value: &Datum, ty: &FieldType) -> Bytes {
     match value {
         Datum::Bytes(b) => b.clone(),
-        // A decimal whose column does not say its digits, or a kind of value its type is not.
+        // Round to the type's scale, or keep all digits if the type has no declared scale.
         Datum::Decimal(d) if ty.tp == TypeCode::NewDecimal && !ty.flags.has(FieldFlags::ZEROFILL) => {
             round_decimal(d, ty.decimal).to_string().into()
         }
@@ -66,7 +68,7 @@ pub fn text_of(value: &Datum, ty: &FieldType) -> Bytes {
     }
 }
 
-/// The value as bytes: text as its own character set has it.
+/// Converts a value to a string, encoded in the character set of `ty`.
 pub(crate) fn bytes_of(value: &Datum, ty: &FieldType) -> Bytes {
     in_own_bytes(text_of(value, ty), ty)
 }
@@ -82,7 +84,8 @@ pub(crate) fn in_own_bytes(text: Bytes, ty: &FieldType) -> Bytes {
     others.map_or(text, Bytes::from)
 }
 
-/// Members of ENUM and SET by name, and bits as bytes: what a time is read from.
+/// Converts ENUM and SET values to their names and BIT values to bytes. Temporal conversions parse these
+/// types in that form.
 pub(crate) fn by_name<'v>(value: &'v Datum, ty: &FieldType) -> Cow<'v, Datum> {
     match value {
         Datum::Enum(_) | Datum::Set(_) | Datum::Bit(_) => Cow::Owned(Datum::Bytes(text_of(value, ty))),
@@ -90,7 +93,7 @@ pub(crate) fn by_name<'v>(value: &'v Datum, ty: &FieldType) -> Cow<'v, Datum> {
     }
 }
 
-/// Bytes as text of which each is a character; other text as it is.
+/// Maps each byte of a binary string (`are_bytes`) to one Unicode character. A character string is unchanged.
 pub(crate) fn by_characters(text: Bytes, are_bytes: bool) -> Bytes {
     if !are_bytes || text.is_ascii() {
         return text;
@@ -98,7 +101,7 @@ pub(crate) fn by_characters(text: Bytes, are_bytes: bool) -> Bytes {
     text.iter().map(|b| char::from(*b)).collect::<String>().into()
 }
 
-/// Text as a datum.
+/// Wraps a string in a datum.
 pub(crate) fn of_text(text: impl Into<Bytes>) -> Datum {
     Datum::Bytes(text.into())
 }

@@ -1,4 +1,4 @@
-//! Values as dates and times.
+//! Converts values to dates and times.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{DateFlags, Datum, Decimal, Duration, Time, TimeKind};
@@ -10,7 +10,7 @@ use super::text::{shown, to_text};
 use crate::context::{EvalContext, StatementFacts};
 use crate::mode::SqlMode;
 
-/// Which irregular dates pass when a value is stored or cast under this mode.
+/// Returns which zero and invalid dates the SQL mode allows when a value is stored or cast.
 pub(crate) fn date_flags(mode: SqlMode) -> DateFlags {
     DateFlags {
         zero_date: !mode.has(SqlMode::NO_ZERO_DATE),
@@ -19,7 +19,8 @@ pub(crate) fn date_flags(mode: SqlMode) -> DateFlags {
     }
 }
 
-/// Which irregular dates pass when a value is only read: zeros do.
+/// Returns which irregular dates are allowed when a value is only read. Zero dates and zero fields are always
+/// allowed.
 pub(crate) fn reading_flags(mode: SqlMode) -> DateFlags {
     DateFlags {
         invalid_dates: mode.has(SqlMode::ALLOW_INVALID_DATES),
@@ -27,11 +28,11 @@ pub(crate) fn reading_flags(mode: SqlMode) -> DateFlags {
     }
 }
 
-/// A constant as a time to compare a column with.
+/// The result of parsing a constant as a datetime at compile time, for comparison with a column.
 pub(crate) enum TimeConstant {
     Time(Time),
     Invalid,
-    /// It depends on the session's time zone.
+    /// The constant has a UTC offset, so its value depends on the session time zone.
     AtRunTime,
 }
 
@@ -74,7 +75,7 @@ pub(crate) fn duration_of_constant(value: &Datum) -> Option<Duration> {
     }
 }
 
-/// Today as the session's clock says.
+/// Returns the statement's current date in the session time zone.
 pub(crate) fn today(ctx: &StatementFacts) -> Result<Time> {
     Ok(Time::from_unix_micros(
         ctx.now_micros,
@@ -84,7 +85,7 @@ pub(crate) fn today(ctx: &StatementFacts) -> Result<Time> {
     )?)
 }
 
-/// A time with an offset from UTC as the session's clocks show it.
+/// Converts a datetime with an explicit UTC offset to the session time zone.
 fn from_offset(time: Time, offset_seconds: Option<i32>, ctx: &StatementFacts) -> Result<Time> {
     let Some(seconds) = offset_seconds else {
         return Ok(time);
@@ -93,14 +94,15 @@ fn from_offset(time: Time, offset_seconds: Option<i32>, ctx: &StatementFacts) ->
     Ok(time.convert_zone(&TimeZone::fixed(offset), &ctx.time_zone)?)
 }
 
-/// What a document that is no time cannot be cast to, in MySQL's words.
+/// The target type that MySQL's error message names when a JSON value cannot be cast to a temporal type.
 pub(crate) const JSON_TIMES: &str = "DATE/TIME/DATETIME/TIMESTAMP";
 
 fn no_time_in_json(ctx: &EvalContext) -> Error {
     Error::invalid_json_value_for_cast(JSON_TIMES, "json", ctx.row_number())
 }
 
-/// The value as a DATE or DATETIME of `kind` at `fsp` digits; `None`, with a warning, when it is none.
+/// Converts a value to a DATE or DATETIME (`kind`) with `fsp` fractional digits. Returns `None` with a
+/// warning if the value is invalid.
 pub(crate) fn to_time_of(
     value: &Datum,
     kind: TimeKind,
@@ -134,7 +136,7 @@ pub(crate) fn to_time_of(
                 .map(|t| t.with_kind(kind))
         }
         Datum::Bytes(b) => {
-            // A DATE from a text with a time of day drops it without a word.
+            // Converting a datetime string to a DATE drops the time of day without a warning.
             match Time::parse(
                 b,
                 TimeKind::DateTime,
@@ -175,12 +177,12 @@ pub(crate) fn to_time_of(
     }
 }
 
-/// Whether a number is that of a date without a time of day.
+/// Returns whether a number represents a date without a time of day, such as 20240131.
 pub(crate) fn is_number_of_date(number: &Datum) -> bool {
     whole_part(number).is_some_and(Time::is_number_of_date)
 }
 
-/// Whether a number is that of a date with a time of day, even where a time alone is wanted.
+/// Returns whether a number is long enough to be read as a datetime even in TIME context, such as 20240131120000.
 pub(crate) fn is_number_of_moment(number: &Datum) -> bool {
     whole_part(number).is_some_and(|n| Time::of_long_number(n).is_some())
 }
@@ -196,24 +198,24 @@ fn whole_part(number: &Datum) -> Option<i64> {
     }
 }
 
-/// The value as a DATETIME for reading: zeros in dates pass.
+/// Converts a value to a DATETIME for reading, which allows zero months and days.
 pub fn to_time(value: &Datum, ctx: &EvalContext) -> Result<Option<Time>> {
     if let Datum::Time(t) = value {
         return Ok(Some(*t));
     }
     let mut flags = reading_flags(ctx.sql_mode);
-    // A text of zeros is no date where the mode says so.
+    // The all-zero date string is invalid under `NO_ZERO_DATE`.
     flags.zero_date = !matches!(value, Datum::Bytes(_)) || date_flags(ctx.sql_mode).zero_date;
     to_time_of(value, TimeKind::DateTime, 6, flags, ctx)
 }
 
-/// The value as a TIME; `None`, with a warning, when it is none.
+/// Converts a value to a TIME. Returns `None` with a warning if the value is invalid.
 pub fn to_duration(value: &Datum, ctx: &EvalContext) -> Result<Option<Duration>> {
     let parsed = match value {
         Datum::Null => return Ok(None),
         Datum::Duration(d) => return Ok(Some(*d)),
         Datum::Time(t) => return Ok(Some(t.time_of_day())),
-        // It may say its zone.
+        // A datetime string with a UTC offset must first be converted to the session time zone.
         Datum::Bytes(b)
             if Duration::is_in_moment(b) && matches!(time_of_constant(value), TimeConstant::AtRunTime) =>
         {
@@ -236,7 +238,7 @@ pub fn to_duration(value: &Datum, ctx: &EvalContext) -> Result<Option<Duration>>
             if parsed.truncated || parsed.overflow {
                 ctx.lossy(warning())?;
             }
-            // A text gives the longest TIME there is, a number none.
+            // On overflow, a string is clamped to the TIME range, whereas a number gives NULL.
             let is_none = parsed.overflow && !matches!(value, Datum::Bytes(_));
             Ok((!is_none).then_some(parsed.duration))
         }
@@ -247,13 +249,13 @@ pub fn to_duration(value: &Datum, ctx: &EvalContext) -> Result<Option<Duration>>
     }
 }
 
-/// The date, moment or time that was computed and is given as this text.
+/// Parses the string result of date or time arithmetic back into a DATE, DATETIME or TIME.
 pub(crate) fn moment_of_text(text: &Datum) -> Option<Datum> {
     let Datum::Bytes(bytes) = text else {
         return None;
     };
     let has_clock = bytes.contains(&b':');
-    // A time may have a sign.
+    // Skip the first byte when looking for a date separator, because a TIME may start with a minus sign.
     if !bytes.iter().skip(1).any(|byte| *byte == b'-') {
         let parsed = Duration::parse(bytes, 6).ok().filter(|_| has_clock)?;
         return Some(Datum::Duration(parsed.duration));
@@ -266,7 +268,8 @@ pub(crate) fn moment_of_text(text: &Datum) -> Option<Datum> {
     Some(Datum::Time(parsed.time))
 }
 
-/// The number of a moment that is given as text: 20240131 of '2024-01-31'.
+/// Returns the numeric value of a temporal result that is represented as a string. For example, '2024-01-31'
+/// gives 20240131.
 pub(crate) fn number_of_moment(text: &Datum, ctx: &EvalContext) -> Result<f64> {
     moment_of_text(text).map_or(Ok(0.0), |moment| to_f64(&moment, ctx))
 }

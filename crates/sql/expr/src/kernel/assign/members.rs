@@ -1,4 +1,4 @@
-//! Values for ENUM and SET: members by name or by number.
+//! Assignment to ENUM and SET columns, by member name or by number.
 
 use ilmenite_error::Result;
 use ilmenite_types::Datum;
@@ -16,7 +16,7 @@ impl Target<'_> {
         let number = match value {
             Datum::Enum(n) => Some(*n),
             Datum::Bytes(b) => self.ty.member_number(b).or_else(|| {
-                // A text that is no member may be the number of one.
+                // A string that matches no member name may be a member's index.
                 let text = std::str::from_utf8(b).ok()?;
                 text.trim()
                     .parse::<u64>()

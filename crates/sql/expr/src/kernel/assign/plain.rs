@@ -1,14 +1,18 @@
-//! Texts that are written as a column's values usually are, and fit it: nearly all fields of a file. They become what
-//! `convert_for_column` makes of them in any mode, but where they lie, and at a fifth of the cost.
+//! A fast path for assigning well-formed strings to columns, which covers nearly all fields of an imported
+//! file.
+//!
+//! It accepts only strings in the column's canonical format that fit the column. The result equals that of
+//! `convert_for_column` in every SQL mode, but the conversion is done in place and costs about a fifth as
+//! much.
 
 use ilmenite_types::{DateFlags, Datum, Decimal, FieldType, Time, TimeKind, TypeCode};
 
 use super::{int_limits, max_length};
 
-/// So many fit in an `i64`.
+/// The number of decimal digits that always fit in an `i64`.
 const MAX_DIGITS: usize = 18;
 
-/// What a column takes so.
+/// A fast converter from well-formed strings to the type of one column.
 #[derive(Debug, Clone, Copy)]
 pub struct PlainText(Kind);
 
@@ -23,7 +27,7 @@ enum Kind {
 }
 
 impl PlainText {
-    /// For texts of the type `from`.
+    /// Creates a converter from strings of type `from` to the type `column`.
     pub fn new(from: &FieldType, column: &FieldType) -> PlainText {
         let (precision, scale) = (column.flen as usize, column.decimal as usize);
         PlainText(match column.tp {
@@ -50,7 +54,8 @@ impl PlainText {
         })
     }
 
-    /// `false`: it is no such text, and stays as it is.
+    /// Converts `value` in place. Returns `false` and leaves the value unchanged if the fast path does not
+    /// apply.
     #[inline]
     pub fn convert(&self, value: &mut Datum) -> bool {
         let Datum::Bytes(text) = value else {
@@ -84,7 +89,7 @@ impl PlainText {
     }
 }
 
-/// Of at most `MAX_DIGITS`.
+/// Parses a string of digits. The caller must ensure that it has at most `MAX_DIGITS` digits.
 fn digits(text: &[u8]) -> Option<i64> {
     let add = |sum: i64, digit: &u8| digit.is_ascii_digit().then(|| sum * 10 + i64::from(digit - b'0'));
     text.iter().try_fold(0, add)
@@ -94,14 +99,15 @@ fn signed(text: &[u8]) -> (i64, &[u8]) {
     text.strip_prefix(b"-").map_or((1, text), |rest| (-1, rest))
 }
 
-/// Of a text that is digits and nothing else but a minus.
+/// Parses a string that consists only of digits and an optional leading minus sign.
 pub(super) fn integer(text: &[u8]) -> Option<i64> {
     let (sign, text) = signed(text);
     (1..=MAX_DIGITS).contains(&text.len()).then_some(())?;
     Some(sign * digits(text)?)
 }
 
-/// The same with a point, perhaps; times 10^`scale`.
+/// Parses a decimal with an optional sign and fraction, and returns it multiplied by 10^`scale`. Returns
+/// `None` if it does not fit exactly.
 fn unscaled(text: &[u8], precision: usize, scale: usize) -> Option<i64> {
     let (sign, text) = signed(text);
     let point = text.iter().position(|byte| *byte == b'.');
@@ -111,7 +117,7 @@ fn unscaled(text: &[u8], precision: usize, scale: usize) -> Option<i64> {
     Some(sign * (digits(whole)? * power(scale) + digits(fraction)? * power(scale - fraction.len())))
 }
 
-/// `YYYY-MM-DD`, and for a DATETIME ` hh:mm:ss`: of the calendar.
+/// Parses a valid calendar date in the format `YYYY-MM-DD`, or `YYYY-MM-DD hh:mm:ss` for a DATETIME.
 fn time(text: &[u8], kind: TimeKind, fsp: u8) -> Option<Time> {
     let (date, rest) = text.split_first_chunk::<10>()?;
     let clock = match (kind, rest) {
@@ -140,7 +146,7 @@ mod tests {
     use super::*;
     use crate::{EvalContext, SqlMode, StatementFacts, convert_for_column};
 
-    /// Usual ones; and each with any byte left out, put in or changed.
+    /// Returns typical values, and variants of each with one character deleted, inserted or replaced.
     fn texts() -> Vec<Vec<u8>> {
         let usual = "0 -0 127 -128 255 2147483647 -999999999999999999 12.5 -0.00 999.99 9999999999999999.99 2024-02-29 \
                      1000-01-01 9999-12-31T23:59:59 2023-02-28T00:00:00 abc abcde";

@@ -1,7 +1,7 @@
-//! Backtracking that can be stopped.
+//! Cancellable backtracking search.
 //!
-//! The library counts only the steps that it takes back, and asks nobody whether to go on. But it asks the text for its bytes at each
-//! step: so the text counts, and unwinds the search.
+//! `fancy_regex` counts only backtracking steps and has no cancellation hook. However, it reads the input on
+//! every step, so a wrapper around the input counts the steps and aborts the search by unwinding.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -15,11 +15,12 @@ use super::syntax::Translated;
 use super::{Flags, Groups};
 use crate::context::EvalContext;
 
-/// So many bytes are gone through in some milliseconds; a step goes through the text once at most.
+/// The number of bytes that can be scanned in a few milliseconds. One step scans the text at most once, so
+/// this budget determines the interval between cancellation checks.
 const FEW_BYTES: usize = 1 << 23;
-/// What a step is worth besides.
+/// The fixed overhead of one step, expressed as a number of bytes scanned.
 const STEP_BYTES: usize = 64;
-/// A search may take so many steps, and so many more for each byte of its text.
+/// The base step limit of a search. Each byte of the text adds `STEPS_PER_BYTE` to the limit.
 const MAX_STEPS: usize = 1 << 22;
 const STEPS_PER_BYTE: usize = 64;
 
@@ -31,7 +32,7 @@ pub(super) fn compile(made: &Translated, flags: Flags, max_bytes: usize) -> Resu
         .dot_matches_new_line(flags.dot_is_all)
         .crlf(!flags.unix_lines)
         .backtrack_limit(usize::MAX)
-        // Each part may be compiled by itself.
+        // The library may compile each part separately, so divide the memory limit among the parts.
         .delegate_size_limit(max_bytes / made.parts);
     builder.build().map_err(|error| match error {
         fancy_regex::Error::CompileError(error) => match *error {
@@ -43,7 +44,7 @@ pub(super) fn compile(made: &Translated, flags: Flags, max_bytes: usize) -> Resu
     })
 }
 
-/// The first match from byte `from` on.
+/// Returns the first match at or after byte `from`.
 pub(super) fn find(regex: &Regex, text: &str, from: usize, ctx: &EvalContext) -> Result<Option<Groups>> {
     let stride = (FEW_BYTES / (text.len() + STEP_BYTES)).max(1);
     let search = |max_steps: usize| {
@@ -77,7 +78,7 @@ struct Counted<'a> {
     text: &'a str,
     steps: Cell<usize>,
     max_steps: usize,
-    /// After so many steps it looks whether the statement was ended.
+    /// The number of steps between checks for statement cancellation.
     stride: usize,
     ctx: &'a EvalContext,
 }

@@ -1,7 +1,8 @@
-//! Regular expressions in ICU's syntax, which is MySQL's.
+//! Regular expressions in ICU syntax, which MySQL uses.
 //!
-//! What can be matched in linear time is. Look-around, references back and atomic groups need backtracking, whose steps are counted:
-//! it ends with 3699, or when the statement is killed.
+//! Patterns use a linear-time engine whenever possible. Lookaround, backreferences and atomic groups need
+//! backtracking, which counts its steps. A backtracking search stops with error 3699 when it exceeds the step
+//! limit, and also stops when the statement is killed.
 
 mod backtrack;
 mod syntax;
@@ -19,27 +20,31 @@ use regex_automata::{Input, PatternID, meta};
 
 use crate::context::EvalContext;
 
-/// More memory than this a pattern does not get: `\w{1,255}` needs half of it.
+/// The memory limit for one compiled pattern. `\w{1,255}` needs about half of this limit.
 const MAX_PATTERN_BYTES: usize = 32 << 20;
-/// What searching with a pattern may keep besides.
+/// The estimated scratch memory that searches retain for each compiled pattern.
 const SCRATCH_BYTES: usize = 2 << 20;
-/// Of all patterns that are kept compiled.
+/// The capacity of the cache of compiled patterns, in bytes.
 const KEPT_BYTES: usize = 128 << 20;
 
-/// A search that does not backtrack cannot be stopped, and takes at worst as many steps as the text has bytes for each place of the
-/// pattern. Where a pattern has more places than these, searches of more steps than a second has are refused.
+/// The number of pattern states above which long searches are rejected.
+///
+/// A linear-time search cannot be cancelled, and in the worst case takes one step per text byte and pattern
+/// state. For larger patterns, a search that could exceed `MAX_STEPS` (about one second) is therefore
+/// rejected up front.
 const FEW_PLACES: usize = 256;
 const MAX_STEPS: usize = 1 << 27;
-/// So many steps take a few milliseconds at most.
+/// The number of steps below which a search runs directly on the async runtime. These steps take at most a
+/// few milliseconds.
 const FEW_STEPS: usize = 1 << 19;
 
-/// The letters of MySQL's `match_type`.
+/// The options in the `match_type` argument of MySQL's regular expression functions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Flags {
     pub ignores_case: bool,
     pub by_lines: bool,
     pub dot_is_all: bool,
-    /// Only `\n` ends a line.
+    /// Whether only `\n` counts as a line terminator.
     pub unix_lines: bool,
 }
 
@@ -55,7 +60,8 @@ pub(crate) struct Regex {
     groups: usize,
 }
 
-/// Where the whole match is, and each group that took part.
+/// The byte ranges of the whole match (index 0) and of each capture group. A group that did not participate
+/// is `None`.
 pub(crate) type Groups = Vec<Option<Range<usize>>>;
 
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -74,10 +80,11 @@ impl Weighter<Key, Arc<Regex>> for ByBytes {
     }
 }
 
-/// Compiling takes as long as thousands of matches, and applications have few patterns.
+/// The process-wide cache of compiled patterns. Compiling costs as much as thousands of matches, and
+/// applications use few distinct patterns.
 static KEPT: LazyLock<Cache<Key, Arc<Regex>, ByBytes>> = LazyLock::new(|| {
     let mut options = OptionsBuilder::new();
-    // A pattern has to fit its shard.
+    // Use a single shard, because a large pattern must fit within one shard's capacity.
     options.shards(1).weight_capacity(KEPT_BYTES as u64);
     options.estimated_items_capacity(KEPT_BYTES / SCRATCH_BYTES);
     let options = options.build().expect("both capacities are given");
@@ -90,9 +97,11 @@ static KEPT: LazyLock<Cache<Key, Arc<Regex>, ByBytes>> = LazyLock::new(|| {
 });
 
 impl Regex {
-    /// The pattern, for searching `text`.
+    /// Returns the compiled form of `pattern` that is suitable for searching `text`, from the cache if
+    /// possible.
     pub(crate) fn of(pattern: Bytes, flags: Flags, text: &str) -> Result<Arc<Regex>> {
-        // `$` also stands before the end of a last line. That takes look-ahead, which most texts can do without.
+        // `$` also matches before a final line terminator. That requires lookahead, so use it only for texts
+        // that end with a line terminator.
         let ends_line = text.ends_with(['\n', '\r']) && pattern.contains(&b'$');
         let mut key = Key {
             pattern,
@@ -103,7 +112,7 @@ impl Regex {
             return Ok(regex);
         }
         let regex = Arc::new(Regex::compile(&key)?);
-        // It may be a part of a row, or of a packet.
+        // Copy the pattern, because it may be a slice that would keep a whole row or packet in memory.
         key.pattern = Bytes::copy_from_slice(&key.pattern);
         KEPT.insert(key, regex.clone());
         Ok(regex)
@@ -115,7 +124,8 @@ impl Regex {
         let (places, groups) = (made.places, made.groups);
         if made.needs_backtracking {
             let regex = backtrack::compile(&made, flags, MAX_PATTERN_BYTES)?;
-            // It does not say; most take a small part of what they may.
+            // The library does not report memory use, so estimate it. Most patterns use a small fraction of
+            // the limit.
             return Ok(Regex {
                 engine: Engine::Backtracking(regex),
                 bytes: MAX_PATTERN_BYTES / 4,
@@ -134,7 +144,7 @@ impl Regex {
             .configure(limit)
             .build(&made.pattern);
         let regex = built.map_err(|error| refusal(&error))?;
-        // A search notes for each of its states where each group is.
+        // A search stores the position of every capture group for every state.
         if regex.memory_usage().saturating_mul(groups) > KEPT_BYTES {
             return Err(Error::regexp_too_big());
         }
@@ -146,7 +156,8 @@ impl Regex {
         })
     }
 
-    /// Runs a search through so many bytes that notes so many groups.
+    /// Runs `search` over `bytes` bytes with `groups` capture groups. Depending on the estimated cost, the
+    /// search runs inline, runs off the async runtime, or is rejected.
     fn bounded<T>(&self, bytes: usize, groups: usize, search: impl FnOnce() -> Result<T>) -> Result<T> {
         let steps = self.places.saturating_mul(bytes).saturating_mul(1 + groups);
         match steps {
@@ -163,7 +174,8 @@ impl Regex {
         })
     }
 
-    /// The matches from byte `from` on. An empty one may follow one that is not.
+    /// Iterates over the matches starting at byte `from`. An empty match may directly follow a non-empty
+    /// match.
     pub(crate) fn matches<'a>(
         &'a self,
         text: &'a str,
@@ -198,7 +210,7 @@ impl Regex {
         })
     }
 
-    /// The number of the group with this name.
+    /// Returns the index of the capture group with this name.
     pub(crate) fn group(&self, name: &str) -> Option<usize> {
         match &self.engine {
             Engine::Linear(regex) => regex.group_info().to_index(PatternID::ZERO, name),

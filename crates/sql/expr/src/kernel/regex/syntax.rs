@@ -1,4 +1,5 @@
-//! From ICU's syntax (its user guide, "Regular Expressions") to that of the libraries, which is mostly the same.
+//! Translates patterns from ICU syntax (ICU User Guide, "Regular Expressions") to the mostly identical syntax
+//! of the Rust regex crates.
 
 use std::fmt::Write;
 
@@ -9,23 +10,24 @@ use super::Flags;
 pub(super) struct Translated {
     pub pattern: String,
     pub needs_backtracking: bool,
-    /// Into how many parts groups and word boundaries cut it, at most.
+    /// An upper bound on the number of parts into which groups and word boundaries split the pattern.
     pub parts: usize,
     pub groups: usize,
-    /// At how many places of it a search may be at once, about: `a{100}` has a hundred.
+    /// The approximate number of states that can be active at once during a search. For example, `a{100}` has 100.
     pub places: usize,
 }
 
-/// The end of the text, or of its last line.
+/// A lookahead that matches at the end of the text, or before a final line terminator.
 const END_OF_LAST_LINE: &str = r"(?=(?:\r\n?|(?<!\r)\n)?\z)";
 const LINE_ENDS: &str = r"\n-\r\x{85}\x{2028}\x{2029}";
 const BLANKS: &str = r"\t\p{Zs}";
 
-/// Finding the other case of all characters of a set takes milliseconds where there are many: so many such sets a pattern may have.
+/// The maximum number of large character classes in a pattern, because case folding a large class takes
+/// milliseconds.
 const MAX_LARGE_SETS: usize = 100;
 const MAX_BYTES: usize = 256 << 10;
 
-/// POSIX's classes are of all of Unicode (UTS #18, annex C).
+/// The POSIX character classes, with their Unicode definitions from UTS #18, Annex C.
 const CLASSES: &[(&str, &str)] = &[
     ("alnum", r"\p{Alphabetic}\d"),
     ("alpha", r"\p{Alphabetic}"),
@@ -42,7 +44,8 @@ const CLASSES: &[(&str, &str)] = &[
     ("xdigit", r"\d\p{Hex_Digit}"),
 ];
 
-/// `ends_line`: it is for texts that end as lines do.
+/// Translates an ICU pattern. `ends_line` means that the pattern will be used on texts that end with a line
+/// terminator.
 pub(super) fn translate(pattern: &str, flags: Flags, ends_line: bool) -> Result<Translated> {
     if pattern.is_empty() {
         return Err(Error::regexp_illegal_argument());
@@ -68,7 +71,7 @@ pub(super) fn translate(pattern: &str, flags: Flags, ends_line: bool) -> Result<
     Ok(reader.made)
 }
 
-/// Properties, and ranges that may end beyond ASCII.
+/// Counts the potentially large character classes: Unicode properties, and ranges that may end beyond ASCII.
 fn large_sets(pattern: &str) -> usize {
     let ends = pattern.split('-').skip(1);
     pattern.matches(r"\p").count()
@@ -97,7 +100,8 @@ impl<'a> Reader<'a> {
             .is_some()
     }
 
-    /// What stands before `end`, or all that is left.
+    /// Consumes the input up to and including `end`, and returns the text before `end`. Consumes all input if
+    /// `end` does not occur.
     fn until(&mut self, end: &str) -> &'a str {
         let (before, rest) = self.rest.split_once(end).unwrap_or((self.rest, ""));
         self.rest = rest;
@@ -115,7 +119,7 @@ impl<'a> Reader<'a> {
     }
 
     fn put_literal(&mut self, code: u32) {
-        // Halves of characters are in no text.
+        // Surrogate code points cannot occur in UTF-8 text, so substitute the unassigned code point U+D7FF.
         let code = if (0xD800..0xE000).contains(&code) {
             0xD7FF
         } else {
@@ -130,7 +134,8 @@ impl<'a> Reader<'a> {
     }
 
     fn all(&mut self) -> Result<()> {
-        // The places before each group that is open, and those of what would be repeated.
+        // `open` holds the state count before each open group. `last` is the state count of the item that a
+        // quantifier would repeat.
         let (mut open, mut last) = (Vec::new(), 0usize);
         while let Some(next) = self.next() {
             let mut places = 1;
@@ -154,7 +159,7 @@ impl<'a> Reader<'a> {
                     self.put("{");
                 }
                 '$' if self.end_looks_ahead => self.put_backtracking(END_OF_LAST_LINE),
-                // What has taken gives nothing back.
+                // A possessive quantifier.
                 '*' | '+' | '?' | '}' if self.takes("+") => self.put_backtracking(&format!("{next}+")),
                 other => self.made.pattern.push(other),
             }
@@ -179,7 +184,7 @@ impl<'a> Reader<'a> {
         self.put("(");
     }
 
-    /// Behind a backslash, outside of sets.
+    /// Translates an escape sequence outside a character class. The backslash has already been consumed.
     fn escape(&mut self) -> Result<()> {
         let Some(next) = self.next() else {
             return Err(Error::regexp_syntax("it ends with a backslash"));
@@ -192,7 +197,7 @@ impl<'a> Reader<'a> {
             'Z' => self.put_backtracking(END_OF_LAST_LINE),
             'G' | 'k' => self.put_backtracking(&format!("\\{next}")),
             '1'..='9' => {
-                // A second digit belongs to it where there is such a group.
+                // A second digit is part of the backreference only if a group with that number exists.
                 let two = format!("{next}{}", self.rest.chars().next().unwrap_or(' '));
                 let has_two = two.parse::<usize>().is_ok_and(|group| group <= self.made.groups)
                     && self.next().is_some();
@@ -205,7 +210,8 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Behind a backslash, what may stand in a set too. Whether it is one itself.
+    /// Translates an escape sequence that is also valid inside a character class. Returns whether the escape
+    /// is itself a class, such as `\d`.
     fn escaped_member(&mut self, first: char) -> Result<bool> {
         let negated = first.is_ascii_uppercase();
         match first {
@@ -234,7 +240,7 @@ impl<'a> Reader<'a> {
         Ok(true)
     }
 
-    /// The character that is written as a backslash, `first`, and what follows.
+    /// Parses a character escape and returns its code point. `first` is the character after the backslash.
     fn code(&mut self, first: char) -> Option<u32> {
         let (radix, digits) = match first {
             'x' if self.takes("{") => return u32::from_str_radix(self.until("}"), 16).ok(),
@@ -269,7 +275,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// `:alpha:]` or `:^alpha:]`, if that is next.
+    /// Translates a POSIX class if the input continues with `:alpha:]`, `:^alpha:]` or similar. Returns
+    /// whether it did.
     fn class(&mut self) -> bool {
         let Some(inner) = self.rest.strip_prefix(':') else {
             return false;
@@ -285,11 +292,11 @@ impl<'a> Reader<'a> {
         true
     }
 
-    /// Behind `[`, up to the bracket that closes it.
+    /// Translates a character class, from after the opening `[` to the matching `]`.
     fn set(&mut self) -> Result<()> {
         let mut open = 0usize;
         let mut next = '[';
-        // No range begins with a set.
+        // A nested class cannot start a range, so a `-` after it has a different meaning.
         let mut is_behind_set = false;
         loop {
             let was_behind_set = std::mem::take(&mut is_behind_set);
@@ -313,7 +320,7 @@ impl<'a> Reader<'a> {
                     let first = self.next().ok_or_else(Error::regexp_unclosed_bracket)?;
                     is_behind_set = self.escaped_member(first)?;
                 }
-                // The one without the other.
+                // Set difference between two character classes.
                 '-' if was_behind_set && self.rest.starts_with('[') || self.takes("-") => self.put("--"),
                 '-' if was_behind_set || self.is_at_set() => self.put(r"\-"),
                 '~' => self.put(r"\~"),
