@@ -56,8 +56,8 @@ impl Aside {
         self.parts[part].write(&row)
     }
 
-    /// Finishes `aside`, if rows were spilled at `depth`, and returns its non-empty partitions, each paired
-    /// with `depth + 1`.
+    /// Finishes the partitioner of the given `depth`, if there is one, and returns its non-empty partitions,
+    /// each paired with `depth + 1`.
     pub(crate) fn deeper(aside: Option<Aside>, depth: u32) -> Result<Vec<(Part, u32)>> {
         let parts = aside.map_or_else(|| Ok(Vec::new()), Aside::finish)?;
         let parts = parts.into_iter().filter(|part| !part.is_empty());

@@ -1,4 +1,5 @@
-//! A CTE that is named more than once: its rows are made for the first who reads them, and kept for the others.
+//! Materialization of a CTE that is referenced more than once. The first reader computes its rows, and the
+//! other readers reuse them.
 
 use async_trait::async_trait;
 use ilmenite_planner::Node;
@@ -8,14 +9,15 @@ use super::spill::{SpillReader, SpillWriter, SpilledRows};
 use crate::result::Row;
 use ilmenite_error::Result;
 
-/// The rows of one, to the end of the statement; or those of a step of one that reads itself.
+/// The materialized rows of a CTE, retained until the statement ends, or the rows of one iteration of a
+/// recursive CTE.
 pub(crate) enum KeptRows {
     Memory(Vec<Row>, #[allow(dead_code)] MemoryGuard),
     File(SpilledRows),
 }
 
 impl KeptRows {
-    /// Runs the node to its end.
+    /// Runs `node` to completion and materializes its rows.
     pub(crate) async fn of(node: &Node, rt: &Runtime<'_>) -> Result<KeptRows> {
         let (mut executor, mut keeper, mut batch) = (build(node)?, Keeper::new(rt), Vec::new());
         while executor.next(rt, &mut batch).await? {
@@ -26,7 +28,8 @@ impl KeptRows {
     }
 }
 
-/// Rows on their way to be kept. What does not fit the statement's memory goes to a file with all that came before.
+/// Accumulates rows for materialization. When they exceed the statement's memory quota, all rows, including
+/// the earlier ones, move to a spill file.
 pub(crate) struct Keeper {
     rows: Vec<Row>,
     memory: MemoryGuard,
@@ -70,16 +73,16 @@ impl Keeper {
     }
 }
 
-/// Where one who reads kept rows stands.
+/// A read cursor over materialized rows.
 #[derive(Default)]
 pub(crate) struct KeptReader {
-    /// How many were read of those in memory.
+    /// The number of in-memory rows read so far.
     read: usize,
     file: Option<SpillReader>,
 }
 
 impl KeptReader {
-    /// As [`Executor::next`].
+    /// Reads the next batch, with the same contract as [`Executor::next`].
     pub(crate) async fn next(
         &mut self,
         kept: &KeptRows,
@@ -109,7 +112,7 @@ impl KeptReader {
 }
 
 pub(crate) struct CteExecutor {
-    /// Whose rows are kept.
+    /// The ID of the subquery whose materialized rows are read.
     subquery: usize,
     reader: KeptReader,
 }

@@ -1,4 +1,4 @@
-//! What a statement at work uses of its node and its session, and nothing else of either.
+//! Defines everything that a running statement may use from its node and session.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,64 +18,68 @@ use crate::tables::TableCache;
 #[derive(Clone, Copy)]
 pub struct StatementEnv<'a> {
     pub store: &'a StoreRef,
-    /// Hands out automatic ids.
+    /// The catalog, which allocates AUTO_INCREMENT values and row IDs.
     pub catalog: &'a Catalog,
     pub tables: &'a TableCache,
     pub pins: &'a dyn PinnedTables,
     pub virtual_rows: &'a dyn VirtualRows,
-    /// Where operators spill.
+    /// The directory for operators' spill files.
     pub spill_dir: &'a Arc<SpillDir>,
     pub statement: &'a StatementContext,
     pub settings: Settings,
 }
 
-/// The variables that decide how statements are executed.
+/// The session variables that affect execution.
 #[derive(Debug, Clone, Copy)]
 pub struct Settings {
     pub connection_id: u64,
     pub lock_wait_timeout: Duration,
     pub auto_increment_increment: u64,
     pub auto_increment_offset: u64,
-    /// What the next automatic id is to be.
+    /// The next AUTO_INCREMENT value to use, if the session has set `insert_id`.
     pub insert_id: Option<u64>,
-    /// `sql_select_limit`; `u64::MAX`: none.
+    /// The value of `sql_select_limit`. `u64::MAX` means no limit.
     pub select_limit: u64,
-    /// CLIENT_FOUND_ROWS: rows that matched count as affected.
+    /// Whether the client set CLIENT_FOUND_ROWS, which counts matched rows as affected even if they did not
+    /// change.
     pub found_rows: bool,
     pub foreign_key_checks: bool,
     pub cte_max_recursion_depth: u64,
-    /// Tables of which fewer rows are read go by row; `u64::MAX`: all.
+    /// The minimum number of rows read from a table for vectorized execution to be used. `u64::MAX` disables
+    /// it.
     pub columns_min_rows: u64,
-    /// Cores that one statement may use.
+    /// The maximum number of cores that one statement may use.
     pub executor_concurrency: usize,
 }
 
-/// The tables that the transaction goes by.
+/// Provides the table definitions that the transaction has pinned.
 pub trait PinnedTables: Sync {
     fn pinned(&self, table: TableId) -> Option<TableRef>;
 }
 
-/// Makes the rows of virtual tables.
+/// Produces the rows of virtual tables.
 #[async_trait]
 pub trait VirtualRows: Sync {
-    /// All rows, or only those that `filter` admits. Each has a datum per column.
+    /// Returns the table's rows, optionally omitting those that `filter` rejects. Each row has one datum per
+    /// column.
     async fn rows(&self, table: &dyn VirtualTable, filter: &VirtualFilter) -> Result<Vec<Row>>;
 }
 
-/// What the query asks of the table, for tables that can make fewer rows by it. Rows that do not fit may still come:
-/// the query filters again.
+/// Predicates pushed down to a virtual table, so that it can produce fewer rows. The table may still return
+/// non-matching rows, because the query filters them again.
 #[derive(Debug, Clone, Default)]
 pub struct VirtualFilter {
-    /// Lower-cased column name, and the values it may have (`=` and `IN` with constants).
+    /// Pairs of a lowercase column name and its allowed values, from `=` and `IN` with constants.
     pub equals: Vec<(String, Vec<Datum>)>,
-    /// The columns that the query does not look at, as the table names them: they may hold anything.
+    /// The columns that the query does not read, spelled as in the table definition. The table may return any
+    /// value for them.
     pub unread: Vec<String>,
-    /// SHOW asks: of a temporary table, too.
+    /// Whether a SHOW statement is the reader, in which case the session's temporary tables are included.
     pub of_session: bool,
 }
 
 impl VirtualFilter {
-    /// The rows whose `column` is this text.
+    /// Creates a filter for the rows in which `column` equals `value`.
     pub fn equal(column: &str, value: &str) -> Self {
         VirtualFilter::default().and(column, value)
     }
@@ -86,7 +90,8 @@ impl VirtualFilter {
         self
     }
 
-    /// May a row with this text in `column` pass? Case-insensitive, so never stricter than the query's own filter.
+    /// Returns whether a row with `value` in `column` may match. The comparison is case-insensitive, so it is
+    /// never stricter than the query's own filter.
     pub fn admits(&self, column: &str, value: &str) -> bool {
         self.equals
             .iter()
@@ -97,19 +102,19 @@ impl VirtualFilter {
                         .to_lowercase()
                         .trim_end()
                         .eq(value.to_lowercase().trim_end()),
-                    // Compared as numbers or otherwise: left to the query.
+                    // Non-string values use other comparison rules, so leave them to the query's own filter.
                     _ => true,
                 })
             })
     }
 
-    /// Does the query look at any of these columns?
+    /// Returns whether the query reads any of these columns.
     pub fn reads(&self, columns: &[&str]) -> bool {
         let is_unread = |column: &&str| self.unread.iter().any(|name| name == column);
         !columns.iter().all(is_unread)
     }
 
-    /// The one text that `column` may have, when the query names exactly one.
+    /// Returns the string that `column` must equal, if the query allows exactly one value.
     pub fn only(&self, column: &str) -> Option<String> {
         let (_, values) = self
             .equals

@@ -1,4 +1,4 @@
-//! INSERT and REPLACE.
+//! Executes INSERT and REPLACE, including ON DUPLICATE KEY UPDATE.
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -21,45 +21,50 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, Expr};
 use ilmenite_planner::{InsertPlan, Needs, OnDuplicatePlan};
 
-/// Rows encoded, locked and written at once.
+/// The number of rows that are encoded, locked and written as one batch.
 pub(crate) const WRITE_ROWS: usize = 1024;
-/// Deleting one row that is in the way may uncover another; there are no more than unique keys.
+/// An upper bound on the conflicting rows that REPLACE deletes for one new row. Deleting one may reveal
+/// another, but there is at most one per unique key.
 const MAX_COLLISIONS: usize = 70;
 
-/// What became of the rows of an INSERT, a REPLACE or LOAD DATA.
+/// The counters and AUTO_INCREMENT state of an INSERT, REPLACE or LOAD DATA statement.
 #[derive(Debug, Clone, Default)]
 pub struct Inserted {
     pub affected: u64,
-    /// Rows that were to be inserted.
+    /// The number of input rows, whether or not they were inserted.
     pub records: u64,
     pub duplicates: u64,
-    /// The first automatic id of a row that was inserted: what LAST_INSERT_ID() says from now on.
+    /// The first generated AUTO_INCREMENT value of an inserted row. It becomes the result of
+    /// LAST_INSERT_ID().
     pub first_generated: Option<u64>,
-    /// An automatic id was made, whatever became of its row.
+    /// Whether an AUTO_INCREMENT value has been generated, even if its row was not inserted.
     pub(crate) numbered: bool,
-    /// Rows of VALUES behind those that are being written.
+    /// The number of VALUES rows that follow the current batch.
     pub(crate) to_come: u64,
-    /// Automatic ids that were taken for them: clients count on from the first id of a statement.
+    /// The AUTO_INCREMENT values reserved for the remaining rows, because clients assume that a statement's
+    /// IDs are consecutive.
     pub(crate) reserved: Range<u64>,
-    /// The id of the last row, whoever gave it.
+    /// The AUTO_INCREMENT value of the last row, whether generated or explicit.
     last_id: Option<u64>,
-    /// The greatest id that an inserted row brought along, until the counter has followed it.
+    /// The largest explicit AUTO_INCREMENT value inserted since the table's counter was last advanced.
     greatest_given: Option<u64>,
-    /// A row was inserted or changed.
+    /// Whether any row was inserted or changed.
     wrote: bool,
-    /// More than one row was given: the client is told how many there were.
+    /// Whether the statement can insert several rows, in which case the client receives the "Records: …"
+    /// summary.
     pub(crate) several: bool,
     pub(crate) are_of_query: bool,
 }
 
 impl Inserted {
-    /// The id that the client is told. `set`: what LAST_INSERT_ID(n) was given.
+    /// Returns the insert ID to report to the client. `set` is the argument of LAST_INSERT_ID(n), if the
+    /// statement called it.
     pub(crate) fn told_id(&self, set: Option<u64>) -> Option<u64> {
         let last = self.last_id.filter(|_| self.wrote);
         self.first_generated.or(set).or(last)
     }
 
-    /// A row is in the table, with the numbers that were made for it.
+    /// Records that a row was inserted. `numbers` holds the IDs generated for it.
     fn written(&mut self, table: &WritableTable, row: &[Datum], numbers: &RowNumbers) {
         self.affected += 1;
         self.wrote = true;
@@ -70,7 +75,7 @@ impl Inserted {
         }
     }
 
-    /// That is the last row there is to speak of.
+    /// Records the row's AUTO_INCREMENT value as the last one seen.
     fn met(&mut self, table: &WritableTable, row: &[Datum]) {
         if let Some(at) = table.auto_increment {
             self.last_id = positive(&row[at]);
@@ -78,27 +83,28 @@ impl Inserted {
     }
 }
 
-/// What to do about rows that collide with others.
+/// How to handle a new row that conflicts with an existing row on a unique key.
 #[derive(Clone, Copy)]
 pub(crate) enum Collision<'p> {
     Fail,
-    /// Leave the new row out, with a warning.
+    /// Skip the new row with a warning.
     Skip,
     Replace,
     Update(OnDuplicate<'p>),
 }
 
-/// ON DUPLICATE KEY UPDATE at work.
+/// The context for executing ON DUPLICATE KEY UPDATE.
 #[derive(Clone, Copy)]
 pub(crate) struct OnDuplicate<'p> {
     pub plan: &'p OnDuplicatePlan,
-    /// What is assigned may have subqueries, which run as those of the statement do.
+    /// The statement's execution context, which runs any subqueries in the assignments.
     pub work: &'p Work<'p>,
-    /// Of each row, what its query gave beyond the columns; none where nothing reads it.
+    /// For each row of INSERT … SELECT, the extra query columns that the assignments reference. It is empty
+    /// if they reference none.
     pub beyond: &'p [Row],
 }
 
-/// Makes the rows of VALUES, over the defaults of columns that are not given.
+/// Evaluates VALUES rows into table rows, using defaults for the omitted columns.
 pub(crate) async fn value_rows(
     plan: &InsertPlan,
     table: &WritableTable,
@@ -113,7 +119,7 @@ pub(crate) async fn value_rows(
         let number = first + at as u64 + 1;
         rt.eval.row_number.store(number, Ordering::Relaxed);
         let mut row = defaults(plan, table, &rt.eval, waits).await?;
-        // A column named before it is given a value stands for its default.
+        // An expression that references a column not yet assigned sees that column's default.
         if exprs.iter().flatten().any(|expr| expr.const_value().is_none()) {
             for column in &plan.columns {
                 let ty = &table.info().columns[*column].field_type;
@@ -148,7 +154,7 @@ pub(crate) async fn value_rows(
     Ok(made)
 }
 
-/// The same for rows of literals, one after another.
+/// Builds table rows like `value_rows`, from literal values that are stored row after row in one slice.
 pub(crate) async fn literal_rows(
     plan: &InsertPlan,
     table: &WritableTable,
@@ -176,12 +182,12 @@ pub(crate) async fn literal_rows(
     Ok(made)
 }
 
-/// May one of them wait, for a sequence?
+/// Returns whether any default expression may have to wait, for example to fetch a sequence value.
 pub(crate) fn waits(defaults: &[Option<Expr>]) -> bool {
     defaults.iter().flatten().any(Expr::may_wait)
 }
 
-/// A row with the defaults of the columns that are not listed.
+/// Returns a row filled with the defaults of the columns that the INSERT does not list.
 async fn defaults(plan: &InsertPlan, table: &WritableTable, eval: &EvalContext, waits: bool) -> Result<Row> {
     let fill = || {
         let mut row = vec![Datum::Null; table.public];
@@ -200,7 +206,8 @@ async fn defaults(plan: &InsertPlan, table: &WritableTable, eval: &EvalContext, 
     }
 }
 
-/// Makes rows of what a query gave. What it gave beyond the columns goes to `beyond`.
+/// Converts the result rows of INSERT … SELECT into table rows. Any values after the target columns are moved
+/// to `beyond`.
 pub(crate) async fn query_rows(
     plan: &InsertPlan,
     table: &WritableTable,
@@ -226,7 +233,7 @@ pub(crate) async fn query_rows(
     Ok(made)
 }
 
-/// Writes complete rows (all public columns, converted), in order.
+/// Writes the rows in order. Each row must contain all public columns, already converted to the column types.
 pub(crate) async fn write_rows(
     table: &WritableTable,
     mut rows: Vec<Row>,
@@ -278,7 +285,8 @@ pub(crate) async fn write_rows(
             }
         }
         Collision::Replace | Collision::Update(..) => {
-            // Usually nothing collides. When something does, row by row: each must see what was made of those before it.
+            // Conflicts are rare, so try the whole batch first. On a conflict, redo it row by row, because
+            // each row must see the effects of the previous rows.
             let before = txn.savepoint();
             let outcomes = table.writer.insert(txn, &batch, write.options()).await?;
             if outcomes.iter().all(|outcome| *outcome == RowOutcome::Written) {
@@ -310,7 +318,7 @@ pub(crate) async fn write_rows(
     follow(table, inserted.greatest_given.take(), write).await
 }
 
-/// The public columns of a row that is there, as statements write them.
+/// Decodes the public columns of an existing row, with TIMESTAMP values in the session's time zone.
 fn in_zone(
     table: &WritableTable,
     RowId { handle, .. }: &RowId,
@@ -323,8 +331,9 @@ fn in_zone(
     Ok(row)
 }
 
-/// Whether the row is there now: always, but for one that IGNORE leaves out. One that differs in nothing from the row in its way
-/// stays as it is, where only one key can find it and no other table refers to it.
+/// Replaces the conflicting rows with `row`. Returns `false` only if IGNORE skipped the row. An identical
+/// existing row is left in place if the table has only one unique key and no foreign key references the
+/// table.
 async fn replace(
     table: &WritableTable,
     row: &WriteRow<'_>,
@@ -379,7 +388,8 @@ async fn replace(
     ))
 }
 
-/// Whether the row is a new one.
+/// Inserts `row`, or applies ON DUPLICATE KEY UPDATE to the conflicting row. Returns whether a new row was
+/// inserted.
 async fn insert_or_update(
     table: &WritableTable,
     row: &WriteRow<'_>,
@@ -408,7 +418,7 @@ async fn insert_or_update(
     working.extend(beyond.iter().cloned());
     working.resize(plan.width.max(working.len()), Datum::Null);
     let mut assigning = Assigning::new(table, &plan.assignments, &plan.checks, 0);
-    // MySQL is lenient here only with several rows of VALUES, not with those of a query.
+    // MySQL tolerates NULL for a NOT NULL column here only with multi-row VALUES, not with INSERT … SELECT.
     assigning.refuses_null = !inserted.several || inserted.are_of_query;
     let (new, failed) = assigning.apply(&working, &old, &work.reading(txn)).await?;
     if let Some(error) = failed {

@@ -1,4 +1,5 @@
-//! Intersection of indexes: the rows that other indexes have in their ranges, so that no others are fetched.
+//! Index intersection. Collects the record keys that other indexes contain in their ranges, so that a scan
+//! fetches only those rows.
 
 use ahash::AHashSet;
 use ilmenite_error::Result;
@@ -8,19 +9,20 @@ use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
 use crate::runtime::{MemoryGuard, Runtime};
 use crate::scan::TableAccess;
 
-/// What a key takes that is kept, apart from its bytes.
+/// The memory overhead of one stored key in bytes, excluding the key itself.
 const KEY_BYTES: usize = 48;
-/// Of the statement's memory: those that cannot do without are to have the rest.
+/// Index intersection may use 1/4 of the statement's memory quota. The rest is left for operators that need
+/// it.
 const SHARE: u64 = 4;
 
-/// Keys of rows.
+/// The record keys of the rows that may match.
 pub(crate) struct Candidates {
     keys: AHashSet<Vec<u8>>,
     memory: MemoryGuard,
 }
 
 impl Candidates {
-    /// `None`: any row may be one.
+    /// Intersects the scan's additional indexes. Returns `None` if they do not restrict the rows.
     pub(crate) async fn of(scan: &TableScan, rt: &Runtime<'_>) -> Result<Option<Candidates>> {
         let mut all = None;
         for other in &scan.intersected {
@@ -31,13 +33,14 @@ impl Candidates {
         Ok(all)
     }
 
-    /// Those of `before` that the index has in its ranges. `None`: they are too many, or its bounds cannot be told.
+    /// Returns the keys in the index's ranges that are also in `before`. Returns `None` if there are too many
+    /// keys or the bounds cannot be evaluated.
     async fn within(
         index: &TableScan,
         before: Option<&Candidates>,
         rt: &Runtime<'_>,
     ) -> Result<Option<Candidates>> {
-        // What is wrong with a value is told by the filter, if a row comes that far.
+        // Discard errors and warnings here. The scan's filter reports them if a row reaches it.
         let warnings = rt.eval.warnings.mark();
         let ranges = TableAccess::new(index).ranges(&[], &rt.eval);
         rt.eval.warnings.back_to(&warnings);

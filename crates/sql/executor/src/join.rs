@@ -1,4 +1,10 @@
-//! Joins: by index (`index`), by hash, every pair (`hash`, and `parts` for what does not fit the memory), of sorted sides (`merge`); and semi joins.
+//! Row-based join operators.
+//!
+//! - `index`: index nested-loop join.
+//! - `hash`: hash join and nested-loop join. `parts` spills a hash join that does not fit in memory.
+//! - `merge`: merge join of sorted inputs.
+//!
+//! This module itself implements semi-joins and the apply operator.
 
 mod hash;
 mod index;
@@ -42,7 +48,7 @@ pub(crate) fn build<'p>(join: &'p Join) -> Result<Box<dyn Executor + 'p>> {
     })
 }
 
-/// What all joins do with a left row and the rows that fit it.
+/// The logic that all joins share for combining a left row with candidate right rows.
 struct Matching<'p> {
     kind: JoinKind,
     conditions: &'p [Expr],
@@ -73,14 +79,14 @@ impl<'p> Matching<'p> {
     }
 }
 
-/// Runs a subquery for each left row.
+/// The apply operator, which runs a correlated subquery for each left row.
 struct Apply<'p> {
     subquery: [SubqueryId; 1],
     columns: &'p [(usize, Slot)],
     left: Box<dyn Executor + 'p>,
-    /// What is left of its last batch.
+    /// The unprocessed rows of the current left batch.
     lefts: std::vec::IntoIter<Row>,
-    /// With so many rows there is no further run before they are handed on.
+    /// The number of output rows after which a batch is returned without running the subquery again.
     enough: usize,
     matching: Matching<'p>,
 }
@@ -127,13 +133,13 @@ impl Executor for Apply<'_> {
     }
 }
 
-/// `left IN (subquery)`, the subquery's rows in a hash table.
+/// Executes `left [NOT] IN (subquery)` by probing a hash table of the subquery's rows.
 pub(crate) struct SemiJoinExecutor<'p> {
     join: &'p SemiJoin,
     input: Box<dyn Executor + 'p>,
     left_needs: Needs,
     members: Option<Arc<Members>>,
-    /// They did not fit: both sides went to files, and have been joined.
+    /// The join result, if the subquery's rows did not fit in memory and both sides were joined on disk.
     joined: Option<Merged>,
     batch: Vec<Row>,
 }
@@ -150,7 +156,7 @@ impl<'p> SemiJoinExecutor<'p> {
         })
     }
 
-    /// Joins part by part, with the subquery's rows that did not fit.
+    /// Runs the semi-join as a partitioned hash join, because the subquery's rows did not fit in memory.
     async fn by_parts(&mut self, rt: &Runtime<'_>) -> Result<Merged> {
         let join = self.join;
         let Wanted::Members(comparers) = &rt.subqueries.plan(join.subquery)?.wanted else {
@@ -168,7 +174,7 @@ impl<'p> SemiJoinExecutor<'p> {
                 rt.env.statement.turn_at(at).await?;
                 match key_of(&row)? {
                     Some(key) => sides.put_right(key, Row::new())?,
-                    // Nothing is known not to be among them.
+                    // NOT IN is never true when the subquery contains NULL.
                     None if join.negated => return Ok(Merged::default()),
                     None => {}
                 }

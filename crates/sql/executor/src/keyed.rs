@@ -1,8 +1,11 @@
-//! Correlated subqueries whose rows are found by a key. Each run by itself costs a little; all their rows at once cost much, and
-//! then nearly nothing. So they are run by row until that has cost as much as all at once would: whatever comes, it never costs
-//! more than twice the better of both.
+//! Adaptive decorrelation of subqueries that are correlated through equality on a key.
 //!
-//! Likewise by a key are kept the rows of a subquery of IN whose last conditions are decided on demand.
+//! Running such a subquery for one outer row is cheap. Materializing its rows for all keys is expensive, but
+//! makes every later lookup nearly free. The subquery therefore runs per row until the accumulated cost
+//! equals the cost of materializing it. The total is never more than twice the cost of the better strategy.
+//!
+//! The module also evaluates IN subqueries lazily: their rows are stored by key, and their final filter is
+//! evaluated only for the values that are looked up.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -17,11 +20,11 @@ use crate::result::Row;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, append_group_key};
 
-/// One such subquery.
+/// The execution state of one subquery that is correlated by key.
 #[derive(Default)]
 pub(crate) struct Keyed {
     runs: AtomicU64,
-    /// `None`: they cannot be had at once.
+    /// The materialized rows, or `None` inside the cell if materialization failed.
     rows: OnceCell<Option<KeyedRows>>,
 }
 
@@ -31,10 +34,10 @@ struct KeyedRows {
     _memory: MemoryGuard,
 }
 
-/// What is known of the rows for an outer row.
+/// The result of looking up an outer row in the materialized subquery.
 pub(crate) enum Answer {
     Rows(Vec<Row>),
-    /// That of aggregates over no rows, the same each time.
+    /// The result is that of the aggregates over an empty input, which is the same for every outer row.
     OfNothing,
     Unknown,
 }
@@ -51,8 +54,8 @@ impl Keyed {
             return Ok(Answer::Unknown);
         }
         let rows = self.rows.get_or_init(|| async {
-            // Too many for the memory there is, or an error or a warning that only some of them give: who asks for none of
-            // those is to see neither.
+            // Give up on materializing if memory runs out or any row raises an error or a warning. The query
+            // may never access that row, and must then see neither.
             let warnings = &rt.eval.warnings;
             let before = warnings.mark();
             let rows = KeyedRows::of(&plan.plan.root, &plan.keys, rt).await.ok();
@@ -69,18 +72,19 @@ impl Keyed {
     }
 }
 
-/// See `Wanted::OnDemand`. No row is held against the conditions twice, so it never costs much more than all members would.
+/// The state of a lazily evaluated IN subquery (see `Wanted::OnDemand`). The filter is evaluated at most once
+/// per row, so this never costs much more than evaluating the whole subquery.
 #[derive(Default)]
 pub(crate) struct OnDemand {
-    /// `None`: they cannot be kept.
+    /// The unfiltered rows and cached results, or `None` inside the cell if materialization failed.
     kept: OnceCell<Option<(KeyedRows, Decided)>>,
 }
 
-/// Whether a value is a member, at the first row that has it.
+/// The cached membership result of each value, stored at the index of the first row with that value.
 type Decided = Vec<OnceLock<bool>>;
 
 impl OnDemand {
-    /// The outer row, which is one value, if that is a member of the subquery `whole`.
+    /// Returns the single-value row `outer` if that value is in the subquery `whole`, and no rows otherwise.
     pub(crate) async fn rows(
         &self,
         whole: usize,
@@ -102,7 +106,8 @@ impl OnDemand {
             })
         });
         let Some((kept, known)) = kept.await else {
-            // The members alone take less memory; any other error comes again.
+            // Fall back to the filtered value set, which needs less memory. Any other error will be raised
+            // again there.
             let members = rt.subqueries.members(rt, whole).await?;
             return Ok(answer(members.has(outer, &rt.eval)? == Some(true)));
         };
@@ -196,5 +201,5 @@ impl KeyedRows {
     }
 }
 
-/// The rows of aggregates over nothing, once somebody has computed them.
+/// The cached result of a subquery's aggregates over an empty input.
 pub(crate) type OfNothing = OnceCell<Arc<Vec<Row>>>;

@@ -1,14 +1,21 @@
-//! Statements at work: queries and DML from plan to result.
+//! Executes planned queries and DML statements.
 //!
-//! A statement comes planned, with what it may use ([`StatementEnv`]) and a transaction; nothing here knows a session.
+//! The caller supplies a plan, a transaction and a [`StatementEnv`] with the resources that the statement may
+//! use. This crate does not depend on sessions.
 //!
-//! - `runtime`: operators pull batches of rows from each other; `scan` (and `intersect`), `join`, `agg`, `keyed` correlated subqueries at once, `sort`, `window`, `sets`, `cte`, `recursive`, `simple` are the operators,
-//!   `columns` runs parts of plans that read much in columns and on all cores; `spill` is where those put what does not fit, `partition` finds rows in it, `aside` has it in parts that are dealt with one after another (for joins, and in `once` for DISTINCT);
-//! - `query`: a query's rows to the client; `attempt`: one attempt at a statement that writes or locks; `retry`: whether
-//!   there is to be another;
-//! - `insert`, `update`, `write`: from values to rows that a table takes; `cascade`: what foreign keys make of others then; `load`: from a text file; `tables`: what is worked
-//!   out once for a version of a table;
-//! - `statement`: how a statement is told to stop, and what memory it may take; `progress`: how far it has come; `profile`: what each operator did; `result`: where rows go; `spool`: where a cursor has them.
+//! - Framework: `runtime` defines the operator interface, in which operators pull batches of rows from their
+//!   inputs, and runs subqueries. `keyed` decorrelates subqueries at run time.
+//! - Row-based operators: `scan`, `intersect` (index intersection), `join`, `agg`, `sort`, `window`, `sets`,
+//!   `once` (DISTINCT), `cte`, `recursive` and `simple`.
+//! - Vectorized execution: `columns` runs plan fragments that read many rows, in parallel on all cores.
+//! - Spilling: `spill` writes rows to temporary files, `aside` hash-partitions them for joins and set
+//!   operations, and `partition` gives window functions random access to them.
+//! - Statements: `query` sends rows to the client, `attempt` runs one attempt of a statement that writes or
+//!   locks, and `retry` decides whether to try again.
+//! - Writes: `insert`, `update` and `write` build and write rows, `cascade` applies foreign key actions,
+//!   `load` implements LOAD DATA, and `tables` caches the writers of each table version.
+//! - Support: `statement` (cancellation, time slices and memory), `progress` (SHOW PROCESSLIST), `profile`
+//!   (EXPLAIN ANALYZE), `result` (result delivery) and `spool` (cursor buffers).
 
 #![warn(unreachable_pub)]
 

@@ -1,5 +1,6 @@
-//! `LOAD DATA [LOCAL] INFILE`: a text file, split into fields, written in batches within one transaction. `rows` makes rows of the
-//! text, for IMPORT INTO as well.
+//! Executes `LOAD DATA [LOCAL] INFILE`: splits a text file into fields and writes the rows in batches within
+//! one transaction. `records` parses the text, and `rows` converts records to rows. IMPORT INTO uses both
+//! modules too.
 
 mod records;
 mod rows;
@@ -27,18 +28,19 @@ pub use rows::StoredRows;
 use rows::TextRows;
 
 const READ_BYTES: usize = 256 << 10;
-/// Fields of so many bytes are written at once, however few rows they make.
+/// A batch is written when its fields reach this many bytes, even if it has few rows.
 const WRITE_BYTES: usize = 8 << 20;
 
-/// What became of a file.
+/// The result of loading a file.
 #[derive(Debug, Default)]
 pub struct Loaded {
     pub inserted: Inserted,
-    /// Records of which no row could be made.
+    /// The number of records that were skipped because they could not be converted to rows.
     pub skipped: u64,
 }
 
-/// Reads the file, and writes its rows. `path`: where it is on this machine; `None`: the client has it.
+/// Reads the file and writes its rows. `path` is the file's location on the server, or `None` if the client
+/// sends the file (LOCAL).
 pub async fn load(
     env: &StatementEnv<'_>,
     load: &LoadData,
@@ -80,7 +82,7 @@ pub async fn load(
     Ok(loader.loaded)
 }
 
-/// Where the bytes come from.
+/// The source of the file's bytes.
 enum Input<'s> {
     Client(&'s mut dyn ResultSink),
     File(tokio::fs::File),
@@ -97,7 +99,7 @@ impl<'s> Input<'s> {
         Ok(Input::File(file))
     }
 
-    /// The next bytes; empty at the end.
+    /// Returns the next chunk of the file. An empty chunk marks the end.
     async fn read(&mut self) -> Result<Bytes> {
         match self {
             Input::Client(sink) => sink.read_file().await,
@@ -117,9 +119,9 @@ struct Loader<'a> {
     table: &'a WritableTable,
     eval: &'a EvalContext,
     transaction: &'a mut Transaction,
-    /// Those of the next batch.
+    /// The rows of the next batch.
     rows: Vec<Row>,
-    /// Of their fields.
+    /// The total size of the fields in `rows`, in bytes.
     bytes: usize,
     loaded: Loaded,
 }
@@ -138,8 +140,8 @@ impl Loader<'_> {
         Ok(())
     }
 
-    /// Writes the batch: the file comes once, so only the batch is tried again where another transaction was faster.
-    /// `records`: read so far.
+    /// Writes the batch. On a write conflict only this batch is retried, because the file cannot be read
+    /// again. `records` is the number of records read so far.
     async fn write(&mut self, records: u64) -> Result<()> {
         if self.rows.is_empty() {
             return Ok(());

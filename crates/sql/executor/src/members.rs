@@ -1,4 +1,5 @@
-//! What is kept of the rows of a subquery that values are compared with: for IN a hash table, for ANY and ALL the extremes.
+//! Summarizes the rows of a subquery that values are compared with: a hash set for IN, and the minimum and
+//! maximum for ANY and ALL.
 
 use std::sync::Arc;
 
@@ -12,9 +13,9 @@ use crate::result::Row;
 pub(crate) struct Members {
     comparers: Vec<Comparer>,
     keys: AHashSet<Vec<u8>>,
-    /// Each once.
+    /// The distinct rows.
     pub(crate) rows: Arc<Vec<Row>>,
-    /// Which of them have a NULL: whether they equal something is not known.
+    /// The indexes of the rows that contain a NULL, for which a comparison may be unknown.
     partly_null: Vec<usize>,
 }
 
@@ -36,7 +37,7 @@ impl Members {
         Ok(key)
     }
 
-    /// The row as it is kept, unless an equal one is.
+    /// Adds a row and returns the stored row, or returns `None` if an equal row is already present.
     pub(crate) fn add(&mut self, row: Row, eval: &EvalContext) -> Result<Option<&mut Row>> {
         let key = self.key(&row, eval)?;
         if !self.keys.insert(key) {
@@ -49,12 +50,12 @@ impl Members {
         Ok(rows.last_mut())
     }
 
-    /// Is an equal row kept? NULLs are equal here.
+    /// Returns whether an equal row is present, treating NULLs as equal.
     pub(crate) fn keeps(&self, row: &[Datum], eval: &EvalContext) -> Result<bool> {
         Ok(self.keys.contains(&self.key(row, eval)?))
     }
 
-    /// IN, with SQL's three values.
+    /// Evaluates `left IN (…)` with SQL's three-valued logic. `None` means unknown.
     pub(crate) fn has(&self, left: &[Datum], eval: &EvalContext) -> Result<Option<bool>> {
         if left.contains(&Datum::Null) {
             return self.may_equal(left, self.rows.iter(), eval);
@@ -65,7 +66,8 @@ impl Members {
         self.may_equal(left, self.partly_null.iter().map(|at| &self.rows[*at]), eval)
     }
 
-    /// Unknown if one of the rows differs in nothing but NULLs, else false.
+    /// Returns unknown if one of `rows` equals `left` in every position where neither is NULL, and false
+    /// otherwise.
     fn may_equal<'r>(
         &self,
         left: &[Datum],
@@ -84,7 +86,8 @@ impl Members {
     }
 }
 
-/// Of rows of one value, those that decide any comparison with all of them: the least, the greatest, and a NULL.
+/// Reduces single-column rows to the ones that decide any ANY or ALL comparison: the minimum, the maximum,
+/// and one NULL if present.
 pub(crate) fn extremes(
     rows: impl Iterator<Item = Row>,
     comparer: &Comparer,

@@ -1,5 +1,5 @@
-//! DISTINCT and UNION: rows that are equal come once, the first of them. What does not fit the statement's memory is set aside, and
-//! comes behind all others, in its order.
+//! Hash-based deduplication for DISTINCT and UNION, which emits the first row of each key. When memory runs
+//! out, rows with new keys are spilled and emitted after all other rows, still in input order.
 
 use ahash::AHashSet;
 use async_trait::async_trait;
@@ -11,14 +11,14 @@ use crate::result::Row;
 use ilmenite_error::Result;
 use ilmenite_expr::Comparer;
 
-/// What an entry of a hash set takes besides its key.
+/// The memory overhead of a hash set entry in bytes, excluding its key.
 pub(crate) const SET_ENTRY_BYTES: u64 = 48;
 
-/// Keys that have come.
+/// The keys seen in one deduplication pass.
 struct Keys {
     seen: AHashSet<Vec<u8>>,
     memory: MemoryGuard,
-    /// Once memory is full: rows with others.
+    /// The spill partitions for rows with unseen keys. They are created when memory runs out.
     aside: Option<Aside>,
     depth: u32,
 }
@@ -33,7 +33,7 @@ impl Keys {
         }
     }
 
-    /// Gives the row back if it is the first of its key.
+    /// Returns the row if it is the first with its key. Returns `None` if it is a duplicate or was spilled.
     fn first(&mut self, key: Vec<u8>, row: Row, number: u64, rt: &Runtime<'_>) -> Result<Option<Row>> {
         if self.seen.contains(&key) {
             return Ok(None);
@@ -49,7 +49,7 @@ impl Keys {
         Ok(Some(row))
     }
 
-    /// Parts of what was set aside, with their depth.
+    /// Returns the spilled partitions, each with its repartitioning depth.
     fn finish(self) -> Result<Vec<(Part, u32)>> {
         Aside::deeper(self.aside, self.depth)
     }
@@ -59,19 +59,21 @@ impl Keys {
 pub(crate) struct Once {
     keys: Option<Keys>,
     number: u64,
-    /// After the last row.
+    /// The deduplicated spilled rows, available after the input has ended.
     rest: Option<Merged>,
 }
 
 impl Once {
-    /// Gives the row back if it is the first of its key, and there is room to know that.
+    /// Returns the row if it is the first with its key. Returns `None` if it is a duplicate or was spilled
+    /// for lack of memory.
     pub(crate) fn first(&mut self, key: Vec<u8>, row: Row, rt: &Runtime<'_>) -> Result<Option<Row>> {
         self.number += 1;
         let keys = self.keys.get_or_insert_with(|| Keys::new(0, rt));
         keys.first(key, row, self.number, rt)
     }
 
-    /// After the last row: those that were set aside.
+    /// Appends the next batch of deduplicated spilled rows to `out`, or returns `false` if none remain. Call
+    /// this after the last input row.
     pub(crate) async fn rest(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         if let Some(keys) = self.keys.take() {
             let mut parts = keys.finish()?;

@@ -1,4 +1,5 @@
-//! The rows of a partition, in any order: in memory, or in a file of which pieces are read as they are asked for.
+//! Random access to the rows of one window partition. The rows are held in memory, or in a spill file that is
+//! read in blocks on demand.
 
 use std::collections::VecDeque;
 
@@ -7,20 +8,21 @@ use super::spill::{SpillWriter, SpilledRows};
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
 
-/// A piece of the file ends with the first of these.
+/// A block of the spill file ends when it reaches either this many rows or `PIECE_BYTES`.
 const PIECE_ROWS: usize = 256;
 const PIECE_BYTES: u64 = 1 << 20;
-/// Pieces in memory at once: functions look at few places, which move on together.
+/// The number of blocks cached in memory. A few are enough, because window functions access only a few
+/// positions that advance together.
 const PIECES_READ: usize = 8;
 
-/// Rows being gathered.
+/// Collects the rows of a window partition, and spills them if memory runs out.
 pub(crate) struct Gathered {
     rows: Vec<Row>,
     memory: MemoryGuard,
     file: Option<(SpillWriter, Vec<Piece>)>,
 }
 
-/// Where a piece begins.
+/// The first row number and the byte offset of a block in the spill file.
 struct Piece {
     row: usize,
     at: u64,
@@ -92,7 +94,7 @@ enum Rows {
     File {
         rows: SpilledRows,
         pieces: Vec<Piece>,
-        /// By number, the one asked for last at the end.
+        /// An LRU cache of blocks by block number, with the most recently used block last.
         read: VecDeque<(usize, Vec<Row>)>,
     },
 }

@@ -1,4 +1,4 @@
-//! What each operator of a plan did, for EXPLAIN ANALYZE: counted only in statements that it runs.
+//! Per-operator execution statistics for EXPLAIN ANALYZE. Other statements do not collect them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,14 +18,14 @@ tokio::task_local! {
     static PROFILE: Arc<Profile>;
 }
 
-/// Of one statement.
+/// The execution statistics of one statement.
 #[derive(Default)]
 pub struct Profile {
     plan: Mutex<Vec<ExplainRow>>,
     operators: Mutex<AHashMap<NodeId, Arc<Operator>>>,
 }
 
-/// Counts of one operator, however often it was begun anew.
+/// The counters of one operator, summed over all its executions.
 #[derive(Default)]
 pub(crate) struct Operator {
     rows: AtomicU64,
@@ -36,33 +36,34 @@ pub(crate) struct Operator {
     in_columns: AtomicBool,
 }
 
-/// What became of an operator.
+/// A snapshot of one operator's statistics.
 #[derive(Debug, Clone, Copy)]
 pub struct Measured {
     pub rows: u64,
-    /// Rows that runtime filters left out.
+    /// The number of rows dropped by runtime filters.
     pub left_out: u64,
-    /// What it wrote to temporary files, without its inputs.
+    /// The bytes that the operator itself wrote to spill files, excluding its inputs.
     pub spilled_bytes: u64,
-    /// How often it was begun, or asked for another outer row.
+    /// The number of times the operator was started or was run for another outer row.
     pub loops: u64,
-    /// With its inputs; in columns without, and of all threads together.
+    /// The execution time. For a row-based operator it includes the inputs. For a vectorized operator it
+    /// excludes the inputs and is summed over all threads.
     pub time: Duration,
     pub in_columns: bool,
 }
 
 impl Profile {
-    /// Counts what operators do in `work`.
+    /// Runs `work` and records its operators' statistics in this profile.
     pub async fn of<T>(self: Arc<Self>, work: impl Future<Output = T>) -> T {
         PROFILE.scope(self, work).await
     }
 
-    /// The profile of the statement that runs here, if one is wanted.
+    /// Returns the profile of the current task's statement, if it is being profiled.
     pub fn current() -> Option<Arc<Profile>> {
         PROFILE.try_with(Arc::clone).ok()
     }
 
-    /// The plan that runs, as EXPLAIN shows it.
+    /// Records the executed plan as EXPLAIN rows.
     pub fn set_plan(&self, plan: Vec<ExplainRow>) {
         *self.plan.lock() = plan;
     }
@@ -71,7 +72,7 @@ impl Profile {
         std::mem::take(&mut *self.plan.lock())
     }
 
-    /// `None`: it was never begun.
+    /// Returns the statistics of `node`, or `None` if it never ran.
     pub fn measured(&self, node: NodeId) -> Option<Measured> {
         let operators = self.operators.lock();
         let operator = operators.get(&node)?;
@@ -87,7 +88,7 @@ impl Profile {
     }
 }
 
-/// Where to count what this operator does, if anybody wants to know.
+/// Returns the counters for `node`, or `None` if the statement is not being profiled.
 pub(crate) fn operator_of(node: &Node) -> Option<Arc<Operator>> {
     let of = |profile: &Arc<Profile>| profile.operators.lock().entry(node.id()).or_default().clone();
     PROFILE.try_with(of).ok()
@@ -108,14 +109,14 @@ impl Operator {
             .fetch_add(began.elapsed().as_nanos() as u64, Ordering::Relaxed);
     }
 
-    /// One that is counted by the workers of its pipeline.
+    /// Marks the operator as vectorized, which means that its pipeline's workers update the counters.
     pub(crate) fn in_columns(self: Arc<Self>) -> Arc<Self> {
         self.in_columns.store(true, Ordering::Relaxed);
         self
     }
 }
 
-/// An executor whose rows are counted.
+/// Wraps an executor and records its rows, time and spilled bytes.
 pub(crate) struct Counted<'p> {
     inner: Box<dyn Executor + 'p>,
     operator: Arc<Operator>,

@@ -1,4 +1,4 @@
-//! How far a statement that writes has come: what SHOW PROCESSLIST says of it.
+//! Tracks the progress of a writing statement for SHOW PROCESSLIST.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,23 +9,23 @@ use parking_lot::Mutex;
 pub struct Progress {
     rows: AtomicU64,
     bytes_read: AtomicU64,
-    /// Phase and percentage of the build that it waits for.
+    /// The phase and completion percentage of the background build that the statement is waiting for.
     pub build: Mutex<Option<(&'static str, f64)>>,
 }
 
 impl Progress {
-    /// So many rows are written, or were looked at for it.
+    /// Sets the number of rows that have been written or examined for writing.
     pub fn set_rows(&self, rows: u64) {
         self.rows.store(rows, Ordering::Relaxed);
     }
 
-    /// What was received of a file is read once more.
+    /// Resets the byte count and build phase before an already received file is read again.
     pub fn read_anew(&self) {
         self.bytes_read.store(0, Ordering::Relaxed);
         *self.build.lock() = None;
     }
 
-    /// Bytes more of a file.
+    /// Adds to the number of bytes read from the input file.
     pub fn read(&self, bytes: usize) {
         self.bytes_read.fetch_add(bytes as u64, Ordering::Relaxed);
     }

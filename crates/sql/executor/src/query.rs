@@ -1,4 +1,4 @@
-//! Queries: rows to the client as they are made, or locked first.
+//! Executes queries. A plain query streams its rows to the client, and a locking read locks its rows first.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,15 +21,15 @@ use ilmenite_planner::{LockWait, QueryPlan, SubqueryPlan};
 
 pub struct Sent {
     pub rows: u64,
-    /// What FOUND_ROWS() says.
+    /// The value for FOUND_ROWS().
     pub found: u64,
 }
 
-/// Which rows of a result go out.
+/// The OFFSET and LIMIT that are applied to a result as it is sent.
 struct Window {
     skip: u64,
     count: u64,
-    /// All rows are to be counted.
+    /// Whether to keep counting rows after the limit (SQL_CALC_FOUND_ROWS).
     count_on: bool,
 }
 
@@ -47,7 +47,7 @@ impl Window {
         })
     }
 
-    /// Takes out of the batch what does not go out.
+    /// Removes the rows before the offset and after the limit from `batch`.
     fn cut(&mut self, batch: &mut Vec<Row>) {
         let skipped = self.skip.min(batch.len() as u64);
         batch.drain(..skipped as usize);
@@ -61,7 +61,7 @@ impl Window {
     }
 }
 
-/// Sends a query's rows as they are made.
+/// Runs a query and streams its rows to `sink`.
 pub async fn send(
     env: &StatementEnv<'_>,
     plan: &QueryPlan,
@@ -82,10 +82,12 @@ pub async fn send(
     let mut window = Window::of(plan, env, eval)?;
     let mut sent = Sent { rows: 0, found: 0 };
     let mut batch = Vec::new();
-    // The first rows before the columns: what fails at once is an error, not a result that breaks off.
+    // Fetch the first batch before sending the column definitions, so that an early failure is a plain error
+    // and not an aborted result set.
     let mut more = executor.next(&rt, &mut batch).await?;
     sink.columns(&plan.columns).await?;
-    // Goes out even if the statement was told to stop meanwhile: SLEEP says so in it.
+    // A query without tables sends its row even if it was interrupted, because SLEEP() reports the
+    // interruption through its result.
     let one_row = plan.root.is_without_tables();
     while more {
         if !one_row {
@@ -108,8 +110,8 @@ pub async fn send(
     Ok(sent)
 }
 
-/// Reads a query's rows and locks them. All are there before the first goes out, since another transaction may make the
-/// statement start anew.
+/// Reads and locks a query's rows, and returns them with the FOUND_ROWS() count. The rows are buffered,
+/// because a conflict with another transaction can restart the statement.
 pub(crate) async fn read_and_lock(
     plan: &QueryPlan,
     work: &Work<'_>,
@@ -150,7 +152,8 @@ pub(crate) async fn read_and_lock(
     Ok((rows, found))
 }
 
-/// SKIP LOCKED: the rows that nobody has locked, as many as LIMIT asks for. No more are read than that takes.
+/// Implements SKIP LOCKED. Locks and returns rows that no other transaction has locked, and stops reading
+/// when LIMIT is reached.
 async fn lock_free_rows(
     plan: &QueryPlan,
     work: &Work<'_>,
@@ -191,7 +194,7 @@ async fn lock_free_rows(
     Ok((kept, found))
 }
 
-/// The keys that a row carries to be locked by.
+/// Returns the record keys to lock, which the row carries in extra columns.
 fn lock_keys(plan: &QueryPlan, row: &Row) -> impl Iterator<Item = Bytes> {
     let keys = row.get(plan.lock_keys.clone()).unwrap_or_default().iter();
     keys.filter_map(|key| match key {

@@ -1,4 +1,4 @@
-//! CTEs that read themselves: the seeds, then step after step over what the one before gave.
+//! Recursive CTEs. Runs the anchor query, then repeats the recursive member on the previous iteration's rows.
 
 use std::sync::Arc;
 
@@ -17,11 +17,11 @@ pub(crate) struct RecursiveExecutor<'p> {
     node: &'p Recursive,
     current: Box<dyn Executor + 'p>,
     steps: u64,
-    /// What the current step gave, if anything.
+    /// The rows that the current iteration has produced, if any.
     given: Option<Keeper>,
-    /// And what it reads.
+    /// The working table: the previous iteration's rows, which the current iteration reads.
     working: Option<Arc<KeptRows>>,
-    /// Rows that came, where they are to come once.
+    /// The keys of the rows already emitted, for UNION DISTINCT.
     seen: AHashSet<Vec<u8>>,
     seen_memory: Option<MemoryGuard>,
 }
@@ -39,7 +39,7 @@ impl<'p> RecursiveExecutor<'p> {
         })
     }
 
-    /// Begins the step over what the last one gave; `false` when that was nothing.
+    /// Starts the next iteration on the previous iteration's rows. Returns `false` if there were none.
     fn step(&mut self, rt: &Runtime<'_>) -> Result<bool> {
         let Some(given) = self.given.take() else {
             return Ok(false);
@@ -70,7 +70,7 @@ impl<'p> RecursiveExecutor<'p> {
         Ok(())
     }
 
-    /// Takes out the rows that came before.
+    /// Removes the rows that were already emitted, if the CTE uses UNION DISTINCT.
     fn only_new(&mut self, rows: &mut Vec<Row>, rt: &Runtime<'_>) -> Result<()> {
         let Some(keys) = &self.node.distinct else {
             return Ok(());
@@ -113,7 +113,7 @@ impl Executor for RecursiveExecutor<'_> {
     }
 }
 
-/// Within such a CTE, its own name.
+/// Scans the working table, for a recursive CTE's reference to itself.
 pub(crate) struct Working {
     subquery: usize,
     reader: KeptReader,

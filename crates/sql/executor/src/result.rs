@@ -1,4 +1,4 @@
-//! What a statement gives back, and to whom: the protocol layer implements `ResultSink`.
+//! Statement results, and the `ResultSink` trait through which the protocol layer receives them.
 
 use std::sync::Arc;
 
@@ -9,55 +9,59 @@ use ilmenite_types::Datum;
 
 pub type Row = Vec<Datum>;
 
-/// What the client is told of its session with the end of every result.
+/// The session status flags that are sent to the client at the end of every result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SessionStatus {
     pub in_transaction: bool,
     pub autocommit: bool,
-    /// A backslash in a string is a backslash: drivers that escape by themselves go by it.
+    /// Whether NO_BACKSLASH_ESCAPES is active. Drivers that escape strings on the client side depend on this
+    /// flag.
     pub no_backslash_escapes: bool,
 }
 
-/// The end of a statement without a result set, or of one with.
+/// The contents of the OK packet that ends a statement, with or without a result set.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct OkInfo {
     pub affected_rows: u64,
     pub last_insert_id: u64,
     pub warnings: u16,
-    /// For example `Records: 3  Duplicates: 0  Warnings: 0`.
+    /// The info string, for example `Records: 3  Duplicates: 0  Warnings: 0`.
     pub info: String,
     pub session: SessionStatus,
-    /// Another result of the same (multi-)statement follows.
+    /// Whether another result of the same request follows.
     pub more_results: bool,
 }
 
-/// How a statement ended; the session makes the final OK of it.
+/// The outcome of a statement, from which the session builds the final OK packet.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct StatementOutcome {
-    /// Rows written.
+    /// The number of affected rows.
     pub affected: u64,
     pub last_insert_id: u64,
-    /// For example `Records: 3  Duplicates: 0  Warnings: 0`.
+    /// The info string, for example `Records: 3  Duplicates: 0  Warnings: 0`.
     pub info: String,
-    /// Rows of the result set; `None` when there was none.
+    /// The number of rows in the result set, or `None` if the statement has no result set.
     pub rows_sent: Option<u64>,
-    /// What FOUND_ROWS() answers, where that is not how many rows were sent (SQL_CALC_FOUND_ROWS).
+    /// The value for FOUND_ROWS(), if it differs from the number of rows sent (SQL_CALC_FOUND_ROWS).
     pub found_rows: Option<u64>,
 }
 
-/// Receives the results of statements, in order: per statement either `columns`, `rows`…, `finish`, or only `finish`.
-/// Rows are handed over in batches as they are made; a slow receiver slows the statement down, and that is all the
-/// buffering there is.
+/// Receives statement results in order. A result set is delivered as the column definitions, any number of
+/// row batches, and a call to `finish`. Other statements call only `finish`.
+///
+/// Batches are delivered as they are produced, with no further buffering, so a slow sink applies backpressure
+/// to the statement.
 #[async_trait]
 pub trait ResultSink: Send {
     async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()>;
     async fn rows(&mut self, rows: &[Row]) -> Result<()>;
     async fn finish(&mut self, info: OkInfo) -> Result<()>;
 
-    /// How far a schema change is, for a client that shows it.
+    /// Reports the progress of a schema change, for clients that can display it.
     async fn progress(&mut self, _phase: &str, _percent: f64) {}
 
-    /// LOAD DATA LOCAL INFILE: asks the client for the file. `read` then returns its bytes piece by piece, empty at the end.
+    /// Asks the client for a file, for LOAD DATA LOCAL INFILE. `read_file` then returns it in chunks, with an
+    /// empty chunk at the end.
     async fn request_file(&mut self, name: &str) -> Result<()>;
     async fn read_file(&mut self) -> Result<bytes::Bytes>;
 }

@@ -1,4 +1,4 @@
-//! Whether a statement is tried again because another transaction was faster, and when.
+//! The retry policy for statements that fail because of a conflict with another transaction.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use ilmenite_store::TxnMode;
 
 use crate::statement::StatementContext;
 
-/// The first attempts follow at once: whoever was faster is mostly done.
+/// The number of retries without backoff. The conflicting transaction has usually finished by then.
 const AT_ONCE: u32 = 2;
 
 const POLICY: RetryPolicy = RetryPolicy {
@@ -18,7 +18,7 @@ const POLICY: RetryPolicy = RetryPolicy {
     max_delay: Duration::from_millis(128),
 };
 
-/// The attempts at one statement, or at one batch of LOAD DATA.
+/// The retry state of one statement, or of one LOAD DATA batch.
 pub struct Retries {
     began: Instant,
     attempt: u32,
@@ -34,13 +34,14 @@ impl Default for Retries {
 }
 
 impl Retries {
-    /// The number of the attempt that runs, from 1.
+    /// Returns the number of the current attempt, starting at 1.
     pub fn attempt(&self) -> u32 {
         self.attempt
     }
 
-    /// May there be another attempt after this error of one in a transaction of that mode? `own`: the transaction is the
-    /// statement's own, and can begin anew with it; otherwise it goes on, which only a pessimistic one can.
+    /// Returns whether to retry after `error`, and waits for the backoff delay if so. `own` is whether the
+    /// transaction consists only of this statement and can be restarted with it. Otherwise the statement must
+    /// be retried inside the transaction, which only a pessimistic transaction allows.
     pub async fn again(
         &mut self,
         error: &Error,
@@ -49,8 +50,8 @@ impl Retries {
         statement: &StatementContext,
     ) -> bool {
         let optimistic = mode == TxnMode::Optimistic;
-        // A key that an optimistic attempt found taken may be of a row that came between: one with locks tells.
-        // A deadlock's victim that has done nothing else yet loses nothing.
+        // A duplicate key in an optimistic attempt may come from a concurrent write, so a retry with locks
+        // decides. A deadlock victim can be retried if its transaction has done no other work.
         let conflict = error.code == code::write_conflict
             || (optimistic && own && error.code == code::duplicate_entry)
             || (own && error.code == code::deadlock);

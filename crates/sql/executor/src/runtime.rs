@@ -1,4 +1,5 @@
-//! What executors share: the snapshot they read, the statement's context, its subqueries; and how they are driven.
+//! The infrastructure that all operators share: the `Executor` trait, operator construction, the read
+//! snapshot, expression evaluation and subquery execution.
 
 mod guard;
 mod runs;
@@ -29,13 +30,14 @@ use ilmenite_planner::{Needs, Node, NodeKind, SemiJoin, SubqueryPlan, Wanted};
 pub use runs::SubqueryRows;
 use runs::{CACHED_ROWS, Run, RunCache};
 
-/// Rows handed on at once, about.
+/// The target number of rows in a batch.
 pub(crate) const BATCH_ROWS: usize = 1024;
 
-/// And of large values no more than so much.
+/// The target maximum size of a batch in bytes, which limits batches of large values.
 pub(crate) const BATCH_BYTES: u64 = 16 << 20;
 
-/// What a statement reads: a snapshot, with the writes of its transaction over it when there is one.
+/// The data that a statement reads: an MVCC snapshot, overlaid with the transaction's own writes if there is
+/// a transaction.
 #[derive(Clone, Copy)]
 pub struct ReadView<'a> {
     pub store: &'a StoreRef,
@@ -69,7 +71,7 @@ impl ReadView<'_> {
     }
 }
 
-/// What executors are given at every call.
+/// The context that is passed to every executor call.
 pub(crate) struct Runtime<'a> {
     pub env: &'a StatementEnv<'a>,
     pub view: ReadView<'a>,
@@ -78,7 +80,8 @@ pub(crate) struct Runtime<'a> {
 }
 
 impl Runtime<'_> {
-    /// Evaluates expressions over a row. Where they wait, `eval` runs again afterwards, and must do the same each time.
+    /// Evaluates expressions on a row, first running the subqueries in `needs`. If a function has to wait,
+    /// `eval` is run again afterwards, so it must be repeatable.
     pub(crate) async fn evaluate<T>(
         &self,
         needs: &Needs,
@@ -92,7 +95,7 @@ impl Runtime<'_> {
             self.subqueries.prepare(self, &needs.subqueries, row).await?;
         }
         if needs.waits {
-            // On the heap: others do not have room for it.
+            // Box this future so that it does not enlarge the future of every evaluation.
             let eval = || {
                 if needs.long {
                     off_the_runtime(&eval)
@@ -108,7 +111,8 @@ impl Runtime<'_> {
         eval()
     }
 
-    /// Where subqueries run only if they are reached: the evaluation ends at such a one, and begins again when that has run.
+    /// Evaluates expressions whose subqueries must run only if evaluation reaches them. Evaluation stops at
+    /// such a subquery, runs it, and then restarts.
     async fn evaluate_in_steps<T>(
         &self,
         needs: &Needs,
@@ -140,16 +144,17 @@ impl Runtime<'_> {
                 };
                 at
             };
-            // They come again.
+            // The repeated evaluation raises these warnings again.
             self.eval.warnings.back_to(&warned);
-            // The subquery makes calls of its own.
+            // Save the recorded results of waiting functions, because the subquery records its own.
             calls = self.eval.take_calls();
             let id = not_run.swap_remove(at);
             runner.prepare(self, &[id], row).await?;
         }
     }
 
-    /// Long values are computed with off the runtime, and without a table nobody knows how long they are to become.
+    /// Evaluates outside the async runtime if the row has large values. An empty row (a query without tables)
+    /// is treated the same way, because the size of its computed values is unknown.
     async fn evaluate_long<T>(&self, row: &[Datum], eval: impl Fn() -> Result<T>) -> Result<T> {
         let long = |datum: &Datum| match datum {
             Datum::Bytes(bytes) => bytes.len() > LONG_BYTES,
@@ -165,31 +170,33 @@ impl Runtime<'_> {
 }
 
 impl Runtime<'_> {
-    /// A batch ends once the client holds so much: large values are handed on before there are too many of them.
+    /// Returns the session memory usage at which the current batch should end, so that large values are
+    /// passed on before too many accumulate.
     pub(crate) fn batch_end(&self) -> u64 {
         let memory = &self.env.statement.memory;
         memory.used_bytes() + BATCH_BYTES.min(memory.quota_bytes() / 8).max(1)
     }
 
-    /// Whether a batch that ends at `end` takes another row. An empty one does, whatever is held: it would mean that there are no more.
+    /// Returns whether `batch` can take another row, given the memory limit `end` from `batch_end`. An empty
+    /// batch always can, because an empty result would signal the end of the rows.
     pub(crate) fn has_room(&self, batch: &[Row], end: u64) -> bool {
         batch.is_empty() || (batch.len() < BATCH_ROWS && self.env.statement.memory.used_bytes() < end)
     }
 }
 
-/// An operator at work. Rows are pulled in batches.
+/// A running row-based operator. Its parent pulls rows from it in batches.
 #[async_trait]
 pub(crate) trait Executor: Send {
-    /// Replaces the content of `out` by the next rows, at least one; `false` when there are no more.
+    /// Replaces the contents of `out` with the next non-empty batch. Returns `false` when no rows remain.
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool>;
 }
 
-/// Makes the executor of a node.
+/// Builds the executor for `node`, using vectorized execution if the node is eligible.
 pub(crate) fn build(node: &Node) -> Result<Box<dyn Executor + '_>> {
     build_as(node, true)
 }
 
-/// Makes the executor of a node that goes row by row.
+/// Builds the row-based executor for `node`.
 pub(crate) fn build_rows(node: &Node) -> Result<Box<dyn Executor + '_>> {
     build_as(node, false)
 }
@@ -239,7 +246,7 @@ fn build_as(node: &Node, in_columns: bool) -> Result<Box<dyn Executor + '_>> {
     })
 }
 
-/// Runs a node to its end, all rows kept. What they take is counted against the statement's memory.
+/// Runs `node` and collects up to `limit` rows, which count against the statement's memory quota.
 pub(crate) async fn collect(node: &Node, rt: &Runtime<'_>, limit: usize) -> Result<(Vec<Row>, MemoryGuard)> {
     let mut executor = build(node)?;
     let mut memory = MemoryGuard::new(rt);
@@ -254,12 +261,12 @@ pub(crate) async fn collect(node: &Node, rt: &Runtime<'_>, limit: usize) -> Resu
     Ok((rows, memory))
 }
 
-/// Bytes of memory a row takes, about.
+/// Returns the approximate memory size of a row, in bytes.
 pub(crate) fn row_bytes(row: &[Datum]) -> u64 {
     (std::mem::size_of::<Row>() + row.iter().map(Datum::memory_bytes).sum::<usize>()) as u64
 }
 
-/// Gives strings memory of their own, where they are small parts of something large.
+/// Copies the row's strings into their own allocations, so that they do not keep a large shared buffer alive.
 pub(crate) fn detach(row: &mut [Datum]) {
     for datum in row {
         if let Datum::Bytes(bytes) = datum {
@@ -274,16 +281,17 @@ impl MemoryGuard {
     }
 }
 
-/// Runs subqueries.
+/// Runs a statement's subqueries and caches their results.
 pub(crate) struct SubqueryRunner<'a> {
     plans: &'a [SubqueryPlan],
     rows: Arc<SubqueryRows>,
     caches: Mutex<Vec<RunCache>>,
-    /// Of each that is a CTE: its rows, once somebody reads them. Of one of IN: those that did not fit.
+    /// The materialized rows of each subquery. A CTE is materialized on first read, and an IN subquery is
+    /// stored here if it was spilled.
     kept: Vec<OnceCell<KeptRows>>,
     keyed: Vec<(Keyed, OfNothing)>,
     on_demand: Vec<OnDemand>,
-    /// Of those that read themselves: what their last step gave, as long as they run.
+    /// The working table (the previous iteration's rows) of each running recursive CTE.
     working: Mutex<Vec<(usize, Weak<KeptRows>)>>,
 }
 
@@ -301,17 +309,17 @@ impl<'a> SubqueryRunner<'a> {
         }
     }
 
-    /// Has the statement none, and no CTE that is kept?
+    /// Returns whether the statement has no subqueries and no materialized CTEs.
     pub(crate) fn is_empty(&self) -> bool {
         self.plans.is_empty()
     }
 
-    /// The rows that `prepare` has made ready.
+    /// Returns the subquery's rows from the last call to `prepare`.
     pub(crate) fn ready(&self, id: SubqueryId) -> Result<Arc<Vec<Row>>> {
         self.rows.rows(id)
     }
 
-    /// Of a subquery of IN that reads nothing of the rows around it.
+    /// Returns the value set of an uncorrelated IN subquery, running the subquery if necessary.
     pub(crate) async fn members(&self, rt: &Runtime<'_>, id: usize) -> Result<Arc<Members>> {
         let id = SubqueryId(id);
         self.prepare(rt, &[id], &[]).await?;
@@ -321,7 +329,9 @@ impl<'a> SubqueryRunner<'a> {
             .ok_or_else(|| Error::bug("a semi join without members"))
     }
 
-    /// `members`, or `None`: they do not fit, and are [`kept`](Self::kept) like the rows of a CTE, some of them more than once.
+    /// Returns the value set of an IN subquery, or `None` if it does not fit in memory. In that case the
+    /// rows, possibly with duplicates, are spilled and can be read through [`kept`](Self::kept) like those of
+    /// a CTE.
     pub(crate) async fn members_that_fit(
         &self,
         rt: &Runtime<'_>,
@@ -331,7 +341,8 @@ impl<'a> SubqueryRunner<'a> {
         if self.kept[id].initialized() {
             return Ok(None);
         }
-        // A row that is NULL in part may equal one of any part.
+        // A multi-column NOT IN cannot be partitioned, because a row that is partly NULL may match rows in
+        // any partition.
         let may_be_parted = !plan.volatile && (!join.negated || join.left.len() == 1);
         let has_run = self.caches.lock()[id].runs.values().any(|run| run.rows.is_ok());
         if let (Wanted::Members(comparers), true) = (&plan.wanted, may_be_parted && !has_run) {
@@ -364,7 +375,7 @@ impl<'a> SubqueryRunner<'a> {
             .ok_or_else(|| Error::bug("a recursive CTE read outside of itself"))
     }
 
-    /// The rows of a CTE, made now if nobody has read them yet.
+    /// Returns the rows of a CTE, materializing them on first use.
     pub(crate) async fn kept(&self, rt: &Runtime<'_>, id: usize) -> Result<&KeptRows> {
         let plan = self.plan(id)?;
         self.kept[id]
@@ -372,7 +383,7 @@ impl<'a> SubqueryRunner<'a> {
             .await
     }
 
-    /// The rows of one that was run before the statement.
+    /// Stores the rows of a subquery that was run in advance.
     pub(crate) fn keep(&self, id: usize, rows: KeptRows) -> Result<()> {
         self.kept[id]
             .set(rows)
@@ -385,7 +396,8 @@ impl<'a> SubqueryRunner<'a> {
             .ok_or_else(|| Error::bug(format!("there is no subquery {id}")))
     }
 
-    /// Has the rows of these subqueries ready for evaluating an expression over `row`.
+    /// Runs the subqueries `ids` for the outer row `row`, so that an expression can then be evaluated on that
+    /// row.
     pub(crate) fn prepare<'f>(
         &'f self,
         rt: &'f Runtime<'_>,
@@ -412,7 +424,8 @@ impl<'a> SubqueryRunner<'a> {
         }
         let mut key = Vec::new();
         for (value, expr) in outer.iter().zip(&plan.outer) {
-            // Exact: values that compare equal may still be told apart inside.
+            // The cache key uses exact values, because the subquery may distinguish values that compare
+            // equal.
             append_exact(value, &mut key);
             debug_assert!(!matches!(expr.op, ilmenite_expr::Op::Aggregate { .. }));
         }
@@ -429,7 +442,8 @@ impl<'a> SubqueryRunner<'a> {
                     self.rows.set(id, Some(Run::of(Ok(rows))));
                     return Ok(());
                 }
-                // An error counts only if the expression really asks for the rows.
+                // Errors and warnings are deferred, and are reported only if the expression uses the
+                // subquery's result.
                 let warned = rt.eval.warnings.mark();
                 let mut run = self
                     .run(rt, plan, &outer)
@@ -453,7 +467,8 @@ impl<'a> SubqueryRunner<'a> {
         Ok(())
     }
 
-    /// The rows for an outer row, where those for all are there.
+    /// Looks up the result for an outer row in the decorrelated subquery. Returns `None` if the subquery must
+    /// be run for this row instead.
     async fn by_key(&self, rt: &Runtime<'_>, id: usize, outer: &[Datum]) -> Result<Option<Arc<Vec<Row>>>> {
         let plan = self.plan(id)?;
         let Some(by_key) = &plan.keyed else {
@@ -504,7 +519,8 @@ impl<'a> SubqueryRunner<'a> {
     }
 }
 
-/// Runs the node to its end. `may_spill`: once memory is refused, rows that are not among the members yet go to the file.
+/// Runs `node` to completion and builds its value set. With `may_spill`, rows that are not yet in the set go
+/// to the returned spill file after memory runs out.
 async fn gather_members(
     node: &Node,
     comparers: &[Comparer],
@@ -523,7 +539,7 @@ async fn gather_members(
                 }
             } else if let Some(kept) = members.add(row, &rt.eval)? {
                 detach(kept);
-                // Its key takes as much again.
+                // The encoded key takes about as much memory as the row.
                 let bytes = 2 * row_bytes(kept);
                 if !may_spill {
                     memory.grow(bytes)?;
@@ -563,7 +579,7 @@ fn append_exact(value: &Datum, out: &mut Vec<u8>) {
     }
 }
 
-/// Do all conditions hold for the row?
+/// Returns whether all conditions are true for the row.
 pub(crate) async fn holds(
     conditions: &[Expr],
     needs: &Needs,
@@ -577,7 +593,7 @@ pub(crate) async fn holds(
         .await
 }
 
-/// `holds` for conditions that need nothing but the row.
+/// A synchronous version of `holds`, for conditions that need no subqueries and do not wait.
 pub(crate) fn holds_now(conditions: &[Expr], row: &[Datum], eval: &EvalContext) -> Result<bool> {
     for condition in conditions {
         if condition.eval_bool(row, eval)? != Some(true) {

@@ -1,4 +1,4 @@
-//! Reading tables: by keys of rows, by ranges of rows, and through indexes.
+//! Row-based table access: point lookups, range scans and index scans.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -17,25 +17,27 @@ use ilmenite_expr::EvalContext;
 use ilmenite_planner::{BytesRange, EntryReader, Path, Skip, TableScan};
 use ilmenite_table::Extension;
 
-/// Keys of an index entry's batch are fetched so many at first, and more as the scan goes on: a LIMIT often ends it early.
+/// The initial number of rows that an index scan fetches per request. It starts small and grows to
+/// `MAX_FETCH`, because a LIMIT often ends the scan early.
 const FIRST_FETCH: usize = 32;
 const MAX_FETCH: usize = 2048;
-/// Keys fetched in one request by a list of points.
+/// The maximum number of keys in one batched point lookup.
 const POINTS_AT_ONCE: usize = 1024;
-/// What a key takes that is kept, apart from its bytes.
+/// The memory overhead of one stored key in bytes, excluding the key itself.
 const SEEN_KEY_BYTES: usize = 48;
-/// Batches of a scan of which little is wanted.
+/// The batch size in bytes for a scan that is expected to return few rows.
 const SMALL_BATCH_BYTES: usize = 16 << 10;
 
-/// What reads a table, apart from where it stands: shared by scans and index joins.
+/// Reads and decodes the rows of a table, without holding a scan position. Table scans and index joins both
+/// use it.
 pub(crate) struct TableAccess<'p> {
     pub scan: &'p TableScan,
-    /// Decoded columns, on their way to their slots.
+    /// A reusable buffer for decoded columns before they are moved to their slots.
     scratch: Vec<Datum>,
     extension: Extension,
-    /// Of one row the index may have several entries.
+    /// Whether the index is multi-valued, so that one row can have several entries.
     multi_valued: bool,
-    /// No other rows are fetched.
+    /// The result of an index intersection. If it is set, only these rows are fetched.
     candidates: Option<Box<Candidates>>,
 }
 
@@ -56,7 +58,7 @@ impl<'p> TableAccess<'p> {
         }
     }
 
-    /// The row of a key and its value, over the slots of `left` when it is joined to a row.
+    /// Decodes a stored row into its slots. In a join, the slots are filled into a copy of `left`.
     fn read_row(
         &mut self,
         left: Option<&[Datum]>,
@@ -67,7 +69,7 @@ impl<'p> TableAccess<'p> {
         let (scan, decoder) = (self.scan, &self.scan.readers.rows);
         let writes = scan.key_slot.is_some() || scan.raw_slot.is_some();
         if decoder.is_empty() && !writes {
-            // Nothing but that there is a row.
+            // No columns are needed, only the row's existence.
             return Ok(row_over(left, scan.width));
         }
         let handle = key::decode_record_handle(key)?;
@@ -94,7 +96,8 @@ impl<'p> TableAccess<'p> {
         Ok(row)
     }
 
-    /// An index entry as a row, as far as it goes; and its row's key, if the row is to be fetched, locked or written.
+    /// Decodes the columns of an index entry into a row. Also returns the record key if the row will be
+    /// fetched, locked or written.
     fn read_entry(
         &mut self,
         entries: &EntryReader,
@@ -121,7 +124,8 @@ impl<'p> TableAccess<'p> {
         Ok((row, row_key))
     }
 
-    /// May the ranges have several entries of a row? Not where they are of one element.
+    /// Returns whether the ranges may contain several entries for one row. In a multi-valued index they may,
+    /// unless they select a single array element.
     fn may_repeat(&self, ranges: &[BytesRange]) -> bool {
         let (Path::Table { bounds, .. } | Path::Index { bounds, .. }) = &self.scan.path;
         let is_array = |column: usize| self.scan.table.columns[column].field_type.array;
@@ -142,7 +146,7 @@ impl<'p> TableAccess<'p> {
         matches!(self.scan.path, Path::Index { covering: true, .. })
     }
 
-    /// The key ranges for this outer row.
+    /// Returns the key ranges to scan for the outer row `row`.
     pub(crate) fn ranges(&self, row: &[Datum], eval: &EvalContext) -> Result<Vec<BytesRange>> {
         let (Path::Table { bounds, .. } | Path::Index { bounds, .. }) = &self.scan.path;
         let ranges = self.scan.readers.ranges(bounds, row, eval)?;
@@ -152,7 +156,7 @@ impl<'p> TableAccess<'p> {
         }
     }
 
-    /// `ranges`, once the subqueries that bound them have run for that row.
+    /// Runs the subqueries in the scan's bounds for `row`, and then returns the key ranges.
     pub(crate) async fn ranges_for(&self, row: &[Datum], rt: &Runtime<'_>) -> Result<Vec<BytesRange>> {
         let subqueries = &self.scan.readers.bound_subqueries;
         if !subqueries.is_empty() {
@@ -161,7 +165,7 @@ impl<'p> TableAccess<'p> {
         self.ranges(row, &rt.eval)
     }
 
-    /// The key, where it is one that is read.
+    /// Returns the key if the scan reads exactly one key.
     pub(crate) fn only_key(&self, eval: &EvalContext) -> Result<Option<Bytes>> {
         let mut ranges = self.ranges(&[], eval)?.into_iter();
         Ok(match (ranges.next(), ranges.next()) {
@@ -170,11 +174,12 @@ impl<'p> TableAccess<'p> {
         })
     }
 
-    /// The key that a point range is about.
+    /// Returns the key that a point range selects.
     pub(crate) fn point_key(&self, range: BytesRange) -> Bytes {
         let mut key = range.start;
         if self.entries().is_none() {
-            // Handles of columns are padded to this length.
+            // Common handles (clustered primary keys other than a single integer) are padded to a minimum
+            // length.
             let least = key::RECORD_PREFIX_LEN + key::COMMON_HANDLE_MIN_LEN;
             if self.scan.table.is_common_handle && key.len() < least {
                 key.resize(least, 0);
@@ -192,7 +197,8 @@ impl<'p> TableAccess<'p> {
         Ok(())
     }
 
-    /// Adds the rows of these keys (each with the row it is joined to, if any). Keys without a row are passed over.
+    /// Appends the rows for `keys` to `out`, each joined with its row in `lefts` if that is given. Keys that
+    /// do not exist are skipped. `origins` receives the index of each output row's key.
     pub(crate) async fn get_rows(
         &mut self,
         keys: &[Bytes],
@@ -207,7 +213,7 @@ impl<'p> TableAccess<'p> {
         if !self.covering()
             && let Some(entries) = self.entries()
         {
-            // Points of a unique index: through the entries to the rows.
+            // These are point lookups on a unique index, so follow the entries to the table rows.
             let mut row_keys = Vec::with_capacity(keys.len());
             let mut whose = Vec::with_capacity(keys.len());
             for (at, value) in found.iter().enumerate() {
@@ -257,7 +263,7 @@ impl<'p> TableAccess<'p> {
         Ok(())
     }
 
-    /// An index entry leads to no row.
+    /// Returns the data inconsistency error for an index entry whose row does not exist.
     pub(crate) fn dangling(&self, key: &[u8]) -> Error {
         let handle = match key::decode_record_handle(key) {
             Ok(handle) => ilmenite_table::handle_text(&self.scan.table, &handle.to_owned()),
@@ -275,7 +281,8 @@ impl<'p> TableAccess<'p> {
         Error::data_inconsistent(&self.scan.table.name, index, detail)
     }
 
-    /// Adds the rows of a batch of stored pairs.
+    /// Decodes and filters a batch of key-value pairs into `out`. For a non-covering index, queues the record
+    /// keys in `pending` instead.
     async fn take_batch(
         &mut self,
         batch: KvBatch,
@@ -319,7 +326,7 @@ impl<'p> TableAccess<'p> {
             let new = pending.split_off(named).into_iter();
             pending.extend(new.filter(|key| candidates.has(key)));
         }
-        // Few rows must not hold on to the whole batch.
+        // If few rows passed, copy them so that they do not keep the whole batch's buffer alive.
         let kept = out.len() - before;
         if kept * 8 < count {
             out[before..].iter_mut().for_each(|row| detach(row));
@@ -327,7 +334,7 @@ impl<'p> TableAccess<'p> {
         Ok(())
     }
 
-    /// Adds the rows behind index entries.
+    /// Fetches the table rows for record keys that were found in an index.
     async fn fetch(
         &mut self,
         keys: &[Bytes],
@@ -346,7 +353,7 @@ impl<'p> TableAccess<'p> {
     }
 }
 
-/// A row to be filled in: the one it is joined to, or none.
+/// Returns a row to decode into: a copy of the left row in a join, or all NULLs otherwise.
 fn row_over(left: Option<&[Datum]>, width: usize) -> Row {
     match left {
         Some(left) => left.to_vec(),
@@ -354,7 +361,7 @@ fn row_over(left: Option<&[Datum]>, width: usize) -> Row {
     }
 }
 
-/// Keys of rows.
+/// The record keys already fetched, used to deduplicate the entries of a multi-valued index.
 #[derive(Default)]
 struct Seen {
     keys: HashSet<Bytes>,
@@ -370,17 +377,18 @@ impl Seen {
     }
 }
 
-/// Where a scan stands.
+/// The cursor of a running scan.
 pub(crate) struct Position {
     ranges: VecDeque<BytesRange>,
     points: bool,
     open: Option<Box<dyn Scan>>,
-    /// Keys of rows that index entries named, not fetched yet.
+    /// The record keys found in the index whose rows have not been fetched yet.
     pending: VecDeque<Bytes>,
-    /// Those that were named already, where that may happen.
+    /// The record keys already fetched, if the index can return a row more than once.
     seen: Option<Seen>,
     fetch: usize,
-    /// How many more pairs are wanted, when no filter throws any away.
+    /// The number of key-value pairs that remain of the scan's limit. A scan has a limit only if no filter
+    /// discards rows.
     remaining: u64,
     left: Option<Row>,
     options: ScanOptions,
@@ -425,7 +433,8 @@ impl Position {
         }
     }
 
-    /// Takes the range's first entry, and leaves of the range what is not to be skipped behind that.
+    /// Performs one step of a loose index scan: reads the range's first entry, then narrows the range to skip
+    /// the rest of that entry's group.
     async fn first_of_group(
         &mut self,
         mut range: BytesRange,
@@ -459,7 +468,7 @@ impl Position {
         access.take_batch(batch, None, rt, &mut self.pending, out).await
     }
 
-    /// The next rows, at least one; `false` at the end.
+    /// Replaces the contents of `out` with the next non-empty batch. Returns `false` at the end.
     pub(crate) async fn next(
         &mut self,
         access: &mut TableAccess<'_>,
@@ -542,7 +551,7 @@ impl Position {
     }
 }
 
-/// One table by itself.
+/// The operator for a standalone table or index scan.
 pub(crate) struct TableExecutor<'p> {
     access: TableAccess<'p>,
     position: Option<Position>,

@@ -1,4 +1,4 @@
-//! UNION, EXCEPT and INTERSECT.
+//! The set operators UNION, EXCEPT and INTERSECT.
 
 use ahash::AHashMap;
 use async_trait::async_trait;
@@ -11,10 +11,10 @@ use crate::result::Row;
 use ilmenite_error::Result;
 use ilmenite_planner::{SetKind, SetOp, Union};
 
-/// One input after another.
+/// Executes UNION by reading its inputs one after another.
 pub(crate) struct UnionExecutor<'p> {
     union: &'p Union,
-    /// The input that is read, and which it is.
+    /// The input that is being read. `at` is its index.
     input: Option<Box<dyn Executor + 'p>>,
     at: usize,
     once: Once,
@@ -68,7 +68,8 @@ impl Executor for UnionExecutor<'_> {
     }
 }
 
-/// The right side's rows by how often each came. Once memory is full, rows of both sides with other keys are set aside.
+/// The number of occurrences of each right-side row. After memory runs out, rows with new keys from both
+/// sides are spilled.
 struct Counts {
     seen: AHashMap<Vec<u8>, u64>,
     memory: MemoryGuard,
@@ -76,7 +77,7 @@ struct Counts {
     depth: u32,
 }
 
-/// The number that rows of the right side are set aside with; those of the left count from 1.
+/// The sequence number that marks a right-side row. Left rows are numbered from 1.
 const RIGHT: u64 = 0;
 
 impl Counts {
@@ -89,7 +90,8 @@ impl Counts {
         }
     }
 
-    /// Takes all rows of the right side, then those of the left; gives those back that are of the result.
+    /// Processes one row, and returns it if it belongs to the result. All right rows must be passed before
+    /// any left row.
     fn meet(
         &mut self,
         set: &SetOp,
@@ -101,7 +103,7 @@ impl Counts {
             let is_there = *count > 0;
             *count = match (number, set.all) {
                 (RIGHT, _) => *count + 1,
-                // Each row of the right side answers for one of the left.
+                // With ALL, each right row matches exactly one left row.
                 (_, true) => count.saturating_sub(1),
                 (_, false) => u64::from(is_except),
             };
@@ -121,12 +123,12 @@ impl Counts {
         Ok((number != RIGHT && is_except).then_some(row))
     }
 
-    /// Parts of what was set aside, with their depth.
+    /// Returns the spilled partitions, each with its repartitioning depth.
     fn parts(self) -> Result<Vec<(Part, u32)>> {
         Aside::deeper(self.aside, self.depth)
     }
 
-    /// The rows of the result among those that were set aside.
+    /// Processes the spilled partitions and returns their result rows.
     async fn rest(self, set: &SetOp, rt: &Runtime<'_>) -> Result<Merged> {
         let (mut parts, mut rest) = (self.parts()?, Merged::default());
         while let Some((mut part, depth)) = parts.pop() {
@@ -149,7 +151,7 @@ impl Counts {
 
 pub(crate) struct SetOpExecutor<'p> {
     set: &'p SetOp,
-    /// The left side, and the right one, each until it is read.
+    /// The inputs that are not yet exhausted: the left side, then the right side, which is read first.
     sides: Vec<Box<dyn Executor + 'p>>,
     counts: Option<Counts>,
     lefts: u64,

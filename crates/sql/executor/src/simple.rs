@@ -1,4 +1,5 @@
-//! The small operators: one input at most, a row at a time.
+//! Simple operators that have at most one input and process one row at a time, such as filter, projection and
+//! limit.
 
 use std::collections::VecDeque;
 
@@ -44,7 +45,7 @@ impl Executor for Empty {
     }
 }
 
-/// information_schema and the like.
+/// Scans a virtual table, such as a table of `information_schema`.
 pub(crate) struct Virtual<'p> {
     scan: &'p VirtualScan,
     needs: Needs,
@@ -96,7 +97,7 @@ impl Executor for Virtual<'_> {
     }
 }
 
-/// The columns of one row put into the slots of another.
+/// Moves columns of `from` into their slots in a new row of the given width.
 fn spread(from: &mut Row, columns: &[(usize, Slot)], width: usize) -> Row {
     let mut row = vec![Datum::Null; width];
     for (column, slot) in columns {
@@ -170,7 +171,7 @@ impl Executor for Values<'_> {
     }
 }
 
-/// JSON_TABLE
+/// Executes JSON_TABLE.
 pub(crate) struct JsonRows<'p> {
     document: &'p Expr,
     table: &'p JsonTable,
@@ -209,12 +210,14 @@ impl Executor for JsonRows<'_> {
 
 pub(crate) struct Filter<'p> {
     input: Box<dyn Executor + 'p>,
-    /// The conditions, and what those need that are evaluated together: one with an effect is not before those before it hold.
+    /// Groups of conditions that are evaluated together, with their requirements. If any condition has a side
+    /// effect, each is its own group, so it runs only after the earlier ones are true.
     parts: Vec<(&'p [Expr], Needs)>,
-    /// No row is looked at before the last one that passed was taken.
+    /// Whether to return one row per call, so that no side effect occurs before the previous row has been
+    /// consumed.
     one_by_one: bool,
     batch: Vec<Row>,
-    /// How far it is done.
+    /// The index of the next unprocessed row in `batch`.
     at: usize,
 }
 
@@ -264,12 +267,14 @@ pub(crate) struct Project<'p> {
     input: Box<dyn Executor + 'p>,
     exprs: &'p [Expr],
     needs: Needs,
-    /// Where a subquery has to run behind the values before it: what each needs.
+    /// The requirements of each expression, if they must be evaluated in order because a subquery may depend
+    /// on an earlier volatile expression.
     each_needs: Option<Vec<Needs>>,
-    /// So many rows more may be made of those that come, where all values are theirs. Few: nobody counts the room they have to spare.
+    /// The number of input rows that may still be reused in place, when the projection only selects columns.
+    /// It is limited because their spare capacity is not counted as memory usage.
     to_reuse: usize,
     batch: Vec<Row>,
-    /// How far it is done.
+    /// The index of the next unprocessed row in `batch`.
     at: usize,
 }
 
@@ -329,7 +334,8 @@ impl Executor for Project<'_> {
     }
 }
 
-/// Where a row has the expression's value as it is. A decimal is given the digits of its type first.
+/// Returns the slot that holds the expression's value, if it is a plain column. Decimals are excluded because
+/// they must be rescaled to their type.
 fn slot_of(expr: &Expr) -> Option<usize> {
     match expr.op {
         Op::Column { slot, .. } if expr.field_type().tp != TypeCode::NewDecimal => Some(slot),
@@ -337,7 +343,8 @@ fn slot_of(expr: &Expr) -> Option<usize> {
     }
 }
 
-/// Leaves of the row these columns, whose slots ascend. `false`: that would be less than half of it, and it is as it was.
+/// Reduces the row in place to the given columns, whose slots must ascend. Returns `false` and leaves the row
+/// unchanged if less than half of it would remain.
 fn pick(columns: &[Expr], row: &mut Row) -> bool {
     let last = columns.last().and_then(slot_of);
     if row.len() > 2 * columns.len() || last.is_none_or(|last| last >= row.len()) {
@@ -350,12 +357,12 @@ fn pick(columns: &[Expr], row: &mut Row) -> bool {
     true
 }
 
-/// WITH ROLLUP.
+/// Implements WITH ROLLUP by emitting one copy of each row for every grouping level.
 pub(crate) struct Expand<'p> {
     input: Box<dyn Executor + 'p>,
     keys: usize,
     batch: VecDeque<Row>,
-    /// How many keys the next copy of the first row keeps.
+    /// The number of grouping keys that the next copy of the current row retains. The other keys become NULL.
     level: usize,
 }
 
@@ -402,7 +409,7 @@ impl Executor for Expand<'_> {
     }
 }
 
-/// The expressions' values for a row.
+/// Evaluates the expressions on a row.
 pub(crate) fn values(exprs: &[Expr], row: &[Datum], eval: &EvalContext) -> Result<Row> {
     let mut values = Vec::with_capacity(exprs.len());
     for expr in exprs {
@@ -411,7 +418,7 @@ pub(crate) fn values(exprs: &[Expr], row: &[Datum], eval: &EvalContext) -> Resul
     Ok(values)
 }
 
-/// Appends what makes a row the same as another in its first `keys.len()` columns.
+/// Encodes the first `keys.len()` columns of a row, so that rows that compare equal have the same key.
 pub(crate) fn group_key(row: &[Datum], keys: &[Comparer], eval: &EvalContext) -> Result<Vec<u8>> {
     let room = |value: &Datum| match value {
         Datum::Bytes(bytes) => 12 + bytes.len(),
@@ -424,7 +431,7 @@ pub(crate) fn group_key(row: &[Datum], keys: &[Comparer], eval: &EvalContext) ->
     Ok(key)
 }
 
-/// LIMIT and OFFSET as numbers.
+/// Evaluates a LIMIT clause to `(count, offset)`.
 pub(crate) fn limit_values(limit: &Limit, eval: &EvalContext) -> Result<(u64, u64)> {
     let number = |expr: &Option<Expr>, absent: u64| match expr {
         None => Ok(absent),
@@ -436,7 +443,7 @@ pub(crate) fn limit_values(limit: &Limit, eval: &EvalContext) -> Result<(u64, u6
 pub(crate) struct LimitExecutor<'p> {
     input: Box<dyn Executor + 'p>,
     limit: &'p Limit,
-    /// Rows still to give, and still to pass over.
+    /// The number of rows that remain to be returned, and the number that remain to be skipped.
     left: Option<(u64, u64)>,
 }
 

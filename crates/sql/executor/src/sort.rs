@@ -1,4 +1,4 @@
-//! ORDER BY: in memory, as the first n only, or by merging sorted runs in temporary files.
+//! Executes ORDER BY as an in-memory sort, a top-N sort, or an external merge sort.
 
 use std::cmp::Ordering;
 
@@ -12,13 +12,13 @@ use ilmenite_error::Result;
 use ilmenite_expr::EvalContext;
 use ilmenite_planner::{Limit, SortKey};
 
-/// Up to so many rows are kept when only the first n are wanted.
+/// The largest LIMIT plus OFFSET for which the top-N sort is used.
 const TOP_ROWS: u64 = 100_000;
-/// Runs merged at once.
+/// The maximum number of runs merged in one pass.
 const MERGE_RUNS: usize = 64;
-/// What the rows of runs that are merged may take, one of each.
+/// The memory budget in bytes for a merge, which holds one row of each run.
 const MERGE_BYTES: usize = 64 << 20;
-/// Each run keeps a file open: with so many they are merged, though more are to come.
+/// The number of runs at which they are merged before the input ends, because each run holds an open file.
 const OPEN_RUNS: usize = 512;
 
 pub(crate) struct SortExecutor<'p> {
@@ -94,7 +94,7 @@ impl<'p> SortExecutor<'p> {
     }
 }
 
-/// No more runs than can be read at once.
+/// Merges runs until few enough remain to be merged in a single pass.
 async fn merge_down(
     mut runs: Vec<SpillReader>,
     keys: &[SortKey],
@@ -103,7 +103,7 @@ async fn merge_down(
     let longest = runs.iter().map(|run| run.longest).max().unwrap_or(0);
     let at_once = (MERGE_BYTES / longest.max(1)).clamp(2, MERGE_RUNS);
     while runs.len() > at_once {
-        // Neighbours: equal rows keep the order they came in.
+        // Merge adjacent runs to keep the sort stable.
         let mut left = runs.into_iter().peekable();
         let mut merged = Vec::new();
         while left.peek().is_some() {
@@ -115,7 +115,7 @@ async fn merge_down(
     Ok(runs)
 }
 
-/// Makes one run of several.
+/// Merges several runs into one new run.
 async fn merge_runs(runs: Vec<SpillReader>, keys: &[SortKey], rt: &Runtime<'_>) -> Result<SpillReader> {
     let mut merge = Merge::new(runs)?;
     let mut writer = SpillWriter::new(rt.env.spill_dir)?;
@@ -126,7 +126,7 @@ async fn merge_runs(runs: Vec<SpillReader>, keys: &[SortKey], rt: &Runtime<'_>) 
     writer.finish()
 }
 
-/// Sorts the rows into a file, and takes them out.
+/// Sorts the rows, writes them to a spill file as one run, and empties `rows`.
 async fn spill(rows: &mut Vec<Row>, keys: &[SortKey], rt: &Runtime<'_>) -> Result<SpillReader> {
     sort_rows(rows, keys, rt).await?;
     let mut writer = SpillWriter::new(rt.env.spill_dir)?;
@@ -147,12 +147,12 @@ fn compare(a: &Row, b: &Row, keys: &[SortKey], eval: &EvalContext) -> Result<Ord
     Ok(Ordering::Equal)
 }
 
-/// Rows of this many bytes are compared between two looks whether the turn is over, about.
+/// The approximate number of row bytes to compare between two checks for yielding and cancellation.
 const BYTES_PER_LOOK: usize = 1 << 20;
 const ROWS_PER_LOOK_MAX: usize = 1024;
 
-/// Sorts the rows, equal ones in the order they came in: short runs first, then two by two until there is one. A sort at one go
-/// could neither be stopped nor let others run.
+/// Sorts the rows with a stable bottom-up merge sort. A single call to a library sort could neither be
+/// cancelled nor yield to other statements.
 async fn sort_rows(rows: &mut Vec<Row>, keys: &[SortKey], rt: &Runtime<'_>) -> Result<()> {
     let eval = &rt.eval;
     let largest = rows.iter().map(|row| row_bytes(row)).max().unwrap_or_default();
@@ -174,7 +174,8 @@ async fn sort_rows(rows: &mut Vec<Row>, keys: &[SortKey], rt: &Runtime<'_>) -> R
     Ok(())
 }
 
-/// Sorts at one go. Where the first key of each row has a leading number, those decide most comparisons without a look at the rows.
+/// Sorts a short run without yielding. If every row's first key has an order-preserving integer prefix, the
+/// prefixes decide most comparisons without accessing the rows.
 fn sort_run(run: &mut [Row], keys: &[SortKey], eval: &EvalContext) -> Result<()> {
     let leading = |row: &Row| {
         let key = keys.first()?;
@@ -201,7 +202,8 @@ fn sort_run(run: &mut [Row], keys: &[SortKey], eval: &EvalContext) -> Result<()>
     failed.map_or(Ok(()), Err)
 }
 
-/// Takes the rows of two sorted runs over into `out`, in order. `look`: so many rows between two looks.
+/// Merges two sorted runs into `out`. `look` is the number of rows between checks for yielding and
+/// cancellation.
 async fn merge(
     left: &mut [Row],
     right: &mut [Row],
@@ -229,7 +231,7 @@ async fn merge(
     Ok(())
 }
 
-/// Sorted runs as one.
+/// A k-way merge of sorted runs.
 struct Merge {
     runs: Vec<(SpillReader, Option<Row>)>,
 }
@@ -290,14 +292,15 @@ impl Executor for SortExecutor<'_> {
     }
 }
 
-/// Ends rows that are sorted in part once none of the rest can be among the first.
+/// Stops reading an input that is sorted by a prefix of the ORDER BY keys, as soon as no remaining row can
+/// fall within the LIMIT.
 pub(crate) struct Leading<'p> {
-    /// Until it has ended.
+    /// The input operator, or `None` after the cutoff is reached.
     input: Option<Box<dyn Executor + 'p>>,
     keys: &'p [SortKey],
     limit: &'p Limit,
     of_groups: bool,
-    /// The first row with the latest keys.
+    /// The first row with the most recent value of the sorted keys.
     last: Option<Row>,
     counted: u64,
 }

@@ -1,4 +1,4 @@
-//! Rows in temporary files, for what does not fit a statement's memory.
+//! Spill files: temporary storage for rows that exceed a statement's memory quota.
 
 use std::cell::Cell;
 use std::fs::File;
@@ -17,14 +17,16 @@ use crate::result::Row;
 use ilmenite_error::{Error, Result};
 
 pub(crate) const BUFFER_BYTES: usize = 256 << 10;
-/// Left free above the store's reserve, for what the store writes until a statement that was refused has removed its files.
+/// The disk space kept free in addition to the store's reserve. It covers the store's writes until a rejected
+/// statement has deleted its files.
 const MARGIN_BYTES: u64 = 64 << 20;
 
 tokio::task_local! {
     static SPILLED_BYTES: Cell<u64>;
 }
 
-/// With the bytes of the files that `work` finishes, but for those that another call within it counts.
+/// Runs `work` and also returns the total size of the spill files that it finished. Files counted by a nested
+/// call are excluded.
 pub(crate) async fn counting_spills<T>(work: impl Future<Output = T>) -> (T, u64) {
     let counted = async move {
         let done = work.await;
@@ -33,7 +35,7 @@ pub(crate) async fn counting_spills<T>(work: impl Future<Output = T>) -> (T, u64
     SPILLED_BYTES.scope(Cell::new(0), counted).await
 }
 
-/// Where all statements of a node spill, and how much they may.
+/// The spill directory that all statements on a node share, with its disk quota.
 pub struct SpillDir {
     path: PathBuf,
     quota_bytes: u64,
@@ -42,7 +44,7 @@ pub struct SpillDir {
 }
 
 impl SpillDir {
-    /// `reserve_bytes`: what a store on the same disk needs free.
+    /// Creates the directory handle. `reserve_bytes` is the free space that a store on the same disk needs.
     pub fn new(path: PathBuf, quota_bytes: Option<u64>, reserve_bytes: Option<u64>) -> Arc<Self> {
         Arc::new(SpillDir {
             path,
@@ -56,7 +58,7 @@ impl SpillDir {
         &self.path
     }
 
-    /// Refuses so many more bytes where they would leave too little of the disk for commits.
+    /// Fails if writing `bytes` more would leave too little disk space for commits.
     pub fn check_disk(&self, bytes: u64) -> Result<()> {
         let free = disk::free_bytes(&self.path).map_err(io_error)?;
         if free >= self.keep_free_bytes.saturating_add(bytes) {
@@ -84,7 +86,7 @@ impl SpillDir {
     }
 }
 
-/// A file whose bytes count against the quota for as long as it is there.
+/// A file whose size counts against the spill quota until it is dropped.
 struct CountedFile {
     file: File,
     dir: Arc<SpillDir>,
@@ -110,7 +112,7 @@ impl Drop for CountedFile {
     }
 }
 
-/// Rows being written. The file has no name: it is gone when dropped, whatever happens.
+/// Writes rows to a spill file. The file is unnamed, so it disappears when it is closed, even after a crash.
 pub(crate) struct SpillWriter {
     file: BufWriter<CountedFile>,
     scratch: Vec<u8>,
@@ -119,23 +121,23 @@ pub(crate) struct SpillWriter {
     longest: usize,
 }
 
-/// Rows that were written, to be read as often as wanted.
+/// A finished spill file that can be read any number of times.
 pub(crate) struct SpilledRows {
     file: Arc<CountedFile>,
     rows: u64,
     longest: usize,
 }
 
-/// Rows being read, in the order they were written.
+/// Reads spilled rows in the order in which they were written.
 pub(crate) struct SpillReader {
     file: BufReader<Place>,
     rows: u64,
-    /// The bytes of its longest row.
+    /// The encoded size of the file's longest row, in bytes.
     pub longest: usize,
     scratch: Vec<u8>,
 }
 
-/// Where one reader is in a file that others may read as well.
+/// One reader's position in a file that other readers may share.
 struct Place {
     file: Arc<CountedFile>,
     at: u64,
@@ -187,7 +189,7 @@ impl SpillWriter {
         self.rows
     }
 
-    /// Where the next row will begin.
+    /// Returns the number of bytes written, which is the offset of the next row.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -210,7 +212,7 @@ impl SpillWriter {
         Ok(())
     }
 
-    /// To be read once.
+    /// Finishes the file and returns a reader for a single pass over it.
     pub(crate) fn finish(self) -> Result<SpillReader> {
         Ok(self.keep()?.read())
     }
@@ -227,12 +229,12 @@ impl SpillWriter {
 }
 
 impl SpilledRows {
-    /// From the first on.
+    /// Returns a reader that starts at the first row.
     pub(crate) fn read(&self) -> SpillReader {
         self.read_from(0, self.rows)
     }
 
-    /// So many rows, the first of which begins there.
+    /// Returns a reader for `rows` rows, starting at byte offset `at`.
     pub(crate) fn read_from(&self, at: u64, rows: u64) -> SpillReader {
         let place = Place {
             file: self.file.clone(),
@@ -377,14 +379,13 @@ fn decode(bytes: &Bytes, at: &mut usize) -> Result<Datum> {
 mod tests {
     use super::*;
 
-    /// Each takes 17 bytes.
+    /// Spills `rows` rows of 17 bytes each.
     fn spilled(dir: &Arc<SpillDir>, rows: i64) -> Result<SpillReader> {
         let mut writer = SpillWriter::new(dir)?;
         (0..rows).try_for_each(|n| writer.write(&[Datum::Int(n)]))?;
         writer.finish()
     }
 
-    /// F279.
     #[test]
     fn files_share_the_quota_for_as_long_as_they_are_there() {
         let dir = SpillDir::new(std::env::temp_dir(), Some(17 * 50_000), None);
@@ -399,7 +400,6 @@ mod tests {
         assert_eq!(dir.used_bytes.load(Ordering::Relaxed), 0);
     }
 
-    /// F279.
     #[test]
     fn what_the_store_needs_of_the_disk_is_left_to_it() {
         let dir = SpillDir::new(std::env::temp_dir(), None, Some(u64::MAX));

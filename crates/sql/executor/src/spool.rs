@@ -1,4 +1,5 @@
-//! The rows of a cursor, which outlast their statement: in the client's memory while they are few, otherwise in a temporary file.
+//! Buffers the rows of a server-side cursor, which outlive their statement. A small result stays in the
+//! session's memory, and a large result goes to a temporary file.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,15 +12,17 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 use super::spill::{BUFFER_BYTES, SpillDir, SpillReader, SpillWriter};
 
-/// More than this goes to a file: a cursor stays for as long as its client likes, whose statements need the quota, too.
+/// Results larger than this go to a file. A cursor can stay open indefinitely, and the session's other
+/// statements need the same memory quota.
 const MEMORY_BYTES: u64 = 1 << 20;
-/// Each file takes a descriptor, and the store must not run out of them.
+/// The maximum number of cursor files per connection and per process. Each uses a file descriptor, and the
+/// store must not run out of them.
 const FILES_OF_CONNECTION: usize = 32;
 const FILES_OF_PROCESS: usize = 1024;
 
 static FILES: Semaphore = Semaphore::const_new(FILES_OF_PROCESS);
 
-/// The files that the cursors of one connection may have.
+/// Limits the number of cursor files of one connection.
 #[derive(Clone)]
 pub struct SpoolFiles(Arc<Semaphore>);
 
@@ -29,16 +32,17 @@ impl Default for SpoolFiles {
     }
 }
 
-/// Rows as they will be sent. All are pushed, then it is finished, then they are popped in the same order.
+/// A FIFO buffer of rows that are already encoded for the client. Push all rows, call `finish`, and then pop
+/// them.
 pub struct Spool {
     dir: Arc<SpillDir>,
     files: SpoolFiles,
-    /// For the rows, or for the buffer of their file.
+    /// The memory reservation for the buffered rows, or for the file buffer after spilling.
     held: Held,
     rows: VecDeque<Bytes>,
     writer: Option<SpillWriter>,
     reader: Option<SpillReader>,
-    /// Of its file, among those of the connection and of the process.
+    /// The permits that count the file against the per-connection and per-process limits.
     _places: Option<(OwnedSemaphorePermit, SemaphorePermit<'static>)>,
     is_finished: bool,
 }
@@ -82,7 +86,7 @@ impl Spool {
         Ok(self.held.grow(BUFFER_BYTES as u64)?)
     }
 
-    /// All rows are there.
+    /// Ends writing, so that the rows can be popped.
     pub fn finish(&mut self) -> Result<()> {
         self.reader = self.writer.take().map(SpillWriter::finish).transpose()?;
         self.is_finished = true;

@@ -1,4 +1,4 @@
-//! A running statement: its time, its text, and the means to stop it.
+//! The state of a running statement: its start time, SQL text, cancellation and cooperative scheduling.
 
 use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -15,62 +15,66 @@ use tokio_util::sync::CancellationToken;
 
 use crate::progress::Progress;
 
-/// Why a statement was told to stop.
+/// The reason why a statement was asked to stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum StopReason {
     /// KILL QUERY or KILL CONNECTION.
     Killed = 1,
-    /// max_execution_time.
+    /// The statement exceeded `max_execution_time`.
     Timeout = 2,
-    /// Nobody is there to be answered any more, or the process ends: what goes on by itself may go on.
+    /// The client disconnected or the process is shutting down. Background work that the statement started
+    /// may continue.
     ClientGone = 3,
-    /// The server has reached its memory limit, and this statement held the most.
+    /// The server reached its memory limit, and this statement was using the most memory.
     Memory = 4,
 }
 
-/// The running statement. A new one for each.
+/// The context of one running statement. Each statement gets a new one.
 #[derive(Debug)]
 pub struct StatementContext {
-    /// What NOW() says, the same for the whole statement.
+    /// The value of NOW(), which is constant for the whole statement.
     pub now: jiff::Timestamp,
     pub text: Arc<str>,
-    /// Fires when the statement is to end; every wait and every loop over rows listens to it.
+    /// The cancellation token. Every wait and every loop over rows must observe it.
     pub cancel: CancellationToken,
     stop_reason: AtomicU8,
-    /// What its client holds.
+    /// The memory tracker of the statement's session.
     pub memory: Arc<Tracker>,
-    /// How far it has come, where it writes.
+    /// The progress of a writing statement.
     pub progress: Progress,
     plan: OnceLock<Weak<RunningPlan>>,
     began: Instant,
-    /// When its turn began, from `began` on.
+    /// The start of the current time slice, in microseconds since `began`.
     turn_began_us: AtomicU64,
-    /// How many it has had.
+    /// The number of time slices used.
     turns: AtomicU32,
-    /// When it last looked.
+    /// The time of the last call to `turn`, in microseconds since `began`.
     looked_us: AtomicU64,
-    /// Rows whose number has none of these bits look.
+    /// Controls how often `turn_at` checks the clock: only for row numbers that have none of these bits set.
     look_mask: AtomicUsize,
 }
 
-/// So long a statement computes before others that wait for its thread have their turn. A round of all of them is as many
-/// times as long, and short enough for logins and KILL.
+/// The time slice in microseconds, after which a statement yields its thread. It is short enough that logins
+/// and KILL stay responsive even when they wait for many statements' slices.
 const TURN_US: u64 = 2_000;
-/// After so many turns it is a long one, and goes on on the threads of those.
+/// The number of time slices after which a statement moves to the threads for long statements.
 const LONG_TURNS: u32 = 3;
-/// Of rows that go through an operator, each so manieth looks whether the turn is over: looking takes as long as little rows.
-/// Where rows take long each looks. A power of two.
+/// The maximum number of rows between clock checks, because a check costs as much as processing a small row.
+/// If rows are slow, every row checks. It must be a power of two.
 const ROWS_PER_LOOK: usize = 16;
-/// More time than this between two looks is long.
+/// If more microseconds than this pass between two clock checks, the rows count as slow and every row checks.
 const LOOK_US: u64 = 500;
 
-/// Texts and values of more bytes take milliseconds to read or compute with: that is done by [`compute_aside`].
+/// SQL text and values larger than this take milliseconds to parse or process, so that work goes through
+/// [`compute_aside`].
 pub const LONG_BYTES: usize = 128 << 10;
 
-/// So many compute beside the runtime at once. More would but take the processor from each other, and from short statements.
+/// Limits the number of concurrent computations outside the async runtime. More would only compete for CPU
+/// with each other and with short statements.
 static ASIDE: Semaphore = Semaphore::const_new(4);
-/// So long one waits to be among them. What they do may take long, and who has little to do must not wait for that.
+/// The maximum wait for a permit, after which a computation runs without one. The permit holders may run for
+/// a long time, and must not block short work.
 const ASIDE_PATIENCE: Duration = Duration::from_millis(500);
 
 async fn one_of_few() -> Option<SemaphorePermit<'static>> {
@@ -85,13 +89,14 @@ async fn one_of_few() -> Option<SemaphorePermit<'static>> {
     }
 }
 
-/// Does what takes long at one go, while other statements go on.
+/// Runs CPU-heavy work that cannot yield, without blocking other statements on the async runtime.
 pub async fn compute_aside<T>(work: impl FnOnce() -> T) -> T {
     let _place = one_of_few().await;
     off_the_runtime(work)
 }
 
-/// `compute_aside` for work that owns what it needs: who does not wait for its end leaves it alone.
+/// Works like `compute_aside` for a closure that owns its data. If the caller stops waiting, the work
+/// finishes in the background.
 pub async fn compute_detached<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let place = one_of_few().await;
     let computing = tokio::task::spawn_blocking(move || {
@@ -101,7 +106,7 @@ pub async fn compute_detached<T: Send + 'static>(work: impl FnOnce() -> T + Send
     match computing.await {
         Ok(value) => value,
         Err(e) if e.is_panic() => std::panic::resume_unwind(e.into_panic()),
-        // The runtime ends, and with it whoever waits here.
+        // The runtime is shutting down, and will drop this task too.
         Err(_) => std::future::pending().await,
     }
 }
@@ -111,14 +116,15 @@ fn now() -> jiff::Timestamp {
     jiff::Timestamp::new(now.as_secs() as i64, now.subsec_nanos() as i32).unwrap_or(jiff::Timestamp::MAX)
 }
 
-/// What EXPLAIN FOR CONNECTION shows.
+/// The plan and parameters of a running statement, for EXPLAIN FOR CONNECTION.
 pub struct RunningPlan {
     pub plan: Arc<dyn AsRef<Planned> + Send + Sync>,
     pub params: Vec<Datum>,
 }
 
 impl StatementContext {
-    /// Others see the plan for as long as what this returns is kept. The read of one key is over before anybody could ask.
+    /// Makes the plan visible to other sessions for as long as the returned handle lives. Single-key reads
+    /// are skipped, because they finish before they could be inspected.
     pub fn show_plan<P: AsRef<Planned> + Send + Sync + 'static>(
         &self,
         plan: &Arc<P>,
@@ -155,7 +161,8 @@ impl StatementContext {
         }
     }
 
-    /// For a worker of this statement, which has turns of its own.
+    /// Creates the context for a worker task of this statement. It shares the cancellation token and memory
+    /// tracker, but has its own time slices.
     pub(crate) fn of_worker(&self) -> StatementContext {
         StatementContext {
             cancel: self.cancel.clone(),
@@ -167,16 +174,16 @@ impl StatementContext {
         self.began
     }
 
-    /// Tells the statement to end. The first reason given is the one reported.
+    /// Asks the statement to stop. If this is called several times, the first reason is reported.
     pub fn stop(&self, reason: StopReason) {
-        // Whether this or another reason came first: the first one stands.
+        // Failure means that another reason was recorded first, and that reason is kept.
         let _first = self
             .stop_reason
             .compare_exchange(0, reason as u8, Ordering::AcqRel, Ordering::Acquire);
         self.cancel.cancel();
     }
 
-    /// Err as soon as the statement is to end: call it once a batch.
+    /// Fails if the statement has been asked to stop. Call this once per batch.
     pub fn check(&self) -> Result<()> {
         if self.cancel.is_cancelled() {
             Err(self.stop_error())
@@ -185,15 +192,15 @@ impl StatementContext {
         }
     }
 
-    /// Between pieces of work: err as soon as the statement is to end, and where its turn has lasted long enough, others have
-    /// theirs. Whoever ends it by `cancel` finds it waiting here.
+    /// The yield point between units of work. Fails if the statement has been asked to stop, and yields to
+    /// other statements if its time slice has expired. A cancellation through `cancel` takes effect here.
     pub(crate) async fn turn(&self) -> Result<()> {
         self.check()?;
         let mut now = self.now_us();
         let mask = if now - self.looked_us.load(Ordering::Relaxed) > LOOK_US {
             0
         } else {
-            // The first rows may be quick by chance: fewer look by and by.
+            // Lengthen the interval between checks gradually, because the first rows may be unusually fast.
             (self.look_mask.load(Ordering::Relaxed) << 1 | 1) & (ROWS_PER_LOOK - 1)
         };
         self.look_mask.store(mask, Ordering::Relaxed);
@@ -212,7 +219,7 @@ impl StatementContext {
         Ok(())
     }
 
-    /// `turn` for one of many rows, by its number.
+    /// Calls `turn` for a sample of the rows in a loop. `row` is the row's number.
     #[inline]
     pub(crate) async fn turn_at(&self, row: usize) -> Result<()> {
         if row & self.look_mask.load(Ordering::Relaxed) == 0 {
@@ -225,7 +232,7 @@ impl StatementContext {
         self.began.elapsed().as_micros() as u64
     }
 
-    /// Why it is to end; `None` while it is not.
+    /// Returns why the statement was asked to stop, or `None` if it was not.
     pub fn stop_reason(&self) -> Option<StopReason> {
         use StopReason::*;
         [Killed, Timeout, ClientGone, Memory]
@@ -233,7 +240,7 @@ impl StatementContext {
             .find(|reason| *reason as u8 == self.stop_reason.load(Ordering::Acquire))
     }
 
-    /// The error to report once `cancel` has fired.
+    /// Returns the error to report after `cancel` has fired.
     pub fn stop_error(&self) -> Error {
         match self.stop_reason() {
             Some(StopReason::Timeout) => Error::max_execution_time(),

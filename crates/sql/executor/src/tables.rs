@@ -1,4 +1,4 @@
-//! What is worked out once for a version of a table and used by all sessions: how to write it.
+//! Caches the writers and decoders that DML needs for each table version, for use by all sessions.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use parking_lot::Mutex;
 
 use ilmenite_error::Result;
 
-/// Tables kept at most: beyond it all are forgotten, and made again.
+/// The maximum number of cached tables. When it is reached, the whole cache is cleared.
 const KEPT_TABLES: usize = 4096;
 
-/// Shared by all sessions of a node.
+/// The cache of `WritableTable`s, shared by all sessions on a node.
 #[derive(Default)]
 pub struct TableCache {
     writable: Mutex<AHashMap<TableId, Arc<WritableTable>>>,
@@ -38,15 +38,15 @@ impl TableCache {
     }
 }
 
-/// One version of a table, as DML handles it.
+/// One version of a table's definition, with the encoders and decoders that DML needs.
 pub(crate) struct WritableTable {
     pub writer: TableWriter,
-    /// All columns, those not public too, TIMESTAMPs in UTC.
+    /// Decodes all columns, including the non-public columns of a running schema change.
     decoder: RowDecoder,
-    /// With all virtual columns.
+    /// Computes the values of all virtual generated columns.
     extension: Extension,
     handles: HandleMaker,
-    /// Position of the AUTO_INCREMENT column.
+    /// The offset of the AUTO_INCREMENT column.
     pub auto_increment: Option<usize>,
     pub public: usize,
     pub has_timestamps: bool,
@@ -81,12 +81,13 @@ impl WritableTable {
         self.writer.table()
     }
 
-    /// Rows get a number that is no column's.
+    /// Returns whether rows are keyed by a generated hidden row ID instead of a clustered primary key.
     pub(crate) fn generates_handles(&self) -> bool {
         matches!(self.handles, HandleMaker::Generated(_))
     }
 
-    /// The handle of a row with these values. `generated`: the number for a table without a clustered key.
+    /// Returns the handle of a row with these values. `generated` is the row ID for a table without a
+    /// clustered primary key.
     pub(crate) fn handle(
         &self,
         datums: &[Datum],
@@ -96,7 +97,8 @@ impl WritableTable {
         Ok(self.handles.handle(datums, generated, zone)?)
     }
 
-    /// All columns of a stored row, TIMESTAMPs in `zone` or in UTC.
+    /// Decodes all columns of a stored row. TIMESTAMP values are converted to `zone`, or stay in UTC if it is
+    /// `None`.
     pub(crate) fn decode(
         &self,
         handle: HandleRef<'_>,

@@ -1,4 +1,5 @@
-//! UPDATE and DELETE: rows are read to the end first, so that no change is met again by the same statement, then written.
+//! Computes and writes the row changes of UPDATE and DELETE. The caller reads the rows in a way that never
+//! sees the statement's own changes.
 
 use jiff::tz::TimeZone;
 use std::sync::atomic::Ordering;
@@ -25,16 +26,17 @@ use ilmenite_planner::{
 
 #[derive(Debug, Default)]
 pub(crate) struct Updated {
-    /// Rows that were read for it.
+    /// The number of rows that the statement has read.
     pub read: u64,
     pub matched: u64,
     pub changed: u64,
 }
 
-/// A row read, and the new values of each target's row, with whether they differ from the old.
+/// An input row and, for each target table, its new values and whether they differ from the old values.
 pub(crate) type ChangedRow = (Row, Vec<Option<(Vec<Datum>, bool)>>);
 
-/// Does anything differ? 1 and 1.0 in JSON do, and so do 0 and -0, though they compare as equal.
+/// Returns whether any stored value differs. JSON 1 and 1.0 differ, as do the doubles 0 and -0, although they
+/// compare as equal.
 pub(crate) fn changed(old: &[Datum], new: &[Datum]) -> bool {
     old.iter().zip(new).any(|pair| match pair {
         (Datum::Json(old), Datum::Json(new)) => old.as_slice() != new.as_slice(),
@@ -43,18 +45,19 @@ pub(crate) fn changed(old: &[Datum], new: &[Datum]) -> bool {
     })
 }
 
-/// What an UPDATE, or ON DUPLICATE KEY UPDATE, does to the rows of one of its tables.
+/// Applies the assignments of UPDATE or ON DUPLICATE KEY UPDATE to the rows of one target table.
 pub(crate) struct Assigning<'p> {
     table: &'p WritableTable,
     assignments: &'p [AssignmentPlan],
     checks: &'p [RowCheck],
     target: usize,
     needs: Needs,
-    /// Whether NULL for a column that takes none is an error also outside strict mode.
+    /// Whether assigning NULL to a NOT NULL column is an error even outside strict mode.
     pub refuses_null: bool,
 }
 
-/// A row as it is to be stored (TIMESTAMPs in UTC), and the condition of a view that it fails.
+/// The new row as it will be stored (TIMESTAMP values in UTC), and the error if it violates a view's CHECK
+/// OPTION.
 type Assigned = (Vec<Datum>, Option<Error>);
 
 impl<'p> Assigning<'p> {
@@ -85,7 +88,8 @@ impl<'p> Assigning<'p> {
             .filter(move |a| a.target == target && a.automatic == automatic)
     }
 
-    /// `read` is the row that the expressions read; later ones see in it what earlier ones did. `old` is as stored.
+    /// Computes the new row. The expressions are evaluated on `read`, and each sees the results of the
+    /// earlier assignments. `old` is the stored row.
     pub(crate) async fn apply(&self, read: &Row, old: &[Datum], rt: &Runtime<'_>) -> Result<Assigned> {
         if !self.needs.subqueries.is_empty() {
             return Box::pin(self.apply_one_by_one(read, old, rt)).await;
@@ -100,7 +104,8 @@ impl<'p> Assigning<'p> {
         rt.evaluate(&self.needs, read, all).await
     }
 
-    /// Subqueries are run before the expression that they stand in, and must see the assignments before that, too.
+    /// Evaluates each assignment separately. Subqueries run before their expression is evaluated, and they
+    /// too must see the earlier assignments.
     async fn apply_one_by_one(&self, read: &Row, old: &[Datum], rt: &Runtime<'_>) -> Result<Assigned> {
         let mut rows = (read.clone(), old.to_vec());
         for assignment in self.own(false) {
@@ -125,7 +130,7 @@ impl<'p> Assigning<'p> {
         eval: &EvalContext,
     ) -> Result<()> {
         let table = self.table;
-        // `c = c` keeps what is there, be it a date of zeros that would be refused today.
+        // `c = c` keeps the stored value, even a zero date that the current SQL mode would reject.
         let is_itself =
             matches!(assignment.value.op, Op::Column { slot, .. } if Some(slot) == assignment.slot);
         if is_itself || table.info().columns[assignment.column].is_generated() {
@@ -171,7 +176,7 @@ impl<'p> Assigning<'p> {
     }
 }
 
-/// What the assignment gives for that row, as its column has it.
+/// Evaluates an assignment on `row` and converts the result to the column's type.
 fn value_of(
     table: &WritableTable,
     assignment: &AssignmentPlan,
@@ -186,16 +191,16 @@ fn value_of(
     column_value(table, assignment.column, value, from, eval, refuses_null)
 }
 
-/// A row to change: its handle and its value as stored.
+/// A row to update or delete, with its handle and stored value.
 struct Found {
-    /// The table's id, or that of the partition.
+    /// The ID of the table or partition that holds the row.
     table: TableId,
     handle: Handle,
     stored: Bytes,
     key: Bytes,
 }
 
-/// The target's part of a row read; `None` where an outer join found nothing.
+/// Extracts the target table's row from an input row. Returns `None` if an outer join found no match.
 fn found(row: &[Datum], target: &TargetTable) -> Result<Option<Found>> {
     match (&row[target.key_slot], &row[target.raw_slot]) {
         (Datum::Bytes(key), Datum::Bytes(stored)) => match key::decode_table_key(key)? {
@@ -211,7 +216,7 @@ fn found(row: &[Datum], target: &TargetTable) -> Result<Option<Found>> {
     }
 }
 
-/// Changes the rows read.
+/// Writes the updated rows to each target table.
 pub(crate) async fn update_rows(
     plan: &UpdatePlan,
     tables: &[std::sync::Arc<WritableTable>],
@@ -227,7 +232,8 @@ pub(crate) async fn update_rows(
             ..*write
         };
         let id = target.table.info.id;
-        // Changes of others may have changed its rows, too.
+        // An earlier target may already have changed this table's rows, through another alias or a foreign
+        // key cascade.
         let is_again = plan.targets[..at].iter().any(|before| before.table.info.id == id)
             || (at > 0 && !table.info().foreign_keys.own.is_empty());
         let mut assigned = plan.assignments.iter().filter(|a| a.target == at);
@@ -296,8 +302,8 @@ pub(crate) async fn update_rows(
     Ok(())
 }
 
-/// A row of a table that the statement changes under several names: as it is after what was done to it under those before
-/// target `at`, and with what is assigned under this name.
+/// Handles a row that earlier targets of the same UPDATE may have changed. Returns its current stored state,
+/// its current values, and those values with the assignments of target `at` applied.
 async fn changed_before(
     plan: &UpdatePlan,
     at: usize,
@@ -319,7 +325,7 @@ async fn changed_before(
     let found = Found { stored, ..found };
     let old = table.decode(found.handle.as_ref(), &found.stored, None)?;
     let mut now = old.clone();
-    // Automatic ones come last.
+    // Automatic assignments (ON UPDATE CURRENT_TIMESTAMP) come last in the list.
     for assignment in plan.assignments.iter().filter(|a| a.target == at) {
         if !assignment.automatic {
             now[assignment.column] = new[assignment.column].clone();
@@ -335,7 +341,7 @@ async fn changed_before(
     Ok((found, old, now))
 }
 
-/// Whether no row to be changed is among the rows read twice.
+/// Returns whether each target row is guaranteed to appear at most once in the input.
 pub(crate) fn meets_rows_once(targets: &[TargetTable], rows: &Node) -> bool {
     fn joins(node: &Node) -> bool {
         match &node.kind {
@@ -352,7 +358,8 @@ pub(crate) fn meets_rows_once(targets: &[TargetTable], rows: &Node) -> bool {
     targets.len() == 1 && !joins(rows)
 }
 
-/// Rows read, each with the new values of its targets. `before`: how many came before them.
+/// Pairs each input row with the new values for each target table. `before` is the number of rows in earlier
+/// batches.
 pub(crate) async fn with_new_values(
     plan: &UpdatePlan,
     tables: &[std::sync::Arc<WritableTable>],
@@ -364,7 +371,7 @@ pub(crate) async fn with_new_values(
     for (at, table) in tables.iter().enumerate() {
         targets.push(Assigning::new(table, &plan.assignments, &plan.checks, at));
     }
-    // A row joined to several others is changed once.
+    // A target row that is joined to several rows is updated only once.
     let several = !meets_rows_once(&plan.targets, &plan.rows);
     let mut met: AHashSet<(usize, Bytes)> = AHashSet::new();
     let mut rows = Vec::with_capacity(read.len());
@@ -388,7 +395,7 @@ pub(crate) async fn with_new_values(
                 }
                 (_, Some(error)) if plan.ignore => {
                     rt.eval.warn(error);
-                    // It matched, and stays as it is.
+                    // The row counts as matched but is not changed.
                     (old, false)
                 }
                 (_, Some(error)) => return Err(error),
@@ -399,7 +406,7 @@ pub(crate) async fn with_new_values(
     Ok(rows)
 }
 
-/// Removes the rows read; returns how many. `once`: see `meets_rows_once`.
+/// Deletes the target rows and returns their number. `once` is the result of `meets_rows_once`.
 pub(crate) async fn delete_rows(
     plan: &DeletePlan,
     tables: &[std::sync::Arc<WritableTable>],
@@ -409,10 +416,10 @@ pub(crate) async fn delete_rows(
     write: &WriteContext<'_>,
 ) -> Result<u64> {
     let mut deleted = 0;
-    // Under whichever name of its table.
+    // The record keys already deleted, under any alias of their table.
     let mut done: AHashSet<Bytes> = AHashSet::new();
     for (target, table) in plan.targets.iter().zip(tables) {
-        // What was done to the other targets may have changed its rows since they were read.
+        // Cascades from the other targets may have changed this table's rows since they were read.
         let may_follow = plan.targets.len() > 1 && !table.info().foreign_keys.own.is_empty();
         for chunk in rows.chunks(WRITE_ROWS) {
             write.env.statement.turn().await?;

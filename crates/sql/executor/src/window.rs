@@ -1,5 +1,6 @@
-//! Window functions. Rows come sorted; those of a partition are gathered, then each gets its results. Where frames begin and end
-//! only ever moves on from row to row, so that what is computed over them is brought up to date instead of computed anew.
+//! Executes window functions. The input arrives sorted. The operator buffers one partition and then computes
+//! the results for each of its rows. Frame bounds only move forward, so aggregates over a frame are updated
+//! incrementally instead of being recomputed.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -17,48 +18,49 @@ use ilmenite_expr::{
 };
 use ilmenite_planner::{SortKey, Window};
 
-/// What a function may hold before it is counted against the statement's memory.
+/// The memory, in bytes, that a window function may use before it counts against the statement's quota.
 const UNCOUNTED_BYTES: u64 = 64 << 10;
 
 pub(crate) struct WindowExecutor<'p> {
     node: &'p Window,
     input: Box<dyn Executor + 'p>,
-    /// Read, and not in a partition yet.
+    /// The rows that have been read but not yet added to a partition.
     ahead: VecDeque<Row>,
     ended: bool,
     open: Option<Open<'p>>,
 }
 
-/// A partition whose rows are being given their results.
+/// The partition whose results are being computed.
 struct Open<'p> {
     rows: Partition,
     next: usize,
-    /// The rows that are sorted equal to the current one, and how many such groups there were up to them.
+    /// The index range of the current row's peers, which are the rows with equal ORDER BY keys. `group`
+    /// counts the peer groups so far.
     peers: (usize, usize),
     group: u64,
     works: Vec<Work<'p>>,
 }
 
-/// One function at work in a partition.
+/// The state of one window function within a partition.
 struct Work<'p> {
     call: &'p WindowCall,
-    /// What it was given as a constant, if it was.
+    /// The function's constant integer argument, if it has one, such as the offset of LAG.
     count: usize,
-    /// Of a frame of rows, how far it reaches.
+    /// The start and end offsets of a ROWS frame.
     reach: (usize, usize),
-    /// The frame of the row before; at first that before all rows.
+    /// The index range of the previous row's frame. It is initially empty.
     frame: (usize, usize),
     over: Over,
-    /// The result for that frame.
+    /// The cached result for `frame`.
     result: Option<Datum>,
-    /// Of what is known of the rows in it.
+    /// The memory reservation for the aggregate state in `over`.
     memory: MemoryGuard,
 }
 
-/// What is known of the rows in a frame.
+/// The incremental aggregate state of a frame.
 enum Over {
     State(AggregateState),
-    /// Of MIN and MAX: values that none after them beats, and where they stand.
+    /// The monotonic queue for MIN and MAX: each value that no later value supersedes, with its row index.
     Extremes(VecDeque<(usize, Datum)>),
     Nothing,
 }
@@ -74,7 +76,7 @@ impl<'p> WindowExecutor<'p> {
         })
     }
 
-    /// The rows of the next partition; `false` when there is none.
+    /// Buffers the rows of the next partition. Returns `false` if none remains.
     async fn gather(&mut self, rt: &Runtime<'_>) -> Result<bool> {
         let mut gathered = Gathered::new(rt);
         let mut keys: Option<Row> = None;
@@ -249,7 +251,7 @@ impl<'p> Work<'p> {
         }
     }
 
-    /// The first row of the frame, and the one after its last.
+    /// Returns the frame of row `at` as a half-open range of row indexes.
     async fn frame_of(
         &self,
         at: usize,
@@ -292,7 +294,8 @@ impl<'p> Work<'p> {
         }
         let eval = &rt.eval;
         let mut kept = self.frame.0..self.frame.1;
-        // Rows that are gone: taken back where that gives exactly what there would be without them.
+        // Remove the rows that left the frame. If the aggregate cannot remove a row exactly, recompute it
+        // from scratch.
         while kept.start < frame.0 && !kept.is_empty() {
             if !self.over.take_back(call, kept.start, rows, eval)? {
                 kept = frame.0..frame.0;
@@ -322,7 +325,8 @@ impl<'p> Work<'p> {
     }
 }
 
-/// From `from` on, the first row whose place beside the limit of row `at` is another than `passed`.
+/// Finds a RANGE frame boundary for row `at`. Scans forward from `from` and returns the first row whose
+/// comparison with the bound's value does not satisfy `passed`.
 async fn first_not(
     bound: &Bound,
     passed: fn(Ordering) -> bool,
@@ -342,7 +346,7 @@ async fn first_not(
         return Ok(from);
     };
     let limit = limit.eval(rows.row(at)?, &rt.eval)?;
-    // There is no such date: all values are on one side of it.
+    // The bound overflowed the date range, so all values are on the same side of it.
     let is_beyond = limit == Datum::Null && value.eval(rows.row(at)?, &rt.eval)? != Datum::Null;
     let mut found = from;
     while found < rows.len() {
@@ -361,7 +365,8 @@ async fn first_not(
     Ok(found)
 }
 
-/// NTILE: the first buckets have a row more where they cannot all have as many.
+/// Returns the NTILE bucket of row `at`, starting at 1. If the rows do not divide evenly, the first buckets
+/// get one extra row each.
 fn bucket(at: usize, rows: usize, buckets: usize) -> usize {
     let (size, larger) = (rows / buckets, rows % buckets);
     let in_larger = larger * (size + 1);
@@ -422,7 +427,8 @@ impl Over {
         Ok(())
     }
 
-    /// As if the row had not been added, which was the first that was; `false` where that cannot be.
+    /// Removes the frame's oldest row from the state. Returns `false` if the aggregate cannot undo it
+    /// exactly.
     fn take_back(
         &mut self,
         call: &AggregateCall,

@@ -1,4 +1,5 @@
-//! From values to rows that a table can hold: conversion, NULL and default rules, automatic inserted.
+//! Helpers that turn values into valid table rows: type conversion, NULL and default rules, AUTO_INCREMENT
+//! allocation and constraint errors.
 
 use std::ops::Range;
 
@@ -17,20 +18,21 @@ use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::{EvalContext, Expr, SqlMode, convert_for_column};
 use ilmenite_planner::RowCheck;
 
-/// What writing a statement's rows needs besides the transaction.
+/// The context for writing a statement's rows, apart from the transaction.
 #[derive(Clone, Copy)]
 pub(crate) struct WriteContext<'a> {
     pub env: &'a StatementEnv<'a>,
     pub eval: &'a EvalContext,
     pub for_update_ts: Timestamp,
-    /// What is looked at stays locked, whether it is written or not: REPEATABLE READ.
+    /// Whether a row accessed by key is locked before it is read, and stays locked even if it is not written,
+    /// as under REPEATABLE READ.
     pub locks_first: bool,
-    /// Rows may go to no other partitions of their table.
+    /// The only partitions that rows may be written to, if the statement has a PARTITION clause.
     pub partitions: Option<&'a [TableId]>,
 }
 
 impl WriteContext<'_> {
-    /// For rows whose TIMESTAMPs are in the session's zone.
+    /// Returns the write options for rows whose TIMESTAMP values are in the session's time zone.
     pub(crate) fn options(&self) -> WriteOptions<'_> {
         WriteOptions {
             zone: Some(&self.eval.time_zone),
@@ -48,7 +50,8 @@ impl WriteContext<'_> {
         }
     }
 
-    /// The error of a row that was not written, for a statement that does not forgive it. `None`: nothing is wrong with it.
+    /// Converts a row's write outcome into the error to report, or `None` if the write was not rejected. The
+    /// caller decides whether IGNORE applies.
     pub(crate) fn refusal(
         &self,
         table: &WritableTable,
@@ -60,7 +63,8 @@ impl WriteContext<'_> {
             RowOutcome::Misplaced(error) => Some(error.clone()),
             RowOutcome::Duplicate { index, .. } => {
                 let error = table.writer.duplicate_error(*index, datums).into();
-                // A key that is not there yet, or no more, may never be: no row is replaced or left out for its sake.
+                // An index that is being added or dropped may never become public, so a conflict on it always
+                // fails the statement. It must not cause a row to be replaced or skipped.
                 let index = index.and_then(|id| table.info().index_by_id(id));
                 if index.is_some_and(|index| index.state != SchemaState::Public) {
                     return Err(error);
@@ -81,7 +85,7 @@ impl WriteContext<'_> {
         })
     }
 
-    /// As errors have a foreign key: "`db`.`table`, CONSTRAINT …".
+    /// Formats a foreign key for error messages: "`db`.`table`, CONSTRAINT …".
     fn constraint(&self, table: &TableInfo, foreign_key: i64) -> String {
         let view = self.env.catalog.view();
         let schema = view
@@ -92,7 +96,7 @@ impl WriteContext<'_> {
         format!("`{schema}`.`{}`, {clause}", table.name)
     }
 
-    /// What became of one row that was to be inserted.
+    /// Classifies the outcome of inserting a single row.
     pub(crate) fn placed(
         &self,
         table: &WritableTable,
@@ -109,7 +113,7 @@ impl WriteContext<'_> {
         }
     }
 
-    /// IGNORE makes it a warning.
+    /// Turns the error into a warning under IGNORE, and returns it otherwise.
     pub(crate) fn forgive(&self, error: Error) -> Result<()> {
         if !self.eval.ignores() {
             return Err(error);
@@ -118,14 +122,14 @@ impl WriteContext<'_> {
         Ok(())
     }
 
-    /// The row that an entry of a unique key names.
+    /// Returns the stored value of the row that a unique index entry points to.
     pub(crate) async fn stored(&self, txn: &mut Transaction, row: &RowId) -> Result<bytes::Bytes> {
         let key = ilmenite_codec::record_key(row.table, row.handle.as_ref());
         let stored = self.current(txn, key.into()).await?;
         stored.ok_or_else(|| Error::bug("the row an entry names is not there"))
     }
 
-    /// The newest value of a key, locked when the transaction locks.
+    /// Returns the current value of a key. A pessimistic transaction also locks the key.
     pub(crate) async fn current(
         &self,
         txn: &mut Transaction,
@@ -142,16 +146,17 @@ impl WriteContext<'_> {
     }
 }
 
-/// What became of a row that was to be inserted.
+/// The outcome of inserting a single row.
 pub(crate) enum Placed {
     Written,
-    /// It broke a rule, and IGNORE forgave that.
+    /// The row violated a constraint and was skipped under IGNORE.
     LeftOut,
-    /// This row has one of its unique keys.
+    /// The row conflicts with this existing row on a unique key.
     Taken(RowId),
 }
 
-/// 1369 for the first of the checks that does not hold.
+/// Evaluates the CHECK OPTION conditions of views for `target`. Returns error 1369 for the first condition
+/// that is not true.
 pub(crate) fn check_row(
     checks: &[RowCheck],
     target: usize,
@@ -166,7 +171,8 @@ pub(crate) fn check_row(
     Ok(None)
 }
 
-/// A value for a column: converted, and refused or replaced when it is NULL and must not be.
+/// Converts a value to a column's type. NULL for a NOT NULL column is rejected or replaced, depending on the
+/// SQL mode.
 pub(crate) fn column_value(
     table: &WritableTable,
     column: usize,
@@ -185,7 +191,8 @@ pub(crate) fn column_value(
         return Ok(value);
     }
     let error = Error::column_cannot_be_null(&info.name);
-    // Strictly, or in an INSERT of one row, NULL is refused; otherwise it becomes the type's own default.
+    // NULL is an error in strict mode and in a single-row INSERT. Otherwise it becomes the type's implicit
+    // default.
     if eval.is_strict() || (single_row && !eval.ignores()) {
         return Err(error);
     }
@@ -193,13 +200,13 @@ pub(crate) fn column_value(
     Ok(Datum::instead_of_null(ty))
 }
 
-/// The value of a default that is a literal, and so of the column's type already. An expression that is constant may be of
-/// another: it is converted when a row needs it, since it may not fit.
+/// Returns the value of a literal default, which already has the column's type. A constant expression of
+/// another type yields `None`. It is converted only when a row needs it, because the conversion may fail.
 pub(crate) fn constant_default<'e>(default: &'e Expr, ty: &FieldType) -> Option<&'e Datum> {
     default.const_value().filter(|_| default.field_type() == ty)
 }
 
-/// The value of a column that is given none.
+/// Returns the value for a column that the statement does not set.
 pub(crate) fn default_value(
     table: &WritableTable,
     column: usize,
@@ -216,7 +223,7 @@ pub(crate) fn default_value(
             let value = default.eval(row, eval)?;
             column_value(table, column, value, default.field_type(), eval, true)
         }
-        // As in MySQL the first member needs no DEFAULT.
+        // As in MySQL, an ENUM column without a DEFAULT defaults to its first member.
         None if info.field_type.tp == TypeCode::Enum => Ok(Datum::implicit_default(&info.field_type)),
         None => {
             let error = Error::no_default_for_field(&info.name);
@@ -229,7 +236,8 @@ pub(crate) fn default_value(
     }
 }
 
-/// What is wrong with the whole row: it breaks a condition of the table, or an index cannot have its array.
+/// The errors that make IGNORE skip a whole row: CHECK violations, and values that a functional or
+/// multi-valued index cannot store.
 const FORGIVEN: &[u16] = &[
     code::check_violated,
     code::truncated_for_index,
@@ -240,7 +248,8 @@ const FORGIVEN: &[u16] = &[
     code::index_part_is_no_scalar,
 ];
 
-/// Computes the row's derived columns. `false`: the row cannot be, and the statement goes on without it.
+/// Computes the row's generated columns and checks its constraints. Returns `false` if the row is invalid and
+/// is skipped under IGNORE.
 pub(crate) fn derived(
     table: &WritableTable,
     row: &mut [Datum],
@@ -257,19 +266,20 @@ pub(crate) fn derived(
     }
 }
 
-/// Numbers that were made for a new row.
+/// The IDs generated for a new row.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct RowNumbers {
-    /// Its place among the rows that were given.
+    /// The row's index in its input batch.
     pub at: usize,
-    /// The row's handle, in a table without a clustered key.
+    /// The hidden row ID, for a table without a clustered primary key.
     pub handle: Option<i64>,
-    /// The value of its AUTO_INCREMENT column, when it had been given none.
+    /// The generated AUTO_INCREMENT value, if the row had no explicit value.
     pub auto_id: Option<u64>,
 }
 
-/// Fills in the AUTO_INCREMENT column of new rows, and reserves the handles of tables without a clustered key. Who writes
-/// the rows has the counter [`follow`] the ids that they brought along.
+/// Fills in the AUTO_INCREMENT column of new rows, and allocates row IDs for tables without a clustered
+/// primary key. After writing the rows, the caller must advance the counter past their explicit values with
+/// [`follow`].
 pub(crate) async fn number_rows(
     table: &WritableTable,
     rows: &mut [Row],
@@ -301,7 +311,7 @@ pub(crate) async fn number_rows(
             let run = place..place + alike.count();
             place = run.end;
             if !are_missing {
-                // A number of the client's own choice moves the counter for the rows behind it.
+                // An explicit value advances the counter for the rows that follow it.
                 let greatest = rows[run].iter().filter_map(|row| positive(&row[at])).max();
                 follow(table, greatest.filter(|_| place < rows.len()), write).await?;
                 if let Some(passed) = greatest.and_then(|id| id.checked_sub(inserted.reserved.start)) {
@@ -338,7 +348,7 @@ pub(crate) async fn number_rows(
     Ok(numbers)
 }
 
-/// Is a row with this in its AUTO_INCREMENT column to be given a number?
+/// Returns whether this value in an AUTO_INCREMENT column requests a generated value.
 fn is_no_id(value: &Datum, eval: &EvalContext) -> bool {
     let zero_is_a_value = eval.sql_mode.has(SqlMode::NO_AUTO_VALUE_ON_ZERO);
     match value {
@@ -350,7 +360,7 @@ fn is_no_id(value: &Datum, eval: &EvalContext) -> bool {
     }
 }
 
-/// In place of [`number_rows`], for rows that will not be written: no counter moves, and all that need a number get 1.
+/// Replaces [`number_rows`] in a dry run. No counter advances, and every missing AUTO_INCREMENT value becomes 1.
 pub(crate) fn number_on_trial(
     table: &WritableTable,
     rows: &mut [Row],
@@ -376,7 +386,8 @@ pub(crate) fn number_on_trial(
     Ok(all)
 }
 
-/// Automatic ids for so many rows, and for `more` if the column has room: those may bring their own.
+/// Reserves AUTO_INCREMENT values for `count` rows, and for `more` later rows if the column's range allows.
+/// The later rows are optional because they may have explicit values.
 async fn reserve_ids(
     table: &WritableTable,
     count: u64,
@@ -402,7 +413,8 @@ async fn reserve_ids(
     }
 }
 
-/// The handle of a row that has other values now, with TIMESTAMPs in UTC. `place`: the partition it was in, or the table.
+/// Returns the handle of an updated row. `new` has TIMESTAMP values in UTC, and `place` is the ID of the
+/// partition or table that held the row.
 pub(crate) async fn changed_handle(
     table: &WritableTable,
     place: TableId,
@@ -423,17 +435,19 @@ pub(crate) async fn changed_handle(
     if !moves {
         return Ok(old.clone());
     }
-    // Where it gets there may be a row with the same row id: partitions that were tables counted for themselves.
+    // Allocate a new row ID, because the target partition may already use the old one. Partitions that were
+    // exchanged with tables had their own counters.
     let id = write.env.catalog.alloc_row_ids(table.info().id, 1).await?;
     table.handle(new, Some(id), None)
 }
 
-/// A value that an AUTO_INCREMENT column's counter has to be beyond.
+/// Returns the value as a positive integer that the AUTO_INCREMENT counter must exceed, or `None` if it is
+/// not positive.
 pub(crate) fn positive(value: &Datum) -> Option<u64> {
     let number = match value {
         Datum::Int(n) => u64::try_from(*n).unwrap_or(0),
         Datum::UInt(n) => *n,
-        // What is below zero becomes it.
+        // The cast turns negative values into zero.
         Datum::Float(f) => *f as u64,
         Datum::Double(f) => *f as u64,
         _ => 0,
@@ -441,12 +455,13 @@ pub(crate) fn positive(value: &Datum) -> Option<u64> {
     (number > 0).then_some(number)
 }
 
-/// What the row has in its AUTO_INCREMENT column, where that counts.
+/// Returns the row's AUTO_INCREMENT value, if it has a positive one.
 pub(crate) fn id_of(table: &WritableTable, row: &[Datum]) -> Option<u64> {
     positive(&row[table.auto_increment?])
 }
 
-/// Lets the counter of the table follow an id that was written: later ones come after it. One that was refused uses up none.
+/// Advances the table's AUTO_INCREMENT counter past `id`. Call this for rows that were written, so that a
+/// rejected row's value does not move the counter.
 pub(crate) async fn follow(table: &WritableTable, id: Option<u64>, write: &WriteContext<'_>) -> Result<()> {
     if let Some(id) = id {
         write.env.catalog.rebase_auto_id(table.info().id, id).await?;
@@ -454,7 +469,7 @@ pub(crate) async fn follow(table: &WritableTable, id: Option<u64>, write: &Write
     Ok(())
 }
 
-/// A value as stored: TIMESTAMPs in UTC.
+/// Converts a TIMESTAMP value from `zone` to UTC for storage. Other values are returned unchanged.
 pub(crate) fn to_utc(value: Datum, ty: &FieldType, zone: &TimeZone) -> Result<Datum> {
     match value {
         Datum::Time(time) if ty.tp == TypeCode::Timestamp && !time.is_zero() => {

@@ -1,15 +1,17 @@
-//! Golden scripts, for tests only: text files of inputs, each followed by what comes of it.
+//! A test-only harness for golden files: text files of inputs, each followed by its expected output.
 //!
 //! ```text
-//! # What the plan below is about.
+//! # A comment that describes the case.
 //! SELECT * FROM t WHERE id = 5
 //! ----
 //! Point_Get  1.00  root  table:t  handle:[5,5]
 //! ```
 //!
-//! Blocks are separated by empty lines. A block is comments, an input, and below `----` its output; no output, no `----`.
-//! A run with `UPDATE_GOLDEN=1` writes the outputs anew and keeps all else as it is: what changed is then read in the diff
-//! of the version control. Control characters in an output stand escaped.
+//! Blocks are separated by empty lines. A block consists of comments, an input, and the output below `----`.
+//! If there is no output, the separator is omitted. Control characters in the output are escaped.
+//!
+//! Run the tests with `UPDATE_GOLDEN=1` to regenerate the outputs and leave everything else unchanged, then
+//! review the diff.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -17,22 +19,22 @@ use std::path::{Path, PathBuf};
 
 const SEPARATOR: &str = "----";
 
-/// One input and what is written of its output.
+/// One input and its expected output.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Block {
-    /// Of the file, from 1: where the block begins.
+    /// The line of the file on which the block begins, starting at 1.
     line: usize,
-    /// Lines that begin with `#`, as written.
+    /// The leading lines that begin with `#`, verbatim.
     comment: String,
     input: String,
     output: String,
 }
 
-/// Runs the scripts of a directory, in the order of their names: `run` gives the output of each input, keeping in `S` what
-/// the inputs of one file build on each other. Returns how many blocks have an output.
+/// Checks the golden files in a directory, in name order. `run` produces the output for each input, and `S`
+/// is state that the inputs of one file share. Returns the number of blocks that have an output.
 ///
 /// # Panics
-/// When an output is not what the file says, with all that differ.
+/// Panics with a list of all differences if any output differs from the expected output.
 pub fn check<S: Default>(dir: &Path, extension: &str, run: impl Fn(&mut S, &str) -> String) -> usize {
     let update = std::env::var_os("UPDATE_GOLDEN").is_some();
     let mut outputs = 0;
@@ -65,7 +67,7 @@ pub fn check<S: Default>(dir: &Path, extension: &str, run: impl Fn(&mut S, &str)
     outputs
 }
 
-/// Control characters escaped: a script is a text.
+/// Escapes control characters other than newlines, so that golden files stay plain text.
 fn printable(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
@@ -78,7 +80,7 @@ fn printable(text: &str) -> String {
     out
 }
 
-/// All inputs of the scripts of a directory.
+/// Returns the inputs of all golden files in a directory.
 pub fn inputs(dir: &Path, extension: &str) -> Vec<String> {
     let blocks = scripts(dir, extension).into_iter().flat_map(|path| read(&path));
     blocks

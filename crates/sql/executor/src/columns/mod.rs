@@ -1,17 +1,17 @@
 //! Vectorized, parallel execution of plan fragments that read many rows.
 //!
-//! 1. `eligibility` selects the fragments: scans with their filters, hash joins, index joins, aggregations
+//! 1. `suits` selects the eligible fragments: scans with their filters, hash joins, index joins, aggregations
 //!    and projections.
-//! 2. `builder` turns a fragment into a pipeline, which is a source followed by steps. The source is a table
-//!    (`scan`) or materialized rows (`materialize`). It is split into units of work called *morsels*, which
-//!    the workers take in order. The steps include `join`, `lookup` and `semi_join`. A `runtime_filter` is
-//!    pushed in the opposite direction, from a join down to its source.
-//! 3. `stream` runs the pipeline and delivers the output of each morsel (through `output_queue`) *in morsel
-//!    order*, so the result does not depend on the number of workers.
+//! 2. `open` turns a fragment into a pipeline, which is a source followed by steps. The source is a table
+//!    (`scan`) or materialized rows (`kept`). It is split into units of work called *morsels*, which the
+//!    workers take in order. The steps include `join`, `lookup` and `semi`. A `runtime_filter` is pushed in
+//!    the opposite direction, from a join down to its source.
+//! 3. `stream` runs the pipeline and delivers the output of each morsel (through the queues of `parts`) *in
+//!    morsel order*, so the result does not depend on the number of workers.
 //! 4. `groups` aggregates each morsel and merges the partial results in that order, so even floating-point
 //!    sums are reproducible.
 //!
-//! `adaptive_join` chooses between index lookups and a table scan after it has materialized the left rows.
+//! `by_key` chooses between index lookups and a table scan after it has materialized the left rows.
 //!
 //! Short statements, and statements whose transaction has uncommitted writes, run row by row. Operators that
 //! are not eligible also run row by row, on top of the vectorized fragments. When memory is insufficient,

@@ -37,19 +37,20 @@ impl RuntimeFilter {
         Some(RuntimeFilter { slots, table })
     }
 
-    /// Lets pass the rows whose values in these slots are a key of the table.
+    /// Creates a filter that passes the rows whose values in `slots` form a key of `table`.
     pub(super) fn of(slots: Vec<Slot>, table: KeyTable) -> RuntimeFilter {
         let table = Arc::new(table);
         RuntimeFilter { slots, table }
     }
 
-    /// Those that read nothing but slots of which `has` holds.
+    /// Returns the filters that read only slots for which `has` returns true.
     pub(super) fn within(filters: &[RuntimeFilter], has: impl Fn(&Slot) -> bool) -> Vec<RuntimeFilter> {
         let within = filters.iter().filter(|filter| filter.slots.iter().all(&has));
         within.cloned().collect()
     }
 
-    /// The rows that pass; `None`: all may go on. It depends on nothing but the batch, so not on who works on it.
+    /// Returns the indexes of the rows that pass, or `None` if the batch should be left unfiltered. The
+    /// decision depends only on the batch, so it is the same on every worker.
     pub(super) fn rows_of(&self, batch: &Batch, eval: &EvalContext) -> Result<Option<Vec<u32>>> {
         let columns = self.slots.iter().map(|slot| batch.columns[*slot].as_deref());
         let Some(columns) = columns.collect::<Option<Vec<&Column>>>() else {
@@ -57,7 +58,7 @@ impl RuntimeFilter {
         };
         let passing = |columns: &[&Column], rows: usize| -> Result<Vec<u32>> {
             let mut numbers = self.table.find(columns, rows, eval)?;
-            // The rows take the place of their numbers, without a branch.
+            // Overwrite the key numbers in place with the indexes of the passing rows, without branching.
             let mut kept = 0;
             for row in 0..rows {
                 let passes = numbers[row] != NO_KEY;

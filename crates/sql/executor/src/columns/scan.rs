@@ -1,4 +1,4 @@
-//! Tables as sources: ranges of their keys, and columns from what is stored.
+//! Vectorized table scan. Splits a table's key ranges into morsels and decodes the stored rows into columns.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,35 +23,37 @@ use crate::runtime::{ReadView, Runtime};
 use crate::scan::TableAccess;
 use crate::statement::StatementContext;
 
-/// Keys of a morsel, about. Of a smaller table they are fewer, so that there are some for several workers, but not so few that
-/// cutting takes longer than reading.
+/// The target number of keys in a morsel. Smaller tables get smaller morsels so that several workers can
+/// share them, but not so small that splitting costs more than reading.
 const MORSEL_KEYS: u64 = 64 << 10;
 const FEWEST_MORSEL_KEYS: u64 = 4 << 10;
 const MORSELS: u64 = 4;
 
-/// Rows behind index entries are read so many bytes at once.
+/// The number of bytes per request when fetching the table rows that index entries point to.
 const FETCH_BYTES: usize = 1 << 20;
-/// What the rows of a range that is looked up are expected to take.
+/// The expected size, in bytes, of the rows in one looked-up key range.
 const RANGE_ROWS_BYTES: usize = 256;
 
-/// What is read of a table.
+/// A pipeline source that reads, filters and decodes the rows of one table.
 pub(super) struct TableSource {
     pub(super) scan: Arc<TableScan>,
-    /// What of the scan's filters reads nothing but the table.
+    /// The scan's conditions that reference only this table. `index_filter` is evaluated on index entries,
+    /// and `filter` on complete rows.
     index_filter: Vec<Expr>,
     filter: Vec<Expr>,
-    /// Slots that somebody reads after the filter.
+    /// The slots that are read after the filter.
     needed: Needed,
-    /// No other rows are fetched.
+    /// The result of an index intersection. If it is set, only these rows are fetched.
     candidates: Option<Candidates>,
-    /// Those that stand for the bounds of a key, and come before the filter as these would.
+    /// Runtime filters that replace the key bounds of an index join. Like key bounds, they apply before
+    /// `filter`.
     bounding: Vec<RuntimeFilter>,
     runtime_filters: Vec<RuntimeFilter>,
-    /// Counts the rows that these leave out.
+    /// The profiling counters that record the rows dropped by runtime filters.
     operator: Option<Arc<Operator>>,
 }
 
-/// What stored rows are read with.
+/// The store, snapshot timestamp and evaluation context for reading rows.
 pub(super) struct Reading {
     pub store: StoreRef,
     pub ts: Timestamp,
@@ -59,7 +61,7 @@ pub(super) struct Reading {
 }
 
 impl TableSource {
-    /// The table by itself.
+    /// Creates a source for a standalone scan, with all of the scan's filters.
     pub(super) fn new(scan: Arc<TableScan>, needed: Needed, candidates: Option<Candidates>) -> TableSource {
         TableSource {
             index_filter: scan.index_filter.clone(),
@@ -73,7 +75,7 @@ impl TableSource {
         }
     }
 
-    /// By those of the filters that read nothing but this table, which is `node`'s.
+    /// Attaches the runtime filters that reference only this table. `node` is the scan's plan node.
     pub(super) fn filtered_by(self, filters: &[RuntimeFilter], node: &Node) -> TableSource {
         let is_own = |slot: &Slot| self.scan.columns.iter().any(|(_, own)| own == slot);
         TableSource {
@@ -83,13 +85,14 @@ impl TableSource {
         }
     }
 
-    /// Of a table that is read whole, instead of by the keys that these let pass.
+    /// Attaches the runtime filters that replace key bounds when a full scan is used instead of lookups.
     pub(super) fn bounded_by(self, bounding: Vec<RuntimeFilter>) -> TableSource {
         TableSource { bounding, ..self }
     }
 
-    /// Of a table that is joined, and what is to be asked of the joined rows: what its filters read of others, which `needed`
-    /// is to have, too.
+    /// Creates the source for the right table of a join. Also returns the scan's conditions that reference
+    /// other tables, which must be evaluated on the joined rows. The callback receives these conditions and
+    /// must include their columns in its result.
     pub(super) fn joined(
         scan: &Arc<TableScan>,
         slots: &[Slot],
@@ -112,13 +115,14 @@ impl TableSource {
         (source, later)
     }
 
-    /// Does each key that is read give a row?
+    /// Returns whether every key read produces a row, because nothing filters it.
     pub(super) fn keeps_all(&self) -> bool {
         let entries = self.scan.readers.entries.as_ref();
         self.index_filter.is_empty() && self.filter.is_empty() && !entries.is_some_and(EntryReader::selects)
     }
 
-    /// Of entries that lead to rows few at once: the rows may be many times as large.
+    /// Returns the scan options. Index entries that require row lookups are read in small batches, because
+    /// the rows may be many times larger.
     pub(super) fn scan_options(&self) -> ScanOptions {
         let options = stored_scan_options();
         let fetches = self.scan.readers.entries.is_some() && !self.is_covering();
@@ -157,7 +161,8 @@ impl TableSource {
         Ok(morsels)
     }
 
-    /// What stored rows, or entries of an index, come to, filtered; and which of them each row comes from.
+    /// Decodes and filters a batch of stored rows or index entries. Also returns, for each output row, its
+    /// index in `stored`.
     pub(super) async fn read(
         &self,
         stored: KvBatch,
@@ -173,7 +178,8 @@ impl TableSource {
         }
     }
 
-    /// The rows behind entries of an index, in the entries' order. They are looked up in their own.
+    /// Fetches the table rows for index entries. The rows are looked up in record key order but returned in
+    /// index order.
     async fn fetch(
         &self,
         reader: &EntryReader,
@@ -249,7 +255,8 @@ impl TableSource {
         TableAccess::new(&self.scan).dangling(&key)
     }
 
-    /// Columns are read when a condition asks for them, of the rows that are left by then.
+    /// Decodes and filters rows with late materialization: a column is decoded only when first needed, and
+    /// only for the rows that remain.
     fn decode_rows(&self, stored: KvBatch, eval: &EvalContext) -> Result<(Batch, Vec<u32>)> {
         let (data, entries) = stored.into_parts();
         let stored = StoredRows::new(data, entries);
@@ -296,7 +303,7 @@ impl TableSource {
         Ok((batch, named))
     }
 
-    /// As far as the entries go.
+    /// Decodes and filters index entries, using only the columns that the index contains.
     fn decode_entries(
         &self,
         reader: &EntryReader,
@@ -333,7 +340,8 @@ impl TableSource {
         Ok((batch, kept))
     }
 
-    /// `named`: what each row of the batch comes from.
+    /// Removes the rows that a runtime filter rejects from `batch` and from `named`, which maps each row to
+    /// its source entry.
     fn leave_out(
         &self,
         filter: &RuntimeFilter,
@@ -360,7 +368,7 @@ impl TableSource {
     }
 }
 
-/// The numbers of entries whose rows are in partitions that are read.
+/// Returns the positions of the index entries whose rows are in the partitions selected by the scan.
 fn entries_read(reader: &EntryReader, entries: &KvBatch) -> Result<Vec<u32>> {
     let mut read = all(entries.len());
     if !reader.selects() {
@@ -378,18 +386,19 @@ fn entries_read(reader: &EntryReader, entries: &KvBatch) -> Result<Vec<u32>> {
     result.map(|()| read)
 }
 
-/// For the rows of so many ranges, read up to `bytes`: one that grows from nothing is copied again and again.
+/// Preallocates a batch for the rows of `ranges` key ranges, up to about `bytes`, to avoid repeated copying
+/// as it grows.
 pub(super) fn batch_for(ranges: usize, bytes: usize) -> KvBatch {
     let bytes = (ranges * RANGE_ROWS_BYTES).min(bytes + bytes / 8);
     KvBatch::with_capacity(bytes / RANGE_ROWS_BYTES, bytes)
 }
 
-/// The numbers of all rows.
+/// Returns a selection vector of all rows: `0..rows`.
 pub(super) fn all(rows: usize) -> Vec<u32> {
     (0..rows as u32).collect()
 }
 
-/// The end that comes first; an empty one is that of the key space.
+/// Returns the lower of two end keys. An empty key means the end of the key space.
 fn earlier(a: Bytes, b: Bytes) -> Bytes {
     match (a.is_empty(), b.is_empty()) {
         (true, _) => b,
@@ -398,7 +407,8 @@ fn earlier(a: Bytes, b: Bytes) -> Bytes {
     }
 }
 
-/// Cuts a region into `count` morsels: evenly between the first and the last key there is, whatever lies between them.
+/// Splits a region into `count` morsels of equal key width between its first and last existing keys,
+/// regardless of the actual key distribution.
 async fn cut(view: ReadView<'_>, region: KeyRange, count: u64, morsels: &mut Vec<KeyRange>) -> Result<()> {
     let mut ends = Vec::new();
     if count > 1 {
@@ -429,7 +439,8 @@ async fn cut(view: ReadView<'_>, region: KeyRange, count: u64, morsels: &mut Vec
     Ok(())
 }
 
-/// Keys that cut what lies between two into `count` even parts: the eight bytes behind what both begin with, taken as a number.
+/// Returns the keys that split the range from `first` to `last` into `count` equal parts. Interpolates on the
+/// eight bytes after the common prefix, read as an integer.
 fn cuts(first: &[u8], last: &[u8], count: u64) -> Vec<Bytes> {
     let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
     let number = |key: &[u8]| {
@@ -453,7 +464,8 @@ mod tests {
     #[test]
     fn cuts_lie_evenly_and_in_order() {
         let key = |n: u64| [b"t1_r".as_slice(), &n.to_be_bytes()].concat();
-        // Bytes behind a key's own come after it, and before the next.
+        // A split key has trailing bytes, so it sorts between two record keys. Compare only the record key
+        // prefix.
         let cuts = cuts(&key(0), &key(1000), 4);
         let keys: Vec<&[u8]> = cuts.iter().map(|cut| &cut[..12]).collect();
         assert_eq!(keys, [key(250), key(500), key(750)]);

@@ -1,4 +1,4 @@
-//! `left IN (subquery)` over columns.
+//! Vectorized semi-join for `left [NOT] IN (subquery)`.
 
 use std::sync::Arc;
 
@@ -22,7 +22,8 @@ pub(super) struct SemiStep {
 impl SemiStep {
     pub(super) async fn new(join: &SemiJoin, rt: &Runtime<'_>) -> Result<SemiStep> {
         let members = rt.subqueries.members_that_fit(rt, join).await?;
-        // The operators of rows take over then, and find them on disk.
+        // This error triggers the fallback to the row-based operator, which reads the subquery's spilled rows
+        // from disk.
         let too_many = || Error::query_memory_exceeded(rt.env.settings.connection_id);
         Ok(SemiStep {
             left: join.left.clone(),

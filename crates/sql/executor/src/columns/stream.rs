@@ -1,4 +1,5 @@
-//! Pipelines at work: workers take morsels in turn, and what each morsel gives is handed over in the order of the morsels.
+//! Runs vectorized pipelines. Workers take morsels from a shared queue, and the output is delivered in morsel
+//! order.
 
 use std::collections::VecDeque;
 use std::panic::resume_unwind;
@@ -26,11 +27,11 @@ use crate::profile::{Operator, operator_of};
 use crate::runtime::{MemoryGuard, Runtime};
 use crate::statement::StatementContext;
 
-/// Where rows come from, and what is done with them on their way.
+/// A source of rows and the steps that the rows pass through.
 #[derive(Clone)]
 pub(super) struct Pipeline {
     source: Arc<Source>,
-    /// Counts what the source gives.
+    /// The profiling counters for the source's output.
     counted: Option<Arc<Operator>>,
     steps: Vec<(Arc<Step>, Option<Arc<Operator>>)>,
 }
@@ -40,7 +41,7 @@ pub(super) enum Source {
     Batches(Kept),
 }
 
-/// Rows that are there, and the memory they take.
+/// Materialized batches and the memory reserved for them.
 pub(super) struct Kept {
     pub batches: Vec<Batch>,
     pub _memory: Option<MemoryGuard>,
@@ -48,11 +49,11 @@ pub(super) struct Kept {
 
 pub(super) enum Step {
     Filter(Vec<Expr>),
-    /// Those that nobody reads are not computed.
+    /// Computes output columns. An expression that no later operator reads is `None` and is skipped.
     Project(Vec<Option<Expr>>),
-    /// The first columns.
+    /// Keeps only this many leading columns.
     Cut(usize),
-    /// (column, slot) of a wider row.
+    /// Copies columns into a wider row layout, given as (source column, target slot) pairs.
     Place {
         columns: Vec<(usize, Slot)>,
         width: usize,
@@ -81,7 +82,7 @@ impl Pipeline {
         self
     }
 
-    /// What comes out is that operator's.
+    /// Attributes the pipeline's current output to `node` in the execution profile.
     pub(super) fn counted_as(mut self, node: &Node) -> Pipeline {
         let last = self.steps.last_mut().map(|(_, operator)| operator);
         let place = last.unwrap_or(&mut self.counted);
@@ -98,44 +99,46 @@ enum Morsel {
     Batch(usize),
 }
 
-/// Morsels that are at work or wait to be taken, for each worker.
+/// The maximum number of morsels per worker that are running or waiting to be consumed.
 const MORSELS_AHEAD: usize = 4;
 
-/// Cores beside the one that each statement has.
+/// Process-wide permits for additional workers. A pipeline's first worker needs no permit.
 static CORES: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
     let cores = ilmenite_base::processors::count();
     Arc::new(Semaphore::new(cores - 1))
 });
 
-/// All that workers share.
+/// The state shared by all workers of a pipeline.
 struct Work {
     pipeline: Pipeline,
     grouping: Option<Grouping>,
     reading: Reading,
     morsels: Mutex<Morsels>,
-    /// How many morsels may be begun before others are taken.
+    /// Provides backpressure: each permit allows one more morsel to start before earlier morsels are
+    /// consumed.
     ahead: Semaphore,
 }
 
 struct Morsels {
     left: VecDeque<Morsel>,
-    /// None is begun.
+    /// Whether no morsel has been started yet.
     are_all_left: bool,
-    /// Where the parts of each come out, in order; `None` once all are begun.
+    /// Sends each started morsel's output queue to the consumer, in order. It is `None` after all morsels
+    /// have started.
     begun: Option<mpsc::UnboundedSender<Taker>>,
 }
 
-/// A pipeline at work.
+/// A running pipeline.
 pub(super) struct Stream {
     work: Arc<Work>,
     workers: Vec<AbortOnDropHandle<()>>,
     begun: mpsc::UnboundedReceiver<Taker>,
-    /// The morsel whose parts are being taken.
+    /// The output queue of the morsel that is being consumed.
     current: Option<Taker>,
 }
 
 impl Stream {
-    /// With `grouping`, the rows come grouped.
+    /// Starts the workers. With `grouping`, each morsel produces a partial aggregation instead of rows.
     pub(super) async fn start(
         pipeline: Pipeline,
         grouping: Option<Grouping>,
@@ -212,7 +215,7 @@ impl Stream {
         }
     }
 
-    /// The next rows, at least one.
+    /// Returns the next non-empty batch, or `None` at the end.
     pub(super) async fn next_batch(&mut self, rt: &Runtime<'_>) -> Result<Option<Batch>> {
         loop {
             rt.env.statement.turn().await?;
@@ -224,7 +227,7 @@ impl Stream {
         }
     }
 
-    /// A worker's panic is its statement's.
+    /// Waits for the workers and propagates any worker's panic to the statement.
     async fn check_workers(&mut self) {
         for worker in self.workers.drain(..) {
             if let Err(e) = worker.await
@@ -237,7 +240,7 @@ impl Stream {
 }
 
 impl Work {
-    /// Takes morsels until there are none, or nobody wants more.
+    /// Processes morsels until none remain or the consumer is gone.
     async fn run(&self, statement: &StatementContext) {
         while let Ok(place) = self.ahead.acquire().await {
             place.forget();
@@ -246,19 +249,19 @@ impl Work {
             };
             let done = self.run_morsel(morsel, is_first, statement, &parts).await;
             let failed = done.is_err();
-            // Who takes no more parts has gone.
+            // Sending fails if the consumer has dropped the stream.
             if parts.give(done.map(|()| Part::End)).await.is_err() || failed {
                 return;
             }
         }
     }
 
-    /// With whether it is the first.
+    /// Takes the next morsel. Returns it, whether it is the first morsel, and the sender for its output.
     fn begin_next(&self) -> Option<(Morsel, bool, Giver)> {
         let mut morsels = self.morsels.lock();
         let Some(morsel) = morsels.left.pop_front() else {
             morsels.begun = None;
-            // For the next worker to see it, too.
+            // Wake the next worker so that it also sees that no morsels remain.
             self.ahead.add_permits(1);
             return None;
         };
@@ -287,7 +290,7 @@ impl Work {
                 let Reading { store, ts, .. } = &self.reading;
                 let mut scan = store.scan(range, *ts, options)?;
                 loop {
-                    // Of the size it will have: growing would copy it again and again.
+                    // Preallocate the full size to avoid repeated copying as the batch grows.
                     let bytes = options.batch_bytes;
                     let mut stored = KvBatch::with_capacity(bytes / 64, bytes + bytes / 8);
                     if !scan.next_batch(&mut stored).await? {
@@ -312,7 +315,7 @@ impl Work {
         }
     }
 
-    /// Takes rows through the steps from this one on.
+    /// Passes a batch through the pipeline's steps, starting at index `step`.
     fn pass<'f>(&'f self, step: usize, mut batch: Batch, out: &'f mut Out<'_>) -> BoxFuture<'f, Result<()>> {
         Box::pin(async move {
             let eval = &self.reading.eval;
@@ -375,7 +378,8 @@ impl Work {
                 }
                 _ => {
                     out.may_give_up = false;
-                    // While it waits it is not to keep all that it was read from.
+                    // Compact the batch so that it does not retain its whole source buffer while it is
+                    // queued.
                     batch.compact();
                     out.parts.give(Ok(Part::Batch(batch))).await
                 }
@@ -385,7 +389,7 @@ impl Work {
 }
 
 impl Work {
-    /// Takes rows through the step `at`, and on.
+    /// Passes a batch through the lookup step at index `at` and the steps that follow.
     async fn look_up(&self, at: usize, lookup: &LookupStep, batch: Batch, out: &mut Out<'_>) -> Result<()> {
         let rows = all(batch.rows);
         let mut left = &rows[..];
@@ -396,7 +400,7 @@ impl Work {
             let lefts = batch.take(now);
             let found = match lookup.find(&lefts, &self.reading, out.statement).await {
                 Ok(found) => found,
-                // How long the right rows are is not known before.
+                // The size of the right rows is not known in advance, so retry with fewer left rows.
                 Err(e) if now.len() > 1 && !out.may_give_up && is_too_large(&e, out.statement) => {
                     most = now.len().div_ceil(4);
                     continue;
@@ -417,7 +421,8 @@ impl Work {
     }
 }
 
-/// Has it given up for want of memory? There may be another way then.
+/// Returns whether the error is a recoverable out-of-memory failure, after which another execution strategy
+/// can be tried.
 pub(super) fn is_too_large(error: &Error, statement: &StatementContext) -> bool {
     error.code == code::query_memory_exceeded && !statement.cancel.is_cancelled()
 }
@@ -428,12 +433,13 @@ fn count(operator: &Option<Arc<Operator>>, rows: usize, began: Instant) {
     }
 }
 
-/// Where a morsel's rows go.
+/// The destination of a morsel's output rows.
 struct Out<'w> {
     groups: Option<Groups>,
-    /// What the groups take, until they are handed over.
+    /// The memory reserved for `groups` until they are sent to the consumer.
     memory: Held,
-    /// No row has been handed over before these: where memory is wanting, the operators of rows can still take over.
+    /// Whether the pipeline has delivered no rows yet, so that it can still fall back to row-based execution
+    /// if memory runs out.
     may_give_up: bool,
     statement: &'w StatementContext,
     parts: &'w Giver,

@@ -1,16 +1,18 @@
-//! Which parts of a plan can run in columns.
+//! Decides which plan fragments are eligible for vectorized execution.
 
 use ilmenite_expr::Expr;
 use ilmenite_planner::{JoinMethod, Node, NodeKind, Path, TableScan};
 
-/// A lookup by a key takes as long as reading so many rows one after another, about.
+/// The approximate cost of one key lookup, in sequentially scanned rows.
 const LOOKUP_ROWS: f64 = 10.0;
-/// Left sides of joins that are no larger may come by row.
+/// A join whose left input cannot be vectorized is still eligible if that input has fewer estimated rows than
+/// this.
 const FEW_ROWS: f64 = 50_000.0;
 
-/// The most rows that are read of one table of the part, or `None` where the part, or its first operator, is none to run in columns.
+/// Returns the largest estimated number of rows that the fragment reads from any one table. Returns `None` if
+/// the fragment cannot be vectorized or its root operator would not benefit.
 pub(super) fn rows_read(node: &Node) -> Option<f64> {
-    // By itself a scan that leaves nothing out gains nothing.
+    // A scan without a filter gains nothing from vectorization when it is the whole fragment.
     let worth_it = match &node.kind {
         NodeKind::Table(scan) => !scan.filter.is_empty(),
         NodeKind::Filter { .. } | NodeKind::Join(_) | NodeKind::SemiJoin(_) | NodeKind::Aggregate(_) => true,
@@ -19,7 +21,7 @@ pub(super) fn rows_read(node: &Node) -> Option<f64> {
     if worth_it { rows_of(node) } else { None }
 }
 
-/// The table, where the part reads one and nothing else.
+/// Returns the fragment's table scan, if that scan is its only input.
 pub(super) fn only_scan(node: &Node) -> Option<&TableScan> {
     match &node.kind {
         NodeKind::Table(scan) => Some(scan),
@@ -50,7 +52,7 @@ fn rows_of(node: &Node) -> Option<f64> {
         }
         NodeKind::SemiJoin(join) => rows_of(&join.input),
         NodeKind::Join(join) => {
-            // What is not in columns is put into them.
+            // A small row-based input is converted to columns.
             let left = rows_of(&join.left).or((join.left.rows < FEW_ROWS).then_some(join.left.rows))?;
             match (&join.method, &join.right.kind) {
                 (JoinMethod::Hash { keys }, _) => {
@@ -69,7 +71,7 @@ fn rows_of(node: &Node) -> Option<f64> {
     }
 }
 
-/// As long as reading so many rows one after another, about, it takes to read `rows` by the scan's path.
+/// Returns the cost of reading `rows` through the scan's access path, in sequentially scanned rows.
 pub(super) fn cost_rows(scan: &TableScan, rows: f64) -> f64 {
     match scan.path {
         Path::Index { covering: false, .. } => LOOKUP_ROWS * rows,
@@ -77,13 +79,14 @@ pub(super) fn cost_rows(scan: &TableScan, rows: f64) -> f64 {
     }
 }
 
-/// Ranges of rows or of an index, forward.
+/// Returns whether the scan is a forward range scan of a table or index.
 fn is_plain(scan: &TableScan) -> bool {
     let (Path::Table { point, .. } | Path::Index { point, .. }) = scan.path;
     !point && is_read_plainly(scan)
 }
 
-/// Nothing but columns, as they are stored, is wanted of its rows.
+/// Returns whether the scan needs only stored columns, in forward order, with one entry per row and no
+/// skipping or limit.
 fn is_read_plainly(scan: &TableScan) -> bool {
     let has_one_entry_a_row = match &scan.path {
         Path::Table { .. } => true,

@@ -1,5 +1,5 @@
-//! Joins by hash, and of every pair: the right side is kept, in a hash table when there are keys to find its rows by, and the
-//! left goes past it.
+//! Hash join and nested-loop join. The right side is materialized, in a hash table if the join has equality
+//! keys, and the left rows probe it.
 
 use ahash::AHashMap;
 use async_trait::async_trait;
@@ -14,7 +14,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, EvalContext, Expr, append_group_key};
 use ilmenite_planner::{Join, Needs};
 
-/// One side's share of the keys, which rows that are equal in all of them have in common.
+/// One side's join key expressions. They are encoded so that rows with equal keys produce the same bytes.
 struct Keys<'p> {
     exprs: Vec<(&'p Expr, &'p Comparer)>,
     needs: Needs,
@@ -29,7 +29,7 @@ impl<'p> Keys<'p> {
         }
     }
 
-    /// `None` when one is NULL, which equals nothing.
+    /// Returns the row's encoded key, or `None` if any key part is NULL and therefore matches nothing.
     async fn of(&self, row: &[Datum], rt: &Runtime<'_>) -> Result<Option<Vec<u8>>> {
         rt.evaluate(&self.needs, row, || self.evaluate(row, &rt.eval))
             .await
@@ -48,14 +48,15 @@ impl<'p> Keys<'p> {
     }
 }
 
-/// The right side, or a part of it. Without keys all of its rows have the same, an empty one.
+/// The hash table of the right side or of one of its partitions. In a nested-loop join, all rows have the
+/// same empty key.
 pub(super) struct Kept {
     rows: Vec<Row>,
     of_key: AHashMap<Vec<u8>, Vec<u32>>,
     memory: MemoryGuard,
 }
 
-/// What a row takes beside itself, about.
+/// The approximate overhead of one hash table entry, in bytes.
 const ENTRY_BYTES: u64 = 64;
 
 impl Kept {
@@ -67,7 +68,7 @@ impl Kept {
         }
     }
 
-    /// Gives the row back where there is no room for it.
+    /// Adds a row, or returns it with its key if it does not fit in memory.
     pub(super) fn add(&mut self, key: Vec<u8>, row: Row) -> Option<(Vec<u8>, Row)> {
         let bytes = row_bytes(&row) + key.len() as u64 + ENTRY_BYTES;
         if !self.memory.take(bytes) {
@@ -78,7 +79,7 @@ impl Kept {
         None
     }
 
-    /// All rows with their keys, each once.
+    /// Removes and returns all rows with their keys.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = (Vec<u8>, Row)> {
         let mut rows = std::mem::take(&mut self.rows);
         let of_key = std::mem::take(&mut self.of_key);
@@ -95,11 +96,12 @@ impl Kept {
     }
 }
 
-/// A left row at work.
+/// The progress of probing the hash table with one left row.
 pub(super) struct Trial {
     left: Row,
     key: Option<Vec<u8>>,
-    /// How many of the right rows of its key have been tried, and whether one of them fitted.
+    /// The number of right rows with the same key that have been tried. `matched` is whether any of them
+    /// satisfied the conditions.
     tried: usize,
     matched: bool,
 }
@@ -114,7 +116,8 @@ impl Trial {
         }
     }
 
-    /// Goes on until there are enough rows; `false` when there are no more.
+    /// Appends joined rows to `out`. Returns `true` if it stopped because the batch is full, and `false` if
+    /// the left row is finished.
     pub(super) async fn go_on(
         &mut self,
         kept: &Kept,
@@ -159,7 +162,7 @@ pub(super) struct HashJoin<'p> {
 
 enum Right {
     Kept(Kept),
-    /// It did not fit: both sides went to files, and have been joined.
+    /// The join result, if the right side did not fit in memory and both sides were joined on disk.
     Joined(Merged),
 }
 
@@ -197,7 +200,7 @@ impl<'p> HashJoin<'p> {
                     continue;
                 };
                 if self.right_keys.exprs.is_empty() {
-                    // Every pair has to be tried: there are no parts to do it by.
+                    // A nested-loop join has no key to partition by, so it cannot spill.
                     return Err(Error::query_memory_exceeded(rt.env.settings.connection_id));
                 }
                 let mut aside = Sides::new(0, rt)?;

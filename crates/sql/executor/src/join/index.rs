@@ -1,4 +1,5 @@
-//! Joins that look the right side up for each left row: a table by a key, by several keys, or one table after another.
+//! Index nested-loop join, which looks up the right side for each left row. The right side is one table read
+//! through one or several indexes, or a chain of tables.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -14,31 +15,34 @@ use crate::result::Row;
 use crate::runtime::{BATCH_ROWS, Executor, Runtime, build};
 use crate::scan::{Position, TableAccess};
 
-/// Left rows that it begins with under a small LIMIT.
+/// The size of the first batch of left rows when the query has a small LIMIT.
 const FIRST_ROWS: usize = 32;
 
 pub(super) struct IndexJoin<'p> {
     left: Box<dyn Executor + 'p>,
-    /// The tables of the right side: each is looked up for the rows of the one before.
+    /// The tables of the right side. Each is looked up with the rows of the previous table.
     steps: Vec<Step<'p>>,
     matching: Matching<'p>,
-    /// Left rows to come, and how many to take next: few at first where few may be wanted.
+    /// The pending left rows. `at_once` is the size of the next lookup batch, which starts small if the query
+    /// may need only a few rows.
     rows: std::vec::IntoIter<Row>,
     at_once: usize,
-    /// Those that were taken, and are looked up one by one; the one at work, and whether a row has fitted it.
+    /// The left rows of the current batch, which are looked up one at a time. `current` is the row in
+    /// progress and whether it has matched.
     taken: std::vec::IntoIter<Row>,
     current: Option<(Row, bool)>,
-    /// So many rows are handed on together.
+    /// The number of output rows after which a batch is returned.
     enough: usize,
 }
 
-/// One table of the right side.
+/// One table of the join's right side.
 struct Step<'p> {
-    /// Several where it is read by a key for each branch of an OR.
+    /// The table's access paths. An index merge has one for each branch of an OR.
     ways: Vec<TableAccess<'p>>,
-    /// What it did is counted here: it has no executor of its own.
+    /// The profiling counters, updated here because the table has no executor of its own.
     counted: Option<Arc<Operator>>,
-    /// Rows that it is yet to be looked up for, and by which way the last of them is next.
+    /// The outer rows that remain to be looked up. `next_way` is the next access path to use for the last of
+    /// them.
     inputs: Vec<Row>,
     next_way: usize,
     reading: Option<(usize, Position)>,
@@ -73,7 +77,7 @@ impl Step<'_> {
         self.counted
             .iter()
             .for_each(|counted| counted.begin(inputs.len()));
-        // They are taken from the end.
+        // Rows are popped from the end, so reverse them to preserve their order.
         inputs.reverse();
         self.inputs = inputs;
     }
@@ -83,7 +87,8 @@ impl Step<'_> {
         (self.next_way, self.reading) = (0, None);
     }
 
-    /// Some of its rows, joined to those that they were looked up for; or none for now.
+    /// Reads the next batch of this table's rows, each joined with its outer row. The batch may be empty even
+    /// if more rows follow.
     async fn read(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<()> {
         let began = self.counted.is_some().then(Instant::now);
         if self.reading.is_none() {
@@ -125,7 +130,8 @@ impl<'p> IndexJoin<'p> {
         })
     }
 
-    /// All lookups of the rows in one request, when each is for one key; otherwise they are left to be made one by one.
+    /// Joins the current batch with a single request to the store if every lookup is a point lookup.
+    /// Otherwise leaves the rows to be looked up one at a time.
     async fn join_points(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<()> {
         let [Step { ways, counted, .. }] = &mut self.steps[..] else {
             return Ok(());
@@ -179,7 +185,8 @@ impl<'p> IndexJoin<'p> {
         Ok(())
     }
 
-    /// One batch further for the left row at work: it may have more rows than memory holds, or than are wanted.
+    /// Processes one more batch for the current left row, whose matches may exceed the available memory or
+    /// the query's LIMIT.
     async fn go_on(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<()> {
         let Some(step) = self.steps.iter().rposition(Step::has_work) else {
             let ended = self.current.take();

@@ -1,4 +1,5 @@
-//! Joins of sides that both come in the order of their keys: of the right one only the rows of one key are kept.
+//! Merge join of two inputs that are sorted by the join key. Only the right rows of the current key are
+//! buffered.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -13,9 +14,9 @@ use super::hash::{Kept, Trial};
 use crate::result::Row;
 use crate::runtime::{BATCH_ROWS, Executor, Runtime, build};
 
-/// Rows one at a time.
+/// One join input, read one row at a time.
 struct Side<'p> {
-    /// `None`: it has ended.
+    /// The input operator, or `None` after it is exhausted.
     executor: Option<Box<dyn Executor + 'p>>,
     rows: VecDeque<Row>,
 }
@@ -47,7 +48,7 @@ pub(super) struct MergeJoin<'p> {
     matching: Matching<'p>,
     left: Side<'p>,
     right: Side<'p>,
-    /// The first right row of the key that was met last, and all rows of it.
+    /// The first right row of the current key, and all right rows with that key.
     group: Option<(Row, Kept)>,
     current: Option<Trial>,
 }
@@ -75,7 +76,7 @@ impl<'p> MergeJoin<'p> {
         Ok(Ordering::Equal)
     }
 
-    /// Goes on to the right rows that are equal to `left`: whether there are any.
+    /// Advances the right side to the rows whose key equals that of `left`. Returns whether there are any.
     async fn seek(&mut self, left: &[Datum], rt: &Runtime<'_>) -> Result<bool> {
         if self.keys.iter().any(|(key, _)| left[key.slot] == Datum::Null) {
             return Ok(false);

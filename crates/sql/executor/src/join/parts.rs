@@ -1,5 +1,5 @@
-//! A join whose right side does not fit the statement's memory: both sides are set aside, and joined part by part (a "Grace" hash
-//! join).
+//! Grace hash join, for a right side that exceeds the statement's memory quota. Both sides are partitioned
+//! into spill files and joined one partition at a time.
 
 use super::Matching;
 use super::hash::{Kept, Trial};
@@ -8,7 +8,7 @@ use crate::result::Row;
 use crate::runtime::Runtime;
 use ilmenite_error::{Error, Result};
 
-/// Rows of both sides being set aside.
+/// The spill partitioners for both sides of a join.
 pub(super) struct Sides {
     left: Aside,
     right: Aside,
@@ -31,12 +31,12 @@ impl Sides {
         self.right.put(Some(key), row, self.rights)
     }
 
-    /// `number`: ascending.
+    /// Spills a left row. `number` is its sequence number, which must increase with each call.
     pub(super) fn put_left(&mut self, key: Option<Vec<u8>>, row: Row, number: u64) -> Result<()> {
         self.left.put(key, row, number)
     }
 
-    /// The parts that may give rows.
+    /// Returns the pairs of partitions that can produce output rows.
     fn finish(self, matching: &Matching<'_>) -> Result<Vec<Pair>> {
         let (depth, sides) = (self.depth, self.left.finish()?.into_iter());
         let pairs = sides.zip(self.right.finish()?);
@@ -60,7 +60,7 @@ impl Sides {
     }
 }
 
-/// A part of each side, with the same keys.
+/// A left and a right partition that cover the same keys.
 struct Pair {
     left: Part,
     right: Part,
@@ -68,9 +68,9 @@ struct Pair {
 }
 
 enum Outcome {
-    /// By the numbers of the left rows.
+    /// The joined rows, ordered by the sequence numbers of their left rows.
     Given(Given),
-    /// Its right rows did not fit, either.
+    /// The right partition still did not fit in memory, so both sides were partitioned again.
     Parts(Sides),
 }
 

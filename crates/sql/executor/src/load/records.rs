@@ -1,41 +1,45 @@
-//! Bytes of a text file split into records, and those into fields: byte by byte in the order in which MySQL looks at them,
-//! since what overlapping separators, half-quoted fields and stray escapes mean is decided by that order.
+//! Splits a text file into records and fields. The parser examines bytes in the same order as MySQL, because
+//! that order determines how overlapping separators, partly quoted fields and stray escapes are interpreted.
 
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::LoadData;
 use ilmenite_types::Datum;
 
-/// A record longer than this is no record: the separators are wrong.
+/// The maximum size of a record. A longer record almost certainly means that the separators are wrong.
 const MAX_RECORD_BYTES: usize = 64 << 20;
 
-/// Of a text that is to be divided: so many lines are tried, each with so many records behind it.
+/// Limits on the search for a point at which to split a file: the number of candidate lines, and the number
+/// of records parsed after each.
 const LINES_TRIED: usize = 256;
 const RECORDS_TRIED: usize = 32;
 
-/// How records and fields are told apart.
+/// The separators, quoting and escaping rules of a text file.
 pub struct Format {
     field_end: Vec<u8>,
     quote: Option<u8>,
     escape: Option<u8>,
     line_start: Vec<u8>,
-    /// Any of them ends a line; one that another begins with comes behind it. None: lines have no ends.
+    /// The accepted line terminators. A terminator that is a prefix of another must be listed after it. If
+    /// the list is empty, lines have no terminator.
     line_ends: Vec<Vec<u8>>,
-    /// What is NULL where it stands without quotes; `None`: what MySQL writes for it.
+    /// The unquoted text that represents NULL, or `None` for MySQL's default rules.
     null: Option<Vec<u8>>,
-    /// Fields have neither an end nor quotes: so many bytes each.
+    /// The width of each field in bytes, for the fixed-width format that has neither a field terminator nor
+    /// quotes.
     widths: Option<Vec<usize>>,
-    /// Bytes at which a field without quotes may end, or be other than it stands there.
+    /// Marks the bytes that may end an unquoted field or start an escape sequence.
     special: [bool; 256],
-    /// The end of a field, where it is one byte with which no end of a line begins.
+    /// The field terminator, if it is a single byte that does not start a line terminator.
     separator: Option<u8>,
 }
 
-/// As files have them that come from anywhere.
+/// The line terminators accepted when the statement does not require a specific one.
 const COMMON_LINE_ENDS: [&[u8]; 3] = [b"\r\n", b"\n", b"\r"];
 
 impl Format {
-    /// `widths`: of the fields, in case nothing else tells where they end.
+    /// Builds the format from the statement's options. `widths` is called to get the field widths if the
+    /// format is fixed-width.
     pub(crate) fn of(load: &LoadData, widths: impl FnOnce() -> Result<Vec<usize>>) -> Result<Format> {
         let one = |text: &str| match text.as_bytes() {
             [] => Ok(None),
@@ -78,8 +82,9 @@ impl Format {
         self
     }
 
-    /// Where in `window`, some bytes out of the middle of a file, a record of so many fields seems to begin: behind the end of a
-    /// line, and before several whole ones. Whether it does is known once the text before it is read, and ends with a record.
+    /// Guesses where a record with `fields` fields starts in `window`, a chunk from the middle of a file.
+    /// Returns the offset after a line terminator that is followed by well-formed records. The guess is
+    /// confirmed only when the preceding text has been parsed and ends at a record boundary.
     pub(super) fn likely_start(&self, window: &Bytes, fields: usize) -> Option<usize> {
         if self.line_ends.is_empty() || !self.line_start.is_empty() || self.widths.is_some() {
             return None;
@@ -107,7 +112,8 @@ impl Format {
     }
 }
 
-/// Where both ends are the same every one is that of a field: a record is as many fields as are asked for.
+/// Returns the line terminators. If the line and field terminators are equal, each occurrence ends a field,
+/// and a record ends after the requested number of fields.
 fn line_ends(line_end: &[u8], field_end: &[u8]) -> Vec<Vec<u8>> {
     match line_end == field_end || line_end.is_empty() {
         true => Vec::new(),
@@ -115,28 +121,30 @@ fn line_ends(line_end: &[u8], field_end: &[u8]) -> Vec<Vec<u8>> {
     }
 }
 
-/// A record's fields: as many as were asked for, or as there are.
+/// The fields of one record: the requested number, or fewer if the line is short.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Record {
     pub fields: Vec<Datum>,
-    /// The line went on behind the last field.
+    /// Whether the line had more data after the last requested field.
     pub cut: bool,
 }
 
-/// Splits bytes into records.
+/// An incremental parser that splits bytes into records.
 pub(crate) struct RecordReader<'f> {
     format: &'f Format,
-    /// Fields to read of each record.
+    /// The number of fields to read from each record.
     fields: usize,
-    /// What is not read is `text` from `at` on, or `pending`. Fields are cut out of `text`.
+    /// The input buffer. The unread bytes are either in `text` from offset `at`, or in `pending`. Fields are
+    /// zero-copy slices of `text`.
     text: Bytes,
     at: usize,
     pending: Vec<u8>,
-    /// The last record was ended by the end of the text, and not by that of a line.
+    /// Whether the last record was ended by the end of the input instead of a line terminator.
     pub hit_end: bool,
-    /// The text has ended within the quotes of a field.
+    /// Whether the input ended inside a quoted field.
     pub in_quotes: bool,
-    /// With fewer bytes than this it is not tried again: a long record is not read anew for each piece of it.
+    /// The number of unread bytes required before parsing is retried, so that a long record is not parsed
+    /// again for every chunk.
     enough: usize,
 }
 
@@ -156,7 +164,8 @@ impl<'f> RecordReader<'f> {
 
     pub(super) fn feed(&mut self, bytes: &[u8]) {
         if self.pending.is_empty() {
-            // In the same memory, unless a field of it is still in use: pages that are new cost more than filling them.
+            // Reuse the buffer unless a field still references it, because faulting in new pages costs more
+            // than filling them.
             let mut rest = std::mem::take(&mut self.text);
             bytes::Buf::advance(&mut rest, std::mem::take(&mut self.at));
             self.pending = Vec::from(rest);
@@ -165,13 +174,14 @@ impl<'f> RecordReader<'f> {
         self.pending.extend_from_slice(bytes);
     }
 
-    /// The next record; `None` when there is no whole one yet. `ended`: what is there is all there is.
+    /// Returns the next record, or `None` if no complete record is buffered. `ended` is whether all input has
+    /// been fed.
     pub(super) fn next(&mut self, ended: bool) -> Result<Option<Record>> {
         let (format, fields) = (self.format, self.fields);
         self.take(ended, |text| format.record(text, fields))
     }
 
-    /// Passes over one line, whatever is in it. False when there is no whole one yet.
+    /// Skips one line, regardless of its content. Returns `false` if no complete line is buffered.
     pub(super) fn skip_line(&mut self, ended: bool) -> Result<bool> {
         let format = self.format;
         let skipped = self.take(ended, |text| {
@@ -181,7 +191,8 @@ impl<'f> RecordReader<'f> {
         Ok(skipped.is_some())
     }
 
-    /// `read` gives `None` when it needs more bytes, and `Some(None)` at the end of the file.
+    /// Runs the parser `read` on the buffered input. `read` returns `None` if it needs more bytes, and
+    /// `Some(None)` at the end of the file.
     fn take<T>(
         &mut self,
         ended: bool,
@@ -214,18 +225,18 @@ impl<'f> RecordReader<'f> {
     }
 }
 
-/// Bytes being read. Its functions give `None` where more bytes are needed to answer.
+/// A cursor over the input bytes. Its methods return `None` if they need more input to decide.
 struct Text<'t> {
     bytes: &'t Bytes,
     at: usize,
     ended: bool,
-    /// A byte was asked for where there was none.
+    /// Whether a read went past the end of the buffer.
     hit_end: bool,
     in_quotes: bool,
 }
 
 impl Text<'_> {
-    /// The next byte; `Some(None)` at the end of the file.
+    /// Consumes the next byte. Returns `Some(None)` at the end of the file.
     fn get(&mut self) -> Option<Option<u8>> {
         let byte = self.bytes.get(self.at).copied();
         self.at += usize::from(byte.is_some());
@@ -233,7 +244,7 @@ impl Text<'_> {
         (byte.is_some() || self.ended).then_some(byte)
     }
 
-    /// Takes whichever of the `ends` stands next.
+    /// Consumes the first of `ends` that matches at the cursor, and returns whether any matched.
     #[inline]
     fn takes_any(&mut self, ends: &[Vec<u8>]) -> Option<bool> {
         for end in ends {
@@ -244,7 +255,7 @@ impl Text<'_> {
         Some(false)
     }
 
-    /// Takes `end` where it stands next.
+    /// Consumes `end` if it matches at the cursor, and returns whether it matched.
     #[inline(always)]
     fn takes(&mut self, end: &[u8]) -> Option<bool> {
         let rest = &self.bytes[self.at..];
@@ -263,14 +274,14 @@ impl Text<'_> {
     }
 }
 
-/// A field, and whether the record ends with it.
+/// A field's value, and whether it is the last field of its record.
 type Field = (Datum, bool);
 
 impl Format {
-    /// `Some(None)`: there is no further record.
+    /// Parses a record of up to `count` fields. Returns `Some(None)` if the file has no more records.
     fn record(&self, text: &mut Text<'_>, count: usize) -> Option<Option<Record>> {
         if !self.line_start.is_empty() {
-            // What comes before the start of a line is not part of it.
+            // Skip everything up to and including the LINES STARTING BY prefix.
             while !text.takes(&self.line_start)? {
                 if text.get()?.is_none() {
                     return Some(None);
@@ -311,8 +322,9 @@ impl Format {
         Some(Some(Record { fields, cut }))
     }
 
-    /// Adds a field that is as it stands there, as most are; whether the record ends with it. `None`: it is another, or that is not
-    /// known yet. The value is made where it stays: to hand it on took longer than to find it.
+    /// The fast path for a field that needs no unescaping. Appends the field to `fields` and returns whether
+    /// it ends the record. Returns `None` if the slow path or more input is needed. The value is pushed here
+    /// because returning it costs more than parsing it.
     #[inline]
     fn plain_field(&self, text: &mut Text<'_>, fields: &mut Vec<Datum>) -> Option<bool> {
         let quote = self.quote.filter(|quote| text.bytes.get(text.at) == Some(quote));
@@ -342,7 +354,7 @@ impl Format {
         Some(last)
     }
 
-    /// One field; `Some(None)` where the file ends.
+    /// Parses one field. Returns `Some(None)` at the end of the file.
     fn field(&self, text: &mut Text<'_>) -> Option<Option<Field>> {
         let mut value = Vec::new();
         let Some(first) = text.get()? else {
@@ -350,7 +362,7 @@ impl Format {
         };
         let quote = self.quote.filter(|quote| *quote == first);
         match quote {
-            // Part of the value in case the field never ends.
+            // The opening quote stays part of the value if the field is never closed.
             Some(quote) => value.push(quote),
             None => text.at -= 1,
         }
@@ -366,7 +378,7 @@ impl Format {
                     text.in_quotes = quote.is_some();
                     return Some(Some(self.finish(value, false, null, true)));
                 };
-                // Where the quote escapes, it does so for itself only.
+                // If the escape character is also the quote character, it escapes only itself.
                 if self.escape != self.quote || Some(next) == self.escape {
                     null |= next == b'N';
                     value.push(unescaped(next));
@@ -376,7 +388,8 @@ impl Format {
                 byte = self.escape.unwrap_or(byte);
             }
             if quote == Some(byte) {
-                // Doubled, it stands for itself. It ends the field if the field's or the line's end follows.
+                // A doubled quote is a literal quote. A single quote closes the field only if a field or line
+                // terminator follows.
                 if text.takes(&[byte])? {
                     value.push(byte);
                     continue;
@@ -411,18 +424,18 @@ impl Format {
         }
     }
 
-    /// `null`: an escaped N was among the bytes.
+    /// Returns whether a field represents NULL. `null` is whether the field contained an escaped `N`.
     #[inline]
     fn is_null(&self, value: &[u8], quoted: bool, null: bool) -> bool {
         let escaped = null && value.len() == 1;
         match &self.null {
             Some(is_null) => (is_null == b"\\N" && escaped) || (!quoted && value == is_null),
-            // Where fields may be quoted, the bare word is NULL.
+            // If the format has a quote character, the unquoted word NULL also means NULL.
             None => escaped || (self.quote.is_some() && !quoted && value == b"NULL"),
         }
     }
 
-    /// The bytes of fields of fixed width, and whether their line ended with them.
+    /// Reads up to `width` bytes of fixed-width fields. Also returns whether the line terminator was reached.
     fn fixed_line(&self, text: &mut Text<'_>, width: usize) -> Option<(Vec<u8>, bool)> {
         let mut line = Vec::with_capacity(width);
         while line.len() < width {
@@ -440,7 +453,7 @@ impl Format {
         Some((line, false))
     }
 
-    /// Goes behind the end of the line. Whether there was anything before it.
+    /// Advances past the next line terminator. Returns whether any bytes preceded the terminator.
     fn skip_line(&self, text: &mut Text<'_>) -> Option<bool> {
         let mut cut = false;
         if self.line_ends.is_empty() {
@@ -459,7 +472,7 @@ impl Format {
     }
 }
 
-/// What an escaped byte stands for.
+/// Returns the byte that the escape sequence for `byte` represents.
 fn unescaped(byte: u8) -> u8 {
     match byte {
         b'0' => 0,

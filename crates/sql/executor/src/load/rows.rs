@@ -1,4 +1,5 @@
-//! Rows made of a text file, one after another: what becomes of each field, of those that are missing, and of SET.
+//! Converts the records of a text file into table rows: assigns fields to columns or variables, fills in
+//! missing fields, and applies the SET clause.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,21 +25,22 @@ use crate::write::{
 };
 
 impl Format {
-    /// As the statement says, for the columns that it names.
+    /// Builds the format from the statement's options and its column list.
     pub fn for_plan(load: &LoadData, plan: &LoadPlan) -> Result<Format> {
         Format::of(load, || field_widths(plan))
     }
 
-    /// Where in `window`, some bytes out of the middle of a file, it may be divided. The part before is to be taken with
-    /// [`StoredRows::ends_with_line`].
+    /// Returns an offset in `window`, a chunk from the middle of a file, at which the file can probably be
+    /// split. The caller must verify the preceding part with [`StoredRows::ends_with_line`].
     pub fn divide(&self, plan: &LoadPlan, window: &Bytes) -> Option<usize> {
-        // Of other character sets a part of a character may look like a separator.
+        // In a character set that needs conversion, part of a multi-byte character may look like a separator.
         let is_kept = plan.charset.is_kept();
         self.likely_start(window, plan.items.len()).filter(|_| is_kept)
     }
 }
 
-/// Bytes of each field where nothing separates them: as many as the column's widest value takes.
+/// Returns the field widths for the fixed-width format. Each is the size in bytes of the column's widest
+/// value.
 fn field_widths(plan: &LoadPlan) -> Result<Vec<usize>> {
     let width = |item: &LoadItem| match item {
         LoadItem::Variable(_) => Err(Error::load_fixed_to_variable()),
@@ -51,34 +53,35 @@ fn field_widths(plan: &LoadPlan) -> Result<Vec<usize>> {
     plan.items.iter().map(width).collect()
 }
 
-/// One row, or what is wrong with it.
+/// The result of converting one record to a row.
 pub(super) struct Made {
     pub row: Result<Row>,
-    /// Of its fields.
+    /// The total size of the record's fields, in bytes.
     pub bytes: usize,
 }
 
-/// Takes a text in pieces, and gives its rows.
+/// Converts text that is fed in chunks into table rows.
 pub(super) struct TextRows<'a> {
     plan: &'a LoadPlan,
     table: Arc<WritableTable>,
     eval: &'a EvalContext,
     reader: RecordReader<'a>,
-    /// The beginning of a character, which is to be decoded as a whole.
+    /// The bytes of an incomplete multi-byte character, held until the rest arrives.
     part: Vec<u8>,
-    /// There is no more text.
+    /// Whether the end of the input has been reached.
     ended: bool,
-    /// Lines still to be left out at the beginning.
+    /// The number of leading lines that remain to be skipped (IGNORE n LINES).
     to_skip: u64,
-    /// A default may wait, for a sequence.
+    /// Whether a default or SET expression may have to wait, for example to fetch a sequence value.
     waits: bool,
-    /// What fields are of.
+    /// The SQL type of the raw fields.
     text_type: FieldType,
-    /// Columns that neither a field nor SET gives a value.
+    /// The columns that get no value from a field or the SET clause.
     unnamed: Vec<usize>,
-    /// For each column, where the fields are all of them in their order: a record is a row then, once its values are converted.
+    /// Per-column converters for the fast path, in which the fields are exactly the table's columns in order
+    /// and a record is converted in place.
     plain: Option<Vec<PlainText>>,
-    /// Records read so far.
+    /// The number of records read so far.
     pub read: u64,
 }
 
@@ -126,14 +129,15 @@ impl<'a> TextRows<'a> {
         }
     }
 
-    /// The next piece of the text; an empty one: its end.
+    /// Feeds the next chunk of the input. An empty chunk marks the end.
     pub(super) fn feed(&mut self, bytes: &[u8]) {
         self.ended = bytes.is_empty();
         let charset = self.plan.charset;
         if charset.is_kept() {
             return self.reader.feed(bytes);
         }
-        // In whole characters: a part of one may look like a separator.
+        // Decode complete characters before parsing, because part of a multi-byte character may look like a
+        // separator.
         self.part.extend_from_slice(bytes);
         let whole = match self.ended {
             true => self.part.len(),
@@ -143,7 +147,7 @@ impl<'a> TextRows<'a> {
         self.part.drain(..whole);
     }
 
-    /// The next row; `None`: there is no whole one yet.
+    /// Returns the next row, or `None` if no complete record is buffered.
     pub(super) async fn next(&mut self) -> Result<Option<Made>> {
         while self.to_skip > 0 {
             if !self.reader.skip_line(self.ended)? {
@@ -176,25 +180,28 @@ impl<'a> TextRows<'a> {
     }
 }
 
-/// Rows of a text as a table stores them, for who writes them by other ways than a transaction. That no two of them have the same
-/// key is for the receiver to see.
+/// Converts input records into encoded key-value rows, for bulk loads that bypass transactions. The caller is
+/// responsible for detecting duplicate keys.
 pub struct StoredRows<'a> {
     text: TextRows<'a>,
     write: WriteContext<'a>,
     rows: Vec<Row>,
-    /// Of each, the number of its record.
+    /// The record number of each row in `rows`.
     records: Vec<u64>,
-    /// So many records of which no row can be made are warned of and left out; and so many were.
+    /// The maximum number of invalid records to skip with a warning. `skipped` counts the records skipped so
+    /// far.
     tolerated: u64,
     pub skipped: u64,
-    /// The rows will not be written: they use up no numbers, and those that they get mean nothing.
+    /// Whether this is a dry run. Its rows consume no AUTO_INCREMENT values or row IDs, and get placeholder
+    /// values instead.
     pub is_trial: bool,
-    /// The next AUTO_INCREMENT value, where it matters whether rows bring one along that is no less; and whether one has. Then none are
-    /// made but on trial, and the counter stays.
+    /// The table's next AUTO_INCREMENT value, if explicit values that reach it must be detected. `is_ahead`
+    /// is set when a row has such a value. From then on, only placeholder values are generated and the
+    /// counter is not advanced.
     pub next_auto_id: Option<u64>,
     pub is_ahead: bool,
     numbered: Inserted,
-    /// The greatest AUTO_INCREMENT value that a row has brought along.
+    /// The largest explicit AUTO_INCREMENT value in the input.
     pub greatest_own_id: Option<u64>,
     encoder: RowWriter,
     key: Vec<u8>,
@@ -216,7 +223,7 @@ impl<'a> StoredRows<'a> {
             write: WriteContext {
                 env,
                 eval,
-                // Nothing is looked at.
+                // The timestamp is unused, because no existing rows are read.
                 for_update_ts: Timestamp::ZERO,
                 locks_first: false,
                 partitions: None,
@@ -236,8 +243,8 @@ impl<'a> StoredRows<'a> {
         })
     }
 
-    /// Takes the next piece of the text (an empty one: its end), and puts its rows behind what `out` has, each under its record's key.
-    /// Without `out` it only looks whether there is something wrong with them, and numbers none.
+    /// Parses the next chunk of text and appends its encoded rows to `out`, keyed by record key. An empty
+    /// chunk marks the end. Without `out`, only validates the records and allocates no IDs.
     pub async fn take_text(&mut self, text: &[u8], mut out: Option<&mut KvBatch>) -> Result<()> {
         self.text.feed(text);
         while let Some(made) = self.text.next().await? {
@@ -249,7 +256,7 @@ impl<'a> StoredRows<'a> {
         self.encode(out).await
     }
 
-    /// The same for records whose fields are told apart already.
+    /// Works like `take_text`, for records that are already split into fields.
     pub async fn take_fields(&mut self, records: Vec<Vec<Datum>>, out: Option<&mut KvBatch>) -> Result<()> {
         let wanted = self.text.plan.items.len();
         for fields in records {
@@ -262,22 +269,24 @@ impl<'a> StoredRows<'a> {
         self.encode(out).await
     }
 
-    /// Does making a row ask for something outside of it, such as the next value of a sequence?
+    /// Returns whether building a row may wait for external state, such as the next value of a sequence.
     pub fn may_wait(&self) -> bool {
         self.text.waits
     }
 
-    /// The first AUTO_INCREMENT value that a row was given.
+    /// Returns the first AUTO_INCREMENT value that was generated for a row.
     pub fn first_auto_id(&self) -> Option<u64> {
         self.numbered.first_generated
     }
 
-    /// Of a text that has ended: was that at the end of a record's line? Then another record begins behind it.
+    /// Returns whether the finished input ended with a record's line terminator. If so, the text that follows
+    /// it in the file starts a new record.
     pub fn ends_with_line(&self) -> bool {
         !self.text.reader.hit_end
     }
 
-    /// Has the text ended within the quotes of a field? LOAD DATA takes all the rest for its value.
+    /// Returns whether the input ended inside a quoted field. LOAD DATA treats the rest of the input as that
+    /// field's value.
     pub fn ends_in_quotes(&self) -> bool {
         self.text.reader.in_quotes
     }
@@ -335,7 +344,7 @@ impl<'a> StoredRows<'a> {
         Ok(())
     }
 
-    /// Into `key` and `value`.
+    /// Encodes the row into `self.key` and `self.value`.
     fn encode_row(&mut self, row: &mut Row, handle: Option<i64>) -> Result<()> {
         let (table, eval) = (&self.text.table, self.text.eval);
         let zone = Some(&eval.time_zone);
@@ -351,8 +360,8 @@ impl<'a> StoredRows<'a> {
     }
 }
 
-/// What a column that is NOT NULL holds when the file has nothing for it: a TIMESTAMP the time, others their type's own
-/// default.
+/// Returns the value for a NOT NULL column when the file supplies none: the current time for a TIMESTAMP, and
+/// otherwise the type's implicit default.
 fn missing_value(table: &WritableTable, column: usize, eval: &EvalContext) -> Result<Datum> {
     let info = &table.info().columns[column];
     let ty = &info.field_type;
@@ -363,8 +372,8 @@ fn missing_value(table: &WritableTable, column: usize, eval: &EvalContext) -> Re
     convert_for_column(Datum::Time(now), ty, ty, &info.name.original, eval)
 }
 
-/// What a column holds when the line is too short for it. As in MySQL that is not its default but its type's zero, or NULL where it
-/// may be that and has no other constant for a default.
+/// Returns the value for a column when the line has too few fields. As in MySQL, this is the type's zero
+/// value and not the column's default. It is NULL if the column is nullable and has no constant default.
 fn value_without_field(table: &WritableTable, column: usize, eval: &EvalContext) -> Result<Datum> {
     let info = &table.info().columns[column];
     if info.is_generated() || table.auto_increment == Some(column) {
@@ -406,7 +415,7 @@ impl TextRows<'_> {
             return Ok(record.fields);
         }
         let mut row = vec![Datum::Null; table.public];
-        // A column that SET reads before it has given it a value stands for its default.
+        // A SET expression that references a column not yet assigned sees that column's default.
         for column in plan.assignments.iter().map(|assignment| assignment.column) {
             let ty = &table.info().columns[column].field_type;
             if let Some(value) = plan.defaults[column]

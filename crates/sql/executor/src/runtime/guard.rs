@@ -1,4 +1,4 @@
-//! The memory of one operator.
+//! Memory accounting for one operator.
 
 use std::ops::{Deref, DerefMut};
 
@@ -6,10 +6,10 @@ use ilmenite_base::memory::Held;
 
 use crate::statement::StatementContext;
 
-/// Of the quota, what `MemoryGuard::take` takes in any case.
+/// Each operator may reserve 1/32 of the quota through `MemoryGuard::take`, even under memory pressure.
 const FIRST_SHARE: u64 = 32;
 
-/// What an operator holds, taken of its client's quota and given back when dropped.
+/// An operator's memory reservation. It counts against the session's quota and is released on drop.
 pub(crate) struct MemoryGuard {
     held: Held,
     first_bytes: u64,
@@ -24,8 +24,8 @@ impl MemoryGuard {
         }
     }
 
-    /// `try_grow`, but for the first bytes: those are taken even where others hold nearly all there is, since what is parted to need
-    /// less would need hardly less.
+    /// Tries to reserve `bytes`, like `try_grow`. A small initial amount is granted even when other operators
+    /// hold nearly all memory, because spilling so little data would not reduce memory usage.
     pub(crate) fn take(&mut self, bytes: u64) -> bool {
         self.try_grow(bytes) || (self.bytes() + bytes <= self.first_bytes && self.grow(bytes).is_ok())
     }

@@ -1,4 +1,5 @@
-//! What runs of subqueries gave: for the row that is being evaluated, and kept for others like it.
+//! Holds subquery results: the current results for the row being evaluated, and a cache for rows with the
+//! same outer values.
 
 use std::sync::Arc;
 
@@ -12,23 +13,23 @@ use super::guard::MemoryGuard;
 use crate::members::Members;
 use crate::result::Row;
 
-/// The rows of each subquery for the row that is being evaluated: run before the expression that asks for them, since
-/// running them waits, and evaluating does not.
+/// The result of each subquery for the row being evaluated. Subqueries run before the expression that uses
+/// them, because running them is asynchronous and expression evaluation is not.
 pub struct SubqueryRows {
     current: Mutex<Vec<Option<Run>>>,
-    /// One whose rows were asked for, and are not there.
+    /// The last subquery whose result was requested before it had run.
     missed: Mutex<Option<SubqueryId>>,
 }
 
-/// What a run of a subquery gave.
+/// The result of one execution of a subquery.
 #[derive(Clone)]
 pub(super) struct Run {
     pub rows: Result<Arc<Vec<Row>>>,
-    /// Where they are wanted so.
+    /// The rows as a hash set, for an IN subquery.
     pub members: Option<Arc<Members>>,
-    /// What the rows take, as long as anybody may ask for them.
+    /// The memory reservation for the rows, held as long as the result can be used.
     pub memory: Option<Arc<MemoryGuard>>,
-    /// As its error, they count only if the rows are asked for.
+    /// The deferred warnings. Like an error, they are reported only if the result is used.
     pub warnings: Option<Arc<Withheld>>,
 }
 
@@ -68,7 +69,7 @@ impl SubqueryRows {
             .clone()
     }
 
-    /// `None`: it has not run for this row.
+    /// Sets the subquery's result for the current row. `None` means that it has not run for this row.
     pub(super) fn set(&self, id: usize, run: Option<Run>) {
         if let Some(current) = self.current.lock().get_mut(id) {
             *current = run;
@@ -94,11 +95,11 @@ impl Subqueries for SubqueryRows {
     }
 }
 
-/// Runs of correlated subqueries kept, by the outer values they read.
+/// The maximum number of cached results of a correlated subquery. The cache is keyed by the outer values.
 const CACHED_RUNS: usize = 1024;
-/// Runs with more rows are not kept.
+/// Results with more rows than this are not cached.
 pub(super) const CACHED_ROWS: usize = 1024;
-/// What all that are kept of a subquery may take.
+/// The maximum total size of one subquery's cached results, in bytes.
 const CACHED_BYTES: u64 = 16 << 20;
 
 #[derive(Default)]

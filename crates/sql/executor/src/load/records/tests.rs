@@ -16,7 +16,8 @@ fn format(field_end: &str, quote: &str, line_end: &str) -> Format {
     .with_special()
 }
 
-/// Records as text, `-` for NULL and `+` behind what was cut; the same however the bytes come.
+/// Parses `text` and formats its records, with `-` for NULL and a trailing `+` for a truncated record. Checks
+/// that the result does not depend on the input's chunk size.
 fn records(format: &Format, fields: usize, text: &str) -> Vec<String> {
     let read = |piece: usize| {
         let mut reader = RecordReader::new(format, fields);
@@ -61,7 +62,7 @@ fn quotes() {
     assert_eq!(records(&doubled, 2, "\"a\"\"b\",\"c\"\n"), ["a\"b|c"]);
 }
 
-/// Against I22 of docs/faults.md.
+/// Checks terminators that share a prefix, are equal, or are at the end of the file.
 #[test]
 fn separators_that_overlap_or_are_equal() {
     let table = format("|", "", "|\n");
