@@ -1,36 +1,39 @@
-//! The encoded entries of a batch of rows: all in one arena, frozen once, and handed on as slices of it.
+//! Buffers the encoded rows and index entries of one write batch.
+//!
+//! All keys and values are appended to a single arena, which is then frozen and shared as slices.
 
 use std::cmp::Ordering;
 
 use bytes::Bytes;
 
-/// One record or index entry of one row.
+/// The location, in the arena, of one key-value pair of a row: its record or one of its index entries.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Entry {
     pub present: bool,
-    /// An index key without the handle in it: no two rows may have it.
+    /// Whether the key must be unique across rows. For an index entry, this means that the key does not
+    /// contain the row's handle.
     pub distinct: bool,
     start: u32,
     value: u32,
     end: u32,
 }
 
-/// What a row had and is to have under one key of an index that may have several entries of it.
+/// A row's old and new entry for one key of a multi-valued index.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pair {
     pub row: usize,
-    /// Among those of the writer.
+    /// The index's position among the table writer's indexes.
     pub index: usize,
     pub old: Entry,
     pub new: Entry,
 }
 
-/// Being filled: `stride` entries a row.
+/// A batch under construction. Every row takes the same number of slots in `entries` (the writer's `stride`).
 #[derive(Default)]
 pub(super) struct Builder {
     data: Vec<u8>,
     entries: Vec<Entry>,
-    /// By row.
+    /// The entries of multi-valued indexes, sorted by row.
     pairs: Vec<Pair>,
 }
 
@@ -52,7 +55,7 @@ impl Builder {
         self.entries.push(entry);
     }
 
-    /// Of a row in an index that may have several of it: both sides ascend.
+    /// Pairs up a row's old and new entries in a multi-valued index by key. Both lists must be sorted by key.
     pub(crate) fn push_pairs(&mut self, row: usize, index: usize, old: &[Entry], new: &[Entry]) {
         let key = |entry: &Entry| &self.data[entry.start as usize..entry.value as usize];
         let (mut old, mut new) = (old.iter().peekable(), new.iter().peekable());
@@ -72,7 +75,7 @@ impl Builder {
         }
     }
 
-    /// Puts the bytes down, and leaves it to the caller where the entry belongs.
+    /// Copies a key and value into the arena and returns their location, without adding it to `entries`.
     pub(crate) fn entry(&mut self, key: &[u8], value: &[u8], distinct: bool) -> Entry {
         let start = self.data.len() as u32;
         self.data.extend_from_slice(key);
@@ -88,13 +91,13 @@ impl Builder {
         }
     }
 
-    /// Bytes in the arena: offsets in it are 32 bits wide.
+    /// Returns the size of the arena in bytes. The caller must limit it, because offsets are 32 bits wide.
     pub(crate) fn bytes(&self) -> usize {
         self.data.len()
     }
 
     pub(crate) fn freeze(mut self) -> Encoded {
-        // A transaction may keep it for long, and with it what the arena took to grow.
+        // Release excess capacity, because a transaction may hold on to the arena for a long time.
         if self.data.capacity() - self.data.len() > self.data.len() / 8 {
             self.data.shrink_to_fit();
         }
@@ -117,7 +120,7 @@ impl Encoded {
         &self.entries
     }
 
-    /// Of all rows.
+    /// Returns the multi-valued index entries of all rows.
     pub(crate) fn pairs(&self) -> &[Pair] {
         &self.pairs
     }

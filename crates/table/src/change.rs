@@ -1,4 +1,4 @@
-//! What is to become of rows, and what became of them.
+//! Defines the row changes that the table writer accepts and the outcomes that it reports.
 
 use std::time::Duration;
 
@@ -10,83 +10,90 @@ use ilmenite_store::Timestamp;
 use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
 
-/// How rows are written.
+/// The options for writing a batch of rows.
 #[derive(Debug, Clone, Copy)]
 pub struct WriteOptions<'a> {
-    /// Of a pessimistic transaction: a version newer than this is a write conflict, and the statement starts anew with
-    /// a newer one. (An optimistic one reads at its start and has the store check at commit.)
+    /// The for-update timestamp of a pessimistic transaction. A newer committed version causes a write
+    /// conflict, and the statement is retried with a newer timestamp. An optimistic transaction reads at its
+    /// start timestamp, and the store checks for conflicts at commit.
     pub for_update_ts: Timestamp,
-    /// How long to wait for other transactions' locks; zero: not at all.
+    /// The maximum time to wait for another transaction's lock. Zero means no waiting.
     pub wait: Duration,
-    /// The zone TIMESTAMPs are given in; `None`: UTC.
+    /// The time zone of the rows' TIMESTAMP values, or `None` for UTC.
     pub zone: Option<&'a TimeZone>,
-    /// Foreign keys are heeded.
+    /// Whether foreign keys are enforced.
     pub foreign_keys: bool,
-    /// Rows may go to no other partitions than these.
+    /// If set, the only partitions that rows may be written to.
     pub partitions: Option<&'a [TableId]>,
 }
 
-/// A row to be written: its handle, and its values by position in `TableInfo::columns`, those of columns that are not
-/// public too (`TableWriter::complete` fills them in for a new row; a changed one keeps what it had).
+/// A row to be written: its handle and its values, in the order of `TableInfo::columns`.
+///
+/// The values include non-public columns. `TableWriter::complete` fills those in for an inserted row, and an
+/// updated row keeps its previous values for them.
 #[derive(Debug, Clone, Copy)]
 pub struct Row<'a> {
     pub handle: &'a Handle,
     pub datums: &'a [Datum],
 }
 
-/// A row that is there. Of a table in partitions each may have a row with the same handle.
+/// The identity of a stored row. It includes the partition, because rows in different partitions may have the
+/// same handle.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RowId {
-    /// The table's own id, or that of the partition.
+    /// The id of the row's partition, or of the table if it is not partitioned.
     pub table: TableId,
     pub handle: Handle,
 }
 
 impl RowId {
-    /// The row's key.
+    /// Returns the row's record key.
     pub fn key(&self) -> Vec<u8> {
         record_key(self.table, self.handle.as_ref())
     }
 }
 
-/// A row that is to change or to go.
+/// An existing row that is to be updated or deleted.
 #[derive(Debug, Clone, Copy)]
 pub struct OldRow<'a> {
-    /// As of a [`RowId`].
+    /// The id of the row's partition or table, as in [`RowId`].
     pub table: TableId,
     pub handle: &'a Handle,
-    /// The row's value as the statement read it from the store; `None` has it read here. Index entries are found by
-    /// what is stored, not by values that went through a time zone.
+    /// The encoded row as the statement read it from the store. If `None`, the writer reads it. Old index
+    /// entries are computed from these bytes, because values that went through a time zone conversion may not
+    /// match.
     pub stored: Option<&'a Bytes>,
 }
 
-/// What is to become of a row: `old` alone is removed, `new` alone inserted, both updated.
+/// A change to one row: a delete if only `old` is set, an insert if only `new` is set, and an update if both
+/// are.
 #[derive(Debug, Clone, Copy)]
 pub struct RowChange<'a> {
     pub old: Option<OldRow<'a>>,
     pub new: Option<Row<'a>>,
 }
 
-/// What became of it.
+/// The result of applying one row change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowOutcome {
     Written,
-    /// Nothing at all was written of this row (its keys stay locked).
+    /// The row violates a unique key. Nothing was written for it, but its keys stay locked.
     Duplicate {
-        /// The unique index it collides in; `None`: the primary key that is the row's own key.
+        /// The violated unique index, or `None` for the clustered primary key.
         index: Option<IndexId>,
-        /// The row that is there already.
+        /// The existing row that has the same key.
         existing: RowId,
     },
-    /// The old row is not there (any more): nothing was written.
+    /// The old row does not exist, so nothing was written.
     Missing,
-    /// Nothing was written: the row fits into no partition, or into none of those that may be written. What is wrong with it.
+    /// The row fits no partition, or none of the partitions that the statement may write. Nothing was
+    /// written. Contains the error to report.
     Misplaced(ilmenite_error::Error),
-    /// Nothing was written: by this foreign key it would refer to a row that is not there.
+    /// The row's parent under this foreign key does not exist. Nothing was written.
     NoParent {
         foreign_key: i64,
     },
-    /// Nothing was written: a row of `child` refers to it by this foreign key.
+    /// A row in the table `child` references the row through this foreign key. Nothing was written.
     Referenced {
         child: TableId,
         foreign_key: i64,

@@ -1,4 +1,5 @@
-//! ADMIN CHECK TABLE and INDEX, and ADMIN CHECKSUM TABLE: at one snapshot, in bounded memory.
+//! Implements ADMIN CHECK TABLE, ADMIN CHECK INDEX and ADMIN CHECKSUM TABLE. Each reads a single snapshot and
+//! uses bounded memory.
 
 mod places;
 mod search;
@@ -20,7 +21,7 @@ use search::Search;
 
 pub use values::ValueCheck;
 
-/// What ADMIN CHECKSUM TABLE shows.
+/// The result of ADMIN CHECKSUM TABLE.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct TableChecksum {
     pub checksum_crc64_xor: u64,
@@ -28,17 +29,17 @@ pub struct TableChecksum {
     pub total_bytes: u64,
 }
 
-/// What a check sees on its way, for whoever watches it, and how fast it may go.
+/// The settings and progress counters of a running consistency check.
 #[derive(Debug)]
 pub struct Checking {
     pub cancel: CancellationToken,
-    /// Ranges that are read at the same time.
+    /// The number of key ranges that are scanned concurrently.
     pub workers: usize,
-    /// Differences of one index that are looked up, at most.
+    /// The maximum number of differences to find and report per index.
     pub named: usize,
-    /// Of what is read, in bytes.
+    /// The limit on the read rate, in bytes per second.
     pub limiter: Limiter,
-    /// Read so far, of rows and entries alike.
+    /// The number of key-value pairs read so far, counting both rows and index entries.
     pub pairs: AtomicU64,
     pub bytes: AtomicU64,
 }
@@ -55,7 +56,7 @@ impl Checking {
         }
     }
 
-    /// Errors: `Cancelled`.
+    /// Adds a batch to the progress counters. Fails with `Cancelled` if the check was cancelled.
     fn seen(&self, batch: &KvBatch) -> Result<()> {
         if self.cancel.is_cancelled() {
             return Err(ilmenite_store::Error::Cancelled.into());
@@ -66,28 +67,32 @@ impl Checking {
     }
 }
 
-/// What an index was found to be.
+/// The result of comparing one index with its table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IndexReport {
     pub index: String,
-    /// Entries that the rows ought to have, and those that are there.
+    /// The number of entries that the table's rows require. `there` is the number that the index contains.
     pub due: u64,
     pub there: u64,
-    /// The first ones, in the order of the rows' keys, then of the entries'.
+    /// The first differences found: those found by scanning the rows, then those found by scanning the index,
+    /// each in key order.
     pub differences: Vec<Difference>,
 }
 
-/// A row and an entry that do not belong together. One of the two may be missing: its text is empty then.
+/// A mismatch between a row and an index entry. If either is missing, its text is empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Difference {
-    /// Of the row, or of the one that the entry names.
+    /// The handle of the row, or the handle that the index entry points to.
     pub handle: String,
     pub entry: String,
     pub row: String,
 }
 
-/// Compares every public index, and those kept for an undo, with the rows, both ways, and rows with their partitions, at `ts`.
-/// Then checks the rows' values. The first difference is `Inconsistent` (8223).
+/// Checks the consistency of a table at snapshot `ts`.
+///
+/// Verifies that each row is in the correct partition, and compares the rows in both directions with every
+/// public index and every index retained for undo. Then validates the rows' values. The first problem is
+/// returned as `Inconsistent` (error 8223).
 pub async fn check_table_at(
     store: &StoreRef,
     table: &TableInfo,
@@ -115,7 +120,7 @@ fn public_indexes(table: &TableInfo) -> Vec<IndexId> {
     public.map(|index| index.id).collect()
 }
 
-/// The same for one index: every row has its entry, and every entry its row.
+/// Checks one index at snapshot `ts`: every row must have its entry, and every entry its row.
 pub async fn check_index_at(
     store: &StoreRef,
     table: &TableInfo,
@@ -149,10 +154,11 @@ async fn check_at(
     Ok(())
 }
 
-/// Compares indexes with the rows, both ways, at `ts`: these, or all that are public.
+/// Compares the indexes in `ids` (by default, all public indexes) with the table's rows in both directions,
+/// at snapshot `ts`.
 ///
-/// Sums first: table and indexes are read once each, on all cores, in the order they lie in. Only where they differ
-/// are rows and entries looked up one by one, to name those that show it.
+/// First compares digests, which takes one parallel sequential scan of the table and of each index. Only if
+/// an index's digests differ are rows and entries looked up individually, to identify the mismatches.
 pub async fn compare_table_at(
     store: &StoreRef,
     table: &TableInfo,
@@ -167,7 +173,7 @@ pub async fn compare_table_at(
             key: id.to_string(),
             table: table.name.original.clone(),
         })?;
-        // A clustered key is the rows themselves.
+        // A clustered primary key has no index entries to check, because it is the row key.
         if !table.is_clustered(index) {
             stored.push(index);
         }
@@ -193,7 +199,8 @@ pub async fn compare_table_at(
     Ok(reports)
 }
 
-/// XOR over all rows and entries of CRC-64 (ECMA) of key and value; TiDB's ADMIN CHECKSUM TABLE.
+/// Computes TiDB's ADMIN CHECKSUM TABLE: the XOR of the CRC-64 (ECMA) of the key and value of every row and
+/// index entry.
 pub async fn checksum_table_at(
     store: &StoreRef,
     table: &TableInfo,
@@ -226,7 +233,7 @@ pub async fn checksum_table_at(
     Ok(sum)
 }
 
-/// CRC-64 with the ECMA-182 polynomial, reflected.
+/// Updates a CRC-64 that uses the reflected ECMA-182 polynomial.
 fn crc64(state: u64, bytes: &[u8]) -> u64 {
     bytes.iter().fold(state, |state, byte| {
         CRC64_TABLE[(state as u8 ^ byte) as usize] ^ (state >> 8)
@@ -261,7 +268,8 @@ mod tests {
 
     #[test]
     fn crc64_of_the_usual_check_string() {
-        // CRC-64/XZ: the same polynomial, initial value and final inversion.
+        // This is the check value of CRC-64/XZ, which has the same polynomial, initial value and final
+        // inversion.
         assert_eq!(!crc64(!0, b"123456789"), 0x995D_C9BB_DF19_39FA);
     }
 }

@@ -1,7 +1,7 @@
 //! Converts stored rows between two tables that have the same definition but different storage layouts.
 //!
-//! A table's history decides its column ids, the values of columns that old rows lack, and whether its primary key is
-//! clustered.
+//! The layout depends on a table's DDL history, which determines its column ids, the values of columns that
+//! old rows lack, and whether its primary key is clustered.
 
 use bytes::Bytes;
 use ilmenite_catalog::TableInfo;

@@ -1,6 +1,7 @@
-//! Rows of a table that is about to be divided otherwise, as they will be: the one way to say so for those who write rows
-//! meanwhile, for those who copy what is there, and for those who look whether all is there. Rows that a table gets all at once
-//! are made in the same way.
+//! Produces the rows and index entries that a table will have after repartitioning.
+//!
+//! Concurrent DML, the backfill and the verification all use this code, so they agree on the result. Bulk
+//! loads into an empty table use it too.
 
 use bytes::Bytes;
 use ilmenite_catalog::{IndexId, IndexInfo, TableId, TableInfo};
@@ -15,31 +16,34 @@ use crate::partition::StoredPlaces;
 use crate::ranges::whole_tables;
 
 pub struct Copier {
-    /// `None`: the table will be in one piece.
+    /// The mapping from rows to target partitions, or `None` if the target table is not partitioned.
     places: Option<StoredPlaces>,
     whole: TableId,
     row_ids: Option<RowIds>,
-    /// Partitions that stay: what belongs there is there, but for entries in indexes over all of them.
+    /// The ids of the partitions that are unchanged, sorted. Their rows are not copied, but still need
+    /// entries in the new global indexes.
     kept: Vec<TableId>,
     extension: Extension,
-    /// Of each index, and whether it is over all partitions.
+    /// The encoder for each index, and whether the index is global.
     encoders: Vec<(IndexEncoder, bool)>,
-    /// Of entries, only those that no two rows may have.
+    /// Whether to emit only index entries whose keys must be unique.
     only_unique: bool,
     key: Vec<u8>,
     value: Vec<u8>,
     extended: Vec<u8>,
 }
 
-/// Others for those that rows of two partitions may have.
+/// A renumbering of hidden row ids, needed because rows from different source partitions may have the same
+/// id.
 struct RowIds {
     greatest: i64,
-    /// Partitions, ascending, each with what its rows' ids grow by.
+    /// The source partition ids in ascending order, each with the offset that is added to its row ids.
     from: Vec<(TableId, i64)>,
 }
 
 impl RowIds {
-    /// `gone`: the partitions whose rows are copied.
+    /// Returns the renumbering for the table's repartitioning, if one is needed. `gone` lists the partitions
+    /// whose rows are copied.
     fn of(table: &TableInfo, gone: &[TableId]) -> Option<RowIds> {
         let greatest = table.new_division.as_ref()?.row_ids?;
         let from = gone.iter().zip(0..);
@@ -48,7 +52,8 @@ impl RowIds {
         Some(RowIds { greatest, from })
     }
 
-    /// Those that were given out since are of one row each.
+    /// Returns the new handle of a row from the partition `from`. Row ids above `greatest` are unchanged,
+    /// because they were allocated after the job started and are already unique.
     fn other<'h>(&self, from: TableId, handle: HandleRef<'h>) -> HandleRef<'h> {
         let place = self.from.binary_search_by_key(&from, |(id, _)| *id);
         match (handle, place) {
@@ -59,7 +64,7 @@ impl RowIds {
 }
 
 impl Copier {
-    /// `None`: the table stays as it is.
+    /// Returns a copier for the table's repartitioning, or `None` if none is in progress.
     pub fn of(table: &TableInfo) -> Result<Option<Copier>> {
         let Some(new) = table.divided_anew() else {
             return Ok(None);
@@ -74,7 +79,7 @@ impl Copier {
         }))
     }
 
-    /// For rows that come from elsewhere into a table that has none.
+    /// Creates a copier for bulk loading rows into an empty table.
     pub fn filling(table: &TableInfo) -> Result<Copier> {
         let ids: Vec<IndexId> = table.maintained_indexes().map(|index| index.id).collect();
         let encoders = table
@@ -94,7 +99,7 @@ impl Copier {
         })
     }
 
-    /// The same with only those entries that no two rows may have.
+    /// Restricts the emitted index entries to those whose keys must be unique.
     pub fn only_unique(self) -> Copier {
         Copier {
             only_unique: true,
@@ -102,8 +107,11 @@ impl Copier {
         }
     }
 
-    /// Puts the row and its entries behind what `out` has. `from`: the partition it is in, or the table. `false`: there is no place
-    /// for it, see [`Copier::no_place`].
+    /// Appends the row's record and index entries in the target layout to `out`. `from` is the row's current
+    /// partition or table.
+    ///
+    /// Returns `false` if the row has no valid target partition. [`Copier::no_place`] then provides the
+    /// error.
     pub fn copy(
         &mut self,
         from: TableId,
@@ -148,7 +156,8 @@ impl Copier {
         Ok(true)
     }
 
-    /// The error of a row that fits into none, or into one that stays as it is: it should have been there.
+    /// Returns the error for a row that fits no partition, or that maps to an unchanged partition and so was
+    /// stored in the wrong one.
     pub fn no_place(&mut self, row: &[u8], handle: HandleRef<'_>) -> Error {
         match &mut self.places {
             Some(places) => match places.place(&Bytes::copy_from_slice(row), handle) {
@@ -161,8 +170,8 @@ impl Copier {
     }
 }
 
-/// Where a table has keys that it would not have if it were the other: what is copied when one becomes the other, and what is left
-/// then.
+/// Returns the key ranges that table definition `one` uses and `other` does not. For a repartitioning, these
+/// are the ranges to fill or, with the arguments swapped, the ranges to delete afterwards.
 pub fn ranges_only_in(one: &TableInfo, other: &TableInfo) -> Vec<KeyRange> {
     let range = |(start, end): (Vec<u8>, Vec<u8>)| KeyRange::new(start, end);
     let ids = one.ids_not_in(other);
@@ -171,7 +180,8 @@ pub fn ranges_only_in(one: &TableInfo, other: &TableInfo) -> Vec<KeyRange> {
         true => vec![range(record_range(one.id))],
         false => whole_tables(ids),
     };
-    // Under the table's own id the other may have keys, too.
+    // List these indexes individually, because the other definition may also have keys under the table's own
+    // id.
     let own = |index: &&IndexInfo| in_one_piece || index.is_global();
     let indexes = one.indexes.iter().filter(own);
     ranges.extend(indexes.map(|index| range(index_range(one.id, index.id))));

@@ -1,4 +1,4 @@
-//! Evaluates a column's default once, for rows that get it without being written.
+//! Evaluates a column's default once, for existing rows that get the default without being rewritten.
 
 use ilmenite_catalog::ColumnInfo;
 use ilmenite_error::{Error, Result};
@@ -8,8 +8,8 @@ use jiff::tz::TimeZone;
 
 use crate::derive::{Owner, TableExpr};
 
-/// Returns the default's value at the time `now` in a session with this zone, in the form of
-/// `ColumnInfo::origin_default`. Fails for a default that differs from row to row, such as UUID().
+/// Evaluates a column's default at the time `now` in the session time zone `zone`. The result has the format
+/// of `ColumnInfo::origin_default`. Fails for a default that differs from row to row, such as UUID().
 pub fn default_value_at(
     column: &ColumnInfo,
     columns: &[ColumnInfo],

@@ -1,8 +1,7 @@
-//! Columns whose values are computed from others of their row, and conditions that rows keep: in one way for all who write,
-//! read or index rows.
+//! Evaluates generated columns and CHECK constraints, in the same way for writes, reads and index builds.
 //!
-//! Expressions are compiled once for a version of a table, and know nothing of the session that asks: neither its zone, its
-//! modes nor its time. So an index entry is the same whoever makes it.
+//! Expressions are compiled once per table version and do not depend on the session's time zone, SQL mode or
+//! current time. A row's index entry is therefore the same no matter which session or job computes it.
 
 mod define;
 mod elements;
@@ -24,23 +23,24 @@ pub(crate) use elements::{array_of, array_text, cell_type};
 pub use extend::Extension;
 pub use prove::NewChecks;
 
-/// A column and what it is computed with.
+/// A generated column and its compiled expression.
 #[derive(Debug, Clone)]
 struct DerivedColumn {
-    /// Among the table's columns, which are the row the expression reads.
+    /// The column's position in the table, which is also its position in the row that expressions read.
     position: usize,
-    /// What it reads, by position.
+    /// The positions of the columns that the expression reads.
     reads: Vec<usize>,
     name: String,
     field_type: FieldType,
     value: Expr,
-    /// It is an array.
+    /// The converter from JSON to array elements, if this is the array column of a multi-valued index.
     elements: Option<Elements>,
-    /// It is a column's, in another type.
+    /// Whether the expression is a bare column reference, so that only the type is converted.
     converts: bool,
-    /// It is to take the place of the column that it reads.
+    /// Whether this is a temporary copy that will replace its source column when a type change completes.
     is_copy: bool,
-    /// Of an index on a number in a document: where there is none, it has 0, and the row is written all the same.
+    /// Whether a failed conversion is tolerated. This is set for an expression index that casts JSON to a
+    /// number: a non-numeric value is indexed as 0, and the row is still written.
     forgives: bool,
 }
 
@@ -72,7 +72,7 @@ impl DerivedColumn {
 
     fn value(&self, row: &[Datum], context: &EvalContext) -> Result<Datum> {
         let (from, to) = (self.value.field_type(), &self.field_type);
-        // A date of zeros that a row has stays one, though no statement may write it today.
+        // Preserve an existing zero date, even if the current SQL mode would not allow writing one.
         let is_zero = |at: &usize| matches!(&row[*at], Datum::Time(time) if time.is_zero());
         if self.is_copy && self.reads.iter().any(is_zero) {
             if to.is_time() {
@@ -91,7 +91,8 @@ impl DerivedColumn {
             return elements.pack(&value, context.row_number());
         }
         let value = match value {
-            // An assignment would keep only the year. As a number, a date is out of range.
+            // An assignment would keep only the year. Convert the date to a number instead, so that it fails
+            // as out of range.
             Datum::Time(time) if self.is_copy && to.tp == TypeCode::Year => Datum::Int(time.to_number()),
             Datum::Duration(time) if self.is_copy && to.tp == TypeCode::Year => Datum::Int(time.to_number()),
             other => other,
@@ -118,8 +119,11 @@ impl DerivedColumn {
     }
 }
 
-/// Whether a column that gets another type keeps what its values look like, where an assignment would not: 1 becomes the member '1'
-/// rather than the first one, a FLOAT gets no digits that nobody has seen, and a DOUBLE is not rounded to fit a short text.
+/// Returns whether a column type change converts values through their text form, where an ordinary assignment
+/// would not.
+///
+/// This preserves the displayed value: 1 becomes the ENUM member '1' instead of the first member, a FLOAT
+/// gains no extra digits, and a DOUBLE is not rounded to fit a short string.
 fn goes_by_text(from: &FieldType, to: &FieldType, is_copy: bool) -> bool {
     let is_member = matches!(to.tp, TypeCode::Enum | TypeCode::Set);
     match from.tp {
@@ -130,13 +134,17 @@ fn goes_by_text(from: &FieldType, to: &FieldType, is_copy: bool) -> bool {
     }
 }
 
-/// Is it computed whenever somebody wants it? Rows have it only where it is stored and no row is without it any more.
+/// Returns whether a generated column must be computed on every read. Only a stored, public column is
+/// guaranteed to be present in all rows.
 fn is_computed(column: &ColumnInfo) -> bool {
     column.is_generated() && !(column.generated.stored && column.state == SchemaState::Public)
 }
 
-/// Is it new, and do all rows have to be looked at before it is there? They are to have its values; or its values are in an index
-/// that is built anew with it, and each has to fit its type.
+/// Returns whether the column is being added and requires a scan of all existing rows before it becomes
+/// public.
+///
+/// That is the case for a stored column, which must be backfilled. It is also the case for the replacement of
+/// a virtual column, whose indexes are rebuilt and whose values must all fit the new type.
 pub fn is_looked_at(table: &TableInfo, column: &ColumnInfo) -> bool {
     let is_copy = || {
         let first = table.column(&column.name.lower);
@@ -145,7 +153,8 @@ pub fn is_looked_at(table: &TableInfo, column: &ColumnInfo) -> bool {
     column.state != SchemaState::Public && column.is_generated() && (column.generated.stored || is_copy())
 }
 
-/// The derived columns of a table, each behind those that it reads, wherever they stand in the table.
+/// Compiles a table's generated columns and returns them in dependency order, regardless of their order in
+/// the table.
 fn compile(table: &TableInfo) -> Result<Vec<DerivedColumn>> {
     let generated = table.columns.iter().filter(|column| column.is_generated());
     let mut rest = generated
@@ -164,18 +173,20 @@ fn compile(table: &TableInfo) -> Result<Vec<DerivedColumn>> {
     Ok(ordered)
 }
 
-/// Completes rows that are to be written: computes their derived columns, and holds them against the table's conditions.
+/// The compiled generated columns and CHECK constraints of a table, which are applied to each row before it
+/// is written.
 #[derive(Debug)]
 pub(crate) struct Derived {
     columns: Vec<DerivedColumn>,
-    /// Those in force, by name.
+    /// The enforced CHECK constraints, with their names.
     checks: Vec<(String, Expr)>,
-    /// Positions of TIMESTAMPs among what is computed and what is read: expressions have them in UTC.
+    /// The positions of the TIMESTAMP columns that expressions read or compute. They are converted to UTC for
+    /// evaluation.
     timestamps: Vec<usize>,
 }
 
 impl Derived {
-    /// `None` for a table that has neither.
+    /// Returns `None` if the table has neither generated columns nor enforced CHECK constraints.
     pub(crate) fn new(table: &TableInfo) -> Result<Option<Self>> {
         let columns = compile(table)?;
         let mut concerned: Vec<usize> = columns.iter().map(|column| column.position).collect();
@@ -202,8 +213,11 @@ impl Derived {
         }))
     }
 
-    /// Fills in the derived columns of a row, whose TIMESTAMPs are in `zone`, or in UTC without one; 3819 when it breaks a
-    /// condition. `context` is that of the statement that writes it.
+    /// Computes the generated columns of a row, and fails with error 3819 if the row violates a CHECK
+    /// constraint.
+    ///
+    /// The row's TIMESTAMP values are in `zone`, or in UTC if `zone` is `None`. `context` belongs to the
+    /// statement that writes the row.
     pub(crate) fn fill(
         &self,
         row: &mut [Datum],
@@ -218,7 +232,8 @@ impl Derived {
             .store(number, std::sync::atomic::Ordering::Relaxed);
         for column in &self.columns {
             row[column.position] = match column.is_copy {
-                // The row keeps what was written until the switch: what the session forgives would be lost only then.
+                // Always convert strictly for a column whose type is changing. The row shows the original
+                // value until the switchover, so a lenient conversion would silently lose data later.
                 true => column.value(row, &crate::new_types::strict(number))?,
                 false => column.value(row, of_tables)?,
             };

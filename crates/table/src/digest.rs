@@ -1,4 +1,5 @@
-//! Adding up a range: what its rows ought to have in the indexes, or what is there.
+//! Computes digests of key ranges: either of the index entries that a range of rows requires, or of the
+//! entries actually stored.
 
 use ilmenite_base::background;
 use ilmenite_codec::IndexEncoder;
@@ -11,18 +12,19 @@ use crate::derive::Extension;
 use crate::error::Result;
 use crate::limiter::Limiter;
 
-/// What a range at a snapshot adds up to.
+/// A scan that computes the digest of a key range at a snapshot.
 pub struct RangeDigest<'a> {
     pub store: &'a StoreRef,
     pub range: KeyRange,
     pub ts: Timestamp,
     pub options: ScanOptions,
-    /// Not faster than this.
+    /// An optional limit on the read rate.
     pub limiter: Option<&'a Limiter>,
 }
 
 impl RangeDigest<'_> {
-    /// The pairs of the range that count, as they are. `seen` is called with each batch and may end it.
+    /// Returns the digest of the stored key-value pairs that `counts` accepts. `seen` is called for each
+    /// batch and can abort the scan by returning an error.
     pub async fn of_entries(
         self,
         counts: impl Fn(&[u8], &[u8]) -> Result<bool>,
@@ -42,7 +44,8 @@ impl RangeDigest<'_> {
         Ok(digest)
     }
 
-    /// The entries that the rows of the range ought to have, for each encoder. `extension` is that of their indexes.
+    /// Returns, for each encoder, the digest of the index entries that the rows in the range require.
+    /// `extension` must have been built for the same indexes.
     pub async fn of_rows(
         self,
         extension: &mut Extension,
@@ -73,7 +76,8 @@ impl RangeDigest<'_> {
         Ok(digests)
     }
 
-    /// What the rows of the range will have in the table that is divided otherwise.
+    /// Returns the digest of the records and index entries that the rows in the range will have after
+    /// repartitioning.
     pub async fn of_copies(
         self,
         copier: &mut Copier,
@@ -106,7 +110,7 @@ impl RangeDigest<'_> {
             {
                 tokio::time::sleep(wait).await;
             }
-            // A scan over memory is always ready: others on this thread get their turn.
+            // Yield to other tasks on this thread, because an in-memory scan never waits.
             tokio::task::yield_now().await;
         }
         Ok(())

@@ -1,4 +1,5 @@
-//! The text of a value that a unique key has twice: made in one place, for DML, builds and reconciling alike.
+//! Formats duplicate key values, handles and rows for error messages. DML, index builds and reconciliation
+//! share this code, so their messages match.
 
 use bytes::Bytes;
 use ilmenite_catalog::{IndexId, IndexInfo, TableInfo};
@@ -11,11 +12,11 @@ use crate::derive::array_text;
 use crate::encoding::{handle_layout, row_column};
 use crate::error::{Error, Result};
 
-/// Of a row for people, and of each of its values.
+/// The maximum lengths, in bytes, of a displayed row and of each value in it.
 const ROW_BYTES_MAX: usize = 1000;
 const VALUE_BYTES_MAX: usize = 100;
 
-/// `v1-v2`: the values of the index's columns as MySQL shows them in error 1062.
+/// Formats the values of an index's columns as `v1-v2`, as MySQL does in error 1062.
 pub fn decode_duplicate(table: &TableInfo, index: &IndexInfo, values: &[Datum]) -> String {
     let mut text = String::new();
     for (position, (part, value)) in index.columns.iter().zip(values).enumerate() {
@@ -50,14 +51,15 @@ pub(crate) fn push_value(field_type: &FieldType, prefix: i32, value: &Datum, out
         let shown = chunk.valid().chars().take(room);
         out.extend(shown);
         chars += chunk.valid().chars().count();
-        // What is no text shows as the bytes it is.
+        // Show invalid UTF-8 as hexadecimal escapes.
         for byte in chunk.invalid() {
             out.push_str(&format!("\\x{byte:02X}"));
         }
     }
 }
 
-/// The error of a row whose values collide in a unique index; `None`: in the clustered primary key.
+/// Returns the duplicate entry error for a row that violates the unique index `index`, or the clustered
+/// primary key if `index` is `None`.
 pub fn duplicate_error(table: &TableInfo, index: Option<IndexId>, datums: &[Datum]) -> Error {
     let index = match index {
         Some(id) => table.index_by_id(id),
@@ -86,7 +88,7 @@ pub fn duplicate_error(table: &TableInfo, index: Option<IndexId>, datums: &[Datu
     }
 }
 
-/// A handle of the table for people: the number, or the encoded columns in hex.
+/// Formats a handle for display: an integer handle in decimal, and a common handle in hexadecimal.
 pub fn handle_text(table: &TableInfo, handle: &Handle) -> String {
     let unsigned = table.handle_column().is_some_and(|c| c.field_type.is_unsigned());
     match handle {
@@ -96,7 +98,8 @@ pub fn handle_text(table: &TableInfo, handle: &Handle) -> String {
     }
 }
 
-/// `id=1, s='x', n=NULL`: a row as it is stored, for people. Virtual columns are left out, and what is long is cut.
+/// Formats a stored row for display, such as `id=1, s='x', n=NULL`. Virtual columns are omitted, and long
+/// values are truncated.
 pub fn row_text(table: &TableInfo, key: &[u8], row: &Bytes, zone: &TimeZone) -> Result<String> {
     let stored = || table.public_columns().filter(|column| !column.is_virtual());
     let columns = stored().map(row_column).collect::<Result<Vec<_>>>()?;
@@ -109,7 +112,8 @@ pub fn row_text(table: &TableInfo, key: &[u8], row: &Bytes, zone: &TimeZone) -> 
     Ok(cut(pairs.collect::<Vec<_>>().join(", "), ROW_BYTES_MAX))
 }
 
-/// Two values that differ are to look so, and none like the end of one and the beginning of the next.
+/// Formats a value with quoting and escaping, so that different values look different and the boundaries
+/// between values are unambiguous.
 fn value_text(field_type: &FieldType, datum: &Datum) -> String {
     match datum {
         Datum::Bit(bits) => return format!("b'{bits:b}'"),
@@ -146,8 +150,8 @@ fn cut(mut text: String, bytes: usize) -> String {
     text
 }
 
-/// A row that meets several others meets that of the first unique key by this, as in MySQL: ON DUPLICATE KEY UPDATE changes
-/// it, an error names it.
+/// Returns a sort key that orders unique indexes as MySQL does. If a row conflicts with several rows, the
+/// first violated index determines which row ON DUPLICATE KEY UPDATE changes and which key the error reports.
 pub(crate) fn precedence(table: &TableInfo, index: &IndexInfo) -> impl Ord {
     let mut columns = index.columns.iter().map(|part| &table.columns[part.offset]);
     let has_nulls = columns.any(|column| !column.field_type.is_not_null());

@@ -1,4 +1,4 @@
-//! From tables and indexes as the catalog has them to the codecs of their rows and entries.
+//! Builds row and index codecs from the catalog's table and index definitions.
 
 use std::sync::Arc;
 
@@ -16,10 +16,10 @@ use crate::change::RowId;
 use crate::derive::{array_of, cell_type};
 use crate::error::{Error, Result};
 
-/// Handles that are no integers, and of no column.
+/// The layout of opaque common handles, which remain after a table's clustered key is dropped.
 const COMMON_ROW_IDS: HandleLayout = HandleLayout::Common { columns: Vec::new() };
 
-/// What the handles of a table's rows are made of.
+/// Returns the kind of handle that identifies the table's rows, and the columns that it encodes.
 pub fn handle_layout(table: &TableInfo) -> Result<HandleLayout> {
     if table.has_common_row_ids() {
         return Ok(COMMON_ROW_IDS);
@@ -50,7 +50,7 @@ pub fn handle_layout(table: &TableInfo) -> Result<HandleLayout> {
     })
 }
 
-/// Has the row's key the column, and the row itself nothing of it?
+/// Returns whether the column is stored only in the row's key, and not in the row's value.
 pub fn is_in_handle(handle: &HandleLayout, column: &ColumnInfo) -> Result<bool> {
     match handle {
         HandleLayout::Int { column: key, .. } => Ok(*key == Some(column.id)),
@@ -66,7 +66,8 @@ fn column_at(table: &TableInfo, offset: usize) -> Result<&ColumnInfo> {
     table.columns.get(offset).ok_or_else(missing)
 }
 
-/// What rows written before a column existed read as in it; a TIMESTAMP in UTC.
+/// Returns the value of a column in rows that were written before the column was added. A TIMESTAMP is in
+/// UTC.
 pub fn missing_value(column: &ColumnInfo) -> Result<Datum> {
     stored_default(column, column.origin_default.as_deref())
 }
@@ -75,7 +76,8 @@ fn stored_default(column: &ColumnInfo, text: Option<&str>) -> Result<Datum> {
     let ty = &column.field_type;
     match text {
         None => Ok(Datum::Null),
-        // So the zero of these types was once written, which reads as another value of theirs.
+        // Older releases stored the implicit default of BIT and YEAR as "0", which would parse as a different
+        // value of those types.
         Some("0") if matches!(ty.tp, TypeCode::Bit | TypeCode::Year) && column.default.is_none() => {
             Ok(Datum::implicit_default(ty))
         }
@@ -83,7 +85,7 @@ fn stored_default(column: &ColumnInfo, text: Option<&str>) -> Result<Datum> {
     }
 }
 
-/// A column as a row's decoder wants it.
+/// Returns the description of a column that the row decoder needs.
 pub fn row_column(column: &ColumnInfo) -> Result<RowColumn> {
     Ok(RowColumn {
         id: column.id,
@@ -92,7 +94,7 @@ pub fn row_column(column: &ColumnInfo) -> Result<RowColumn> {
     })
 }
 
-/// All that is to be known of an index to encode and decode its entries.
+/// Returns the description of an index that is needed to encode and decode its entries.
 pub fn index_layout(table: &TableInfo, index: &IndexInfo) -> Result<IndexLayout> {
     let mut columns = Vec::with_capacity(index.columns.len());
     for part in &index.columns {
@@ -105,7 +107,8 @@ pub fn index_layout(table: &TableInfo, index: &IndexInfo) -> Result<IndexLayout>
             descending: part.descending,
         });
     }
-    // Of an index that is built while the clustered key goes.
+    // An index that is built while the clustered key is being dropped treats handles as opaque, so that it
+    // stays valid afterwards.
     let outlasts_key = table.is_common_handle && index.value_version > 1;
     Ok(IndexLayout {
         table_id: table.id,
@@ -128,11 +131,12 @@ pub fn index_layout(table: &TableInfo, index: &IndexInfo) -> Result<IndexLayout>
     })
 }
 
-/// Writes a table's rows as stored.
+/// An encoder that converts a table's rows to their stored form.
 pub struct TableCodec {
-    /// Those stored in the row, by id. Virtual ones are not.
+    /// The columns stored in the row, sorted by id. Virtual columns are excluded.
     columns: Vec<StoredColumn>,
-    /// Of columns that are not shown, in their order: the codec and the stored default, if not NULL.
+    /// The codec and encoded default (`None` for NULL) of each column that statements cannot see, in column
+    /// order.
     hidden: Vec<(ColumnCodec, Option<Bytes>)>,
 }
 
@@ -140,15 +144,16 @@ struct StoredColumn {
     id: u32,
     source: Source,
     codec: ColumnCodec,
-    /// NULL is what rows without the column read as: it is left out.
+    /// Whether NULL can be omitted, because the column reads as NULL when it is absent.
     skip_null: bool,
 }
 
-/// Where the value of a stored column comes from.
+/// The source of a stored column's value.
 enum Source {
-    /// The row's values, at this position.
+    /// The value at this position in the row being written.
     Position(usize),
-    /// The old row, because the column is dropped and retained for an undo. A new row gets this cell, or NULL.
+    /// The previous version of the row, because the column is dropped but retained for undo. An inserted row
+    /// gets this encoded value, or NULL.
     Kept(Option<Bytes>),
 }
 
@@ -164,7 +169,8 @@ impl StoredColumn {
     }
 }
 
-/// Returns the cell that a new row gets in a column that statements do not see; `None` is NULL.
+/// Returns the encoded value that an inserted row gets in a column that statements cannot see. `None` means
+/// NULL.
 fn unseen_cell(table: &TableInfo, column: &ColumnInfo) -> Result<Option<Bytes>> {
     let value = match table.kept_column(column.id) {
         Some(kept) => stored_default(column, kept.fill.as_deref())?,
@@ -192,7 +198,8 @@ impl TableCodec {
             }
         }
         for KeptColumn { column, .. } in &table.kept_columns {
-            // While it is being dropped or restored, it is still among the columns.
+            // While a retained column is being dropped or restored, it is also in `columns` and was handled
+            // above.
             if table.column_by_id(column.id).is_none() {
                 columns.push(StoredColumn::new(
                     column,
@@ -204,8 +211,8 @@ impl TableCodec {
         Ok(TableCodec { columns, hidden })
     }
 
-    /// `datums` by position in the table's columns. TIMESTAMPs are in `zone`, or in UTC without one. `old` is the
-    /// stored row that this one replaces.
+    /// Encodes a row and appends it to `out`. `datums` is in table column order, and its TIMESTAMP values are
+    /// in `zone` (UTC if `None`). `old` is the stored row that this row replaces.
     pub fn encode_row(
         &self,
         datums: &[Datum],
@@ -247,7 +254,7 @@ impl TableCodec {
         Ok(())
     }
 
-    /// Appends the values of columns that are not shown to those of the others.
+    /// Appends the defaults of the columns that statements cannot see to the values of the visible columns.
     pub fn complete(&self, zone: Option<&TimeZone>, datums: &mut Vec<Datum>) -> Result<()> {
         for (codec, cell) in &self.hidden {
             datums.push(match cell {
@@ -259,7 +266,8 @@ impl TableCodec {
     }
 }
 
-/// Reads an index's entries; its encoders, which have buffers of their own, are made from it.
+/// A shareable decoder for an index's entries. It also creates the index's encoders, each of which has its
+/// own buffers.
 #[derive(Clone)]
 pub struct IndexCodec {
     layout: Arc<IndexLayout>,
@@ -280,12 +288,12 @@ impl IndexCodec {
         Ok(IndexEncoder::new(&self.layout)?)
     }
 
-    /// The handle of the row that an entry is of.
+    /// Returns the handle of the row that an index entry points to.
     pub fn handle_of(&self, key: &[u8], value: &[u8]) -> Result<Handle> {
         Ok(self.decoder.decode_handle(key, value)?)
     }
 
-    /// The row that an entry is of.
+    /// Returns the partition and handle of the row that an index entry points to.
     pub fn row_of(&self, key: &[u8], value: &[u8]) -> Result<RowId> {
         Ok(RowId {
             table: self.decoder.decode_table(key, value)?,
@@ -293,7 +301,7 @@ impl IndexCodec {
         })
     }
 
-    /// The values of the index's columns, as far as the entry has them.
+    /// Decodes the column values of an index entry. For a prefix index, only the prefixes are returned.
     pub fn values(&self, key: &[u8], value: &Bytes, zone: Option<&TimeZone>) -> Result<Vec<Datum>> {
         let mut values = Vec::with_capacity(self.layout.columns.len());
         self.decoder.decode(key, value, zone, &mut values)?;

@@ -1,5 +1,7 @@
-//! What can go wrong with the rows and entries of a table. The store's own errors keep their kind: whether a statement is
-//! tried again, waits in vain or is a deadlock's victim hangs on it.
+//! Defines the errors of row and index operations.
+//!
+//! Store errors are wrapped unchanged, because their kind determines whether a statement is retried, reports
+//! a lock wait timeout, or is a deadlock victim.
 
 use ilmenite_base::ErrorClass;
 use thiserror::Error;
@@ -8,25 +10,26 @@ use thiserror::Error;
 pub enum Error {
     #[error(transparent)]
     Store(#[from] ilmenite_store::Error),
-    /// A value or a stored form that does not fit its column.
+    /// A value, or its stored encoding, is invalid for its column.
     #[error(transparent)]
     Value(#[from] ilmenite_types::Error),
-    /// `entry` is decoded (`v1-v2`), `key` is `table.index`.
+    /// A unique key violation. `entry` has the form `v1-v2`, and `key` has the form `table.index`.
     #[error("Duplicate entry '{entry}' for key '{key}'")]
     DuplicateEntry { entry: String, key: String },
-    /// Table and index disagree. `detail` is the whole text after the fixed beginning.
+    /// A table and its index are inconsistent. `detail` is the remainder of the message after the table and
+    /// index names.
     #[error("data inconsistency in table: {table}, index: {index}, {detail}")]
     Inconsistent {
         table: String,
         index: String,
         detail: String,
     },
-    /// What an expression of the table comes to for a row.
+    /// An expression in the table's definition failed or rejected a row.
     #[error("{}", .0.message)]
     Expression(#[from] ilmenite_error::Error),
     #[error("Key '{key}' doesn't exist in table '{table}'")]
     KeyMissing { key: String, table: String },
-    /// A schema or a row that contradicts itself.
+    /// A table definition or a stored row is corrupt.
     #[error("{0}")]
     Damaged(String),
     #[error("{0}")]

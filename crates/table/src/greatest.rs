@@ -1,4 +1,7 @@
-//! The ends of a table's rows and numbers. The greatest value of an AUTO_INCREMENT column is at an end of a key that begins with the column.
+//! Finds a table's first and last row and its largest AUTO_INCREMENT value.
+//!
+//! No full scan is needed, because the largest value is at one end of any index that starts with the
+//! AUTO_INCREMENT column.
 
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnInfo, SchemaState, TableId, TableInfo};
@@ -10,7 +13,8 @@ use ilmenite_types::{Datum, FieldFlags};
 use crate::encoding::{IndexCodec, handle_layout, row_column};
 use crate::error::Result;
 
-/// The greatest value at `ts` of the table's AUTO_INCREMENT column; 0 without one, and where none is above it.
+/// Returns the largest value of the table's AUTO_INCREMENT column at `ts`. Returns 0 if there is no such
+/// column or no positive value.
 pub async fn greatest_auto_id(store: &StoreRef, table: &TableInfo, ts: Timestamp) -> Result<u64> {
     let is_auto = |c: &&ColumnInfo| c.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
     let Some(column) = table.public_columns().find(is_auto) else {
@@ -47,7 +51,7 @@ pub async fn greatest_auto_id(store: &StoreRef, table: &TableInfo, ts: Timestamp
     Ok(greatest)
 }
 
-/// The handles of the first row at `ts` of a table or partition, and of the last; `None`: there are no rows.
+/// Returns the handles of the first and last row of a table or partition at `ts`, or `None` if it is empty.
 pub async fn row_handles(
     store: &StoreRef,
     table: TableId,
@@ -65,7 +69,8 @@ pub async fn row_handles(
     Ok(ends.pop().and_then(|last| Some((ends.pop()?, last))))
 }
 
-/// `id`: of the table, or of a partition.
+/// Returns the largest value of `column`, the first column of the clustered key, in the table or partition
+/// `id`.
 async fn last_row(
     store: &StoreRef,
     (table, id): (&TableInfo, TableId),
@@ -76,7 +81,8 @@ async fn last_row(
     let mut range = KeyRange::new(start, end);
     let mut found = None;
     if table.pk_is_handle && column.field_type.is_unsigned() {
-        // Handles are signed: the upper half of the unsigned numbers stands before the lower.
+        // Handles sort as signed integers, so the upper half of the unsigned range is stored before the lower
+        // half.
         let middle = record_key(id, HandleRef::Int(0));
         let upper = KeyRange::new(range.start.clone(), middle.clone());
         found = last(store, upper, ts).await?;

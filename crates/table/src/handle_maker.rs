@@ -8,13 +8,13 @@ use jiff::tz::TimeZone;
 use crate::encoding::handle_layout;
 use crate::error::{Error, Result};
 
-/// How the rows of a table get their handles.
+/// The method by which a table's new rows get their handles.
 pub enum HandleMaker {
-    /// Position of the integer primary key.
+    /// The handle is the integer primary key, which is the column at this position.
     Column(usize),
-    /// Positions of the clustered key's columns.
+    /// The handle is encoded from the clustered key's columns, which are at these positions.
     Columns(Vec<usize>, HandleEncoder),
-    /// From a row id.
+    /// The handle is built from an allocated row id.
     Generated(fn(i64) -> Handle),
 }
 

@@ -1,41 +1,49 @@
-//! Rows and index entries of one table.
+//! Writes, converts and verifies the rows and index entries of a table.
 //!
-//! - `encoding`: from tables and indexes as the catalog has them to the codecs of their rows and entries;
-//! - `derive`: columns that are computed from others, and conditions; [`Extension`] puts those that rows lack into stored rows, and of these
-//!   all index entries are made, by DML, builds and checks alike;
-//! - `writer` ([`TableWriter`]): rows written with every index kept up by its schema state, the one way DML touches a table, what
-//!   foreign keys tie it to included;
-//!   `change`: what it is told and what it answers; `batch`: the entries of a batch of rows; `note`, `duplicate`: what it
-//!   leaves for a build, and says of a collision;
-//! - `locked_keys`: writes the keys that a transaction only locked, so that TiKV does not hide a backfill of them;
-//! - `partition` ([`Partitioner`]): which partition a row belongs to, for those who write rows and those who look for them;
-//! - `copier` ([`Copier`]): what rows will have in a table that is about to be divided otherwise;
-//! - `convert` ([`RowConverter`]): rows in the layout of another table with the same definition; `handle_maker`: their handles;
-//! - `new_types`: what a column has to hold already, while its type is being changed;
-//! - `check`: table against index, and checksums; `digest`, `ranges`, `scan`: adding up ranges, on all cores; `limiter`: not too
-//!   fast.
+//! This crate knows nothing about DDL jobs, tasks or SQL statements. Its main modules are:
 //!
-//! Knows nothing of jobs, tasks or statements.
+//! - `writer` ([`TableWriter`]): the only path by which DML writes rows. It maintains each index according to
+//!   its schema state and enforces foreign keys. `change.rs` defines its inputs and results, and `batch.rs`
+//!   buffers the encoded entries.
+//! - `encoding.rs`: builds row and index codecs from catalog definitions.
+//! - `derive.rs`: evaluates generated columns and CHECK constraints. [`Extension`] adds unstored generated
+//!   columns to a stored row. DML, index builds and consistency checks all encode index entries from such
+//!   rows.
+//! - `note.rs`: records the keys that DML touches in a unique index that is being built.
+//! - `duplicate.rs`: formats duplicate key errors.
+//! - `locked_keys.rs`: writes the keys that a transaction only locked, so that TiKV's Lock records do not
+//!   hide backfilled versions.
+//! - `partition.rs` ([`Partitioner`]): maps rows to partitions, for writes and for partition pruning.
+//! - `copier.rs` ([`Copier`]): produces the rows and entries of a table that is being repartitioned.
+//! - `convert.rs` ([`RowConverter`]): converts rows to the storage layout of another table with the same
+//!   definition. `handle_maker.rs` computes their handles.
+//! - `new_types.rs`: validates values against a column's new type while the type is being changed.
+//! - `check.rs`: compares indexes with their table and computes checksums. `digest.rs`, `ranges.rs` and
+//!   `scan.rs` compute digests of key ranges in parallel, and `limiter.rs` throttles the reads.
 //!
-//! What DML does to an index in each state (nodes are never two states apart):
+//! DML treats an index as follows in each schema state. Nodes are never more than one state apart.
 //!
-//! | state | old entry | new entry | uniqueness |
+//! | State | Old entry | New entry | Uniqueness |
 //! |---|---|---|---|
 //! | none | – | – | – |
 //! | delete-only, delete-reorganization | removed | – | – |
-//! | write-only, write-reorganization | removed | written | checked against what is there |
-//! | public | removed | written | checked, exactly |
+//! | write-only, write-reorganization | removed | written | checked against the entries that exist so far |
+//! | public | removed | written | fully checked |
 //!
-//! While a *unique* index is being built, what is there is not all there is: rows older than the build have no entry
-//! yet. Three rules let the build put that right afterwards (see `backfill`):
+//! While a *unique* index is being built, it is incomplete, because rows that predate the build have no entry
+//! yet. DML follows three rules that let the build reconcile the index afterwards (see `backfill` in the DDL
+//! crate):
 //!
-//! 1. *Own entries only.* A row that leaves a key removes the entry only when it is its own, or when there is none (then
-//!    a delete marker is written all the same, to lie over what the build ingests underneath at an earlier time).
-//! 2. *Noted.* Every (key, handle) written or removed is noted in the same transaction, under `i/note/…`.
-//! 3. *Locked.* Every unique key that is written or removed is locked first, in every state that writes or removes, so
-//!    that a check, the write that follows from it and the reconciling of that key never overlap.
+//! 1. *Remove only the row's own entry.* When a row stops using a key, the entry is removed only if it points
+//!    to that row or does not exist. In the latter case a delete marker is still written, to hide any entry
+//!    that the build later ingests at an earlier timestamp.
+//! 2. *Record a note.* Every (key, handle) pair that is written or removed is recorded under `i/note/…` in
+//!    the same transaction.
+//! 3. *Lock first.* Every unique key is locked before it is written or removed, in every schema state that
+//!    writes or removes entries. A uniqueness check and its write therefore never overlap with the
+//!    reconciliation of that key.
 
-// A seed of the simulation has to repeat itself.
+// Hash iteration order is random, and a simulation run must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]
 
 mod batch;

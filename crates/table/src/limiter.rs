@@ -1,14 +1,16 @@
-//! Bytes a second: what a job ingests at most on this node (`tidb_ddl_reorg_max_write_speed`), or what a check reads.
+//! Limits throughput in bytes per second. It throttles a job's ingestion on this node
+//! (`tidb_ddl_reorg_max_write_speed`) and the reads of consistency checks.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The longest wait at once: a changed limit or a cancel is taken up by then.
+/// The maximum duration of a single wait, so that a changed limit or a cancellation takes effect promptly.
 const NAP: Duration = Duration::from_millis(200);
 
-/// A bucket that fills at the given rate and may be overdrawn: a batch goes out at once, the next one waits for it.
+/// A token bucket that may go into debt: a batch of any size passes immediately, and the next batch waits
+/// until the debt is repaid.
 #[derive(Debug, Default)]
 pub struct Limiter {
     state: Mutex<State>,
@@ -16,9 +18,9 @@ pub struct Limiter {
 
 #[derive(Debug, Default)]
 struct State {
-    /// 0: no limit.
+    /// The rate limit. Zero means unlimited.
     bytes_per_second: u64,
-    /// Nothing goes out before this.
+    /// The earliest time at which the next batch may pass.
     free_at: Option<Instant>,
 }
 
@@ -27,13 +29,13 @@ impl Limiter {
         let mut state = self.state.lock();
         if state.bytes_per_second != bytes_per_second {
             state.bytes_per_second = bytes_per_second;
-            // Debts of the old rate are forgiven, or a lifted limit would still be waited for.
+            // Clear the debt from the old rate, so that raising the limit takes effect immediately.
             state.free_at = None;
         }
     }
 
-    /// Books `bytes`, if it is their turn; otherwise how long to wait before asking again. A batch larger than what
-    /// has gathered goes out whole, and the next one waits for it.
+    /// Tries to admit a batch of `bytes`. Returns `None` if it is admitted, and otherwise the time to wait
+    /// before retrying. A batch of any size is admitted whole, and delays the next batch accordingly.
     pub fn take(&self, bytes: u64) -> Option<Duration> {
         let mut state = self.state.lock();
         if state.bytes_per_second == 0 {

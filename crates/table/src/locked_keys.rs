@@ -1,16 +1,20 @@
-//! Protects backfills from TiKV's Lock records.
+//! Protects backfilled data from being hidden by TiKV's Lock records.
 //!
-//! A job ingests rewritten rows and index entries at a past timestamp. On TiKV, a key that a transaction locks without
-//! writing it is committed as a Lock record, and that record hides the version ingested below it. The damage can appear
-//! long after the job, so verification cannot rule it out. Instead, a transaction writes such keys before it commits:
+//! A job ingests rewritten rows and index entries at a past timestamp. On TiKV, a key that a transaction
+//! locks without writing it is committed as a Lock record, and that record hides the older, ingested version.
+//! The damage can appear long after the job, so verification cannot rule it out. Instead, a transaction
+//! writes such keys before it commits:
 //!
-//! - **A row** that is being rewritten is written with its new columns, which is the value that the job ingests.
-//! - **A key of a unique index** that is being built is written with its current entry. If it has none, it is deleted
-//!   and noted, so that reconciliation restores the entry that the job ingests below the delete marker.
+//! - **A row** that is being rewritten is written with its new columns, which is the value that the job
+//!   ingests.
+//! - **A key of a unique index** that is being built is written with its current entry. If it has no entry,
+//!   the key is deleted and a note is recorded, so that reconciliation restores any ingested entry that the
+//!   delete marker hides.
 //!
-//! No other ingested key is ever locked: non-unique entries are covered by their row's lock, and repartitioning, imports
-//! and restores fill ranges that statements cannot reach yet. Every table whose keys a transaction locks is pinned, and a
-//! job takes its snapshot only after all transactions that pinned an earlier version have ended.
+//! No other ingested key is ever locked. Non-unique entries are covered by their row's lock, and
+//! repartitioning, imports and restores fill ranges that statements cannot reach yet. A transaction pins the
+//! schema version of every table whose keys it locks, and a job takes its snapshot only after all
+//! transactions that pinned an earlier version have ended.
 
 use bytes::Bytes;
 use ilmenite_base::ErrorClass;
@@ -39,8 +43,8 @@ fn unique_builds(table: &TableInfo) -> impl Iterator<Item = &IndexInfo> {
     indexes.filter(|index| index.unique && index.building_job.is_some() && index.state.writes())
 }
 
-/// Writes the keys that the transaction has only locked and that a job may ingest. Call it just before the commit, with
-/// the pinned versions of the tables.
+/// Writes the keys that the transaction has locked but not written, if a job may ingest them. Call this just
+/// before the commit, with the table versions that the transaction has pinned.
 pub async fn write_locked_keys(txn: &mut Transaction, tables: &[TableRef]) -> Result<()> {
     for table in tables {
         if rewrites_rows(table) {
@@ -69,7 +73,7 @@ async fn write_rows(txn: &mut Transaction, table: &TableInfo) -> Result<()> {
         let Some(row) = row else { continue };
         match extension.extended(&row, decode_record_handle(&key)?) {
             Ok(row) => txn.put(key, row.into_owned(), Check::None)?,
-            // The job fails on this row too, so nothing is ingested for it.
+            // The backfill job fails on this row too, so it ingests nothing that needs protecting.
             Err(error) if error.class() == ErrorClass::User => {}
             Err(error) => return Err(error),
         }
@@ -89,7 +93,8 @@ async fn write_entries(txn: &mut Transaction, table: &TableInfo, index: &IndexIn
             txn.put(key, entry, Check::None)?;
             continue;
         }
-        // No row has an empty handle. The note counts as a second candidate, so the key is reconciled.
+        // Record a note with an empty handle, which matches no row. It counts as a second candidate for the
+        // key, which forces the job to reconcile the key.
         let (mut note, no_row) = (Vec::new(), HandleRef::Common(&[]));
         let partition = index.is_global().then_some(table.id);
         append_note((table.id, index.id), &key, partition, no_row, &mut note);

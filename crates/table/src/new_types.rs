@@ -1,6 +1,8 @@
-//! Types that columns are about to have. While an ALTER TABLE looks whether the rows there are fit them, whatever is written
-//! has to fit the new type as well as the old one, in every session alike; and rows and writes are held against the same
-//! test. So once all rows have passed it, they all fit, and the change is one of words alone.
+//! Validates values against the new types of columns whose type is being changed in place.
+//!
+//! While ALTER TABLE validates the existing rows, every write in every session must fit both the old and the
+//! new type. Existing rows and new writes go through the same check. Once all rows have passed, only the
+//! table's metadata needs to change.
 
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnInfo, SchemaState, TableInfo};
@@ -12,13 +14,13 @@ use ilmenite_types::{Datum, FieldType, TypeCode};
 use crate::encoding::{handle_layout, row_column};
 use crate::error::{Error, Result};
 
-/// The columns of a table that are to have another type, at one version of the table.
+/// A validator for the pending column type changes of one table version.
 pub struct NewTypes {
     columns: Vec<NewType>,
-    /// Of these columns, from rows as stored.
+    /// The decoder that reads the changing columns from stored rows.
     decoder: RowDecoder,
     eval: EvalContext,
-    /// No value is looked at but for being NULL.
+    /// Whether the change only adds NOT NULL, so that values need no other validation.
     nulls_alone: bool,
 }
 
@@ -27,21 +29,22 @@ struct NewType {
     name: String,
     old: FieldType,
     new: FieldType,
-    /// There is more to look at than whether it is NULL.
+    /// Whether the new type cannot hold all values of the old type, so that non-NULL values must be validated
+    /// too.
     narrower: bool,
 }
 
-/// A row that the table may not have after the change.
+/// An existing value that does not fit its column's new type.
 #[derive(Debug)]
 pub struct Misfit {
     pub error: Refusal,
     pub column: String,
-    /// As text.
+    /// The value, formatted as text.
     pub value: String,
 }
 
 impl NewTypes {
-    /// `None`: no column is to have another.
+    /// Returns the validator, or `None` if no column's type is changing.
     pub fn of(table: &TableInfo) -> Result<Option<Self>> {
         let changing: Vec<&ColumnInfo> = table
             .columns
@@ -68,7 +71,8 @@ impl NewTypes {
         }))
     }
 
-    /// Of a row that is to be written. A value that it had before is nobody's fault: the ALTER TABLE finds it.
+    /// Validates a row that is about to be written. An invalid value that the row already had is accepted,
+    /// because the ALTER TABLE's own scan reports it.
     pub(crate) fn check_written(&self, datums: &[Datum], old: Option<(&Handle, &Bytes)>) -> Result<()> {
         for (at, column) in self.columns.iter().enumerate() {
             let value = datums.get(column.offset).unwrap_or(&Datum::Null);
@@ -87,7 +91,8 @@ impl NewTypes {
         Ok(())
     }
 
-    /// Of a row that is there, the `number`th of its table. `values` is a buffer.
+    /// Validates an existing row. `number` is the row's number for error messages, and `values` is a scratch
+    /// buffer.
     pub fn check_stored(
         &self,
         row: &Bytes,
@@ -101,7 +106,7 @@ impl NewTypes {
             if column.check(value, &self.eval).is_ok() {
                 continue;
             }
-            // Again, for the number in the text: this context is of no other row.
+            // Repeat the check with a separate context, so that the error message has the correct row number.
             let Err(refusal) = column.check(value, &strict(number)) else {
                 return Err(Error::Bug(format!(
                     "a value of column {} fits at times",
@@ -114,7 +119,7 @@ impl NewTypes {
             }
             return Ok(Some(Misfit {
                 error: match refusal.code {
-                    // Nothing but its NULLs is in the way of the change.
+                    // If the change only adds NOT NULL, report "Invalid use of NULL value".
                     code::column_cannot_be_null if self.nulls_alone => Refusal::invalid_use_of_null(),
                     _ => in_words_of_alter(refusal, &column.old, &column.new, &column.name, number),
                 },
@@ -126,7 +131,8 @@ impl NewTypes {
     }
 }
 
-/// What does not fit is an error, whatever the session's mode.
+/// Returns an evaluation context in which a value that does not fit is an error, regardless of the session's
+/// SQL mode.
 pub(crate) fn strict(row: u64) -> EvalContext {
     EvalContext::new(StatementFacts {
         writes: true,
@@ -158,7 +164,7 @@ impl NewType {
             return Ok(());
         }
         let converted = convert_for_column(value.clone(), &self.old, &self.new, &self.name, eval)?;
-        // Trailing blanks that are cut off are an error here.
+        // Truncating trailing spaces is an error in a type change, although an ordinary assignment allows it.
         if matches!(value, Datum::Bytes(_)) && converted != *value {
             return Err(Refusal::data_truncated(&self.name, eval.row_number()));
         }
@@ -166,7 +172,8 @@ impl NewType {
     }
 }
 
-/// MySQL says it otherwise of rows that an ALTER TABLE meets than of those that are written.
+/// Translates a conversion error to the one that MySQL reports for ALTER TABLE, which differs from the error
+/// for DML.
 pub(crate) fn in_words_of_alter(
     refusal: Refusal,
     old: &FieldType,

@@ -1,7 +1,9 @@
-//! Notes on unique indexes being built: which row wrote or left which key.
+//! Encodes *notes*, which record the rows that wrote or removed each key of a unique index while it is being
+//! built.
 //!
-//! `i/note/<table id><index id>` `<key, encoded so that none is a prefix of another>` `<handle>` → empty. Of an index over all
-//! partitions that of the row stands before the handle.
+//! A note's key is `i/note/<table id><index id><index key><handle>`, and its value is empty. The index key is
+//! encoded so that no key is a prefix of another. For a global index, the row's partition id precedes the
+//! handle.
 
 use bytes::Bytes;
 use ilmenite_catalog::{IndexId, IndexInfo, TableId};
@@ -21,19 +23,19 @@ fn index_prefix(table: TableId, index: IndexId, out: &mut Vec<u8>) {
     out.extend_from_slice(&(index as u64).to_be_bytes());
 }
 
-/// All notes on an index.
+/// Returns the key range of all notes (records of concurrent writes) for one index.
 pub fn note_range(table: TableId, index: IndexId) -> KeyRange {
     let mut prefix = Vec::with_capacity(NOTE_PREFIX.len() + 16);
     index_prefix(table, index, &mut prefix);
     KeyRange::prefix(&prefix)
 }
 
-/// Every note, for the scrubber.
+/// Returns the key range of the notes of all indexes, which the scrubber scans.
 pub fn all_notes() -> KeyRange {
     KeyRange::prefix(NOTE_PREFIX)
 }
 
-/// Table and index of a note.
+/// Returns the table id and index id in a note's key.
 pub fn note_owner(key: &[u8]) -> Option<(TableId, IndexId)> {
     let ids = key.strip_prefix(NOTE_PREFIX)?.get(..16)?;
     let table = u64::from_be_bytes(ids[..8].try_into().ok()?) as TableId;
@@ -41,13 +43,13 @@ pub fn note_owner(key: &[u8]) -> Option<(TableId, IndexId)> {
     Some((table, index))
 }
 
-/// Appends the part that all notes on one index key share.
+/// Appends the key prefix shared by all notes for one index key.
 pub fn append_note_prefix(table: TableId, index: IndexId, index_key: &[u8], out: &mut Vec<u8>) {
     index_prefix(table, index, out);
     ilmenite_codec::memcomparable::encode_bytes(index_key, out);
 }
 
-/// The index key and the row of a note on this index.
+/// Decodes a note's key into the index key and the row that wrote or removed it.
 pub fn split_note(note: &[u8], index: &IndexInfo) -> Result<(Vec<u8>, RowId)> {
     let cut_short = || Error::Damaged("a note cut short".into());
     let rest = note.get(NOTE_PREFIX.len() + 16..).ok_or_else(cut_short)?;
@@ -68,7 +70,8 @@ pub fn split_note(note: &[u8], index: &IndexInfo) -> Result<(Vec<u8>, RowId)> {
     Ok((index_key, RowId { table, handle }))
 }
 
-/// The note of one row on one key. `partition`: where it is, when the index is over all of them.
+/// Appends the key of the note that records a row's write to `index_key`. `partition` is the row's partition
+/// if the index is global.
 pub(crate) fn append_note(
     (table, index): (TableId, IndexId),
     index_key: &[u8],

@@ -1,5 +1,8 @@
-//! Rows that a transaction has written after another had changed them since its snapshot. It reads its own version of them, and the
-//! snapshot's of all others: through every index alike.
+//! Keeps index reads consistent for rows that a transaction wrote after another transaction had modified them
+//! since its snapshot.
+//!
+//! The transaction must see its own version of those rows and the snapshot's version of all other rows,
+//! through every index.
 
 use std::collections::BTreeMap;
 
@@ -13,18 +16,21 @@ use crate::derive::Extension;
 use crate::encoding::IndexCodec;
 use crate::error::Result;
 
-/// Rows that are looked at at once.
+/// The number of rows that are read per batch.
 const BATCH_ROWS: usize = 1024;
 
-/// From now on the transaction's plain reads are at `ts`.
+/// Sets the snapshot for the transaction's non-locking reads to `ts`, and starts tracking the rows that it
+/// writes.
 pub fn take_snapshot(txn: &mut Transaction, ts: Timestamp) {
     txn.set_snapshot(ts, |key| {
         matches!(decode_table_key(key), Ok(TableKey::Record { .. }))
     });
 }
 
-/// Before a read at the snapshot: sets right what the indexes show of rows that were written since the last one. `table_of`: the
-/// table of that id or partition, as the transaction goes by it.
+/// Corrects the transaction's view of the indexes for the rows that it wrote since the previous call. Call
+/// this before a snapshot read.
+///
+/// `table_of` maps a table or partition id to the table version that the transaction uses.
 pub async fn correct_snapshot(
     txn: &mut Transaction,
     table_of: impl Fn(TableId) -> Option<TableRef>,
@@ -45,7 +51,8 @@ pub async fn correct_snapshot(
         for rows in rows.chunks(BATCH_ROWS) {
             let then = txn.store().batch_get(rows, ts).await?;
             let own = txn.batch_get_at(rows, ts).await?;
-            // What has to differ from the snapshot, by the place of its row.
+            // The index entries that must differ from the snapshot, each with its row's position in the
+            // batch.
             let mut wanted = Vec::new();
             for (at, row) in rows.iter().enumerate() {
                 let mut then = indexes.entries(row, then[at].as_ref())?;
@@ -56,12 +63,14 @@ pub async fn correct_snapshot(
                 }
                 wanted.extend(then.into_iter().map(|(key, old)| (at, (key, None), Some(old))));
             }
-            // Where nobody came in between, the transaction has written just that.
+            // Drop corrections that the transaction's own writes already provide. That is all of them if no
+            // other transaction modified the row.
             let keys: Vec<Bytes> = wanted.iter().map(|(_, (key, _), _)| key.clone()).collect();
             let mut seen = txn.batch_get_at(&keys, ts).await?.into_iter();
             wanted.retain(|(_, (_, value), old)| {
                 let seen = seen.next().flatten();
-                // A unique key that it has given to another row, in a piece, would be hidden with the snapshot's.
+                // A spilled write of this transaction may have assigned the unique key to another row. Hiding
+                // the snapshot's entry would hide that entry too.
                 let is_anothers = txn.has_pieces() && old.is_some() && seen != *old;
                 seen != *value && !is_anothers
             });
@@ -70,7 +79,7 @@ pub async fn correct_snapshot(
                 corrected.push((rows[of_row[0].0].clone(), entries.collect()));
             }
             if rows.len() == BATCH_ROWS {
-                // Reads from memory are always ready: others get their turn, and it can be given up.
+                // In-memory reads never wait, so yield to let other tasks run and to allow cancellation.
                 tokio::task::yield_now().await;
             }
         }
@@ -85,7 +94,8 @@ struct Indexes {
 }
 
 impl Indexes {
-    /// Those that can be read at `ts`, for rows of that table or partition. `None`: there are none.
+    /// Returns encoders for the indexes that are readable at `ts`, for rows of the table or partition
+    /// `place`. Returns `None` if there are no such indexes.
     fn readable(table: &TableInfo, place: TableId, ts: Timestamp) -> Result<Option<Indexes>> {
         let is_readable = |i: &&IndexInfo| i.state == SchemaState::Public && i.readable_since <= ts.0;
         let indexes: Vec<&IndexInfo> = table.maintained_indexes().filter(is_readable).collect();
@@ -103,7 +113,7 @@ impl Indexes {
         Ok(Some(Indexes { extension, encoders }))
     }
 
-    /// Of a version of the row with that key.
+    /// Returns all index entries for one version of the row whose record key is `row`.
     fn entries(&mut self, row: &[u8], stored: Option<&Bytes>) -> Result<BTreeMap<Bytes, Bytes>> {
         let mut all = BTreeMap::new();
         let Some(stored) = stored else {

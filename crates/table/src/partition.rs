@@ -1,7 +1,8 @@
-//! Which partition a row belongs to: the one place that says so, for those who write rows and those who look for them.
+//! Maps rows to partitions. Writes and partition pruning both use this module.
 //!
-//! Values that decide are compared as keys. Where columns decide themselves, theirs are those that an index on them would have, so
-//! that ranges of such keys are ranges of partitions, too. A number that an expression gives has a key of its own kind.
+//! Partitioning values are compared as encoded keys. When a table is partitioned directly by columns, the
+//! keys equal those of an index on the columns, so key ranges map to ranges of partitions. The integer result
+//! of a partitioning expression has a separate key encoding.
 
 mod rules;
 mod stored;
@@ -20,44 +21,46 @@ use crate::error::{Error, Result};
 pub use rules::{check_partitions, may_be_listed};
 pub use stored::StoredPlaces;
 
-/// Behind every key: MAXVALUE, where not all columns have one.
+/// The key that sorts after all others. It represents a partition bound whose first value is MAXVALUE.
 const AFTER_ALL: u8 = 0xff;
 
-/// Says where rows belong, by one version of a table.
+/// The compiled partitioning rules of one table version.
 pub struct Partitioner {
     kind: PartitionKind,
     ids: Vec<TableId>,
-    /// Ascending, each with its place among `ids`.
+    /// The partition ids in ascending order, each with its position in `ids`.
     by_id: Vec<(TableId, usize)>,
-    /// Positions of the columns that decide.
+    /// The positions of the partitioning columns.
     columns: Vec<usize>,
     of: Of,
     places: Places,
-    /// TIMESTAMPs decide.
+    /// Whether any partitioning column is a TIMESTAMP.
     reads_timestamps: bool,
-    /// It is a number that grows with its only column.
+    /// Whether the partitioning expression is a monotonically increasing function of a single column.
     grows: bool,
-    /// Dates without a month or a day have none, and lie where NULL does.
+    /// Whether the expression is `TO_DAYS` or `TO_SECONDS`. They return NULL for dates with a zero month or
+    /// day, so such rows go to the partition for NULL.
     counts_days: bool,
-    /// RANGE COLUMNS, LIST COLUMNS.
+    /// Whether the table uses RANGE COLUMNS or LIST COLUMNS partitioning.
     by_list_of_columns: bool,
     context: EvalContext,
 }
 
-/// What is compared.
+/// The value that determines a row's partition.
 #[derive(Debug)]
 enum Of {
     Columns(Vec<ColumnCodec>),
     Number(Expr),
-    /// Of KEY: a sum over the values.
+    /// A CRC-32 of the column values, for KEY partitioning.
     Sum(Vec<FieldType>),
 }
 
 #[derive(Debug)]
 enum Places {
-    /// Where each partition ends, ascending.
+    /// For RANGE partitioning, the exclusive upper bound of each partition, in ascending order.
     Ends(Vec<Vec<u8>>),
-    /// Values and their partitions, ascending; and the partition of all others.
+    /// For LIST partitioning, the sorted values with their partitions, and the DEFAULT partition if there is
+    /// one.
     Values(Vec<(Vec<u8>, usize)>, Option<usize>),
     Remainders,
 }
@@ -69,7 +72,7 @@ impl std::fmt::Debug for Partitioner {
 }
 
 impl Partitioner {
-    /// `None`: the table is in one piece.
+    /// Returns the table's cached partitioner, or `None` if the table is not partitioned.
     pub fn of(table: &TableInfo) -> Result<Option<Arc<Partitioner>>> {
         let Some(partition) = &table.partition else {
             return Ok(None);
@@ -114,28 +117,31 @@ impl Partitioner {
         &self.ids
     }
 
-    /// Where the partition with this id stands among all; `None`: there is none any more.
+    /// Returns the position of the partition with this id, or `None` if the partition no longer exists.
     pub fn place_of(&self, id: TableId) -> Option<usize> {
         let found = self.by_id.binary_search_by_key(&id, |(known, _)| *known);
         found.ok().map(|at| self.by_id[at].1)
     }
 
-    /// Positions of the columns that decide.
+    /// Returns the positions of the partitioning columns.
     pub fn columns(&self) -> &[usize] {
         &self.columns
     }
 
-    /// Are partitions ranges, or lists, of what an index on the columns has for keys?
+    /// Returns whether the partitions are ranges or lists of column values, encoded like the keys of an index
+    /// on those columns.
     pub fn has_keys_of_columns(&self) -> bool {
         matches!(self.of, Of::Columns(_)) && !matches!(self.places, Places::Remainders)
     }
 
-    /// Do rows of later partitions come after those of earlier ones, in the order of the columns?
+    /// Returns whether the rows of each partition sort after those of earlier partitions by the partitioning
+    /// columns.
     pub fn is_in_order(&self) -> bool {
         self.has_keys_of_columns() && matches!(self.places, Places::Ends(_))
     }
 
-    /// The partition of a row, whose TIMESTAMPs are in `zone`, or in UTC without one; `None`: it fits into none.
+    /// Returns the position of a row's partition, or `None` if the row fits no partition. TIMESTAMP values
+    /// are in `zone`, or in UTC if `zone` is `None`.
     pub fn place(&self, row: &[Datum], zone: Option<&TimeZone>) -> Result<Option<usize>> {
         let moved;
         let row = match zone {
@@ -159,7 +165,8 @@ impl Partitioner {
         })
     }
 
-    /// The partitions that may have rows whose keys lie in a range; no end: to the last. `point`: the range is of one value.
+    /// Returns the partitions that may contain rows whose partitioning key is in `start..end`. An empty `end`
+    /// means unbounded. `point` means that the range covers a single value.
     pub fn within(&self, start: &[u8], end: &[u8], point: bool) -> Vec<usize> {
         let before_end = |key: &[u8]| end.is_empty() || key < end;
         match &self.places {
@@ -181,8 +188,8 @@ impl Partitioner {
         }
     }
 
-    /// Where a column that alone decides lies between the two values, both included, one of them perhaps missing. `None`: that says
-    /// nothing of partitions.
+    /// Returns the partitions that may contain rows whose only partitioning column is between `low` and
+    /// `high`, inclusive. Either bound may be absent. Returns `None` if the range cannot be used for pruning.
     pub fn between(
         &self,
         low: Option<&[Datum]>,
@@ -193,7 +200,7 @@ impl Partitioner {
             return Ok(None);
         }
         let ends = (low, high);
-        // NULL, where rows with values are looked for, is of a moment that there is not.
+        // If the expression is NULL for a bound, the bound is an invalid date and cannot be used for pruning.
         let key = |row: Option<&[Datum]>| match row {
             None => Ok(Some(None)),
             Some(row) => {
@@ -212,7 +219,8 @@ impl Partitioner {
         Ok(Some(found))
     }
 
-    /// Is no date without a day between the two? The next one comes right behind the last day of the month.
+    /// Returns whether both bounds are in the same month and before its last day. Such a range contains no
+    /// date with a zero day, because the next such date sorts right after the month's last day.
     fn is_in_month(&self, (low, high): (Option<&[Datum]>, Option<&[Datum]>)) -> bool {
         let time = |row: Option<&[Datum]>| match row?[self.columns[0]] {
             Datum::Time(time) => Some(time),
@@ -225,7 +233,7 @@ impl Partitioner {
         (low.year(), low.month()) == (high.year(), high.month()) && high.day() < last
     }
 
-    /// The error of a row that fits into none.
+    /// Returns the error for a row that fits no partition.
     pub(crate) fn no_place(&self, row: &[Datum]) -> SqlError {
         let value = match &self.of {
             _ if self.by_list_of_columns => return SqlError::no_partition_for("from column_list"),
@@ -265,13 +273,14 @@ impl Partitioner {
         }
     }
 
-    /// NULL comes before all numbers.
+    /// Encodes the result of the partitioning expression as a key. NULL is the empty key, which sorts before
+    /// all numbers.
     fn key_of_number(&self, value: &Datum) -> Result<Vec<u8>> {
         if *value == Datum::Null {
             return Ok(Vec::new());
         }
         let number = convert::to_i128(value, &self.context)? - i128::from(i64::MIN);
-        // Nine bytes hold both kinds of 64 bits.
+        // Nine bytes cover the combined range of signed and unsigned 64-bit integers.
         Ok(number.to_be_bytes()[7..].to_vec())
     }
 
@@ -321,7 +330,7 @@ impl Partitioner {
         if !one.less_than.iter().any(|value| value == "MAXVALUE") {
             return Ok(end);
         }
-        // Behind all that begins so.
+        // The bound must sort after every key that starts with the values before MAXVALUE.
         Ok(match end.is_empty() {
             true => vec![AFTER_ALL],
             false => prefix_next(&end),
@@ -342,7 +351,8 @@ impl Partitioner {
         Ok(Places::Values(values, rest))
     }
 
-    /// Of the first columns, or of the number that is compared.
+    /// Encodes partition bounds or list values from the catalog as a key. `texts` holds the values of the
+    /// leading partitioning columns, or the value of the partitioning expression.
     fn key_of_texts<'t>(
         &self,
         table: &TableInfo,
@@ -363,20 +373,21 @@ impl Partitioner {
     }
 }
 
-/// As the column has it: a time that is looked for may show more digits, or fewer.
+/// Normalizes a value before hashing. A time in a lookup may have more or fewer fractional digits than the
+/// column.
 fn with_digits_of(value: &Datum, ty: &FieldType) -> Datum {
     let digits = ty.decimal.clamp(0, 6) as u8;
     match value {
         Datum::Time(time) => Datum::Time(time.with_fsp(digits)),
         Datum::Duration(time) => Datum::Duration(time.with_fsp(digits)),
-        // Zero has no sign.
+        // Adding 0.0 turns -0.0 into 0.0.
         Datum::Double(number) => Datum::Double(number + 0.0),
         Datum::Float(number) => Datum::Float(number + 0.0),
         other => other.clone(),
     }
 }
 
-/// What stands around a column where the number grows with it.
+/// The monotonically increasing partitioning expressions, as the SQL text before and after the column name.
 const GROWING: [(&str, &str); 8] = [
     ("to_days(", ")"),
     ("to_seconds(", ")"),
@@ -397,7 +408,8 @@ fn grows(expression: &str) -> bool {
     })
 }
 
-/// The columns that decide, and how.
+/// Returns the positions of the partitioning columns, and the method that derives the partitioning value from
+/// them.
 fn decides(table: &TableInfo, partition: &PartitionInfo) -> Result<(Vec<usize>, Of)> {
     if partition.expression.is_empty() {
         let columns = partition.columns.iter().map(|name| {
@@ -434,7 +446,7 @@ fn key_of_columns<'d>(
     Ok(key)
 }
 
-/// A value as the catalog has it: NULL, a number, or a text in quotes.
+/// Parses a partition value as stored in the catalog: NULL, a number or a quoted string.
 fn value_of(text: &str, ty: &FieldType) -> Result<Datum> {
     if text == "NULL" {
         return Ok(Datum::Null);
@@ -446,7 +458,7 @@ fn value_of(text: &str, ty: &FieldType) -> Result<Datum> {
     let mut plain = String::with_capacity(text.len());
     let mut chars = inner.unwrap_or(text).chars();
     while let Some(c) = chars.next() {
-        // Quotes stand twice, and so do backslashes.
+        // Quotes and backslashes are escaped by doubling.
         plain.push(match c {
             '\'' | '\\' => chars.next().unwrap_or(c),
             other => other,

@@ -1,17 +1,18 @@
-//! A range of keys cut into parts of about equal size, for workers.
+//! Splits a key range into parts of similar size for parallel workers.
 
 use ilmenite_catalog::TableId;
 use ilmenite_codec::table_range;
 use ilmenite_store::{KeyRange, Region};
 use serde::{Deserialize, Serialize};
 
-/// Scans much smaller than this are not worth a part.
+/// The minimum target size of a part. Smaller scans are not worth splitting.
 const MIN_PART_BYTES: u64 = 16 << 20;
-/// What is lost at most where one part has to be read again.
+/// The maximum target size of a part, which limits the work that is repeated when a part is retried.
 const MAX_PART_BYTES: u64 = 1 << 30;
-/// Parts a worker gets of a large scan: some end earlier than others.
+/// The number of parts per worker in a large scan. Several parts balance the load, because some finish
+/// earlier than others.
 const PARTS_PER_WORKER: u64 = 4;
-/// Part of a region, of known size.
+/// A key range within a region, with its approximate size.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Piece {
     pub range: KeyRange,
@@ -27,12 +28,13 @@ impl Piece {
     }
 }
 
-/// Of a range of `total_bytes`, what one part has.
+/// Returns the target size of one part when `total_bytes` are split among `workers`.
 pub fn part_bytes(total_bytes: u64, workers: u32) -> u64 {
     (total_bytes / (u64::from(workers.max(1)) * PARTS_PER_WORKER)).clamp(MIN_PART_BYTES, MAX_PART_BYTES)
 }
 
-/// Cuts `whole` into ranges of about equal bytes along the pieces. Their union is `whole`, whatever the pieces say.
+/// Splits `whole` at the boundaries of `pieces` into ranges of similar size. The ranges always cover exactly
+/// `whole`, even if the pieces are inaccurate.
 pub fn cut_range(whole: &KeyRange, pieces: &[Piece], workers: u32) -> Vec<KeyRange> {
     let total: u64 = pieces.iter().map(|p| p.bytes).sum();
     let target = part_bytes(total, workers);
@@ -58,7 +60,7 @@ pub fn cut_range(whole: &KeyRange, pieces: &[Piece], workers: u32) -> Vec<KeyRan
     ranges
 }
 
-/// All keys of these tables or partitions. Those that follow each other are one range.
+/// Returns the key ranges of these tables or partitions. Consecutive ids are merged into one range.
 pub fn whole_tables(mut ids: Vec<TableId>) -> Vec<KeyRange> {
     ids.sort_unstable();
     let runs = ids.chunk_by(|a, b| a + 1 == *b);

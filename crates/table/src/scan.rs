@@ -1,8 +1,9 @@
-//! Reading ranges in batches.
+//! Provides the scan options for bulk reads of tables and indexes.
 
 use ilmenite_store::ScanOptions;
 
-/// About what a row takes: `tidb_ddl_reorg_batch_size` is given in rows, scans are told bytes.
+/// The assumed size of a row. It converts `tidb_ddl_reorg_batch_size`, which counts rows, to a scan batch
+/// size in bytes.
 const ROW_BYTES: usize = 512;
 
 pub fn options(batch_rows: u32) -> ScanOptions {
@@ -12,7 +13,7 @@ pub fn options(batch_rows: u32) -> ScanOptions {
     }
 }
 
-/// For what is stored, and not copies of it in memory.
+/// Returns scan options that bypass in-memory caches and read the stored data.
 pub fn stored() -> ScanOptions {
     ScanOptions {
         bypass_cache: true,

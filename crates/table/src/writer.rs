@@ -1,4 +1,5 @@
-//! `TableWriter`: a table's encoders compiled once a version, and batches of row changes applied through them.
+//! Applies batches of row changes to a table and its indexes. `TableWriter` compiles the encoders once per
+//! table version.
 
 mod copies;
 mod current;
@@ -34,35 +35,38 @@ pub use orphans::{Orphan, Orphans};
 use pass::Pass;
 use places::Places;
 
-/// Rows encoded and locked at once, at most, in bytes: offsets within a batch are 32 bits wide.
+/// The maximum encoded size of a batch of rows, in bytes. The limit exists because offsets within a batch are
+/// 32 bits wide.
 const MAX_BATCH_BYTES: usize = 1 << 30;
-/// Sets of encoders kept for the next batches.
+/// The maximum number of encoder sets that are cached for reuse by later batches.
 const ENCODERS_KEPT: usize = 16;
 
-/// A table's rows and indexes as DML writes them, at one version of the table. Shared between sessions.
+/// The DML write path for the rows and indexes of one table version. It is shared between sessions.
 pub struct TableWriter {
     table: TableRef,
     codec: TableCodec,
-    /// `None`: the table is in one piece.
+    /// The partitioner, or `None` if the table is not partitioned.
     partitioner: Option<Arc<Partitioner>>,
     derived: Option<Derived>,
-    /// With what the indexes have of columns that rows do not have.
+    /// The evaluator for indexed generated columns that rows do not store.
     extension: Extension,
     indexes: Vec<IndexWriter>,
-    /// With other tables, and with itself.
+    /// The foreign keys in which the table is the child or the parent, including self-references.
     ties: Vec<Tie>,
-    /// The handle is made by the system: no two rows can meet in it.
+    /// Whether handles are allocated row ids, so that two rows cannot collide on them.
     generated_handle: bool,
-    /// Something of it is being built, from a snapshot and below what is written meanwhile.
+    /// Whether a backfill of an index, a column or a new partition layout may be running. A backfill reads a
+    /// snapshot and ingests its data at a timestamp older than concurrent writes.
     building: bool,
-    /// Columns whose type is being changed.
+    /// The validator for columns whose type is being changed.
     new_types: Option<NewTypes>,
-    /// Rows are being copied: `true` when new ones are to be, too.
+    /// The double-write mode during repartitioning: `Some(false)` only deletes from the new layout, and
+    /// `Some(true)` also writes to it. `None` if no repartitioning is in progress.
     copies: Option<bool>,
-    /// Where they will be.
+    /// The partitioner of the new layout during repartitioning.
     next_partitioner: Option<Arc<Partitioner>>,
     copiers: Mutex<Vec<Copier>>,
-    /// Encoders have buffers of their own: a set for each batch at work.
+    /// A pool of encoder sets. Each concurrent batch needs its own set, because encoders contain buffers.
     encoders: Mutex<Vec<Encoders>>,
 }
 
@@ -70,14 +74,16 @@ struct IndexWriter {
     id: IndexId,
     codec: IndexCodec,
     unique: bool,
-    /// It is over all partitions.
+    /// Whether the index is global, that is, covers all partitions.
     global: bool,
-    /// A row may have any number of entries in it.
+    /// Whether a row may have any number of entries in the index.
     multi_valued: bool,
     writes: bool,
-    /// A unique index that is not exact yet, or no more: entries of other rows are left alone.
+    /// Whether this is a non-public unique index. Such an index may be incomplete, so a row must not change
+    /// entries that point to other rows.
     own_only: bool,
-    /// A unique index being built: what is written and removed is noted.
+    /// Whether this is a unique index that is being built. Each key written or removed is then recorded in a
+    /// note for reconciliation.
     noted: bool,
 }
 
@@ -91,7 +97,7 @@ struct Encoders {
     value: Vec<u8>,
     stored: Vec<u8>,
     tied: [Vec<u8>; 2],
-    /// The old row and the new one as indexes see them.
+    /// The old and the new row, with the generated columns that indexes need added.
     extended: [Vec<u8>; 2],
 }
 
@@ -148,25 +154,29 @@ impl TableWriter {
         &self.table
     }
 
-    /// Entries of a row: the record, then each index; of each the old one, then the new.
+    /// Returns the number of batch slots for a row's own entries: an old and a new slot for the record, then
+    /// for each index.
     fn own_entries(&self) -> usize {
         2 * (1 + self.indexes.len())
     }
 
-    /// Behind them what is looked for in other tables.
+    /// Returns the total number of batch slots per row: the row's own entries, followed by one lookup per
+    /// foreign key.
     fn stride(&self) -> usize {
         self.own_entries() + self.ties.len()
     }
 
-    /// Appends the values of columns that are not public to those of the public ones: the column's default, as rows
-    /// written before it existed read too.
+    /// Appends the values of the non-public columns to those of the public columns. Each gets the default
+    /// that older rows also read.
     pub fn complete(&self, zone: Option<&TimeZone>, datums: &mut Vec<Datum>) -> Result<()> {
         self.codec.complete(zone, datums)
     }
 
-    /// Every row that is to be written goes through here, once its other columns have their values: its derived columns are
-    /// computed, and 3819 when it breaks a condition of the table. Its TIMESTAMPs are in `zone`, or in UTC without one;
-    /// `context` is that of the statement.
+    /// Computes a row's generated columns, and fails with error 3819 if the row violates a CHECK constraint.
+    /// It must be called for every row to be written, after the other columns are set.
+    ///
+    /// TIMESTAMP values are in `zone`, or in UTC if `zone` is `None`. `context` is the statement's evaluation
+    /// context.
     pub fn derive(&self, datums: &mut [Datum], zone: Option<&TimeZone>, context: &EvalContext) -> Result<()> {
         match &self.derived {
             Some(derived) => derived.fill(datums, zone, context),
@@ -174,8 +184,8 @@ impl TableWriter {
         }
     }
 
-    /// The row as it is stored, behind what `out` has, for who writes it by other ways than this. Its TIMESTAMPs are in `zone`, or in
-    /// UTC without one.
+    /// Appends the stored encoding of a row to `out`, for callers that write rows without using `apply`.
+    /// TIMESTAMP values are in `zone`, or in UTC if `zone` is `None`.
     pub fn encode_row(
         &self,
         datums: &[Datum],
@@ -186,12 +196,13 @@ impl TableWriter {
         self.codec.encode_row(datums, None, zone, row, out)
     }
 
-    /// The error of a row that collides with another, for a statement that does not forgive it.
+    /// Returns the duplicate entry error for a row, for statements that treat a duplicate as a failure.
     pub fn duplicate_error(&self, index: Option<IndexId>, datums: &[Datum]) -> Error {
         crate::duplicate::duplicate_error(&self.table, index, datums)
     }
 
-    /// Inserts rows. The outcome of each, in order: a duplicate is reported, not an error.
+    /// Inserts rows and returns the outcome of each, in order. A duplicate key is reported as an outcome, not
+    /// as an error.
     pub async fn insert(
         &self,
         txn: &mut Transaction,
@@ -208,7 +219,7 @@ impl TableWriter {
         self.apply(txn, &changes, options).await
     }
 
-    /// Removes rows: `Written` or `Missing` for each.
+    /// Deletes rows and returns the outcome of each, such as `Written` or `Missing`.
     pub async fn remove(
         &self,
         txn: &mut Transaction,
@@ -225,7 +236,7 @@ impl TableWriter {
         self.apply(txn, &changes, options).await
     }
 
-    /// Changes rows; a changed handle moves the row.
+    /// Updates rows. A row whose handle changes is moved to its new key.
     pub async fn update(
         &self,
         txn: &mut Transaction,
@@ -242,7 +253,7 @@ impl TableWriter {
         self.apply(txn, &changes, options).await
     }
 
-    /// Applies changes in order: each sees what those before it did.
+    /// Applies row changes in order. Each change sees the effects of the preceding ones.
     pub async fn apply(
         &self,
         txn: &mut Transaction,
@@ -252,7 +263,8 @@ impl TableWriter {
         if changes.len() < 2 || !options.foreign_keys || !self.ties_follow_order(changes) {
             return self.apply_at_once(txn, changes, options).await;
         }
-        // What each looks for may be what one before it did.
+        // Apply the changes one at a time, because a self-referencing foreign key check may depend on an
+        // earlier change.
         let mut outcomes = Vec::with_capacity(changes.len());
         for change in changes {
             let one = std::slice::from_ref(change);
@@ -261,7 +273,7 @@ impl TableWriter {
         Ok(outcomes)
     }
 
-    /// The keys of all rows are locked together.
+    /// Applies the changes as one batch, locking the keys of all rows together.
     async fn apply_at_once(
         &self,
         txn: &mut Transaction,
@@ -272,7 +284,8 @@ impl TableWriter {
             txn.keep_in_memory();
         }
         if options.foreign_keys && !self.table.foreign_keys.is_empty() {
-            // Whichever rows come first: later ones will lock what they refer to, and parents keep new children out.
+            // Keep the transaction's locks even if this batch needs none. Later rows will lock their parent
+            // rows, and those locks must block concurrent changes to the parents.
             txn.keep_locks();
         }
         if self.table.ends_with_transaction {
@@ -362,7 +375,7 @@ impl TableWriter {
                 let old = change.old.and_then(|old| Some((old.handle, stored.as_ref()?)));
                 types.check_written(new.datums, old)?;
             }
-            // What fits into no partition leaves no entries.
+            // A row that fits no partition produces no entries.
             let nothing = RowChange { old: None, new: None };
             let (change, place) = match places.of(row) {
                 Ok(place) => (change, place),
@@ -387,7 +400,8 @@ impl TableWriter {
         Ok(builder.freeze())
     }
 
-    /// `place`: the partition of the new row, or the table itself.
+    /// Encodes all entries for one row change into `builder`. `place` is the new row's partition, or the
+    /// table's id if it is not partitioned.
     fn encode_change(
         &self,
         (row_at, place): (usize, TableId),
@@ -478,7 +492,7 @@ impl TableWriter {
     }
 }
 
-/// All entries of a row as it was and as it is to be, in an index that may have several.
+/// Adds all old and new entries of a row in a multi-valued index to `builder`.
 fn push_all(
     sides: [Option<(&Handle, &[u8])>; 2],
     tables: [TableId; 2],

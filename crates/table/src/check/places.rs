@@ -1,4 +1,4 @@
-//! Is each row in the partition where statements look for it?
+//! Checks that each row is stored in the partition that its values map to.
 
 use bytes::Bytes;
 use ilmenite_catalog::{TableId, TableInfo};
@@ -8,9 +8,10 @@ use ilmenite_store::{KeyRange, KvBatch, StoreRef, Timestamp};
 use crate::StoredPlaces;
 use crate::error::Result;
 
-/// Whether `table` has no place, or another one than its partition `place`, for a row of the table or partition `rows_of`.
+/// Returns whether any row stored in the table or partition `rows_of` does not belong in the partition
+/// `place` of `table`. A row that fits no partition also counts.
 ///
-/// Errors: `Cancelled`, and those of the store.
+/// Fails with `Cancelled` if `is_to_stop` returns true, and passes on store errors.
 pub async fn has_misplaced_row(
     store: &StoreRef,
     table: &TableInfo,

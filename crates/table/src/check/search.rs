@@ -1,4 +1,5 @@
-//! Looks for the rows and entries that make an index differ from its table.
+//! Finds the specific rows and index entries that mismatch, after an index's digest differed from its
+//! table's.
 
 use std::collections::BTreeSet;
 
@@ -26,9 +27,11 @@ pub(super) struct Search<'a> {
     ts: Timestamp,
     checking: &'a Checking,
     found: Vec<Difference>,
-    /// Keys of entries that were found to be other rows'.
+    /// The index keys already reported by the scan of the rows, which the scan of the index must not report
+    /// again.
     wrong: BTreeSet<Bytes>,
-    /// Entries were met that say the same in other bytes: an older program's.
+    /// Whether an entry was found that is correct but encoded differently, as an older release may have
+    /// written it.
     rephrased: bool,
 }
 
@@ -54,7 +57,8 @@ impl<'a> Search<'a> {
         })
     }
 
-    /// `due`, `there`: what the rows ought to have, and what there is, which are not the same.
+    /// Returns the mismatches between the index and its table. `due` and `there` are the differing digests of
+    /// the expected and the actual entries.
     pub(super) async fn run(mut self, due: EntryDigest, there: EntryDigest) -> Result<Vec<Difference>> {
         for id in self.table.physical_ids() {
             self.rows_have_entries(id).await?;
@@ -75,7 +79,8 @@ impl<'a> Search<'a> {
         self.found.len() >= self.checking.named
     }
 
-    /// `table`: the table itself, or a partition.
+    /// Reports rows whose index entry is missing or wrong. `table` is the id of the table or of one
+    /// partition.
     async fn rows_have_entries(&mut self, table: TableId) -> Result<()> {
         let (start, end) = record_range(table);
         let mut encoder = self.codec.encoder()?;
@@ -141,7 +146,7 @@ impl<'a> Search<'a> {
             let mut keys = Vec::with_capacity(batch.len());
             for (at, (entry_key, entry)) in batch.iter().enumerate() {
                 match self.codec.row_of(entry_key, entry) {
-                    // It went with its partition, and is about to be cleared away.
+                    // Skip entries of a dropped partition, which are pending deletion.
                     Ok(row)
                         if partitioner
                             .as_ref()
@@ -188,7 +193,8 @@ impl<'a> Search<'a> {
         });
     }
 
-    /// Does the entry under `key` say what it ought to, be it in other bytes?
+    /// Returns whether the entry under `key` is equivalent to the expected value `due`, even if it is encoded
+    /// differently.
     fn says(&mut self, key: &[u8], entry: Option<&Bytes>, due: &[u8]) -> bool {
         let Some(entry) = entry else { return false };
         if entry == due {
@@ -213,7 +219,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The row's values in the index's columns.
+    /// Formats the row's values for the index's columns.
     fn row_text(&self, handle: &Handle, row: &Bytes) -> Result<String> {
         let columns = self.parts().map(row_column).collect::<Result<Vec<_>>>()?;
         let decoder = RowDecoder::new(&columns, &handle_layout(self.table)?)?;

@@ -1,4 +1,4 @@
-//! Adds up a table and its indexes on all cores.
+//! Computes, in parallel, the digests that are used to compare a table with its indexes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,22 +18,24 @@ use crate::error::{Error, Result};
 use crate::partition::Partitioner;
 use crate::ranges::{Piece, cut_range};
 
-/// By index, in the order asked for.
+/// One digest per index, in the order requested.
 type Digests = Vec<EntryDigest>;
 
 struct Work {
     store: StoreRef,
     table: TableInfo,
-    /// Of a table in partitions.
+    /// The partitioner, if the table is partitioned.
     partitioner: Option<Arc<Partitioner>>,
     ids: Vec<IndexId>,
     ts: Timestamp,
-    /// Ranges still to be read: of rows (`None`), or of the index at this place.
+    /// The ranges that remain to be scanned. Each is tagged with its index's position in `ids`, or with
+    /// `None` for a range of rows.
     ranges: Mutex<VecDeque<(Option<usize>, KeyRange)>>,
     checking: Arc<Checking>,
 }
 
-/// What the rows ought to have in each index, and what is there.
+/// Returns two digests per index: one of the entries that the rows require, and one of the entries that the
+/// index contains.
 pub(super) async fn compare(
     store: &StoreRef,
     table: &TableInfo,
@@ -71,7 +73,7 @@ pub(super) async fn compare(
         ranges: Mutex::new(ranges),
         checking: checking.clone(),
     });
-    // Dropped with this future, however it ends.
+    // Dropping the `JoinSet` aborts the workers, so they never outlive this future.
     let mut tasks = JoinSet::new();
     for _ in 0..workers {
         let work = work.clone();
@@ -117,7 +119,7 @@ impl Work {
             };
             match side {
                 Some(at) => {
-                    // What went with a partition is about to be cleared away.
+                    // Ignore global index entries of dropped partitions, which are pending deletion.
                     let is_there = |key: &[u8], value: &[u8]| match (&codecs[at], &self.partitioner) {
                         (Some(codec), Some(of)) => Ok(of.place_of(codec.row_of(key, value)?.table).is_some()),
                         _ => Ok(true),

@@ -14,22 +14,24 @@ use crate::duplicate::{handle_text, push_value};
 use crate::encoding::{handle_layout, is_in_handle, missing_value, row_column};
 use crate::error::{Error, Result};
 
-/// Finds rows whose values contradict the table's definition.
+/// A validator that finds rows whose values violate the table's definition.
 pub struct ValueCheck<'t> {
     table: &'t TableInfo,
-    /// Columns that are NOT NULL or were rewritten, each with whether a row without a cell reads as NULL.
+    /// The columns that are NOT NULL or were rewritten. The flag is true if the column reads as NULL in a row
+    /// that does not store it.
     required: Vec<(&'t ColumnInfo, bool)>,
-    /// Stored columns whose values follow from other columns.
+    /// The stored columns whose values are computed from other columns.
     computed: Vec<&'t ColumnInfo>,
     recompute: Extension,
-    /// Decodes `computed`.
+    /// The decoder for the columns in `computed`.
     decoder: RowDecoder,
     checks: Option<NewChecks>,
     recomputed_row: Vec<u8>,
 }
 
 impl<'t> ValueCheck<'t> {
-    /// Checks NOT NULL, stored generated columns, CHECK constraints, and that no rewrite has lost a value.
+    /// Creates a validator for NOT NULL, stored generated columns and CHECK constraints. It also detects
+    /// values lost in a column rewrite.
     fn of_public_rules(table: &'t TableInfo) -> Result<Self> {
         let is_public = |column: &ColumnInfo| column.state == SchemaState::Public;
         let mut check = ValueCheck::recomputing(table, is_public)?;
@@ -46,7 +48,8 @@ impl<'t> ValueCheck<'t> {
         Ok(check)
     }
 
-    /// Checks that each column that a job has rewritten or computed holds the conversion of its source.
+    /// Creates a validator that checks that each column rewritten or backfilled by a DDL job matches the
+    /// value computed from its source columns.
     pub fn of_rewritten_columns(table: &'t TableInfo) -> Result<Self> {
         ValueCheck::recomputing(table, |column| is_looked_at(table, column))
     }
@@ -73,7 +76,7 @@ impl<'t> ValueCheck<'t> {
         self.required.is_empty() && self.computed.is_empty() && self.checks.is_none()
     }
 
-    /// Returns `Inconsistent` for the first wrong row in a batch of record keys and rows.
+    /// Validates a batch of record keys and rows. Fails with `Inconsistent` for the first invalid row.
     pub fn check(&mut self, rows: &KvBatch) -> Result<()> {
         if self.is_empty() {
             return Ok(());
@@ -104,7 +107,8 @@ impl<'t> ValueCheck<'t> {
                     column.name
                 )));
             }
-            // A rewrite leaves the old cell in the row, and never converts a value to NULL.
+            // A column rewrite leaves the old column's value in the row and never converts a value to NULL.
+            // An old value without a new one therefore means data loss.
             if is_missing && !column.is_generated() && matches!(cells.find(column.lineage())?, Cell::Value(_))
             {
                 return Ok(Some(format!(
@@ -115,7 +119,7 @@ impl<'t> ValueCheck<'t> {
         }
         let recomputed = self.recompute.extend(row, handle, &mut self.recomputed_row)?;
         if recomputed != row {
-            // Equal values can have different bytes, so only the decoded values decide.
+            // Compare the decoded values, because equal values can have different encodings.
             let (mut stored, mut expected) = (Vec::new(), Vec::new());
             self.decoder
                 .decode(&Bytes::copy_from_slice(row), handle, None, &mut stored)?;
@@ -147,7 +151,8 @@ impl<'t> ValueCheck<'t> {
     }
 }
 
-/// Scans every row at `ts`, and returns `Inconsistent` for the first one that breaks a public rule of the table.
+/// Scans every row at `ts`, and fails with `Inconsistent` for the first row that violates a public constraint
+/// or column definition.
 pub(super) async fn check_values_at(
     store: &StoreRef,
     table: &TableInfo,
@@ -167,7 +172,8 @@ pub(super) async fn check_values_at(
                 return Err(ilmenite_store::Error::Cancelled.into());
             }
             check.check(&batch)?;
-            // An embedded scan is always ready, and would otherwise keep the thread.
+            // Yield explicitly, because a scan of the embedded store never waits and would monopolize the
+            // thread.
             tokio::task::yield_now().await;
         }
     }

@@ -1,5 +1,6 @@
-//! What may stand in an expression that a table keeps: columns of the row, and functions of which nothing but their
-//! arguments decides.
+//! Compiles and validates the expressions that are stored in a table definition.
+//!
+//! They may use the row's columns and deterministic functions that do not depend on the session.
 
 use ilmenite_catalog::{ColumnInfo, SchemaState};
 use ilmenite_error::{Error, Result};
@@ -7,19 +8,21 @@ use ilmenite_expr::{BoundSubquery, BuildOptions, ColumnName, Expr, ExprBuilder, 
 use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 use sqlparser::ast::{ArrayElemTypeDef, CastKind, DataType, Expr as Ast};
 
-/// Whose expression it is, by name: each says in its own words what is wrong.
+/// The schema object that an expression belongs to, with its name. Each kind of object has its own error
+/// messages.
 #[derive(Debug, Clone, Copy)]
 pub enum Owner<'a> {
     Column(&'a str),
     Index(&'a str),
     Check(&'a str),
-    /// Of the column's values where none is given.
+    /// The DEFAULT expression of the named column.
     Default(&'a str),
-    /// What divides the table's rows.
+    /// The table's partitioning expression.
     Partitions,
 }
 
-/// What a default may call though its value is another one in another session, or with every call.
+/// The functions that a DEFAULT expression may call even though they are session-dependent or
+/// non-deterministic.
 const IN_DEFAULTS: [&str; 20] = [
     "NEXTVAL",
     "NOW",
@@ -43,18 +46,19 @@ const IN_DEFAULTS: [&str; 20] = [
     "CONNECTION_ID",
 ];
 
-/// An expression with the columns of a table as its names; a row's values are in the same order.
+/// An expression compiled against a table's columns. It is evaluated on a row whose values are in table
+/// column order.
 #[derive(Debug, Clone)]
 pub struct TableExpr {
     pub expr: Expr,
-    /// Positions of the columns it reads.
+    /// The positions of the columns that the expression reads.
     pub reads: Vec<usize>,
-    /// `CAST(… AS type ARRAY)`, which only indexes have: the expression gives a JSON document, and the index has its elements, of
-    /// this type.
+    /// The element type of `CAST(… AS type ARRAY)`, which is allowed only in an index. `expr` then yields a
+    /// JSON document, whose elements are indexed.
     pub array: Option<FieldType>,
 }
 
-/// Characters of an element at most.
+/// The maximum length, in characters, of a string element in a multi-valued index.
 const MAX_ELEMENT_CHARS: i32 = 512;
 
 struct Columns<'a> {
@@ -63,11 +67,12 @@ struct Columns<'a> {
     reader: Reader,
 }
 
-/// Who reads columns: what names mean depends on it while a table is being changed.
+/// The schema state of the object whose expression is being compiled. During a schema change, it determines
+/// whether a name resolves to the old or the new version of a column.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Reader {
     pub state: SchemaState,
-    /// Its position, if it is a column.
+    /// The object's position in the table, if the object is a column.
     pub column: Option<usize>,
 }
 
@@ -82,11 +87,15 @@ impl Reader {
     }
 }
 
-/// Before a column's name: the one that has this name until a change is made, not one that is to have it. No table is called so.
+/// A pseudo table name that qualifies a column reference, so that it resolves to the column's current version
+/// and not to its pending replacement. It cannot collide with a real table, because table names cannot end
+/// with a space.
 pub const AS_IT_WAS: &str = "as it was ";
 
-/// The column of this name as it will be: what is being changed is there twice, the new one last. `reader`: the position of the one
-/// that asks, which is never meant.
+/// Returns the column that will have this name once the current schema change completes. A column that is
+/// being changed appears twice, with the new version last.
+///
+/// `reader` is the position of the referencing column, which is never returned.
 pub fn newest_column<'c>(
     columns: &'c [ColumnInfo],
     name: &str,
@@ -137,7 +146,8 @@ impl Scope for Columns<'_> {
 }
 
 impl Owner<'_> {
-    /// `function` depends on the session; without a name it is a variable.
+    /// Returns the error for an expression that calls the session-dependent `function`. An empty name means
+    /// that the expression reads a variable.
     fn refuse(self, function: &str) -> Error {
         let function = function.to_lowercase();
         match (self, &function[..]) {
@@ -155,12 +165,14 @@ impl Owner<'_> {
 }
 
 impl TableExpr {
-    /// Compiles the text that the catalog keeps. Nothing of a session has a say in what it means.
+    /// Compiles an expression from the SQL text stored in the catalog. The result does not depend on any
+    /// session settings.
     pub fn new(columns: &[ColumnInfo], text: &str, owner: Owner<'_>) -> Result<Self> {
         TableExpr::read_by(Reader::PUBLIC, columns, text, owner)
     }
 
-    /// The same for one that is being made, or goes, and reads what is made, or goes, with it.
+    /// Compiles a stored expression for an object in any schema state. An object that is being added or
+    /// dropped reads the column versions that are added or dropped with it.
     pub(crate) fn read_by(
         reader: Reader,
         columns: &[ColumnInfo],
@@ -196,7 +208,7 @@ impl TableExpr {
         Ok(TableExpr { expr, reads, array })
     }
 
-    /// The same for an expression that is to be kept from now on.
+    /// Compiles a new expression and validates that it may be stored in a table definition.
     pub fn define(columns: &[ColumnInfo], text: &str, owner: Owner<'_>) -> Result<Self> {
         let made = TableExpr::new(columns, text, owner)?;
         if made.array.is_some() && !matches!(owner, Owner::Index(_)) {
@@ -225,7 +237,7 @@ impl TableExpr {
         Ok(made)
     }
 
-    /// Is it nothing but a column?
+    /// Returns whether the expression is a bare column reference.
     pub fn is_column(&self) -> bool {
         self.array.is_none() && matches!(self.expr.op, Op::Column { .. })
     }
@@ -240,7 +252,7 @@ fn cast(x: &Ast, data_type: &DataType) -> Ast {
     }
 }
 
-/// Of arrays whose elements are of this type. Texts are told apart by every bit.
+/// Returns the array type for the given element type. String elements use the binary collation.
 fn array_type(mut element: FieldType) -> Result<FieldType> {
     let refused = match element.tp {
         TypeCode::Json => "JSON",

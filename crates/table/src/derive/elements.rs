@@ -1,5 +1,7 @@
-//! Arrays that an index has an entry of each element of. In a row of values such a column is the elements' cells, in the order
-//! of keys and each once (`ilmenite_codec::array`): one form for who writes, reads or indexes rows.
+//! Converts JSON documents to the arrays that multi-valued indexes store, with one index entry per element.
+//!
+//! In a decoded row, an array column holds the encoded elements, deduplicated and in key order (see
+//! `ilmenite_codec::array`). Writes, reads and index builds all use this representation.
 
 use std::sync::Arc;
 
@@ -13,15 +15,16 @@ use ilmenite_types::{Datum, FieldFlags, FieldType, Json, JsonKind, JsonRef, Type
 use crate::error::Result;
 use crate::new_types::strict;
 
-/// Takes JSON documents apart for an index.
+/// A converter from JSON documents to the elements of a multi-valued index.
 #[derive(Clone)]
 pub struct Elements {
-    /// Its name, for errors.
+    /// The name of the index, for error messages.
     index: String,
-    /// Of one element.
+    /// The type of one element.
     ty: FieldType,
     codec: ColumnCodec,
-    /// What does not fit is an error, whoever writes it.
+    /// A strict evaluation context. An element that does not fit is an error regardless of the session's SQL
+    /// mode.
     strict: Arc<EvalContext>,
 }
 
@@ -32,7 +35,7 @@ impl std::fmt::Debug for Elements {
 }
 
 impl Elements {
-    /// `None`: the column is no array.
+    /// Returns the converter for an array column, or `None` for any other column.
     pub fn of(table: &TableInfo, column: &ColumnInfo) -> Result<Option<Self>> {
         if !column.field_type.array {
             return Ok(None);
@@ -50,7 +53,7 @@ impl Elements {
         }))
     }
 
-    /// The column's value for a document. What is no array is the one element of one.
+    /// Converts a JSON document to the array column's value. A scalar is treated as an array of one element.
     pub(crate) fn pack(&self, document: &Datum, row: u64) -> Result<Datum> {
         let Datum::Json(document) = document else {
             return Ok(Datum::Null);
@@ -81,7 +84,7 @@ impl Elements {
         Ok(Datum::Bytes(packed.into()))
     }
 
-    /// One of them, as the index has it.
+    /// Converts one JSON element to the index's element type.
     pub fn element(&self, element: JsonRef<'_>, row: u64) -> Result<Datum, Refusal> {
         let value = match element.kind() {
             JsonKind::Null => return Err(Refusal::invalid_json_for_index(&self.index)),
@@ -92,7 +95,7 @@ impl Elements {
             JsonKind::UInt(n) => Datum::UInt(n),
             JsonKind::Double(n) => Datum::Double(n),
             JsonKind::Decimal(n) => Datum::Decimal(n),
-            // Whole numbers only: as a column's value it would be rounded.
+            // Accept only integer strings, because the usual column conversion would round a fraction.
             JsonKind::String(text) if self.ty.is_integer() => {
                 let signed = text.parse().map(Datum::Int);
                 let unsigned = || text.parse().map(Datum::UInt);
@@ -119,7 +122,8 @@ impl Elements {
         })
     }
 
-    /// Blanks beyond the length are cut off, of characters; nothing else is.
+    /// Checks a string against the element type's maximum length. Excess trailing spaces are removed from a
+    /// character string, and any other excess is an error.
     fn text(&self, text: String) -> Result<Datum, Refusal> {
         let length = usize::try_from(self.ty.flen).unwrap_or(usize::MAX);
         let is_bytes = self.ty.flags.has(FieldFlags::BINARY);
@@ -134,13 +138,15 @@ impl Elements {
         Ok(Datum::Bytes(Bytes::from(text).slice(..end)))
     }
 
-    /// Is a value that equals this one as JSON under the same key? A number has several texts.
+    /// Returns whether an index lookup finds all JSON values that equal `element`. This is false for a number
+    /// in a string index, because equal numbers can have different text forms.
     pub fn finds(&self, element: JsonRef<'_>) -> bool {
         !self.ty.is_string() || matches!(element.kind(), JsonKind::String(_))
     }
 }
 
-/// As stored rows and their decoders know a column: an array is bytes there.
+/// Returns the type that row encoders and decoders use for a column. An array column is represented as a
+/// binary string.
 pub(crate) fn cell_type(column: &ColumnInfo) -> FieldType {
     if !column.field_type.array {
         return column.field_type.clone();
@@ -150,7 +156,7 @@ pub(crate) fn cell_type(column: &ColumnInfo) -> FieldType {
     ty
 }
 
-/// An array of one element, which is all that an entry has of it.
+/// Wraps the single element decoded from an index entry in an array value.
 pub(crate) fn array_of(element: &Datum, ty: &FieldType) -> Result<Datum> {
     if *element == Datum::Null {
         return Ok(Datum::Null);
@@ -161,7 +167,7 @@ pub(crate) fn array_of(element: &Datum, ty: &FieldType) -> Result<Datum> {
     Ok(Datum::Bytes(packed.into()))
 }
 
-/// For people: `[1, 2]`.
+/// Formats an array for display, such as `[1, 2]`.
 pub(crate) fn array_text(packed: &Bytes, ty: &FieldType) -> Result<String> {
     let codec = ColumnCodec::new(ty)?;
     let mut texts = Vec::new();

@@ -1,4 +1,5 @@
-//! Stored rows with the derived columns in them that are not stored: what index entries are made of, and what scans decode.
+//! Adds computed values of unstored generated columns to stored rows. Index entries are encoded from these
+//! extended rows, and scans decode them.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -16,13 +17,14 @@ use crate::encoding::{handle_layout, missing_value, row_column};
 use crate::error::{Error, Result};
 use crate::new_types::strict;
 
-/// Puts derived columns into stored rows. A clone has buffers of its own. Most tables have no such columns, and their rows
-/// stay as they are.
+/// An evaluator that adds generated columns to stored rows. Each clone has its own buffers. Most tables have
+/// no such columns, and their rows pass through unchanged.
 #[derive(Clone, Default)]
 pub struct Extension {
-    /// Of tables that have any: each scan and each writer has an extension, which must cost the others nothing.
+    /// The evaluation state, or `None` if there is nothing to compute. It is boxed because every scan and
+    /// writer has an instance, which must be cheap for ordinary tables.
     work: Option<Box<Work>>,
-    /// A bit for each index that has no entry of the row that was extended last.
+    /// A bitmask of the partial indexes whose condition excludes the most recently extended row.
     left_out: u64,
 }
 
@@ -34,19 +36,19 @@ struct Work {
     writer: RowWriter,
 }
 
-/// Worked out once for a version of a table.
+/// The evaluation plan for generated columns, compiled once per table version.
 struct Plan {
-    /// Reads what rows have of the columns that are needed; `given` says where they go.
+    /// The decoder for the stored input columns. `given` holds their positions in the table.
     decoder: RowDecoder,
     given: Vec<usize>,
-    /// Those to be computed, in order.
+    /// The generated columns to compute, in dependency order.
     computed: Vec<DerivedColumn>,
-    /// Those that are put into the row, by id.
+    /// The columns that are added to the row, sorted by id.
     added: Vec<Added>,
-    /// Of indexes of some of the rows, their places among those asked for, and which rows they have.
+    /// The conditions of partial indexes, each with its index's position among the requested indexes.
     conditions: Vec<(usize, Expr)>,
     context: EvalContext,
-    /// What is wrong with a value is said as ALTER TABLE says it.
+    /// Whether conversion errors are reported in the form that MySQL uses for ALTER TABLE.
     alters: bool,
 }
 
@@ -54,7 +56,7 @@ struct Added {
     id: u32,
     position: usize,
     codec: ColumnCodec,
-    /// NULL is what a row without the column reads as.
+    /// Whether NULL can be omitted, because the column reads as NULL when it is absent.
     skip_null: bool,
 }
 
@@ -66,24 +68,25 @@ impl std::fmt::Debug for Extension {
 }
 
 impl Extension {
-    /// Does it leave rows as they are?
+    /// Returns whether rows pass through unchanged.
     pub fn is_nothing(&self) -> bool {
         self.work.is_none()
     }
 
-    /// With the derived columns for which `wanted` holds.
+    /// Creates an evaluator that adds the generated columns selected by `wanted`.
     pub fn new(table: &TableInfo, wanted: impl Fn(&ColumnInfo) -> bool) -> Result<Self> {
         Extension::with(table, wanted, EvalContext::for_tables(), false)
     }
 
-    /// With the columns that rows are to have from now on, and older ones lack. A value that does not fit is an error, also of a
-    /// new column that rows do not get.
+    /// Creates an evaluator for the columns that a schema change is adding and that existing rows lack. A
+    /// value that does not fit is an error, even for a new virtual column, which is validated but not added
+    /// to the row.
     pub fn of_new_columns(table: &TableInfo) -> Result<Self> {
         Extension::with(table, |column| is_looked_at(table, column), strict(1), true)
     }
 
-    /// Computes the virtual columns that the indexes being built contain. A value that cannot be computed, or that does
-    /// not fit its column, is an error.
+    /// Creates an evaluator for the virtual columns of the indexes that are being built. A value that cannot
+    /// be computed, or that does not fit its column, is an error.
     pub fn of_new_index_parts(table: &TableInfo) -> Result<Self> {
         let is_new_part = |column: &ColumnInfo| {
             let building = table.indexes.iter().filter(|index| index.building_job.is_some());
@@ -93,7 +96,7 @@ impl Extension {
         Extension::with(table, is_new_part, strict(1), true)
     }
 
-    /// Errors speak of the row with this number from now on.
+    /// Sets the row number that subsequent error messages report.
     pub fn at_row(&self, number: u64) {
         if let Some(work) = &self.work {
             work.plan.context.row_number.store(number, Ordering::Relaxed);
@@ -111,7 +114,8 @@ impl Extension {
         Extension::made(table, is_computed, wanted, Vec::new(), context, alters)
     }
 
-    /// `lacking`: of derived columns, those that rows may be without.
+    /// Builds the evaluation plan. `lacking` selects the generated columns that may be absent from stored
+    /// rows.
     fn made(
         table: &TableInfo,
         lacking: fn(&ColumnInfo) -> bool,
@@ -123,7 +127,8 @@ impl Extension {
         if wanted.is_empty() && conditions.is_empty() {
             return Ok(Extension::default());
         }
-        // From the last to the first: what is computed needs what it reads, and of that what is not stored is computed, too.
+        // Walk the columns in reverse dependency order, so that the unstored inputs of each computed column
+        // are computed too.
         let mut needed: Vec<usize> = wanted.iter().map(|column| column.offset).collect();
         needed.extend(conditions.iter().flat_map(|(_, condition)| &condition.reads));
         let mut computed = Vec::new();
@@ -167,12 +172,14 @@ impl Extension {
         })
     }
 
-    /// With what the entries of these indexes have and rows have not. It also says which of them have the row: see `has`.
+    /// Creates an evaluator that adds the unstored columns of the given indexes. It also evaluates the
+    /// conditions of partial indexes (see `has`).
     pub fn for_indexes(table: &TableInfo, ids: &[IndexId]) -> Result<Self> {
         Extension::of_indexes(table, ids, is_computed)
     }
 
-    /// The same for rows that have all columns that are stored, also those that are not public yet.
+    /// Works like `for_indexes`, for rows that are known to contain all stored columns, including non-public
+    /// ones.
     pub fn for_indexes_of_complete_rows(table: &TableInfo, ids: &[IndexId]) -> Result<Self> {
         Extension::of_indexes(table, ids, |column| {
             column.is_generated() && !column.generated.stored
@@ -201,23 +208,25 @@ impl Extension {
         Extension::made(table, lacking, parts, conditions, context, false)
     }
 
-    /// A bit for each index that has no entry of the row that was extended last.
+    /// Returns a bitmask of the partial indexes whose condition excludes the most recently extended row.
     pub(crate) fn left_out(&self) -> u64 {
         self.left_out
     }
 
-    /// Has the index an entry of the row that was extended last? `at` is its place among those asked for.
+    /// Returns whether an index includes the most recently extended row. `at` is the index's position among
+    /// the requested indexes.
     #[inline]
     pub fn has(&self, at: usize) -> bool {
         self.left_out & (1 << at) == 0
     }
 
-    /// Do rows stay as they are?
+    /// Returns whether rows pass through unchanged.
     pub fn is_empty(&self) -> bool {
         self.work.is_none()
     }
 
-    /// The stored row with the columns in it: `stored` itself where there are none, else written to `out`.
+    /// Returns the row with the generated columns added, written to `out`. Returns `stored` itself if there
+    /// is nothing to compute.
     #[inline]
     pub fn extend<'a>(
         &mut self,
@@ -233,7 +242,7 @@ impl Extension {
         Ok(out)
     }
 
-    /// The same of a row that need not be copied for it.
+    /// Works like `extend`, but avoids copying a row that is already in a `Bytes` buffer.
     pub fn extend_shared<'a>(
         &mut self,
         stored: &'a Bytes,
@@ -248,7 +257,7 @@ impl Extension {
         Ok(out)
     }
 
-    /// The same for who keeps parts of the row.
+    /// Works like `extend`, but returns `Bytes`, for callers that retain slices of the row.
     #[inline]
     pub fn extended<'a>(&mut self, stored: &'a Bytes, handle: HandleRef<'_>) -> Result<Cow<'a, Bytes>> {
         let Some(work) = &mut self.work else {
@@ -261,12 +270,12 @@ impl Extension {
 }
 
 impl Work {
-    /// Gives the bits of the indexes that do not have the row.
+    /// Writes the extended row to `out`, and returns a bitmask of the partial indexes that exclude the row.
     fn put_in(&mut self, stored: &Bytes, handle: HandleRef<'_>, out: &mut Vec<u8>) -> Result<u64> {
         let plan = &*self.plan;
         self.given.clear();
         plan.decoder.decode(stored, handle, None, &mut self.given)?;
-        // What is neither given nor computed is always NULL here.
+        // Columns that are neither decoded nor computed always remain NULL in this buffer.
         for (at, value) in plan.given.iter().zip(self.given.drain(..)) {
             self.row[*at] = value;
         }
@@ -292,7 +301,8 @@ impl Work {
 }
 
 impl Plan {
-    /// The row's own cells and those of the columns added, which stand for any it has of them.
+    /// Writes the stored row's cells merged with the computed columns. A computed value replaces any stored
+    /// value of the same column.
     fn merge(&self, stored: &[u8], row: &[Datum], writer: &mut RowWriter) -> Result<()> {
         writer.clear();
         let is_null = |column: &&Added| row[column.position] == Datum::Null;

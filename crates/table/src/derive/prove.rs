@@ -1,4 +1,5 @@
-//! Conditions that are in force for whatever is written, while nobody knows yet whether the rows there keep them.
+//! Validates existing rows against new CHECK constraints, which are already enforced for writes but are not
+//! yet public.
 
 use bytes::Bytes;
 use ilmenite_catalog::{SchemaState, TableInfo};
@@ -10,33 +11,34 @@ use super::{Extension, Owner, Reader, TableExpr, is_computed};
 use crate::encoding::{handle_layout, row_column};
 use crate::error::Result;
 
-/// Holds stored rows against the new conditions of a table.
+/// A validator that evaluates a table's CHECK constraints on stored rows.
 pub struct NewChecks {
-    /// By name.
+    /// The constraints, with their names.
     checks: Vec<(String, TableExpr)>,
     extension: Extension,
-    /// Of all columns.
+    /// The decoder for all of the table's columns.
     decoder: RowDecoder,
     table: TableInfo,
     row: Vec<Datum>,
     context: EvalContext,
 }
 
-/// A row that breaks one of them.
+/// A violation of a CHECK constraint by a stored row.
 #[derive(Debug)]
 pub struct Broken {
     pub check: String,
-    /// What it reads of the row, as text.
+    /// The row's values for the columns in the constraint, formatted as `v1-v2`.
     pub values: String,
 }
 
 impl NewChecks {
-    /// `None`: all conditions are known to be kept.
+    /// Returns a validator for the enforced constraints that are not yet public, or `None` if there are none.
     pub fn of(table: &TableInfo) -> Result<Option<Self>> {
         NewChecks::in_state(table, |state| state != SchemaState::Public)
     }
 
-    /// Evaluates the enforced constraints in the given states. Returns `None` if there are none.
+    /// Returns a validator for the enforced constraints whose schema state matches `wanted`, or `None` if
+    /// there are none.
     pub(crate) fn in_state(table: &TableInfo, wanted: fn(SchemaState) -> bool) -> Result<Option<Self>> {
         let mut checks = Vec::new();
         for check in &table.checks.list {
@@ -63,7 +65,7 @@ impl NewChecks {
         }))
     }
 
-    /// The first condition that the stored row breaks.
+    /// Returns the first constraint that the stored row violates, if any.
     pub fn broken_by(&mut self, stored: &Bytes, handle: HandleRef<'_>) -> Result<Option<Broken>> {
         let stored = self.extension.extended(stored, handle)?;
         self.row.clear();

@@ -7,7 +7,8 @@ use super::{Derived, Extension};
 use crate::encoding::{IndexCodec, TableCodec, handle_layout, row_column};
 use crate::error::Error;
 
-/// Columns as `name` or `name = expression`; those whose names begin with `s` are stored.
+/// Builds a table from columns written as `name` or `name = expression`. Generated columns whose names start
+/// with `s` are stored.
 pub(crate) fn table(columns: &[&str]) -> TableInfo {
     let column = |(at, text): (usize, &&str)| {
         let (name, expression) = text.split_once(" = ").unwrap_or((text, ""));
@@ -66,7 +67,8 @@ fn stored(table: &TableInfo, datums: &[Datum]) -> bytes::Bytes {
     row.into()
 }
 
-/// Against F124, F128.
+/// Guards against stale or NULL values in a generated column that depends on another generated column, or
+/// that precedes its inputs in the table.
 #[test]
 fn values_follow_what_they_read_wherever_that_stands() {
     let table = table(&["id", "v2 = v1 * 10", "v1 = a + id", "a", "s = v2 + 1"]);
@@ -113,7 +115,8 @@ fn a_computed_column_stands_for_what_the_row_has_of_it() {
     }
 }
 
-/// Against F126, F129, F132.
+/// An index on a virtual column must contain the value that a query reads, including the conversion to the
+/// column's type, regardless of session settings.
 #[test]
 fn index_entries_have_the_value_a_reader_gets() {
     let mut table = table(&["id", "a", "v = a * 2"]);
@@ -144,7 +147,7 @@ fn index_entries_have_the_value_a_reader_gets() {
     let codec = IndexCodec::new(&table, &table.indexes[0]).unwrap();
     let mut encoder = codec.encoder().unwrap();
     let mut extension = Extension::for_indexes(&table, &[1]).unwrap();
-    // The second does not fit an INT: it reads as the greatest there is.
+    // In the second case the result overflows INT, so it is clamped to the maximum.
     for (a, v) in [(21, 42), (i64::from(i32::MAX), i64::from(i32::MAX))] {
         let row = stored(&table, &ints(&[Some(1), Some(a), None]));
         let handle = Handle::Int(1);

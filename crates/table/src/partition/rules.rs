@@ -1,4 +1,4 @@
-//! What MySQL asks of partitions, and of tables that have them.
+//! Validates partition definitions and partitioned tables against MySQL's rules.
 
 use std::collections::HashSet;
 
@@ -15,7 +15,7 @@ use crate::error::{Error, Result};
 
 const MAX_PARTITIONS: usize = 8192;
 
-/// The functions that may decide.
+/// The functions that are allowed in a partitioning expression.
 const FUNCTIONS: [&str; 21] = [
     "ABS",
     "CEILING",
@@ -40,7 +40,8 @@ const FUNCTIONS: [&str; 21] = [
     "YEARWEEK",
 ];
 
-/// Holds a table against all rules: when it is made, and whenever something of it changes.
+/// Validates a table against all partitioning rules. It is called when the table is created and whenever its
+/// definition changes.
 pub fn check_partitions(table: &TableInfo) -> Result<()> {
     let Some(partition) = &table.partition else {
         return Ok(());
@@ -57,7 +58,7 @@ pub fn check_partitions(table: &TableInfo) -> Result<()> {
         false => check_expression(table, partition)?,
     }
     let made = Partitioner::new(table, partition).map_err(|error| match error {
-        // The columns cannot have it.
+        // A partition value does not fit the type of its column.
         Error::Value(_) => SqlError::partition_constant_out_of_domain().into(),
         other => other,
     })?;
@@ -101,7 +102,7 @@ fn check_columns(table: &TableInfo, partition: &PartitionInfo) -> Result<()> {
     Ok(())
 }
 
-/// In the COLUMNS forms of RANGE and LIST.
+/// Returns whether a column of this type may be used in RANGE COLUMNS or LIST COLUMNS partitioning.
 pub fn may_be_listed(ty: &FieldType) -> bool {
     let of_time = matches!(ty.tp, TypeCode::Date | TypeCode::DateTime | TypeCode::Duration);
     ty.is_integer() || ty.is_string() || of_time
@@ -121,7 +122,8 @@ fn check_expression(table: &TableInfo, partition: &PartitionInfo) -> Result<()> 
             false => Err(SqlError::partition_field_type(&table.columns[made.reads[0]].name).into()),
         };
     }
-    // The clock of a TIMESTAMP shows something else in every zone; its seconds are the same. With DATETIMEs it is the other way round.
+    // The result must not depend on the time zone. A TIMESTAMP may therefore appear only inside
+    // `UNIX_TIMESTAMP`, and a DATETIME only outside it.
     let text = partition.expression.to_lowercase();
     for at in &made.reads {
         let column = &table.columns[*at];
@@ -149,7 +151,8 @@ fn check_expression(table: &TableInfo, partition: &PartitionInfo) -> Result<()> 
     }
 }
 
-/// Is it made of columns, numbers, and what MySQL allows between them?
+/// Checks that a partitioning expression contains only columns, literals, and the operators and functions
+/// that MySQL allows.
 fn check_calls(tree: &Ast) -> Result<()> {
     let refused = || Err(SqlError::partition_function_not_allowed().into());
     match tree {
@@ -188,7 +191,7 @@ fn check_calls(tree: &Ast) -> Result<()> {
     }
 }
 
-/// Ranges ascend, and no value is listed twice.
+/// Checks that range bounds are strictly increasing and that no list value appears twice.
 fn check_places(made: &Partitioner) -> Result<()> {
     match &made.places {
         Places::Ends(ends) => match ends.is_sorted_by(|a, b| a < b) {
@@ -203,7 +206,8 @@ fn check_places(made: &Partitioner) -> Result<()> {
     }
 }
 
-/// Each partition sees to its own keys alone: rows that could be equal must be in the same. Indexes over all partitions see to all.
+/// Checks that every unique key includes all partitioning columns, because each partition enforces uniqueness
+/// only for its own rows. Global indexes are exempt.
 fn check_keys(table: &TableInfo, columns: &[usize]) -> Result<()> {
     if let Some(handle) = table.handle_column()
         && columns.iter().any(|column| *column != handle.offset)

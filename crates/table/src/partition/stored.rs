@@ -1,4 +1,4 @@
-//! Where stored rows belong.
+//! Maps encoded, stored rows to their partitions.
 
 use std::sync::Arc;
 
@@ -13,19 +13,19 @@ use crate::derive::Extension;
 use crate::encoding::{handle_layout, row_column};
 use crate::error::Result;
 
-/// Asks a [`Partitioner`] about rows as they are stored.
+/// An adapter that applies a [`Partitioner`] to encoded rows.
 pub struct StoredPlaces {
     partitioner: Arc<Partitioner>,
-    /// With the columns that decide and are computed.
+    /// The evaluator for partitioning columns that are virtual.
     extension: Extension,
     decoder: RowDecoder,
     values: Vec<Datum>,
-    /// Has nothing but the columns that decide.
+    /// A full-width row buffer in which only the partitioning columns are set.
     row: Vec<Datum>,
 }
 
 impl StoredPlaces {
-    /// `None`: the table is in one piece.
+    /// Returns `None` if the table is not partitioned.
     pub fn of(table: &TableInfo) -> Result<Option<Self>> {
         let Some(partitioner) = Partitioner::of(table)? else {
             return Ok(None);
@@ -44,7 +44,7 @@ impl StoredPlaces {
         }))
     }
 
-    /// The row's partition; `None`: it fits into none.
+    /// Returns the id of the row's partition, or `None` if the row fits no partition.
     pub fn place(&mut self, row: &Bytes, handle: HandleRef<'_>) -> Result<Option<TableId>> {
         let row = self.extension.extended(row, handle)?;
         self.values.clear();
@@ -56,7 +56,7 @@ impl StoredPlaces {
         Ok(place.map(|at| self.partitioner.ids()[at]))
     }
 
-    /// The error of the last row, which fits into none.
+    /// Returns the error for the last row passed to `place`, which fit no partition.
     pub fn no_place(&self) -> SqlError {
         self.partitioner.no_place(&self.row)
     }

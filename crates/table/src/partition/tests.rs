@@ -94,7 +94,7 @@ fn ranges_of_keys_are_ranges_of_partitions() {
     );
 }
 
-/// TiDB finds its rows by the same sum.
+/// KEY partitioning must use the same hash as TiDB, so that TiDB looks for rows in the same partitions.
 #[test]
 fn key_is_a_checksum_of_the_values_as_text() {
     let key = partitioned(PartitionKind::Key, "columns a", &[&[] as &[&str]; 17]);

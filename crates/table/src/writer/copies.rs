@@ -1,4 +1,4 @@
-//! What is written twice while a table's rows are being copied, to be divided otherwise.
+//! Double-writes row changes to the new layout while a table is being repartitioned.
 
 use bytes::Bytes;
 use ilmenite_catalog::TableId;
@@ -10,7 +10,7 @@ use crate::copier::Copier;
 use crate::error::Result;
 
 impl TableWriter {
-    /// `None`: nothing is.
+    /// Returns a copier for double writes, or `None` if the table is not being repartitioned.
     pub(super) fn copier(&self) -> Result<Option<Copier>> {
         if self.copies.is_none() {
             return Ok(None);
@@ -21,8 +21,8 @@ impl TableWriter {
         }
     }
 
-    /// Writes what a row has where it will be. Who may write the row, and its unique keys, may write these, too: the same
-    /// locks and checks hold for both.
+    /// Applies a row change to the new partition layout. No extra locks or checks are needed, because those
+    /// on the original row and its unique keys also cover the copies.
     pub(super) fn copy(
         &self,
         txn: &mut Transaction,

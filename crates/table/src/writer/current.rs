@@ -1,4 +1,4 @@
-//! What keys hold when a batch of rows comes to them.
+//! Locks the keys that a batch of row changes touches, and reads their current values.
 
 use bytes::Bytes;
 use ilmenite_codec::encode_record_key;
@@ -11,7 +11,8 @@ use crate::change::{RowChange, WriteOptions};
 use crate::error::Result;
 
 impl TableWriter {
-    /// The stored values of the old rows; those not given are locked and read.
+    /// Returns the stored value of each old row. Rows whose value the caller did not supply are read, and in
+    /// a pessimistic transaction also locked.
     pub(super) async fn old_rows(
         &self,
         txn: &mut Transaction,
@@ -35,7 +36,7 @@ impl TableWriter {
         if keys.is_empty() {
             return Ok(stored);
         }
-        // A row may be named twice: it is locked once.
+        // A row that appears twice in the batch is locked only once.
         let locks = txn.mode() == TxnMode::Pessimistic;
         let current = read_current(txn, keys.clone(), options, locks).await?;
         for (position, key) in positions.into_iter().zip(&keys) {
@@ -44,8 +45,8 @@ impl TableWriter {
         Ok(stored)
     }
 
-    /// Locks what must not be written by two at a time: record keys and unique keys. Returns the newest value of each.
-    /// `stored`: the old rows.
+    /// Locks the batch's record keys and unique index keys against concurrent writes, and returns the latest
+    /// value of each. `stored` holds the old rows.
     pub(super) async fn lock(
         &self,
         txn: &mut Transaction,
@@ -67,7 +68,7 @@ impl TableWriter {
             let (entries, tied) = entries.split_at(self.own_entries());
             for (tie, entry) in self.ties.iter().zip(tied) {
                 if entry.present && tie.side != Side::Child {
-                    // Before anybody looks who refers to it.
+                    // Lock a parent's key before searching for child rows that reference it.
                     keys.push(encoded.key_bytes(entry));
                     locks = true;
                 }
@@ -75,7 +76,8 @@ impl TableWriter {
             for (i, entry) in entries.iter().enumerate() {
                 let needed = match i {
                     0 | 1 => !(self.generated_handle && inserted_row),
-                    // Of an index only unique keys: the row's own lock covers what carries its handle.
+                    // Only unique index keys need a lock. Keys that contain the handle are covered by the
+                    // row's lock.
                     _ => entry.distinct && self.indexes[i / 2 - 1].unique,
                 };
                 if entry.present && needed {
@@ -89,10 +91,12 @@ impl TableWriter {
                 entries.filter(|entry| entry.present && entry.distinct && self.indexes[pair.index].unique);
             keys.extend(needed.map(|entry| encoded.key_bytes(entry)));
         }
-        // Rows before their unique keys, which sort first: else who waits for a row holds keys that its holder needs to change it.
+        // Lock rows before their unique keys, although index keys sort first. Otherwise a transaction waiting
+        // for a row could hold keys that the row's lock holder needs, causing a deadlock.
         if txn.mode() == TxnMode::Pessimistic && self.indexes.iter().any(|index| index.unique) {
             let of_rows = encoded.entries().chunks_exact(self.stride());
-            // The old row's key; and the new one's, unless nobody else can have it.
+            // Lock the old row's key, and also the new row's key unless its handle is generated and so cannot
+            // conflict.
             let of_rows = of_rows.flat_map(|entries| &entries[..2 - usize::from(self.generated_handle)]);
             let of_rows = of_rows
                 .filter(|entry| entry.present)
@@ -102,7 +106,8 @@ impl TableWriter {
             let others = read_current(txn, keys, options, true).await?;
             return Ok(others.with(rows.keys.into_iter().zip(rows.values)));
         }
-        // A transaction without locks sees one snapshot: what the statement has read of it is not read again.
+        // An optimistic transaction reads a single snapshot, so rows that the statement has already read need
+        // not be read again.
         if locks || options.for_update_ts != txn.start_ts() {
             return read_current(txn, keys, options, locks).await;
         }
@@ -114,7 +119,8 @@ impl TableWriter {
     }
 }
 
-/// Locks (or, in an optimistic transaction, reads) keys. Sorted, so that statements meet in one order.
+/// Reads keys, and locks them if `locks` is set. The keys are sorted so that all statements acquire locks in
+/// the same order.
 async fn read_current(
     txn: &mut Transaction,
     mut keys: Vec<Bytes>,
@@ -136,7 +142,7 @@ async fn read_current(
     Ok(Current { keys, values })
 }
 
-/// Keys, sorted, with what they held before the batch.
+/// Sorted keys and the values that they had before the batch was applied.
 #[derive(Default)]
 pub(super) struct Current {
     pub keys: Vec<Bytes>,
@@ -144,7 +150,7 @@ pub(super) struct Current {
 }
 
 impl Current {
-    /// Besides others: no key is in both.
+    /// Merges in more keys and values. The two sets of keys must be disjoint.
     fn with(self, read: impl Iterator<Item = (Bytes, Option<Bytes>)>) -> Current {
         let mut all: Vec<_> = self.keys.into_iter().zip(self.values).chain(read).collect();
         all.sort_unstable();
@@ -158,7 +164,8 @@ impl Current {
     }
 }
 
-/// What the store has to check of a key at commit: nothing when it is locked.
+/// Returns the commit-time conflict check for a key. A pessimistic transaction needs none, because it holds
+/// the key's lock.
 pub(super) fn check(txn: &Transaction, absent: bool) -> Check {
     match (txn.mode(), absent) {
         (TxnMode::Pessimistic, _) => Check::None,

@@ -1,11 +1,13 @@
-//! Foreign keys, as rows are written.
+//! Enforces foreign keys when rows are written.
 //!
-//! Who refers to a row locks the row's key, shared, until the transaction ends, and learns by that whether it is there now,
-//! whatever the transaction reads otherwise. Who takes a key away locks it first, and looks only then for rows that refer to
-//! it: so each sees what the other did, in either order.
+//! A transaction that writes a child row takes a shared lock on the parent's key and holds it until it ends.
+//! The lock also shows whether the parent currently exists, regardless of the transaction's snapshot. A
+//! transaction that removes a parent key locks the key first, and only then searches for child rows.
+//! Whichever of the two runs second therefore sees the other's change.
 //!
-//! Where several rows may have the values referred to, or they are found by part of a key, it is the values that are locked:
-//! a key of an index that no table has. Who takes a row away locks both, and so need not know by what others find it.
+//! If several parent rows may have the referenced values, or if the values are only a prefix of a key, the
+//! values themselves are locked, as a key of a nonexistent index. A transaction that removes a parent row
+//! locks both kinds of key, so it does not need to know which kind the children use.
 
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnId, KeyOf, KeyPath, TableId, TableInfo};
@@ -20,29 +22,30 @@ use crate::change::{RowChange, RowOutcome, WriteOptions};
 use crate::encoding::{handle_layout, missing_value};
 use crate::error::{Error, Result};
 
-/// No index has this number: its keys are locks on values.
+/// An index id that no real index has. Keys under this id are used only to lock foreign key values.
 const VALUES: i64 = 0;
 
-/// A foreign key, from the side of the table whose rows are written.
+/// A foreign key, seen from the table that is being written.
 pub(crate) struct Tie {
     pub side: Side,
     pub foreign_key: i64,
-    /// The other table.
+    /// The other table of the foreign key, and the key by which its rows are found.
     pub other: KeyOf,
-    /// Of the columns' values alone.
+    /// The layout of a key that contains only the values of the foreign key columns.
     layout: IndexLayout,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Side {
-    /// Rows refer to others.
+    /// The table being written is the child: its rows reference the other table.
     Child,
-    /// Others refer to the rows.
+    /// The table being written is the parent. The flags say whether deleting or updating a referenced row is
+    /// rejected.
     Parent { deletes: bool, updates: bool },
 }
 
 impl Tie {
-    /// All of a table's.
+    /// Returns all foreign keys in which the table is the child or the parent.
     pub(crate) fn all(table: &TableInfo) -> Result<Vec<Tie>> {
         let keys = &table.foreign_keys;
         let mut ties = Vec::with_capacity(keys.own.len() + keys.referred_by.len());
@@ -61,7 +64,7 @@ impl Tie {
             ties.push(Tie {
                 side: Side::Parent {
                     deletes: !referral.on_delete.changes_rows(),
-                    // As in InnoDB: a change of the key may not come back to its table.
+                    // As in InnoDB, a cascading update of the same table is treated as RESTRICT.
                     updates: !referral.on_update.changes_rows() || referral.child.table == table.id,
                 },
                 foreign_key: referral.foreign_key,
@@ -76,7 +79,8 @@ impl Tie {
         Ok(IndexEncoder::new(&self.layout)?)
     }
 
-    /// Makes of a key of values that by which the other table's rows with them are found, or what their keys begin with.
+    /// Converts a key of foreign key values, in place, to the key or key prefix of the matching rows or index
+    /// entries in the other table.
     pub(super) fn turn(&self, key: &mut Vec<u8>) {
         let index = match self.other.path {
             KeyPath::Unique(index) | KeyPath::Index(index) => index,
@@ -91,13 +95,16 @@ impl Tie {
         }
     }
 
-    /// Is the row that is referred to found, and locked, by its own key?
+    /// Returns whether this is the child side and the values form a complete unique key of the parent, so
+    /// that the parent is found and locked by that key.
     pub(super) fn is_exact(&self) -> bool {
         self.side == Side::Child && self.other.path.is_exact()
     }
 
-    /// Of a change of a row, what there is to be looked for: an entry whose key is to be locked, and whose value is what the
-    /// other table's keys begin with. It is distinct when that is the same, and the key of one row.
+    /// Adds the foreign key lookup that a row change requires to the batch.
+    ///
+    /// The entry's key is the key to lock, and its value is the key prefix to search for in the other table.
+    /// If the two are the same and identify a single row, the entry is marked distinct and has no value.
     pub(crate) fn push(
         &self,
         old: Option<(HandleRef<'_>, &[u8])>,
@@ -117,7 +124,7 @@ impl Tie {
         let [key, other] = keys;
         key.clear();
         other.clear();
-        // NULL refers to nothing, and nothing refers to it.
+        // A key that contains a NULL references nothing and cannot be referenced.
         let refers = encoder.encode_row_key(stored, handle, key)?;
         let stays = match goes {
             Some((handle, stored)) if refers => {
@@ -139,7 +146,8 @@ impl Tie {
         Ok(())
     }
 
-    /// Must the other table have no such row?
+    /// Returns whether the foreign key rejects deleting (if `deleted`) or updating a parent row that has
+    /// child rows.
     pub(crate) fn forbids(&self, deleted: bool) -> bool {
         matches!(self.side, Side::Parent { deletes, updates } if if deleted { deletes } else { updates })
     }
@@ -173,14 +181,14 @@ fn layout(table: &TableInfo, columns: &[ColumnId], parent: TableId) -> Result<In
     })
 }
 
-/// By what the rows are found that refer to one, by a foreign key of theirs.
+/// An encoder for the key prefixes that locate a parent row's children through one foreign key.
 pub struct FollowerKeys<'w> {
     tie: &'w Tie,
     encoder: IndexEncoder,
 }
 
 impl FollowerKeys<'_> {
-    /// What their keys begin with. `None`: nothing refers to a NULL.
+    /// Returns the key prefix of the parent row's children, or `None` if a referenced column is NULL.
     pub fn of(&mut self, handle: &Handle, stored: &[u8]) -> Result<Option<Bytes>> {
         let mut key = Vec::new();
         if !self.encoder.encode_row_key(stored, handle.as_ref(), &mut key)? {
@@ -192,7 +200,7 @@ impl FollowerKeys<'_> {
 }
 
 impl TableWriter {
-    /// For the table's n-th referral.
+    /// Returns the child key encoder for the n-th foreign key that references this table.
     pub fn followers_of(&self, referral: usize) -> Result<FollowerKeys<'_>> {
         let mut ties = self.ties.iter().filter(|tie| tie.side != Side::Child);
         let missing = || Error::Bug(format!("table {} has no referral {referral}", self.table.name));
@@ -203,14 +211,17 @@ impl TableWriter {
         })
     }
 
-    /// May what one of these changes looks for be what another did? Of new rows those before it are found in any case.
+    /// Returns whether a self-referencing foreign key check may depend on another change in the batch, so
+    /// that the changes must be applied one at a time. Inserts with exact parent keys are safe, because they
+    /// see earlier rows in the transaction's buffer.
     pub(super) fn ties_follow_order(&self, changes: &[RowChange<'_>]) -> bool {
         let to_itself = |tie: &&Tie| tie.other.table == self.table.id;
         let mut own = self.ties.iter().filter(to_itself);
         own.any(|tie| (tie.side == Side::Child && !tie.is_exact()) || changes.iter().any(|c| c.old.is_some()))
     }
 
-    /// Locks the rows that these refer to, and finds out whether they are there; and whether others refer to what goes.
+    /// Takes shared locks on the parents that the batch references and checks that they exist. Also searches
+    /// for children of the parent keys that the batch removes.
     pub(super) async fn look_at_others(
         &self,
         txn: &mut Transaction,
@@ -249,17 +260,18 @@ impl TableWriter {
     }
 }
 
-/// What a batch found of the tables that its own is tied to.
+/// The results of a batch's foreign key lookups in parent and child tables.
 #[derive(Default)]
 pub(super) struct Others {
-    /// Rows that are referred to.
+    /// The locked parent keys and their values.
     rows: Current,
-    /// The places of entries of which there are some in the other table.
+    /// The batch positions of the prefix lookups that found a match in the other table.
     found: Vec<usize>,
 }
 
 impl Pass<'_> {
-    /// `first`: the place of the row's first entry.
+    /// Returns the outcome for the first foreign key that the row change violates, if any. `first` is the
+    /// batch position of the row's first entry.
     pub(super) fn find_broken_tie(
         &self,
         txn: &Transaction,
@@ -290,7 +302,7 @@ impl Pass<'_> {
                     None => others.rows.get(key).is_some(),
                 },
             };
-            // A row may refer to itself.
+            // A row may reference itself.
             let begins = match entry.distinct {
                 true => key,
                 false => self.encoded.value(entry),
@@ -299,7 +311,7 @@ impl Pass<'_> {
                 let mut entries = own_entries.iter().skip(usize::from(is_new)).step_by(2);
                 entries.any(|own| own.present && self.encoded.key(own).starts_with(begins))
             };
-            // But not to the key that it is giving up.
+            // A row may reference its own new key, but not an old key that this change removes.
             if (!is_there || (entry.distinct && is_own(false))) && !is_own(true) {
                 return Some(RowOutcome::NoParent {
                     foreign_key: tie.foreign_key,
@@ -310,7 +322,8 @@ impl Pass<'_> {
     }
 }
 
-/// Which of these entries' values begin a key that there is, by the newest that is committed and the transaction's own writes.
+/// Returns the positions of the entries whose value is a prefix of an existing key. Reads the latest
+/// committed data together with the transaction's own writes.
 async fn find(txn: &Transaction, encoded: &Encoded, entries: &[(usize, Entry)]) -> Result<Vec<usize>> {
     if entries.is_empty() {
         return Ok(Vec::new());

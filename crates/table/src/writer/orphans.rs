@@ -1,4 +1,4 @@
-//! Rows that a new foreign key finds referring to nothing.
+//! Finds existing rows that have no parent, to validate a new foreign key.
 
 use std::collections::BTreeSet;
 
@@ -12,24 +12,26 @@ use crate::duplicate::push_value;
 use crate::encoding::{handle_layout, row_column};
 use crate::error::Result;
 
-/// A row that refers to none.
+/// A child row whose parent row does not exist.
 #[derive(Debug)]
 pub struct Orphan {
-    /// Which of those given.
+    /// The row's position in the batch that was checked.
     pub row: usize,
     pub foreign_key: i64,
-    /// `v1-v2`: what it refers to.
+    /// The row's foreign key values, formatted as `v1-v2`.
     pub values: String,
 }
 
-/// Holds rows against the foreign keys that writers keep to and that are not public yet.
+/// A validator that checks existing rows against foreign keys, normally those that are enforced for writes
+/// but not yet public.
 pub struct Orphans {
     table: TableInfo,
     ties: Vec<(Tie, IndexEncoder)>,
 }
 
 impl Orphans {
-    /// Of its new foreign keys, or of `all`. `None`: the table has no such.
+    /// Returns a validator for the table's non-public foreign keys or, if `all` is set, for all of them.
+    /// Returns `None` if there are none.
     pub fn of(table: &TableInfo, all: bool) -> Result<Option<Self>> {
         let is_new = |tie: &Tie| {
             let key = table.foreign_keys.by_id(tie.foreign_key);
@@ -46,7 +48,8 @@ impl Orphans {
         }))
     }
 
-    /// The first of the rows that refers to one which is not there at `ts`. A NULL refers to none.
+    /// Returns the first row whose parent does not exist at `ts`. Rows with a NULL in the foreign key are
+    /// skipped.
     pub async fn first(
         &mut self,
         store: &StoreRef,

@@ -1,4 +1,4 @@
-//! One row of a batch: held against what is there, then written with its entries.
+//! Checks one row change of a batch against the current data, then writes the row and its index entries.
 
 use bytes::Bytes;
 use ilmenite_catalog::TableId;
@@ -12,26 +12,26 @@ use crate::change::{OldRow, RowChange, RowId, RowOutcome, WriteOptions};
 use crate::error::Result;
 use crate::note::append_note;
 
-/// One row on its way.
+/// The state needed to check and write one row change.
 pub(super) struct Pass<'a> {
     pub writer: &'a TableWriter,
     pub encoded: &'a Encoded,
     pub current: &'a Current,
     pub entries: &'a [Entry],
-    /// In indexes that may have several of the row.
+    /// The row's entries in multi-valued indexes.
     pub pairs: &'a [Pair],
     pub change: &'a RowChange<'a>,
-    /// The new row's partition, or the table.
+    /// The id of the new row's partition, or of the table if it is not partitioned.
     pub place: TableId,
 }
 
 impl Pass<'_> {
-    /// The new row as it is stored.
+    /// Returns the stored encoding of the new row.
     pub(super) fn new_row(&self) -> Bytes {
         self.encoded.value_bytes(&self.entries[1])
     }
 
-    /// Index by index, what the row had in it and is to have.
+    /// Iterates over the row's old and new entries in each index.
     fn of_indexes(&self) -> impl Iterator<Item = (&IndexWriter, &Entry, &Entry)> {
         let indexes = &self.writer.indexes;
         let single = indexes.iter().zip(self.entries[2..].chunks_exact(2));
@@ -42,7 +42,8 @@ impl Pass<'_> {
             .chain(several)
     }
 
-    /// What the key holds now: by this batch or transaction, or committed.
+    /// Returns the key's current value: the transaction's own write if there is one, otherwise the committed
+    /// value.
     fn now(&self, txn: &Transaction, entry: &Entry) -> Option<Bytes> {
         let key = self.encoded.key(entry);
         match txn.buffered(key) {
@@ -55,7 +56,8 @@ impl Pass<'_> {
         a.present && b.present && self.encoded.key(a) == self.encoded.key(b)
     }
 
-    /// The old row must be what the statement read: entries are removed by what was in it.
+    /// Fails with a write conflict if the row has changed since the statement read it. This is required
+    /// because the index entries to remove are computed from the version that was read.
     pub(super) fn check_unchanged(
         &self,
         txn: &Transaction,
@@ -95,7 +97,7 @@ impl Pass<'_> {
                 continue;
             }
             if !moved && self.same_key(old_entry, new_entry) {
-                // The row had this key already: whatever is there, this change claims nothing new.
+                // The row already had this key, so the change cannot introduce a new duplicate.
                 continue;
             }
             let Some(value) = self.now(txn, new_entry) else {
@@ -151,7 +153,7 @@ impl Pass<'_> {
             }
         };
         if self.same_key(old, new) {
-            // Same key and same value (the handle is in one of them): nothing to do.
+            // The key and value, and therefore the handle, are unchanged, so there is nothing to write.
             if self.encoded.value(old) == self.encoded.value(new) {
                 return Ok(());
             }
@@ -165,7 +167,8 @@ impl Pass<'_> {
                 txn.delete(self.encoded.key_bytes(old), check)?;
             }
             if new.present {
-                // What is not checked is not looked for, either.
+                // Look up the current value only for unique keys, because other keys get no commit-time
+                // check.
                 let is_absent = index.unique && new.distinct && self.now(txn, new).is_none();
                 let check = check(txn, new, is_absent);
                 txn.put(self.encoded.key_bytes(new), self.encoded.value_bytes(new), check)?;
@@ -191,8 +194,8 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// May this row replace or remove what is under its key? Always in an exact index; otherwise when nothing is
-    /// there, or when it is the row's own.
+    /// Returns whether this row may overwrite or delete the index entry under its key. That is always allowed
+    /// except in a non-public unique index, where the key must be unused or point to this row.
     fn is_mine(&self, txn: &Transaction, index: &IndexWriter, entry: &Entry) -> Result<bool> {
         if !index.own_only || !entry.distinct {
             return Ok(true);
@@ -206,7 +209,7 @@ impl Pass<'_> {
         Ok(self.is_gone(index, &holder) || self.rows().into_iter().flatten().any(is_holder))
     }
 
-    /// The row as it was, and as it is to be.
+    /// Returns the partition and handle of the old row and of the new row.
     fn rows(&self) -> [Option<(TableId, &Handle)>; 2] {
         [
             self.change.old.map(|old| (old.table, old.handle)),
@@ -214,8 +217,8 @@ impl Pass<'_> {
         ]
     }
 
-    /// Did the row go with its partition? Its entries in indexes over all of them are cleared away a little later, and are
-    /// nobody's until then.
+    /// Returns whether a global index entry points to a row in a dropped partition. Such entries are deleted
+    /// asynchronously, and count as unused until then.
     fn is_gone(&self, index: &IndexWriter, row: &RowId) -> bool {
         let partitioner = self.writer.partitioner.as_ref().filter(|_| index.global);
         partitioner.is_some_and(|partitioner| partitioner.place_of(row.table).is_none())

@@ -1,4 +1,4 @@
-//! Which partitions the rows of a batch go to.
+//! Determines the partition of each row in a write batch.
 
 use ilmenite_catalog::TableId;
 use ilmenite_error::Error;
@@ -7,9 +7,9 @@ use super::TableWriter;
 use crate::change::{RowChange, WriteOptions};
 use crate::error::Result;
 
-/// Of each row its partition, or why it has none.
+/// The partition of each row in a batch, or the error if the row has none.
 pub(super) enum Places {
-    /// The table is in one piece.
+    /// The table is not partitioned.
     Table(TableId),
     Partitions(Vec<std::result::Result<TableId, Error>>),
 }
@@ -34,7 +34,7 @@ impl TableWriter {
                 places.push(Ok(change.old.map_or(self.table.id, |old| old.table)));
                 continue;
             };
-            // The row has to fit into the table as it will be, too.
+            // During repartitioning, the row must also fit a partition of the new layout.
             if let Some(next) = &self.next_partitioner
                 && next.place(new.datums, options.zone)?.is_none()
             {
