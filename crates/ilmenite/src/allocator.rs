@@ -1,4 +1,4 @@
-//! The allocator of the whole program.
+//! Sets mimalloc as the global allocator and provides hooks that release its free memory.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -14,16 +14,19 @@ unsafe extern "C" {
     safe fn mi_collect(force: bool);
 }
 
-/// Returns to the system what is free. Otherwise it is kept for a second, in which nobody could tell it from what is used.
+/// Returns free memory to the operating system immediately. mimalloc otherwise retains it for one second,
+/// during which it is indistinguishable from memory in use.
 pub(crate) fn give_back() {
     mi_collect(true);
 }
 
-/// What a thread has freed is looked through this often at most.
+/// The minimum interval between two collections of a thread's freed memory.
 const REST: Duration = Duration::from_secs(1);
 
-/// For a thread that has nothing to do for now. What others free of its memory stays with it until it looks: a thread that once had
-/// a large statement, and then rested, kept a hundred megabytes.
+/// Collects the calling thread's freed memory. Call this when the thread becomes idle.
+///
+/// Memory that one thread allocates and another frees stays in the first thread's heap until that thread
+/// collects it. A thread that goes idle after a large statement could otherwise retain about 100 MB.
 pub(crate) fn at_rest() {
     thread_local!(static LOOKED: Cell<Option<Instant>> = const { Cell::new(None) });
     if LOOKED.get().is_none_or(|looked| looked.elapsed() >= REST) {

@@ -1,4 +1,5 @@
-//! Settings of `ilmenite server` and `ilmenite store`: defaults, then the TOML file, then `ILMENITE_…` variables, then flags.
+//! Settings of `ilmenite server` and `ilmenite store`. In increasing order of precedence, they come from the
+//! defaults, the TOML file, `ILMENITE_…` environment variables and flags.
 
 use std::path::{Path, PathBuf};
 
@@ -12,27 +13,29 @@ use serde::Deserialize;
 use crate::logging::LogFormat;
 use crate::shipping::Shipping;
 
-/// The program itself and an empty store take about half of it.
+/// The smallest allowed `--memory-limit`. An idle server with an empty store uses about half of it.
 const MEMORY_LIMIT_LEAST: u64 = 256 << 20;
-/// Characters of a token: nothing slows down who guesses.
+/// The minimum length of the metrics token. It must be long because failed attempts are not rate-limited.
 const TOKEN_LEAST: usize = 16;
 
-// No comment of documentation: it would take the place of that of the command which has these settings.
-// Named as TiDB's are, and in the file under [security] as there.
+// Cluster TLS settings. They have the same names as in TiDB and, as in TiDB, belong in the file's
+// `[security]` section. This is not a doc comment, because clap would use it as the help text of the
+// enclosing command.
 #[derive(Debug, Clone, Default, Args, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub(crate) struct Security {
-    /// PEM file of the authorities that sign the cluster's certificates: nodes use TLS to PD and TiKV, and a store serves
-    /// nobody without a certificate of theirs. In the section `security` of the file, as the next two [default: none]
+    /// PEM file with the CA certificates for cluster TLS. With this flag, nodes connect to PD and TiKV over
+    /// TLS, and a store accepts only clients with a certificate signed by one of these CAs. In the config
+    /// file, the --cluster-ssl-* settings belong in the `security` section [default: none]
     #[arg(long, env = "ILMENITE_CLUSTER_SSL_CA", value_name = "FILE")]
     pub cluster_ssl_ca: Option<PathBuf>,
 
-    /// PEM file of the certificate chain to show to the cluster; one that is replaced is used from the next connection on
-    /// [default: none]
+    /// PEM file with the certificate chain to present to the cluster. If the file is replaced, new
+    /// connections use the new certificate [default: none]
     #[arg(long, env = "ILMENITE_CLUSTER_SSL_CERT", value_name = "FILE")]
     pub cluster_ssl_cert: Option<PathBuf>,
 
-    /// PEM file of that certificate's private key
+    /// PEM file with the private key for --cluster-ssl-cert
     #[arg(long, env = "ILMENITE_CLUSTER_SSL_KEY", value_name = "FILE")]
     pub cluster_ssl_key: Option<PathBuf>,
 }
@@ -46,7 +49,7 @@ impl Security {
         }
     }
 
-    /// `None`: no TLS.
+    /// Returns the PEM files for cluster TLS, or `None` if TLS is not configured.
     pub(crate) fn files(&self) -> Result<Option<PemFiles>, String> {
         let certificate = match (self.cluster_ssl_cert.clone(), self.cluster_ssl_key.clone()) {
             (Some(chain), Some(key)) => Some((chain, key)),
@@ -58,33 +61,33 @@ impl Security {
     }
 }
 
-/// One SQL node. Every flag may also stand in the TOML file of --config (under its long name) or in an environment
-/// variable; flags win over variables, variables over the file.
+/// Settings of `ilmenite server`.
 #[derive(Debug, Clone, Default, Args, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub(crate) struct ServerArgs {
-    /// TOML file with any of these settings
+    /// TOML configuration file, which may contain any of these settings
     #[arg(long, env = "ILMENITE_CONFIG", value_name = "FILE")]
     #[serde(skip)]
     pub config: Option<PathBuf>,
 
-    /// Where the data is: a directory for the embedded store, made when missing, or tikv://PD1:2379[,PD2:2379…] for a
-    /// TiKV cluster or an `ilmenite store` [default: ./ilmenite-data]
+    /// Data location: a directory for the embedded store (created if missing), or tikv://PD1:2379[,PD2:2379…]
+    /// for a TiKV cluster or an `ilmenite store` process [default: ./ilmenite-data]
     #[arg(long, env = "ILMENITE_STORE", value_name = "URL")]
     pub store: Option<String>,
 
-    /// Directory for what sorting and large queries put aside [default: the store's directory; with a tikv:// store,
-    /// ilmenite-PORT in the system's temporary directory]
+    /// Directory for the spill files of sorts and large queries [default: the store's directory; with a
+    /// tikv:// store, ilmenite-PORT in the system's temporary directory]
     #[arg(long, env = "ILMENITE_TEMP_DIR", value_name = "DIR")]
     pub temp_dir: Option<PathBuf>,
 
-    /// Bytes that all statements and cursors together may have spilled there; the one that wants more ends with an error
-    /// [default: as many as the disk can spare]
+    /// Maximum total size of the spill files of all statements and cursors. A statement that exceeds the
+    /// quota fails [default: limited only by free disk space]
     #[arg(long, env = "ILMENITE_TMP_STORAGE_QUOTA", value_name = "BYTES")]
     pub tmp_storage_quota: Option<u64>,
 
-    /// The one directory that `tidb_cloud_storage_uri = 'file://…'` may name, or one below it; made when missing [default:
-    /// who has the privilege FILE may name any but the server's own]
+    /// Restrict file:// URIs, such as `tidb_cloud_storage_uri`, to this directory and its subdirectories. The
+    /// directory is created if missing [default: users with the FILE privilege may use any directory except
+    /// the server's own]
     #[arg(long, env = "ILMENITE_SECURE_FILE_PRIV", value_name = "DIR")]
     pub secure_file_priv: Option<PathBuf>,
 
@@ -92,63 +95,66 @@ pub(crate) struct ServerArgs {
     #[arg(long, env = "ILMENITE_HOST")]
     pub host: Option<String>,
 
-    /// Host by which other nodes and clients reach this one [default: as --host]
+    /// Host name or IP address that other nodes and clients use to reach this node [default: same as --host]
     #[arg(long, env = "ILMENITE_ADVERTISE_ADDRESS", value_name = "HOST")]
     pub advertise_address: Option<String>,
 
-    /// Port of the MySQL protocol; 0 for any free one [default: 4000]
+    /// Port for MySQL clients; 0 picks a free port [default: 4000]
     #[arg(long, env = "ILMENITE_PORT")]
     pub port: Option<u16>,
 
-    /// Port of the console, /status, /metrics and /api; 0 for any free one [default: 10080]
+    /// HTTP port for the console, /status, /metrics and /api; 0 picks a free port [default: 10080]
     #[arg(long, env = "ILMENITE_STATUS_PORT")]
     pub status_port: Option<u16>,
 
-    /// File with a token, read at start: who shows it as `Authorization: Bearer …` reads /metrics and /status from other machines
-    /// without an account [default: none]
+    /// File that contains a bearer token, read at startup. Remote clients that send the token as
+    /// `Authorization: Bearer …` can read /metrics and /status without an account [default: none]
     #[arg(long, env = "ILMENITE_METRICS_TOKEN_FILE", value_name = "FILE")]
     pub metrics_token_file: Option<PathBuf>,
 
-    /// Service scope of this node: tasks of that scope run here [default: none]
+    /// Service scope of this node. Distributed tasks that target this scope run here [default: none]
     #[arg(long, env = "ILMENITE_SERVICE_SCOPE", value_name = "SCOPE")]
     pub service_scope: Option<String>,
 
-    /// Resource group of the TiKV cluster whose share index builds of this node take [default: `default`]
+    /// TiKV resource group to which this node's index builds are charged [default: `default`]
     #[arg(long, env = "ILMENITE_BUILD_RESOURCE_GROUP", value_name = "NAME")]
     pub build_resource_group: Option<String>,
 
-    /// `on`: a commit is on disk before it is acknowledged. `off`: the last moments before a power cut or a crash of
-    /// the machine may be lost, though never half a transaction [default: on]
+    /// With `on`, a commit is synced to disk before it is acknowledged. With `off`, a power failure or
+    /// machine crash may lose the latest commits, but never part of a transaction [default: on]
     #[arg(long, env = "ILMENITE_SYNC", value_enum)]
     pub sync: Option<Switch>,
 
-    /// Bytes of memory this process may take: for caches, index builds, statements and what clients send and get. Near it, the
-    /// statement that holds the most ends with error 8175 [default: 80 % of the machine's, or of its control group's]
+    /// Memory limit of the process, covering caches, index builds, statements and client buffers. Near the
+    /// limit, the statement that uses the most memory fails with error 8175 [default: 80% of the machine's or
+    /// cgroup's memory]
     #[arg(long, env = "ILMENITE_MEMORY_LIMIT", value_name = "BYTES", value_parser = clap::value_parser!(u64).range(MEMORY_LIMIT_LEAST..))]
     pub memory_limit: Option<u64>,
 
-    /// Bytes of the store's block cache, an eighth of it for rows that are read or written often [default: 256 MiB, or an
-    /// eighth of --memory-limit where that is less]
+    /// Size of the store's block cache. One eighth of it caches frequently read or written rows [default: 256
+    /// MiB or one eighth of --memory-limit, whichever is smaller]
     #[arg(long, env = "ILMENITE_CACHE_BYTES", value_name = "BYTES")]
     pub cache_bytes: Option<u64>,
 
-    /// Bytes of the store's disk to be kept free: with less, nothing is added any more, only removed [default: 128 MiB]
+    /// Free space to reserve on the store's disk. When less is free, writes are rejected but deletes still
+    /// work [default: 128 MiB]
     #[arg(long, env = "ILMENITE_RESERVE_BYTES", value_name = "BYTES")]
     pub reserve_bytes: Option<u64>,
 
-    /// Subtasks this node runs at once [default: one a core]
+    /// Maximum number of subtasks that this node runs concurrently [default: one per CPU core]
     #[arg(long, env = "ILMENITE_SLOTS")]
     pub slots: Option<u32>,
 
-    /// PEM file of the TLS certificate chain [default: self-signed, made at start]
+    /// PEM file with the TLS certificate chain [default: a self-signed certificate generated at startup]
     #[arg(long, env = "ILMENITE_TLS_CERT", value_name = "FILE", requires = "tls_key")]
     pub tls_cert: Option<PathBuf>,
 
-    /// PEM file of the TLS certificate's private key
+    /// PEM file with the private key for --tls-cert
     #[arg(long, env = "ILMENITE_TLS_KEY", value_name = "FILE", requires = "tls_cert")]
     pub tls_key: Option<PathBuf>,
 
-    /// PEM file of the authorities whose certificates clients may show, for accounts that REQUIRE one [default: none]
+    /// PEM file with the CA certificates that verify client certificates, for accounts whose REQUIRE clause
+    /// demands one [default: none]
     #[arg(long, env = "ILMENITE_TLS_CA", value_name = "FILE")]
     pub tls_ca: Option<PathBuf>,
 
@@ -158,62 +164,64 @@ pub(crate) struct ServerArgs {
     #[command(flatten)]
     pub shipping: Shipping,
 
-    /// SQL statements to run at start as one who may do everything, before anyone can connect: the way back in when no
-    /// administrator can log in
+    /// File of SQL statements to run with all privileges at startup, before clients can connect. Use it to
+    /// regain access when no administrator can log in
     #[arg(long, env = "ILMENITE_INIT_FILE", value_name = "FILE")]
     pub init_file: Option<PathBuf>,
 
-    /// error, warn, info, debug, trace, or a filter such as info,ilmenite_ddl=debug [default: info]
+    /// Log level (error, warn, info, debug, trace) or a filter such as info,ilmenite_ddl=debug [default:
+    /// info]
     #[arg(long, env = "ILMENITE_LOG_LEVEL", value_name = "LEVEL")]
     pub log_level: Option<String>,
 
-    /// Form of the log lines [default: text]
+    /// Log format [default: text]
     #[arg(long, env = "ILMENITE_LOG_FORMAT", value_enum)]
     pub log_format: Option<LogFormat>,
 
-    // Which of the above were given, and where.
+    // The settings that were specified explicitly, each with its source (flag, environment or file).
     #[arg(skip)]
     #[serde(skip)]
     pub given: Vec<NodeSetting>,
 }
 
-/// The embedded store for several SQL nodes, behind PD's and TiKV's protocol on one port. One process: it is not
-/// replicated. Every flag may also stand in the TOML file of --config (under its long name) or in an environment
-/// variable; flags win over variables, variables over the file.
+/// Settings of `ilmenite store`, which serves the embedded store to several SQL nodes over the PD and TiKV
+/// protocols.
 #[derive(Debug, Clone, Default, Args, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub(crate) struct StoreArgs {
-    /// TOML file with any of these settings
+    /// TOML configuration file, which may contain any of these settings
     #[arg(long, env = "ILMENITE_CONFIG", value_name = "FILE")]
     #[serde(skip)]
     pub config: Option<PathBuf>,
 
-    /// Directory of the data, made when missing [default: ./ilmenite-data]
+    /// Data directory, created if missing [default: ./ilmenite-data]
     #[arg(long, env = "ILMENITE_PATH", value_name = "DIR")]
     pub path: Option<PathBuf>,
 
-    /// Address to listen on; port 0 for any free one [default: 127.0.0.1:2379]
+    /// Address to listen on; port 0 picks a free port [default: 127.0.0.1:2379]
     #[arg(long, env = "ILMENITE_LISTEN", value_name = "HOST:PORT")]
     pub listen: Option<String>,
 
-    /// Address that clients are told to use [default: that of --listen]
+    /// Address to advertise to clients [default: same as --listen]
     #[arg(long, env = "ILMENITE_ADVERTISE", value_name = "HOST:PORT")]
     pub advertise: Option<String>,
 
-    /// `on`: a commit is on disk before it is acknowledged. `off`: the last moments before a power cut or a crash of
-    /// the machine may be lost, though never half a transaction [default: on]
+    /// With `on`, a commit is synced to disk before it is acknowledged. With `off`, a power failure or
+    /// machine crash may lose the latest commits, but never part of a transaction [default: on]
     #[arg(long, env = "ILMENITE_SYNC", value_enum)]
     pub sync: Option<Switch>,
 
-    /// Bytes of the store's block cache, an eighth of it for rows that are read or written often [default: 256 MiB]
+    /// Size of the store's block cache. One eighth of it caches frequently read or written rows [default: 256
+    /// MiB]
     #[arg(long, env = "ILMENITE_CACHE_BYTES", value_name = "BYTES")]
     pub cache_bytes: Option<u64>,
 
-    /// Bytes of the store's disk to be kept free: with less, nothing is added any more, only removed [default: 128 MiB]
+    /// Free space to reserve on the store's disk. When less is free, writes are rejected but deletes still
+    /// work [default: 128 MiB]
     #[arg(long, env = "ILMENITE_RESERVE_BYTES", value_name = "BYTES")]
     pub reserve_bytes: Option<u64>,
 
-    /// Size at which regions are kept [default: 96 MiB]
+    /// Target size of a region [default: 96 MiB]
     #[arg(long, env = "ILMENITE_REGION_BYTES", value_name = "BYTES")]
     pub region_bytes: Option<u64>,
 
@@ -223,19 +231,20 @@ pub(crate) struct StoreArgs {
     #[command(flatten)]
     pub shipping: Shipping,
 
-    /// For tests: clients may ask for trouble
+    /// For tests: allow clients to inject faults
     #[arg(long, env = "ILMENITE_TESTING", num_args = 0..=1, default_missing_value = "true")]
     pub testing: Option<bool>,
 
-    /// For tests: appear as so many stores, all of this one address, 1 to 3 [default: 1]
+    /// For tests: simulate this many TiKV stores (1 to 3), all served from the same address [default: 1]
     #[arg(long, env = "ILMENITE_PRETEND_STORES", value_name = "N", value_parser = clap::value_parser!(u64).range(1..=3))]
     pub pretend_stores: Option<u64>,
 
-    /// error, warn, info, debug, trace, or a filter such as info,ilmenite_store=debug [default: info]
+    /// Log level (error, warn, info, debug, trace) or a filter such as info,ilmenite_store=debug [default:
+    /// info]
     #[arg(long, env = "ILMENITE_LOG_LEVEL", value_name = "LEVEL")]
     pub log_level: Option<String>,
 
-    /// Form of the log lines [default: text]
+    /// Log format [default: text]
     #[arg(long, env = "ILMENITE_LOG_FORMAT", value_enum)]
     pub log_format: Option<LogFormat>,
 }
@@ -248,7 +257,8 @@ pub(crate) enum Switch {
 }
 
 impl ServerArgs {
-    /// Flags and variables (clap has merged these, and `matches` knows which was which) over the file's settings.
+    /// Merges in the settings of the config file. Flags and environment variables, which clap has already
+    /// merged, take precedence. `matches` records which of these two supplied each value.
     pub(crate) fn with_file(self, matches: Option<&ArgMatches>) -> Result<ServerArgs, String> {
         let (file, written) = match &self.config {
             Some(path) => read_file::<ServerArgs>(path)?,
@@ -292,7 +302,7 @@ impl ServerArgs {
         self.port.unwrap_or(4000)
     }
 
-    /// No error says what is in the file.
+    /// Reads the token from `--metrics-token-file`. Error messages never include the file's contents.
     pub(crate) fn metrics_token(&self) -> Result<Option<String>, String> {
         let Some(path) = &self.metrics_token_file else {
             return Ok(None);
@@ -317,7 +327,8 @@ impl ServerArgs {
 }
 
 impl StoreArgs {
-    /// Flags and variables (clap has merged these) over the file's settings.
+    /// Merges in the settings of the config file. Flags and environment variables, which clap has already
+    /// merged, take precedence.
     pub(crate) fn with_file(self) -> Result<StoreArgs, String> {
         let file = match &self.config {
             Some(path) => read_file::<StoreArgs>(path)?.0,
@@ -350,11 +361,12 @@ impl StoreArgs {
     }
 }
 
-/// The settings, and the same as they are written.
+/// Reads a config file and returns both the parsed settings and the raw TOML table.
 fn read_file<T: serde::de::DeserializeOwned>(path: &Path) -> Result<(T, toml::Table), String> {
     let text = std::fs::read_to_string(path).map_err(|e| format!("{}: {e}", path.display()))?;
     let both = toml::from_str(&text).and_then(|settings| Ok((settings, toml::from_str(&text)?)));
-    // The error's own text quotes the line, and a secret in it would go to the log.
+    // Build our own message, because the TOML error quotes the offending line and could leak a secret into
+    // the log.
     both.map_err(|e: toml::de::Error| {
         let before = e.span().and_then(|span| text.get(..span.start));
         let line = before.map(|before| format!(", line {}", before.matches('\n').count() + 1));
@@ -363,7 +375,8 @@ fn read_file<T: serde::de::DeserializeOwned>(path: &Path) -> Result<(T, toml::Ta
     })
 }
 
-/// Each setting of a server that is not left to its default. Secrets stand only in URIs.
+/// Lists the server settings that were specified explicitly, with their source. The default shown for a
+/// setting is parsed from its help text. Secrets occur only in URIs, which are redacted.
 fn given(matches: Option<&ArgMatches>, file: &toml::Table) -> Vec<NodeSetting> {
     let at_start = |id: &str| {
         let value = matches?.get_raw(id)?.next()?.to_string_lossy().into_owned();

@@ -1,5 +1,5 @@
-//! Logs on stderr, in the unified log format of TiDB's family:
-//! `[2026/11/23 10:20:42.123 +00:00] [INFO] [server.rs:12] ["message"] [key=value]`, or one JSON object a line.
+//! Writes logs to stderr, either as one JSON object per line or in TiDB's unified log format: `[2026/11/23
+//! 10:20:42.123 +00:00] [INFO] [server.rs:12] ["message"] [key=value]`.
 
 use std::fmt::{self, Write as _};
 
@@ -20,7 +20,8 @@ pub(crate) enum LogFormat {
     Json,
 }
 
-/// `level`: error, warn, info, debug, trace, or a full filter such as `info,ilmenite_ddl=debug`.
+/// Installs the global logger. `level` is error, warn, info, debug, trace, or a full filter such as
+/// `info,ilmenite_ddl=debug`.
 pub(crate) fn init(level: &str, format: LogFormat) -> Result<(), String> {
     let filter = EnvFilter::try_new(level).map_err(|e| format!("log level '{level}': {e}"))?;
     let builder = tracing_subscriber::fmt()
@@ -93,7 +94,8 @@ impl Visit for Fields {
     }
 }
 
-/// Quoted when it must be (spaces, quotes, brackets, '=' or nothing at all) or when `always`.
+/// Quotes `text` if `always` is set, or if the log format requires it: when the text is empty or contains
+/// whitespace, control characters, quotes, brackets or `=`.
 fn quoted(text: &str, always: bool) -> String {
     let plain = !text.is_empty()
         && !text.contains(|c: char| c.is_whitespace() || c.is_control() || "\"[]=".contains(c));

@@ -1,6 +1,15 @@
-//! The command line.
+//! The `ilmenite` executable: parses the command line and runs one subcommand.
+//!
+//! - `serve` runs a SQL node, and `store` runs a standalone store. Both take their settings from `config`.
+//! - `shipping` opens the embedded store, with optional log shipping, and implements `restore-store`.
+//! - `client` contains the subcommands that connect to a running server over the MySQL protocol.
+//! - `check` compares tables with their indexes by reading directly from TiKV.
+//! - `demo` builds indexes on a generated TPC-H table under load.
+//!
+//! The remaining modules handle process-wide concerns: the allocator, logging, file permissions and restarts.
 
-// The future of a statement is nested deeper than the compiler looks by itself.
+// The future that executes a statement is nested more deeply than the compiler's default recursion limit
+// allows.
 #![recursion_limit = "256"]
 
 mod allocator;
@@ -21,12 +30,12 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// On Linux and macOS.
+/// The number of the "file size limit exceeded" signal on Linux and macOS.
 const SIGXFSZ: i32 = 25;
 
-/// A MySQL-compatible SQL database whose schema changes can be trusted.
+/// A MySQL-compatible SQL database with reliable online schema changes.
 ///
-/// Exit codes: 0 good, 1 failure at work, 2 bad usage.
+/// Exit codes: 0 success, 1 runtime error, 2 invalid usage.
 #[derive(Parser)]
 #[command(name = "ilmenite", version, arg_required_else_help = true)]
 struct Cli {
@@ -36,33 +45,64 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run one SQL node
+    /// Run a SQL node
+    ///
+    /// Every flag can also be set in an environment variable or, under its long name, in the TOML file given
+    /// by --config. Flags override environment variables, which override the file.
     Server(Box<config::ServerArgs>),
-    /// Serve one store to several SQL nodes, by PD's and TiKV's protocol
+    /// Run a store that several SQL nodes can share over the PD and TiKV protocols
+    ///
+    /// The store is a single process on one port and is not replicated. Every flag can also be set in an
+    /// environment variable or, under its long name, in the TOML file given by --config. Flags override
+    /// environment variables, which override the file.
     Store(Box<config::StoreArgs>),
-    /// Compare tables with their indexes on a running cluster, also on one of TiDB's
+    /// Check that indexes match their tables on a running Ilmenite or TiDB cluster
+    ///
+    /// Finds both missing and dangling index entries, using one consistent snapshot. The check is read-only.
+    ///
+    /// Exit codes: 0 all indexes match, 1 differences were found, 2 something could not be checked.
     Check(check::CheckArgs),
-    /// List schema changes, and watch them
+    /// List or watch running and recent schema change jobs
     Jobs(client::JobsArgs),
-    /// Say what a schema change would do
+    /// Show the plan of a schema change without running it
+    ///
+    /// The plan shows whether the change is instant, how much data it reads and writes, and which
+    /// transactions currently block it.
     Explain(client::ExplainArgs),
-    /// Copy databases or tables to object storage, while they are used
+    /// Back up databases or tables online
+    ///
+    /// Writes a consistent snapshot to object storage or to a directory on the server.
     Backup(client::BackupArgs),
-    /// Bring back what a backup has
+    /// Restore databases or tables from a backup
+    ///
+    /// The restore is atomic: either everything becomes visible, or nothing does.
     Restore(client::RestoreArgs),
-    /// Make a store again of the log that it has shipped, as it was at any moment
+    /// Restore a data directory to a point in time from its archived log
+    ///
+    /// Restores the whole store, including tables, accounts and jobs, from the log that --ship-to wrote.
     RestoreStore(shipping::RestoreStoreArgs),
-    /// Add the rows of CSV, SQL or Parquet files to a table, all at once
+    /// Import CSV, SQL or Parquet files into a table
+    ///
+    /// The import is atomic: either all rows become visible, or none do.
     Import(client::ImportArgs),
-    /// Write tables or the rows of a query as CSV, SQL or Parquet files
+    /// Export tables or a query result as CSV, SQL or Parquet files
+    ///
+    /// Writes a consistent snapshot to object storage or to a directory on the server.
     Export(client::ExportArgs),
-    /// Copy databases from a MySQL, MariaDB or TiDB, and compare them by sums
+    /// Migrate databases from MySQL, MariaDB or TiDB and verify them by checksum
+    ///
+    /// Copies a consistent snapshot, then compares the row count and checksum of every table. Later writes to
+    /// the source are not copied, so stop the application first. Exits with code 1 if any object is missing
+    /// or differs from the source.
     TakeOver(client::TakeOverArgs),
-    /// Show the main job on a real workload, from nothing: indexes added online to TPC-H lineitem under load
+    /// Run a self-contained demo that adds indexes online to the TPC-H lineitem table under load
+    ///
+    /// Exit code 0 means that the builds sorted through object storage, every index matches its table, no
+    /// acknowledged write was lost, and no temporary object remains.
     Demo(demo::DemoArgs),
-    /// Print a script that has a shell complete commands and flags: source <(ilmenite completions bash)
+    /// Print a shell completion script. To enable it in bash: source <(ilmenite completions bash)
     Completions {
-        /// The shell that it is for
+        /// The shell to generate the script for
         shell: clap_complete::Shell,
     },
 }
@@ -76,7 +116,8 @@ fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(e) => return failed(&format!("cannot start: {e}")),
     };
-    // Kept until the end: without it a write past `ulimit -f` ends the process, instead of failing as on a full disk.
+    // Keep this handler until exit. Without it, a write beyond `ulimit -f` kills the process instead of
+    // failing like a write to a full disk.
     let _file_size = runtime.block_on(async { signal(SignalKind::from_raw(SIGXFSZ)) });
     let result = match cli.command {
         Command::Store(args) => {
@@ -129,7 +170,8 @@ fn main() -> ExitCode {
         Command::Demo(args) => runtime.block_on(demo::run(args)),
         Command::Completions { shell } => completions(shell),
     };
-    // Threads still at work on something that does not matter any more must not hold up the exit.
+    // Do not wait for background threads, because their results are no longer needed and they would delay the
+    // exit.
     runtime.shutdown_background();
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -138,7 +180,7 @@ fn main() -> ExitCode {
 }
 
 fn completions(shell: clap_complete::Shell) -> Result<(), String> {
-    // Not straight to the output: the generator panics where that is closed.
+    // Generate into a buffer, because the generator panics if it writes to a closed stdout.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "ilmenite", &mut script);
     std::io::stdout().write_all(&script).map_err(|e| e.to_string())

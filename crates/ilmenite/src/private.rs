@@ -1,4 +1,5 @@
-//! What the server writes is for nobody else: rows, hashes of passwords and keys of object stores are in it.
+//! Restricts the server's files to their owner, because they contain table data, password hashes and object
+//! storage credentials.
 
 use std::fs;
 use std::io;
@@ -8,18 +9,18 @@ use std::path::Path;
 use rustix::fs::Mode;
 use rustix::process::{geteuid, umask};
 
-/// The rights of everyone but the owner.
+/// The permission bits for group and others.
 const OTHERS: u32 = 0o077;
-/// Of directories in which everyone may make files, such as /tmp.
+/// The sticky bit, which marks world-writable directories such as `/tmp`.
 const STICKY: u32 = 0o1000;
 
-/// What this process makes from here on, others may not read: files 0600, directories 0700.
+/// Sets the umask so that this process creates files with mode 0600 and directories with mode 0700.
 pub(crate) fn keep_files_private() {
     umask(Mode::from_raw_mode(OTHERS));
 }
 
-/// Takes the rights of others from a directory of data that was made with them. Only for one that is known to be the
-/// server's own.
+/// Recursively removes group and other permissions from a data directory that has them. Call this only on a
+/// directory that is known to belong to the server.
 pub(crate) fn close_to_others(data: &Path) {
     let closed = fs::metadata(data).and_then(|found| match found.mode() {
         mode if mode & OTHERS == 0 => Ok(false),
@@ -32,14 +33,16 @@ pub(crate) fn close_to_others(data: &Path) {
         Ok(true) => {
             tracing::warn!(%directory, "others could read the data: its rights are now the owner's alone")
         }
-        // Such as a volume that belongs to someone else. What is written from now on others cannot read all the same.
+        // This happens on a volume owned by another user, for example. New files are still private because of
+        // the umask.
         Err(error) => {
             tracing::warn!(%directory, %error, "others may read the data, and its rights stay as they are")
         }
     }
 }
 
-/// A directory where everyone may make some: when somebody else has made it, it is refused.
+/// Creates a private directory inside a world-writable one such as `/tmp`. Fails if the directory already
+/// exists and belongs to another user.
 pub(crate) fn make_among_others(path: &Path) -> io::Result<()> {
     fs::create_dir_all(path)?;
     if fs::symlink_metadata(path)?.uid() != geteuid().as_raw() {
@@ -48,7 +51,7 @@ pub(crate) fn make_among_others(path: &Path) -> io::Result<()> {
     fs::set_permissions(path, fs::Permissions::from_mode(0o700))
 }
 
-/// Links are left alone.
+/// Recursively removes group and other permissions from `path`. Symbolic links are skipped.
 fn close(path: &Path) -> io::Result<()> {
     let found = fs::symlink_metadata(path)?;
     if found.is_symlink() {
@@ -61,7 +64,7 @@ fn close(path: &Path) -> io::Result<()> {
     if found.is_dir() {
         for entry in fs::read_dir(path)? {
             match close(&entry?.path()) {
-                // The store removes files of its own meanwhile.
+                // The store may delete files concurrently.
                 Err(e) if e.kind() == io::ErrorKind::NotFound => {}
                 other => other?,
             }
@@ -86,7 +89,7 @@ mod tests {
         }
         std::os::unix::fs::symlink(&outside, data.join("link")).unwrap();
         let mode = |path: &Path| fs::metadata(path).unwrap().mode() & 0o7777;
-        // A directory that is everyone's is none of the server's own.
+        // A world-writable sticky directory does not belong to the server, so it is left unchanged.
         fs::set_permissions(&data, fs::Permissions::from_mode(0o1777)).unwrap();
         close_to_others(&data);
         assert_eq!((mode(&data), mode(&file)), (0o1777, 0o644));

@@ -1,9 +1,11 @@
-//! The process begins anew in its own place: with the same id, arguments and output, so that no supervisor is needed.
+//! Restarts the process in place with `exec`. The process id, arguments and output streams stay the same, so
+//! no supervisor is needed.
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// Comes back only with an error, which says what to do.
+/// Re-executes the current program. Returns only on failure, with an error message that tells the operator to
+/// restart it.
 pub(crate) fn restart() -> String {
     let mut args = std::env::args_os();
     let name = args.next();

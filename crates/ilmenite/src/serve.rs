@@ -1,4 +1,4 @@
-//! `ilmenite server`: open the store, start the engine and the server, wait for a signal, stop.
+//! `ilmenite server`: opens the store, starts the SQL engine and the server, and shuts them down on a signal.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,17 +21,17 @@ use crate::config::{ServerArgs, Switch};
 use crate::private;
 use crate::shipping::OwnStore;
 
-/// What running statements get after SIGTERM.
+/// The grace period for running statements after SIGTERM.
 const DRAIN: Duration = Duration::from_secs(4);
-/// From SIGTERM to exit at most 10 s. What is cut off then is what a crash would cut off: nothing acknowledged is lost,
-/// and jobs go on at the next start.
+/// The shutdown timeout, chosen so that the process exits within 10 s of SIGTERM. Work that is still running
+/// is aborted as in a crash: no acknowledged write is lost, and jobs resume at the next start.
 const STOP: Duration = Duration::from_secs(9);
 
 pub(crate) async fn run(args: ServerArgs) -> Result<(), String> {
     let mut told_to_stop = std::pin::pin!(told_to_stop()?);
     let node = tokio::select! {
         node = Node::start(&args) => node?,
-        // A standby starts for as long as it is one.
+        // A standby stays in startup until it takes over, so it must handle signals here too.
         () = &mut told_to_stop, if args.shipping.is_asked_for() => return Ok(()),
     };
     let ended = async {
@@ -50,7 +50,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), String> {
     ended.map_or(Ok(()), |ended| Err(ended.act()))
 }
 
-/// Completes with SIGTERM or SIGINT, from now on.
+/// Installs handlers for SIGTERM and SIGINT, and returns a future that completes when either signal arrives.
 pub(crate) fn told_to_stop() -> Result<impl Future<Output = ()>, String> {
     let mut terminate = signal(SignalKind::terminate()).map_err(|e| e.to_string())?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(|e| e.to_string())?;
@@ -62,30 +62,31 @@ pub(crate) fn told_to_stop() -> Result<impl Future<Output = ()>, String> {
     })
 }
 
-/// Of the machine's memory, or of its control group's, so much is taken where nothing is said. The rest is for pages of files, and
-/// for what the allocator keeps to itself.
+/// The default memory limit, as a percentage of the machine's or cgroup's memory. The rest is left for the
+/// page cache and for allocator overhead.
 const MEMORY_PERCENT: u64 = 80;
-/// What the store takes at most of the process's memory for its cache, and for locks.
+/// The store's block cache and its locks may each use at most 1/8 of the process's memory limit.
 const STORE_SHARE: u64 = 8;
 
-/// Store, engine and server of one process.
+/// A running SQL node: the store, the SQL engine and the network server of one process.
 pub(crate) struct Node {
     pub engine: Arc<Engine>,
     pub server: Server,
     store: StoreRef,
-    /// The same, where it is this process's own.
+    /// The same store as `store`, if it is embedded in this process.
     own: Option<OwnStore>,
     _statements: Statements,
 }
 
-/// The threads that statements run on: those for short ones, and those for long ones. The runtime that everything else runs on
-/// is the caller's.
+/// The two Tokio runtimes that execute statements: one for short statements and one for long statements. All
+/// other work runs on the caller's runtime.
 struct Statements(Vec<Runtime>);
 
-/// Nested expressions are walked by recursion. Of what is not used, nothing is taken.
+/// The stack size of statement threads. It is large because nested expressions are processed recursively.
+/// Unused stack pages consume no memory.
 const STATEMENT_STACK_BYTES: usize = 8 << 20;
-/// Of the threads for long statements, added to the server's own. On a busy machine a short statement gets three times as much
-/// of a processor, and, what matters more, gets it when it comes.
+/// The niceness that long-statement threads add to the server's own. On a busy machine, a short statement
+/// then gets three times as much CPU time and, more importantly, is scheduled without delay.
 const LONG_NICENESS: i32 = 5;
 
 impl Statements {
@@ -114,7 +115,7 @@ impl Statements {
 
 impl Drop for Statements {
     fn drop(&mut self) {
-        // What still runs there is cut off; nothing waits for it.
+        // Abort any statements that are still running, without waiting for them.
         for runtime in self.0.drain(..) {
             runtime.shutdown_background();
         }
@@ -225,7 +226,8 @@ impl Node {
     }
 }
 
-/// The embedded store, and the directory it shares with what the node keeps for a while.
+/// Opens the embedded store. Returns the store and the node's directory for temporary files, which defaults
+/// to the store's directory.
 async fn open(dir: PathBuf, args: &ServerArgs) -> Result<(OwnStore, PathBuf), String> {
     let mut options = EmbeddedOptions {
         partition: partition_prefix_len,
@@ -234,8 +236,8 @@ async fn open(dir: PathBuf, args: &ServerArgs) -> Result<(OwnStore, PathBuf), St
     };
     if let Some(limit) = memory::limit() {
         options.cache_bytes = options.cache_bytes.min(limit / STORE_SHARE);
-        // A table that much is written to has four of them on their way to disk and one that goes on growing, and they take twice
-        // the bytes of their keys and values.
+        // A heavily written table can have four memtables waiting to be flushed plus an active one, and a
+        // memtable uses about twice the size of its keys and values.
         let memtable_bytes = (limit / STORE_SHARE / 8).max(16 << 20);
         options.memtable_bytes = options.memtable_bytes.min(memtable_bytes);
         options.max_lock_bytes = options.max_lock_bytes.min((limit / STORE_SHARE) as usize);
@@ -253,7 +255,7 @@ async fn open(dir: PathBuf, args: &ServerArgs) -> Result<(OwnStore, PathBuf), St
     Ok((OwnStore::open(&dir, options, &args.shipping).await?, temp_dir))
 }
 
-/// A store that others share, and a directory of this node's own.
+/// Connects to a shared `tikv://` store. Returns the store and this node's directory for temporary files.
 async fn connect(url: &str, args: &ServerArgs) -> Result<(StoreRef, PathBuf), String> {
     if args.sync.is_some()
         || args.cache_bytes.is_some()
@@ -267,7 +269,7 @@ async fn connect(url: &str, args: &ServerArgs) -> Result<(StoreRef, PathBuf), St
     let (temp_dir, made) = match &args.temp_dir {
         Some(dir) => (dir.clone(), std::fs::create_dir_all(dir)),
         None => {
-            // The same after a restart, and no other node's.
+            // The name is stable across restarts and unique among the nodes on this machine.
             let name = match args.port() {
                 0 => format!("ilmenite-process-{}", std::process::id()),
                 port => format!("ilmenite-{port}"),

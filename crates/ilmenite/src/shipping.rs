@@ -1,5 +1,5 @@
-//! The embedded store of `ilmenite server` and `ilmenite store`, with its log shipped where that is asked for; and
-//! `ilmenite restore-store`, which makes it again of that log.
+//! Opens the embedded store for `ilmenite server` and `ilmenite store`, with log shipping if configured. Also
+//! implements `ilmenite restore-store`, which rebuilds a store from the shipped log.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,37 +16,43 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::private;
 
-/// At a stop, what is left of the log has so long to be shipped.
+/// The time allowed at shutdown for shipping the rest of the log.
 const LAST_SEGMENT: Duration = Duration::from_secs(2);
 const LEASE_LEAST_MS: u64 = 500;
 
-// No comment of documentation: it would take the place of that of the command which has these settings.
+// Log shipping settings. This is not a doc comment, because clap would use it as the help text of the
+// enclosing command.
 #[derive(Debug, Clone, Default, PartialEq, Args, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub(crate) struct Shipping {
-    /// Ship every change of the store to this place (s3://, gcs://, azure:// or file://): it can be made again from there as
-    /// it was at any moment, and followed by a standby. In the section `shipping` of the file, as the next five [default: none]
+    /// Archive the store's log of changes to this s3://, gcs://, azure:// or file:// URI, for point-in-time
+    /// recovery and for standbys. In the config file, the --ship* and --standby settings belong in the
+    /// `shipping` section [default: none]
     #[arg(long, env = "ILMENITE_SHIP_TO", value_name = "URI", hide_env_values = true)]
     ship_to: Option<String>,
 
-    /// `async`: each second, and no commit waits for it. `sync`: a commit is acknowledged once it is shipped [default: async]
+    /// With `async`, the log is shipped every second and commits do not wait for it. With `sync`, a commit is
+    /// acknowledged only after it is shipped [default: async]
     #[arg(long, env = "ILMENITE_SHIP", value_enum)]
     ship: Option<ShipMode>,
 
-    /// Serve no longer than this without having reached that place; a standby then takes over by itself [default: serve on,
-    /// and a standby takes over when it gets SIGUSR1]
+    /// Leader lease for automatic failover. The leader stops serving if it cannot reach the log archive for
+    /// this long, and a standby then takes over [default: no lease; the leader keeps serving, and a standby
+    /// takes over on SIGUSR1]
     #[arg(long, env = "ILMENITE_SHIP_LEASE_MS", value_name = "MS")]
     ship_lease_ms: Option<u64>,
 
-    /// How far back the store can be made again [default: 168]
+    /// How far back point-in-time recovery can go [default: 168]
     #[arg(long, env = "ILMENITE_SHIP_RETENTION_HOURS", value_name = "HOURS")]
     ship_retention_hours: Option<std::num::NonZeroU32>,
 
-    /// Bytes of changes that may wait on the store's disk; with more, all of the store is shipped anew [default: 4 GiB]
+    /// Maximum size of unshipped changes buffered on the store's disk. If it is exceeded, a full copy of the
+    /// store is shipped instead [default: 4 GiB]
     #[arg(long, env = "ILMENITE_SHIP_SPOOL_BYTES", value_name = "BYTES")]
     ship_spool_bytes: Option<std::num::NonZeroU64>,
 
-    /// Unless this store has written to that place last: follow the one that has, and listen only after taking over
+    /// Run as a standby: follow the leader's shipped log, and accept connections only after taking over. A
+    /// store that was the last to write to the archive starts as the leader
     #[arg(long, env = "ILMENITE_STANDBY", num_args = 0..=1, default_missing_value = "true")]
     standby: Option<bool>,
 }
@@ -97,21 +103,21 @@ impl Shipping {
     }
 }
 
-/// A store of this process's own.
+/// An embedded store opened by this process, together with its log shipping state if shipping is enabled.
 pub(crate) struct OwnStore {
     pub store: Arc<EmbeddedStore>,
     leader: Option<Leader>,
 }
 
-/// Why the process cannot go on with its store.
+/// The reason why the process cannot keep using its store.
 pub(crate) enum Ended {
-    /// A write had failed, and the disk takes writes again.
+    /// A write failed earlier and the disk is writable again, so the store must be reopened.
     WantsReopening,
     Fenced(String),
 }
 
 impl OwnStore {
-    /// For a standby this takes as long as another leads.
+    /// Opens the store in `dir`. On a standby, this waits until the standby takes over as leader.
     pub(crate) async fn open(
         dir: &Path,
         options: EmbeddedOptions,
@@ -160,7 +166,8 @@ impl OwnStore {
 }
 
 impl Ended {
-    /// Once all has stopped. Comes back only with an error.
+    /// Restarts the process if the store must be reopened, and otherwise returns the error message. Call this
+    /// only after everything else has stopped.
     pub(crate) fn act(self) -> String {
         match self {
             Ended::WantsReopening => crate::restart::restart(),
@@ -193,18 +200,19 @@ async fn lead(dir: &Path, options: EmbeddedOptions, shipping: &Shipping) -> Resu
     standby.lead().await.map_err(|e| e.to_string())
 }
 
-/// Make a store again of the log that it has shipped, with all that it had: tables, accounts, jobs.
+/// Arguments of `ilmenite restore-store`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RestoreStoreArgs {
-    /// What its --ship-to was
+    /// Location of the archived log (the original store's --ship-to)
     #[arg(value_name = "URI")]
     uri: String,
 
-    /// Where the store is to be: a directory that is missing or empty
+    /// Data directory to restore into; it must be empty or not exist
     #[arg(long, value_name = "DIR")]
     store: PathBuf,
 
-    /// As it was then: a time with its zone (2026-03-01T12:00:00Z), or a timestamp of the store [default: the end of the log]
+    /// Point in time to restore to: a time with a time zone (2026-03-01T12:00:00Z) or a store timestamp
+    /// [default: the end of the log]
     #[arg(long, value_name = "TIME", value_parser = moment)]
     until: Option<Timestamp>,
 }
@@ -217,7 +225,7 @@ fn moment(text: &str) -> Result<Timestamp, String> {
     let millis = u64::try_from(time.as_millisecond())
         .unwrap_or(0)
         .min(Timestamp::MAX.millis() - 1);
-    // With all of that millisecond.
+    // Include every commit within that millisecond.
     Ok(Timestamp::from_millis(millis + 1).prev())
 }
 

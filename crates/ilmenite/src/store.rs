@@ -1,4 +1,5 @@
-//! `ilmenite store`: open the store, serve it, wait for a signal, stop.
+//! `ilmenite store`: opens the embedded store, serves it over the PD and TiKV protocols, and shuts down on a
+//! signal.
 
 use std::time::Duration;
 
@@ -11,9 +12,11 @@ use crate::config::{StoreArgs, Switch};
 use crate::serve::told_to_stop;
 use crate::shipping::OwnStore;
 
-/// What requests under way get after SIGTERM. Streams that clients keep open are cut off then.
+/// The grace period for in-flight requests after SIGTERM. Streams that clients still hold open are then
+/// closed.
 const DRAIN: Duration = Duration::from_secs(2);
-/// From SIGTERM to exit at most 10 s; nothing acknowledged is lost by what is cut off.
+/// The timeout for closing the store, chosen so that the process exits within 10 s of SIGTERM. A timeout
+/// loses no acknowledged write.
 const CLOSE: Duration = Duration::from_secs(6);
 
 pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
@@ -25,7 +28,8 @@ pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
         two_phase: true,
         ..Default::default()
     };
-    // What is not committed yet has its locks in memory, each about three times what is counted for it; little else is there.
+    // Uncommitted writes are held in memory as locks, which use about three times their accounted size.
+    // Little else in this process needs memory.
     if let Some(memory) = memory::machine_bytes() {
         options.max_lock_bytes = (memory / 8) as usize;
         options.max_transaction_lock_bytes = options.max_lock_bytes;
@@ -54,7 +58,7 @@ pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
     let dir = args.path.clone().unwrap_or_else(|| "./ilmenite-data".into());
     let own = tokio::select! {
         own = OwnStore::open(&dir, options, &args.shipping) => own?,
-        // A standby opens for as long as it is one.
+        // Opening a standby does not return until it takes over, so it must handle signals here too.
         () = &mut told_to_stop, if args.shipping.is_asked_for() => return Ok(()),
     };
     let mut options = ServerOptions {

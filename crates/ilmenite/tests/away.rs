@@ -1,4 +1,4 @@
-//! Stores and PDs that go away and stay away, or are busy, while indexes are built.
+//! Tests index builds while a TiKV store or PD is down for a long time, or while stores are busy.
 
 mod support;
 
@@ -19,9 +19,9 @@ use support::{admin_check, job, rows, run, seed, stores_are_ours, wait_until, wi
 use tokio_util::task::AbortOnDropHandle;
 
 const ROWS: i64 = 3000;
-/// What the jobs of a round may take after a store went, or after PD came back.
+/// The time allowed for a round's jobs to finish after a store goes down or after PD comes back.
 const JOBS_END: Duration = Duration::from_secs(180);
-/// A statement that needs PD says so within this, when there is none.
+/// The time within which a statement that needs PD must fail while PD is down.
 const TOLD: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -30,7 +30,7 @@ enum Away {
     Pd,
 }
 
-/// A cluster of two nodes, its load, and what moves its regions.
+/// A two-node cluster with its workload and a task that randomly splits, merges and moves its regions.
 struct Trial {
     name: String,
     cluster: Cluster,
@@ -62,7 +62,8 @@ impl Trial {
         }
     }
 
-    /// Something goes away while two indexes are being built, and comes back after so long. Whatever the jobs need, they end.
+    /// Takes a store or PD down for `lasts` while two indexes are being built, and checks that both jobs
+    /// succeed.
     async fn round(&mut self, away: Away, lasts: Duration) {
         self.load.start_on(self.cluster.opts()).await;
         let first = self.rng.random_range(0..BUILDS.len());
@@ -115,7 +116,7 @@ impl Trial {
         );
         for alter in alters {
             match alter.await.expect("the ALTER's task ends") {
-                // Its job goes on all the same.
+                // The client may get a transient error, but its job continues.
                 Err(e) if away == Away::Pd && passes(&e) => {}
                 ended => ended.expect("the ALTER goes through"),
             }
@@ -130,7 +131,7 @@ impl Trial {
         }
     }
 
-    /// All jobs behind this one end well. Returns how long that took.
+    /// Waits for all jobs newer than `last_job` and asserts that they succeeded. Returns the time waited.
     async fn jobs_end(&self, last_job: i64) -> Duration {
         let began = Instant::now();
         let answers = || async {
@@ -151,7 +152,8 @@ impl Trial {
         began.elapsed()
     }
 
-    /// Each does so by itself, and refuses to read tables until then: that one has ended the jobs says nothing of the other.
+    /// Waits until every node has rejoined the cluster. Each node rejoins independently and refuses to read
+    /// tables until then, so jobs finishing on one node do not imply that the other is ready.
     async fn nodes_join_again(&self) {
         for node in &self.cluster.nodes {
             let reads = || async {
@@ -173,7 +175,7 @@ impl Trial {
         run(&mut conn, change.statement).await;
     }
 
-    /// Until PD is back statements end in time, with an error that names it.
+    /// Checks that, while PD is down, statements fail promptly with an error that mentions PD.
     async fn is_told(&self, until: Instant) {
         for node in self.cluster.nodes.iter().cycle() {
             if Instant::now() + TOLD >= until {
@@ -199,7 +201,8 @@ impl Trial {
     }
 }
 
-/// A region that is split off during an election is still led by the store that is away, and pretended stores have no raft to end that.
+/// Periodically moves region leaders off the unavailable store. A region that splits during an election can
+/// still be led by that store, and simulated stores have no Raft to elect a new leader.
 async fn keep_electing(address: String, store_id: u64) {
     loop {
         tokio::time::sleep(Duration::from_secs(10)).await;
@@ -207,7 +210,7 @@ async fn keep_electing(address: String, store_id: u64) {
     }
 }
 
-/// Rounds on a cluster of their own.
+/// Starts a new cluster and runs one round for each outage in `kinds`.
 async fn rounds(name: String, seed: u64, kinds: Vec<Away>, lasts: Duration) {
     let mut trial = Trial::begin(name, seed, lasts).await;
     for away in kinds {
@@ -221,7 +224,8 @@ async fn rounds(name: String, seed: u64, kinds: Vec<Away>, lasts: Duration) {
     );
 }
 
-/// Without PD there are no timestamps: nodes lose their leases, and nothing can be written. What was begun goes on afterwards.
+/// Without PD there are no timestamps, so nodes lose their leases and all writes fail. Running jobs must
+/// resume when PD returns.
 #[tokio::test(flavor = "multi_thread")]
 async fn jobs_go_on_when_pd_is_back() {
     if !stores_are_ours() {
@@ -233,7 +237,7 @@ async fn jobs_go_on_when_pd_is_back() {
     within(400, "the round", trial).await;
 }
 
-/// Stores that are busy are left alone for a while, and the job's row says what makes it slow.
+/// A build backs off from busy stores, and its job row shows why it is slow.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_build_says_that_stores_are_busy() {
     if !stores_are_ours() {
@@ -267,7 +271,7 @@ async fn a_build_says_that_stores_are_busy() {
     .await;
 }
 
-/// On two clusters at once, since they mostly wait.
+/// Runs on two clusters concurrently, because the rounds spend most of their time waiting.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long (an hour): cargo test --release --test away -- --ignored --nocapture"]
 async fn jobs_outlive_twenty_absences_of_five_minutes() {

@@ -1,4 +1,5 @@
-//! BACKUP and RESTORE while others write, and while the server is killed. `ILMENITE_ROUNDS` says how often; by default a few times.
+//! Tests BACKUP and RESTORE under concurrent writes and server kills. `ILMENITE_ROUNDS` sets the number of
+//! rounds (default 3).
 
 mod support;
 
@@ -35,7 +36,7 @@ async fn accounts(conn: &mut Conn) {
     }
 }
 
-/// Moves money until told to stop, or cut off.
+/// Transfers money between accounts until `done` is set or the connection is lost.
 async fn transfer(mut conn: Conn, done: &AtomicBool, mut rng: StdRng) {
     while !done.load(Ordering::Relaxed) {
         let (from, to, sum) = (
@@ -44,7 +45,7 @@ async fn transfer(mut conn: Conn, done: &AtomicBool, mut rng: StdRng) {
             rng.random_range(1..9),
         );
         let mut statements = vec!["BEGIN".to_owned()];
-        // In one order, so that none waits for another in a circle.
+        // Update the rows in key order to avoid deadlocks.
         let mut moves = [(from, -sum), (to, sum)];
         moves.sort_unstable();
         let change = |(id, sum)| format!("UPDATE bank.account SET balance = balance + {sum} WHERE id = {id}");
@@ -70,7 +71,8 @@ async fn check(conn: &mut Conn, database: &str) {
     admin_check(conn, &format!("{database}.account")).await;
 }
 
-/// Runs a statement while money is moved, and kills the server at a moment drawn by lot, if asked to. Whether the statement ended well.
+/// Runs `sql` concurrently with money transfers. If `kill` is set, kills the server at a random moment and
+/// restarts it. Returns whether the statement succeeded.
 async fn disturbed(server: &mut Server, sql: &str, kill: bool, rng: &mut StdRng) -> bool {
     let (mut conn, writer) = (server.connect().await, server.connect().await);
     let done = AtomicBool::new(false);
@@ -111,7 +113,8 @@ async fn rounds(count: usize, seed: u64) {
         if !disturbed(&mut server, &backup, kill, &mut rng).await {
             cut_off += 1;
             let mut conn = server.connect().await;
-            // It goes on by itself, or had not begun. Either there is a whole one in the end, or none.
+            // The backup either resumes automatically or had not started. In the end, it must be complete or
+            // absent.
             wait_until(60, "the end of the backup", async || {
                 let shown = rows(&mut server.connect().await, "SHOW BACKUPS").await;
                 shown
@@ -127,7 +130,7 @@ async fn rounds(count: usize, seed: u64) {
         if !disturbed(&mut server, &restore, kill, &mut rng).await {
             cut_off += 1;
             let mut conn = server.connect().await;
-            // Nothing is there, or all.
+            // The interrupted restore must have created either everything or nothing.
             match conn.query_drop(&restore).await {
                 Ok(()) => {}
                 Err(Error::Server(error)) => assert_eq!(error.code, 1050, "{error}"),
@@ -143,7 +146,8 @@ async fn rounds(count: usize, seed: u64) {
     println!("{restored} restored, {cut_off} statements cut off");
 }
 
-/// All nodes copy and ingest; whoever asks is told what the others see.
+/// All nodes take part in the backup and the restore. When the statement returns, its result is visible on
+/// the other nodes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_backs_up_together() {
     let cluster = Cluster::start(3, &[], &["--slots", "2"]).await;

@@ -1,5 +1,5 @@
-//! `ilmenite check` on a cluster of TiDB's: what is wrong is found and nothing else, what cannot be judged is named, and nothing
-//! is written.
+//! Tests `ilmenite check` on data in TiDB's format. The check must find every inconsistency without false
+//! positives, report the tables that it cannot check, and write nothing.
 
 mod support;
 
@@ -15,15 +15,17 @@ use support::tidb::{self, Cell, Handle, Index, Pairs};
 use support::{binary, output, within};
 
 const ROWS: i64 = 60;
-/// Rows whose entries are tampered with: one without, one with another's, and one that is not there.
+/// The rows whose index entries are corrupted: a row with a missing entry, a row whose entry has the wrong
+/// values, and a nonexistent row with a dangling entry.
 const WITHOUT: i64 = 7;
 const WITH_ANOTHER: i64 = 12;
 const NOT_THERE: i64 = 9001;
 
-/// A table with its rows: where they lie, what they hold, by which handle.
+/// A test table: its TiDB definition, its physical ids, and functions that generate each row's values and
+/// handle.
 struct Table {
     json: Value,
-    /// The table's id, or those of its partitions.
+    /// The table id, or the partition ids if the table is partitioned.
     parts: Vec<i64>,
     indexes: Vec<Index>,
     cells: fn(i64) -> Vec<(u8, Cell)>,
@@ -31,7 +33,7 @@ struct Table {
 }
 
 fn text(number: i64, what: &str) -> &'static str {
-    // Some with blanks at the end, which keys do not have.
+    // Some values have trailing spaces, which index keys omit.
     let blanks = " ".repeat(number as usize % 3);
     Box::leak(format!("{number:03} {what}{blanks}").into_boxed_str())
 }
@@ -157,7 +159,8 @@ fn data(tables: &[Table]) -> Pairs {
     pairs
 }
 
-/// Three differences in every index of every part. Returns what is to be found: table, partition, index, handle.
+/// Introduces three inconsistencies into every index of every partition. Returns the expected findings as
+/// (table, partition, index, handle).
 fn tamper(tables: &[Table], pairs: &mut Pairs) -> BTreeSet<[String; 4]> {
     let mut planted = BTreeSet::new();
     for table in tables {
@@ -202,7 +205,7 @@ async fn everything(store: &StoreRef) -> Vec<(Bytes, Bytes)> {
         .unwrap()
 }
 
-/// The exit code, and the report.
+/// Runs `ilmenite check` and returns its exit code and JSON report.
 async fn check(url: &str, args: &[&str]) -> (i32, Value) {
     let mut command = binary();
     command
@@ -277,7 +280,7 @@ async fn every_difference_is_found_on_a_cluster_of_tidbs_and_nothing_is_written(
         assert_eq!(code, 1);
         assert_eq!(found(&report), planted);
 
-        // A server has no business here.
+        // An Ilmenite server must refuse to start on a TiDB cluster.
         let before = everything(&store).await;
         let mut server = binary();
         server.args(["server", "--store", &url, "--port", "0", "--status-port", "0"]);

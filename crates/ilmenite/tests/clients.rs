@@ -1,4 +1,5 @@
-//! Real clients: what they send must simply work.
+//! Tests compatibility with a real MySQL client library: column types, prepared statements, transactions and
+//! protocol features.
 
 #[path = "clients/charsets.rs"]
 mod charsets;
@@ -18,12 +19,13 @@ const TYPES: &str = "CREATE TABLE types (id INT NOT NULL PRIMARY KEY, ti TINYINT
     en ENUM('small','large'), se SET('a','b','c'), bt BIT(10), js JSON)";
 const COLUMNS: usize = 27;
 
-/// Each column's literal, what the text protocol gives, and what the binary one does.
+/// Returns, for each column, a SQL literal and the values expected from the text protocol and from the binary
+/// protocol.
 fn samples() -> Vec<(&'static str, Value, Value)> {
     let same = |sql, text: &str| (sql, Value::from(text), Value::from(text));
     let bytes = |sql, bytes: &[u8]| (sql, Value::from(bytes), Value::from(bytes));
     let int = |sql, n: i64| (sql, Value::from(n.to_string()), Value::Int(n));
-    // The driver gives what fits in an i64 as one.
+    // The driver returns an unsigned value as `Value::Int` if it fits in an `i64`.
     let uint = |sql, n: u64| (sql, Value::from(n.to_string()), Value::UInt(n));
     let as_text = |sql, text: &str, binary: Value| (sql, Value::from(text), binary);
     vec![
@@ -112,7 +114,7 @@ async fn every_column_type_in_text_and_binary_protocol() {
         assert_row(text_row(&mut conn, 1).await, as_text.clone(), "text");
         assert_row(binary_row(&mut conn, 1).await, as_binary.clone(), "binary");
 
-        // What was read can be written again, as parameters of either form.
+        // The values read by either protocol can be written back as statement parameters.
         let marks = vec!["?"; COLUMNS].join(", ");
         let insert = format!("INSERT INTO types VALUES ({marks})");
         for (id, mut values) in [(2, as_binary.clone()), (3, as_text.clone())] {
@@ -130,7 +132,8 @@ async fn every_column_type_in_text_and_binary_protocol() {
         assert!(text_row(&mut conn, 4).await[1..].iter().all(|v| *v == Value::NULL));
         assert!(binary_row(&mut conn, 4).await[1..].iter().all(|v| *v == Value::NULL));
 
-        // An index over each, prefixes where they must be: built over rows and NULLs, and read.
+        // Build an index on each column (a prefix index where required) over both values and NULLs, and read
+        // through it.
         for name in &names[1..] {
             let part = match name.as_str() {
                 "js" => continue,
@@ -190,7 +193,7 @@ async fn prepared_statements() {
             [(11, "b10".into()), (18, "b17".into()), (25, "b24".into())]
         );
 
-        // The table changes under it.
+        // The prepared statements keep working after the table is altered.
         run(
             &mut conn,
             "ALTER TABLE p ADD COLUMN d INT NOT NULL DEFAULT 9, DROP INDEX i_c",
@@ -202,7 +205,7 @@ async fn prepared_statements() {
         conn.exec_drop(&insert, ("last", 1)).await.expect("executed");
         assert_eq!(value(&mut conn, "SELECT d FROM p WHERE b = 'last'").await, "9");
 
-        // As sysbench does it: transactions, too.
+        // Transaction control statements can be prepared too, which sysbench relies on.
         for sql in ["BEGIN", "COMMIT", "ROLLBACK"] {
             let statement = conn.prep(sql).await.unwrap_or_else(|e| panic!("{sql}: {e}"));
             conn.exec_drop(&statement, ())
@@ -219,7 +222,7 @@ async fn prepared_statements() {
             Err(Error::Server(e)) => assert_eq!(e.code, 1054, "{e}"),
             other => panic!("{:?}", other.map(|s| s.id())),
         }
-        // By SQL.
+        // Prepare and execute a statement with the SQL-level PREPARE syntax.
         run(&mut conn, "PREPARE q FROM 'SELECT COUNT(*) FROM p WHERE a < ?'").await;
         run(&mut conn, "SET @limit = 11").await;
         assert_eq!(value(&mut conn, "EXECUTE q USING @limit").await, "9");
@@ -265,7 +268,7 @@ async fn transactions_and_savepoints() {
         tx.commit().await.expect("committed");
         assert_eq!(rows(&mut other, all).await, [["1"]]);
 
-        // A statement that fails is undone alone.
+        // A failed statement is rolled back without aborting its transaction.
         run(&mut conn, "BEGIN").await;
         run(&mut conn, "INSERT INTO t VALUES (4, 4)").await;
         assert_eq!(
@@ -275,7 +278,7 @@ async fn transactions_and_savepoints() {
         run(&mut conn, "COMMIT").await;
         assert_eq!(rows(&mut other, all).await, [["1"], ["4"]]);
 
-        // Repeatable reads, locks, and the wait for them.
+        // Check repeatable reads, locking reads and the lock wait timeout.
         run(&mut other, "SET innodb_lock_wait_timeout = 1").await;
         run(&mut other, "BEGIN").await;
         assert_eq!(value(&mut other, "SELECT b FROM t WHERE a = 1").await, "1");
@@ -301,7 +304,7 @@ async fn transactions_and_savepoints() {
         run(&mut other, "COMMIT").await;
         assert_eq!(value(&mut conn, "SELECT b FROM t WHERE a = 1").await, "11");
 
-        // Deadlock: one of the two gives way.
+        // In a deadlock, exactly one of the two transactions is aborted.
         for conn in [&mut conn, &mut other] {
             run(conn, "SET innodb_lock_wait_timeout = 20").await;
             run(conn, "BEGIN").await;
@@ -346,7 +349,7 @@ async fn load_data_local_infile() {
         for n in 0..COUNT {
             file.push_str(&format!("{n};\"name; \\\"{n}\\\"\";{}\r\n", if n % 10 == 0 { "\\N".into() } else { format!("{n}.25") }));
         }
-        // In pieces that end anywhere.
+        // Send the file in chunks that do not align with line boundaries.
         let pieces: Vec<std::io::Result<Bytes>> = file.as_bytes().chunks(4099).map(|c| Ok(Bytes::copy_from_slice(c))).collect();
         conn.set_infile_handler(async move { Ok(futures::stream::iter(pieces).boxed()) });
         run(&mut conn, "LOAD DATA LOCAL INFILE 'a file of the client' INTO TABLE l FIELDS TERMINATED BY ';' OPTIONALLY ENCLOSED BY '\"'
@@ -358,7 +361,8 @@ async fn load_data_local_infile() {
         assert_eq!(value(&mut conn, "SELECT COUNT(price) FROM l").await, (COUNT * 9 / 10).to_string());
         admin_check(&mut conn, "l").await;
 
-        // A client that cannot read its file gives up (this one with its connection); nothing is stored of it.
+        // A client that cannot read its file aborts the load (this driver closes the connection), and no rows
+        // are stored.
         let broken: Vec<std::io::Result<Bytes>> = vec![Err(std::io::Error::other("no such file"))];
         conn.set_infile_handler(async move { Ok(futures::stream::iter(broken).boxed()) });
         assert!(
@@ -391,7 +395,7 @@ async fn several_statements_at_once() {
         drop(result);
         let shown: Vec<_> = sets.into_iter().filter(|s| !s.is_empty()).collect();
         assert_eq!(shown, [vec![vec!["1".to_string()], vec!["2".into()]], vec![vec![";".into(), "2".into()]]]);
-        // The first error ends it; what came before stays.
+        // The first error stops the batch, and the earlier statements keep their effect.
         let result = conn.query_drop("INSERT INTO m VALUES (3); INSERT INTO m VALUES (3); INSERT INTO m VALUES (4)").await;
         match result {
             Err(Error::Server(e)) => assert_eq!(e.code, 1062),
@@ -419,7 +423,7 @@ async fn user_level_locks() {
             .await,
             [["0", "0", "NULL"]]
         );
-        // Who waits gets it when its holder leaves.
+        // The waiting session acquires the lock when the holder disconnects.
         let waiter = tokio::spawn(async move { rows(&mut b, "SELECT GET_LOCK('l', 30)").await });
         a.disconnect().await.expect("it leaves");
         assert_eq!(waiter.await.expect("it ends"), [["1"]]);
@@ -485,7 +489,8 @@ async fn reset_connection_and_change_user() {
             other => panic!("{other:?}"),
         }
 
-        // Over a connection without TLS the password goes encrypted by RSA; the second time a hash is enough.
+        // Without TLS, the first login sends the password encrypted with RSA. The second login needs only the
+        // cached hash.
         for _ in 0..2 {
             let mut conn = server
                 .connect_with(server.opts().user(Some("sha")).pass(Some("sécret")))
@@ -527,13 +532,13 @@ async fn packets_over_16_mib() {
             .await
             .expect("binary");
         assert!(found == Some((long, LENGTH as u64 - 1)));
-        // Exactly at the border of a packet, where an empty one must follow.
+        // Test lengths around the maximum packet size, at which an empty packet must follow.
         let border = (1 << 24) - 1 - "\x03SELECT LENGTH('')".len();
         for length in [border - 1, border, border + 1] {
             let found = value(&mut conn, &format!("SELECT LENGTH('{}')", "x".repeat(length))).await;
             assert_eq!(found, length.to_string());
         }
-        // A row of many megabytes.
+        // Write and read back a row of several megabytes.
         run(&mut conn, "CREATE TABLE b (id INT PRIMARY KEY, x LONGBLOB)").await;
         let blob: Vec<u8> = (0..5_000_000_u32)
             .map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8)

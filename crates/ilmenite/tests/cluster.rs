@@ -1,5 +1,5 @@
-//! Several SQL nodes over one store, as processes: any takes a statement, one owns the DDL, all do the subtasks, and
-//! none is needed.
+//! Tests several SQL node processes that share one store. Any node accepts statements, one node is the DDL
+//! owner, all nodes run subtasks, and the cluster survives the loss of any node.
 
 #[path = "cluster/locking_writers.rs"]
 mod locking_writers;
@@ -20,11 +20,12 @@ use support::load::{Load, TABLE, create};
 use support::sysbench::{Sysbench, figure};
 use support::{Server, admin_check, job, rows, run, seed, stores_are_ours, wait_until, within};
 
-/// Each test is four processes or more: one at a time, so that they are measured against the machine and not each other.
+/// Serializes the tests. Each test runs four or more processes, so concurrent tests would distort each
+/// other's timings.
 static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
-/// The starting case on three nodes, through each in turn.
-/// Against P01 of docs/faults.md.
+/// Adds an index to an empty table through each of three nodes in turn. Guards against a hang with global
+/// sort when another node is the DDL owner (tidb#49770).
 #[tokio::test(flavor = "multi_thread")]
 async fn an_index_on_an_empty_table_is_there_at_once_on_three_nodes() {
     let _turn = TURN.lock().await;
@@ -45,7 +46,7 @@ async fn an_index_on_an_empty_table_is_there_at_once_on_three_nodes() {
             let began = Instant::now();
             run(&mut conns[at], "ALTER TABLE t ADD INDEX i_b (b, c)").await;
             times.push(began.elapsed());
-            // Every node reads through it at once.
+            // Every node can use the new index immediately.
             for conn in &mut conns {
                 let plan = format!(
                     "{:?}",
@@ -67,7 +68,7 @@ async fn an_index_on_an_empty_table_is_there_at_once_on_three_nodes() {
     .await;
 }
 
-/// Requests to the store so far, by their kind.
+/// Returns the number of requests that the node has sent to the store, by RPC method.
 async fn requests(node: &Server) -> BTreeMap<String, i64> {
     let mut sums = BTreeMap::new();
     for line in node.get("/metrics").await.lines() {
@@ -84,7 +85,8 @@ async fn requests(node: &Server) -> BTreeMap<String, i64> {
     sums
 }
 
-/// What the statements cost in requests, by kind. What the node does besides comes in between, so the least of some rounds counts.
+/// Returns the number of store requests that the statements need, in total and by method. The node's
+/// background work adds noise, so the minimum over several rounds is used.
 async fn cost(node: &Server, conn: &mut Conn, rounds: usize, texts: &[&str]) -> (i64, BTreeMap<String, i64>) {
     let mut least: Option<(i64, BTreeMap<String, i64>)> = None;
     for _ in 0..rounds {
@@ -105,7 +107,7 @@ async fn cost(node: &Server, conn: &mut Conn, rounds: usize, texts: &[&str]) -> 
     least.expect("a round")
 }
 
-/// Round trips are what a store over a network costs.
+/// Limits the number of requests per statement, because round trips dominate the cost of a remote store.
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_ask_the_store_no_more_than_they_must() {
     let _turn = TURN.lock().await;
@@ -128,11 +130,11 @@ async fn statements_ask_the_store_no_more_than_they_must() {
         let add_index = ["ALTER TABLE e ADD INDEX i (b)"];
         let mut seen = Vec::new();
         for (what, rounds, texts, most) in [
-            // The row.
+            // One request reads the row.
             ("a point select", 30, &["SELECT b FROM t WHERE a = 3"][..], 1),
-            // A timestamp, the row, the commit.
+            // One request each gets a timestamp, locks and reads the row, and commits.
             ("an update of a row", 30, &[&*updates[2]][..], 3),
-            // The rows with their locks, the commit, and a timestamp at each end.
+            // Ten locking reads, one commit, and a timestamp at the start and at the end.
             ("ten updates and their commit", 10, &ten[..], 13),
         ] {
             let (sum, cost) = cost(node, &mut conn, rounds, texts).await;
@@ -154,7 +156,7 @@ async fn statements_ask_the_store_no_more_than_they_must() {
     .await;
 }
 
-/// A transaction on another node is named on every node while a job waits for it.
+/// While a job waits for a transaction on another node, every node reports that transaction as the blocker.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_on_another_node_is_named_everywhere() {
     let _turn = TURN.lock().await;
@@ -215,22 +217,23 @@ async fn a_transaction_on_another_node_is_named_everywhere() {
     .await;
 }
 
-/// A node's lease, and what a job may take after it ended.
+/// The duration of a node's lease. `AFTER_LEASE` is the time allowed for a job to finish after the lease
+/// expires.
 const LEASE: Duration = Duration::from_secs(15);
 const AFTER_LEASE: Duration = Duration::from_secs(if cfg!(debug_assertions) { 90 } else { 15 });
 const FREEZE: Duration = Duration::from_secs(15);
 
-/// What is done to the cluster while it builds.
+/// A failure that is injected into the cluster during a build.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Blow {
     Kill,
     Freeze,
-    /// kill -9 of the store, and its restart.
+    /// Kills the store with SIGKILL and restarts it.
     KillStore,
 }
 
-/// Rounds of two schema changes at once under load on all nodes; in each, something happens to one of the processes. Every change
-/// has its turn.
+/// Runs `count` rounds of two concurrent schema changes, with a workload on all nodes. Each round injects a
+/// failure into one process. The rounds cycle through `changes`.
 async fn rounds(
     count: usize,
     changes: &[Change],
@@ -249,7 +252,7 @@ async fn rounds(
         .parse()
         .expect("a number in TABLE_ID");
     let mut load = Load::new(6, rows_count, seed);
-    // A TiKV splits and moves them by itself.
+    // A real TiKV splits and moves regions automatically.
     let regions_move = regions_move && stores_are_ours();
     let chaos = regions_move.then(|| RegionChaos::start(cluster.store.address(), table_id, seed));
     if let Some(sysbench) = &sysbench {
@@ -260,7 +263,7 @@ async fn rounds(
     for round in 0..count {
         let blow = blows[round % blows.len()];
         let owner = cluster.owner(&mut conn).await;
-        // The owner every third time.
+        // In every third round, the victim is the DDL owner.
         let victim = if round % 3 == 0 {
             owner
         } else {
@@ -286,7 +289,7 @@ async fn rounds(
         let last_job = job::newest(&mut conn).await.id;
         let mut alters = Vec::new();
         for (at, ddl) in chosen.iter().map(|change| change.statement).enumerate() {
-            // Not on the victim: its clients lose their connections.
+            // Avoid the victim, because its clients lose their connections.
             let mut alter = cluster.nodes[(victim + 1 + at % 2) % 3].connect().await;
             alters.push(tokio::spawn(async move { alter.query_drop(ddl).await }));
         }
@@ -306,7 +309,8 @@ async fn rounds(
             tokio::time::sleep(FREEZE).await;
             cluster.nodes[victim].signal("CONT");
         }
-        // These first: the blow may have come before there was a job to wait for.
+        // Wait for the statements before waiting for the jobs, because the failure may have occurred before
+        // any job was submitted.
         for alter in alters {
             match alter.await.expect("the ALTER's task ends") {
                 Ok(()) | Err(Error::Io(_) | Error::Driver(_)) => {}
@@ -324,7 +328,8 @@ async fn rounds(
         load.stop().await;
         for (at, bench) in benches.into_iter().enumerate() {
             let (status, said) = bench.await.expect("sysbench ends");
-            // On nodes that live, nothing but what it retries; a store that is away is felt by all.
+            // On surviving nodes, sysbench may see only errors that it retries. A store outage affects all
+            // nodes, so it is exempt.
             if at != victim && blow != Blow::KillStore {
                 assert_eq!(status, Some(0), "round {round}: sysbench on node {at}:\n{said}");
                 transactions += figure(&said, "transactions:");
@@ -364,7 +369,7 @@ async fn rounds(
     );
 }
 
-/// Against F42 of docs/faults.md.
+/// Guards against a job that stalls or is rolled back after the DDL owner dies.
 #[tokio::test(flavor = "multi_thread")]
 async fn jobs_outlive_a_node_that_dies() {
     let _turn = TURN.lock().await;
@@ -377,7 +382,7 @@ async fn jobs_outlive_a_node_that_dies() {
     .await;
 }
 
-/// Against F42 of docs/faults.md.
+/// Guards against a job that stalls or is rolled back after the store restarts.
 #[tokio::test(flavor = "multi_thread")]
 async fn jobs_outlive_a_restart_of_the_store() {
     let _turn = TURN.lock().await;
@@ -390,8 +395,8 @@ async fn jobs_outlive_a_restart_of_the_store() {
     .await;
 }
 
-/// A store of three goes away while indexes are built under load, and stays away: the jobs end without it, slower where it
-/// has a peer, and the log says so.
+/// One of three stores stays down while indexes are built under load. The jobs finish without it, although
+/// regions with a peer on that store are slower, and the log reports the outage.
 #[tokio::test(flavor = "multi_thread")]
 async fn builds_end_while_a_store_is_away() {
     let _turn = TURN.lock().await;
@@ -408,7 +413,7 @@ async fn builds_end_while_a_store_is_away() {
         load.start_on(cluster.opts()).await;
         let away = 2;
         take_store_away(&address, away).await;
-        // What raft does by itself: new regions may have been given to it.
+        // Emulate Raft leader elections, because new regions may have been assigned to the unavailable store.
         let elections = tokio::spawn(async move {
             loop {
                 elect_without(&address, away).await;
@@ -426,7 +431,7 @@ async fn builds_end_while_a_store_is_away() {
         }
         elections.abort();
         bring_stores_back(&cluster.store.address()).await;
-        // In the log, since the job's row says so only while it lasts, which may be between two looks at it.
+        // Check the log, because the job row shows the message only temporarily and polling could miss it.
         let named = format!("store {away} is away");
         assert!(cluster.nodes.iter().any(|node| node.log().contains(&named)));
         load.stop().await;
@@ -458,9 +463,8 @@ async fn jobs_outlive_fifty_blows() {
     .await;
 }
 
-/// Without object storage runs lie on one node's disk: that node does the whole build, and another begins it anew when
-/// the first one dies.
-/// Against F05 of docs/faults.md.
+/// Without object storage, the sorted runs are on one node's local disk, so that node performs the whole
+/// build. If it dies during ingest, another node must restart the build from the beginning.
 #[tokio::test(flavor = "multi_thread")]
 async fn without_object_storage_one_node_sorts_and_another_begins_anew() {
     let _turn = TURN.lock().await;
@@ -477,7 +481,7 @@ async fn without_object_storage_one_node_sorts_and_another_begins_anew() {
         .await;
         admin_check(&mut conn, TABLE).await;
         run(&mut conn, "ALTER TABLE w DROP INDEX i_c").await;
-        // Slow enough to be hit.
+        // Slow the build down so that the kill happens while it is running.
         run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = '200KiB'").await;
         let owner = cluster.owner(&mut conn).await;
         let mut alter = cluster.nodes[(owner + 1) % 3].connect().await;
@@ -498,7 +502,8 @@ async fn without_object_storage_one_node_sorts_and_another_begins_anew() {
     .await;
 }
 
-/// Times of some builds of one index, and on which nodes subtasks were seen at work.
+/// Builds the same index `count` times. Returns the sorted build times and the nodes that were seen running
+/// subtasks.
 async fn builds(cluster: &Cluster, count: usize) -> (Vec<Duration>, BTreeSet<String>) {
     let mut conn = cluster.nodes[0].connect().await;
     let mut watcher = cluster.nodes[0].connect().await;
@@ -523,7 +528,7 @@ async fn builds(cluster: &Cluster, count: usize) -> (Vec<Duration>, BTreeSet<Str
     (times, at_work)
 }
 
-/// The more nodes, the faster: a large build on one node with one slot, and on three of them.
+/// Checks that a large build is faster on three single-slot nodes than on one.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long (some minutes): cargo test --release --test cluster -- --ignored --nocapture"]
 async fn three_nodes_of_one_slot_share_a_build() {

@@ -1,4 +1,4 @@
-//! The console's pages, by HTTP: what people see and do there, and whom it refuses.
+//! Tests the web console over HTTP: page contents, actions and access control.
 
 #[path = "console/api.rs"]
 mod api;
@@ -36,7 +36,7 @@ const PAGES: [&str; 11] = [
     "/settings",
 ];
 
-/// A build that takes as long as it is let to: its job's id.
+/// Starts an index build that is throttled until the test lifts the limit, and returns its job id.
 async fn slow_build(server: &Server, conn: &mut Conn) -> i64 {
     let uri = server.objects_uri();
     run(conn, &format!("SET GLOBAL tidb_cloud_storage_uri = '{uri}'")).await;
@@ -112,7 +112,7 @@ async fn a_change_is_planned_run_held_and_cancelled_on_the_pages() {
         assert_ne!(value(&mut conn, &state).await, "synced");
         run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 0").await;
 
-        // From a statement to its job.
+        // Submit a statement in the console and follow the redirect to its job.
         let change = [
             ("database", "test"),
             ("statement", "ALTER TABLE w ADD INDEX i_new (c)"),
@@ -163,7 +163,7 @@ async fn a_change_is_planned_run_held_and_cancelled_on_the_pages() {
     .await;
 }
 
-/// Reads on until `part` is among what was `seen`.
+/// Reads from `socket` into `seen` until `seen` contains `part`.
 async fn read_until(socket: &mut tokio::net::TcpStream, seen: &mut Vec<u8>, part: &str) {
     while !String::from_utf8_lossy(seen).contains(part) {
         let read = socket.read_buf(seen).await.expect("it can be read");
@@ -188,7 +188,7 @@ async fn an_open_page_follows_and_ends_with_the_visit() {
         let mut seen = Vec::new();
         read_until(&mut page.socket, &mut seen, "data:").await;
         run(&mut conn, "ALTER TABLE t ADD INDEX i_followed (b)").await;
-        // Sooner than the ten seconds after which a quiet page is drawn again anyway.
+        // The job must appear before the periodic refresh, which redraws an idle page after ten seconds.
         let shown = read_until(&mut page.socket, &mut seen, "add index");
         within(8, "showing the job", shown).await;
         assert_eq!(root.post("/logout", &[]).await.status, 303);
@@ -202,7 +202,8 @@ async fn an_open_page_follows_and_ends_with_the_visit() {
     .await;
 }
 
-/// F471, F472, F473.
+/// Guards against cross-site request forgery, DNS rebinding to a console on localhost, and pages that respond
+/// without a session.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_sees_a_page_without_a_visit_of_their_own() {
     within(120, "the test", async {
@@ -231,13 +232,13 @@ async fn nobody_sees_a_page_without_a_visit_of_their_own() {
                 "{path}"
             );
         }
-        // A stolen cookie is good only from where it was given to.
+        // A session cookie is valid only from the IP address to which it was issued.
         let headers = [("Cookie", root.cookie.as_str())];
         let elsewhere = request_from([127, 0, 0, 2].into(), to, "GET /", &headers, "").await;
         assert!(leads_to_login(&elsewhere), "{elsewhere:?}");
         assert_eq!(root.get("/").await.status, 200);
 
-        // Names that somebody else lets point here.
+        // Reject foreign host names that resolve to this server (DNS rebinding).
         for host in ["evil.example", "127.0.0.1.evil.example", "evil.example:10080", ""] {
             for path in ["/", "/login", "/status", "/metrics", "/api/ddl/jobs"] {
                 let headers = [("Host", host), ("Cookie", root.cookie.as_str())];
@@ -246,7 +247,7 @@ async fn nobody_sees_a_page_without_a_visit_of_their_own() {
             }
         }
 
-        // Forms that are not the page's own.
+        // Reject form submissions that do not come from the console's own page (CSRF).
         let act = |token: &str| form(&[("token", token), ("act", "statement"), ("connection", "1")]);
         let other = Visitor::login(to, "root", "").await;
         let origin = format!("http://{to}");
@@ -271,7 +272,7 @@ async fn nobody_sees_a_page_without_a_visit_of_their_own() {
         let answer = request(to, "POST /login", &[], &away).await;
         assert_eq!(answer.header("location"), Some("/"));
 
-        // What is too large, and what is no form at all.
+        // Send oversized and malformed requests.
         let huge = "x".repeat(2 << 20);
         let answer = root.post("/change", &[("statement", &huge)]).await;
         assert_eq!(answer.status, 413, "{}", answer.status);
@@ -288,7 +289,8 @@ async fn nobody_sees_a_page_without_a_visit_of_their_own() {
         assert_eq!(root.get("/jobs/1%20OR%201").await.status, 400);
         assert_eq!(root.get("/assets/../status").await.status, 404);
 
-        // Browsers keep no page, and the style only under the address that this version's pages have for it.
+        // Pages are never cached. The stylesheet is cached only under the versioned URL that this build's
+        // pages link to.
         let page = root.get("/").await;
         assert_eq!(page.header("cache-control"), Some("no-store"));
         let mut quoted = page.body.split('"');
@@ -298,7 +300,8 @@ async fn nobody_sees_a_page_without_a_visit_of_their_own() {
         let of_another = root.get("/assets/style.css?0123456789abcdef").await;
         assert_eq!(of_another.header("cache-control"), Some("no-store"));
 
-        // Nodes know each other; others cannot make this one read.
+        // The internal endpoints accept only authenticated nodes, so other clients cannot wake this node or
+        // send it shuffle data.
         for headers in [
             vec![],
             vec![("Authorization", "Bearer ")],
@@ -315,7 +318,8 @@ async fn nobody_sees_a_page_without_a_visit_of_their_own() {
     .await;
 }
 
-/// F469, F470, F477.
+/// The console enforces REQUIRE SSL and the same privileges as SQL, including for job actions. A session ends
+/// when its account is locked or dropped, or its password changes.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_account_decides_what_is_seen_and_done() {
     within(120, "the test", async {
@@ -365,7 +369,7 @@ async fn the_account_decides_what_is_seen_and_done() {
         assert_eq!(ann.post("/change", &drop).await.status, 422);
         assert_eq!(rows(&mut conn, "SHOW TABLES LIKE 'mine'").await.len(), 1);
 
-        // Rights change while the page is open.
+        // Privilege changes apply to an existing session.
         run(&mut conn, "GRANT PROCESS ON *.* TO ann").await;
         assert!(ann.get("/nodes").await.body.contains("owns schema changes"));
         run(&mut conn, "REVOKE PROCESS ON *.* FROM ann").await;
@@ -385,7 +389,7 @@ async fn the_account_decides_what_is_seen_and_done() {
     .await;
 }
 
-/// F474.
+/// Guards against cross-site scripting: object names, errors and EXPLAIN output must be HTML-escaped.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_database_says_is_text_and_no_more() {
     within(120, "the test", async {
@@ -416,7 +420,7 @@ async fn what_a_database_says_is_text_and_no_more() {
             assert!(rules.starts_with("default-src 'none'") && !rules.contains("unsafe"), "{rules}");
         }
 
-        // Nor does what is typed in become a part of a statement.
+        // User input must not allow SQL injection either.
         assert!(root.get("/?search=%27%20OR%201%3D1%20--%20").await.body.contains("No job is like that"));
         assert!(root.get("/?search=%5C%27%20OR%201%3D1%20--%20").await.body.contains("No job is like that"));
         run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY)").await;
@@ -435,7 +439,7 @@ async fn what_a_database_says_is_text_and_no_more() {
     .await;
 }
 
-/// An address of this machine's that is not its own; nothing is sent.
+/// Returns a non-loopback address of this machine, if it has one. Connecting the UDP socket sends no packets.
 fn own_address() -> Option<std::net::IpAddr> {
     let socket = std::net::UdpSocket::bind("0.0.0.0:0").ok()?;
     socket.connect("198.51.100.1:9").ok()?;

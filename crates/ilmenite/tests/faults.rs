@@ -1,4 +1,4 @@
-//! Bad input: a clear answer, and nothing is changed.
+//! Tests that invalid input produces a clear error and changes nothing.
 
 mod support;
 
@@ -8,7 +8,8 @@ use support::{Server, admin_check, code, error, job, rows, run, value, within};
 
 const URI: &str = "SELECT @@GLOBAL.tidb_cloud_storage_uri";
 
-/// Against P16 of docs/faults.md.
+/// SET GLOBAL must detect an unusable bucket, including one without delete permission, and report the storage
+/// service's own error message (tidb#54096).
 #[tokio::test(flavor = "multi_thread")]
 async fn a_storage_uri_that_does_not_work_is_refused_when_it_is_set() {
     within(120, "the test", async {
@@ -51,7 +52,7 @@ async fn a_storage_uri_that_does_not_work_is_refused_when_it_is_set() {
             assert_eq!(value(&mut conn, URI).await, good, "after {uri}");
         }
 
-        // One that works, with secrets in it: they are never shown again.
+        // Set a working URI that contains secrets. The secrets must never be shown afterwards.
         run(
             &mut conn,
             &format!("SET GLOBAL tidb_cloud_storage_uri = '{}'", s3.uri()),
@@ -95,7 +96,7 @@ async fn a_duplicate_ends_a_unique_build_and_leaves_nothing() {
         )
         .await;
 
-        // Values of several types, decoded; NULLs are no duplicates.
+        // The error shows the decoded values of several column types. NULLs do not count as duplicates.
         run(
             &mut conn,
             "CREATE TABLE t (id INT PRIMARY KEY, a INT, b VARCHAR(20), c DATETIME)",
@@ -129,7 +130,8 @@ async fn a_duplicate_ends_a_unique_build_and_leaves_nothing() {
         run(&mut conn, "ALTER TABLE t DROP INDEX u_ac").await;
         assert_eq!(rows(&mut conn, "ADMIN CHECKSUM TABLE t").await, before);
 
-        // One among many, together with an index that is right, through object storage.
+        // One duplicate among many rows fails a build through object storage, including the valid index in
+        // the same statement.
         create(&mut conn, 20_000).await;
         run(&mut conn, "UPDATE w SET u = 5 WHERE id = 19999").await;
         let before = rows(&mut conn, "ADMIN CHECKSUM TABLE w").await;
@@ -152,7 +154,7 @@ async fn a_duplicate_ends_a_unique_build_and_leaves_nothing() {
             before,
             "the table is untouched"
         );
-        // The way out works.
+        // After the duplicate is removed, the build succeeds.
         run(&mut conn, "UPDATE w SET u = NULL WHERE id = 19999").await;
         run(&mut conn, ddl).await;
         admin_check(&mut conn, TABLE).await;

@@ -1,4 +1,5 @@
-//! IMPORT INTO on the real program: killed, paused, cancelled; and what others see of the table meanwhile.
+//! Tests IMPORT INTO on a real server process: crash recovery, pausing, cancelling, and the table's
+//! visibility to other sessions during the import.
 
 mod support;
 
@@ -15,7 +16,7 @@ use support::{Server, admin_check, code, job, rows, run, seed, value, wait_until
 const FILES: usize = 4;
 const ROWS: usize = 40_000;
 
-/// A table, and files for it.
+/// Creates the table `i` and CSV files for it. Returns the IMPORT INTO statement that loads them.
 async fn prepare(server: &Server, conn: &mut Conn) -> String {
     let dir = server.dir().join("files");
     std::fs::create_dir(&dir).expect("a directory for files");
@@ -77,7 +78,7 @@ async fn an_import_goes_on_after_kill_9_at_any_moment() {
         server.kill();
         server.restart().await;
         conn = server.connect().await;
-        // All of it, or nothing yet.
+        // Either all rows are visible, or none are yet.
         let seen = value(&mut conn, "SELECT COUNT(*) FROM i").await;
         assert!(
             seen == "0" || seen == ROWS.to_string(),
@@ -94,7 +95,8 @@ async fn an_import_goes_on_after_kill_9_at_any_moment() {
     .await;
 }
 
-/// Inserts rows from `-from` downward until its connection is lost. Returns the first that was not acknowledged.
+/// Inserts rows with the ids `-from`, `-from - 1`, … until the connection is lost. Returns the absolute value
+/// of the first id that was not acknowledged.
 async fn insert_until_lost(mut conn: Conn, from: usize) -> usize {
     for id in from.. {
         match conn
@@ -160,7 +162,7 @@ async fn wait_for_ingest(server: &Server, id: i64) {
     .await;
 }
 
-/// Against I12 of docs/faults.md.
+/// Guards against concurrent writes, such as deletes, that make an import's checksum verification fail.
 #[tokio::test(flavor = "multi_thread")]
 async fn others_read_an_empty_table_and_wait_to_write_until_the_import_is_over() {
     let server = Server::with_small_slots().await;
@@ -175,7 +177,7 @@ async fn others_read_an_empty_table_and_wait_to_write_until_the_import_is_over()
     run(&mut conn, "SET lock_wait_timeout = 1").await;
     assert_eq!(code(&mut conn, "INSERT INTO i (id) VALUES (-1)").await.0, 1205);
 
-    // Paused, it still has the table; cancelled, it leaves it as it was.
+    // A paused import still blocks writes. A cancelled import leaves the table unchanged.
     run(&mut conn, &format!("ADMIN PAUSE DDL JOBS {id}")).await;
     wait_until(30, "it is paused", async || {
         let mut conn = server.connect().await;
@@ -198,7 +200,7 @@ async fn others_read_an_empty_table_and_wait_to_write_until_the_import_is_over()
     run(&mut conn, "INSERT INTO i (id) VALUES (-1)").await;
     run(&mut conn, "DELETE FROM i").await;
 
-    // Who waits to write does so to the table that has the rows.
+    // A write that waited for the import is applied to the table with the imported rows.
     run(&mut conn, &slow).await;
     let id = job::newest(&mut conn).await.id;
     wait_for_ingest(&server, id).await;
@@ -222,7 +224,8 @@ async fn others_read_an_empty_table_and_wait_to_write_until_the_import_is_over()
     check_all_there(&mut conn).await;
 }
 
-/// Kills the server while the statement is an import, and starts it again. Its client has seen no OK, and will send it once more.
+/// Runs `statement`, which executes as an import job, then kills and restarts the server while the job is
+/// sorting. The client never receives an OK, so it is expected to retry. Returns a new connection.
 async fn crash_in(server: &mut Server, statement: &str) -> Conn {
     let mut conn = server.connect().await;
     run(&mut conn, "SET ilmenite_load_import_min_bytes = 1").await;
@@ -263,7 +266,8 @@ async fn a_statement_that_is_an_import_does_not_outlive_a_crash() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn times_stay_what_they_are_in_any_zone_of_the_system() {
-    // A zone that has no name and changes its clocks cannot be told to other nodes: its times are copied by a transaction.
+    // An unnamed time zone with daylight saving time cannot be passed to other nodes, so TIMESTAMP values are
+    // then copied by a transaction instead of an import job.
     for (zone, shown, nine_o_clock, imports) in [
         ("Asia/Tokyo", "Asia/Tokyo", "1577836800", 3),
         ("AAA+3:30", "AAA", "1577881800", 3),
@@ -293,7 +297,8 @@ async fn times_stay_what_they_are_in_any_zone_of_the_system() {
     }
 }
 
-/// Against I02 of docs/faults.md.
+/// Checks that an import finishes after the DDL owner dies and the store restarts. Retries during a store
+/// outage must not accumulate buffers until memory runs out.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_on_several_nodes_outlives_its_owner_and_a_restart_of_the_store() {
     let mut cluster = Cluster::start(2, &[], &[]).await;

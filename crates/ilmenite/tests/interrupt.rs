@@ -1,8 +1,9 @@
-//! ADMIN PAUSE and ADMIN CANCEL in every phase of an index build, on three nodes over one store: writes stop within seconds,
-//! and of a cancelled job nothing is left: no index, no object, no lock, no hold on garbage collection.
+//! Tests ADMIN PAUSE and ADMIN CANCEL in every phase of an index build, on three nodes that share one store.
+//! Writes must stop within seconds, and a cancelled job must leave no index, temporary object, lock or
+//! garbage collection hold.
 //!
-//! A job is held in each phase by what would hold it there in earnest: transactions that stay open, a limit on its write
-//! speed, a store that is slow to read. Commands are given on a node that does not own the DDL.
+//! The test keeps a job in each phase by realistic means: open transactions, a write speed limit, or slow
+//! store reads. The commands are issued on a node that is not the DDL owner.
 
 mod support;
 
@@ -22,13 +23,13 @@ use support::load::{TABLE, create};
 use support::{admin_check, rows, run, value, within};
 
 const ALTER: &str = "ALTER TABLE w ADD UNIQUE INDEX u_x (u, c, s)";
-/// So many merges, one at a time on each node, that some are seen.
+/// A build with enough merge subtasks, run one at a time per node, that the test can observe the merge phase.
 const ALTER_WITH_MERGES: &str = "ALTER TABLE w ADD UNIQUE INDEX u_x (u, c, s), ADD INDEX i_1 (c, s, u),
     ADD INDEX i_2 (s, c, u), ADD INDEX i_3 (c, u, s)";
 const ROWS: i64 = 20_000;
-/// From the command on, until nothing writes any more.
+/// The time allowed between a PAUSE or CANCEL command and the job's last write.
 const STOPS: Duration = Duration::from_secs(if cfg!(debug_assertions) { 15 } else { 5 });
-/// A job that does not come to its phase by then.
+/// The time allowed for a job to reach the expected phase.
 const REACHES: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +60,7 @@ impl Phase {
         RollingBack,
     ];
 
-    /// The step whose subtasks run in it.
+    /// Returns the name of the step whose subtasks run in this phase, if any.
     fn step(self) -> Option<&'static str> {
         match self {
             ReadIndex => Some("read-index"),
@@ -72,13 +73,13 @@ impl Phase {
     }
 }
 
-/// The cluster, and what holds the job.
+/// A test cluster, together with the means of keeping a job in a chosen phase.
 struct Lab {
     cluster: Cluster,
-    /// On a node that is not the owner: gives the commands.
+    /// The connection that issues the commands, on a node that is not the DDL owner.
     conn: Conn,
     owner: usize,
-    /// The region with the table's rows, and none of its indexes.
+    /// The region that contains the table's rows and none of its index entries.
     region_id: u64,
     transactions: Vec<Conn>,
     jobs: Vec<(i64, tokio::task::JoinHandle<mysql_async::Result<()>>)>,
@@ -86,7 +87,7 @@ struct Lab {
 
 impl Lab {
     async fn new() -> Lab {
-        // Slots so small that an index of some megabytes takes several runs, and these a merge.
+        // Make the slots so small that an index of a few megabytes needs several sorted runs and a merge.
         let cluster = Cluster::start(3, &["--testing"], &["--slots", "12"]).await;
         let mut conn = cluster.nodes[0].connect().await;
         run(&mut conn, "SET GLOBAL ilmenite_ddl_memory_budget = 67108864").await;
@@ -96,7 +97,8 @@ impl Lab {
         let first = record_key(table_id, HandleRef::Int(i64::MIN));
         let region_id = split_at(&cluster.store.address(), &first).await;
         let owner = cluster.owner(&mut conn).await;
-        // Whatever is to write an index does not get far. Set where the statements are given.
+        // Throttle index writes so that builds make little progress. Set the limit on the node that runs the
+        // ALTER statements.
         let mut conn = cluster.nodes[(owner + 2) % 3].connect().await;
         run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 50000").await;
         let conn = cluster.nodes[(owner + 1) % 3].connect().await;
@@ -110,7 +112,8 @@ impl Lab {
         }
     }
 
-    /// A transaction that stays open, on another node than the owner and the one that commands.
+    /// Runs `sql` in a transaction that stays open, on the node that is neither the DDL owner nor the one
+    /// that issues commands.
     async fn hold(&mut self, sql: &str) {
         let mut conn = self.cluster.nodes[(self.owner + 2) % 3].connect().await;
         run(&mut conn, "BEGIN").await;
@@ -122,7 +125,7 @@ impl Lab {
         run(&mut self.transactions.remove(0), "COMMIT").await;
     }
 
-    /// Reading rows takes so long from now on, a request.
+    /// Delays every scan request for the table's rows by `delay_ms`.
     async fn slow_reads(&self, delay_ms: u64) {
         let fault = Fault {
             kind: FaultKind::Delay.into(),
@@ -140,7 +143,7 @@ impl Lab {
         done.expect("the store is one for tests");
     }
 
-    /// Nothing holds the job any more.
+    /// Clears the injected faults and commits the open transactions, so that the job can proceed.
     async fn release(&mut self) {
         self.chaos(Action::ClearFaults(ClearFaults::default())).await;
         while !self.transactions.is_empty() {
@@ -148,7 +151,7 @@ impl Lab {
         }
     }
 
-    /// Starts an ALTER TABLE in a client of its own.
+    /// Starts `ddl` on a separate connection and returns its job id.
     async fn submit(&mut self, ddl: &'static str) -> i64 {
         let last = job::jobs(&mut self.conn, 1).await.iter().map(|j| j.id).max();
         let mut client = self.cluster.nodes[(self.owner + 2) % 3].connect().await;
@@ -170,7 +173,7 @@ impl Lab {
         }
     }
 
-    /// A new job, in the phase and held there.
+    /// Submits a job, keeps it in `phase`, and returns its id.
     async fn bring_into(&mut self, phase: Phase) -> i64 {
         let id = match phase {
             Queueing => {
@@ -186,7 +189,8 @@ impl Lab {
                 self.wait_for(id, "delete only", |job, _| job.schema_state == "delete only")
                     .await;
                 if phase == WriteOnly {
-                    // Once the node knows the version: it reports who does not.
+                    // A reported blocker shows that the node has loaded the new schema version, so the next
+                    // transaction starts on that version.
                     self.wait_for(id, "its blocker", |job, _| job.comments.contains("blocked by"))
                         .await;
                     self.hold("UPDATE w SET k = k + 1 WHERE id = 2").await;
@@ -206,8 +210,9 @@ impl Lab {
                 self.lift_the_limit(id).await;
                 self.wait_for(id, "reading", |_, running| running.contains(&"read-index".into()))
                     .await;
-                // A key is noted that two rows have had, and the step before reconciling is waiting for a transaction that knows the
-                // version before; one that knows the new one locks the key.
+                // Give the reconcile step work to block on. First, two rows use the same unique key in turn,
+                // so the key is recorded for reconciliation. A transaction on the old schema version then
+                // holds the job before that step, while a transaction on the new version locks the key.
                 for (row, text) in [(8, "noted"), (8, "other"), (9, "noted")] {
                     let update = format!("UPDATE w SET u = 0, c = '', s = '{text}' WHERE id = {row}");
                     run(&mut self.conn, &update).await;
@@ -265,7 +270,7 @@ impl Lab {
         self.wait_for(id, &what, reached).await;
     }
 
-    /// The steps whose subtasks run, one for each subtask.
+    /// Returns the step name of each running subtask of the job.
     async fn running(&mut self, id: i64) -> Vec<String> {
         let sql = format!(
             "SELECT STEP FROM information_schema.ddl_subtasks WHERE JOB_ID = {id} AND STATE = 'running'"
@@ -273,7 +278,7 @@ impl Lab {
         rows(&mut self.conn, &sql).await.into_iter().flatten().collect()
     }
 
-    /// Waits until job and running steps look as asked for.
+    /// Waits until the predicate `is` accepts the job and its running steps.
     async fn wait_for(&mut self, id: i64, what: &str, is: impl Fn(&Job, &[String]) -> bool) {
         let deadline = Instant::now() + REACHES;
         loop {
@@ -291,14 +296,14 @@ impl Lab {
         }
     }
 
-    /// The RESULT of a command on a job.
+    /// Runs `ADMIN <what> DDL JOBS <id>` and returns its RESULT column.
     async fn command(&mut self, what: &str, id: i64) -> String {
         let found = rows(&mut self.conn, &format!("ADMIN {what} DDL JOBS {id}")).await;
         assert_eq!(found.len(), 1, "{found:?}");
         found[0][1].clone()
     }
 
-    /// Objects with their lengths.
+    /// Returns the path and size of each file in object storage.
     fn objects(&self) -> Vec<(PathBuf, u64)> {
         let length = |path: PathBuf| {
             let length = std::fs::metadata(&path).map_or(0, |m| m.len());
@@ -307,7 +312,7 @@ impl Lab {
         self.cluster.objects().into_iter().map(length).collect()
     }
 
-    /// PAUSE, until nothing writes; and RESUME.
+    /// Pauses the job, checks that it stops writing, and resumes it. Returns the time that it took to pause.
     async fn pause(&mut self, id: i64, phase: Phase) -> Duration {
         let began = Instant::now();
         assert_eq!(self.command("PAUSE", id).await, "successful", "{phase:?}");
@@ -328,13 +333,13 @@ impl Lab {
         took
     }
 
-    /// CANCEL: how long until nothing writes, and until it is over.
+    /// Cancels the job. Returns how long it took to stop writing and how long it took to finish.
     async fn cancel(&mut self, id: i64, phase: Phase) -> Cancelled {
         let began = Instant::now();
         if phase != RollingBack {
             assert_eq!(self.command("CANCEL", id).await, "successful", "{phase:?}");
         }
-        // A schema version that a transaction does not know is waited for, on the way back, too. It is named.
+        // A rollback also waits for transactions on an older schema version, and reports them as blockers.
         let held = matches!(phase, WriteOnly | Reconcile | RollingBack);
         let stopped = |job: &Job, running: &[String]| {
             running.is_empty() && (job.is_over() || held && job.comments.contains("blocked by"))
@@ -366,7 +371,8 @@ impl Lab {
         }
     }
 
-    /// No index, object, lock or hold; the table is free.
+    /// Asserts that the cancelled job left no index, temporary object, lock or garbage collection hold, and
+    /// that the table is writable.
     async fn assert_nothing_left(&mut self, id: i64, phase: Phase) {
         let job = job::by_id(&mut self.conn, id).await;
         assert!(
@@ -394,7 +400,7 @@ impl Lab {
             began.elapsed() < Duration::from_secs(5),
             "{phase:?}: rows are locked"
         );
-        // A node that tidies up behind itself holds one for a moment.
+        // A node may briefly hold a lock while it cleans up.
         let began = Instant::now();
         loop {
             let left = locks(&self.cluster.store.address()).await;
@@ -419,7 +425,8 @@ impl Lab {
 struct Cancelled {
     stopped: Duration,
     over: Duration,
-    /// By a transaction: it is over only after that.
+    /// Whether an open transaction blocked the rollback, so that the job could finish only after that
+    /// transaction.
     held: bool,
 }
 
@@ -433,7 +440,7 @@ async fn writes_stop_within_seconds_in_every_phase() {
             let id = lab.bring_into(phase).await;
             let paused = match phase {
                 RollingBack => {
-                    // What goes back goes on going back.
+                    // A rollback in progress cannot be paused or cancelled.
                     for what in ["PAUSE", "CANCEL"] {
                         let refused = lab.command(what, id).await;
                         assert!(refused.starts_with("error: "), "{what}: {refused}");

@@ -1,4 +1,4 @@
-//! Jobs that are cancelled, paused, resumed, handed over, or left by their client.
+//! Tests jobs that are cancelled, paused, resumed, interrupted by a shutdown, or abandoned by their client.
 
 mod support;
 
@@ -12,7 +12,7 @@ use support::{Server, admin_check, job, rows, run, value, wait_until, within};
 
 const SLOW: &str = "ALTER TABLE w ADD INDEX i_c (c)";
 
-/// A table whose index takes its time, and nobody's patience: writing is limited to a trickle.
+/// Starts a server with a populated table, and throttles index writes so that builds take a long time.
 async fn slow_builds() -> (Server, Conn) {
     let server = Server::with_small_slots().await;
     let mut conn = server.connect().await;
@@ -26,7 +26,7 @@ async fn slow_builds() -> (Server, Conn) {
     (server, conn)
 }
 
-/// The ALTER in a client of its own, and its job once it builds.
+/// Starts the slow ALTER on a separate connection. Returns its task and its job once the backfill has begun.
 async fn begin_slow(
     server: &Server,
     conn: &mut Conn,
@@ -60,7 +60,7 @@ async fn lift_the_limit(conn: &mut Conn, id: i64) {
     run(conn, &format!("ADMIN ALTER DDL JOBS {id} MAX_WRITE_SPEED = 0")).await;
 }
 
-/// The RESULT of a command on one job.
+/// Runs `ADMIN <what> DDL JOBS <id>` and returns its RESULT column.
 async fn command(conn: &mut Conn, what: &str, id: i64) -> String {
     let found = rows(conn, &format!("ADMIN {what} DDL JOBS {id}")).await;
     assert_eq!(found.len(), 1, "{found:?}");
@@ -79,7 +79,7 @@ async fn a_client_that_leaves_does_not_take_its_job_along() {
         let job = running_build(&mut conn).await;
         wire.cut();
         assert!(alter.await.expect("no panic").is_err(), "the client was cut off");
-        // Its session ends, the job does not.
+        // The client's session ends, but the job keeps running.
         wait_until(10, "the session of the client has ended", || {
             let opts = server.opts();
             let sql = "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE INFO LIKE 'ALTER TABLE%'";
@@ -102,7 +102,7 @@ async fn jobs_are_cancelled_paused_and_resumed() {
         let (server, mut conn) = slow_builds().await;
         assert!(command(&mut conn, "CANCEL", 987_654).await.contains("not found"));
 
-        // Pause: it stops soon, stays where it is, and goes on.
+        // PAUSE stops the job promptly, and RESUME continues it.
         let (alter, job) = begin_slow(&server, &mut conn).await;
         assert_eq!(command(&mut conn, "PAUSE", job.id).await, "successful");
         job::wait_for(&mut conn, job.id, 5, "paused", |j| j.state == "paused").await;
@@ -111,7 +111,7 @@ async fn jobs_are_cancelled_paused_and_resumed() {
         let paused = job::by_id(&mut conn, job.id).await;
         assert_eq!(paused.state, "paused");
         assert!(paused.comments.contains("paused"), "{paused:?}");
-        // Meanwhile the table is in use.
+        // The table stays writable while the job is paused.
         run(
             &mut conn,
             "UPDATE w SET c = 'written while it was paused' WHERE id = 77",
@@ -135,7 +135,7 @@ async fn jobs_are_cancelled_paused_and_resumed() {
         assert!(command(&mut conn, "CANCEL", job.id).await.starts_with("error: "));
         run(&mut conn, "ALTER TABLE w DROP INDEX i_c").await;
 
-        // Cancel: the client is told, and nothing is left.
+        // CANCEL returns an error to the client and leaves nothing behind.
         let (alter, job) = begin_slow(&server, &mut conn).await;
         assert_eq!(command(&mut conn, "CANCEL", job.id).await, "successful");
         let began = Instant::now();
@@ -147,7 +147,7 @@ async fn jobs_are_cancelled_paused_and_resumed() {
         );
         assert_gone(&server, &mut conn, job.id).await;
 
-        // So does KILL QUERY.
+        // KILL QUERY also cancels the job.
         let (alter, job) = begin_slow(&server, &mut conn).await;
         let sql = "SELECT ID FROM information_schema.PROCESSLIST WHERE INFO LIKE 'ALTER TABLE w%'";
         let id = value(&mut conn, sql).await;
@@ -155,7 +155,7 @@ async fn jobs_are_cancelled_paused_and_resumed() {
         assert_cancelled(alter.await.expect("no panic"));
         assert_gone(&server, &mut conn, job.id).await;
 
-        // A restart does not wake a paused job, and cancelling works then, too.
+        // A paused job stays paused across a restart and can still be cancelled.
         let (alter, job) = begin_slow(&server, &mut conn).await;
         assert_eq!(command(&mut conn, "PAUSE", job.id).await, "successful");
         job::wait_for(&mut conn, job.id, 5, "paused", |j| j.state == "paused").await;
@@ -197,7 +197,7 @@ async fn assert_gone(server: &Server, conn: &mut Conn, id: i64) {
     admin_check(conn, TABLE).await;
 }
 
-/// Against F463 of docs/faults.md.
+/// Guards against a graceful shutdown that cancels running schema changes.
 #[tokio::test(flavor = "multi_thread")]
 async fn sigterm_in_the_middle_of_a_build_hands_it_over() {
     within(120, "the test", async {

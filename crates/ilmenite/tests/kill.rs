@@ -1,5 +1,5 @@
-//! kill -9 in the middle of building an index: after a restart the job goes on by itself and ends, index and table
-//! agree, no acknowledged write is lost, and no object is left.
+//! Tests SIGKILL during an index build. After a restart, the job must resume automatically and finish, the
+//! index must match the table, no acknowledged write may be lost, and no temporary object may remain.
 
 mod support;
 
@@ -13,7 +13,8 @@ use support::load::{Load, TABLE, create};
 use support::{Server, admin_check, job, rows, run, seed, wait_until, within};
 
 const WRITERS: i64 = 3;
-/// Index and statement. Values of `u` are unique, so every one of them can be built.
+/// Pairs of an index name and the statement that builds it. The values of `u` are unique, so every build can
+/// succeed.
 const BUILDS: [(&str, &str); 4] = [
     ("u_u", "ALTER TABLE w ADD UNIQUE INDEX u_u (u)"),
     ("i_c", "ALTER TABLE w ADD INDEX i_c (c, s)"),
@@ -52,7 +53,7 @@ async fn kill_at_random(rounds: usize, count: i64, seed: u64) {
     create(&mut conn, count).await;
     let mut load = Load::new(WRITERS, count, seed);
 
-    // How long each takes undisturbed: the moments to draw from.
+    // Measure each build without a kill, to get the interval from which kill times are drawn.
     let mut typical = Vec::new();
     load.start(server.opts(), false).await;
     for (_, ddl) in BUILDS {
@@ -65,7 +66,7 @@ async fn kill_at_random(rounds: usize, count: i64, seed: u64) {
 
     let (mut unsent, mut resumed, mut finished) = (0, 0, 0);
     let mut round = 0;
-    // At least one that hit a job: how long builds take is no promise.
+    // Build times vary, so run extra rounds until at least one kill has interrupted a job.
     while round < rounds || (resumed == 0 && round < 4 * rounds) {
         round += 1;
         let which = rng.random_range(0..BUILDS.len());
@@ -75,7 +76,7 @@ async fn kill_at_random(rounds: usize, count: i64, seed: u64) {
         let mut alter_conn = server.connect().await;
         let alter = tokio::spawn(async move {
             let result = alter_conn.query_drop(ddl).await;
-            // A statement may only be cut off, never refused.
+            // The statement may lose its connection, but must never get a server error.
             assert!(
                 matches!(result, Ok(()) | Err(Error::Io(_) | Error::Driver(_))),
                 "{ddl}: {result:?}"
@@ -87,7 +88,7 @@ async fn kill_at_random(rounds: usize, count: i64, seed: u64) {
         server.kill();
         let acknowledged = alter.await.expect("the ALTER did not fail otherwise");
         load.stop().await;
-        // Sometimes it dies again while it recovers, or just after.
+        // Sometimes kill the server again during or just after recovery.
         if rng.random_ratio(1, 4) {
             server.restart().await;
             tokio::time::sleep(Duration::from_millis(rng.random_range(0..300))).await;
@@ -111,7 +112,7 @@ async fn kill_at_random(rounds: usize, count: i64, seed: u64) {
                     "round {round}: no job, yet {there:?} (acknowledged: {acknowledged})"
                 );
             }
-            // Nothing was wrong with it, so it must have gone on to its end.
+            // The job was valid, so it must have resumed and finished.
             Some(job) => {
                 assert_eq!(job.state, "synced", "round {round}: {job:?}");
                 assert!(there.iter().any(|i| i == name), "round {round}: {there:?}");
@@ -120,7 +121,7 @@ async fn kill_at_random(rounds: usize, count: i64, seed: u64) {
         }
         admin_check(&mut conn, TABLE).await;
         load.verify(&mut conn).await;
-        // What was being written at the moment of the kill goes with the scrubber, soon after the start.
+        // The object storage scrubber deletes partly written objects soon after the restart.
         wait_until(15, &format!("round {round}: objects are left"), || {
             let left = server.objects().len();
             async move { left == 0 }
@@ -147,7 +148,8 @@ async fn a_server_killed_a_hundred_times_goes_on_with_its_jobs() {
     within(3600, "the rounds", kill_at_random(100, 200_000, seed)).await;
 }
 
-/// A dropped index is written on, and comes back at once: killed at any moment it equals its table all the same.
+/// A dropped index is still maintained during the undo window, so undo is instant. The index must match its
+/// table even if the server is killed at any moment.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dropped_index_comes_back_whenever_the_server_dies() {
     let seed = seed("undo");
@@ -183,7 +185,7 @@ async fn undo_at_random(rounds: usize, count: i64, seed: u64) {
             is_back || !acknowledged,
             "round {round}: it was there, and is not"
         );
-        // It equals its table, whether it is there or only kept.
+        // The index must match the table whether it is visible or only retained for undo.
         admin_check(&mut conn, TABLE).await;
         load.verify(&mut conn).await;
         if !is_back {

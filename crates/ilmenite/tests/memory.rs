@@ -1,5 +1,6 @@
-//! The memory of a build has a bound that no number of rows moves: the budget, and a base that is the rest of the
-//! server (the store's block cache, its write buffers, connections).
+//! Tests that an index build's memory use is bounded regardless of the row count. The bound is the build's
+//! memory budget plus a fixed allowance for the rest of the server (block cache, write buffers and
+//! connections).
 
 #![cfg(target_os = "linux")]
 
@@ -11,7 +12,8 @@ use support::load::{TABLE, create};
 use support::{Server, admin_check, job, run, value, within};
 
 const BUDGET_BYTES: u64 = 256 << 20;
-/// The block cache's default of 256 MiB, as much again for write buffers and their flushing, and the program.
+/// The allowance for the rest of the server: 256 MiB for the default block cache, 256 MiB for write buffers
+/// and flushes, and the remainder for the program itself.
 const BASE_BYTES: u64 = 640 << 20;
 
 const BUILDS: [&str; 2] = [
@@ -19,12 +21,12 @@ const BUILDS: [&str; 2] = [
     "ALTER TABLE w ADD UNIQUE INDEX u_u (u)",
 ];
 
-/// The most memory a fresh server over `count` rows ever had while it built the indexes.
+/// Returns the peak resident memory of a freshly started server while it builds indexes on `count` rows.
 async fn peak_bytes(count: i64) -> u64 {
     let mut server = Server::start().await;
     let mut conn = server.connect().await;
     create(&mut conn, count).await;
-    // What loading took is not to be counted.
+    // Restart so that the memory used for loading the rows is not counted.
     drop(conn);
     server.stop().await;
     server.restart().await;
@@ -63,8 +65,8 @@ async fn assert_bounded(counts: &[i64]) {
     }
 }
 
-/// Against F70 of docs/faults.md.
-/// Against F461 of docs/faults.md.
+/// Guards against a build that runs out of memory while merging, or whose buffers are not counted against the
+/// memory limit.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_build_keeps_to_its_memory() {
     within(170, "the builds", assert_bounded(&[50_000])).await;

@@ -1,5 +1,5 @@
-//! Indexes are added by global sort while an application writes: none of them may miss a row, hold one too many, or
-//! cost a write.
+//! Tests index builds by global sort under concurrent writes. No index may have a missing or dangling entry,
+//! and no write may be lost.
 
 mod support;
 
@@ -15,11 +15,12 @@ use support::{Server, admin_check, files_below, job, rows, run, seed, within};
 
 const WRITERS: i64 = 8;
 
-/// One of each kind: the statements, the index each makes, and a condition that is true for all of its rows.
+/// One statement for each kind of index build. `INDEXES` lists each resulting index with a condition that
+/// matches all of its rows and a template for range conditions.
 const ADD: [&str; 4] = [
     "ALTER TABLE w ADD INDEX i_k (k)",
     "ALTER TABLE w ADD UNIQUE INDEX u_u (u)",
-    // One shared scan.
+    // Both indexes are built from one shared table scan.
     "ALTER TABLE w ADD INDEX i_kd (k, d, s), ADD INDEX i_c (c(110), s)",
     "CREATE UNIQUE INDEX u_sid ON w (s(8), id)",
 ];
@@ -31,13 +32,14 @@ const INDEXES: [(&str, &str, &str); 5] = [
     ("u_sid", "s >= ''", "s LIKE 'name 0{lo}%'"),
 ];
 
-/// What the index says and what the table says are the same, for all rows and for ranges of them.
+/// Asserts that reads through each index return the same results as table scans, both for all rows and for
+/// random ranges.
 async fn assert_reads_agree(conn: &mut Conn, rng: &mut StdRng) {
     for (index, all, range) in INDEXES {
         let sums = "COUNT(*), COUNT(DISTINCT id), SUM(id), SUM(k), COUNT(u), SUM(u), SUM(CRC32(s)), SUM(CRC32(c)), SUM(d)";
         let mut conditions = vec![(sums, all.to_string())];
         for _ in 0..5 {
-            // Digits as they begin `c`, and numbers of the size of `k` and `u`.
+            // A three-digit number works both as a prefix of `c` and as a value in the range of `k` and `u`.
             let lo = rng.random_range(100..1000).to_string();
             conditions.push(("id, k, u, s, c, d", range.replace("{lo}", &lo)));
         }
@@ -77,7 +79,7 @@ async fn add_indexes_under_load(count: i64, seed: u64) {
     create(&mut conn, count).await;
     println!("{count} rows loaded in {:.1?}", began.elapsed());
 
-    // How many objects there are at once, at most.
+    // Track the peak number of objects in object storage.
     let (most, done) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
     let watcher = tokio::task::spawn_blocking({
         let (most, done, dir) = (most.clone(), done.clone(), server.objects_dir());
@@ -101,7 +103,7 @@ async fn add_indexes_under_load(count: i64, seed: u64) {
         let made = job::jobs(&mut conn, 1).await.remove(0);
         assert_eq!(made.state, "synced", "{made:?}");
         assert!(made.row_count >= count as u64 / 2, "{made:?}");
-        // An index that is there is right from the first moment.
+        // A new index must be consistent as soon as it is visible.
         admin_check(&mut conn, TABLE).await;
         assert!(!load.failed(), "a writer has ended");
     }
@@ -124,7 +126,7 @@ async fn add_indexes_under_load(count: i64, seed: u64) {
     admin_check(&mut conn, TABLE).await;
     assert_reads_agree(&mut conn, &mut StdRng::seed_from_u64(seed)).await;
 
-    // All of it is on disk.
+    // The rows and indexes must survive a crash.
     drop(conn);
     server.kill();
     server.restart().await;
@@ -133,7 +135,8 @@ async fn add_indexes_under_load(count: i64, seed: u64) {
     admin_check(&mut conn, TABLE).await;
 }
 
-/// Against F18, F19 of docs/faults.md.
+/// Guards against ON DUPLICATE KEY UPDATE comparing the wrong handles during the merge, and against REPLACE
+/// deleting an index entry that the build created for another row.
 #[tokio::test(flavor = "multi_thread")]
 async fn indexes_added_under_load_equal_their_table() {
     let seed = seed("online");

@@ -1,11 +1,12 @@
-//! A fixed sample of the oracle that holds Ilmenite beside itself: it needs no other program. The long form is in README.md.
+//! Runs a fixed sample of the `ilmenite-oracle` differential tests, which compare Ilmenite with itself and so
+//! need no other database. The oracle can also be run separately for longer.
 
 use std::time::Duration;
 
 use ilmenite_oracle::{Family, HistorySettings, HistoryStore, Settings};
 
 const SEEDS: u64 = 20;
-/// The sample must not take longer; seeds beyond it are left out.
+/// The time limit for the sample. Seeds that are not reached by then are skipped.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -27,7 +28,8 @@ async fn each_answer_is_the_same_in_every_way_it_is_asked_for() {
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
-/// The reference is the MySQL server program in `ILMENITE_MYSQLD`, or else a second Ilmenite.
+/// Compares transaction histories with a reference database: the MySQL server binary named by
+/// `ILMENITE_MYSQLD`, or else a second Ilmenite.
 async fn check_histories(store: HistoryStore, seeds: std::ops::Range<u64>) {
     let settings = HistorySettings {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),

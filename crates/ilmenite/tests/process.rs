@@ -1,4 +1,5 @@
-//! The process among others: exit codes, signals, its data directory, and clients that misbehave.
+//! Tests the server as an operating system process: exit codes, signals, a damaged data directory, and
+//! misbehaving clients.
 
 mod support;
 
@@ -51,7 +52,7 @@ async fn exit_codes() {
             let (status, said) = output(command, 20).await;
             assert_eq!(status, Some(0), "{args:?}: {said}");
         }
-        // A port that is taken is a failure at work.
+        // A port that is already in use is a runtime error, not a usage error.
         let mut command = binary();
         let port = server.address().port().to_string();
         command
@@ -62,7 +63,7 @@ async fn exit_codes() {
         let (status, said) = output(command, 20).await;
         assert_eq!(status, Some(1), "{said}");
 
-        // SIGTERM with an idle client, and with one in the middle of a statement and of a transaction.
+        // Send SIGTERM while one client is idle, one is running a statement and one has an open transaction.
         let mut busy = server.connect().await;
         let statement = tokio::spawn(async move { busy.query_drop("SELECT SLEEP(60)").await });
         let mut open = server.connect().await;
@@ -83,7 +84,7 @@ async fn exit_codes() {
     .await;
 }
 
-/// Does something bad to a file.
+/// A function that corrupts or removes a file.
 type Damage<'a> = &'a dyn Fn(&Path);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -122,7 +123,7 @@ async fn a_damaged_data_directory_is_refused_by_name() {
             std::fs::remove_dir_all(&data).expect("removable");
             copy(&kept, &data);
         }
-        // A directory that is somebody else's.
+        // A directory that contains unrelated files is refused and left untouched.
         let other = server.dir().join("foreign");
         std::fs::create_dir(&other).expect("a directory");
         std::fs::write(other.join("letter.txt"), "dear").expect("writable");
@@ -139,7 +140,7 @@ async fn a_damaged_data_directory_is_refused_by_name() {
             "dear"
         );
 
-        // And the copies were good.
+        // The undamaged copy still opens, so the failures above were caused by the damage.
         server.restart().await;
         let mut conn = server.connect().await;
         assert_eq!(value(&mut conn, "SELECT COUNT(*) FROM w").await, "3000");
@@ -170,7 +171,8 @@ async fn a_client_that_misbehaves_ends_its_own_connection_alone() {
         run(&mut witness, "INSERT INTO t VALUES (1)").await;
         let address = server.address();
 
-        // Before the login: nothing said at all, half a packet, noise, another protocol, a hello that lies.
+        // Before login, send no data, half a packet, garbage, another protocol, and a handshake response with
+        // false lengths.
         let silent = Raw::greeted(address).await;
         let mut half = Raw::greeted(address).await;
         half.send_bytes(&[200, 0]).await;
@@ -190,13 +192,13 @@ async fn a_client_that_misbehaves_ends_its_own_connection_alone() {
         let mut raw = Raw::greeted(address).await;
         raw.send(1, &lie).await;
         drop(raw.read_to_end().await);
-        // A packet much longer than any login.
+        // Send a packet that is much longer than any valid handshake response.
         let mut raw = Raw::greeted(address).await;
         raw.send_bytes(&[0xff, 0xff, 0xff, 1]).await;
         raw.send_bytes(&[7; 100_000]).await;
         drop(raw.read_to_end().await);
 
-        // After it: bad payloads are answered and the connection goes on …
+        // After login, a malformed payload gets an error and the connection stays open.
         let mut raw = Raw::logged_in(address).await;
         let malformed: [&[u8]; 10] = [
             &[0x03, 0xff, 0xfe, 0x80],
@@ -218,22 +220,22 @@ async fn a_client_that_misbehaves_ends_its_own_connection_alone() {
                 .unwrap_or_else(|| panic!("closed after {payload:?}"));
             assert_eq!(answer[0], 0xff, "{payload:?} must be refused: {answer:?}");
         }
-        // These two have no answer.
+        // COM_STMT_CLOSE and COM_STMT_SEND_LONG_DATA have no response.
         raw.send(0, &[0x19, 1]).await;
         raw.send(0, &[0x18, 9, 0, 0, 0, 0, 0, 1, 2]).await;
         raw.send(0, b"\x0e").await;
         let (_, answer) = raw.read().await.expect("an answer to the ping");
         assert_eq!(answer[0], 0, "{answer:?}");
-        // … and broken framing ends it.
+        // A wrong sequence number closes the connection.
         raw.send(5, b"\x0e").await;
         let said = raw.read_to_end().await;
         assert!(said.len() <= 1, "{said:?}");
-        // Half a statement, then nothing more.
+        // Send half a statement and disconnect.
         let mut cut = Raw::logged_in(address).await;
         cut.send_bytes(&[100, 0, 0, 0, 3, b'I', b'N', b'S']).await;
         drop(cut);
 
-        // Longer than max_allowed_packet.
+        // Announce a packet that is longer than `max_allowed_packet`.
         run(&mut witness, "COMMIT").await;
         run(&mut witness, "SET GLOBAL max_allowed_packet = 1048576").await;
         let mut raw = Raw::logged_in(address).await;
@@ -244,7 +246,7 @@ async fn a_client_that_misbehaves_ends_its_own_connection_alone() {
             "{said:?}"
         );
 
-        // The login has to come within 10 s.
+        // Clients that do not log in within 10 s are disconnected.
         let began = Instant::now();
         for mut raw in [silent, half] {
             drop(raw.read_to_end().await);
@@ -254,7 +256,7 @@ async fn a_client_that_misbehaves_ends_its_own_connection_alone() {
         assert_eq!(rows(&mut witness, "SELECT * FROM t").await, [["1"]]);
         let mut another = server.connect().await;
         assert_eq!(rows(&mut another, "SELECT * FROM t").await, [["1"]]);
-        // Nothing of them is left.
+        // None of the misbehaving clients' sessions remain.
         wait_until(10, "their sessions have ended", || {
             let server = &server;
             async move {
@@ -267,13 +269,13 @@ async fn a_client_that_misbehaves_ends_its_own_connection_alone() {
     .await;
 }
 
-/// Proxies and tools that change schemas tell servers apart by these.
+/// Proxies and schema migration tools use these variables to identify a server.
 #[tokio::test(flavor = "multi_thread")]
 async fn variables_say_which_server_it_is() {
     let (mut server, other) = (Server::start().await, Server::start().await);
     let uuid = async |server: &Server| {
         let conn = &mut server.connect().await;
-        // Stored variables are read anew.
+        // SET GLOBAL reloads the stored variables, which must not reset the server's identity.
         run(conn, "SET GLOBAL max_connections = 77").await;
         let address = value(conn, "SELECT CONCAT(@@bind_address, ':', @@port)").await;
         assert_eq!(address, server.address().to_string());

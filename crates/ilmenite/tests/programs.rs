@@ -1,4 +1,5 @@
-//! Programs that speak the protocol, where they are installed: the command-line client and sysbench.
+//! Tests third-party programs against the server, if they are installed: the command-line client, the dump
+//! tool and sysbench.
 
 mod support;
 
@@ -7,7 +8,8 @@ use std::process::Command;
 use support::sysbench::{Sysbench, figure};
 use support::{Server, admin_check, installed, job, output, rows, run, within};
 
-/// The command-line client; `None`, and a note, when there is none.
+/// Returns a command that runs the MariaDB or MySQL client. Prints a note and returns `None` if neither is
+/// installed.
 fn client(server: &Server, test: &str) -> Option<Command> {
     let Some(program) = installed("mariadb").or_else(|| installed("mysql")) else {
         println!("{test}: SKIPPED, neither 'mariadb' nor 'mysql' is installed");
@@ -15,7 +17,7 @@ fn client(server: &Server, test: &str) -> Option<Command> {
     };
     let mut command = Command::new(program);
     let port = server.address().port().to_string();
-    // Nobody's settings.
+    // Ignore any option files on this machine.
     command.args(["--no-defaults", "-h", "127.0.0.1", "-P", &port, "-u", "root"]);
     Some(command)
 }
@@ -37,7 +39,7 @@ async fn the_command_line_client() {
         for expected in ["| a     | int", "CREATE TABLE `c`", "| Tables_in_test |", "| create table |"] {
             assert!(said.contains(expected), "no '{expected}' in\n{said}");
         }
-        // As when used interactively: names are read ahead, and \s asks for everything.
+        // Mimic interactive use: `--auto-rehash` prefetches object names, and `\s` queries the server status.
         let (status, said) = ask(&["--auto-rehash", "test", "-e", "\\s"]).await;
         assert_eq!(status, Some(0), "{said}");
         assert!(said.contains("-Ilmenite-") && said.contains("root@"), "{said}");
@@ -49,7 +51,7 @@ async fn the_command_line_client() {
         let (status, said) = ask(&["--ssl", "test", "-e", "\\s"]).await;
         assert!(status == Some(0) && said.contains("Cipher in use is TLS_"), "{said}");
 
-        // The starting case, through it.
+        // Repeatedly add an index to an empty table with global sort enabled (tidb#49770).
         run(&mut server.connect().await, &format!("SET GLOBAL tidb_cloud_storage_uri = '{}'", server.objects_uri())).await;
         let many = "ALTER TABLE c ADD INDEX i (b); ALTER TABLE c DROP INDEX i;".repeat(20);
         let mut command = client(&server, "").expect("as before");
@@ -64,7 +66,7 @@ async fn the_command_line_client() {
     .await;
 }
 
-/// Prepares, runs, cleans up; a run without a single error.
+/// Runs sysbench's prepare, run and cleanup steps, and asserts that they succeed without errors.
 async fn sysbench_cycle(server: &Server, test: &'static str, threads: u32, seconds: u32) {
     let Some(sysbench) = Sysbench::new(test, threads, seconds) else {
         return;
@@ -111,8 +113,8 @@ async fn sysbench_all_with_16_threads() {
     .await;
 }
 
-/// A dump that locks tables, as mysqldump makes one when it is not told otherwise, and back.
-/// Against S24 of docs/faults.md.
+/// Dumps tables with `--lock-tables`, which is mysqldump's default, and restores the dump. This requires
+/// working LOCK TABLES support.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dump_that_locks_tables() {
     let Some(dump) = installed("mariadb-dump").or_else(|| installed("mysqldump")) else {

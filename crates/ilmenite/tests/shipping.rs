@@ -1,5 +1,5 @@
-//! The log of a real server: moments restored and take-overs, while others write and processes are killed. `ILMENITE_ROUNDS` says how
-//! often; by default a few times.
+//! Tests log shipping on real server processes: point-in-time recovery and standby failover, under concurrent
+//! writes and process kills. `ILMENITE_ROUNDS` sets the number of rounds (default 3).
 
 mod support;
 
@@ -15,7 +15,7 @@ use support::{Server, admin_check, binary, code, job, output, rows, run, seed, w
 
 const SLOTS: u64 = 100;
 const LEASE_MS: &str = "4000";
-/// The number of the last transaction.
+/// A query that returns the number of the last committed transaction.
 const LAST: &str = "SELECT COUNT(*) FROM history";
 
 fn rounds() -> u32 {
@@ -37,7 +37,7 @@ async fn create(conn: &mut Conn) {
     run(conn, &format!("INSERT INTO slot VALUES {}", values.join(", "))).await;
 }
 
-/// The `n`th transaction.
+/// An acknowledged transaction: its number, and the wall-clock times at which it was sent and acknowledged.
 #[derive(Debug, Clone, Copy)]
 struct Acknowledged {
     n: u64,
@@ -45,7 +45,8 @@ struct Acknowledged {
     answered_ms: u64,
 }
 
-/// Transactions 1, 2, …, from behind the last that is there, until one fails.
+/// Commits consecutively numbered transactions, starting after the last stored one, until a transaction
+/// fails. Returns those that were acknowledged.
 async fn write(mut conn: Conn) -> Vec<Acknowledged> {
     let (mut done, last) = (Vec::new(), conn.query_first(LAST).await);
     for n in last.ok().flatten().map_or(0..0, |last: u64| last + 1..u64::MAX) {
@@ -69,7 +70,8 @@ async fn write(mut conn: Conn) -> Vec<Acknowledged> {
     done
 }
 
-/// Builds and drops an index until it is cut off: ingests and deleted ranges are in the log, and jobs under way at most moments.
+/// Builds and drops an index repeatedly until the connection is lost. The log then contains ingests and range
+/// deletions, and a job is running at most points in time.
 async fn change_schema(mut conn: Conn) {
     let statements = [
         "SET ilmenite_ddl_undo_hours = 0",
@@ -84,7 +86,7 @@ async fn change_schema(mut conn: Conn) {
     }
 }
 
-/// It has the first so many transactions, whole, and nothing else.
+/// Asserts that `database` contains exactly the transactions 1 to n, each in full, and returns n.
 async fn prefix(conn: &mut Conn, database: &str) -> u64 {
     let sql = format!(
         "SELECT COUNT(*), COALESCE(MAX(n), 0), (SELECT SUM(sum) FROM {database}.slot) FROM {database}.history"
@@ -99,7 +101,7 @@ async fn prefix(conn: &mut Conn, database: &str) -> u64 {
     found[0]
 }
 
-/// Every commit before this millisecond is shipped.
+/// Returns the log checkpoint in wall-clock milliseconds. Every earlier commit has been shipped.
 async fn checkpoint_ms(conn: &mut Conn) -> u64 {
     rows(conn, "SHOW BACKUP LOGS STATUS").await[0][6]
         .parse::<u64>()
@@ -113,7 +115,8 @@ async fn wait_for_checkpoint(server: &Server) {
     wait_until(90, "the log is shipped", has_passed).await;
 }
 
-/// The server drops what the attempt that was paused has ingested; in the log it stays.
+/// The server discards the data that an import ingested before it was paused, but that data remains in the
+/// log. A restored store must still contain each row exactly once.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_store_has_the_rows_of_an_import_that_was_paused_once() {
     const ROWS: usize = 100_000;
@@ -130,7 +133,7 @@ async fn a_restored_store_has_the_rows_of_an_import_that_was_paused_once() {
     let id: i64 = rows(conn, &import).await[0][0].parse().unwrap();
     let has_read = |job: &job::Job| job.row_count > 0 || job.is_over();
     job::wait_for(conn, id, 60, "rows are read", has_read).await;
-    // On a fast machine it may be over.
+    // On a fast machine the import may already have finished.
     drop(conn.query_drop(format!("ADMIN PAUSE DDL JOBS {id}")).await);
     job::wait_for(conn, id, 60, "it rests", |job| {
         job.state == "paused" || job.is_over()
@@ -195,7 +198,7 @@ async fn moments(count: u32, seed: u64) {
             copy.restart().await;
             prefix(&mut copy.connect().await, "test").await
         };
-        // For a moment after a crash the store's time is ahead of the clock, by a second at most.
+        // After a crash, the store's timestamps can briefly run up to one second ahead of the wall clock.
         let least = history.iter().rfind(|done| done.answered_ms + 1000 <= until_ms);
         let first_not = history.iter().find(|done| done.sent_ms > until_ms);
         println!(
@@ -216,7 +219,8 @@ async fn moments(count: u32, seed: u64) {
     assert_eq!(number, 8125, "{said}");
 }
 
-/// F414, F422.
+/// Also guards against a concurrent schema change that corrupts the backup, and against the encryption key
+/// appearing in the server log.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_moment_is_a_prefix_of_what_was_acknowledged() {
     within(7200, "the rounds", moments(rounds(), seed("moments"))).await;
@@ -243,7 +247,8 @@ async fn take_overs(count: u32, mode: &str, seed: u64) {
         let writing = tokio::spawn(write(leader.connect().await));
         let (mut looking, mut reading) = (leader.connect().await, leader.connect().await);
         if round == 0 {
-            // Each round may end before a segment is due, and rightly lose all that it wrote. Some are to outlive them all.
+            // A round can end before the next log segment is shipped, and then legitimately loses all its
+            // writes. Make sure that at least one write survives every round.
             let has_written = || async { rows(&mut leader.connect().await, LAST).await != [["0"]] };
             wait_until(90, "a transaction is there", has_written).await;
             wait_for_checkpoint(&leader).await;
@@ -263,7 +268,7 @@ async fn take_overs(count: u32, mode: &str, seed: u64) {
         standby.ready(begin).await;
         let (took, there) = (gone.elapsed(), prefix(&mut standby.connect().await, "test").await);
         if freezes {
-            // It wakes, and thinks that it leads.
+            // The old leader resumes and still believes that it is the leader. It must be fenced.
             leader.signal("CONT");
             assert!(reading.query_drop(LAST).await.is_err());
             assert_eq!(leader.exit(60).await.code(), Some(1));
@@ -292,7 +297,7 @@ async fn take_overs(count: u32, mode: &str, seed: u64) {
     assert!(prefix(&mut leader.connect().await, "test").await > 0);
 }
 
-/// F439.
+/// Also guards against split brain, in which a frozen leader resumes and keeps serving after the failover.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_standby_takes_over_and_lacks_no_more_than_was_shown() {
     within(

@@ -1,4 +1,5 @@
-//! The case all this started from: ADD INDEX on an empty table, with global sort switched on. It must end, and at once.
+//! Tests the bug that motivated this project (tidb#49770): ADD INDEX on an empty table with global sort
+//! enabled must finish, and quickly.
 
 mod support;
 
@@ -68,8 +69,9 @@ fn assert_quick(what: &str, mut times: Vec<Duration>) {
     );
 }
 
-// One test, so that the cases are timed one after another.
-/// Against F30 of docs/faults.md.
+// The cases share one test so that they run sequentially and do not distort each other's timings.
+/// Guards against a hang in which the task planner waits forever for subtask output that an empty table never
+/// produces.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_index_on_an_empty_table_is_there_at_once() {
     within(170, "the starting case", async {

@@ -1,4 +1,5 @@
-//! `ilmenite store` as a process: it says that it is ready, ends on SIGTERM, and finds its data again.
+//! Tests the `ilmenite store` process: it logs that it is ready, exits on SIGTERM, and reopens its data
+//! directory.
 
 use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpStream};
@@ -12,7 +13,8 @@ fn command() -> Command {
     command
 }
 
-/// Starts it and waits for the line that says it is ready.
+/// Starts the store and waits for its readiness log line. Returns the process, its log reader and its
+/// address.
 fn start(dir: &Path) -> (Child, BufReader<ChildStderr>, SocketAddr) {
     let mut child = command()
         .args([
@@ -62,7 +64,7 @@ fn terminate(child: &mut Child) -> Option<i32> {
             return status.code();
         }
         if began.elapsed() > Duration::from_secs(10) {
-            // Best effort: the test fails anyway.
+            // Killing the process is best effort, because the test fails anyway.
             let _ = child.kill();
             panic!("not ended 10 s after SIGTERM");
         }

@@ -1,4 +1,4 @@
-//! `ilmenite take-over`, `import` and `export`, with Debian's MariaDB on the other side.
+//! Tests `ilmenite take-over`, `import` and `export` against a real MariaDB server.
 
 mod support;
 
@@ -97,7 +97,7 @@ impl MariaDb {
         command
     }
 
-    /// The database `tpch`, at a hundredth of scale 1.
+    /// Creates the database `tpch` at scale factor 0.01.
     async fn make_tpch(&self) {
         fn lines(rows: impl Iterator<Item = impl Display>) -> String {
             rows.map(|row| row.to_string() + "\n").collect()
@@ -167,14 +167,14 @@ async fn a_mariadb_is_taken_over_and_given_its_rows_back() {
     );
     admin_check(conn, "tpch.lineitem").await;
 
-    // By way of its own dumps.
+    // Import files written by `mariadb-dump`.
     for table in ["staff", "zoo"] {
         let file = theirs.dir.path().join("dump.sql").display().to_string();
         succeeds(theirs.client("mariadb-dump", &["-r", &file, "films", table])).await;
         run(conn, &format!("CREATE TABLE {table} LIKE films.{table}")).await;
         succeeds(ours(&["import", &format!("test.{table}"), &file])).await;
     }
-    // A dump has six digits of a FLOAT.
+    // Skip the FLOAT column, because a dump keeps only six digits of it.
     for select in [
         "* FROM DB.staff",
         "u, d, n, b + 0, y, day, at, t, HEX(bytes), HEX(fixed), words, doc FROM DB.zoo",

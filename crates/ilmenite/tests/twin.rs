@@ -1,5 +1,6 @@
-//! A table in partitions and its twin in one piece take the same statements, through every change of partitions and while
-//! processes are killed: they have the same rows at any time. `ILMENITE_ROUNDS` says how many changes; by default few.
+//! Differential test of partitioning. A partitioned table `p` and its unpartitioned twin `u` receive the same
+//! statements while `p` undergoes every kind of partition change and processes are killed. Both tables must
+//! always contain the same rows. `ILMENITE_ROUNDS` sets the number of changes (a few by default).
 
 mod support;
 
@@ -13,17 +14,18 @@ use rand::{Rng, SeedableRng};
 use support::cluster::{Cluster, StoreProcess};
 use support::{Server, admin_check, job, rows, run, seed, text, within};
 
-/// Values of `a`, by which `p` is divided, are less.
+/// The exclusive upper bound of column `a`, by which `p` is partitioned.
 const LIMIT: u32 = 40;
-/// Rounds with one pair of tables.
+/// The number of rounds after which both tables are recreated.
 const ROUNDS_OF_TABLES: usize = 12;
-/// Whoever meets one of these begins his transaction anew: deadlocks, waits that were too long, tables that changed, leases that ended.
+/// The error codes on which a client restarts its transaction: lock wait timeout, deadlock, a changed table
+/// definition, and an expired lease.
 const PASSING: [u16; 5] = [1205, 1213, 1412, 8027, 8028];
 
 #[derive(Debug, Clone, PartialEq)]
 enum Division {
     None,
-    /// Names, and where each ends.
+    /// RANGE partitions, each with its name and exclusive upper bound.
     Ranges(Vec<(String, u32)>),
     Remainders(u32),
     List,
@@ -33,15 +35,16 @@ enum Division {
 struct Change {
     sql: String,
     then: Division,
-    /// The rows that go with it. Nobody writes meanwhile: the twin loses them a moment later.
+    /// A condition that matches the rows that the change removes. Writers are paused during such a change,
+    /// because the rows are deleted from the twin slightly later.
     gone: Option<String>,
 }
 
-/// A change of `p`, and what it is divided by.
+/// Generates random partition changes for `p`, and tracks its current partitioning.
 struct Maker {
     rng: StdRng,
     division: Division,
-    /// It has a key over all partitions.
+    /// Whether `p` has a global index.
     global: bool,
     extra_key: bool,
     names: u32,
@@ -53,7 +56,7 @@ impl Maker {
         format!("p{}", self.names)
     }
 
-    /// Ranges from `low` to `high`, as a list of partitions and as SQL.
+    /// Splits `low..high` into random RANGE partitions. Returns their list and their SQL definition.
     fn ranges(&mut self, low: u32, high: u32) -> (Vec<(String, u32)>, String) {
         let mut ends: Vec<u32> = (0..self.rng.random_range(0..4))
             .map(|_| self.rng.random_range(low..high))
@@ -102,7 +105,8 @@ impl Maker {
         if let Division::Ranges(parts) = &division
             && parts.last().is_some_and(|(_, end)| *end < LIMIT)
         {
-            // Not all rows of the twin would fit.
+            // The top partition was dropped, so add partitions first. Otherwise `p` would reject rows that
+            // the twin accepts.
             return self.change_ranges(parts.clone());
         }
         if self.rng.random_ratio(1, 6) {
@@ -140,7 +144,7 @@ impl Maker {
         if parts[last].1 < LIMIT {
             let (new, sql) = self.ranges(parts[last].1, LIMIT);
             parts.extend(new);
-            // Rows that would fit into none are the twin's alone.
+            // Pause the writers, because a row that fits no partition would be inserted only into the twin.
             let gone = Some("FALSE".to_owned());
             return Change {
                 gone,
@@ -185,7 +189,7 @@ fn change(what: String, then: Division) -> Change {
     }
 }
 
-/// A statement on `{t}` that gives the same whatever way rows are gone through.
+/// Returns a random statement on the table `{t}` whose result does not depend on the scan order.
 fn statement(rng: &mut StdRng) -> String {
     let mut number = |below: u32| rng.random_range(0..below);
     let (id, a, b, c) = (number(150), number(LIMIT), number(200), number(5));
@@ -218,14 +222,16 @@ fn statement(rng: &mut StdRng) -> String {
     }
 }
 
-/// Rows, or how many were changed, or the error's number; an error of the connection ends it.
+/// Runs `sql` and returns its affected row count and rows, or its error code. The outer error is a connection
+/// failure.
 async fn answer(conn: &mut Conn, sql: &str) -> Result<Result<(u64, Vec<Vec<String>>), u16>, Error> {
     match conn.query::<Row, _>(sql).await {
         Ok(found) => {
             let found = found
                 .into_iter()
                 .map(|row| row.unwrap().iter().map(text).collect());
-            // How REPLACE counts a row that is the same depends on the other unique keys there are.
+            // Ignore the count for REPLACE, because for an unchanged row it depends on the table's other
+            // unique keys.
             let affected = match sql.starts_with("REPLACE") {
                 true => 0,
                 false => conn.affected_rows(),
@@ -237,10 +243,12 @@ async fn answer(conn: &mut Conn, sql: &str) -> Result<Result<(u64, Vec<Vec<Strin
     }
 }
 
-/// Each statement on both tables: whatever becomes of the transaction, it becomes of both.
+/// Runs random statements on both tables in one transaction, so that both commit or roll back together, and
+/// compares the results.
 async fn transaction(conn: &mut Conn, rng: &mut StdRng) -> Result<(), Error> {
     conn.query_drop("BEGIN").await?;
-    // The commit of a node that was killed may still be on its way, and would come between a statement and its twin.
+    // Lock the `turn` row first, because a killed node's commit may still be in flight and could land between
+    // a statement and its twin.
     if answer(conn, "UPDATE turn SET n = n + 1").await?.is_err() {
         return conn.query_drop("ROLLBACK").await;
     }
@@ -264,7 +272,7 @@ async fn transaction(conn: &mut Conn, rng: &mut StdRng) -> Result<(), Error> {
     }
 }
 
-/// One client, now on this node, now on that, until told to stop or cut off from all.
+/// Runs transactions one at a time on randomly chosen nodes, until `done` is set or all connections are lost.
 async fn write_until(done: &AtomicBool, mut conns: Vec<Conn>, rng: &mut StdRng) {
     while !done.load(Ordering::Relaxed) && !conns.is_empty() {
         let at = rng.random_range(0..conns.len());
@@ -289,7 +297,8 @@ impl Stand<'_> {
         self.nodes[at].connect().await
     }
 
-    /// Makes the change, whatever is killed meanwhile; others write as long as they may.
+    /// Applies the schema change, resubmitting it if necessary. Writers run concurrently unless `quiet` is
+    /// set. If `kill` is set, a random process is killed and restarted during the change.
     async fn alter(&mut self, sql: &str, quiet: bool, kill: bool) {
         let mut kill = kill;
         loop {
@@ -319,7 +328,7 @@ impl Stand<'_> {
                 assert_eq!(job.state, "synced", "{sql}: {job:?}");
                 return;
             }
-            // It was cut off before the job was there.
+            // The connection was lost before the job was submitted, so retry without a kill.
             kill = false;
         }
     }
@@ -344,7 +353,8 @@ impl Stand<'_> {
         }
     }
 
-    /// A partition becomes a table for a while: it has what the twin has there.
+    /// Exchanges a partition with an empty table, checks that the table then holds the twin's rows of that
+    /// range, and exchanges it back.
     async fn exchange(&mut self, parts: &[(String, u32)]) {
         let at = self.rng.random_range(0..parts.len());
         let low = if at == 0 { 0 } else { parts[at - 1].1 };
@@ -392,7 +402,7 @@ impl Stand<'_> {
         }
     }
 
-    /// Both have the same rows, whichever index they are read by.
+    /// Asserts that both tables return the same rows through every access path, on every node.
     async fn compare(&mut self, after: &str) {
         for node in &*self.nodes {
             let mut conn = node.connect().await;
@@ -434,7 +444,8 @@ async fn rounds(nodes: &mut [Server], store: Option<&mut StoreProcess>, few: usi
         }
         let change = maker.next();
         println!("round {round}: {change:?}");
-        // Some seconds are lost by each on several nodes: the lease of the dead.
+        // Kill only in some rounds, because on a cluster each kill costs several seconds until the dead
+        // node's lease expires.
         let kill = round == 1 || stand.rng.random_ratio(1, 3);
         stand.alter(&change.sql, change.gone.is_some(), kill).await;
         if let Some(gone) = &change.gone {

@@ -1,4 +1,5 @@
-//! A data directory that an older program left behind is opened, and a build that was under way goes on.
+//! Tests that a data directory written by an older version opens correctly, and that its unfinished index
+//! build resumes.
 
 mod support;
 
@@ -8,9 +9,9 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, OptsBuilder};
 use support::{Server, admin_check, job, rows, run, value};
 
-/// See input/README.md.
+/// The archived data directory of version 0.1.0. See `input/README.md`.
 const OF_0_1_0: &str = "directory-of-0.1.0.tar.zst";
-/// The paused build in it.
+/// The job id of the paused index build in the archive.
 const PAUSED: i64 = 11;
 
 fn unpack(archive: &str, into: &Path) {
@@ -18,7 +19,8 @@ fn unpack(archive: &str, into: &Path) {
         .join("tests/input")
         .join(archive);
     let file = std::fs::File::open(&input).expect("the archive is there");
-    // As it was packed: with a window as large as the directory.
+    // The archive was compressed with a window as large as the directory, so raise the decoder's window
+    // limit.
     let mut decoder = zstd::Decoder::new(file).expect("zstd's format");
     decoder.window_log_max(27).expect("a window of 128 MiB");
     tar::Archive::new(decoder)
@@ -42,7 +44,7 @@ async fn a_directory_and_a_job_of_0_1_0_go_on() {
     server.restart().await;
     let mut conn = server.connect().await;
 
-    // Rows, by every index that was there.
+    // Check the rows through every existing index.
     assert_eq!(number(&mut conn, "SELECT COUNT(*) FROM orders").await, 3_042);
     let all = "SELECT COUNT(*) FROM orders USE INDEX () WHERE ";
     let wrong = "paid <> (id % 3 = 0) OR id % 100 = 99 OR (id % 50 = 0) <> (note LIKE '%changed')";
@@ -63,7 +65,7 @@ async fn a_directory_and_a_job_of_0_1_0_go_on() {
             "9|NULL|0.01|1999-12-31 23:59:59.999|[]",
         ]
     );
-    // The collation is not binary.
+    // The column keeps its case-insensitive collation.
     let folded = "SELECT COUNT(DISTINCT city) FROM orders FORCE INDEX (by_city)";
     assert_eq!(number(&mut conn, folded).await, 1);
     assert_eq!(
@@ -73,7 +75,7 @@ async fn a_directory_and_a_job_of_0_1_0_go_on() {
     admin_check(&mut conn, "orders").await;
     admin_check(&mut conn, "named").await;
 
-    // Settings, users and what they may.
+    // Check the global variables, accounts and privileges.
     for (variable, expected) in [
         ("tidb_ddl_reorg_worker_cnt", 3),
         ("ilmenite_slow_statement_ms", 1_234),
@@ -93,7 +95,7 @@ async fn a_directory_and_a_job_of_0_1_0_go_on() {
         .expect_err("it may only read");
     assert!(refused.to_string().contains("1142"), "{refused}");
 
-    // The history, and the job that goes on. What it has to write was limited to nearly nothing.
+    // Check the job history and the paused job, whose write speed was limited to almost zero.
     let history = job::jobs(&mut conn, 20).await;
     let ended: Vec<i64> = history
         .iter()
@@ -108,7 +110,7 @@ async fn a_directory_and_a_job_of_0_1_0_go_on() {
         (paused.state.as_str(), paused.schema_state.as_str()),
         ("paused", "write reorganization")
     );
-    // Keys that it will find changed, again.
+    // Update indexed values again, so that the resumed job has more changed keys to reconcile.
     run(
         &mut conn,
         "UPDATE orders SET note = CONCAT(note, ' again') WHERE id % 70 = 0",
@@ -126,7 +128,7 @@ async fn a_directory_and_a_job_of_0_1_0_go_on() {
     let by_note = "SELECT COUNT(*) FROM orders FORCE INDEX (by_note) WHERE note LIKE 'gift%'";
     assert_eq!(number(&mut conn, by_note).await, 3_042);
 
-    // Letters weigh in old columns what they did then, and in new ones what they do today.
+    // Existing columns keep the old version's collation weights, and new columns use the current weights.
     run(
         &mut conn,
         "INSERT INTO orders (customer, note, city) VALUES (1000000, 'a', 'мой'), (1000001, 'b', 'мои')",
@@ -149,7 +151,7 @@ async fn a_directory_and_a_job_of_0_1_0_go_on() {
         assert_eq!(number(&mut conn, &sql).await, expected, "{column}");
     }
 
-    // And what it writes now it opens again.
+    // The upgraded directory can be written to and reopened.
     run(
         &mut conn,
         "ALTER TABLE orders ADD COLUMN seen INT, DROP INDEX by_city",

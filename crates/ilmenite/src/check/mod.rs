@@ -1,5 +1,7 @@
-//! `ilmenite check`: tables against their indexes, from outside, on a cluster that works. It reads TiDB's schema, or
-//! Ilmenite's, as of one moment, and every row and entry as of the same; it writes nothing and is no node of the cluster.
+//! `ilmenite check`: compares tables with their indexes on a running TiDB or Ilmenite cluster.
+//!
+//! The command reads the schema, all rows and all index entries directly from the store at a single
+//! timestamp. It writes no data and does not join the cluster as a node.
 
 mod progress;
 mod report;
@@ -21,47 +23,46 @@ use progress::Progress;
 use report::{Outcome, Report, Verdict};
 use subject::{Part, Subject};
 
-/// Compare tables with their indexes, both ways, as of now, on a running cluster of TiDB's or Ilmenite's. Nothing is written.
-///
-/// Exit codes: 0 all equal, 1 differences, 2 something could not be checked.
+/// Arguments of `ilmenite check`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct CheckArgs {
-    /// The cluster: tikv://PD1:2379[,PD2:2379…]
+    /// PD addresses of the cluster: tikv://PD1:2379[,PD2:2379…]
     #[arg(long, env = "ILMENITE_STORE", value_name = "URL")]
     store: String,
 
     #[command(flatten)]
     security: Security,
 
-    /// Only this table; may be given several times [default: all]
+    /// Check only this table; can be repeated [default: all]
     #[arg(long = "table", value_name = "DB.TABLE")]
     tables: Vec<String>,
 
-    /// Ranges to read at the same time [default: one a core]
+    /// Number of key ranges to read concurrently [default: one per CPU core]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     threads: Option<u16>,
 
-    /// Bytes to read a second, at most [default: no limit]
+    /// Maximum number of bytes to read per second [default: no limit]
     #[arg(long, value_name = "BYTES", default_value_t = 0)]
     read_limit: u64,
 
-    /// Differences to name of each index, at most; all are counted
+    /// Maximum number of differences to list per index; entry counts always cover the whole index
     #[arg(long, value_name = "N", default_value_t = 100)]
     differences: usize,
 
-    /// What is written to stdout: lines for people, or one JSON object
+    /// Output format on stdout: human-readable text, or one JSON object
     #[arg(long, value_enum, default_value = "text")]
     format: LogFormat,
 
-    /// error, warn, info, debug, trace, or a filter
+    /// Log level (error, warn, info, debug, trace) or a log filter
     #[arg(long, default_value = "warn", value_name = "LEVEL")]
     log_level: String,
 }
 
-/// A check may take days: what it reads is held for it as long as it runs, and two minutes more.
+/// The maximum age of the check's snapshot. It is effectively unlimited because a check can take days. The
+/// snapshot is protected from garbage collection while the check runs and for two minutes afterwards.
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// Returns the exit code. An error: nothing could be checked.
+/// Runs the check and returns the exit code. An error means that nothing could be checked.
 pub(crate) async fn run(args: CheckArgs) -> Result<u8, String> {
     logging::init(&args.log_level, LogFormat::Text)?;
     let options = TikvOptions {
@@ -85,7 +86,8 @@ pub(crate) async fn run(args: CheckArgs) -> Result<u8, String> {
 }
 
 async fn check(store: &Arc<TikvStore>, args: &CheckArgs) -> Result<Report, String> {
-    // As a transaction that only reads: old versions are kept for it.
+    // Register the timestamp like a read-only transaction, so that garbage collection retains the MVCC
+    // versions that the check reads.
     let ts = store.begin_timestamp().await.map_err(|e| e.to_string())?;
     store.register().await.map_err(|e| e.to_string())?;
     let shared: StoreRef = store.clone();
@@ -125,7 +127,7 @@ async fn judge(store: &StoreRef, parts: &[Part], ts: Timestamp, checking: &Arc<C
     Verdict::Compared(indexes)
 }
 
-/// What there is to check, in the order of the names. Errors: a table that was named is not there.
+/// Returns the tables to check, ordered by name. Fails if a table listed in `named` does not exist.
 async fn subjects(store: &StoreRef, ts: Timestamp, named: &[String]) -> Result<Vec<Subject>, String> {
     let meta = MetaReader::at(store, ts);
     let mut schemas = meta.schemas().await.map_err(|e| e.to_string())?;

@@ -1,4 +1,4 @@
-//! Says on stderr, every few seconds, how far the check is.
+//! Prints the progress of `ilmenite check` to stderr every few seconds.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -23,7 +23,7 @@ pub(super) struct Progress {
     teller: JoinHandle<()>,
 }
 
-/// What was read in all.
+/// The total amount of data that the check has read, and the elapsed time.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Read {
     pub pairs: u64,

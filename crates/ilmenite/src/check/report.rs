@@ -1,4 +1,4 @@
-//! What the check found: for people, and for scripts.
+//! Formats the results of `ilmenite check` as text or JSON, and derives the exit code.
 
 use std::fmt;
 
@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use super::progress::Read;
 
 pub(super) enum Verdict {
-    /// By partition, where there are any.
+    /// One report per index, with the partition name if the index is local to a partition.
     Compared(Vec<(Option<String>, IndexReport)>),
-    /// Why it could not be judged.
+    /// The table could not be checked, for the given reason.
     Unknown(String),
 }
 
@@ -39,7 +39,7 @@ impl Outcome {
         }
     }
 
-    /// What could not be judged of it.
+    /// Returns the reasons why the table, or some of its indexes, could not be checked.
     fn unknown(&self) -> impl Iterator<Item = &String> {
         let whole = match &self.verdict {
             Verdict::Unknown(why) => Some(why),
@@ -81,7 +81,7 @@ impl Report {
         self.count(|outcome| outcome.state() == "different")
     }
 
-    /// Tables that could not be judged, or not all of them.
+    /// Returns the number of tables that were skipped or only partly checked.
     fn unknown(&self) -> usize {
         self.count(|outcome| outcome.unknown().next().is_some())
     }

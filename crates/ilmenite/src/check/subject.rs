@@ -1,4 +1,5 @@
-//! A table as the check sees it: the parts that lie by themselves in the store, and what of it cannot be judged.
+//! Prepares a table for `ilmenite check`: splits it into its physical tables (partitions), and identifies the
+//! tables and indexes that cannot be checked.
 
 use bytes::Bytes;
 use ilmenite_catalog::{
@@ -12,21 +13,24 @@ use ilmenite_types::Datum;
 
 pub(super) struct Subject {
     pub name: String,
-    /// `Err`: why it cannot be judged.
+    /// The units to check, or the reason why the table cannot be checked.
     pub parts: Result<Vec<Part>, String>,
-    /// Indexes that cannot be judged while others can, and why.
+    /// One message per index that is skipped although the rest of the table can be checked. The message gives
+    /// the reason.
     pub left_out: Vec<String>,
 }
 
-/// A table without partitions, one of its partitions, or all of them for the indexes that are over all.
+/// A unit of checking: an unpartitioned table, one partition with its local indexes, or a whole partitioned
+/// table with its global indexes.
 pub(super) struct Part {
     pub partition: Option<String>,
-    /// With the id under which its rows and entries lie.
+    /// The table definition, with the physical id under which this unit's rows and index entries are stored.
     pub table: TableInfo,
 }
 
 impl Subject {
-    /// `collates`: see `has_collations`.
+    /// Prepares `table` for checking. `collates` says whether index keys use collation sort keys; see
+    /// `has_collations`.
     pub(super) fn new(name: String, mut table: TableInfo, collates: bool) -> Subject {
         let mut left_out = Vec::new();
         let clustered = table.is_common_handle;
@@ -96,7 +100,7 @@ fn parts(mut table: TableInfo, collates: bool) -> Result<Vec<Part>, String> {
             ..table.clone()
         },
     };
-    // Indexes over all partitions are held against all their rows.
+    // Global indexes are compared with the rows of all partitions.
     let whole = has_global.then_some(Part {
         partition: None,
         table: whole,
@@ -104,7 +108,8 @@ fn parts(mut table: TableInfo, collates: bool) -> Result<Vec<Part>, String> {
     Ok(definitions.map(part).chain(whole).collect())
 }
 
-/// Do the cluster's keys follow collations? A TiDB says so in a table of its own when it is first started; Ilmenite's always do.
+/// Returns whether the cluster's index keys use collation sort keys. TiDB records this choice in `mysql.tidb`
+/// at first bootstrap. Ilmenite always uses collation sort keys.
 pub(super) async fn has_collations(
     store: &StoreRef,
     ts: Timestamp,

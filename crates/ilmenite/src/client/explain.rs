@@ -1,4 +1,4 @@
-//! `ilmenite explain`: what a schema change would do, before anything is done.
+//! `ilmenite explain`: shows the plan of a schema change without running it.
 
 use clap::Args;
 use ilmenite_session::SCHEMA_CHANGE_VERBS;
@@ -8,17 +8,17 @@ use mysql_async::prelude::Queryable;
 use super::grid::{cell, grid};
 use super::{ClientArgs, text};
 
-/// What a schema change would do: instant or not, how much it reads and writes, and who is in its way now. Nothing is changed.
+/// Arguments of `ilmenite explain`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ExplainArgs {
-    /// Such as 'ALTER TABLE orders ADD INDEX by_customer (customer_id)'
+    /// The DDL statement, such as 'ALTER TABLE orders ADD INDEX by_customer (customer_id)'
     statement: String,
 
-    /// Database of tables that are named without one
+    /// Default database for unqualified table names
     #[arg(long)]
     database: Option<String>,
 
-    /// As JSON
+    /// Print the plan as JSON
     #[arg(long)]
     json: bool,
 
@@ -28,7 +28,8 @@ pub(crate) struct ExplainArgs {
 
 pub(crate) async fn run(args: ExplainArgs) -> Result<(), String> {
     let verb = args.statement.split_whitespace().next().unwrap_or_default();
-    // EXPLAIN ANALYZE would run what follows.
+    // Accept only DDL verbs. A statement that starts with ANALYZE would turn into EXPLAIN ANALYZE, which
+    // executes it.
     if !SCHEMA_CHANGE_VERBS
         .iter()
         .any(|known| known.eq_ignore_ascii_case(verb))
@@ -41,7 +42,8 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<(), String> {
     let mut conn = args.server.connect(args.database.as_deref()).await?;
     let format = if args.json { "JSON" } else { "TRADITIONAL" };
     let explain = format!("EXPLAIN FORMAT = {format} {}", args.statement);
-    // Only one statement can be prepared: those behind it would be run, not explained.
+    // Prepare first to reject input with several statements, because every statement after the first would be
+    // executed instead of explained.
     conn.prep(&explain).await.map_err(text)?;
     let rows: Vec<Row> = conn.query(explain).await.map_err(text)?;
     if args.json {

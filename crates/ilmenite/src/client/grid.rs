@@ -1,10 +1,10 @@
-//! Rows as people read them on a terminal, and as JSON.
+//! Formats result rows as an aligned text table or as JSON.
 
 use mysql_async::consts::ColumnType;
 use mysql_async::{Column, Row, Value};
 use serde_json::{Map, Value as Json};
 
-/// Columns as wide as what is in them.
+/// Formats `rows` as a text table in which each column is as wide as its longest cell.
 pub(super) fn grid(head: &[&str], rows: &[Vec<String>]) -> String {
     let width = |at: usize| {
         let cells = rows
@@ -28,7 +28,8 @@ pub(super) fn grid(head: &[&str], rows: &[Vec<String>]) -> String {
     text
 }
 
-/// A value as text; empty for NULL. What would steer the terminal is shown and does nothing.
+/// Returns a column's value as text, or an empty string for NULL. Control characters are replaced with spaces
+/// so that they cannot affect the terminal.
 pub(super) fn cell(row: &Row, column: &str) -> String {
     let text = match row.get_opt::<Option<String>, _>(column) {
         Some(Ok(Some(text))) => text,
@@ -38,7 +39,7 @@ pub(super) fn cell(row: &Row, column: &str) -> String {
     harmless.collect()
 }
 
-/// By the names of the columns in lower case; numbers are numbers.
+/// Converts a row to a JSON object keyed by the lower-case column names. Numeric columns become JSON numbers.
 pub(super) fn object(row: Row) -> Json {
     let columns = row.columns();
     let values = row.unwrap();

@@ -1,4 +1,4 @@
-//! `ilmenite jobs`: schema changes on the terminal.
+//! `ilmenite jobs`: lists or watches schema change jobs in the terminal.
 
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
@@ -11,21 +11,22 @@ use super::grid::{cell, grid, object};
 use super::{ClientArgs, text};
 
 const EVERY: Duration = Duration::from_secs(1);
-/// To where the list began, without what stood there.
+/// The ANSI escape sequence that moves the cursor to the top left and clears the screen.
 const BACK_AND_CLEAR: &str = "\x1b[H\x1b[J";
 
-/// Schema changes: those that go on, and the newest of those that are over.
+/// Arguments of `ilmenite jobs`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct JobsArgs {
-    /// Go on showing them as they change, until interrupted
+    /// Keep refreshing the list until interrupted
     #[arg(long)]
     watch: bool,
 
-    /// The rows of information_schema.ddl_jobs as one JSON array; with --watch one a line, whenever there is another
+    /// Print the rows of information_schema.ddl_jobs as a JSON array; with --watch, print one array per line
+    /// whenever the list changes
     #[arg(long)]
     json: bool,
 
-    /// Finished ones to show
+    /// Number of finished jobs to show
     #[arg(long, value_name = "N", default_value_t = 10)]
     last: u16,
 
@@ -45,7 +46,7 @@ pub(crate) async fn run(args: JobsArgs) -> Result<(), String> {
                 true => write!(out, "{BACK_AND_CLEAR}{list}"),
                 false => write!(out, "{list}"),
             };
-            // Whoever read it has seen enough.
+            // A write error means that the reader has closed the pipe, which is a normal way to stop.
             if written.and_then(|()| out.flush()).is_err() {
                 return Ok(());
             }

@@ -1,4 +1,5 @@
-//! Commands that ask a running server, by the MySQL protocol: `ilmenite jobs`, `explain`, `backup`, `restore`, `import`, `export`, `take-over`.
+//! Subcommands that connect to a running server over the MySQL protocol: `jobs`, `explain`, `backup`,
+//! `restore`, `import`, `export` and `take-over`.
 
 mod explain;
 mod grid;
@@ -14,10 +15,10 @@ pub(crate) use jobs::{JobsArgs, run as jobs};
 pub(crate) use take_over::{TakeOverArgs, run as take_over};
 pub(crate) use transfer::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs, backup, export, import, restore};
 
-/// Where the server is, and as whom to ask it.
+/// The server's address and the credentials to log in with.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ClientArgs {
-    /// Where the server listens
+    /// Host name or IP address of the server
     #[arg(long, env = "ILMENITE_HOST", default_value = "127.0.0.1")]
     host: String,
 
@@ -27,7 +28,8 @@ pub(crate) struct ClientArgs {
     #[arg(long, env = "ILMENITE_USER", default_value = "root")]
     user: String,
 
-    /// Others on this machine can read what stands on a command line: better set the variable [default: none]
+    /// Password. Prefer the environment variable, because other users of this machine can read the command
+    /// line [default: none]
     #[arg(long, env = "ILMENITE_PASSWORD", hide_env_values = true)]
     password: Option<String>,
 }

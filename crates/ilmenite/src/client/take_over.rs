@@ -1,7 +1,9 @@
-//! `ilmenite take-over`: databases of another server, as they are at one moment, made here and compared.
+//! `ilmenite take-over`: migrates a consistent snapshot of databases from another server and verifies the
+//! copy.
 //!
-//! Each table's rows are read by the binary protocol, which has every bit of a FLOAT, and are sent on as a dump that `IMPORT INTO`
-//! takes. Then they are read here in the same way: count and hash are to be the same.
+//! Each table is read from the source with the binary protocol, which preserves every bit of a FLOAT, and is
+//! streamed to `IMPORT INTO` as a SQL dump. The imported table is then read in the same way, and its row
+//! count and checksum must match the source's.
 
 use std::io::Write;
 
@@ -18,19 +20,20 @@ use super::transfer::{name, quoted};
 use super::{ClientArgs, text};
 
 const PIECE_BYTES: usize = 256 << 10;
-/// Whatever a table has is taken as it is; what that changes shows in the sums.
+/// Session settings for both connections. They are permissive so that all source data is accepted. If the
+/// import alters a value, the checksum comparison detects it.
 const SETTINGS: &str = "SET NAMES utf8mb4, time_zone = '+00:00', sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES', \
     foreign_key_checks = 0, net_write_timeout = 86400, wait_timeout = 604800";
 
-/// Copy databases from a MySQL, MariaDB or TiDB as they are at one moment, and compare every table by count and hash. What is
-/// written there meanwhile is not copied: stop the application first. Exit code 1: something differs or is missing.
+/// Arguments of `ilmenite take-over`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct TakeOverArgs {
-    /// The other server: mysql://USER:PASSWORD@HOST:PORT, without TLS. Better set the variable, if it has a password
+    /// Source server: mysql://USER:PASSWORD@HOST:PORT (TLS is not supported). Prefer the environment variable
+    /// if the URL contains a password
     #[arg(long, env = "ILMENITE_FROM", value_name = "URL", hide_env_values = true)]
     from: String,
 
-    /// Its databases; here they must have none of their tables
+    /// Source databases to migrate; their tables must not exist on the target yet
     #[arg(value_name = "DATABASE", required = true)]
     databases: Vec<String>,
 
@@ -41,7 +44,7 @@ pub(crate) struct TakeOverArgs {
 struct TakeOver {
     there: Conn,
     here: Conn,
-    /// What was not taken over.
+    /// The number of objects that were not migrated or differ from the source.
     missing: usize,
 }
 
@@ -81,7 +84,8 @@ impl TakeOver {
         println!("{database}.{object}: {said}");
     }
 
-    /// Makes here what SHOW CREATE says there.
+    /// Creates a table or view on the target from the source's SHOW CREATE output. `what` is `TABLE` or
+    /// `VIEW`.
     async fn create(&mut self, what: &str, database: &str, object: &str) -> Result<(), String> {
         let enter = format!("USE {}", name(database));
         self.there.query_drop(&enter).await.map_err(text)?;
@@ -102,7 +106,7 @@ impl TakeOver {
             .map_err(text)
     }
 
-    /// With its tables. Gives its views.
+    /// Migrates a database and its tables. Returns the names of its views, which are created later.
     async fn database(&mut self, database: &str) -> Result<Vec<String>, String> {
         self.create_as_shown(&format!("DATABASE IF NOT EXISTS {}", name(database)))
             .await?;
@@ -129,7 +133,7 @@ impl TakeOver {
         Ok(views)
     }
 
-    /// Those that others are made of first, whichever they are.
+    /// Creates the views in dependency order, by retrying the failed views until a pass makes no progress.
     async fn views(&mut self, mut views: Vec<(&str, String)>) {
         while !views.is_empty() {
             let (count, mut failed) = (views.len(), Vec::new());
@@ -175,7 +179,8 @@ impl TakeOver {
         let import = format!("IMPORT INTO {} FROM LOCAL 'rows.sql'", name(table));
         let importing = async {
             let imported = self.here.query_drop(import).await;
-            // One that was not asked for would leave its sender waiting.
+            // If the import failed before it requested the file, the unused handler would block the sender
+            // forever. Replacing the handler closes the channel.
             self.here
                 .set_infile_handler(async { Ok(futures::stream::empty().boxed()) });
             imported
@@ -193,8 +198,10 @@ impl TakeOver {
     }
 }
 
-/// Adds up the rows of the query. `dump`: what stands before them, and where they go. It is one statement, so that a dump that is cut
-/// short is never taken for a whole one.
+/// Reads all rows of `select` and returns their count and checksum.
+///
+/// If `dump` is given, the rows are also streamed as SQL. It holds the INSERT prefix and the channel to send
+/// to. The dump is a single statement, so a truncated dump can never be mistaken for a complete one.
 async fn read(
     conn: &mut Conn,
     select: &str,
@@ -219,7 +226,7 @@ async fn read(
             if let Some((_, sender)) = &dump
                 && sender.send(full).await.is_err()
             {
-                // The import has its reason.
+                // The import has stopped reading and reports its own error.
                 dump = None;
             }
         }

@@ -1,4 +1,5 @@
-//! `ilmenite backup`, `restore`, `import` and `export`: the statements of these names, for scripts and cron.
+//! `ilmenite backup`, `restore`, `import` and `export`: command-line wrappers around the SQL statements of
+//! the same names, for use in scripts and cron jobs.
 
 use std::io::{IsTerminal, Read, Write};
 use std::time::Duration;
@@ -15,22 +16,22 @@ use super::{ClientArgs, text};
 const EVERY: Duration = Duration::from_secs(1);
 const PIECE_BYTES: u64 = 1 << 20;
 
-/// Copy databases or tables, as they are at one moment, to object storage or a directory of the server's.
+/// Arguments of `ilmenite backup`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct BackupArgs {
-    /// Where to: s3://, gcs://, azure:// or file://
+    /// Destination: an s3://, gcs://, azure:// or file:// URI
     #[arg(value_name = "URI")]
     uri: String,
 
-    /// Follow the backups that are there, and write only what has changed
+    /// Write only the changes since the latest backup at the destination
     #[arg(long)]
     incremental: bool,
 
-    /// Afterwards delete all but so many of the backups there
+    /// After the backup, keep only the newest N backups at the destination
     #[arg(long, value_name = "N")]
     keep: Option<std::num::NonZeroU32>,
 
-    /// Not as they are now, but as they were at this time or timestamp
+    /// Back up the data as of this time or timestamp instead of the current data
     #[arg(long, value_name = "TIME")]
     snapshot: Option<String>,
 
@@ -44,22 +45,23 @@ pub(crate) struct BackupArgs {
     server: ClientArgs,
 }
 
-/// Bring back what a backup has. Either all of it becomes visible, or nothing.
+/// Arguments of `ilmenite restore`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RestoreArgs {
-    /// Where the backup is
+    /// Location of the backup
     #[arg(value_name = "URI")]
     uri: String,
 
-    /// Another name for the only database, or DATABASE.TABLE for the only table
+    /// Restore a single database under this name, or a single table as this DATABASE.TABLE
     #[arg(long = "as", value_name = "NAME")]
     to: Option<String>,
 
-    /// Not the newest backup of the place, but the last one until this time or timestamp
+    /// Restore the latest backup taken at or before this time or timestamp, instead of the newest backup
     #[arg(long, value_name = "TIME", conflicts_with = "until")]
     snapshot: Option<String>,
 
-    /// The place is a log (--ship-to): as things were at this time or timestamp, or at its `end`
+    /// Restore from an archived log (see --ship-to) as of this time or timestamp, or `end` for the end of the
+    /// log
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
 
@@ -75,33 +77,33 @@ pub(crate) struct RestoreArgs {
 
 #[derive(Debug, Clone, Args)]
 struct What {
-    /// Only this database; may be given several times
+    /// Include only this database; can be repeated
     #[arg(long, value_name = "NAME", conflicts_with = "table")]
     database: Vec<String>,
 
-    /// Only this table; may be given several times
+    /// Include only this table; can be repeated
     #[arg(long, value_name = "DATABASE.TABLE")]
     table: Vec<String>,
 }
 
 #[derive(Debug, Clone, Args)]
 struct How {
-    /// Accounts, global variables and bindings, too
+    /// Also include accounts, global variables and SQL plan bindings
     #[arg(long)]
     with_settings: bool,
 
-    /// On each node, at most
+    /// Maximum transfer rate per node, in MB per second
     #[arg(long, value_name = "N")]
     mb_per_second: Option<u32>,
 }
 
-/// Add the rows of files to a table. Either all of them become visible, or none.
+/// Arguments of `ilmenite import`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ImportArgs {
     #[arg(value_name = "DATABASE.TABLE")]
     table: String,
 
-    /// A file of this machine, which is sent; or a URI of files that the server reads, with * in their name
+    /// A local file to upload, or a URI that the server reads; the URI's file name may contain the wildcard *
     #[arg(value_name = "FILE|URI")]
     from: String,
 
@@ -112,14 +114,14 @@ pub(crate) struct ImportArgs {
     server: ClientArgs,
 }
 
-/// Write tables as they are at one moment, or the rows of a query, to object storage or a directory of the server's.
+/// Arguments of `ilmenite export`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ExportArgs {
-    /// Where to: s3://, gcs://, azure:// or file://, and empty
+    /// Destination: an s3://, gcs://, azure:// or file:// URI, which must be empty
     #[arg(value_name = "URI")]
     uri: String,
 
-    /// Its rows instead of tables
+    /// Export the result of this query instead of tables
     #[arg(long, value_name = "SELECT", conflicts_with_all = ["database", "table"])]
     query: Option<String>,
 
@@ -135,11 +137,11 @@ pub(crate) struct ExportArgs {
 
 #[derive(Debug, Clone, Args)]
 struct With {
-    /// Of the files [default: as their names end, else csv]
+    /// File format [default: from the file extension, otherwise csv]
     #[arg(long, value_parser = ["csv", "sql", "parquet"])]
     format: Option<String>,
 
-    /// Options as the statement has them behind WITH: "skip_rows = 1, fields_terminated_by = ';'"
+    /// Options for the statement's WITH clause, such as "skip_rows = 1, fields_terminated_by = ';'"
     #[arg(long, value_name = "OPTIONS")]
     with: Option<String>,
 }
@@ -150,7 +152,7 @@ impl With {
     }
 }
 
-/// Nothing where there is no value.
+/// Returns the SQL clause `words value` with a leading space, or an empty string if there is no value.
 fn clause(words: &str, value: Option<impl std::fmt::Display>) -> String {
     value.map_or_else(String::new, |value| format!(" {words} {value}"))
 }
@@ -159,7 +161,7 @@ pub(super) fn name(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
 }
 
-/// `database.table`, or what has no point.
+/// Quotes `database.table`, or an unqualified name, as a SQL identifier.
 fn path(path: &str) -> String {
     match path.split_once('.') {
         Some((database, table)) => format!("{}.{}", name(database), name(table)),
@@ -259,7 +261,7 @@ pub(crate) async fn import(args: ImportArgs) -> Result<(), String> {
         args.with.options()
     );
     let rows = match answer(&args.server, conn, &sql, Watched::Import(&table)).await? {
-        // It is detached.
+        // The import is detached and continues in the background.
         (Some(row), _) if cell(&row, "Status") != "finished" => {
             println!(
                 "{table}: job {} is {}",
@@ -275,7 +277,8 @@ pub(crate) async fn import(args: ImportArgs) -> Result<(), String> {
     Ok(())
 }
 
-/// The protocol cannot say that a file is not whole: where it cannot be read to its end the process ends, and its connection with it.
+/// Streams `file` in chunks. A read error exits the process and thereby drops the connection, because the
+/// MySQL protocol has no other way to report that an upload is incomplete.
 fn pieces(mut file: std::fs::File) -> impl Stream<Item = std::io::Result<Bytes>> {
     futures::stream::iter(std::iter::from_fn(move || {
         let mut piece = Vec::new();
@@ -287,21 +290,22 @@ fn pieces(mut file: std::fs::File) -> impl Stream<Item = std::io::Result<Bytes>>
     }))
 }
 
-/// Where the server says how far a statement is.
+/// The SHOW statement that reports the progress of a running transfer.
 #[derive(Clone, Copy)]
 enum Watched<'a> {
     Task(&'a str),
-    /// Into this table.
+    /// The SHOW IMPORT JOBS row for this target table.
     Import(&'a str),
 }
 
-/// The row that the statement answers with.
+/// Runs `sql` and returns its first result row. Fails if the statement returns no row.
 async fn run(server: &ClientArgs, conn: Conn, sql: &str, watched: Watched<'_>) -> Result<Row, String> {
     let (row, _) = answer(server, conn, sql, watched).await?;
     row.ok_or_else(|| "the server has not said what it did".into())
 }
 
-/// Its first row, and how many it has affected. Its warnings are shown.
+/// Runs `sql`, shows its progress on a terminal and prints its warnings. Returns the first result row and the
+/// number of affected rows.
 async fn answer(
     server: &ClientArgs,
     mut conn: Conn,
@@ -332,7 +336,8 @@ async fn answer(
     Ok((row, affected))
 }
 
-/// One line that changes, as long as the connection `id` has something under way.
+/// Polls the progress of the statement that connection `id` is running, and redraws the percentage on one
+/// line of stderr.
 async fn watch(mut conn: Conn, watched: Watched<'_>, id: u32) {
     let (show, own, state, percent) = match watched {
         Watched::Task(show) => (show, ("Connection", id.to_string()), "State", "Progress"),
@@ -350,7 +355,7 @@ async fn watch(mut conn: Conn, watched: Watched<'_>, id: u32) {
             .find(is_own)
             .map(|row| cell(row, percent).parse::<u32>())
         {
-            // Who shows it does not matter to the work.
+            // A failure to display progress must not affect the transfer.
             drop(write!(std::io::stderr(), "\r{percent} %  \r"));
         }
         tokio::time::sleep(EVERY).await;

@@ -1,4 +1,5 @@
-//! TPC-H `lineitem`, made on the spot, and its way into the table: LOAD DATA LOCAL INFILE over two connections.
+//! Generates the TPC-H `lineitem` rows on the fly and loads them with LOAD DATA LOCAL INFILE over two
+//! connections.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -11,12 +12,12 @@ use mysql_async::{Conn, Opts};
 use tokio::sync::mpsc;
 use tpchgen::generators::LineItemGenerator;
 
-/// Rows of `lineitem` at scale factor 1.
+/// The number of rows in `lineitem` at scale factor 1.
 const ROWS_AT_SCALE_1: f64 = 6_001_215.0;
-/// One loading connection a core.
+/// The number of connections that load concurrently: one per core on a two-core machine.
 const PARTS: i32 = 2;
 const PIECE_BYTES: usize = 256 << 10;
-/// Rows loaded by one statement: each is one transaction.
+/// The number of rows per LOAD DATA statement. Each statement is one transaction.
 const ROWS_PER_STATEMENT: u64 = 100_000;
 
 pub(super) const CREATE_TABLE: &str = "CREATE TABLE lineitem (
@@ -39,7 +40,7 @@ pub(super) const CREATE_TABLE: &str = "CREATE TABLE lineitem (
   PRIMARY KEY (l_orderkey, l_linenumber)
 )";
 
-/// Loads about `rows` rows; `loaded` counts them as their statements are acknowledged.
+/// Loads about `rows` rows. Adds to `loaded` each time a statement is acknowledged.
 pub(super) async fn load(opts: Opts, rows: u64, loaded: Arc<AtomicU64>) -> Result<(), String> {
     let scale = rows as f64 / ROWS_AT_SCALE_1;
     let mut parts = tokio::task::JoinSet::new();
@@ -56,7 +57,7 @@ async fn load_part(opts: Opts, scale: f64, part: i32, loaded: Arc<AtomicU64>) ->
     let (pieces, mut made) = mpsc::channel::<Option<Bytes>>(4);
     let maker = tokio::task::spawn_blocking(move || generate(scale, part, &pieces));
     let mut conn = Conn::new(opts).await.map_err(|e| e.to_string())?;
-    // `None` between pieces ends a statement's file; the channel's end ends them all.
+    // A `None` message ends the file of the current statement. Closing the channel ends the whole load.
     let mut next = made.recv().await;
     while let Some(first) = next {
         let (file, mut content) = mpsc::channel::<Bytes>(1);
@@ -100,7 +101,7 @@ fn generate(scale: f64, part: i32, pieces: &mpsc::Sender<Option<Bytes>>) {
                 &mut text,
                 String::with_capacity(PIECE_BYTES + 1024),
             ));
-            // The receiver goes away only when loading has failed, and says why itself.
+            // The receiver is dropped only if loading has failed, and the loader reports that error itself.
             if pieces.blocking_send(Some(piece)).is_err() {
                 return;
             }

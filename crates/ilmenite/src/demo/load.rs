@@ -1,4 +1,5 @@
-//! The application of the demo: connections that read and write `lineitem` all the while, and remember every answer.
+//! The demo's workload: connections that continuously read and write `lineitem`, and record latencies and
+//! acknowledged writes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,19 +12,20 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio_util::sync::CancellationToken;
 
-/// Errors every MySQL client retries: lock wait timeout, deadlock.
+/// The error codes that MySQL clients normally retry: lock wait timeout and deadlock.
 const RETRIED: [u16; 2] = [1205, 1213];
 
 type Key = (i64, i32);
 
-/// What one connection did.
+/// The statistics and acknowledged writes of one workload connection.
 #[derive(Default)]
 pub(super) struct Tally {
     pub statements: u64,
     pub retried: u64,
-    /// Rows this connection alone writes: the quantity last acknowledged, `None` for deleted.
+    /// The last acknowledged quantity of each row that this connection wrote, or `None` if it deleted the
+    /// row. No other connection writes these rows.
     pub acknowledged: HashMap<Key, Option<i64>>,
-    /// Statement latencies in microseconds, with the time they ended at.
+    /// The end time and the latency in microseconds of each statement.
     pub latencies: Vec<(Instant, u32)>,
 }
 
@@ -63,7 +65,7 @@ impl Load {
         self.tallies.iter().map(|t| t.lock().statements).sum()
     }
 
-    /// Latencies of statements that ended between `from` and `to`, sorted, in microseconds.
+    /// Returns the sorted latencies, in microseconds, of the statements that ended between `from` and `to`.
     pub(super) fn latencies(&self, from: Instant, to: Instant) -> Vec<u32> {
         let mut all: Vec<u32> = Vec::new();
         for tally in &self.tallies {
@@ -102,7 +104,8 @@ struct Client {
 }
 
 impl Client {
-    /// Updates, inserts, deletes and rolled-back transactions on orders that only this connection writes.
+    /// Runs updates, inserts, deletes and rolled-back transactions on orders that only this connection
+    /// writes.
     async fn write(mut self, stop: CancellationToken, writers: i64) -> Result<(), String> {
         while !stop.is_cancelled() {
             let order = self.rng.random_range(0..self.orders / writers) * writers + self.n + 1;
@@ -199,7 +202,8 @@ impl Client {
     }
 }
 
-/// How many of the acknowledged writes the table does not hold as acknowledged.
+/// Verifies all acknowledged writes against the table. Returns the number of rows checked and the number that
+/// differ.
 pub(super) async fn lost_writes(conn: &mut Conn, tallies: &[Tally]) -> Result<(usize, usize), String> {
     let (mut checked, mut lost) = (0, 0);
     let statement = conn

@@ -1,7 +1,8 @@
-//! `ilmenite demo`: the main job on a real workload, from nothing, in one command.
+//! `ilmenite demo`: a self-contained demonstration of online index builds under load.
 //!
-//! Makes TPC-H lineitem, runs an application against it over the MySQL protocol, adds indexes to it meanwhile, and
-//! then shows the jobs, the check, and one query without an index and with it.
+//! The demo generates the TPC-H `lineitem` table, runs a read-write workload against it over the MySQL
+//! protocol, and adds indexes concurrently. It then prints the DDL jobs, the result of a consistency check,
+//! and the timing of one query with and without an index.
 
 mod data;
 mod load;
@@ -26,10 +27,11 @@ use crate::serve::Node;
 
 const WRITERS: u32 = 6;
 const READERS: u32 = 2;
-/// What the application does before the first index is added, to compare with; and after the last, when it has them all to keep up.
+/// How long the workload runs before the first index build, as a baseline, and again after the last build,
+/// when it has to maintain all the new indexes.
 const WARM_UP: Duration = Duration::from_secs(3);
 const QUERY: &str = "SELECT COUNT(*), SUM(l_extendedprice) FROM lineitem WHERE l_partkey BETWEEN 700 AND 702";
-/// The same as it was answered before there was an index for it.
+/// `QUERY` with the new index disabled, so that it runs as it did before the index existed.
 const QUERY_WITHOUT: &str = "SELECT COUNT(*), SUM(l_extendedprice) FROM lineitem IGNORE INDEX (i_part_supp) WHERE l_partkey BETWEEN 700 AND 702";
 
 const INDEXES: [&str; 3] = [
@@ -38,36 +40,39 @@ const INDEXES: [&str; 3] = [
     "ALTER TABLE lineitem ADD INDEX i_comment (l_comment(12))",
 ];
 
-/// What one is invited to build afterwards; about the size of its entries, and how long that is to take.
+/// The index that `--open` invites the user to build after the demo. The next two constants are its
+/// approximate entry size and the intended duration of the build.
 const OWN_INDEX: &str = "ALTER TABLE lineitem ADD INDEX i_shipmode (l_shipmode)";
 const OWN_ENTRY_BYTES: u64 = 64;
 const OWN_SECONDS: u64 = 30;
 
-/// Exit code 0 means: every index was sorted through the object store and checked equal to its table, no acknowledged write lost, no object left.
+/// Arguments of `ilmenite demo`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DemoArgs {
-    /// Rows of lineitem, about
+    /// Approximate number of rows in lineitem
     #[arg(long, default_value_t = 3_000_000, value_parser = clap::value_parser!(u64).range(1000..=100_000_000))]
     rows: u64,
 
-    /// Where to put data and objects [default: a temporary directory, removed afterwards]
+    /// Directory for the database and the sort files [default: a temporary directory, removed afterwards]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
 
-    /// Sort through this object store, e.g. s3://bucket/prefix?endpoint=…&access-key=…&secret-access-key=…
-    /// [default: a directory, by file://]
+    /// Object storage to use for the global sort, such as
+    /// s3://bucket/prefix?endpoint=…&access-key=…&secret-access-key=… [default: a local directory, via
+    /// file://]
     #[arg(long, value_name = "URI")]
     cloud_storage_uri: Option<String>,
 
-    /// Hold builds back, so that of a hundred statements not more than one takes longer than so many times what it took before
+    /// Throttle index builds to keep p99 statement latency below this multiple of its value before the builds
     #[arg(long, value_name = "TIMES")]
     target_p99: Option<f64>,
 
-    /// Show the console in a browser: the schema changes as they run. The server stays afterwards, until it is interrupted
+    /// Open the console in a browser to watch the schema changes. The server keeps running after the demo
+    /// until it is interrupted
     #[arg(long)]
     open: bool,
 
-    /// What to log on stderr while the demo runs
+    /// Level of the log written to stderr during the demo
     #[arg(long, default_value = "error", value_name = "LEVEL")]
     log_level: String,
 }
@@ -116,14 +121,14 @@ pub(crate) async fn run(args: DemoArgs) -> Result<(), String> {
     };
     let result = tokio::select! {
         result = shown => result,
-        // Here, so that its directory goes.
+        // Handle the signal here so that the temporary directory is still removed.
         () = interrupted => if demo.is_over.get() { Ok(()) } else { Err("interrupted".into()) },
     };
     node.stop().await;
     result
 }
 
-/// The demo goes on without one, too: its address is printed in any case.
+/// Opens `url` in a browser. A failure is not fatal, because the demo prints the address anyway.
 fn show_in_browser(url: &str) {
     let opener = if cfg!(target_os = "macos") {
         "open"
@@ -137,7 +142,8 @@ fn show_in_browser(url: &str) {
         .stdout(Stdio::null())
         .stderr(Stdio::null());
     match command.spawn() {
-        // What it starts lives on; it ends at once, and is to leave nothing behind.
+        // The opener exits immediately and the browser outlives it. Wait for the opener so that it does not
+        // become a zombie process.
         Ok(mut child) => drop(std::thread::spawn(move || child.wait())),
         Err(error) => eprintln!("no browser was opened ({opener}: {error}); the console is at {url}"),
     }
@@ -147,7 +153,7 @@ struct Demo<'a> {
     node: &'a Node,
     opts: Opts,
     rows: u64,
-    /// All is shown; the server stays.
+    /// Whether the demo has finished and the server is only being kept running for `--open`.
     is_over: Cell<bool>,
 }
 
@@ -183,7 +189,8 @@ impl<'a> Demo<'a> {
         );
 
         let mut conn = self.connect().await?;
-        // With the shuffle off, entries go through the object store even if they fit in memory.
+        // Disable the in-memory shuffle so that index entries go through object storage even if they fit in
+        // memory.
         let set = format!(
             "SET GLOBAL tidb_cloud_storage_uri = '{}', GLOBAL ilmenite_ddl_shuffle = OFF",
             uri.replace('\'', "''")
@@ -250,7 +257,7 @@ impl<'a> Demo<'a> {
             return Err("no index was sorted through the object store".into());
         }
 
-        // Nobody writes any more: both are of the same rows.
+        // The writers have stopped, so both queries see the same rows.
         let without = report::measure_query(&mut conn, QUERY_WITHOUT).await?;
         let with = report::measure_query(&mut conn, QUERY).await?;
         report::print_query(QUERY, &without, &with);
@@ -260,7 +267,8 @@ impl<'a> Demo<'a> {
         }
     }
 
-    /// To a change of one's own, which is slow enough to be paused.
+    /// Invites the user to build an index in the console, and throttles builds so that there is time to pause
+    /// one.
     async fn invite(&self) -> Result<(), String> {
         let speed = self.rows * OWN_ENTRY_BYTES / OWN_SECONDS;
         let set = format!("SET GLOBAL tidb_ddl_reorg_max_write_speed = {speed}");
@@ -303,7 +311,7 @@ impl<'a> Demo<'a> {
         Ok(())
     }
 
-    /// Runs one ALTER and shows how it gets on.
+    /// Runs one ALTER statement and shows its progress.
     async fn alter(&self, ddl: &str, load: &load::Load) -> Result<(), String> {
         let mut conn = self.connect().await?;
         let began = Instant::now();
@@ -333,7 +341,8 @@ impl<'a> Demo<'a> {
     }
 }
 
-/// To so many times the p99 that statements have now, as the server measures it.
+/// Throttles index builds by setting the latency target to `times` times the current p99 statement latency,
+/// as measured by the server.
 async fn hold_builds(conn: &mut Conn, times: f64) -> Result<(), String> {
     let shown = "SELECT IFNULL(MAX(STATEMENT_P99_SECONDS), 0) FROM information_schema.cluster_info";
     let seconds: Option<f64> = conn.query_first(shown).await.map_err(text)?;

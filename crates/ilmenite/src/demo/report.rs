@@ -1,4 +1,4 @@
-//! What the demo prints.
+//! Prints the demo's progress bars, latency table and query results.
 
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use mysql_async::{Conn, Row, Value};
 
 use super::load::Tally;
 
-/// A progress bar on a terminal; elsewhere a line every so often.
+/// A progress indicator: a bar on a terminal, or periodic lines of text otherwise.
 pub(super) struct Bar {
     bar: ProgressBar,
     plain: bool,
@@ -59,7 +59,7 @@ impl Bar {
     }
 }
 
-/// Percent done, and phase, rows, bytes and time to go in words.
+/// Returns a job's percentage complete and a status line with its phase, rows, bytes and ETA.
 pub(super) fn progress_line(job: &JobRow) -> (f64, String) {
     let Some(p) = &job.progress else {
         return (0.0, format!("{}: {}", job.state, job.comments));
@@ -94,7 +94,8 @@ fn percentile(sorted: &[u32], p: f64) -> f64 {
     }
 }
 
-/// Latencies in microseconds, sorted, and for how long: before, during and after the builds.
+/// Prints the workload's throughput and latency before, during and after the builds. Each period consists of
+/// its sorted latencies in microseconds and its duration.
 pub(super) fn print_load(periods: &[(Vec<u32>, Duration); 3], tallies: &[Tally]) {
     println!("\nThe application          before      during       after the builds");
     let [before, during, after] = periods
@@ -111,7 +112,7 @@ pub(super) fn print_load(periods: &[(Vec<u32>, Duration); 3], tallies: &[Tally])
     );
 }
 
-/// A statement's plan, its time and its answer.
+/// The plan, execution time and result of a query.
 pub(super) struct Measured {
     plan: Vec<String>,
     time: Duration,
@@ -148,7 +149,7 @@ pub(super) fn print_query(sql: &str, without: &Measured, with: &Measured) {
     }
 }
 
-/// Prints a result as the mysql client does.
+/// Runs `sql` and prints the result as a table in the style of the `mysql` client.
 pub(super) async fn print_result(conn: &mut Conn, sql: &str) -> Result<(), String> {
     let rows: Vec<Row> = conn.query(sql).await.map_err(|e| e.to_string())?;
     println!("{sql}");

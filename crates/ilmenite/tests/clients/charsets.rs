@@ -1,4 +1,4 @@
-//! Text in other character sets than that in which it is kept.
+//! Tests clients whose character set differs from the one in which text is stored.
 
 use mysql_async::prelude::Queryable;
 use mysql_async::{Row, Value};
@@ -21,16 +21,18 @@ async fn clients_write_and_read_in_their_character_sets() {
         let params = (&b"\xe9\xe8"[..], &b"\xe9\xe8"[..], &b"\x80\xff"[..]);
         conn.exec_drop("INSERT INTO s VALUES (3, ?, ?, ?)", params).await.expect("in latin1");
         run(&mut conn, "SET NAMES gbk").await;
-        // The second byte of the first character is a backslash, and the last byte is none.
+        // The second byte of the GBK character has the value of a backslash, and the final `\xff` is not a
+        // valid character.
         conn.query_drop(&b"INSERT INTO s VALUES (4, '\x95\x5c', 'a', '\xff')"[..]).await.expect("in gbk");
-        // Bytes that are no text, as literals and as parameters.
+        // Send bytes that are not valid GBK, both as literals and as parameters.
         run(&mut conn, "CREATE TABLE raw (id INT PRIMARY KEY, b VARBINARY(10))").await;
         conn.query_drop(&b"INSERT INTO raw VALUES (1, '\xa1\x5c'), (2, '\\\xbf\\'')"[..]).await.expect("in gbk");
         let params = (&b"\xa3\xa0"[..], &b"\xe4\x80\x80"[..]);
         conn.exec_drop("INSERT INTO raw VALUES (3, ?), (4, ?)", params).await.expect("in gbk");
         let stored: Vec<String> = conn.query("SELECT HEX(b) FROM raw ORDER BY id").await.expect("rows");
         assert_eq!(stored, ["A15C", "BF27", "A3A0", "E48080"]);
-        // They are strings all the same, and no numbers as `x'…'` is.
+        // Such literals still behave as strings. Unlike `x'…'` literals, they are not treated as binary
+        // numbers.
         let select = b"SELECT CONCAT_WS(' ', '12\xff' + 0, '\xff' = 255, '12\xff' | 0, HEX('a' '\xff' 'b'), _binary'1\xff' + 0)";
         let computed: Vec<String> = conn.query(&select[..]).await.expect("in gbk");
         assert_eq!(computed, ["12 0 12 61FF62 1"]);
@@ -55,7 +57,7 @@ async fn clients_write_and_read_in_their_character_sets() {
                 [b"\x00\xe9\x00\xe8", b"\x00\xe9\x00\xe8", b"\x80\xff"],
                 [b"\x66\x1e", b"\x00a", b"\xff"],
             ]),
-            // Each column's own.
+            // With NULL, each column is returned in its own character set.
             ("NULL", [
                 ["é".as_bytes(), b"\xe9", b"\xe9"],
                 ["€".as_bytes(), b"\x80", b"\xff\x00"],

@@ -1,4 +1,4 @@
-//! Plans that are kept, steered from outside, and looked at from outside.
+//! Tests the plan cache, plan bindings, optimizer hints and EXPLAIN FOR CONNECTION.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::support::{Server, code, rows, run, value, within};
 const TABLE: &str = "CREATE TABLE t (id BIGINT PRIMARY KEY, a TINYINT, b VARCHAR(4) COLLATE utf8mb4_general_ci, \
                      d DATE, e ENUM('x', '1'), KEY a (a), UNIQUE KEY b (b))";
 
-/// Rows or the error, and the warnings.
+/// Runs `sql` and returns a description of its rows or error, its affected row count and its warning count.
 async fn outcome(conn: &mut Conn, sql: &str) -> String {
     let result = conn.query::<mysql_async::Row, _>(sql).await;
     format!(
@@ -20,7 +20,8 @@ async fn outcome(conn: &mut Conn, sql: &str) -> String {
     )
 }
 
-/// F297, F298, F299, F300.
+/// Guards against a cached plan that is reused for a value of another type, contains literals or constants
+/// folded from its first execution, or writes to a dropped table.
 #[tokio::test]
 async fn a_text_means_the_same_by_a_kept_plan() {
     let server = Server::start().await;
@@ -85,7 +86,7 @@ async fn a_binding_steers_a_statement_until_it_or_its_index_is_dropped() {
     let (mut admin, mut conn) = (server.connect().await, server.connect().await);
     run(&mut admin, TABLE).await;
     run(&mut admin, "INSERT INTO t (id, a) VALUES (1, 9), (2, 8)").await;
-    // The order tells the path.
+    // The order of the rows reveals which access path was used.
     let order = async |conn: &mut Conn| {
         conn.exec::<i64, _, _>("select `id` from t where id > ? and d is null", (0,))
             .await

@@ -12,14 +12,15 @@ use support::{compaction, value};
 
 const ROWS: i64 = 24;
 const JOBS_AT_ONCE: usize = 4;
-/// TiKV follows a Lock record's pointer to an older version from this many records on.
+/// The number of consecutive Lock records at which TiKV starts to follow a record's pointer to the older
+/// version.
 const LOCK_RECORDS: usize = 8;
 
-/// A kind of job on the table `{t}`. `{d}` is a directory for backups.
+/// A kind of job to test. In its SQL, `{t}` stands for the table and `{d}` for a backup directory.
 struct Kind {
     before: &'static [&'static str],
     job: &'static str,
-    /// Holds for every row afterwards.
+    /// A SQL condition that must hold for every row after the job.
     invariant: &'static str,
 }
 
@@ -115,7 +116,8 @@ async fn commit_with_log(conn: &mut Conn, statements: &[String]) -> bool {
     {
         match conn.query_drop(statement).await {
             Ok(()) => {}
-            // A duplicate, a table that is being restored, a deadlock, and a snapshot older than a job.
+            // These errors are expected: a duplicate key, a table that is being restored, a deadlock, and a
+            // snapshot older than a schema change.
             Err(Error::Server(error)) if [1062, 1146, 1213, 1412].contains(&error.code) => succeeded = false,
             Err(error) => panic!("{statement}: {error}"),
         }
@@ -123,7 +125,7 @@ async fn commit_with_log(conn: &mut Conn, statements: &[String]) -> bool {
     succeeded
 }
 
-/// Transactions that lock a row or a unique key and leave it unchanged.
+/// Returns transactions that lock a row or a unique key without changing it.
 fn locking_transactions(table: &str, id: i64) -> [Vec<String>; 4] {
     let duplicate = format!("INSERT INTO {table} (id, v, u, n) VALUES ({id} + 1000, 1, {id}, 0)");
     [
@@ -168,8 +170,8 @@ async fn lock_everything(conn: &mut Conn, table: &str) {
     }
 }
 
-/// Runs `alter`, and commits the transactions after its snapshot and before its last ingest. The speed limit lets only the
-/// first batch through, so the job must write at least two.
+/// Runs `alter`, and commits `transactions` between the job's snapshot and its last ingest. The speed limit
+/// lets only the first batch through, so the job must write at least two batches.
 async fn alter_around(conn: &mut Conn, alter: &str, transactions: &[Vec<String>]) {
     run(conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 1").await;
     run(conn, "SET ilmenite_ddl_async = ON").await;
@@ -237,12 +239,13 @@ async fn write_until(mut conn: Conn, table: String, seed: u64, stop: Arc<AtomicB
         let began = Instant::now();
         let transactions = locking_transactions(&table, rng.random_range(1..=ROWS));
         commit_with_log(&mut conn, &transactions[rng.random_range(0..transactions.len())]).await;
-        // On a small machine the job needs its share of the store.
+        // Pause between transactions so that the job is not starved on a small machine.
         tokio::time::sleep(began.elapsed() * 2).await;
     }
 }
 
-/// Runs a job on a new table under a writer on each node, and checks the values. Returns the table and its invariant.
+/// Runs a job on a new table with one concurrent writer per node, and checks the values. Returns the table
+/// name and its invariant.
 async fn run_job(
     cluster: &Cluster,
     kind: &Kind,

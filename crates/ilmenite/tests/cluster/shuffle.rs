@@ -1,8 +1,9 @@
-//! Builds whose entries are pushed from node to node.
+//! Tests index builds that shuffle their entries directly between nodes.
 
 use super::*;
 
-/// Entries go from node to node, and to object storage only when one is killed with them.
+/// Entries that fit in memory are shuffled between nodes. Object storage is used only to redo the ranges of a
+/// node that is killed.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_fits_in_memory_is_shuffled_and_the_ranges_of_a_killed_node_are_repeated() {
     let _turn = TURN.lock().await;
@@ -17,7 +18,7 @@ async fn what_fits_in_memory_is_shuffled_and_the_ranges_of_a_killed_node_are_rep
         }
         let unique = "ALTER TABLE t ADD UNIQUE INDEX u (b)";
         let deadline = Instant::now() + Duration::from_secs(90);
-        // Once the store has told how large its regions are.
+        // Wait until the store has reported its region sizes.
         loop {
             let told = format!("{:?}", rows(&mut conn, &format!("EXPLAIN {unique}")).await);
             if told.contains("fit in the memory of 3 nodes") {

@@ -1,4 +1,5 @@
-//! `/api/v1`: what it does, that it is as it is described, and hostile requests.
+//! Tests the `/api/v1` REST API: its behaviour, its conformance to its description, and its handling of
+//! hostile requests.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -9,7 +10,8 @@ use crate::support::cluster::Cluster;
 use crate::support::http::{Answer, Visitor, request};
 use crate::support::{Server, job, rows, run, value, wait_until};
 
-/// `account`: `user:password`, or empty. A `header` takes the place of the usual one of its name.
+/// Sends an API request. `account` is `user:password`, or empty for no credentials. `header` replaces the
+/// default header of the same name.
 async fn send(server: &Server, account: &str, line: &str, header: &str, body: &str) -> Answer {
     let basic = format!("Basic {}", STANDARD.encode(account));
     let mut headers = vec![("Content-Type", "application/json")];
@@ -75,7 +77,7 @@ async fn the_api_does_what_the_pages_do() {
         "{spans}"
     );
 
-    // All that is described is there, and for nobody without an account.
+    // Every endpoint in the OpenAPI description exists and requires authentication.
     let description = get("/openapi.json").await;
     let paths = description["paths"].as_object().expect("paths");
     assert!(paths.len() > 15);
@@ -127,7 +129,8 @@ async fn the_api_does_what_the_pages_do() {
     );
 }
 
-/// Status | account | request | header | body. `$DROP` is a request that would drop the table; ann may only read another one.
+/// Hostile requests, one per line: expected status | account | request | header | body. `$DROP` is a request
+/// body that would drop the table. The user `ann` may only read a different table.
 const HOSTILE: &str = r#"
 401 |               | POST /jobs | | $DROP
 401 |               | POST /jobs | Cookie: $COOKIE | $DROP
@@ -230,7 +233,8 @@ async fn hostile_requests_are_refused_and_change_nothing() {
         value(&mut conn, "SELECT COUNT(*) FROM hidden FORCE INDEX (i)").await,
         "1"
     );
-    // It was refused for how it was sent.
+    // The same body succeeds in a valid request, so the requests above were rejected for the intended
+    // reasons.
     call(&server, "POST /jobs", drop).await;
     assert_eq!(rows(&mut conn, "SHOW TABLES").await, [["open"]]);
 }
@@ -320,7 +324,7 @@ async fn a_dropped_table_comes_back_from_its_page() {
     assert!(rows(&mut conn, "SHOW TABLES").await.is_empty());
     assert_eq!(root.post("/change", &fields("run")).await.status, 303);
     assert_eq!(value(&mut conn, "SELECT a FROM t").await, "7");
-    // What is kept now is another job's.
+    // The retained data now belongs to the second DROP, so the first job's page must not offer recovery.
     run(&mut conn, "DROP TABLE t").await;
     let page = root.get(&format!("/jobs/{id}")).await.body;
     assert!(
@@ -398,7 +402,8 @@ async fn the_page_of_a_truncate_brings_back_its_own_rows_and_not_those_of_a_late
     assert!(page.contains(&format!("%60t%60+BY+JOB+{id}+TO+")), "{page}");
     run(&mut conn, &format!("FLASHBACK TABLE t BY JOB {id} TO t_before")).await;
     assert_eq!(value(&mut conn, "SELECT a FROM t_before").await, "7");
-    // Rights are asked of the name: the job's number alone finds nothing.
+    // Privileges are checked against the table name, so a job id with a different name must not find the
+    // table.
     let other = format!("FLASHBACK TABLE other BY JOB {later} TO u");
     assert_eq!(crate::support::error(&mut conn, &other).await.code, 8292);
 }

@@ -1,7 +1,9 @@
-//! Chromium goes through every page and presses every button, while three nodes build an index.
+//! Drives the console in Chromium: visits every page and presses every button while three nodes build an
+//! index.
 //!
-//! Each page is looked at in three widths, light and dark: by axe-core where `ILMENITE_AXE` names its script, and for pictures where
-//! `ILMENITE_SCREENSHOTS` names a directory. `scripts/screenshots` sets both.
+//! Each page is inspected at three widths, in light and dark mode. If `ILMENITE_AXE` is the path of the
+//! axe-core script, the pages are checked for accessibility. If `ILMENITE_SCREENSHOTS` is a directory,
+//! screenshots are saved there. `scripts/screenshots` sets both.
 
 use std::time::Duration;
 
@@ -19,9 +21,10 @@ use crate::support::{admin_check, rows, run, within};
 const AXE: &str = "axe.run({ preload: false, rules: { 'target-size': { enabled: true } } })\
     .then((found) => found.violations.map((rule) => rule.id + ': ' + rule.nodes[0].html + rule.nodes[0].failureSummary))";
 
-/// The page as it is now: it is small, fits each screen, and has nothing that keeps anybody from using it.
+/// Checks that the current page is at most 100 kB, fits every screen width and has no accessibility
+/// violations.
 async fn inspect(browser: &mut Browser, name: &str) {
-    // While something is selected a page does not follow, and so holds still.
+    // Freeze the page by selecting text, which suspends live updates.
     let hold = "window.held = document.querySelector('#live')?.appendChild(document.createTextNode(' ')); \
                 held && getSelection().setBaseAndExtent(held, 0, held, 1)";
     browser.evaluate(hold).await;
@@ -44,7 +47,7 @@ async fn inspect(browser: &mut Browser, name: &str) {
         for scheme in ["dark", "light"] {
             let media = json!({ "features": [{ "name": "prefers-color-scheme", "value": scheme }] });
             browser.call("Emulation.setEmulatedMedia", media).await;
-            // It is slow: in every view only where they are all drawn.
+            // axe-core is slow, so it checks only two of the views unless screenshots are being taken.
             let is_sample = matches!((width, scheme), (360, "dark") | (1280, "light"));
             if axe.is_some() && (is_sample || pictures.is_some()) {
                 assert_eq!(
@@ -77,15 +80,18 @@ async fn inspect(browser: &mut Browser, name: &str) {
     browser.evaluate("getSelection().removeAllRanges()").await;
 }
 
-/// In milliseconds from the request; null where nothing is painted within a second of the page's arrival.
+/// A script that returns the milliseconds from the request to the first contentful paint, or null if nothing
+/// is painted within a second of loading.
 const FIRST_PAINT: &str = "new Promise((say) => { setTimeout(say, 1000, null); new PerformanceObserver((all) => \
     all.getEntriesByName('first-contentful-paint').forEach((paint) => say(paint.startTime)))\
     .observe({ type: 'paint', buffered: true }); })";
 
-/// A browser on two cores takes about 100 ms for any page, and unoptimised code nearly as much again for one that asks all nodes.
+/// The time limit for the first paint. A browser on two cores needs about 100 ms for any page, and a debug
+/// build needs nearly as much again for a page that queries all nodes.
 const PAINTED_MS: f64 = if cfg!(debug_assertions) { 400.0 } else { 200.0 };
 
-/// The best of many tries counts: a busy machine makes some of them slow, a slow page all.
+/// Checks the time to first paint. The best of many attempts counts, because a busy machine slows some
+/// attempts whereas a slow page slows all of them.
 async fn paints_in_time(browser: &mut Browser, url: &str) {
     let mut best = f64::INFINITY;
     for tries in 1..=30 {
@@ -108,7 +114,8 @@ async fn state_is(browser: &mut Browser, state: &str) {
         .await;
 }
 
-/// In partitions, so that there is work for all nodes; and built so slowly that it does not end by itself.
+/// Creates the `orders` table, partitioned so that all nodes get work, and throttles index builds so that
+/// they do not finish until the test raises the limit.
 async fn create_orders(conn: &mut Conn) {
     for sql in [
         "CREATE TABLE orders (id INT PRIMARY KEY, customer INT, status INT, reference CHAR(64), KEY by_status (status)) \
@@ -123,7 +130,8 @@ async fn create_orders(conn: &mut Conn) {
     }
 }
 
-/// From a statement to a build that three nodes work on, past a transaction in its way.
+/// Submits an ADD INDEX in the console, kills the transaction that blocks it, and waits until all three nodes
+/// work on the build.
 async fn begin_build(browser: &mut Browser, cluster: &Cluster) {
     let mut blocker = cluster.nodes[2].connect().await;
     run(&mut blocker, "BEGIN").await;
@@ -146,7 +154,7 @@ async fn begin_build(browser: &mut Browser, cluster: &Cluster) {
     browser.sees("In its way").await;
     inspect(browser, "job-blocked").await;
     browser.press("Kill").await;
-    // The page follows by itself, and tells times in the reader's zone.
+    // The page updates automatically and shows times in the browser's time zone.
     browser
         .until("document.querySelectorAll('.node svg').length == 3")
         .await;
@@ -186,7 +194,7 @@ async fn look_around(browser: &mut Browser, cluster: &Cluster) {
         .until("document.querySelector('textarea').value.includes('DROP INDEX `by_status`')")
         .await;
 
-    // All of these run on other nodes than the one that shows them.
+    // All the statements below run on nodes other than the one that serves the console.
     browser.press("Statements").await;
     browser.sees("select status from orders where id = ?").await;
     inspect(browser, "statements").await;
@@ -212,7 +220,8 @@ async fn set_speed(browser: &mut Browser, bytes: &str) {
     browser.press("Set speed").await;
 }
 
-/// From a statement to the index that it lacks, which is to wait for a window, and is cancelled.
+/// Opens a statement's page, adds the recommended index with a maintenance window in the future, and cancels
+/// the waiting job.
 async fn follow_advice(browser: &mut Browser) {
     browser.press("Statements").await;
     browser.press("select * from orders where customer = ?").await;
@@ -353,7 +362,7 @@ async fn a_browser_uses_every_page_and_asks_nobody_else() {
     assert!(browser.asked.len() > 30);
     assert!(browser.complaints.is_empty(), "{:?}", browser.complaints);
 
-    // A page whose node dies says so.
+    // The page reports when its node is down.
     browser.fill("user", "root").await;
     browser.press("Log in").await;
     cluster.nodes[0].kill();

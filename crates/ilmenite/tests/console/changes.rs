@@ -1,4 +1,4 @@
-//! Changes as clients of SQL see and steer them.
+//! Tests how SQL clients observe and control schema change jobs.
 
 use crate::support::load::create;
 use crate::support::raw::Raw;
@@ -22,7 +22,7 @@ async fn a_build_that_cannot_go_on_waits_for_a_decision() {
     .await;
     run(&mut conn, "INSERT INTO w VALUES (0, 7), (1, 7)").await;
     std::fs::remove_dir_all(s3.bucket_dir()).expect("the bucket goes");
-    // Over several partitions, however few the rows, it is sorted through the storage.
+    // A global index over several partitions is sorted through object storage even if the table is tiny.
     let build = "ALTER TABLE w ADD INDEX i (b) GLOBAL";
 
     run(
@@ -40,7 +40,8 @@ async fn a_build_that_cannot_go_on_waits_for_a_decision() {
     job::wait_for(&mut conn, id, 90, "its end", |job| job.state == "synced").await;
     admin_check(&mut conn, "w").await;
 
-    // A duplicate is in the snapshot, and stays there whatever is decided.
+    // A duplicate key rolls the job back even with manual recovery, because it is in the job's snapshot and a
+    // retry cannot succeed.
     let id = value(&mut conn, "ALTER TABLE w ADD UNIQUE INDEX j (b) GLOBAL")
         .await
         .parse()

@@ -1,4 +1,4 @@
-//! Many jobs, many tables, many viewers.
+//! Tests the console with many jobs, many tables and many concurrent viewers.
 
 use std::time::{Duration, Instant};
 
@@ -31,7 +31,7 @@ async fn a_job_that_is_found_by_its_number_is_as_the_list_has_it() {
     assert!(page.contains("id=1, a=7") && page.contains("id=2, a=7"), "{page}");
 }
 
-/// As the script of an open page asks.
+/// Opens the server-sent event stream for `path`, as the script of an open page does.
 async fn follow(server: &Server, visitor: &Visitor, path: &str) -> TcpStream {
     let (to, cookie) = (server.status_address(), &visitor.cookie);
     let get =
@@ -60,7 +60,7 @@ async fn viewers_of_one_page_share_its_drawing_and_neither_tokens_nor_rights() {
         pages.push(follow(&server, &roots[nth % 2], &path).await);
     }
     let mut hers = follow(&server, &ann, &path).await;
-    // Each drawn by itself, they would take fifty seconds at least.
+    // Rendering the page separately for each viewer would take at least fifty seconds.
     within(45, "all pages", async {
         for (nth, page) in pages.iter_mut().enumerate() {
             let mut seen = Vec::new();
@@ -90,13 +90,13 @@ async fn an_open_page_loses_what_is_revoked_and_ends_when_its_account_is_locked(
     within(90, "the pages", async {
         let mut seen = Vec::new();
         read_until(&mut page, &mut seen, "test.mine").await;
-        // Each change of a table has the page drawn sooner.
+        // Each schema change triggers an early refresh of the page.
         run(&mut conn, "REVOKE SELECT ON test.mine FROM ann").await;
         run(&mut conn, "ALTER TABLE mine ADD b INT").await;
         read_until(&mut page, &mut seen, "No job is like that").await;
         run(&mut conn, "ALTER USER ann ACCOUNT LOCK").await;
         run(&mut conn, "ALTER TABLE mine ADD c INT").await;
-        // The chunk of no length.
+        // The zero-length HTTP chunk marks the end of the stream.
         read_until(&mut page, &mut seen, "\r\n0\r\n\r\n").await;
     })
     .await;
@@ -115,7 +115,7 @@ async fn viewers_of_different_pages_take_turns_with_rests_between_them() {
         let mut seen = Vec::new();
         within(90, "its turn", read_until(page, &mut seen, "data:")).await;
     }
-    // Two at a time, and half a second at least before the next two.
+    // Pages are rendered two at a time, with a pause of at least half a second before the next two.
     assert!(began.elapsed() >= Duration::from_secs(1));
 }
 
@@ -123,7 +123,7 @@ async fn viewers_of_different_pages_take_turns_with_rests_between_them() {
 async fn of_many_tables_those_that_are_shown_have_their_indexes_and_the_others_are_found() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
-    // Together more columns of indexes than an answer has rows.
+    // In total, the tables have more index columns than the console's row limit for one query.
     let columns: Vec<String> = (0..16).map(|n| format!("c{n}")).collect();
     let (defined, all) = (columns.join(" INT, "), columns.join(", "));
     for n in 100..230 {

@@ -1,4 +1,4 @@
-//! Statements by their digests: sums, plans and their changes, the slow log, and who sees what.
+//! Tests the statement summary: aggregation by digest, plan changes, the slow log and access control.
 
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
@@ -63,7 +63,8 @@ async fn statements_that_differ_in_values_are_counted_as_one() {
         [["Insert", "test.t", "3", "1", "2", "1"]]
     );
 
-    // Those that differ only behind what is kept of their texts are two.
+    // Statements that differ only after the point where the stored text is truncated still have separate
+    // digests.
     for column in ["b", "c"] {
         run(&mut conn, &format!("SELECT {}{column} FROM t", "a, ".repeat(900))).await;
     }
@@ -182,7 +183,7 @@ async fn the_summary_is_bounded_and_loses_no_count() {
             run(&mut conn, &format!("SELECT SLEEP(0.002) AS c{n}")).await;
         }
     }
-    // With the SET that switched it on.
+    // The count includes the SET statement that enabled the summary.
     assert_eq!(rows(&mut conn, sums).await, [["5", "43"]]);
     assert_eq!(rows(&mut conn, uses).await, [["unused", "0"], ["used", "2"]]);
 }
@@ -259,7 +260,7 @@ async fn explain_names_statements_that_would_run_otherwise_and_indexes_that_are_
         "index i_b: i_wide begins with the same columns"
     );
 
-    // Who has asked is not in the way.
+    // The session that ran EXPLAIN holds no metadata lock that would block the real DDL.
     let mut other = server.connect().await;
     run(&mut other, "SET lock_wait_timeout = 5").await;
     run(&mut other, "CREATE INDEX i_c ON t (c)").await;

@@ -1,4 +1,4 @@
-//! Webhooks: what a receiver is told, and what one that misbehaves comes to.
+//! Tests DDL webhooks: the events that are delivered, and the handling of misbehaving receivers.
 
 use axum::http::{HeaderMap, StatusCode, Uri};
 use ring::hmac;
@@ -17,7 +17,7 @@ struct Call {
 
 struct Receiver {
     calls: mpsc::UnboundedReceiver<Call>,
-    /// Ids of the events that were answered for good.
+    /// The ids of events that got a final response and should not be retried.
     settled: Vec<Value>,
 }
 
@@ -51,7 +51,8 @@ impl Receiver {
         }
     }
 
-    /// The next event, which must be that one and signed. It waits for its answer.
+    /// Receives the next event and asserts that it has the type `event` and a valid signature. Returns the
+    /// event and the channel for its response.
     async fn next(&mut self, event: &str) -> (Value, oneshot::Sender<StatusCode>) {
         loop {
             let call = within(90, event, self.calls.recv()).await.expect("it listens");
@@ -62,7 +63,8 @@ impl Receiver {
                 format!("sha256={}", hex::encode(signature))
             );
             let message: Value = serde_json::from_str(&call.body).expect("JSON");
-            // On a busy machine an answer may come too late.
+            // On a busy machine a response may arrive too late and cause a redelivery, so skip settled
+            // events.
             if !self.settled.contains(&message["id"]) {
                 assert_eq!(message["event"], event, "{message}");
                 return (message, call.answer);
@@ -79,7 +81,7 @@ impl Receiver {
         message
     }
 
-    /// Why the next event, which must be that one, came about.
+    /// Acknowledges the next event, which must have the type `event`, and returns its `reason` field.
     async fn reason(&mut self, event: &str) -> String {
         self.answer(event, StatusCode::OK).await["reason"].to_string()
     }
@@ -107,7 +109,7 @@ async fn a_webhook_hears_what_becomes_of_changes() {
 
     run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 0").await;
     run(&mut conn, "SET ilmenite_ddl_postpone_publish = ON").await;
-    // Locks are jobs, and no schema changes.
+    // Table locks run as jobs but are not schema changes, so they must not produce events.
     for sql in [
         "LOCK TABLES w READ",
         "UNLOCK TABLES",
@@ -129,7 +131,8 @@ async fn a_webhook_hears_what_becomes_of_changes() {
     hook.reason("done").await;
 }
 
-/// F480.
+/// Guards against deliveries that are lost in a restart, and against one hanging call that blocks all later
+/// events.
 #[tokio::test(flavor = "multi_thread")]
 async fn events_outlast_a_receiver_that_hangs_and_a_server_that_dies() {
     let mut server = Server::start().await;
@@ -153,7 +156,8 @@ async fn events_outlast_a_receiver_that_hangs_and_a_server_that_dies() {
     hook.reason("done").await;
 }
 
-/// F479.
+/// Guards against server-side request forgery through link-local addresses or redirects, and against leaks of
+/// the URL's secrets.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_webhook_leads_nowhere_else_and_keeps_its_secrets() {
     let server = Server::start().await;

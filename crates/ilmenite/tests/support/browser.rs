@@ -1,4 +1,5 @@
-//! Chromium, driven by its own protocol through two pipes: what a page does once its script runs.
+//! Drives headless Chromium through the DevTools protocol over two pipes, to test pages with their scripts
+//! running.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Write};
@@ -18,17 +19,17 @@ pub(crate) struct Browser {
     to: File,
     from: mpsc::UnboundedReceiver<Value>,
     calls: u64,
-    /// Of the one page.
+    /// The DevTools session id of the browser's only page.
     session: Value,
-    /// Addresses that it has asked for.
+    /// The URLs that the browser has requested.
     pub asked: Vec<String>,
-    /// Errors of scripts, and of the browser about the page.
+    /// Script exceptions and browser console errors.
     pub complaints: Vec<String>,
     _dir: TempDir,
 }
 
 impl Browser {
-    /// `None`: there is none on this machine.
+    /// Starts Chromium. Returns `None` if it is not installed.
     pub(crate) async fn start() -> Option<Browser> {
         let program = installed("chromium")?;
         let dir = tempfile::tempdir().expect("a temporary directory");
@@ -36,7 +37,8 @@ impl Browser {
             let path = dir.path().join(name);
             let made = Command::new("mkfifo").arg(&path).status().expect("mkfifo runs");
             assert!(made.success());
-            // For both directions: so neither end waits for the other to open it.
+            // Open the FIFO for both reading and writing, so that opening it does not block until the other
+            // end opens it.
             let file = OpenOptions::new().read(true).write(true).open(&path);
             (path, file.expect("a pipe"))
         };
@@ -124,7 +126,7 @@ impl Browser {
         }
     }
 
-    /// Null where it throws, or its page goes away meanwhile.
+    /// Evaluates `script` in the page. Returns null if the script throws or the page navigates away.
     pub(crate) async fn evaluate(&mut self, script: &str) -> Value {
         let params = json!({ "expression": script, "returnByValue": true, "awaitPromise": true });
         self.try_call("Runtime.evaluate", params)
@@ -133,7 +135,7 @@ impl Browser {
             .take()
     }
 
-    /// Waits until a condition of the page holds.
+    /// Waits until the JavaScript expression `condition` is true in the page.
     pub(crate) async fn until(&mut self, condition: &str) {
         let deadline = Instant::now() + Duration::from_secs(90);
         while self.evaluate(condition).await != true {
@@ -153,10 +155,12 @@ impl Browser {
         self.until(ARRIVED).await;
     }
 
-    /// Presses the button, link or summary that is to be seen and whose text begins like that, and waits for the page it leads to.
+    /// Clicks the visible button, link or summary whose text starts with `text`, and waits for the resulting
+    /// page to load.
     pub(crate) async fn press(&mut self, text: &str) {
         let text = json!(text);
-        // Clicked once this has answered: otherwise the answer could go away with the page.
+        // Find the element and click it in separate calls, because the navigation could discard the result of
+        // a combined call.
         let find = format!(
             "(window.target = () => [...document.querySelectorAll('button, a, summary')].find((one) => \
              one.checkVisibility() && one.textContent.trim().startsWith({text})))() != null"
@@ -167,7 +171,7 @@ impl Browser {
         self.until(ARRIVED).await;
     }
 
-    /// Types over what the field of that id has.
+    /// Replaces the contents of the form field `id` with `text`.
     pub(crate) async fn fill(&mut self, id: &str, text: &str) {
         let focus = format!(
             "{{ const f = document.getElementById('{id}'); f.focus(); f.select(); f == document.activeElement }}"

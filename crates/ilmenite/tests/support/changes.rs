@@ -1,10 +1,10 @@
-//! Schema changes that the table of `load` takes while it is written to.
+//! Schema changes that can be applied to the workload's table `w` while it is being written to.
 
 pub(crate) struct Change {
-    /// What it takes to be made.
+    /// The setup statements that the change requires.
     pub before: &'static [&'static str],
     pub statement: &'static str,
-    /// Back to the table as it was.
+    /// The statements that restore the table's original schema.
     pub after: &'static [&'static str],
 }
 
@@ -42,10 +42,10 @@ const CREATE_UNIQUE: Change = change(
     &["DROP INDEX u_sid ON w"],
 );
 
-/// Those that build indexes over columns.
+/// The changes that build ordinary column indexes.
 pub(crate) const BUILDS: [Change; 3] = [ADD_UNIQUE, ADD_TWO, CREATE_UNIQUE];
 
-/// All kinds. Any two can be made at once.
+/// Schema changes of every kind. Any two of them can run concurrently.
 pub(crate) const CHANGES: [Change; 18] = [
     ADD_UNIQUE,
     ADD_TWO,
@@ -139,6 +139,6 @@ pub(crate) const CHANGES: [Change; 18] = [
             "ALTER TABLE w MODIFY t DATETIME NOT NULL DEFAULT '2000-01-01'",
         ],
     ),
-    // The first time rows lie by it, and keep their keys.
+    // The first time this runs, the table is clustered by its primary key, and the rows keep their row keys.
     change(&[], "ALTER TABLE w DROP PRIMARY KEY, ADD PRIMARY KEY (id)", &[]),
 ];

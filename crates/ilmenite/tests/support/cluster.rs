@@ -1,4 +1,5 @@
-//! One store and several SQL nodes on it, each a process.
+//! Starts a test cluster of one store process and several SQL node processes, and injects faults into the
+//! store.
 
 use std::fs::OpenOptions;
 use std::ops::Range;
@@ -26,7 +27,7 @@ use tempfile::TempDir;
 
 use super::{Server, binary, files_below, run};
 
-/// `ilmenite store` on a directory and a port of its own.
+/// An `ilmenite store` process with its own directory and port.
 pub(crate) struct StoreProcess {
     dir: TempDir,
     port: u16,
@@ -36,7 +37,7 @@ pub(crate) struct StoreProcess {
 
 impl StoreProcess {
     pub(crate) async fn start(args: &[&str]) -> StoreProcess {
-        // The port must be the same after a restart: clients know no other.
+        // Pick a fixed port, because clients must find the store at the same address after a restart.
         let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
         let port = free.local_addr().expect("its address").port();
         drop(free);
@@ -106,7 +107,7 @@ impl StoreProcess {
         }
     }
 
-    /// kill -9.
+    /// Kills the process with SIGKILL.
     pub(crate) fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             child.kill().expect("it can be killed");
@@ -132,12 +133,12 @@ impl Drop for StoreProcess {
 pub(crate) struct Cluster {
     pub nodes: Vec<Server>,
     objects: TempDir,
-    // Last: nodes go before their store.
+    // This field is last so that the nodes are dropped before their store.
     pub store: StoreProcess,
 }
 
 impl Cluster {
-    /// With global sort through a directory that all nodes share.
+    /// Starts a cluster with global sort enabled, using a directory that all nodes share as object storage.
     pub(crate) async fn start(nodes: usize, store_args: &[&str], node_args: &[&str]) -> Cluster {
         let store = StoreProcess::start(store_args).await;
         let mut cluster = Cluster {
@@ -172,7 +173,7 @@ impl Cluster {
         files_below(self.objects.path())
     }
 
-    /// The node that owns the DDL, by its MySQL address.
+    /// Returns the index in `nodes` of the DDL owner, identified by its MySQL address.
     pub(crate) async fn owner(&self, conn: &mut Conn) -> usize {
         let shown = super::rows(conn, "ADMIN SHOW DDL").await;
         let address = &shown[0][2];
@@ -183,10 +184,10 @@ impl Cluster {
     }
 }
 
-/// Splits, merges and moves regions at random, until stopped.
+/// A background task that randomly splits and merges regions and transfers their leaders until it is stopped.
 pub(crate) struct RegionChaos {
     stop: Arc<AtomicBool>,
-    /// The store that leads none, as it is away; 0: all may.
+    /// The id of a store that is down and must not become a leader, or 0 if all stores are up.
     away: Arc<AtomicU64>,
     work: tokio::task::JoinHandle<u64>,
 }
@@ -196,7 +197,7 @@ impl RegionChaos {
         RegionChaos::every(5..200, address, table_id, seed)
     }
 
-    /// So many milliseconds lie between two of its deeds.
+    /// Starts the task with a random pause in the range `pause_ms` between operations.
     pub(crate) fn every(pause_ms: Range<u64>, address: String, table_id: i64, seed: u64) -> RegionChaos {
         let (stop, away) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let work = tokio::spawn({
@@ -207,7 +208,8 @@ impl RegionChaos {
                 let mut refused = String::new();
                 while !stop.load(Ordering::Relaxed) {
                     let tried = trouble(&address, table_id, away.load(Ordering::Relaxed), &mut rng).await;
-                    // What was refused is no deed: a short round may have room for one or two only.
+                    // Retry soon after a rejected operation, because a short test round may have time for
+                    // only one or two full pauses.
                     let pause_ms = match tried {
                         Ok(()) => {
                             done += 1;
@@ -231,14 +233,14 @@ impl RegionChaos {
         self.away.store(store_id, Ordering::Relaxed);
     }
 
-    /// How often something was done.
+    /// Stops the task and returns the number of successful operations.
     pub(crate) async fn stop(self) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
         self.work.await.expect("regions were touched")
     }
 }
 
-/// The regions of a store, at most 1000.
+/// Returns up to 1000 regions of the store.
 async fn regions(address: &str) -> Result<Vec<metapb::Region>, String> {
     let text = |e: &dyn std::fmt::Display| e.to_string();
     let mut pd = PdClient::connect(format!("http://{address}"))
@@ -266,7 +268,7 @@ async fn regions(address: &str) -> Result<Vec<metapb::Region>, String> {
     Ok(regions.into_iter().filter_map(|r| r.region).collect())
 }
 
-/// Trouble on demand, from a store that was started with `--testing`.
+/// Sends a fault injection request to a store that was started with `--testing`.
 pub(crate) async fn chaos(address: &str, action: Action) -> Result<ChaosResponse, String> {
     let url = format!("http://{address}");
     let mut client = IlmeniteClient::connect(url).await.map_err(|e| e.to_string())?;
@@ -275,9 +277,9 @@ pub(crate) async fn chaos(address: &str, action: Action) -> Result<ChaosResponse
     Ok(done.into_inner())
 }
 
-/// Takes one of the stores away that the process pretends to be: it answers nothing, and leads nothing.
+/// Makes one simulated store unavailable and moves all region leaders off it.
 pub(crate) async fn take_store_away(address: &str, store_id: u64) {
-    // At most a tenth of an hour: no fault lasts for ever.
+    // Every injected fault needs a duration, so use six minutes.
     let away = Fault {
         kind: FaultKind::Unavailable.into(),
         store_id,
@@ -288,7 +290,7 @@ pub(crate) async fn take_store_away(address: &str, store_id: u64) {
     elect_without(address, store_id).await;
 }
 
-/// PD is away for so long.
+/// Makes PD unavailable for `lasts`.
 pub(crate) async fn take_pd_away(address: &str, lasts: Duration) {
     let away = Fault {
         kind: FaultKind::Unavailable.into(),
@@ -299,7 +301,7 @@ pub(crate) async fn take_pd_away(address: &str, lasts: Duration) {
     chaos(address, Action::AddFault(away)).await.expect("a fault");
 }
 
-/// What a raft does by itself: regions are led by others.
+/// Moves every region's leader to a store other than `store_id`, as Raft elections would.
 pub(crate) async fn elect_without(address: &str, store_id: u64) {
     for region in regions(address).await.expect("the store's regions") {
         let other = region.peers.iter().find(|peer| peer.store_id != store_id);
@@ -307,19 +309,20 @@ pub(crate) async fn elect_without(address: &str, store_id: u64) {
             region_id: region.id,
             store_id: other.expect("a peer elsewhere").store_id,
         };
-        // Or it is gone meanwhile.
+        // Ignore errors, because the region may have been merged away in the meantime.
         drop(chaos(address, Action::TransferLeader(to)).await);
     }
 }
 
-/// All stores are back.
+/// Clears all injected faults, and asserts that at least one request was affected by them.
 pub(crate) async fn bring_stores_back(address: &str) {
     let all = ClearFaults { fault_id: 0 };
     let cleared = chaos(address, Action::ClearFaults(all)).await.expect("cleared");
     assert!(cleared.struck > 0, "nobody noticed that it was away");
 }
 
-/// Splits the region at a key, if it is not a bound already; the id of the one that begins there.
+/// Splits a region at `key` unless that is already a boundary. Returns the id of the region that starts at
+/// `key`.
 pub(crate) async fn split_at(address: &str, key: &[u8]) -> u64 {
     let mut encoded = Vec::new();
     encode_bytes(key, &mut encoded);
@@ -332,7 +335,7 @@ pub(crate) async fn split_at(address: &str, key: &[u8]) -> u64 {
     region.expect("a region that begins there").id
 }
 
-/// All locks in a store, of whatever transactions.
+/// Returns the locks of all transactions in the store.
 pub(crate) async fn locks(address: &str) -> Vec<LockInfo> {
     let regions = regions(address).await.expect("the store's regions");
     let client = TikvClient::connect(format!("http://{address}")).await;
@@ -357,7 +360,8 @@ pub(crate) async fn locks(address: &str) -> Vec<LockInfo> {
     locks
 }
 
-/// One split, merge or move. Refused where it makes no sense: then nothing happened.
+/// Attempts one random split, merge or leader transfer. If the operation is not applicable, returns an error
+/// and changes nothing.
 async fn trouble(address: &str, table_id: i64, away: u64, rng: &mut StdRng) -> Result<(), String> {
     let found = regions(address).await?;
     let at = rng.random_range(0..found.len().max(1));

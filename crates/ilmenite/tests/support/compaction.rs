@@ -1,4 +1,4 @@
-//! Makes a real TiKV cluster collect its garbage now.
+//! Forces garbage collection and compaction on a real TiKV cluster.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ const SAFE_POINT_DELAY: Duration = Duration::from_secs(12);
 /// The request of `debugpb.Debug/Compact`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Compact {
-    /// 1 is the key-value database.
+    /// The database to compact; 1 is the key-value database.
     #[prost(int32, tag = "1")]
     db: i32,
     #[prost(string, tag = "2")]
     column_family: String,
     #[prost(uint32, tag = "5")]
     threads: u32,
-    /// 1 also compacts the bottommost level.
+    /// The bottommost-level mode; 1 forces compaction of that level too.
     #[prost(int32, tag = "6")]
     bottommost: i32,
 }

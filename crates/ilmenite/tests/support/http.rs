@@ -1,4 +1,4 @@
-//! HTTP as a client writes it, so that tests can write what no honest one would.
+//! A minimal HTTP client that writes requests by hand, so that tests can send malformed or hostile ones.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -22,7 +22,7 @@ impl Answer {
     }
 }
 
-/// A connection for one request, from the loopback address given.
+/// Sends one request on a new connection from the local address `from`.
 pub(crate) async fn request_from(
     from: IpAddr,
     to: SocketAddr,
@@ -48,7 +48,7 @@ pub(crate) async fn request_from(
         let socket = TcpSocket::new_v4()?;
         socket.bind((from, 0).into())?;
         let mut stream = socket.connect(to).await?;
-        // A server that has read enough may close before the end of it.
+        // The server may close the connection before it has read the whole request.
         let _ = stream.write_all((request + body).as_bytes()).await;
         let mut answer = Vec::new();
         let _ = stream.read_to_end(&mut answer).await;
@@ -68,7 +68,7 @@ pub(crate) async fn request(to: SocketAddr, line: &str, headers: &[(&str, &str)]
     request_from([127, 0, 0, 1].into(), to, line, headers, body).await
 }
 
-/// Fields of a form.
+/// URL-encodes form fields.
 pub(crate) fn form(fields: &[(&str, &str)]) -> String {
     let encode = |text: &str| -> String {
         let bytes = text.bytes().map(|byte| match byte {
@@ -83,7 +83,7 @@ pub(crate) fn form(fields: &[(&str, &str)]) -> String {
     fields.collect::<Vec<_>>().join("&")
 }
 
-/// Somebody who is logged in to the console.
+/// A logged-in console session, with its cookie and CSRF token.
 pub(crate) struct Visitor {
     to: SocketAddr,
     pub cookie: String,
@@ -117,7 +117,7 @@ impl Visitor {
         request(self.to, &format!("GET {path}"), &[("Cookie", &self.cookie)], "").await
     }
 
-    /// As the button of a page does it.
+    /// Submits a form as the console's own pages do, with the session cookie, CSRF token and Origin header.
     pub(crate) async fn post(&self, path: &str, fields: &[(&str, &str)]) -> Answer {
         let mut all = vec![("token", self.token.as_str())];
         all.extend(fields);

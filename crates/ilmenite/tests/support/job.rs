@@ -1,10 +1,10 @@
-//! DDL jobs, as ADMIN SHOW DDL JOBS shows them.
+//! Helpers that read DDL jobs through ADMIN SHOW DDL JOBS and wait for them.
 
 use mysql_async::Conn;
 
 use super::{Server, columns, rows};
 
-/// Fixed: scripts rely on them.
+/// The columns of ADMIN SHOW DDL JOBS. They must not change, because scripts depend on them.
 pub(crate) const COLUMNS: [&str; 13] = [
     "JOB_ID",
     "DB_NAME",
@@ -39,7 +39,7 @@ impl Job {
     }
 }
 
-/// All live jobs, and the newest `history` finished ones; newest first.
+/// Returns all unfinished jobs and the latest `history` finished jobs, newest first.
 pub(crate) async fn jobs(conn: &mut Conn, history: u32) -> Vec<Job> {
     let found = rows(conn, &format!("ADMIN SHOW DDL JOBS {history}")).await;
     let job = |row: Vec<String>| Job {
@@ -70,7 +70,7 @@ pub(crate) async fn by_id(conn: &mut Conn, id: i64) -> Job {
         .unwrap_or_else(|| panic!("no job {id}"))
 }
 
-/// Waits until job `id` looks as asked for.
+/// Waits until job `id` satisfies the predicate `is`. Panics if the job ends first or `seconds` elapse.
 pub(crate) async fn wait_for(
     conn: &mut Conn,
     id: i64,
@@ -96,7 +96,7 @@ pub(crate) async fn wait_for(
     }
 }
 
-/// Waits until no job is live, and returns those that ended last.
+/// Waits until all jobs have finished, and returns the latest ones.
 pub(crate) async fn wait_for_all(conn: &mut Conn, seconds: u64) -> Vec<Job> {
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(seconds);
     loop {
@@ -113,7 +113,7 @@ pub(crate) async fn wait_for_all(conn: &mut Conn, seconds: u64) -> Vec<Job> {
     }
 }
 
-/// Runs a schema change that must go through without anybody's help: a job that pauses is a failure.
+/// Runs a schema change that must finish without operator intervention. Panics if a job pauses.
 pub(crate) async fn run_unaided(server: &Server, conn: &mut Conn, ddl: &str) {
     let mut other = server.connect().await;
     let watch = async {
@@ -132,7 +132,7 @@ pub(crate) async fn run_unaided(server: &Server, conn: &mut Conn, ddl: &str) {
     }
 }
 
-/// Nothing a finished job made may be left, in the object store or in the server's scratch directory.
+/// Asserts that finished jobs left no files in the server's object storage directory.
 pub(crate) fn assert_no_objects(server: &Server) {
     let left = server.objects();
     assert!(left.is_empty(), "{} objects left: {left:?}", left.len());

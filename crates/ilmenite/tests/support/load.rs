@@ -1,7 +1,8 @@
-//! An application: connections that write to one table all the while, and know what must be in it afterwards.
+//! A write workload on one table that tracks the table's expected contents.
 //!
-//! Each writer owns the rows whose id leaves its number when divided by the number of writers, and the values of the
-//! unique column `u` likewise: nobody but it changes them, so it knows after every acknowledged statement what is there.
+//! Writer `n` owns the rows whose id is `n` modulo the number of writers, and likewise the values of the
+//! unique column `u`. No other writer changes them, so after each acknowledged statement the writer knows the
+//! exact contents of its rows.
 
 mod row;
 
@@ -22,17 +23,20 @@ pub(crate) const TABLE: &str = "w";
 const CREATE: &str =
     "CREATE TABLE w (id BIGINT NOT NULL PRIMARY KEY, k INT NOT NULL, u BIGINT, s VARCHAR(60) NOT NULL,
     c CHAR(120) NOT NULL DEFAULT '', d DECIMAL(12,2), t DATETIME NOT NULL DEFAULT CURRENT_TIMESTAMP)";
-/// Lock wait timeout, deadlock, and a table that has changed since the transaction began: what every MySQL client retries.
+/// The error codes that MySQL clients normally retry: lock wait timeout, deadlock, and a table definition
+/// that changed after the transaction began.
 const RETRIED: [u16; 3] = [1205, 1213, 1412];
 const DUPLICATE: u16 = 1062;
-/// A node that shuts down, or has lost its lease (a frozen one that woke up) says so; the client goes elsewhere.
+/// The error codes of a node that is shutting down or has lost its lease, for example after being frozen. The
+/// client then fails over to another node.
 const LOST_NODE: [u16; 3] = [1053, 8027, 1836];
-/// A statement that takes longer is on a node that is frozen or dead.
+/// The statement timeout, after which the node is assumed to be frozen or dead.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// A transaction of a node that died holds its locks until they run out. Longer than any outage, but for those that are given.
+/// The time allowed for determining an unacknowledged statement's outcome. It must cover the expiry of a dead
+/// node's locks and any ordinary outage. Longer outages are added through `Pace::outage`.
 const FIND_OUT: Duration = Duration::from_secs(60);
 
-/// Is it that the node or its store is away?
+/// Returns whether `error` is transient, meaning that the node or its store is unavailable.
 pub(crate) fn passes(error: &Error) -> bool {
     match error {
         Error::Server(e) => LOST_NODE.contains(&e.code) || e.message.contains("temporarily unavailable"),
@@ -53,7 +57,7 @@ async fn connect_to_one(nodes: &[Opts]) -> Option<Conn> {
 
 const ROWS_PER_INSERT: i64 = 500;
 
-/// Makes the table, with ids from 1 to `count`.
+/// Creates the table and fills it with rows whose ids run from 1 to `count`.
 pub(crate) async fn create(conn: &mut Conn, count: i64) {
     run(conn, CREATE).await;
     let mut id = 1;
@@ -75,19 +79,19 @@ pub(crate) async fn create(conn: &mut Conn, count: i64) {
     }
 }
 
-/// What a writer does next: one statement, or a transaction.
+/// A writer's next statement or transaction, with its expected effect on the rows.
 struct Work {
     statements: Vec<Statement>,
     changes: Vec<(i64, Option<Row>)>,
     rolled_back: bool,
 }
 
-/// How the writers of a load go about it.
+/// The timing settings of a workload's writers.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Pace {
-    /// Between two statements or transactions.
+    /// The pause between two statements or transactions.
     pub rest: Duration,
-    /// The store may be away for so long.
+    /// The longest store outage that the writers must tolerate.
     pub outage: Duration,
 }
 
@@ -96,12 +100,14 @@ pub(crate) struct Writer {
     writers: i64,
     rng: StdRng,
     rows: BTreeMap<i64, Row>,
-    /// Values of `u` that no row has at the moment.
+    /// Values of `u` that no row currently uses.
     free_u: Vec<i64>,
     next_id: i64,
-    /// Sent, but not acknowledged: the server was killed. All of it is there, or nothing.
+    /// Changes that were sent but not acknowledged. If the server was killed, either all of them or none were
+    /// applied.
     pending: Vec<(i64, Option<Row>)>,
-    /// Of statements that were not answered, and had not happened when that was looked up: a node may have been at them still.
+    /// The changes of unacknowledged statements that had not been applied when the writer checked. A node may
+    /// still apply them later.
     given_up: Vec<Vec<(i64, Option<Row>)>>,
     pace: Pace,
     pub acknowledged: u64,
@@ -111,7 +117,7 @@ pub(crate) struct Writer {
 impl Writer {
     fn new(number: i64, writers: i64, seed: u64, rows: BTreeMap<i64, Row>) -> Writer {
         let last = rows.keys().next_back().copied().unwrap_or(0);
-        // The next multiple, and this writer's place behind it.
+        // Start at the first id after the existing rows that belongs to this writer.
         let next_id = (last / writers + 1) * writers + number;
         let rng = StdRng::seed_from_u64(seed ^ (number as u64) << 32);
         Writer {
@@ -129,7 +135,7 @@ impl Writer {
         }
     }
 
-    /// A row that is there; rows near a random place, so that every part of the table is written to.
+    /// Picks an existing row near a random id, so that writes are spread over the whole table.
     fn pick(&mut self) -> Option<(i64, Row)> {
         let from = self.rng.random_range(0..self.next_id.max(1));
         let mut rows = self.rows.range(from..).chain(&self.rows);
@@ -137,12 +143,12 @@ impl Writer {
         found.map(|(id, row)| (*id, row.clone()))
     }
 
-    /// A statement that was given up may still change the row, at any time: nothing is built on it.
+    /// Returns whether an abandoned statement may still change row `id`. The writer avoids such rows.
     fn is_in_doubt(&self, id: i64) -> bool {
         self.given_up.iter().flatten().any(|(changed, _)| *changed == id)
     }
 
-    /// An id without a row: one of a row deleted before, or a new one.
+    /// Returns an unused id: either that of a deleted row or a new one.
     fn vacant_id(&mut self) -> i64 {
         let multiple = self.rng.random_range(0..self.next_id / self.writers);
         let id = multiple * self.writers + self.number;
@@ -195,7 +201,7 @@ impl Writer {
             }
             (45..=54, Some((id, _)), _) => one(delete(id), id, None),
             (55..=59, Some((id, row)), _) => {
-                // The row is there: it must be replaced.
+                // The row exists, so REPLACE must affect two rows (a delete and an insert).
                 let new = self.new_row(row.u);
                 let sql = "REPLACE INTO w (id, k, u, s, c, d) VALUES (?, ?, ?, ?, ?, ?)";
                 one(statement(sql, new.values(id), Some(2)), id, Some(new))
@@ -207,7 +213,7 @@ impl Writer {
                 one(statement(sql, new.values(id), Some(2)), id, Some(new))
             }
             (65..=71, Some((a, row_a)), Some((b, row_b))) if a != b => {
-                // Two rows change their unique values; in between one has none.
+                // Swap the unique values of two rows, using NULL as the intermediate value.
                 let (new_a, new_b) = (
                     Row {
                         u: row_b.u,
@@ -230,7 +236,7 @@ impl Writer {
                 }
             }
             (72..=79, Some((a, row_a)), _) => {
-                // A row goes and another one takes its unique value.
+                // Delete a row and insert another with the same unique value.
                 let id = self.vacant_id();
                 let new = self.new_row(row_a.u);
                 let statements = vec![delete(a), insert(id, &new)];
@@ -241,7 +247,8 @@ impl Writer {
                 }
             }
             (80..=89, Some((a, _)), Some((b, row_b))) if a != b => {
-                // Never to be seen: among others a second row with a unique value.
+                // This transaction is rolled back and must never be visible. Its changes include a duplicate
+                // unique value.
                 let id = self.vacant_id();
                 let new = self.new_row(row_b.u);
                 let statements = vec![
@@ -264,7 +271,8 @@ impl Writer {
         }
     }
 
-    /// One statement or transaction. An error is one that no client expects, or a broken connection.
+    /// Runs one statement or transaction. Returns an error only for a lost connection or an error that
+    /// clients do not retry.
     async fn step(&mut self, conn: &mut Conn) -> Result<(), Error> {
         let work = self.work();
         let in_transaction = work.rolled_back || work.statements.len() > 1;
@@ -298,7 +306,7 @@ impl Writer {
             }
             let sent = self.send(conn, statement).await;
             match sent {
-                // Whether it is refused depends on whether the unique index is there already.
+                // The duplicate is rejected only if the unique index already exists, so accept both outcomes.
                 Err(Error::Server(e)) if work.rolled_back && e.code == DUPLICATE => {}
                 other => other?,
             }
@@ -337,8 +345,9 @@ impl Writer {
         Ok(())
     }
 
-    /// What became of the statement that was under way when the connection was lost: its rows are looked at under
-    /// locks, so that nothing that has begun to be committed can come later.
+    /// Determines whether the statement that was in flight when the connection was lost has committed. The
+    /// rows are read with FOR UPDATE, so a commit that is already in progress cannot complete after the
+    /// check.
     async fn find_out(&mut self, conn: &mut Conn) {
         let pending = std::mem::take(&mut self.pending);
         if pending.is_empty() {
@@ -378,7 +387,7 @@ impl Writer {
                 }
                 Err(e) if std::time::Instant::now() < deadline => {
                     if !matches!(e, Error::Server(_)) {
-                        // This node went, too: the next one is asked.
+                        // This node is down too, so retry on the next one.
                         self.pending = pending;
                         return;
                     }
@@ -418,7 +427,7 @@ impl Writer {
     }
 }
 
-/// Writers at work, or between two phases of it.
+/// A set of writers that can be started, stopped and restarted.
 pub(crate) struct Load {
     writers: Vec<Writer>,
     running: Vec<tokio::task::JoinHandle<Writer>>,
@@ -427,7 +436,7 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// For the table as `create` makes it.
+    /// Creates writers for a table that `create` filled with `count` rows.
     pub(crate) fn new(writers: i64, count: i64, seed: u64) -> Load {
         let writers = (0..writers).map(|number| {
             let ids = (1..=count).filter(|id| id % writers == number);
@@ -447,8 +456,9 @@ impl Load {
         self
     }
 
-    /// Sets the writers to work on several nodes, in turn. Any of them may die, or freeze: a writer that loses its
-    /// connection goes on where it can, once it has found out what became of the statement it had sent.
+    /// Starts the writers, assigning them to `nodes` round-robin. Any node may die or freeze. A writer that
+    /// loses its connection fails over to another node, determines the outcome of its last statement, and
+    /// continues.
     pub(crate) async fn start_on(&mut self, nodes: Vec<Opts>) {
         self.stop = Arc::default();
         for mut writer in self.writers.drain(..) {
@@ -473,7 +483,7 @@ impl Load {
                             tokio::time::sleep(writer.pace.rest).await;
                         }
                         Ok(Err(e)) if !passes(&e) => panic!("writer {} failed: {e}", writer.number),
-                        // What became of the statement is to be found out.
+                        // Reconnect, and then determine the outcome of the statement.
                         Ok(Err(_)) | Err(_) => conn = None,
                     }
                 }
@@ -482,7 +492,8 @@ impl Load {
         }
     }
 
-    /// Sets the writers to work. `dies`: the server will be killed, and a broken connection ends a writer in peace.
+    /// Starts the writers on one server. Set `dies` if the server will be killed: a lost connection then
+    /// stops a writer without failing the test.
     pub(crate) async fn start(&mut self, opts: impl Into<Opts>, dies: bool) {
         let opts: Opts = opts.into();
         self.stop = Arc::default();
@@ -504,14 +515,14 @@ impl Load {
         }
     }
 
-    /// Finds out what became of statements that were under way when their connections were lost.
+    /// Determines the outcome of the statements that were in flight when their connections were lost.
     pub(crate) async fn settle(&mut self, conn: &mut Conn) {
         for writer in &mut self.writers {
             writer.find_out(conn).await;
         }
     }
 
-    /// Lets every writer end what it is at.
+    /// Stops the writers after their current statement or transaction.
     pub(crate) async fn stop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         for task in self.running.drain(..) {
@@ -526,13 +537,15 @@ impl Load {
         !self.stop.load(Ordering::Relaxed) && self.running.iter().any(|task| task.is_finished())
     }
 
-    /// Statements and transactions acknowledged, and those that had to be given up.
+    /// Returns the number of acknowledged statements and transactions, and the number that failed with a
+    /// retryable error.
     pub(crate) fn totals(&self) -> (u64, u64) {
         let sum = |of: fn(&Writer) -> u64| self.writers.iter().map(of).sum();
         (sum(|w| w.acknowledged), sum(|w| w.retried))
     }
 
-    /// The table must hold exactly what was acknowledged; what was under way at a kill wholly or not at all.
+    /// Asserts that the table contains exactly the acknowledged writes. A transaction that was in flight
+    /// during a kill must be applied either fully or not at all.
     pub(crate) async fn verify(&mut self, conn: &mut Conn) {
         let found = rows(conn, "SELECT id, k, u, s, c, d FROM w ORDER BY id").await;
         let stored: BTreeMap<i64, Vec<String>> = found

@@ -1,6 +1,7 @@
-//! What the end-to-end tests share: the real binary in a directory of its own, and clients.
+//! Shared helpers for the end-to-end tests: they run the real binary in a temporary directory and connect
+//! clients to it.
 
-// Each test file is a program of its own and uses its part of this.
+// Each test file is a separate binary and uses only some of these helpers.
 #![allow(dead_code)]
 
 pub(crate) mod browser;
@@ -26,12 +27,14 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error, Opts, OptsBuilder, ServerError, Value};
 use tempfile::TempDir;
 
-/// A start that takes longer has failed. Generous: debug builds, after a crash, on a busy machine.
+/// The timeout for server startup. It is generous enough for a debug build that recovers from a crash on a
+/// busy machine.
 const START: Duration = Duration::from_secs(60);
-/// The end of the server's log that is printed when a test fails.
+/// The number of trailing server log lines to print when a test fails.
 const LOG_LINES: usize = 60;
 
-/// The server's binary; or what stands in for it (see scripts/real-tikv), which is told where that is.
+/// Returns a command that runs the `ilmenite` binary. If `ILMENITE_STAND_IN` names a wrapper (see
+/// `scripts/real-tikv`), the command runs the wrapper and passes it the binary's path in `ILMENITE`.
 pub(crate) fn binary() -> Command {
     let ours = env!("CARGO_BIN_EXE_ilmenite");
     match std::env::var_os(STAND_IN) {
@@ -46,12 +49,13 @@ pub(crate) fn binary() -> Command {
 
 const STAND_IN: &str = "ILMENITE_STAND_IN";
 
-/// Are the stores of this run an `ilmenite store`, which makes trouble on demand?
+/// Returns whether the tests run against `ilmenite store`, which supports fault injection, rather than a real
+/// TiKV.
 pub(crate) fn stores_are_ours() -> bool {
     std::env::var_os(STAND_IN).is_none()
 }
 
-/// Runs a test to its end, or fails it: nothing here waits for ever.
+/// Awaits `work` and panics if it takes longer than `seconds`, so that no test hangs.
 pub(crate) async fn within<T>(seconds: u64, what: &str, work: impl Future<Output = T>) -> T {
     match tokio::time::timeout(Duration::from_secs(seconds), work).await {
         Ok(result) => result,
@@ -59,7 +63,7 @@ pub(crate) async fn within<T>(seconds: u64, what: &str, work: impl Future<Output
     }
 }
 
-/// Tries until `done` says so.
+/// Polls `done` until it returns true. Panics after `seconds`.
 pub(crate) async fn wait_until<F: Future<Output = bool>>(
     seconds: u64,
     what: &str,
@@ -72,7 +76,8 @@ pub(crate) async fn wait_until<F: Future<Output = bool>>(
     }
 }
 
-/// The seed of a test that draws lots: `ILMENITE_TEST_SEED`, or a new one. Printed, so that a failure can be repeated.
+/// Returns the seed for a randomized test: `ILMENITE_TEST_SEED` if set, or else a random one. The seed is
+/// printed so that a failure can be reproduced.
 pub(crate) fn seed(test: &str) -> u64 {
     let seed = match std::env::var("ILMENITE_TEST_SEED") {
         Ok(text) => text.parse().expect("ILMENITE_TEST_SEED is a number"),
@@ -82,13 +87,14 @@ pub(crate) fn seed(test: &str) -> u64 {
     seed
 }
 
-/// A server process, its data, its objects and its log, all in one directory that goes with it.
+/// A server process. Its data, object storage and log live in one temporary directory that is removed on
+/// drop.
 pub(crate) struct Server {
     dir: TempDir,
-    /// `--store`; none: a directory of its own.
+    /// The value of `--store`, or `None` for an embedded store in the temporary directory.
     store: Option<String>,
     args: Vec<String>,
-    /// `TZ`; none: the machine's.
+    /// The value of `TZ`, or `None` for the machine's time zone.
     zone: Option<String>,
     child: Option<Child>,
     address: SocketAddr,
@@ -100,8 +106,8 @@ impl Server {
         Server::with_args(&[]).await
     }
 
-    /// Small memory budgets per slot: builds of a few megabytes go through object storage. No less, or merging many
-    /// runs would have to pause for memory.
+    /// Starts a server with a small memory budget per slot, so that builds of a few megabytes go through
+    /// object storage. With an even smaller budget, merging many runs would stall waiting for memory.
     pub(crate) async fn with_small_slots() -> Server {
         let server = Server::with_args(&["--slots", "4"]).await;
         let mut conn = server.connect().await;
@@ -109,7 +115,7 @@ impl Server {
         server
     }
 
-    /// For builds over so many rows: all of them go through object storage.
+    /// Starts a server whose memory budget makes every index build on `count` rows go through object storage.
     pub(crate) async fn for_rows(count: i64) -> Server {
         if count > 100_000 {
             Server::start().await
@@ -122,14 +128,14 @@ impl Server {
         Server::on(None, args).await
     }
 
-    /// A node on a store that others share.
+    /// Starts a server on the shared store at the URL `store`, or on an embedded store if it is `None`.
     pub(crate) async fn on(store: Option<String>, args: &[&str]) -> Server {
         let mut server = Server::stopped(store, args);
         server.restart().await;
         server
     }
 
-    /// Not started yet, without data.
+    /// Creates a server that has no data and is not started yet.
     pub(crate) fn stopped(store: Option<String>, args: &[&str]) -> Server {
         let dir = tempfile::tempdir().expect("a temporary directory");
         std::fs::create_dir(dir.path().join("objects")).expect("a directory for objects");
@@ -146,13 +152,14 @@ impl Server {
         }
     }
 
-    /// Starts the process again on the same directory. Panics with the log when it does not come up.
+    /// Starts the process on the server's existing directory. Panics and prints the log if it does not become
+    /// ready.
     pub(crate) async fn restart(&mut self) {
         let begin = self.spawn();
         self.ready(begin).await;
     }
 
-    /// Starts the process, and does not wait for it. Gives what `ready` takes.
+    /// Starts the process without waiting for it. Returns the current log offset, to be passed to `ready`.
     pub(crate) fn spawn(&mut self) -> u64 {
         assert!(self.child.is_none(), "it runs already");
         let log = OpenOptions::new()
@@ -171,22 +178,23 @@ impl Server {
         begin
     }
 
-    /// Other settings from the next start on.
+    /// Sets the extra command-line arguments for the next start.
     pub(crate) fn set_args(&mut self, args: &[&str]) {
         self.args = args.iter().map(ToString::to_string).collect();
     }
 
-    /// Another time zone of the system from the next start on.
+    /// Sets the system time zone for the next start.
     pub(crate) fn set_zone(&mut self, zone: &str) {
         self.zone = Some(zone.to_owned());
     }
 
-    /// How much it has logged so far.
+    /// Returns the current size of the log.
     pub(crate) fn log_bytes(&self) -> u64 {
         std::fs::metadata(self.log_path()).expect("the log").len()
     }
 
-    /// Waits until the process, started after so many bytes of its log, takes connections.
+    /// Waits until the process accepts connections. `begin` is the log offset at which the process was
+    /// started.
     pub(crate) async fn ready(&mut self, begin: u64) {
         let deadline = Instant::now() + START;
         loop {
@@ -211,7 +219,7 @@ impl Server {
         }
     }
 
-    /// The command line that `restart` runs.
+    /// Returns the command that `restart` runs.
     pub(crate) fn command(&self) -> Command {
         let mut command = binary();
         command.arg("server").arg("--store");
@@ -228,7 +236,7 @@ impl Server {
         command
     }
 
-    /// kill -9.
+    /// Kills the process with SIGKILL.
     pub(crate) fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             child.kill().expect("it can be killed");
@@ -249,7 +257,7 @@ impl Server {
         assert!(status.expect("kill runs").success());
     }
 
-    /// The most memory the process has had since it started.
+    /// Returns the peak resident memory of the process since it started.
     #[cfg(target_os = "linux")]
     pub(crate) fn peak_resident_bytes(&self) -> u64 {
         let pid = self.child.as_ref().expect("a running server").id();
@@ -265,7 +273,7 @@ impl Server {
             << 10
     }
 
-    /// Waits for the process to end by itself.
+    /// Waits for the process to exit, without signalling it.
     pub(crate) async fn exit(&mut self, seconds: u64) -> ExitStatus {
         let deadline = Instant::now() + Duration::from_secs(seconds);
         loop {
@@ -282,7 +290,7 @@ impl Server {
         }
     }
 
-    /// SIGTERM, and the exit that must follow.
+    /// Sends SIGTERM and asserts that the process exits with code 0 within 10 s.
     pub(crate) async fn stop(&mut self) {
         self.signal("TERM");
         let status = self.exit(10).await;
@@ -313,7 +321,7 @@ impl Server {
         format!("file://{}", self.objects_dir().display())
     }
 
-    /// Objects there are, whatever they are called.
+    /// Returns all files in the server's object storage directory.
     pub(crate) fn objects(&self) -> Vec<PathBuf> {
         files_below(&self.objects_dir())
     }
@@ -337,14 +345,14 @@ impl Server {
         conn.unwrap_or_else(|e| panic!("cannot connect: {e}"))
     }
 
-    /// The body of a GET from the status port, which must succeed.
+    /// Sends a GET request to the status port, asserts that it succeeds, and returns the body.
     pub(crate) async fn get(&self, path: &str) -> String {
         let answer = http::request(self.status_address, &format!("GET {path}"), &[], "").await;
         assert_eq!(answer.status, 200, "GET {path}: {answer:?}");
         answer.body
     }
 
-    /// The sum of a metric over all its labels; 0 when it has not been touched.
+    /// Returns the sum of a metric over all its labels, or 0 if the metric has not been recorded yet.
     pub(crate) async fn metric(&self, name: &str) -> f64 {
         let text = self.get("/metrics").await;
         let of_metric = text.lines().filter(|l| {
@@ -391,9 +399,9 @@ impl Drop for Server {
     }
 }
 
-/// From the line that says the server is ready.
+/// Parses the MySQL address and the status address from the server's readiness log line.
 fn ready_addresses(log: &str) -> Option<(SocketAddr, SocketAddr)> {
-    // Only whole lines: the last one may still be on its way.
+    // Consider only complete lines, because the last one may be partly written.
     let mut lines = log.split_inclusive('\n').filter(|l| l.ends_with('\n'));
     let line = lines.rfind(|l| l.contains("server is ready for connections"))?;
     let field = |name: &str| {
@@ -407,7 +415,7 @@ pub(crate) fn files_below(dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut dirs = vec![dir.to_path_buf()];
     while let Some(dir) = dirs.pop() {
-        // Directories may go while they are walked.
+        // A directory may be deleted during the walk.
         let Ok(entries) = std::fs::read_dir(&dir) else {
             continue;
         };
@@ -423,7 +431,8 @@ pub(crate) fn files_below(dir: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// A process that must end by itself: exit code, and what it wrote to stdout and stderr.
+/// Runs `command` to completion and returns its exit code and its combined stdout and stderr. Panics after
+/// `seconds`.
 pub(crate) async fn output(mut command: Command, seconds: u64) -> (Option<i32>, String) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("output");
@@ -451,7 +460,7 @@ pub(crate) async fn output(mut command: Command, seconds: u64) -> (Option<i32>, 
     }
 }
 
-/// Where a program is, if it is installed.
+/// Returns the path of `program` if it is on the `PATH`.
 pub(crate) fn installed(program: &str) -> Option<PathBuf> {
     let paths = std::env::var_os("PATH")?;
     std::env::split_paths(&paths)
@@ -459,7 +468,7 @@ pub(crate) fn installed(program: &str) -> Option<PathBuf> {
         .find(|path| path.is_file())
 }
 
-// --- SQL ---------------------------------------------------------------------------------------------------------
+// SQL helpers.
 
 /// Runs a statement that must succeed.
 pub(crate) async fn run(conn: &mut Conn, sql: &str) {
@@ -468,7 +477,7 @@ pub(crate) async fn run(conn: &mut Conn, sql: &str) {
         .unwrap_or_else(|e| panic!("{}: {e}", shortened(sql)));
 }
 
-/// All rows of a query that must succeed, as text; NULL as `NULL`.
+/// Runs a query that must succeed and returns all rows as text, with `NULL` for null values.
 pub(crate) async fn rows(conn: &mut Conn, sql: &str) -> Vec<Vec<String>> {
     let rows: Vec<mysql_async::Row> = conn
         .query(sql)
@@ -479,7 +488,7 @@ pub(crate) async fn rows(conn: &mut Conn, sql: &str) -> Vec<Vec<String>> {
         .collect()
 }
 
-/// The names of a result's columns.
+/// Runs a query and returns its column names.
 pub(crate) async fn columns(conn: &mut Conn, sql: &str) -> Vec<String> {
     let result = conn
         .query_iter(sql)
@@ -497,7 +506,7 @@ pub(crate) async fn columns(conn: &mut Conn, sql: &str) -> Vec<String> {
     names
 }
 
-/// The one value of a query that gives one.
+/// Runs a query that must return exactly one value, and returns that value.
 pub(crate) async fn value(conn: &mut Conn, sql: &str) -> String {
     let rows = rows(conn, sql).await;
     match &rows[..] {
@@ -506,7 +515,7 @@ pub(crate) async fn value(conn: &mut Conn, sql: &str) -> String {
     }
 }
 
-/// The error of a statement that must be refused by the server, on a connection that goes on.
+/// Runs a statement that must fail with a server error rather than a lost connection, and returns the error.
 pub(crate) async fn error(conn: &mut Conn, sql: &str) -> ServerError {
     match conn.query_drop(sql).await {
         Err(Error::Server(e)) => e,
@@ -515,13 +524,13 @@ pub(crate) async fn error(conn: &mut Conn, sql: &str) -> ServerError {
     }
 }
 
-/// Code and text of the error.
+/// Runs a statement that must fail and returns the error's code and message.
 pub(crate) async fn code(conn: &mut Conn, sql: &str) -> (u16, String) {
     let e = error(conn, sql).await;
     (e.code, e.message)
 }
 
-/// ADMIN CHECK TABLE: no error, and no row.
+/// Asserts that ADMIN CHECK TABLE succeeds and reports no inconsistency.
 pub(crate) async fn admin_check(conn: &mut Conn, table: &str) {
     let found = rows(conn, &format!("ADMIN CHECK TABLE {table}")).await;
     assert!(found.is_empty(), "ADMIN CHECK TABLE {table}: {found:?}");

@@ -1,4 +1,5 @@
-//! A client that can misbehave: packets by hand, and a connection that can be cut in the middle.
+//! A low-level MySQL protocol client that can send malformed packets, and a proxy whose connection can be
+//! cut.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -15,12 +16,12 @@ pub(crate) struct Raw {
 }
 
 impl Raw {
-    /// Connected, the greeting read, nothing said.
+    /// Connects and reads the server's greeting, without sending anything.
     pub(crate) async fn greeted(address: SocketAddr) -> Raw {
         Raw::greeted_from(address.ip(), address).await
     }
 
-    /// The same from another address of this machine.
+    /// Like `greeted`, but connects from the local address `from`.
     pub(crate) async fn greeted_from(from: IpAddr, address: SocketAddr) -> Raw {
         let socket = TcpSocket::new_v4().expect("a socket");
         socket.bind((from, 0).into()).expect("an address of this machine");
@@ -31,14 +32,15 @@ impl Raw {
         raw
     }
 
-    /// Logged in as root, which has no password.
+    /// Connects and logs in as root, which has no password.
     pub(crate) async fn logged_in(address: SocketAddr) -> Raw {
         let (raw, answer) = Raw::log_in(address, "root", 0).await;
         assert_eq!(answer[0], 0, "logged in: {answer:?}");
         raw
     }
 
-    /// What the server answers to a user without a password, from a client that can do `more`.
+    /// Logs in as `user` without a password, with the additional capability flags `more`. Returns the client
+    /// and the server's response.
     pub(crate) async fn log_in(address: SocketAddr, user: &str, more: u32) -> (Raw, Vec<u8>) {
         let mut raw = Raw::greeted(address).await;
         let mut hello = Vec::new();
@@ -54,7 +56,7 @@ impl Raw {
         (raw, answer)
     }
 
-    /// The error number that a statement ends with; 0 when it is done.
+    /// Runs a statement and returns its error code, or 0 if it succeeds.
     pub(crate) async fn query(&mut self, text: &str) -> u16 {
         self.send(0, &[&[3], text.as_bytes()].concat()).await;
         let (_, answer) = self.read().await.expect("an answer");
@@ -71,12 +73,13 @@ impl Raw {
         self.send_bytes(&packet).await;
     }
 
-    /// The server may have hung up already, which is fine.
+    /// Writes raw bytes. Errors are ignored because the server may already have closed the connection.
     pub(crate) async fn send_bytes(&mut self, bytes: &[u8]) {
         drop(self.socket.write_all(bytes).await);
     }
 
-    /// The next packet; `None` when the server has closed the connection.
+    /// Returns the next packet's sequence number and payload, or `None` if the server has closed the
+    /// connection.
     pub(crate) async fn read(&mut self) -> Option<(u8, Vec<u8>)> {
         let work = async {
             let mut header = [0; 4];
@@ -91,7 +94,8 @@ impl Raw {
             .expect("an answer or an end in time")
     }
 
-    /// Reads until the server hangs up: what it said before, which must be errors alone.
+    /// Reads until the server closes the connection. Asserts that it sent only error packets, and returns
+    /// their text.
     pub(crate) async fn read_to_end(&mut self) -> Vec<String> {
         let mut said = Vec::new();
         while let Some((_, payload)) = self.read().await {
@@ -102,7 +106,7 @@ impl Raw {
     }
 }
 
-/// Passes bytes on until it is cut, like a network.
+/// A TCP proxy for one connection, which can be cut to simulate a network failure.
 pub(crate) struct Wire {
     pub address: SocketAddr,
     task: tokio::task::JoinHandle<()>,
@@ -120,7 +124,7 @@ impl Wire {
         Wire { address, task }
     }
 
-    /// Both ends find the connection closed.
+    /// Closes the connection to both the client and the server.
     pub(crate) fn cut(self) {
         self.task.abort();
     }

@@ -1,4 +1,4 @@
-//! A real S3 endpoint in the test's process, over HTTP on the loopback device.
+//! An in-process S3 server for tests, served over HTTP on the loopback interface.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,10 +19,11 @@ use super::files_below;
 
 pub(crate) const KEY_ID: &str = "AKIDOFTHETESTS";
 pub(crate) const SECRET: &str = "very/secret+key&with=signs";
-/// The bucket there is.
+/// The name of the only bucket.
 pub(crate) const BUCKET: &str = "bucket";
 
-/// What s3s-fs lacks: buckets must exist, operations can be denied, and a tail longer than its object is the object.
+/// Adds S3 behaviour that s3s-fs lacks: a bucket must exist, operations can be denied, and a suffix range
+/// that is longer than the object returns the whole object.
 struct Rights {
     root: PathBuf,
     denied: &'static [&'static str],
@@ -57,8 +58,8 @@ impl S3Access for Rights {
     }
 }
 
-/// What befalls answers with a part of an object: every fourth says that it is the whole one, every other fourth has
-/// a flipped bit.
+/// Corrupts half of the responses to range reads. Out of every four, one claims to be the whole object
+/// (status 200) and one has a flipped bit.
 async fn spoil(answer: &mut HttpResponse, nth: u64) {
     match nth % 4 {
         0 => *answer.status_mut() = StatusCode::OK,
@@ -76,17 +77,17 @@ async fn spoil(answer: &mut HttpResponse, nth: u64) {
 pub(crate) struct S3 {
     root: tempfile::TempDir,
     port: u16,
-    /// Answers with a part of an object so far.
+    /// The number of range reads served so far.
     parts: Arc<AtomicU64>,
 }
 
 impl S3 {
-    /// `denied`: names of operations that are refused, such as `DeleteObject`.
+    /// Starts a server that rejects the operations named in `denied`, such as `DeleteObject`.
     pub(crate) async fn start(denied: &'static [&'static str]) -> S3 {
         S3::serve(denied, false).await
     }
 
-    /// Half of all reads go wrong on their way.
+    /// Starts a server that corrupts half of all range reads.
     pub(crate) async fn unreliable() -> S3 {
         S3::serve(&[], true).await
     }
@@ -109,7 +110,7 @@ impl S3 {
         let counter = parts.clone();
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
-                // A client that hangs up is no failure of the server.
+                // Ignore the error, because the client may already have disconnected.
                 let _ = socket.set_nodelay(true);
                 let (service, counter) = (service.clone(), counter.clone());
                 let service = service_fn(move |request: Request<Incoming>| {
@@ -142,17 +143,17 @@ impl S3 {
         self.uri_of(&format!("{bucket}/some/prefix"), key_id, secret)
     }
 
-    /// A URI of this prefix, written as it stands there.
+    /// Returns a URI for `prefix` in the test bucket. The prefix is inserted verbatim, without escaping.
     pub(crate) fn uri_below(&self, prefix: &str) -> String {
         self.uri_of(&format!("{BUCKET}/{prefix}"), KEY_ID, SECRET)
     }
 
-    /// Where the bucket is: while the directory is not, neither is the bucket.
+    /// Returns the directory that backs the bucket. Removing the directory removes the bucket.
     pub(crate) fn bucket_dir(&self) -> PathBuf {
         self.root.path().join(BUCKET)
     }
 
-    /// How often a part of an object was read.
+    /// Returns the number of range reads served so far.
     pub(crate) fn reads(&self) -> u64 {
         self.parts.load(Ordering::Relaxed)
     }
@@ -166,7 +167,7 @@ impl S3 {
         )
     }
 
-    /// Objects and parts of uploads on the endpoint's disk; not its own notes beside them.
+    /// Returns the files of objects and multipart upload parts, excluding the server's own metadata files.
     pub(crate) fn objects(&self) -> Vec<PathBuf> {
         let is_note = |path: &Path| {
             let name = path.file_name().unwrap_or_default().to_string_lossy();

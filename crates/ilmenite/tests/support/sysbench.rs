@@ -1,4 +1,4 @@
-//! sysbench, where it is installed.
+//! Runs sysbench, if it is installed.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -16,7 +16,7 @@ pub(crate) struct Sysbench {
 }
 
 impl Sysbench {
-    /// `None`, and a note, when there is none.
+    /// Configures a sysbench test. Prints a note and returns `None` if sysbench is not installed.
     pub(crate) fn new(test: &'static str, threads: u32, seconds: u32) -> Option<Sysbench> {
         let Some(program) = installed("sysbench") else {
             println!("sysbench {test}: SKIPPED, 'sysbench' is not installed");
@@ -32,7 +32,8 @@ impl Sysbench {
         })
     }
 
-    /// `step`: prepare, run or cleanup. Its status, and what it said. Lock wait timeouts and deadlocks are retried by it.
+    /// Runs the step `prepare`, `run` or `cleanup`, and returns the exit code and output. sysbench retries
+    /// lock wait timeouts and deadlocks.
     pub(crate) async fn step(&self, address: SocketAddr, step: &str) -> (Option<i32>, String) {
         let mut command = Command::new(&self.program);
         command.arg(self.test).args([
@@ -55,7 +56,7 @@ impl Sysbench {
         output(command, 100 + u64::from(self.seconds)).await
     }
 
-    /// A step without a single error.
+    /// Runs a step, asserts that it reports no errors, and returns its output.
     pub(crate) async fn succeed(&self, address: SocketAddr, step: &str) -> String {
         let (status, said) = self.step(address, step).await;
         let test = self.test;
@@ -68,7 +69,7 @@ impl Sysbench {
     }
 }
 
-/// The first number behind `name` in a summary.
+/// Returns the first number after `name` in sysbench's output.
 pub(crate) fn figure(said: &str, name: &str) -> u64 {
     let rest = said
         .split_once(name)

@@ -1,5 +1,5 @@
-//! What TiDB 8.5 leaves in a store: schemas in its JSON, rows and index entries in its bytes. Written after its source, and not
-//! with the codecs that are under test.
+//! Builds key-value pairs in TiDB 8.5's storage format: JSON schemas, rows and index entries. The encoders
+//! follow TiDB's source code and deliberately do not use the codecs under test.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,13 @@ use serde_json::{Value, json};
 
 pub(crate) type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// As TiDB orders them in keys.
+/// Encodes an integer in TiDB's memcomparable key format.
 fn number(n: i64) -> [u8; 8] {
     ((n as u64) ^ (1 << 63)).to_be_bytes()
 }
 
-/// In groups of eight, each with a mark that says how many of them count.
+/// Encodes bytes in memcomparable format: groups of eight, each followed by a marker that gives the amount of
+/// padding.
 pub(crate) fn bytes(data: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     let mut groups: Vec<&[u8]> = data.chunks(8).collect();
@@ -41,18 +42,18 @@ pub(crate) fn name(text: &str) -> Value {
     json!({"O": text, "L": text.to_lowercase()})
 }
 
-/// A value, as a row and an index have it.
+/// A column value that can be encoded in a row or an index entry.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Cell {
     Null,
     Int(i64),
-    /// VARCHAR, of utf8mb4_bin or utf8mb4_general_ci.
+    /// A VARCHAR with the collation utf8mb4_bin. `Folded` is a VARCHAR with utf8mb4_general_ci.
     Text(&'static str),
     Folded(&'static str),
 }
 
 impl Cell {
-    /// In a row: the least bytes that hold a number, and strings as they are.
+    /// Encodes the value for a row: integers in the fewest bytes that hold them, and strings unchanged.
     fn stored(&self) -> Vec<u8> {
         match self {
             Cell::Null => Vec::new(),
@@ -64,7 +65,7 @@ impl Cell {
         }
     }
 
-    /// In a key: by its collation's weights, without the blanks at its end.
+    /// Encodes the value for a key. Strings are encoded as collation weights without trailing spaces.
     fn sorted(&self) -> Vec<u8> {
         match self {
             Cell::Null => vec![0],
@@ -86,7 +87,7 @@ impl Cell {
     }
 }
 
-/// Version 2 of the row format, for ids and lengths of one byte each.
+/// Encodes a row in TiDB's row format version 2, in the small variant with one-byte column ids.
 pub(crate) fn row(cells: &[(u8, Cell)]) -> Vec<u8> {
     let mut there: Vec<_> = cells.iter().filter(|(_, cell)| *cell != Cell::Null).collect();
     let mut nulls: Vec<u8> = cells
@@ -111,7 +112,7 @@ pub(crate) fn row(cells: &[(u8, Cell)]) -> Vec<u8> {
 #[derive(Debug, Clone)]
 pub(crate) enum Handle {
     Int(i64),
-    /// Of a clustered key that is no integer.
+    /// The handle of a table with a clustered non-integer primary key.
     Common(Vec<u8>),
 }
 
@@ -127,7 +128,7 @@ impl Handle {
         }
     }
 
-    /// As the check shows it.
+    /// Formats the handle as `ilmenite check` prints it.
     pub(crate) fn shown(&self) -> String {
         match self {
             Handle::Int(id) => id.to_string(),
@@ -136,14 +137,14 @@ impl Handle {
     }
 }
 
-/// An index: its id, name, and the columns by id, each with how many characters of it.
+/// An index definition. Each column is given by its id and an optional prefix length in characters.
 #[derive(Debug, Clone)]
 pub(crate) struct Index {
     pub id: i64,
     pub name: &'static str,
     pub unique: bool,
     pub columns: &'static [(u8, Option<usize>)],
-    /// It is over all partitions of this table.
+    /// For a global index, the id of the partitioned table.
     pub global: Option<i64>,
 }
 
@@ -151,7 +152,8 @@ pub(crate) fn record_key(table: i64, handle: &Handle) -> Vec<u8> {
     [b"t", &number(table)[..], b"_r", &handle.bytes()].concat()
 }
 
-/// The entry of a row, `cells` by column id; `table`: or its partition.
+/// Returns the key and value of a row's index entry. `cells` holds the row's values by column id, and `table`
+/// is the table or partition id.
 pub(crate) fn entry(table: i64, index: &Index, cells: &[(u8, Cell)], handle: &Handle) -> (Vec<u8>, Vec<u8>) {
     let value_of = |id: u8, length: Option<usize>| {
         let cell = cells
@@ -179,7 +181,8 @@ pub(crate) fn entry(table: i64, index: &Index, cells: &[(u8, Cell)], handle: &Ha
         }
         key.extend(handle.bytes());
     }
-    // Strings do not come back out of their weights, nor blanks out of a key without them: then the value has them all.
+    // Strings cannot be recovered from collation weights, which also omit trailing spaces. If the index
+    // contains a string, the value therefore stores all indexed columns (TiDB's "restored data").
     let restored = values
         .iter()
         .any(|(_, cell)| matches!(cell, Cell::Text(_) | Cell::Folded(_)));
@@ -204,7 +207,7 @@ pub(crate) fn entry(table: i64, index: &Index, cells: &[(u8, Cell)], handle: &Ha
     (key, value)
 }
 
-/// A column: its name, the number of its type, flags, length, collation.
+/// Returns TiDB's JSON for a column. `kind` is the MySQL type number.
 pub(crate) fn column(id: i64, column: &str, kind: u8, flags: u32, length: i64, collate: &str) -> Value {
     let charset = collate.split('_').next().unwrap_or_default();
     json!({
@@ -232,7 +235,7 @@ fn index_json(index: &Index, columns: &[Value]) -> Value {
     })
 }
 
-/// A table without rows.
+/// Returns TiDB's JSON for a table definition.
 pub(crate) fn table(id: i64, of: &str, columns: &[Value], indexes: &[Index]) -> Value {
     let list: Vec<Value> = indexes.iter().map(|index| index_json(index, columns)).collect();
     json!({
@@ -249,7 +252,8 @@ pub(crate) fn table(id: i64, of: &str, columns: &[Value], indexes: &[Index]) -> 
     })
 }
 
-/// Two databases, `mysql` (1), which says that keys follow collations, and `shop` (2) with these tables.
+/// Returns the metadata of two databases: `mysql` (id 1), which records that new collations are enabled, and
+/// `shop` (id 2), which contains `tables`.
 pub(crate) fn schemas(tables: &[Value]) -> Pairs {
     let mut pairs = Pairs::new();
     pairs.insert(string("BootstrapKey"), b"218".to_vec());

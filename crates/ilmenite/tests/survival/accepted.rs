@@ -1,11 +1,12 @@
-//! What is accepted is done, refused or warned of.
+//! Tests that accepted syntax is never silently ignored: it takes effect, fails, or produces a warning.
 
 use mysql_async::prelude::Queryable;
 
 use super::support::{Server, run};
 use super::{connect_as, number, refused};
 
-/// S23, S25: docs/faults.md says what failed.
+/// Guards against FOR SHARE taking no lock, and against NOWAIT and SKIP LOCKED acting as plain reads in
+/// autocommit mode.
 #[tokio::test(flavor = "multi_thread")]
 async fn locking_reads_lock() {
     let server = Server::start().await;
@@ -25,7 +26,7 @@ async fn locking_reads_lock() {
             1205,
             "{clause}"
         );
-        // Also where the reading statement is a transaction by itself.
+        // NOWAIT and SKIP LOCKED also work in autocommit mode.
         assert_eq!(
             refused(&mut other, "SELECT * FROM parent FOR UPDATE NOWAIT").await,
             3572
@@ -40,7 +41,8 @@ async fn locking_reads_lock() {
     run(&mut other, "DELETE FROM parent WHERE id = 1").await;
 }
 
-/// S24, S26, S27: docs/faults.md says what failed.
+/// Guards against variables and SQL modes that are accepted but have no effect, UNLOCK TABLES committing when
+/// no table is locked, and DDL running in a read-only session.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_accepted_is_done_or_warned_of() {
     let server = Server::start().await;
@@ -86,7 +88,7 @@ async fn what_is_accepted_is_done_or_warned_of() {
     run(&mut root, "ROLLBACK").await;
     let count = number(&mut root, "SELECT COUNT(*) FROM t").await;
     assert_eq!(count, 1);
-    // With it, it commits.
+    // After LOCK TABLES, UNLOCK TABLES commits the transaction.
     run(&mut root, "SET autocommit = OFF").await;
     run(&mut root, "LOCK TABLES t WRITE").await;
     run(&mut root, "INSERT INTO t VALUES (2)").await;
@@ -118,7 +120,8 @@ async fn what_a_session_has_said_holds_for_what_it_was_said_of() {
     }
     assert_eq!(number(&mut conn, "SELECT SUM(id) FROM t").await, 500 + 200 + 501);
     assert_eq!(number(&mut conn, "SELECT id FROM other.t").await, 1);
-    // A prepared statement stays with its database, and takes a decimal that is sent as a text for one.
+    // A prepared statement keeps the default database in which it was prepared, and treats a decimal sent as
+    // a string as a DECIMAL.
     let update = "UPDATE t SET price = 123456789012345678.91 + ? WHERE GREATEST(?, 10) = 10";
     let update = conn.prep(update).await.expect("prepared");
     run(
@@ -133,7 +136,7 @@ async fn what_a_session_has_said_holds_for_what_it_was_said_of() {
         number(&mut conn, "SELECT COUNT(*) FROM t WHERE price IS NULL").await,
         1
     );
-    // ANALYZE commits.
+    // ANALYZE TABLE commits the open transaction.
     for sql in ["BEGIN", "DELETE FROM t", "ANALYZE TABLE t", "ROLLBACK"] {
         run(&mut conn, sql).await;
     }

@@ -1,4 +1,4 @@
-//! Who comes in, what is kept from others' eyes, and steering from any node.
+//! Tests authentication, the confidentiality of files and logs, and KILL across nodes.
 
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -14,8 +14,8 @@ use super::support::raw::Raw;
 use super::support::{Server, error, files_below, rows, run, value, within};
 use super::{connect_as, refused};
 
-/// S30: docs/faults.md says what failed.
-/// Against F459, F464 of docs/faults.md.
+/// Checks that connection ids are unique across the cluster, so that KILL from any node reaches the right
+/// session. KILL QUERY must not affect the connection's later statements.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connection_can_be_killed_from_any_node() {
     let cluster = Cluster::start(2, &[], &[]).await;
@@ -45,7 +45,7 @@ async fn a_connection_can_be_killed_from_any_node() {
     let instance = &rows(&mut here, &listed).await[0][0];
     assert_eq!(*instance, cluster.nodes[1].address().to_string());
 
-    // Not by just anyone.
+    // An unprivileged user can neither kill nor see the connection.
     let mut ann = connect_as(&cluster.nodes[0], "ann").await;
     assert_eq!(refused(&mut ann, &format!("KILL {id}")).await, 1095);
     assert_eq!(rows(&mut ann, &listed).await.len(), 0);
@@ -86,7 +86,7 @@ fn readable_by_others(dir: &Path) -> Vec<String> {
         .collect()
 }
 
-/// S19: docs/faults.md says what failed.
+/// Guards against a data directory that other operating system users can read.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_the_server_writes_others_cannot_read() {
     let mut server = Server::start().await;
@@ -99,7 +99,7 @@ async fn what_the_server_writes_others_cannot_read() {
     let data = server.data_dir();
     assert!(!files_below(&data).is_empty());
     assert_eq!(readable_by_others(&data), [""; 0]);
-    // As an older version left it.
+    // Make the files world-readable, as an older version left them.
     server.stop().await;
     let open = |path: &Path, mode| std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode));
     for file in files_below(&data) {
@@ -111,7 +111,8 @@ async fn what_the_server_writes_others_cannot_read() {
     assert!(server.log().contains("others could read the data"));
 }
 
-/// S18: docs/faults.md says what failed.
+/// Guards against a `file://` storage URI that creates directories in arbitrary locations, or without the
+/// FILE privilege.
 #[tokio::test(flavor = "multi_thread")]
 async fn files_need_the_right_and_lie_where_the_start_allows() {
     let server = Server::start().await;
@@ -136,7 +137,8 @@ async fn files_need_the_right_and_lie_where_the_start_allows() {
     assert_eq!(value(&mut root, "SELECT @@tidb_cloud_storage_uri").await, good);
 }
 
-/// S20: docs/faults.md says what failed.
+/// Guards against secrets appearing in the slow log or in errors, and against huge statements being logged in
+/// full.
 #[tokio::test(flavor = "multi_thread")]
 async fn secrets_are_in_no_log_and_no_error_and_long_statements_are_cut() {
     let server = Server::start().await;
@@ -166,7 +168,7 @@ async fn secrets_are_in_no_log_and_no_error_and_long_statements_are_cut() {
     assert!(log.len() < 1 << 20, "the log has {} bytes", log.len());
 }
 
-/// Who did what to schema, accounts and settings, from where, and what came of it.
+/// The audit log records the user, host and outcome of every change to the schema, accounts or settings.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_changed_what_is_in_the_log() {
     let server = Server::start().await;
@@ -199,10 +201,11 @@ async fn who_changed_what_is_in_the_log() {
     assert!(!log.contains("not audited"));
 }
 
-/// What the server answers to a wrong password, packet by packet, until the error.
+/// Logs in with a wrong password and returns the server's packets up to the final error, with their variable
+/// parts removed.
 async fn answers(server: &Server, user: &str) -> Vec<Vec<u8>> {
     let mut raw = Raw::greeted(server.address()).await;
-    // As `Raw::logged_in`, with a password.
+    // Build the same handshake response as `Raw::logged_in`, but with a password.
     let capabilities: u32 = 1 | 1 << 9 | 1 << 13 | 1 << 15 | 1 << 19;
     let mut hello = capabilities.to_le_bytes().to_vec();
     hello.extend_from_slice(&(16u32 << 20).to_le_bytes());
@@ -221,12 +224,12 @@ async fn answers(server: &Server, user: &str) -> Vec<Vec<u8>> {
                 answers.push(answer);
                 break;
             }
-            // Another plugin, with a nonce.
+            // This is an auth switch request, which ends with a random nonce.
             [0xfe, ..] => {
                 answer.truncate(answer.len() - 21);
                 &[7; 32]
             }
-            // The password itself is wanted: first, the key for it.
+            // The server requests full authentication, so ask for its public key.
             [1, 4] => &[2],
             _ => {
                 answer.truncate(20);
@@ -239,8 +242,8 @@ async fn answers(server: &Server, user: &str) -> Vec<Vec<u8>> {
     answers
 }
 
-/// S21: docs/faults.md says what failed.
-/// Against F468 of docs/faults.md.
+/// Guards against account enumeration through differences in the handshake, and against password guessing
+/// without rate limiting.
 #[tokio::test(flavor = "multi_thread")]
 async fn names_cannot_be_probed_for_and_guessing_gets_slow() {
     let server = Server::start().await;
@@ -268,7 +271,7 @@ async fn names_cannot_be_probed_for_and_guessing_gets_slow() {
             .db_name(None::<&str>);
         Conn::new(Opts::from(opts))
     };
-    // From here on there is a fast way for its owner.
+    // This login fills the caching_sha2_password cache, which enables fast authentication for the account.
     as_user("sha", "x").await.expect("logged in");
     let (native, sha) = (answers(&server, "native").await, answers(&server, "sha").await);
     assert_ne!(native, sha);
@@ -288,7 +291,7 @@ async fn names_cannot_be_probed_for_and_guessing_gets_slow() {
     for _ in 0..10 {
         assert!(as_user("bob", "guess").await.is_err());
     }
-    // 50, 100, … 1,600 ms.
+    // The delay after a failed login doubles from 50 ms up to 1,600 ms.
     assert!(began.elapsed() > Duration::from_secs(3), "{:?}", began.elapsed());
     let began = Instant::now();
     as_user("sha", "x").await.expect("others come in");
@@ -299,7 +302,8 @@ async fn names_cannot_be_probed_for_and_guessing_gets_slow() {
     assert!(others < Duration::from_secs(3), "{others:?}");
 }
 
-/// Nothing, what has a meaning of its own, or noise as long as some proof is.
+/// Returns random authentication data: empty, a byte with a special meaning in the protocol, or noise of a
+/// plausible length.
 fn any_proof(rng: &mut StdRng) -> Vec<u8> {
     match rng.random_range(0..8usize) {
         0 => Vec::new(),
@@ -310,7 +314,8 @@ fn any_proof(rng: &mut StdRng) -> Vec<u8> {
     }
 }
 
-/// Goes through a handshake as `user`, with any capabilities, method and proofs, and at times a byte changed or the end missing.
+/// Attempts a handshake as `user` with random capabilities, plugin and authentication data, sometimes with a
+/// corrupted byte or truncated. Returns whether the server accepted it.
 async fn is_let_in_by_chance(from: IpAddr, address: SocketAddr, user: &str, rng: &mut StdRng) -> bool {
     const PLUGINS: [&str; 5] = [
         "mysql_native_password",
@@ -319,7 +324,7 @@ async fn is_let_in_by_chance(from: IpAddr, address: SocketAddr, user: &str, rng:
         "auth_socket",
         "",
     ];
-    // Of this protocol, without TLS, and mostly with plugins.
+    // Always use protocol 4.1, never request TLS, and usually enable plugin authentication.
     let plugins = u32::from(rng.random_bool(0.7)) << 19;
     let capabilities = (rng.random::<u32>() | 1 << 9 | plugins) & !(1 << 11);
     let mut hello = capabilities.to_le_bytes().to_vec();
@@ -330,7 +335,7 @@ async fn is_let_in_by_chance(from: IpAddr, address: SocketAddr, user: &str, rng:
     proof.truncate(32);
     hello.extend_from_slice(&[0, proof.len() as u8]);
     hello.extend_from_slice(&proof);
-    // No database.
+    // Send an empty database name.
     if capabilities & 1 << 3 != 0 {
         hello.push(0);
     }
@@ -354,7 +359,7 @@ async fn is_let_in_by_chance(from: IpAddr, address: SocketAddr, user: &str, rng:
     false
 }
 
-/// Against F468 of docs/faults.md.
+/// Guards against crafted handshakes that log in without a password.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_handshake_at_random_passes_for_a_password() {
     let server = Server::start().await;
@@ -362,7 +367,8 @@ async fn no_handshake_at_random_passes_for_a_password() {
     let mut clients = Vec::new();
     for seed in 0..8u64 {
         let plugin = ["mysql_native_password", "caching_sha2_password"][seed as usize % 2];
-        // Many accounts and addresses: who has guessed often waits, and is sent away without a look at the proof.
+        // Use many accounts and source addresses, because after repeated failures the server delays a client
+        // and rejects it without checking its credentials.
         let from = IpAddr::from([127, 0, 1, 1 + seed as u8]);
         let users: Vec<String> = (0..6).map(|n| format!("guessed_{seed}_{n}")).collect();
         for user in &users {
@@ -385,7 +391,7 @@ async fn no_handshake_at_random_passes_for_a_password() {
     run(&mut server.connect().await, "SELECT 1").await;
 }
 
-/// The way back in, when no administrator can log in any more.
+/// `--init-file` restores access when no administrator can log in.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_init_file_lets_administrators_back_in() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -407,7 +413,7 @@ async fn an_init_file_lets_administrators_back_in() {
     run(&mut server.connect().await, "SELECT 1").await;
     run(&mut connect_as(&server, "spare").await, "CREATE DATABASE mine").await;
     server.stop().await;
-    // What cannot be done is told, and nobody is let in half-way.
+    // If a statement in the file fails, the server reports the error and exits without accepting connections.
     std::fs::write(&init, "SELECT * FROM no.such").expect("written");
     let (code, said) = super::support::output(server.command(), 60).await;
     assert_eq!(code, Some(1), "{said}");

@@ -1,4 +1,5 @@
-//! Ways by which an account came to what it has no right to. MySQL 8.0 refuses those that it has.
+//! Regression tests for privilege escalation and information leaks. MySQL 8.0 rejects these statements too,
+//! where it supports them.
 
 use mysql_async::prelude::Queryable;
 
@@ -19,7 +20,8 @@ const SCHEMA: [&str; 9] = [
 
 const SHADOW: &str = "CREATE TEMPORARY TABLE test.s (a INT)";
 
-/// What is granted besides all on `mine`; what the account may run first; what it may not then.
+/// A test case: the privileges granted in addition to ALL on `mine`, a statement that must succeed, and the
+/// statements that must then fail, with their error codes.
 type Case = (&'static str, &'static str, &'static [(&'static str, u16)]);
 
 const CASES: [Case; 9] = [

@@ -1,4 +1,5 @@
-//! Statements whose work grows faster than their text, or that hold what others need while they wait.
+//! Tests statements whose cost grows faster than their length, and statements that could hold shared
+//! resources while they wait.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +8,7 @@ use mysql_async::prelude::Queryable;
 use super::support::{Server, rows, run, within};
 use super::{number, refused};
 
-/// What a short statement may take while others do their worst.
+/// The time allowed for a short statement while other clients overload the server.
 const IN_TIME: Duration = Duration::from_millis(if cfg!(debug_assertions) { 5000 } else { 1000 });
 
 async fn assert_served(server: &Server, meanwhile: &str) {
@@ -20,7 +21,8 @@ async fn assert_served(server: &Server, meanwhile: &str) {
     }
 }
 
-/// S08: docs/faults.md says what failed.
+/// Guards against exponential planning time for a chain of CTEs in which each references the previous one
+/// twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_chain_of_ctes_is_planned_and_run_once_each() {
     let server = Server::start().await;
@@ -38,7 +40,7 @@ async fn a_chain_of_ctes_is_planned_and_run_once_each() {
     assert_eq!(count, 1);
     let explained = rows(&mut conn, &format!("EXPLAIN {text}")).await;
     assert!(explained.len() < 300, "{} rows", explained.len());
-    // Each reader of a CTE finds the same rows, wherever it stands.
+    // All references to a CTE see the same rows, wherever they appear in the query.
     run(&mut conn, "CREATE TABLE t (id INT PRIMARY KEY, r DOUBLE)").await;
     run(&mut conn, "INSERT INTO t VALUES (1, 0), (2, 0), (3, 0)").await;
     let same = [
@@ -55,15 +57,15 @@ async fn a_chain_of_ctes_is_planned_and_run_once_each() {
     )
     .await;
     assert_eq!(number(&mut conn, "SELECT COUNT(*) FROM t WHERE r = 0").await, 6);
-    // More rows than the statement may have in memory.
+    // The materialized CTE is larger than the statement's memory quota.
     run(&mut conn, "SET tidb_mem_quota_query = 4000000").await;
     let doubled = "WITH c AS (SELECT a.id x FROM t a, t b, t c, t d, t e, t f) \
                    SELECT COUNT(*) FROM (SELECT x FROM c UNION ALL SELECT x FROM c) u";
     assert_eq!(number(&mut conn, doubled).await, 2 * 46_656);
 }
 
-/// S07: docs/faults.md says what failed.
-/// Against F462 of docs/faults.md.
+/// Guards against hundreds of connections in SLEEP or GET_LOCK exhausting the thread pool, and against such
+/// waits ignoring KILL.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_waits_holds_no_thread() {
     let server = Server::start().await;
@@ -90,19 +92,19 @@ async fn who_waits_holds_no_thread() {
     }
     within(30, "ending after KILL", async {
         for (_, task) in waiting {
-            // SLEEP says that it was interrupted, GET_LOCK fails.
+            // Accept either result: an interrupted SLEEP returns a value, whereas GET_LOCK fails.
             drop(task.await.expect("no panic"));
         }
     })
     .await;
 }
 
-/// S02: docs/faults.md says what failed.
+/// Guards against string and JSON functions on long values that block logins or ignore KILL.
 #[tokio::test(flavor = "multi_thread")]
 async fn long_values_keep_nobody_waiting_and_can_be_left() {
     let server = Server::start().await;
     let mut root = server.connect().await;
-    // Linear now: each took minutes.
+    // These must run in linear time. With a naive algorithm, each would take minutes.
     let quick = [
         "SELECT LOCATE(CONCAT(REPEAT('a', 200000), 'b'), REPEAT('a', 400000))",
         "SELECT LOCATE(CONCAT(REPEAT('a', 200000), 'b') COLLATE utf8mb4_general_ci, REPEAT('A', 400000))",
@@ -124,7 +126,7 @@ async fn long_values_keep_nobody_waiting_and_can_be_left() {
         .await,
         3143
     );
-    // What stays long is done beside the others, and ends when told to.
+    // These are inherently slow, so they must not block other clients and must respond to KILL.
     let long = [
         "SELECT REPEAT('a', 4000000) LIKE CONCAT('%', REPEAT('a', 2000000), '_b%')",
         "SELECT JSON_CONTAINS(CONCAT('[', REPEAT('1,', 1000000), '3]'), CONCAT('[', REPEAT('3,', 1000000), '2]'))",
@@ -148,7 +150,7 @@ async fn long_values_keep_nobody_waiting_and_can_be_left() {
     }
 }
 
-/// `inner` within so many of `form`, at its `@@`.
+/// Wraps `inner` in `count` nested copies of the template `form`, in which `@@` marks the nesting point.
 fn nested(form: &str, count: usize, inner: &str) -> String {
     let (before, behind) = form.split_once("@@").expect("a place");
     format!("{}{inner}{}", before.repeat(count), behind.repeat(count))

@@ -1,4 +1,4 @@
-//! Certificates: those that accounts ask of clients, and the server's own, replaced while it runs.
+//! Tests client certificate requirements, cluster TLS, and replacing certificates without a restart.
 
 use std::io::Write;
 use std::path::Path;
@@ -39,7 +39,8 @@ impl Authority {
     }
 }
 
-/// The first byte of the answer to a login by TLS: 0 or 0xff; and the server's certificate.
+/// Logs in over TLS. Returns the first byte of the response (0 for OK, 0xff for an error) and the server's
+/// certificate.
 fn log_in(server: &Server, user: &str, mut client: ClientConnection) -> (u8, Vec<u8>) {
     tokio::task::block_in_place(|| {
         let mut tcp = greeted(server);
@@ -52,7 +53,7 @@ fn log_in(server: &Server, user: &str, mut client: ClientConnection) -> (u8, Vec
         stream.write_all(&packet(2, &login)).expect("the login");
         let mut answer = read_packet(&mut stream)[0];
         if answer == 0xfe {
-            // Another plugin, for which no password is as empty.
+            // The server requests another authentication plugin. Reply with an empty password.
             stream.write_all(&packet(4, b"")).expect("the answer");
             answer = read_packet(&mut stream)[0];
         }
@@ -61,7 +62,7 @@ fn log_in(server: &Server, user: &str, mut client: ClientConnection) -> (u8, Vec
     })
 }
 
-/// S14: docs/faults.md says what failed.
+/// Checks that an account's REQUIRE SSL, X509, SUBJECT and ISSUER clauses are enforced.
 #[tokio::test(flavor = "multi_thread")]
 async fn accounts_can_demand_tls_and_certificates() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -94,7 +95,7 @@ async fn accounts_can_demand_tls_and_certificates() {
     assert!(came_in("plain", None) && came_in("tls", None));
     assert!(!came_in("known", None) && came_in("known", Some("bob")));
     assert!(!came_in("ann", None) && !came_in("ann", Some("bob")) && came_in("ann", Some("ann")));
-    // A certificate by someone else ends TLS itself.
+    // A certificate from an untrusted CA fails the TLS handshake itself.
     let stranger = client_showing(Some(theirs.certify("ann")));
     let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| log_in(&server, "ann", stranger)));
     assert!(result.is_err());
@@ -114,7 +115,8 @@ fn write_pair(dir: &Path, name: &str) -> Vec<u8> {
     certificate.der().to_vec()
 }
 
-/// Certificates run out: a server takes new ones without a restart, and keeps those it has when the new ones are broken.
+/// Certificates expire, so the server must be able to reload them without a restart. It keeps the old
+/// certificate if the new one is invalid.
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_are_replaced_without_a_restart() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -136,7 +138,7 @@ async fn certificates_are_replaced_without_a_restart() {
     assert_eq!(refused(&mut ann, "ALTER INSTANCE RELOAD TLS").await, 1227);
 }
 
-/// The files of a cluster's members, with a certificate by that authority.
+/// Writes the CA, certificate and key files for cluster members, with a certificate signed by `authority`.
 fn write_members(dir: &Path, authority: &Authority) {
     let params = CertificateParams::new(vec!["127.0.0.1".to_string()]).expect("parameters");
     let key = KeyPair::generate().expect("a key");
@@ -146,8 +148,8 @@ fn write_members(dir: &Path, authority: &Authority) {
     std::fs::write(dir.join("key.pem"), key.serialize_pem()).expect("written");
 }
 
-/// A store with certificates serves those who show one of the same authority and nobody else. When the files are replaced,
-/// whoever connects next goes by the new ones, on both sides.
+/// A store with cluster TLS accepts only clients whose certificate is signed by its CA. After the files are
+/// replaced, both client and server use the new files for new connections.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_with_certificates_keeps_to_itself() {
     let dir = tempfile::tempdir().expect("a temporary directory");

@@ -1,4 +1,4 @@
-//! Statements that compute long, and texts that are long.
+//! Tests CPU-intensive statements and very long SQL text.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use mysql_async::prelude::Queryable;
 use super::support::{Server, run, within};
 use super::{number, refused};
 
-/// S03, S05: docs/faults.md says what failed.
+/// Guards against quadratic parsing time, and against a stack overflow on long operator chains.
 #[tokio::test(flavor = "multi_thread")]
 async fn long_texts_are_read_in_linear_time_on_a_short_stack() {
     let server = Server::start().await;
@@ -56,7 +56,7 @@ async fn long_texts_are_read_in_linear_time_on_a_short_stack() {
     }
 }
 
-/// S04: docs/faults.md says what failed.
+/// Guards against an infinite loop in the lexer on input such as `SELECT 1..2`.
 #[tokio::test(flavor = "multi_thread")]
 async fn whatever_the_text_reading_it_comes_to_an_end() {
     let server = Server::start().await;
@@ -73,8 +73,8 @@ async fn whatever_the_text_reading_it_comes_to_an_end() {
     }
 }
 
-/// S02, S11: docs/faults.md says what failed.
-/// Against F460 of docs/faults.md.
+/// Guards against CPU-intensive statements that delay logins, KILL, timeouts or the renewal of the node's
+/// lease.
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_that_compute_keep_nobody_waiting() {
     const IN_TIME: Duration = Duration::from_millis(if cfg!(debug_assertions) { 3000 } else { 1000 });
@@ -100,7 +100,7 @@ async fn statements_that_compute_keep_nobody_waiting() {
             running.push((id, tokio::spawn(async move { conn.query_drop(text).await })));
         }
         tokio::time::sleep(Duration::from_millis(300)).await;
-        // Logging in, a short statement, the status port.
+        // Logins, short statements and the status port stay responsive.
         for _ in 0..10 {
             let began = Instant::now();
             let mut conn = server.connect().await;
@@ -118,7 +118,7 @@ async fn statements_that_compute_keep_nobody_waiting() {
             "{text}: the status took {:?}",
             began.elapsed()
         );
-        // A limit of its own, and a client that leaves.
+        // The statement stops at its `max_execution_time`, and when its client disconnects.
         let mut limited = server.connect().await;
         run(&mut limited, "SET max_execution_time = 200").await;
         let began = Instant::now();

@@ -1,4 +1,5 @@
-//! Cursors of prepared statements, packet by packet. Rows, flags and 1421 are as MySQL 8.0 sends them.
+//! Tests server-side cursors of prepared statements at the packet level. The expected rows, status flags and
+//! error 1421 match MySQL 8.0.
 
 use super::support::Server;
 use super::support::raw::Raw;
@@ -10,14 +11,15 @@ const LAST_ROW_SENT: u16 = 0x80;
 const OPEN: u16 = AUTOCOMMIT | CURSOR_EXISTS;
 const ENDED: u16 = AUTOCOMMIT | LAST_ROW_SENT;
 
-/// Its statements have one column and no parameters; an error is its number.
+/// A raw client for prepared statements with one column and no parameters. Errors are returned as their error
+/// codes.
 struct Client {
     raw: Raw,
     has_eof: bool,
 }
 
 impl Client {
-    /// With a table `t` of 1, 2 and 3.
+    /// Logs in and creates a table `t` with the rows 1, 2 and 3.
     async fn new(server: &Server, capabilities: u32) -> Client {
         let (mut raw, answer) = Raw::log_in(server.address(), "root", capabilities).await;
         assert_eq!(answer[0], 0);
@@ -54,7 +56,7 @@ impl Client {
         u32::from_le_bytes([answer[1], answer[2], answer[3], answer[4]])
     }
 
-    /// Rows without their headers, and the flags behind them.
+    /// Reads a result's rows without their headers, and the status flags that follow them.
     async fn rows(&mut self) -> Result<(Vec<Vec<u8>>, u16), u16> {
         let mut rows = Vec::new();
         loop {
@@ -126,7 +128,7 @@ async fn a_cursor_ends_with_what_ends_or_renews_its_statement() {
     c.send(0x19, id, &[]).await;
     assert_eq!(c.fetch(id, 1).await, Err(1243));
 
-    // What has no result set has no cursor.
+    // A statement without a result set opens no cursor.
     let id = c.prepare("INSERT INTO t VALUES (4)").await;
     c.send(0x17, id, &[1, 1, 0, 0, 0]).await;
     assert_eq!(c.read().await.expect("inserted")[..2], [0, 1]);
@@ -158,7 +160,7 @@ async fn large_results_of_cursors_are_in_a_bounded_number_of_files() {
     let (rows, flags) = c.fetch(ids[0], 9).await.expect("rows");
     assert_eq!((rows.len(), flags), (3, ENDED));
     for (row, digit) in rows.iter().zip(b'1'..) {
-        // Behind its length.
+        // Skip the four-byte length prefix.
         assert!(row[4..] == vec![digit; 400_000]);
     }
     assert_eq!(c.open(ids[32]).await, Ok(()));

@@ -1,4 +1,5 @@
-//! What MySQL has is done here, refused, or warned of: the server's own tables of that, tried row by row.
+//! Tests that every MySQL feature and variable is implemented, rejected or warned about, exactly as
+//! `information_schema.sql_features` and `variables_info` claim.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,8 @@ use super::support::raw::Raw;
 use super::support::{Server, rows, run, value, within};
 use super::{connect_as, number, refused};
 
-/// What can be seen of some that are done: `kind` and name, a query right after the example, and what it gives.
+/// Observable effects of some supported features: the feature's kind and name, a query to run after its
+/// example, and the expected result.
 const EFFECTS: &[(&str, &str, &str, &str)] = &[
     (
         "table option",
@@ -78,7 +80,7 @@ const EFFECTS: &[(&str, &str, &str, &str)] = &[
     ),
 ];
 
-/// S24: docs/faults.md says what failed.
+/// Guards against statements, clauses and hints that are accepted but silently ignored.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_statement_clause_and_hint_is_done_refused_or_warned_of() {
     let server = Server::start().await;
@@ -141,9 +143,9 @@ async fn every_statement_clause_and_hint_is_done_refused_or_warned_of() {
         let outcome = match conn.query_drop(example).await {
             Ok(()) => match &rows(&mut conn, "SHOW WARNINGS").await[..] {
                 [] => "done".to_owned(),
-                // FLASHBACK DATABASE always says what it has brought back.
+                // FLASHBACK DATABASE always adds a note that lists the recovered tables.
                 [note] if note[2].starts_with("Tables are recovered") => "done".to_owned(),
-                // Several examples are of an index on the same column.
+                // Several examples index the same column, which causes a duplicate index warning.
                 [note] if note[1] == "1831" => "done".to_owned(),
                 [first, ..] => format!("warned {}", first[1]),
             },
@@ -159,7 +161,7 @@ async fn every_statement_clause_and_hint_is_done_refused_or_warned_of() {
         }
         let effect = EFFECTS.iter().find(|effect| (effect.0, effect.1) == (kind, name));
         if let Some((.., query, expected)) = effect {
-            // What SHOW WARNINGS left of FOUND_ROWS() is not what the example did.
+            // Run the example again, because SHOW WARNINGS has overwritten FOUND_ROWS().
             run(&mut conn, "DROP TABLE IF EXISTS x").await;
             if kind != "alteration" {
                 run(&mut conn, example).await;
@@ -185,7 +187,7 @@ async fn every_statement_clause_and_hint_is_done_refused_or_warned_of() {
     assert_eq!(seen, EFFECTS.len(), "features were renamed");
 }
 
-/// A value that a variable may have, and does not have by default.
+/// Returns a valid value for a variable that differs from its default.
 fn another(name: &str, default: &str, low: &str, high: &str, possible: &str) -> String {
     if possible != "NULL" {
         let mut others = possible
@@ -202,7 +204,7 @@ fn another(name: &str, default: &str, low: &str, high: &str, possible: &str) -> 
     }
 }
 
-/// S24: docs/faults.md says what failed.
+/// Guards against variables that are accepted but silently ignored.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_variable_is_done_refused_or_warned_of() {
     let server = Server::start().await;
@@ -214,7 +216,7 @@ async fn every_variable_is_done_refused_or_warned_of() {
     )
     .await;
     assert!(variables.len() > 250, "{}", variables.len());
-    // Also those whose defaults go by the machine.
+    // Every global variable starts at its reported default, even if the default depends on the machine.
     let changed = "SELECT variable_name FROM information_schema.variables_info \
                    WHERE variable_scope = 'GLOBAL' AND default_value <> current_value";
     assert_eq!(rows(&mut conn, changed).await, Vec::<Vec<String>>::new());
@@ -228,7 +230,8 @@ async fn every_variable_is_done_refused_or_warned_of() {
         } else {
             "GLOBAL"
         };
-        // What is done is tried by the tests of what it does; here only that nobody is warned of it.
+        // Other tests cover the behaviour of supported variables. Here, only check that setting them produces
+        // no warning.
         let value = match support.as_str() {
             "done" => "DEFAULT".to_owned(),
             _ => another(name, default, low, high, possible),
@@ -251,7 +254,7 @@ async fn every_variable_is_done_refused_or_warned_of() {
         if outcome != expected {
             wrong.push(format!("{support}, but `{text}` is {outcome}"));
         }
-        // The value in force is no news.
+        // Setting an unsupported variable to its default produces no warning.
         if support != "done" && scope != "NONE" {
             run(&mut conn, &format!("SET {scope_word} {name} = DEFAULT")).await;
             let warnings = rows(&mut conn, "SHOW WARNINGS").await;
@@ -261,7 +264,8 @@ async fn every_variable_is_done_refused_or_warned_of() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// S24: docs/faults.md says what failed.
+/// Guards against session limits, such as `sql_safe_updates` and `max_join_size`, being accepted but not
+/// enforced.
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_a_session_sets_itself_hold() {
     let server = Server::start().await;
@@ -302,7 +306,7 @@ async fn limits_a_session_sets_itself_hold() {
     let rows_of_w = vec!["(1)"; 300].join(",");
     run(&mut conn, &format!("INSERT INTO w VALUES {rows_of_w}")).await;
     run(&mut conn, "SET max_join_size = 10000").await;
-    // How many rows a new table has is looked up twice a second.
+    // Wait for the new table's row count estimate, which is refreshed twice a second.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let join = "SELECT COUNT(*) FROM w x, w y";
     assert_eq!(refused(&mut conn, join).await, 1104);
@@ -318,7 +322,7 @@ async fn limits_a_session_sets_itself_hold() {
     assert_eq!(value(&mut conn, "SELECT GROUP_CONCAT(id) FROM t").await, "1,2,");
     assert_eq!(value(&mut conn, "SELECT 1 / 3").await, "0.33");
 
-    // Keys are checked whatever these say.
+    // Unique keys are enforced even when these variables are off.
     run(&mut conn, "SET unique_checks = 0, foreign_key_checks = 0").await;
     assert_eq!(refused(&mut conn, "INSERT INTO t VALUES (1, 1, 1)").await, 1062);
 
@@ -341,7 +345,7 @@ async fn limits_a_session_sets_itself_hold() {
     );
 }
 
-/// S24: docs/faults.md says what failed.
+/// Checks that `warning_count`, `error_count`, `max_error_count` and SHOW WARNINGS behave as in MySQL.
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_asks_for_warnings_is_told() {
     let server = Server::start().await;
@@ -373,7 +377,7 @@ async fn whoever_asks_for_warnings_is_told() {
     }
 }
 
-/// Why nobody could log in.
+/// Attempts a login that must fail, and returns its error code.
 async fn login_error(server: &Server, user: &str) -> u16 {
     let opts = server.opts().user(Some(user)).db_name(None::<&str>);
     match within(30, "a login", Conn::new(opts)).await {
@@ -383,7 +387,8 @@ async fn login_error(server: &Server, user: &str) -> u16 {
     }
 }
 
-/// S24: docs/faults.md says what failed.
+/// Checks that `max_prepared_stmt_count`, `max_user_connections` and `init_connect` are enforced across
+/// connections.
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_of_the_server_hold_over_its_connections() {
     let server = Server::start().await;
@@ -424,7 +429,7 @@ async fn limits_of_the_server_hold_over_its_connections() {
     drop(server.connect().await);
 }
 
-/// S24: docs/faults.md says what failed.
+/// Checks that `connect_timeout`, `net_read_timeout`, `wait_timeout` and `net_write_timeout` are enforced.
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_that_stand_still_are_cut_off_when_they_were_told() {
     let server = Server::start().await;
@@ -450,7 +455,7 @@ async fn clients_that_stand_still_are_cut_off_when_they_were_told() {
     assert!(took < Duration::from_secs(15), "no command: {took:?}");
     run(&mut root, "SET GLOBAL wait_timeout = DEFAULT").await;
 
-    // Whoever does not take what it asked for is not waited for, either.
+    // A client that does not read its result is disconnected too.
     run(&mut root, "SET GLOBAL net_write_timeout = 1").await;
     let mut deaf = Raw::logged_in(server.address()).await;
     deaf.send(0, b"\x03SELECT REPEAT('x', 60000000)").await;

@@ -1,7 +1,7 @@
-//! What nobody would send: packets cut and torn anywhere, statements with their words mixed up. Each ends in an answer or in
-//! the end of its own connection; the server goes on.
+//! Fuzz tests with fragmented packets, random packets and mutated SQL. Each input must produce a response or
+//! close only its own connection, and the server must keep running.
 //!
-//! `ILMENITE_FUZZ_SECONDS` has the two that draw lots go on for so long.
+//! `ILMENITE_FUZZ_SECONDS` sets the duration of the two randomized tests.
 
 use std::time::{Duration, Instant};
 
@@ -13,20 +13,20 @@ use rand::{Rng, SeedableRng};
 use super::support::raw::Raw;
 use super::support::{Server, run, seed, within};
 
-/// How long lots are drawn.
+/// Returns how long each randomized test runs.
 fn time() -> Duration {
     let seconds = std::env::var("ILMENITE_FUZZ_SECONDS").map(|text| text.parse().expect("a number"));
     Duration::from_secs(seconds.unwrap_or(5))
 }
 
-/// What follows a command.
+/// The shape of the server's response to a command.
 #[derive(Clone, Copy)]
 enum Answer {
     Nothing,
     One,
-    /// Definitions to an EOF, then rows to another.
+    /// Column definitions and an EOF packet, then rows and another EOF packet.
     Rows,
-    /// Definitions to an EOF.
+    /// Column definitions and an EOF packet.
     Fields,
 }
 
@@ -92,7 +92,8 @@ async fn every_command_is_understood_wherever_it_is_cut() {
         whole.send(0, command).await;
         let mut packets = answer(&mut whole, *form).await;
         if command[0] == 0x16 {
-            // One parameter, one column, and an EOF after each.
+            // The response to COM_STMT_PREPARE continues with one parameter and one column, each followed by
+            // an EOF packet.
             packets.extend(answer(&mut whole, Fields).await);
             packets.extend(answer(&mut whole, Fields).await);
         }
@@ -106,7 +107,7 @@ async fn every_command_is_understood_wherever_it_is_cut() {
             let (first, rest) = packet.split_at(cut.min(packet.len()));
             torn.send_bytes(first).await;
             if !rest.is_empty() {
-                // In a segment of its own.
+                // Pause so that the rest goes into a separate TCP segment.
                 tokio::time::sleep(Duration::from_millis(1)).await;
                 torn.send_bytes(rest).await;
             }
@@ -115,7 +116,7 @@ async fn every_command_is_understood_wherever_it_is_cut() {
                 packets.extend(answer(&mut torn, Fields).await);
                 packets.extend(answer(&mut torn, Fields).await);
             }
-            // SHOW PROCESSLIST shows who asks.
+            // Do not compare the process list, because it differs between connections.
             if command[0] != 0x0a {
                 assert_eq!(&packets, expected, "{command:?} cut at {cut}");
             }
@@ -138,11 +139,11 @@ async fn packets_of_chance_end_no_more_than_their_connection() {
             let length = rng.random_range(0..64);
             let mut payload: Vec<u8> = (0..length).map(|_| rng.random()).collect();
             if let Some(command) = payload.first_mut() {
-                // QUIT would be no news.
+                // Skip COM_QUIT, which would just close the connection.
                 *command = rng.random_range(2..=0x20);
             }
             match rng.random_range(0..10) {
-                // A length that is not the packet's.
+                // Omit the packet header, so that the server reads a wrong length.
                 0 => raw.send_bytes(&payload).await,
                 1 => raw.send(rng.random(), &payload).await,
                 _ => raw.send(0, &payload).await,
@@ -153,7 +154,7 @@ async fn packets_of_chance_end_no_more_than_their_connection() {
     alive(&server, sent).await;
 }
 
-/// It serves a newcomer, and nothing in it panicked.
+/// Asserts that the server still serves a new connection and has logged no panic.
 async fn alive(server: &Server, sent: usize) {
     let mut conn = server.connect().await;
     run(&mut conn, "SELECT 1").await;
@@ -187,7 +188,7 @@ const VALUES: &[&str] = &[
     "'%_\\\\'",
     "0.00000000000000000000000000001",
 ];
-/// With how many arguments.
+/// Function names with their argument counts.
 const FUNCTIONS: &[(&str, usize)] = &[
     ("ABS", 1),
     ("CONCAT", 2),
@@ -261,7 +262,7 @@ const TYPES: &[&str] = &[
     "BLOB",
 ];
 
-/// Writes statements that are near to what makes sense.
+/// Generates random SQL statements that are valid or nearly valid.
 struct Author {
     rng: StdRng,
 }
@@ -383,7 +384,7 @@ impl Author {
         }
     }
 
-    /// A statement, often with words cut, doubled, or taken from another one.
+    /// Generates a statement and often mutates it by removing, duplicating or substituting words.
     fn text(&mut self) -> String {
         let text = self.statement();
         let mut words: Vec<&str> = text.split_inclusive(' ').collect();
@@ -434,7 +435,7 @@ async fn statements_of_chance_end_in_an_answer() {
         match within(60, &text, conn.query_drop(&text)).await {
             Ok(()) => understood += 1,
             Err(Error::Server(error)) => {
-                // What has no number of its own is a bug of ours.
+                // The generic error 1105 indicates a bug, because every expected error has its own code.
                 assert!(error.code != 1105, "{text}: {error}");
             }
             Err(error) => panic!("{text}: {error}"),

@@ -1,4 +1,4 @@
-//! Transactions larger than memory should be.
+//! Tests transactions that are too large to buffer in memory.
 
 use std::sync::Arc;
 
@@ -12,12 +12,13 @@ use super::support::cluster::{StoreProcess, locks};
 use super::support::{Server, rows, run, value, wait_until, within};
 use super::{number, refused};
 
-/// Of 100 KB each: more than a transaction could once hold, and enough for several pieces.
+/// The number of rows, of 100 KB each. The total exceeds the 100 MiB in-memory transaction limit and is
+/// written in several batches.
 const ROWS: u64 = 2_500;
 const BODY_BYTES: usize = 100_000;
 const LOAD: &str = "LOAD DATA LOCAL INFILE 'a file of the client' INTO TABLE big FIELDS TERMINATED BY ','";
 
-/// Has the client send the rows, one for each permit.
+/// Makes the client stream the rows for LOAD DATA LOCAL, one row per semaphore permit.
 fn send_rows(conn: &mut Conn, permits: &Arc<Semaphore>) {
     let permits = permits.clone();
     let row = move |id: u64| {
@@ -36,7 +37,8 @@ async fn check(conn: &mut Conn, table: &str) {
     within(120, "the check", run(conn, &text)).await;
 }
 
-/// S36: nobody sees any of it before its end, waits for it, or finds a part of it after a crash.
+/// A large transaction is invisible until it commits, does not block readers or unrelated writers, and leaves
+/// nothing behind after a crash.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_transaction_is_all_or_nothing() {
     all_or_nothing(Server::start().await).await;
@@ -52,7 +54,8 @@ async fn a_large_transaction_over_the_protocol_of_tikv_is_all_or_nothing() {
     .await;
 }
 
-/// A client sends its file to the end, whatever happens to the statement, and goes on with the next one.
+/// A client sends its whole file even if the statement is killed, so the server must drain it to keep the
+/// connection usable.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_load_that_is_killed_leaves_a_connection_in_order() {
     let server = Server::start().await;
@@ -79,7 +82,7 @@ async fn a_load_that_is_killed_leaves_a_connection_in_order() {
     })
     .await;
     run(&mut conn, &format!("KILL QUERY {id}")).await;
-    // Before the client has sent the rest.
+    // The locks are released before the client has sent the rest of the file.
     wait_until(5, "its locks are gone", async || {
         let mut conn = server.connect().await;
         conn.query_drop("INSERT INTO big VALUES (0, '', '')")
@@ -158,13 +161,14 @@ async fn all_or_nothing(mut server: Server) {
     check(&mut conn, "big").await;
 }
 
-/// S36: INSERT … SELECT, UPDATE and DELETE of more than a transaction could once hold.
+/// Checks that INSERT … SELECT, UPDATE and DELETE can write more than the 100 MiB in-memory transaction
+/// limit.
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_write_as_much_as_there_is() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     let insert = write_much(&mut conn).await;
-    // What its transaction wrote before stays as it was.
+    // A large statement that fails preserves the transaction's earlier writes.
     run(&mut conn, "BEGIN").await;
     run(&mut conn, "INSERT INTO big VALUES (-1, 0, 'of the transaction')").await;
     assert_eq!(refused(&mut conn, &insert).await, 1062);
@@ -186,7 +190,8 @@ async fn statements_write_as_much_as_there_is() {
     check(&mut conn, "big").await;
 }
 
-/// There a transaction of several statements has to fit into memory, and is refused before it has written anything.
+/// On a `tikv://` store, a multi-statement transaction must fit in memory. An oversized statement in it is
+/// rejected before it has written anything.
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_write_as_much_over_the_protocol_of_tikv() {
     let store = StoreProcess::start(&[]).await;
@@ -201,7 +206,8 @@ async fn statements_write_as_much_over_the_protocol_of_tikv() {
     check(&mut conn, "big").await;
 }
 
-/// Returns the statement that fills the table.
+/// Runs large INSERT, UPDATE, REPLACE and DELETE statements and checks their results. Returns the INSERT that
+/// fills the table.
 async fn write_much(conn: &mut Conn) -> String {
     run(conn, "CREATE TABLE n (id INT PRIMARY KEY)").await;
     let ids: Vec<String> = (0..ROWS).map(|id| format!("({id})")).collect();
@@ -211,7 +217,7 @@ async fn write_much(conn: &mut Conn) -> String {
         "CREATE TABLE big (id INT PRIMARY KEY, k INT, body LONGTEXT, KEY i_k (k))",
     )
     .await;
-    // Half of that is enough here, where all of it is written five times.
+    // Half the row size is enough here, because all the data is written five times.
     let bytes = BODY_BYTES / 2;
     let insert = format!("INSERT INTO big SELECT id, id % 7, REPEAT('b', {bytes}) FROM n");
     for (text, k, count) in [
@@ -225,7 +231,7 @@ async fn write_much(conn: &mut Conn) -> String {
         assert_eq!(value(conn, &found).await, count.to_string(), "{text}");
         check(conn, "big").await;
     }
-    // One that fails in the end leaves nothing.
+    // A statement that fails on its last row leaves no trace.
     run(conn, "INSERT INTO big VALUES (2499, 0, 'there before')").await;
     assert_eq!(refused(conn, &insert).await, 1062);
     assert_eq!(rows(conn, "SELECT id, k FROM big").await, [["2499", "0"]]);
@@ -233,7 +239,8 @@ async fn write_much(conn: &mut Conn) -> String {
     insert
 }
 
-/// More rows of `big` than are kept in memory under a limit of 512 MiB, from this id on.
+/// Returns an INSERT or REPLACE on `big` with ids starting at `first`. It writes more than a transaction
+/// buffers in memory under a 512 MiB memory limit.
 fn many(verb: &str, first: u64, last: &str) -> String {
     let rows: Vec<String> = (first..first + 3000)
         .map(|id| format!("({id}, 0, REPEAT('x', 5000))"))
@@ -254,7 +261,8 @@ async fn a_large_statement_that_fails_takes_nothing_of_those_before_it() {
     run(&mut a, "INSERT INTO big VALUES (1, 0, '')").await;
     run(&mut b, "SET innodb_lock_wait_timeout = 1").await;
 
-    // Neither a write behind a savepoint that was released, nor a lock.
+    // The failed statement must not discard an earlier lock, or a write made after a savepoint that was
+    // released.
     run(&mut a, "BEGIN").await;
     run(&mut a, "SELECT n FROM big WHERE id = 1 FOR UPDATE").await;
     for statement in [
@@ -272,7 +280,7 @@ async fn a_large_statement_that_fails_takes_nothing_of_those_before_it() {
     run(&mut a, "COMMIT").await;
     assert_eq!(number(&mut a, "SELECT COUNT(*) FROM small").await, 1);
 
-    // Where they cannot be kept, all of the transaction goes.
+    // If the earlier writes cannot be preserved, the whole transaction is rolled back.
     run(&mut a, "BEGIN OPTIMISTIC").await;
     run(&mut a, "UPDATE small SET n = n + 1").await;
     run(&mut b, "UPDATE small SET n = n + 100").await;
@@ -348,7 +356,7 @@ async fn who_has_read_a_table_writes_nothing_past_its_import() {
     ] {
         run(&mut a, statement).await;
     }
-    // The import has copied the table, and waits for the reader to put the copy in its place.
+    // The import has built a shadow table and waits for the reading transaction before it swaps the tables.
     for (imported, read, write, code) in [
         (2, "c", "INSERT INTO c VALUES (1)", 1213),
         (3, "c", "DELETE FROM p WHERE a = 3", 1213),
@@ -377,7 +385,7 @@ async fn who_has_read_a_table_writes_nothing_past_its_import() {
         [["2"], ["3"], ["4"]]
     );
 
-    // Rows that come later take the place of none that were imported.
+    // Rows inserted after an import must not reuse the imported rows' ids and overwrite them.
     for statement in [
         "CREATE TABLE k (a VARCHAR(5) PRIMARY KEY)",
         "INSERT INTO k VALUES ('x')",
@@ -406,7 +414,7 @@ async fn a_batch_of_a_load_that_cascades_can_be_tried_again() {
     }
     a.set_infile_handler(async { Ok(futures::stream::iter([Ok(Bytes::from("\\N\n1\n2\n"))]).boxed()) });
     let commits = async {
-        // By then the load waits for the row.
+        // After one second, the load is waiting for the row lock.
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         run(&mut b, "COMMIT").await;
     };

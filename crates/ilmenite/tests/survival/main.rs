@@ -1,4 +1,5 @@
-//! What one client could do to a server and to everyone else on it: the family S of docs/faults.md.
+//! Robustness and security tests: a single client must not be able to harm the server or other clients, or
+//! exceed its privileges.
 
 #[path = "../support/mod.rs"]
 mod support;
@@ -24,7 +25,7 @@ mod table_locks;
 use mysql_async::{Conn, OptsBuilder};
 use support::{Server, value};
 
-/// The error code of a statement that must fail.
+/// Runs a statement that must fail and returns its error code.
 async fn refused(conn: &mut Conn, text: &str) -> u16 {
     support::error(conn, text).await.code
 }

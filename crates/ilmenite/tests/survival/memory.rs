@@ -1,4 +1,4 @@
-//! What takes memory: one client after another tries to take all there is.
+//! Tests the server's memory limit with clients that try to exhaust memory in many different ways.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,13 +13,15 @@ use super::{connect_as, number, refused};
 
 const MIB: u64 = 1 << 20;
 const LIMIT: u64 = 640 * MIB;
-/// Above the limit: a hundred MiB of the program's own file, and what large packets and texts grow by between two looks.
+/// The allowed excess over the limit. It covers about 100 MiB for the executable, and the growth of large
+/// packets and SQL text between two memory checks.
 const MARGIN: u64 = 384 * MIB;
 
-/// Every value of it a megabyte.
+/// A query whose rows are one megabyte each.
 const MANY: &str = "SELECT n, REPEAT(CHAR(65 + n % 26), 1000000) c FROM s";
 
-/// Texts that take much, each in another way. All end in an error or in a small right answer.
+/// Returns statements that each try to use a lot of memory in a different way. Each must fail or return a
+/// small correct result.
 fn bombs() -> Vec<String> {
     let times = |count: usize, item: &str| vec![item; count].join(", ");
     let nested = |function: &str, depth: usize, inner: &str| {
@@ -28,7 +30,7 @@ fn bombs() -> Vec<String> {
     };
     let large = "REPEAT('a', 67108864)";
     let mut all: Vec<String> = [
-        // One value.
+        // These build one huge value.
         "SELECT REGEXP_REPLACE(REPEAT('a', 1000000), 'a', REPEAT('b', 1000000))",
         "SELECT REPLACE(REPEAT('a', 1000000), 'a', REPEAT('b', 1000000))",
         "SELECT LENGTH(LPAD('a', 4000000000, 'b'))",
@@ -47,7 +49,7 @@ fn bombs() -> Vec<String> {
     ]
     .map(str::to_string)
     .into();
-    // Several.
+    // These build many large values in one row.
     all.extend([
         format!("SELECT LENGTH({})", nested("HEX", 33, "'a'")),
         format!("SELECT LENGTH({})", nested("QUOTE", 60, "'\\''")),
@@ -59,7 +61,7 @@ fn bombs() -> Vec<String> {
         format!("SELECT JSON_LENGTH(JSON_ARRAY({}))", times(100, large)),
         format!("SELECT ELT(1, {}) = ''", times(100, "HEX(REPEAT('a', 30000000))")),
     ]);
-    // Rows.
+    // These process many large rows.
     all.extend(
         [
             "SELECT COUNT(*) FROM ({} ORDER BY c, n) x",
@@ -83,7 +85,7 @@ fn bombs() -> Vec<String> {
         ]
         .map(|text| text.replace("{}", MANY)),
     );
-    // Texts.
+    // These have huge SQL text.
     all.extend([
         format!("SELECT 1 IN ({}1)", "1,".repeat(5_000_000)),
         format!("DO {}1", "1;DO ".repeat(2_000_000)),
@@ -97,7 +99,7 @@ fn bombs() -> Vec<String> {
     all
 }
 
-/// What came of it: 0, or the error's number. The connection must have survived.
+/// Runs `text` and returns its error code, or 0 on success. Panics if the connection is lost.
 async fn outcome(conn: &mut Conn, text: &str) -> u16 {
     match conn.query_drop(text).await {
         Ok(()) => 0,
@@ -119,7 +121,8 @@ async fn prepared(args: &[&str]) -> Server {
     server
 }
 
-/// A client that goes on all the while, until `stop`: how long its slowest statement took.
+/// Connects a well-behaved client that runs short queries until `stop` is set. Its future returns the latency
+/// of the slowest query.
 async fn client(server: &Server, stop: Arc<AtomicBool>) -> impl Future<Output = Duration> + use<> {
     let mut conn = server.connect().await;
     async move {
@@ -139,8 +142,7 @@ fn assert_within_the_limit(server: &Server, what: &str) {
     assert!(peak < LIMIT + MARGIN, "{what}: {} MiB", peak / MIB);
 }
 
-/// S06: docs/faults.md says what failed.
-/// Against F461 of docs/faults.md.
+/// Guards against expression values and transaction buffers that escape the server's memory limit.
 #[tokio::test(flavor = "multi_thread")]
 async fn whatever_takes_memory_ends_before_the_server() {
     let server = prepared(&[]).await;
@@ -163,7 +165,7 @@ async fn whatever_takes_memory_ends_before_the_server() {
         );
         assert_within_the_limit(&server, &text[..text.len().min(100)]);
     }
-    // Several at once, more than there is room for.
+    // Run several of the statements concurrently, so that together they exceed the limit.
     let mut running = Vec::new();
     for text in bombs.into_iter().filter(|text| text.len() < 5000).step_by(6) {
         let mut conn = server.connect().await;
@@ -181,8 +183,8 @@ async fn whatever_takes_memory_ends_before_the_server() {
     assert!(slowest < Duration::from_secs(60), "{slowest:?}");
 }
 
-/// Against F461 of docs/faults.md. Of 30 KB of text come 180 MB of entries, where builds have 64 MiB.
-/// Against I01 of docs/faults.md.
+/// Guards against imports that escape the memory budget. Here, 30 KB of CSV expands to 180 MB of index
+/// entries, with a budget of 64 MiB.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_into_a_table_of_sixty_four_indexes_keeps_to_the_budget() {
     const ROWS: usize = 6000;
@@ -208,7 +210,8 @@ async fn an_import_into_a_table_of_sixty_four_indexes_keeps_to_the_budget() {
     within(170, "the import", run(&mut conn, &import)).await;
     let added = server.peak_resident_bytes() - before;
     println!("the import took {} MiB more", added / MIB);
-    // Beside the budget: the cache, the look at the first rows, and what the allocator keeps.
+    // In addition to the budget, allow for the block cache, the sampling of the first rows, and allocator
+    // overhead.
     assert!(added < 288 * MIB, "{} MiB", added / MIB);
     for index in ["k0", "k63"] {
         let count = format!("SELECT COUNT(*) FROM t FORCE INDEX ({index}) WHERE c > ''");
@@ -216,12 +219,13 @@ async fn an_import_into_a_table_of_sixty_four_indexes_keeps_to_the_budget() {
     }
 }
 
-/// S06: what a client keeps counts as well, and so does what it sends.
+/// Memory for user variables, incoming packets and long data parameters counts against the limit too.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_clients_keep_and_send_is_counted() {
     let server = prepared(&[]).await;
     let mut root = server.connect().await;
-    // Variables, until there is no more room for them; the others go on, and giving them back helps.
+    // Set user variables until the limit is reached. Other sessions keep working, and clearing a variable
+    // frees its memory.
     let mut conn = server.connect().await;
     let kept = async {
         for n in 0..40 {
@@ -245,7 +249,7 @@ async fn what_clients_keep_and_send_is_counted() {
     run(&mut conn, "SET @v0 = NULL").await;
     run(&mut conn, "SET @v0 = REPEAT('a', 60000000)").await;
     drop(conn);
-    // Packets: who finds no room is told so, and goes on.
+    // A packet that does not fit in memory gets an error, and the connection stays usable.
     let large = Arc::new(format!("SELECT LENGTH('{}')", "a".repeat(50_000_000)));
     let mut sending = Vec::new();
     for _ in 0..20 {
@@ -262,7 +266,8 @@ async fn what_clients_keep_and_send_is_counted() {
             .expect("the connection goes on");
         assert!([0, 8175].contains(&code), "{code}");
     }
-    // Long data of many statements: the one it is for fails.
+    // When long data for many prepared statements exceeds the limit, the affected statements fail on
+    // execution.
     let mut raw = Raw::logged_in(server.address()).await;
     let chunk = vec![b'x'; 15 << 20];
     let mut codes = Vec::new();
@@ -299,7 +304,7 @@ async fn what_clients_keep_and_send_is_counted() {
     assert_within_the_limit(&server, "what is kept and sent");
 }
 
-/// S06: a quota may be lowered by anyone, and lifted by who may do so for all.
+/// Any user may lower `tidb_mem_quota_query`, but raising it requires the privilege to set global variables.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_limit_is_not_the_clients_to_lift() {
     let server = prepared(&[]).await;
@@ -320,12 +325,12 @@ async fn the_limit_is_not_the_clients_to_lift() {
     assert_eq!(refused(&mut user, query).await, 8175);
     run(&mut user, "SET tidb_mem_quota_query = DEFAULT").await;
     assert_eq!(number(&mut user, query).await, 1500);
-    // Sorting goes to files where it has to.
+    // A sort spills to disk when it exceeds the quota.
     run(&mut user, "SET tidb_mem_quota_query = 50000000").await;
     let sorted = "SELECT n FROM (SELECT n, REPEAT(n, 30000) c FROM test.s ORDER BY c LIMIT 1400, 1) x";
     let by_text = "SELECT n FROM test.s ORDER BY REPEAT(n, 3) LIMIT 1400, 1";
     assert_eq!(number(&mut user, sorted).await, number(&mut user, by_text).await);
-    // Without a quota of its own it is still not the whole server's.
+    // Even with a raised quota, one statement cannot use all of the server's memory.
     let (code, text) = super::support::code(
         &mut root,
         &format!("SELECT {}1", "REPEAT('a', 60000000), ".repeat(10)),

@@ -1,4 +1,4 @@
-//! What a session does on one node holds on the others.
+//! Tests that named locks, accounts and global variables are consistent across nodes.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The protocol: TLS, compression, handshakes, flags, long data.
+//! Tests the MySQL protocol: TLS, compression, handshakes, status flags and long data.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -18,7 +18,7 @@ pub(crate) mod tls {
     use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
     use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, Error, SignatureScheme};
 
-    /// The server's certificate is one it made itself.
+    /// Accepts any server certificate, because the test server's is self-signed.
     #[derive(Debug)]
     struct TrustAll;
 
@@ -63,7 +63,7 @@ pub(crate) mod tls {
         client_showing(None)
     }
 
-    /// One that has a certificate of its own.
+    /// Returns a TLS client that presents `certificate`, if given.
     pub(crate) fn client_showing(
         certificate: Option<(CertificateDer<'static>, PrivateKeyDer<'static>)>,
     ) -> ClientConnection {
@@ -127,7 +127,8 @@ pub(crate) fn greeted(server: &Server) -> TcpStream {
     tcp
 }
 
-/// Logs in by TLS, what comes before TLS and its beginning cut into two segments at `cut`.
+/// Logs in over TLS, sending the SSL request packet and the TLS ClientHello as two TCP segments split at byte
+/// `cut`.
 fn login_by_tls(server: &Server, cut: usize) {
     let mut tcp = greeted(server);
     let mut client = tls::client();
@@ -148,7 +149,7 @@ fn login_by_tls(server: &Server, cut: usize) {
     assert_eq!(read_packet(&mut stream)[0], 0, "alive, cut at {cut}");
 }
 
-/// S01: docs/faults.md says what failed.
+/// Guards against dropping a client whose SSL request and TLS ClientHello arrive in the same TCP segment.
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_begins_with_whatever_was_read_before() {
     let server = Server::start().await;
@@ -158,7 +159,7 @@ async fn tls_begins_with_whatever_was_read_before() {
     }
 }
 
-/// S09: docs/faults.md says what failed.
+/// Guards against a hang when a client uses protocol compression.
 #[tokio::test(flavor = "multi_thread")]
 async fn compression_is_spoken() {
     let server = Server::start().await;
@@ -172,7 +173,7 @@ async fn compression_is_spoken() {
         wire.extend_from_slice(&[0, 0, 0, 0]);
         wire.extend_from_slice(&query);
         tcp.write_all(&wire).expect("the query");
-        // Until the row's last byte is there, and the EOF after it.
+        // Read until the EOF packet that follows the row.
         let (mut unpacked, mut packed) = (Vec::new(), 0);
         while !unpacked.ends_with(b"\xfe\0\0\x02\0") {
             let mut header = [0; 7];
@@ -201,7 +202,7 @@ async fn compression_is_spoken() {
     );
 }
 
-/// S10: docs/faults.md says what failed.
+/// Guards against sockets that never log in using up all connection slots.
 #[tokio::test(flavor = "multi_thread")]
 async fn handshakes_that_never_end_keep_nobody_out() {
     let server = Server::start().await;
@@ -216,13 +217,14 @@ async fn handshakes_that_never_end_keep_nobody_out() {
     let began = Instant::now();
     let mut conn = server.connect().await;
     assert!(began.elapsed() < Duration::from_secs(5));
-    // Nor do so many that mean well: each has its greeting, and is waited for.
+    // A burst of legitimate clients is not dropped either: even the oldest socket has received its greeting
+    // and is still open.
     let mut greeting = [0; 256];
     silent[0].readable().await.expect("a greeting");
     assert!(silent[0].try_read(&mut greeting).is_ok_and(|bytes| bytes > 0));
     let more = silent[0].try_read(&mut greeting).map_err(|e| e.kind());
     assert_eq!(more, Err(std::io::ErrorKind::WouldBlock));
-    // All connections are taken, and an administrator comes in.
+    // An administrator can log in even when `max_connections` is reached.
     run(&mut conn, "CREATE USER plain").await;
     run(&mut conn, "SET GLOBAL max_connections = 3").await;
     let _taken = (
@@ -235,7 +237,8 @@ async fn handshakes_that_never_end_keep_nobody_out() {
     run(&mut server.connect().await, "SELECT 1").await;
 }
 
-/// S13: docs/faults.md says what failed.
+/// Every OK and EOF packet must carry the NO_BACKSLASH_ESCAPES status flag when that mode is on, because
+/// drivers use it to escape strings.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_answer_says_how_backslashes_are_read() {
     let server = Server::start().await;
@@ -255,7 +258,7 @@ async fn every_answer_says_how_backslashes_are_read() {
         0
     );
     assert_ne!(flags("DO 1").await & NO_BACKSLASH_ESCAPES, 0);
-    // The EOF after the columns, and the one after the rows.
+    // Check both EOF packets: after the columns and after the rows.
     raw.send(0, b"\x03SELECT 1").await;
     let mut eofs = 0;
     while eofs < 2 {
@@ -270,7 +273,7 @@ async fn every_answer_says_how_backslashes_are_read() {
     }
 }
 
-/// S14: docs/faults.md says what failed.
+/// Guards against `require_secure_transport` being ignored.
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_can_be_demanded() {
     let server = Server::start().await;
@@ -282,7 +285,7 @@ async fn tls_can_be_demanded() {
     run(&mut root, "SET GLOBAL require_secure_transport = OFF").await;
 }
 
-/// S31: docs/faults.md says what failed.
+/// Guards against silently dropping a chunk of COM_STMT_SEND_LONG_DATA.
 #[tokio::test(flavor = "multi_thread")]
 async fn long_data_is_whole_or_an_error() {
     let server = Server::start().await;
@@ -327,7 +330,8 @@ async fn long_data_is_whole_or_an_error() {
     }
 }
 
-/// What a statement had begun to send when it was ended is sent whole, and the connection goes on.
+/// If a statement is killed while sending a packet, the packet is still sent in full and the connection stays
+/// usable.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_statement_ended_while_it_sends_leaves_its_connection_in_order() {
     let server = Server::start().await;
@@ -335,7 +339,7 @@ async fn a_statement_ended_while_it_sends_leaves_its_connection_in_order() {
     let mut raw = Raw::logged_in(server.address()).await;
     let text = "SELECT REPEAT('a', 10000000) FROM information_schema.collations";
     raw.send(0, format!("\x03{text}").as_bytes()).await;
-    // It stands still with its rows, since nobody reads them.
+    // The statement blocks while sending rows, because the client does not read them.
     let of_it = format!("FROM information_schema.processlist WHERE info = \"{text}\"");
     wait_until(30, "it runs", async || {
         let mut conn = server.connect().await;
@@ -358,7 +362,8 @@ async fn a_statement_ended_while_it_sends_leaves_its_connection_in_order() {
     assert_eq!(raw.read().await.expect("an answer").1[0], 0);
 }
 
-/// Against F462 of docs/faults.md.
+/// Guards against a connection that survives KILL while it sleeps or sends rows, and then commits or keeps
+/// its locks.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_connection_commits_nothing_and_holds_nothing() {
     let server = Server::start().await;
@@ -398,7 +403,7 @@ async fn a_file_that_does_not_come_is_not_waited_for() {
     raw.read_to_end().await;
 }
 
-/// Against F459 of docs/faults.md.
+/// Guards against a statement's kill flag staying set and interrupting later commands on the connection.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_statement_that_was_stopped_stops_no_command_behind_it() {
     let server = Server::start().await;
@@ -441,7 +446,7 @@ async fn parameters_are_what_they_were_sent_as() {
         let refused = conn.exec_drop("DELETE FROM t WHERE d = ?", (no_number,)).await;
         assert!(refused.is_err_and(|e| e.to_string().contains("1690")));
     }
-    // Money that comes as a text, or not at all.
+    // A decimal parameter sent as a string keeps its precision inside COALESCE and IFNULL.
     run(
         &mut conn,
         "CREATE TABLE amounts (id BIGINT PRIMARY KEY, m DECIMAL(30,2))",
@@ -472,7 +477,7 @@ async fn parameters_are_what_they_were_sent_as() {
     for _ in 0..3 {
         raw.read().await.expect("parameters and their end");
     }
-    // A BLOB, and a DATETIME with its offset from UTC: two hours.
+    // The parameters are a BLOB and a DATETIME with a UTC offset of +02:00.
     let params = b"\0\x01\0\0\0\0\x01\xfc\0\x0c\0\x02\xff\x01\x0d\xe4\x07\x01\x02\x03\x04\x05\0\0\0\0\x78\0";
     raw.send(0, &[b"\x17", &prepared[1..5], params].concat()).await;
     assert_eq!(raw.read().await.expect("an answer").1[0], 0);

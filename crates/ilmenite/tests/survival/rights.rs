@@ -1,4 +1,4 @@
-//! Accounts and rights.
+//! Tests accounts and privileges.
 
 use mysql_async::prelude::Queryable;
 
@@ -6,7 +6,7 @@ use super::support::cluster::StoreProcess;
 use super::support::{Server, rows, run, wait_until};
 use super::{connect_as, number, refused};
 
-/// S12: docs/faults.md says what failed.
+/// Guards against REVOKE, DROP USER and ACCOUNT LOCK having no effect on open connections.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_changes_of_an_account_holds_from_the_next_statement_on() {
     let server = Server::start().await;
@@ -40,7 +40,7 @@ async fn what_changes_of_an_account_holds_from_the_next_statement_on() {
     }
 }
 
-/// S15: docs/faults.md says what failed.
+/// Guards against using the CREATE USER privilege to take over or drop an administrator account.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_changes_an_account_that_may_do_more_and_one_administrator_stays() {
     let server = Server::start().await;
@@ -76,7 +76,8 @@ async fn nobody_changes_an_account_that_may_do_more_and_one_administrator_stays(
     run(&mut root, "RENAME USER root TO first").await;
 }
 
-/// S16, S17: docs/faults.md says what failed.
+/// Guards against `'a'@'b@%'` and `'a@b'@'%'` being stored as one account, and against wildcards in a grant's
+/// database name being taken literally.
 #[tokio::test(flavor = "multi_thread")]
 async fn names_of_accounts_and_databases_are_what_they_say() {
     let server = Server::start().await;
@@ -111,7 +112,7 @@ async fn names_of_accounts_and_databases_are_what_they_say() {
     }
 }
 
-/// S22: docs/faults.md says what failed.
+/// UPDATE and DELETE need the SELECT privilege only if they read columns.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_only_writes_need_not_be_allowed_to_read() {
     let server = Server::start().await;
@@ -133,7 +134,7 @@ async fn who_only_writes_need_not_be_allowed_to_read() {
     }
 }
 
-/// Whatever became of the accounts, `--init-file` can make others.
+/// `--init-file` can create accounts even if root no longer exists.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_way_back_in_needs_no_account() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -154,7 +155,7 @@ async fn the_way_back_in_needs_no_account() {
     run(&mut spare, "CREATE DATABASE mine").await;
 }
 
-/// Each GRANT changes what others changed a moment before, here or on another node.
+/// Concurrent GRANTs on two nodes update the same account, and no update may be lost.
 #[tokio::test(flavor = "multi_thread")]
 async fn grants_at_the_same_time_are_all_kept() {
     let store = StoreProcess::start(&[]).await;

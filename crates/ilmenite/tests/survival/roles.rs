@@ -1,4 +1,4 @@
-//! Roles, privileges on columns, dynamic privileges, and what else is said of accounts.
+//! Tests roles, column privileges, dynamic privileges and account options.
 
 use mysql_async::prelude::Queryable;
 
@@ -18,8 +18,8 @@ async fn grants(conn: &mut mysql_async::Conn, text: &str) -> Vec<String> {
     rows.map(|mut row| row.remove(0)).collect()
 }
 
-/// What a session may do changes with the roles it has and with theirs, at the next statement.
-/// Against F466 of docs/faults.md.
+/// Changes to a session's roles, including nested roles, take effect at its next statement. Guards against a
+/// revoked role staying active.
 #[tokio::test(flavor = "multi_thread")]
 async fn roles_are_had_while_they_are_active_and_granted() {
     let server = Server::start().await;
@@ -59,7 +59,7 @@ async fn roles_are_had_while_they_are_active_and_granted() {
     assert_eq!(grants(&mut u, "SHOW GRANTS FOR u").await.len(), 2);
     assert_eq!(grants(&mut root, "SHOW GRANTS FOR u USING `both`").await.len(), 4);
 
-    // A role of the role is taken away, then the role.
+    // Revoke a nested role first, and then the role itself.
     run(&mut root, "REVOKE reader FROM `both`").await;
     assert_eq!(refused(&mut u, "SELECT * FROM test.t").await, 1142);
     let executed = u.exec_drop(&prepared, ()).await;
@@ -69,7 +69,7 @@ async fn roles_are_had_while_they_are_active_and_granted() {
     assert_eq!(refused(&mut u, "INSERT INTO test.t VALUES (1)").await, 1142);
     assert_eq!(value(&mut u, "SELECT CURRENT_ROLE()").await, "NONE");
 
-    // Whoever has it WITH ADMIN OPTION passes it on, and nothing else.
+    // WITH ADMIN OPTION allows granting that role, but no other.
     let mut chief = connect_as(&server, "chief").await;
     run(&mut chief, "GRANT `both` TO u").await;
     assert_eq!(refused(&mut chief, "GRANT reader TO u").await, 1227);
@@ -81,7 +81,7 @@ async fn roles_are_had_while_they_are_active_and_granted() {
     assert_eq!(grants(&mut root, "SHOW GRANTS FOR u").await.len(), 1);
 }
 
-/// Against F466 of docs/faults.md.
+/// Also guards against a revoked role remaining a default role.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_login_begins_with_default_and_mandatory_roles() {
     let server = Server::start().await;
@@ -113,7 +113,7 @@ async fn a_login_begins_with_default_and_mandatory_roles() {
     run(&mut v, "SET ROLE NONE").await;
     run(&mut v, "SET ROLE DEFAULT").await;
     run(&mut v, "SELECT * FROM test.t").await;
-    // Taken and given again, it is no default any more.
+    // A role that is revoked and granted again is no longer a default role.
     all(&mut root, &["REVOKE reader FROM v", "GRANT reader TO v"]).await;
     assert_eq!(value(&mut connect_as(&server, "v").await, active).await, "NONE");
 
@@ -135,7 +135,7 @@ async fn a_login_begins_with_default_and_mandatory_roles() {
     run(&mut root, "DROP ROLE everyone").await;
 }
 
-/// No way from a role to more than one may have.
+/// Role grants cannot form cycles or be used to escalate privileges.
 #[tokio::test(flavor = "multi_thread")]
 async fn roles_make_no_circle_and_no_administrator() {
     let server = Server::start().await;
@@ -168,14 +168,14 @@ async fn roles_make_no_circle_and_no_administrator() {
         "GRANT boss TO clerk",
         "GRANT root TO clerk",
         "CREATE USER x DEFAULT ROLE boss",
-        // What a friend may do by a role counts, too.
+        // The privileges that the target account holds through a role count too.
         "ALTER USER friend IDENTIFIED BY 'x'",
         "DROP ROLE boss",
     ] {
         assert_eq!(refused(&mut clerk, text).await, 1227, "{text}");
     }
     run(&mut clerk, "GRANT c TO clerk").await;
-    // Whoever has the role can administer: root may go.
+    // A user with the `boss` role counts as an administrator, so root can be dropped.
     run(&mut root, "DROP USER clerk").await;
     assert_eq!(refused(&mut root, "SET ROLE boss").await, 3530);
     let mut friend = connect_as(&server, "friend").await;
@@ -331,7 +331,7 @@ async fn parts_of_super_are_granted_alone() {
     assert_eq!(refused(&mut setter, &format!("KILL {id}")).await, 1095);
     run(&mut killer, &format!("KILL {id}")).await;
 
-    // GRANT OPTION is that of the one privilege.
+    // GRANT OPTION on a dynamic privilege applies only to that privilege.
     run(&mut setter, "GRANT SYSTEM_VARIABLES_ADMIN ON *.* TO plain").await;
     assert_eq!(refused(&mut setter, "GRANT USAGE ON *.* TO plain").await, 1045);
     assert_eq!(
@@ -349,7 +349,7 @@ async fn parts_of_super_are_granted_alone() {
     assert_eq!(refused(&mut setter, set).await, 1227);
 }
 
-/// CLIENT_CAN_HANDLE_EXPIRED_PASSWORDS
+/// The capability flag CLIENT_CAN_HANDLE_EXPIRED_PASSWORDS.
 const CHANGES_EXPIRED_PASSWORD: u32 = 1 << 22;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -436,7 +436,7 @@ async fn what_is_said_of_an_account_is_kept_and_shown() {
     }
     let listed = "SELECT attribute FROM information_schema.user_attributes WHERE user = 'u'";
     assert_eq!(value(&mut root, listed).await, attribute);
-    // As it is shown, it can be made again.
+    // The output of SHOW CREATE USER recreates the same account.
     run(&mut root, "DROP USER u").await;
     run(&mut root, &shown).await;
     assert_eq!(value(&mut root, "SHOW CREATE USER u").await, shown);

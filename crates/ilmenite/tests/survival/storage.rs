@@ -1,4 +1,5 @@
-//! What is stored, and where: damaged reads, names of places, journals, full disks.
+//! Tests storage failures: corrupted reads, unusual object prefixes, lost leases, truncated journals and full
+//! disks.
 
 use std::path::PathBuf;
 #[cfg(target_os = "linux")]
@@ -16,7 +17,7 @@ use super::support::s3::S3;
 use super::support::{Server, admin_check, code, files_below, job, output, run, within};
 use super::{number, refused};
 
-/// S34: docs/faults.md says what failed.
+/// Guards against one flipped bit in a read from object storage failing an index build.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_came_wrong_from_object_storage_is_read_again() {
     within(170, "the build", async {
@@ -41,7 +42,7 @@ async fn what_came_wrong_from_object_storage_is_read_again() {
     .await;
 }
 
-/// S35: docs/faults.md says what failed.
+/// Guards against rejecting S3 prefixes that contain `~ * % ? # { }` or non-ASCII characters.
 #[tokio::test(flavor = "multi_thread")]
 async fn any_prefix_is_a_place_for_sorting() {
     within(170, "the prefixes", async {
@@ -71,10 +72,10 @@ async fn any_prefix_is_a_place_for_sorting() {
     .await;
 }
 
-/// Longer than a lease.
+/// How long a node is frozen. It is longer than the node's lease.
 const STANDSTILL: Duration = Duration::from_secs(18);
 
-/// S11: docs/faults.md says what failed.
+/// Guards against a standalone node losing its lease when it is starved of CPU time.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_alone_keeps_its_lease_while_it_stands_still() {
     within(170, "the test", async {
@@ -95,14 +96,16 @@ async fn a_node_that_is_alone_keeps_its_lease_while_it_stands_still() {
     .await;
 }
 
-/// S11: docs/faults.md says what failed.
+/// A cluster node that is frozen for longer than its lease must fail its open transactions with an error that
+/// says so.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_that_is_lost_is_told_as_that() {
     within(170, "the test", async {
         let cluster = Cluster::start(2, &[], &[]).await;
         let mut other = cluster.nodes[0].connect().await;
         run(&mut other, "CREATE TABLE t (a INT PRIMARY KEY)").await;
-        // The owner of schema changes knows of all there were meanwhile, and may go on.
+        // Freeze the node that is not the DDL owner, because the owner cannot have missed a schema change and
+        // may continue.
         let frozen = &cluster.nodes[1 - cluster.owner(&mut other).await];
         let mut conn = frozen.connect().await;
         run(&mut conn, "BEGIN").await;
@@ -113,13 +116,14 @@ async fn a_lease_that_is_lost_is_told_as_that() {
         frozen.signal("STOP");
         tokio::time::sleep(STANDSTILL).await;
         frozen.signal("CONT");
-        // An index it goes by may have been dropped and emptied: no rows would be no answer.
+        // Even reads must fail, because an index in the transaction's schema may have been dropped and
+        // emptied, which would give a wrong empty result.
         for (conn, statement) in [(&mut reader, "SELECT COUNT(*) FROM t"), (&mut conn, "COMMIT")] {
             let (code, text) = code(conn, statement).await;
             assert_eq!(code, 8027, "{statement}: {text}");
             assert!(text.contains("lost its lease"), "{text}");
         }
-        // Until it has joined again.
+        // Retry until the node has rejoined the cluster.
         while conn.query_drop("REPLACE INTO t VALUES (2)").await.is_err() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -128,7 +132,7 @@ async fn a_lease_that_is_lost_is_told_as_that() {
     .await;
 }
 
-/// The newest journal, and how much of it is written.
+/// Returns the path of the newest journal file and the number of bytes written to it.
 fn journal(server: &Server) -> (PathBuf, usize) {
     let files = files_below(&server.data_dir()).into_iter();
     let journals = files.filter(|file| file.extension().is_some_and(|e| e == "jnl"));
@@ -139,7 +143,7 @@ fn journal(server: &Server) -> (PathBuf, usize) {
     (newest, used)
 }
 
-/// S33: docs/faults.md says what failed.
+/// Guards against silently opening a store whose journal has lost acknowledged commits from its end.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_journal_without_its_newest_part_is_refused() {
     within(170, "the test", async {
@@ -175,7 +179,7 @@ async fn a_journal_without_its_newest_part_is_refused() {
     .await;
 }
 
-/// S32: docs/faults.md says what failed.
+/// When the disk is full, reads and deletes must still work so that space can be freed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_store_is_read_and_emptied() {
     within(170, "the test", async {
@@ -190,7 +194,8 @@ async fn a_full_store_is_read_and_emptied() {
             run(&mut conn, &format!("INSERT INTO {table} VALUES (1, 1), (2, 2)")).await;
         }
         server.stop().await;
-        // A third more than is free: half of it is.
+        // Reserve one third more than the free space. The store then counts as full, but more than half of
+        // the reserve is still free, which deletes require.
         let free = rustix::fs::statvfs(server.dir()).expect("the disk");
         let reserve = (free.f_bavail * free.f_frsize / 3 * 4).to_string();
         server.set_args(&["--reserve-bytes", &reserve]);
@@ -217,7 +222,7 @@ async fn a_full_store_is_read_and_emptied() {
     .await;
 }
 
-/// Lets the process write no file beyond so many bytes: to it the disk is full then.
+/// Limits the size of the files that the server may write, which simulates a full disk.
 #[cfg(target_os = "linux")]
 fn limit_files(server: &Server, bytes: &str) {
     let limited = Command::new("prlimit")
@@ -227,7 +232,7 @@ fn limit_files(server: &Server, bytes: &str) {
     assert!(limited.expect("prlimit runs").success());
 }
 
-/// S32: docs/faults.md says what failed.
+/// Guards against a server that stays unusable after its disk was temporarily full.
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_write_that_failed_reads_go_on_and_the_server_recovers() {
@@ -235,7 +240,8 @@ async fn after_a_write_that_failed_reads_go_on_and_the_server_recovers() {
         let mut server = Server::start().await;
         let mut conn = server.connect().await;
         run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY, b LONGTEXT)").await;
-        // Nothing that compresses: the journal is longer than the server's log will be.
+        // Use incompressible data so that the journal exceeds the file size limit while the server's log
+        // stays below it.
         let letters = StdRng::seed_from_u64(1).sample_iter(Alphanumeric);
         let text: String = letters.take(4_000_000).map(char::from).collect();
         run(&mut conn, &format!("INSERT INTO t VALUES (1, '{text}')")).await;
@@ -246,7 +252,8 @@ async fn after_a_write_that_failed_reads_go_on_and_the_server_recovers() {
             assert!(done.is_err(), "written beyond the limit");
             failed += 1;
         }
-        // For longer than a timestamp's bound lasts.
+        // Reads must keep working even after the persisted timestamp upper bound has passed and can no longer
+        // be advanced.
         for _ in 0..30 {
             assert_eq!(
                 number(&mut conn, "SELECT LENGTH(b) FROM t WHERE a = 1").await,

@@ -1,4 +1,5 @@
-//! Transactions against schema changes, and locks of whole tables: on one node and over several.
+//! Tests metadata locks between transactions and schema changes, and table locks, on one node and across
+//! nodes.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use super::support::cluster::Cluster;
 use super::support::{Server, rows, run, value, wait_until, within};
 use super::{number, refused};
 
-/// Runs a statement beside the test; gives the connection back, and what came of it.
+/// Runs a statement in a background task, which returns the connection and the result.
 fn beside(mut conn: Conn, text: &str) -> JoinHandle<(Conn, Result<(), mysql_async::Error>)> {
     let text = text.to_owned();
     tokio::spawn(async move {
@@ -19,7 +20,7 @@ fn beside(mut conn: Conn, text: &str) -> JoinHandle<(Conn, Result<(), mysql_asyn
     })
 }
 
-/// Waits until a schema change waits for a transaction.
+/// Waits until a schema change is blocked by a transaction.
 async fn blocked(conn: &mut Conn) {
     let conn = tokio::sync::Mutex::new(conn);
     wait_until(60, "a job waits for the transaction", || async {
@@ -29,7 +30,7 @@ async fn blocked(conn: &mut Conn) {
     .await;
 }
 
-/// A statement that must wait: it has not ended after a while.
+/// Asserts that the background statement is still blocked after 300 ms.
 async fn waits<T>(work: &JoinHandle<T>, what: &str) {
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert!(!work.is_finished(), "{what} did not wait");
@@ -43,7 +44,8 @@ async fn new_tables(conn: &mut Conn) {
     run(conn, "INSERT INTO ready VALUES (100, 1)").await;
 }
 
-/// `holder` has a transaction open, `changer` changes its table under it, `late` comes after that.
+/// Checks that a schema change by `changer` waits for the open transaction of `holder`, and that a later
+/// statement by `late` waits for the change.
 async fn keeps_its_table(holder: &mut Conn, mut changer: Conn, mut late: Conn) {
     let ends = [
         ("TRUNCATE TABLE t", "SELECT COUNT(*) FROM t", 0),
@@ -62,7 +64,8 @@ async fn keeps_its_table(holder: &mut Conn, mut changer: Conn, mut late: Conn) {
         let changing = beside(changer, change);
         blocked(holder).await;
         run(holder, "INSERT INTO t VALUES (3, 3)").await;
-        // What the same change keeps from others, it may still use.
+        // The open transaction can still use the other tables that the pending change has locked against new
+        // transactions.
         run(holder, "SELECT * FROM ready").await;
         assert_eq!(number(holder, "SELECT COUNT(*) FROM t").await, 3, "{change}");
         let reading = beside(late, "SELECT * FROM t");
@@ -80,7 +83,7 @@ async fn keeps_its_table(holder: &mut Conn, mut changer: Conn, mut late: Conn) {
     }
 }
 
-/// S28: docs/faults.md says what failed.
+/// Guards against TRUNCATE, RENAME or DROP replacing a table in the middle of a transaction that uses it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_keeps_its_tables_to_its_end() {
     within(300, "the test", async {
@@ -98,7 +101,7 @@ async fn a_transaction_keeps_its_tables_to_its_end() {
     .await;
 }
 
-/// S29: docs/faults.md says what failed.
+/// Guards against DDL that waits forever regardless of `lock_wait_timeout`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_schema_change_waits_no_longer_than_it_may() {
     within(300, "the test", async {
@@ -119,7 +122,7 @@ async fn a_schema_change_waits_no_longer_than_it_may() {
             "ALTER TABLE t ADD INDEX (a)",
         ] {
             assert_eq!(refused(&mut changer, change).await, 1205, "{change}");
-            // Nothing of it stays, and nobody waits for it.
+            // The timed-out change leaves no trace and blocks no other session.
             assert_eq!(rows(&mut late, "SHOW CREATE TABLE t").await, shown, "{change}");
             within(
                 20,
@@ -128,21 +131,21 @@ async fn a_schema_change_waits_no_longer_than_it_may() {
             )
             .await;
         }
-        // In the queue behind another change, too.
+        // The timeout also applies while a change is queued behind another change.
         let waiting = beside(server.connect().await, "TRUNCATE TABLE t");
         blocked(&mut changer).await;
         assert_eq!(
             refused(&mut changer, "ALTER TABLE t ADD COLUMN b INT").await,
             1205
         );
-        // A statement waits for the table no longer, either.
+        // The timeout also applies to DML that waits for the table.
         run(&mut late, "SET lock_wait_timeout = 1").await;
         assert_eq!(refused(&mut late, "INSERT INTO t VALUES (9, 9)").await, 1205);
         run(&mut holder, "COMMIT").await;
         let (_, truncated) = waiting.await.expect("it has run");
         truncated.expect("nobody is in the way any more");
 
-        // What is made in one step, and visible, is said to be made.
+        // A single-step change that is already visible succeeds with a warning instead of timing out.
         run(&mut holder, "BEGIN").await;
         run(&mut holder, "SELECT * FROM t").await;
         run(&mut changer, "ALTER TABLE t COMMENT 'new'").await;
@@ -153,15 +156,15 @@ async fn a_schema_change_waits_no_longer_than_it_may() {
     .await;
 }
 
-/// Statements that must be refused while others hold locks, each within a second or so.
+/// Asserts that each statement fails with the error `code`.
 async fn all_refused(conn: &mut Conn, code: u16, texts: &[&str]) {
     for text in texts {
         assert_eq!(refused(conn, text).await, code, "{text}");
     }
 }
 
-/// S24: docs/faults.md says what failed.
-/// Against F465 of docs/faults.md.
+/// Guards against LOCK TABLES having no effect on other nodes, and against table locks that outlive their
+/// connection or node.
 #[tokio::test(flavor = "multi_thread")]
 async fn locked_tables_are_locked_on_all_nodes() {
     within(300, "the test", async {
@@ -193,7 +196,7 @@ async fn locked_tables_are_locked_on_all_nodes() {
         all_refused(&mut other, 1205, &kept_out).await;
         run(&mut other, "LOCK TABLES t READ").await;
         run(&mut other, "UNLOCK TABLES").await;
-        // Its holder may change what it has for itself, and has it still.
+        // The holder of a WRITE lock can run DDL on the table and keeps the lock.
         run(&mut holder, "TRUNCATE TABLE ready").await;
         all_refused(&mut other, 1205, &["INSERT INTO ready VALUES (6, 6)"]).await;
         run(&mut holder, "BEGIN").await;
@@ -201,7 +204,7 @@ async fn locked_tables_are_locked_on_all_nodes() {
         run(&mut other, "INSERT INTO ready VALUES (6, 6)").await;
         run(&mut holder, "COMMIT").await;
 
-        // Who waits for a lock is in no way of its holder.
+        // A schema change that waits for the lock does not block the lock's holder.
         run(&mut holder, "LOCK TABLES gone WRITE").await;
         let dropping = beside(cluster.nodes[1].connect().await, "DROP TABLE gone");
         waits(&dropping, "a change of a locked table").await;
@@ -210,7 +213,7 @@ async fn locked_tables_are_locked_on_all_nodes() {
         let (_, dropped) = dropping.await.expect("it has run");
         dropped.expect("the lock has gone");
 
-        // What a connection held is free when it ends; of a node that dies, with its lease.
+        // Locks are released when their connection closes, or when the lease of their dead node expires.
         run(&mut holder, "LOCK TABLES t WRITE").await;
         run(&mut other, "SET lock_wait_timeout = 60").await;
         drop(holder);
@@ -224,7 +227,7 @@ async fn locked_tables_are_locked_on_all_nodes() {
     .await;
 }
 
-/// S24: docs/faults.md says what failed.
+/// Guards against FLUSH TABLES WITH READ LOCK being accepted but having no effect.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_global_read_lock_stops_writes_on_all_nodes() {
     within(300, "the test", async {
@@ -240,7 +243,7 @@ async fn a_global_read_lock_stops_writes_on_all_nodes() {
             "CREATE TABLE u (a INT)",
             "DROP TABLE t",
         ];
-        // Not before whoever writes is through; and what was given up is in nobody's way.
+        // The lock waits for open write transactions. After it times out, it blocks no other session.
         run(&mut other, "BEGIN").await;
         run(&mut other, "INSERT INTO t VALUES (4, 4)").await;
         all_refused(&mut holder, 1205, &["FLUSH TABLES WITH READ LOCK"]).await;
@@ -253,7 +256,7 @@ async fn a_global_read_lock_stops_writes_on_all_nodes() {
         all_refused(&mut holder, 1223, &writes).await;
         run(&mut other, "SELECT * FROM ready").await;
         all_refused(&mut other, 1205, &writes).await;
-        // A consistent dump begins so, and goes on without the lock.
+        // A consistent dump takes its snapshot under the lock and then continues without the lock.
         run(&mut holder, "START TRANSACTION WITH CONSISTENT SNAPSHOT").await;
         all_refused(&mut other, 1205, &writes[..1]).await;
         run(&mut holder, "UNLOCK TABLES").await;
@@ -263,7 +266,7 @@ async fn a_global_read_lock_stops_writes_on_all_nodes() {
     .await;
 }
 
-/// S24: docs/faults.md says what failed.
+/// Guards against `read_only` and `super_read_only` being accepted but not enforced on every node.
 #[tokio::test(flavor = "multi_thread")]
 async fn read_only_holds_on_all_nodes_at_once() {
     within(300, "the test", async {

@@ -1,8 +1,8 @@
-//! A row, and the statements that write it.
+//! The workload's row model, and the statements that write rows.
 
 use mysql_async::Value;
 
-/// What is stored of a row: `s`, `c` and `d` follow from `v`.
+/// The model of a row. The columns `s`, `c` and `d` are derived from `v`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Row {
     pub(super) k: i32,
@@ -15,7 +15,7 @@ impl Row {
         format!("name {:05} of {:08x}", self.v % 10_007, self.v)
     }
 
-    /// Digits in groups, as in sysbench's tables.
+    /// Returns the value of column `c`: groups of digits, as in sysbench's tables.
     pub(super) fn c(&self) -> String {
         let mut state = u64::from(self.v);
         let groups = (0..10).map(|_| {
@@ -42,7 +42,7 @@ impl Row {
         ]
     }
 
-    /// As a query shows it.
+    /// Returns the row as text, in the form that a query returns.
     pub(super) fn shown(&self, id: i64) -> Vec<String> {
         self.values(id).iter().map(crate::support::text).collect()
     }
@@ -59,7 +59,7 @@ impl Row {
 pub(super) struct Statement {
     pub(super) sql: &'static str,
     pub(super) params: Vec<Value>,
-    /// Rows it must affect.
+    /// The number of rows that the statement must affect, if known.
     pub(super) affected: Option<u64>,
 }
 
@@ -98,7 +98,7 @@ pub(super) fn update(id: i64, row: &Row) -> Statement {
     )
 }
 
-/// How many rows it affects depends on whether the value was that one already.
+/// Returns an UPDATE that sets `u`. Its affected row count depends on whether the row already has that value.
 pub(super) fn set_u(id: i64, u: Option<i64>, affected: Option<u64>) -> Statement {
     statement(
         "UPDATE w SET u = ? WHERE id = ?",
