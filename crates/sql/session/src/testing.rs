@@ -1,4 +1,4 @@
-//! A node over an embedded store, and a session on it, for tests.
+//! Test helpers that start a node on an embedded store and run statements in its sessions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -41,7 +41,7 @@ impl Node {
         Node::open_on(embedded_store(directory.path()), directory).await
     }
 
-    /// One of the nodes of that store.
+    /// Starts a node on `store`, which other nodes may share.
     pub(crate) async fn open_on(store: StoreRef, directory: tempfile::TempDir) -> Node {
         let temp_dir = std::env::temp_dir().canonicalize().unwrap();
         let config = EngineConfig {
@@ -60,7 +60,7 @@ impl Node {
         self.engine.shutdown().await;
     }
 
-    /// A session of `root`, in database `test`.
+    /// Returns a session of user `root` with all privileges and `test` as the current database.
     pub(crate) fn session(&self) -> SessionContext {
         self.session_of(Grants::everything())
     }
@@ -78,13 +78,13 @@ impl Node {
     }
 }
 
-/// Keeps what a statement returns.
+/// A result sink that buffers a statement's columns, rows and outcome.
 #[derive(Default)]
 pub(crate) struct Captured {
     pub columns: Vec<ResultColumn>,
     pub rows: Vec<Row>,
     pub outcome: StatementOutcome,
-    /// What LOAD DATA LOCAL is given.
+    /// The contents of the client-side file that is sent for LOAD DATA LOCAL.
     pub file: Bytes,
 }
 
@@ -119,7 +119,7 @@ impl Captured {
         self.columns.iter().map(|c| c.name.as_str()).collect()
     }
 
-    /// The rows as the text protocol would send them.
+    /// Returns the rows formatted as in the MySQL text protocol.
     pub(crate) fn text(&self) -> Vec<Vec<String>> {
         let cell = |datum: &Datum, column: &ResultColumn| {
             let text = datum.to_text(&column.field_type);
@@ -138,13 +138,13 @@ impl Captured {
     }
 }
 
-/// Runs a statement.
+/// Parses and runs one statement and returns its buffered result.
 pub(crate) async fn run(ctx: &mut SessionContext, text: &str) -> Result<Captured> {
-    // On the heap: not optimised, each caller would have it on the stack several times.
+    // The future is boxed because an unoptimized build would put several copies of it on each caller's stack.
     Box::pin(run_with_file(ctx, text, Bytes::new())).await
 }
 
-/// Runs a statement; the client has this file.
+/// Runs one statement, supplying `file` if the statement requests a client-side file.
 pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: Bytes) -> Result<Captured> {
     let parsed = parse_single(text.as_bytes(), LexMode::default())?;
     let mut captured = Captured {
@@ -155,7 +155,8 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
         true => ctx.warnings.keep(),
         false => ctx.warnings.clear(),
     }
-    // The same context goes on, so that a test may stop it from outside; one that does so has no text.
+    // The statement context is reused so that a test can kill the statement from another task. The SQL text
+    // is not recorded while a test holds a reference to the context.
     if let Some(statement) = Arc::get_mut(&mut ctx.statement) {
         statement.text = parsed.text.clone();
     }
@@ -175,7 +176,7 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
         Statement::Transaction(statement) => transaction(ctx, statement).await.map(done)?,
         Statement::Set(items) => {
             let outcome = variables::run_set(ctx, items, &[]).await?;
-            // As a session does before its next statement.
+            // Apply the memory quota, as a real session does before each statement.
             ctx.memory.set_quota(ctx.vars.mem_quota_query_bytes);
             outcome
         }

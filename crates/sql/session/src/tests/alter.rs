@@ -1,4 +1,4 @@
-//! ALTER TABLE that writes rows again, or takes from them what their keys say, while they come and go.
+//! Tests of ALTER TABLE statements that rewrite rows or replace the primary key during concurrent writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,13 +12,14 @@ use crate::context::SessionContext;
 use crate::testing::{Node, run};
 
 const WRITERS: i64 = 3;
-/// Rows that nobody writes have numbers from here on.
+/// The first id of the preloaded rows, which the concurrent writers never modify.
 const BASE: i64 = 1000;
 
-/// What rows have in `a`, as far as acknowledged.
+/// The value of column `a` for each row id, according to the acknowledged writes.
 type Acknowledged = BTreeMap<i64, i64>;
 
-/// Each has rows of its own. Returns those that are there at the end.
+/// Inserts, updates and deletes random rows until `stop` is set, and returns the rows that should remain.
+/// Each writer uses a disjoint set of ids.
 async fn write_until(
     mut ctx: SessionContext,
     stop: Arc<AtomicBool>,
@@ -43,14 +44,15 @@ async fn write_until(
                 };
                 written.fetch_add(1, Ordering::Relaxed);
             }
-            // The table changed in this moment, or others were in the way.
+            // A lock wait timeout, a deadlock or a concurrent schema change may fail the statement.
             Err(e) => assert!([1205, 1213, 1412].contains(&e.code), "{text}: {e}"),
         }
     }
     known
 }
 
-/// Makes the changes one after the other, each while rows are written, and looks at the rows after the last.
+/// Applies each ALTER TABLE clause in turn during concurrent writes, then checks that the table holds exactly
+/// the acknowledged rows.
 async fn change(table: &str, changes: &[&str]) {
     let node = Node::open().await;
     let s = &mut node.session();
@@ -107,7 +109,8 @@ async fn a_key_of_columns_goes_while_rows_are_written() {
     .await;
 }
 
-/// F118, F127, F146: whatever is computed from the column is as if it had always been of its new type.
+/// After a column's type changes, the generated columns, expression indexes, partial indexes and CHECK
+/// constraints that depend on the column must behave as if it had always had the new type.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn readers_of_a_column_follow_it_while_rows_are_written() {
     change(
@@ -168,7 +171,7 @@ async fn a_change_that_is_not_public_costs_no_row_and_no_value() {
     }
     ok(s, "REPLACE INTO t VALUES (1, 1)").await;
     assert_eq!(rows(s, "SELECT * FROM t").await, ["1|1"]);
-    // An open transaction holds the change at its first step.
+    // An open transaction on the table blocks the schema change at its first step.
     let holder = &mut node.session();
     ok(holder, "BEGIN").await;
     ok(holder, "SELECT * FROM c").await;

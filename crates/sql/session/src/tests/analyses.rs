@@ -1,4 +1,4 @@
-//! ANALYZE TABLE on several nodes.
+//! Tests of ANALYZE TABLE distributed over several nodes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,16 +23,17 @@ use crate::testing::{Node, embedded_store};
 
 const NODES: usize = 3;
 
-/// Where those who read whole tables pass.
+/// A gate that lets a test observe and pause the full table scans of all nodes.
 #[derive(Default)]
 struct Gate {
     is_shut: bool,
     came: BTreeSet<usize>,
-    /// How often anybody has asked where rows lie.
+    /// The number of region lookups made by all nodes.
     surveyed: usize,
 }
 
-/// A node's way to a store that others have too, and whose regions are said to be large.
+/// One node's wrapper around the shared store. The wrapper sends full table scans through the gate and
+/// reports every region as large.
 struct Shared {
     store: StoreRef,
     node: usize,
@@ -127,7 +128,8 @@ impl Store for Shared {
     }
 }
 
-/// Its first node is the owner. Its table `t` has more partitions than all nodes have slots.
+/// A test cluster whose first node is the DDL owner. Its table `t` has more partitions than the nodes have
+/// task slots in total.
 struct Cluster {
     nodes: Vec<Node>,
     store: StoreRef,
@@ -166,7 +168,7 @@ impl Cluster {
         }
     }
 
-    /// Who reads from now on waits.
+    /// Closes the gate, so that full table scans block, and resets the gate's counters.
     fn shut(&self) {
         self.gate.send_replace(Gate {
             is_shut: true,
@@ -203,7 +205,7 @@ impl Cluster {
 
     async fn until_nothing_is_left(&self) {
         for _ in 0..3_000 {
-            // It may meet the node's own sweep, and lose.
+            // Ignore errors, because this cleanup may conflict with the node's own background cleanup.
             let _swept = self.nodes[0].engine.analyses.sweep().await;
             if !self.is_anything_left().await {
                 return;
@@ -220,7 +222,8 @@ impl Cluster {
     }
 }
 
-/// Which rows a sample has hangs on their keys alone, so only what sketches count may differ.
+/// Asserts that two sets of table statistics match. The sample depends only on the row keys, so only the
+/// distinct counts, which sketches estimate, may differ.
 fn assert_alike(found: &TableStatistics, expected: &TableStatistics) {
     let is_near = |a: u64, b: u64| a.abs_diff(b) <= b / 10;
     assert_eq!((found.rows, found.sampled), (expected.rows, expected.sampled));
@@ -275,7 +278,7 @@ async fn an_analysis_that_nobody_waits_for_stops_and_leaves_nothing() {
     cluster.grow_to(NODES).await;
     let analyze = "ANALYZE TABLE t";
 
-    // Killed, on a node that cannot cancel tasks.
+    // The statement is killed on a node that is not the owner and therefore cannot cancel tasks itself.
     cluster.shut();
     let s = &mut cluster.nodes[1].session();
     let statement = s.statement.clone();
@@ -286,7 +289,7 @@ async fn an_analysis_that_nobody_waits_for_stops_and_leaves_nothing() {
     assert_eq!(tokio::join!(fails(s, analyze), kill).0, 1317);
     cluster.until_nothing_is_left().await;
 
-    // Its table is changed, which does not wait for it.
+    // The table is altered during ANALYZE. The schema change does not wait, and ANALYZE fails.
     cluster.shut();
     let (s, other) = (&mut cluster.nodes[1].session(), &mut cluster.nodes[0].session());
     let change = async {
@@ -296,7 +299,7 @@ async fn an_analysis_that_nobody_waits_for_stops_and_leaves_nothing() {
     assert_eq!(tokio::join!(fails(s, analyze), change).0, 1412);
     cluster.until_nothing_is_left().await;
 
-    // Its node is gone, without having taken it back.
+    // The node that runs the statement shuts down without cancelling the ANALYZE task.
     cluster.shut();
     let s = &mut cluster.nodes[1].session();
     let mut waiting = Box::pin(fails(s, analyze));
@@ -339,7 +342,7 @@ async fn with_little_memory_all_rows_are_counted_and_the_sample_is_smaller() {
     let of_one = gathering.run(survey, |_| {}).await;
     for found in [of_all.unwrap().unwrap(), of_one.unwrap()] {
         assert_eq!(found.rows, 10_000);
-        // A row takes more than 50 bytes there.
+        // Each sampled row takes more than 50 bytes of memory.
         assert!(
             (1..(128 << 10) / 50).contains(&found.sampled),
             "{}",

@@ -1,4 +1,4 @@
-//! BACKUP and RESTORE.
+//! Tests of BACKUP and RESTORE.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use super::{fails, ok, rows};
 use crate::context::SessionContext;
 use crate::testing::{Node, run};
 
-/// Tables of every kind that keys have.
+/// Creates the database `shop`, with tables of every key layout, a sequence and a view.
 async fn shop(ctx: &mut SessionContext) {
     for sql in [
         "CREATE DATABASE shop DEFAULT CHARACTER SET latin1",
@@ -29,7 +29,8 @@ async fn shop(ctx: &mut SessionContext) {
     ] {
         ok(ctx, sql).await;
     }
-    // It means the tables of its own database, whatever that is called.
+    // The view uses unqualified table names, so it reads the tables of its own database even after a restore
+    // under another name.
     let current = ctx.database.replace("shop".into());
     ok(
         ctx,
@@ -41,7 +42,7 @@ async fn shop(ctx: &mut SessionContext) {
 
 const TABLES: [&str; 4] = ["client", "orders", "visit", "nothing"];
 
-/// Rows by each index, and definitions.
+/// Returns the rows of `database` as read through each index, followed by the table definitions.
 async fn contents(ctx: &mut SessionContext, database: &str) -> Vec<Vec<String>> {
     let mut found = Vec::new();
     for (table, by) in [
@@ -60,7 +61,8 @@ async fn contents(ctx: &mut SessionContext, database: &str) -> Vec<Vec<String>> 
         let next = created[0]
             .split_whitespace()
             .find(|word| word.starts_with("AUTO_INCREMENT="));
-        // Ids that nodes had taken and not given out yet are left out.
+        // Mask the AUTO_INCREMENT value, because a restore skips the ids that nodes had reserved but not
+        // used.
         found.push(vec![created[0].replace(next.unwrap_or("-"), "AUTO_INCREMENT=n")]);
     }
     found
@@ -84,7 +86,7 @@ async fn a_database_comes_back_as_it_was() {
         ["Destination", "Size", "BackupTS", "Queue Time", "Execution Time"]
     );
     assert_eq!(said.column("Destination"), std::slice::from_ref(&uri));
-    // What comes later is not in it.
+    // Changes made after the backup must not appear in the restored data.
     ok(a, "DELETE FROM shop.client WHERE id = 1").await;
     ok(a, "INSERT INTO shop.visit VALUES (20, 'late', 9)").await;
 
@@ -108,7 +110,8 @@ async fn a_database_comes_back_as_it_was() {
         for table in TABLES {
             ok(a, &format!("ADMIN CHECK TABLE {database}.{table}")).await;
         }
-        // Counters go on, and so do constraints: within the database.
+        // AUTO_INCREMENT counters and sequences continue from their saved values. Constraints still apply,
+        // and foreign keys refer to the restored database.
         ok(
             a,
             &format!("INSERT INTO {database}.client (name) VALUES ('Dora')"),
@@ -189,7 +192,7 @@ async fn one_table_comes_back_under_another_name() {
     node.stop().await;
 }
 
-/// The first object of the data.
+/// Returns the path of the first data object in a backup directory.
 fn an_object(directory: &Path) -> std::path::PathBuf {
     let mut at = directory.to_path_buf();
     while at.is_dir() {
@@ -295,7 +298,8 @@ async fn a_row_longer_than_a_packet_and_than_the_budget_comes_back() {
     node.stop().await;
 }
 
-/// As that of a log does, after a start of the machine or on a standby.
+/// A restore task is reverted if the node that holds its files no longer exists. This happens when the task
+/// is recovered from the log after a machine restart or on a standby.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_ends_with_the_node_that_has_its_files() {
     let node = Node::open().await;
@@ -320,7 +324,8 @@ async fn a_restore_ends_with_the_node_that_has_its_files() {
     node.stop().await;
 }
 
-/// F412.
+/// SHOW RESTORES must not report a restore as finished if its data was loaded but its tables were never
+/// published.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_is_finished_only_once_its_tables_are_there() {
     let node = Node::open().await;
@@ -336,7 +341,8 @@ async fn a_restore_is_finished_only_once_its_tables_are_there() {
     ] {
         ok(a, statement).await;
     }
-    // The task alone, as where the server is killed meanwhile.
+    // Run only the restore task and do not publish the tables, as if the server had been killed between the
+    // two steps.
     let storage = ilmenite_sort::ObjectStorage::from_uri(&uri).unwrap();
     let manifest = Manifest::read(&storage, None, &a.statement.cancel).await.unwrap();
     let old = Ids::in_keys_of(manifest.tables().map(|table| &table.info));

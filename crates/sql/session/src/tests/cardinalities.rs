@@ -1,10 +1,12 @@
-//! Rows expected against rows found. The q-error of an estimate is the factor by which it is too large or too small.
+//! Compares cardinality estimates with actual row counts. The q-error of an estimate is the factor by which
+//! it is too large or too small.
 
 use super::{numbers, ok, rows};
 use crate::context::SessionContext;
 use crate::testing::Node;
 
-/// `uniform` has 500 values; of `zipf` the k-th is in 1/k as many rows as the first; `near` follows `uniform`; `day` is more often late.
+/// The test data. Column `uniform` has 500 equally frequent values, `zipf` has a Zipf distribution, `near` is
+/// correlated with `uniform`, and `day` is skewed towards late dates.
 const TABLES: &str = "
 CREATE TABLE f (id INT PRIMARY KEY, uniform INT, zipf INT, near INT, day DATE, name VARCHAR(32))
 INSERT INTO f SELECT n, CRC32(MD5(n)) % 500, FLOOR(POW(500, CRC32(SHA1(n)) / 4294967296)), CRC32(MD5(n)) % 500 + n % 20, \
@@ -13,7 +15,7 @@ CREATE TABLE d (id INT PRIMARY KEY, kind INT)
 INSERT INTO d SELECT n, CRC32(MD5(n)) % 10 FROM numbers WHERE n < 500
 ANALYZE TABLE f, d";
 
-/// `#` is a number below 500.
+/// Single-table query templates, in which `#` stands for a number below 500.
 const OF_ONE_TABLE: &[&str] = &[
     "f WHERE uniform = #",
     "f WHERE uniform < #",
@@ -39,7 +41,8 @@ const OF_JOINS: &[&str] = &[
     "f JOIN d ON d.id = f.uniform JOIN d e ON e.id = f.zipf WHERE d.kind < 5 AND e.kind = # % 10",
 ];
 
-/// What 95 of a hundred q-errors are not above, with its query.
+/// Returns the 95th percentile of the q-errors of the query templates `forms`, and the query that has this
+/// q-error.
 async fn p95(ctx: &mut SessionContext, forms: &[&str]) -> (f64, String) {
     let mut errors = Vec::new();
     for form in forms {

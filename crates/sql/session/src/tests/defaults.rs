@@ -1,4 +1,4 @@
-//! What columns hold that nobody gave a value, and the numbers that are made for them.
+//! Tests of column defaults and AUTO_INCREMENT values.
 
 use super::{fails, ok, rows};
 use crate::testing::Node;
@@ -38,7 +38,8 @@ async fn rows_older_than_a_column_have_its_implicit_default() {
         };
         let select = format!("SELECT {shown} FROM t");
         assert_eq!(rows(s, &select).await, [zero], "{ty}, an older row");
-        // What a row that says nothing of it gets is the same.
+        // A new row that omits the column gets the same implicit default in non-strict mode. Strict mode
+        // rejects the row, except for an ENUM column.
         if !ty.starts_with("ENUM") {
             assert_eq!(fails(s, "INSERT INTO t (id) VALUES (2)").await, 1364, "{ty}");
         }
@@ -108,7 +109,8 @@ async fn numbers_follow_what_is_there() {
         rows(s, "SELECT id FROM t ORDER BY id").await,
         ["1", "10", "20", "21"]
     );
-    // Exactly, down too, but never below what is there.
+    // ALTER TABLE sets the counter to the exact value. It can lower the counter, but never below the largest
+    // existing id plus one.
     for (next, expected) in [(100, "100"), (50, "101"), (1, "102")] {
         ok(s, &format!("ALTER TABLE t AUTO_INCREMENT = {next}")).await;
         ok(s, &format!("INSERT INTO t (u) VALUES ({next} + 1000)")).await;
@@ -120,7 +122,7 @@ async fn numbers_follow_what_is_there() {
         ok(s, "INSERT INTO t (u) VALUES (1)").await.outcome.last_insert_id,
         1
     );
-    // A table without a clustered key, whose rows have numbers of their own.
+    // Repeat the check on a table without a clustered key, whose rows also have hidden row ids.
     ok(
         s,
         "CREATE TABLE n (id SMALLINT UNSIGNED AUTO_INCREMENT, KEY (id))",

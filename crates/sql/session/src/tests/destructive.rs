@@ -1,4 +1,4 @@
-//! Changes that discard data: how EXPLAIN marks them, and how they are taken back.
+//! Tests of schema changes that discard data: how EXPLAIN marks them and how they are undone.
 
 use super::undo::undo;
 use super::{fails, ok, rows};
@@ -16,7 +16,7 @@ async fn table(ctx: &mut SessionContext) {
     .await;
 }
 
-/// The rows of EXPLAIN that call the statement destructive.
+/// Returns the rows of the EXPLAIN output that mark `statement` as destructive.
 async fn losses(ctx: &mut SessionContext, statement: &str) -> String {
     let mut lines = rows(ctx, &format!("EXPLAIN {statement}")).await;
     lines.retain(|line| line.contains("|destructive|"));

@@ -1,4 +1,4 @@
-//! What ANALYZE TABLE makes of the planner's estimates: each is held against how many rows there are.
+//! Compares the planner's cardinality estimates after ANALYZE TABLE with actual row counts.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -12,15 +12,16 @@ use crate::testing::{Node, run};
 
 const ROWS: u64 = 8_000;
 
-/// From 0 on; the n-th number is about n times as rare as the first.
+/// Returns a Zipf-distributed number in `0..end`: the n-th number is about n times rarer than the first.
 fn skewed(rng: &mut StdRng, end: u64) -> u64 {
     ((end as f64 + 1.0).powf(rng.random()) - 1.0) as u64
 }
 
-/// A row of `t`: an even number, one that hangs on it, a skewed one, a day (most are late), a text, and mostly NULL.
+/// Returns a random row of `t`: the id, a uniform number, a number correlated with it, a skewed number, a
+/// date skewed towards late days, a string, and a value that is mostly NULL.
 fn row(rng: &mut StdRng, id: u64) -> String {
     let even = rng.random_range(0..2_000);
-    // Its neighbours are as rare or as frequent as chance has it.
+    // Scatter the skewed values so that adjacent values have unrelated frequencies.
     let apart = skewed(rng, 5_000) * 2_654_435_761 % 5_003;
     let day = 1_000 - skewed(rng, 1_000);
     let text = rng.random_range(0..3_000);
@@ -47,7 +48,8 @@ async fn fill(s: &mut SessionContext) {
     }
 }
 
-/// How far an estimate is off, as a factor.
+/// Returns the q-error of a query's row estimate, which is the factor by which the estimate is too large or
+/// too small.
 async fn error_of(s: &mut SessionContext, from: &str) -> f64 {
     let plan = ok(s, &format!("EXPLAIN SELECT * FROM {from}")).await;
     let estimated: f64 = plan.column("estRows")[0].parse().unwrap();
@@ -58,7 +60,8 @@ async fn error_of(s: &mut SessionContext, from: &str) -> f64 {
     (estimated / real).max(real / estimated)
 }
 
-/// Asks for what a row of the table has, so that frequent values are asked for frequently.
+/// Returns a random predicate built from the values of an existing row, so that frequent values are queried
+/// frequently.
 fn condition(rng: &mut StdRng, row: &[String]) -> String {
     let [_, even, part, skewed, day, name, _] = row else {
         panic!("seven columns")
@@ -121,7 +124,8 @@ async fn estimates_are_near_what_there_is() {
     node.stop().await;
 }
 
-/// F251, F252: rows that came since are found where the greatest values were, and count once.
+/// Rows inserted after ANALYZE with values beyond the histogram's upper bound must be included in estimates,
+/// and must not be counted twice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_rows_behind_all_others_are_reckoned_with() {
     let node = Node::open().await;
@@ -143,7 +147,7 @@ async fn new_rows_behind_all_others_are_reckoned_with() {
         let error = error_of(s, from).await;
         assert!(error < 2.5, "{from}: {error}");
     }
-    // Of a table that was empty then, nothing is known.
+    // Statistics collected from an empty table carry no information about rows inserted later.
     ok(s, "CREATE TABLE e (id INT PRIMARY KEY, n INT)").await;
     ok(s, "ANALYZE TABLE e").await;
     ok(s, &numbers(0, 4_000).replace(" t ", " e ")).await;
@@ -153,13 +157,12 @@ async fn new_rows_behind_all_others_are_reckoned_with() {
     node.stop().await;
 }
 
-/// F257: whatever it does.
-/// Against F460 of docs/faults.md.
+/// ANALYZE TABLE must respond to KILL in every phase and must leave the previous statistics in place.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn analyze_that_is_killed_leaves_what_was_known() {
     let node = Node::open().await;
     let s = &mut node.session();
-    // By itself the table would be analysed before long, half of it being new.
+    // Disable auto-analyze, which would soon run because the table grows by half.
     ok(s, "SET GLOBAL tidb_enable_auto_analyze = OFF").await;
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY)").await;
     ok(s, "INSERT INTO t VALUES (1), (2)").await;
@@ -173,7 +176,8 @@ async fn analyze_that_is_killed_leaves_what_was_known() {
     node.stop().await;
 }
 
-/// F253: and by no less than was written.
+/// Auto-analyze picks a table once enough of its rows have been modified. Even small modification counts must
+/// be recorded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tables_are_analysed_by_themselves_when_much_was_written() {
     let node = Node::open().await;
@@ -283,7 +287,7 @@ fn times_of_day_are_in_their_zone() {
     }
 }
 
-/// Nobody has analysed the table, and yet its new index is known for what it is.
+/// ADD INDEX collects statistics for the new index, even if the table has never been analyzed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_index_becomes_public_with_its_statistics() {
     let node = Node::open().await;

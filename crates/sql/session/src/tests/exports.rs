@@ -1,4 +1,4 @@
-//! EXPORT, and the way back; backups that follow each other.
+//! Tests of EXPORT, of importing the exported files, and of incremental backups.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use crate::context::SessionContext;
 use crate::privilege::Grants;
 use crate::testing::{Node, run};
 
-/// Each type, with its least and its greatest value, and one that is hard to write.
+/// One line per column type, with two extreme values and one value that is hard to serialize.
 const ZOO: &str = r#"TINYINT | -128 | 127 | 0
     SMALLINT UNSIGNED | 0 | 65535 | 1
     INT UNSIGNED | 0 | 4294967295 | 2147483648
@@ -81,7 +81,8 @@ fn check_sums(dir: &Path) {
     assert_eq!(std::fs::read_to_string(dir.join("SHA256SUMS")).unwrap(), expected);
 }
 
-/// F424, F425.
+/// Every column type must survive an export and import in every format. This guards against unreadable
+/// decimals and dates in Parquet, and against confusing NULL with the empty string in CSV.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_type_comes_back_from_every_format() {
     let node = Node::open().await;
@@ -211,7 +212,8 @@ async fn a_place_is_taken_before_there_is_a_row() {
             }
             pause(50).await;
         }
-        // The first is not to find the object with which the second tries the place.
+        // Wait so that the first export does not see the probe object that the second export writes to test
+        // the destination.
         pause(1000).await;
         assert_eq!(fails(second, &other).await, 8124);
         ok(second, "DO RELEASE_LOCK('gate')").await;
@@ -249,14 +251,15 @@ async fn a_server_takes_over_the_place_that_it_had_before_it_died() {
     ok(s, &export).await;
     let whole = ["SHA256SUMS", "result.0000000000.csv"];
     assert_eq!(names(dir.path()), whole);
-    // It has died when all was written.
+    // Simulate a server that crashed after writing all export files but before removing its lock file.
     leave(claim(here, "gone"));
     assert_eq!(fails(s, &export).await, 8124);
     assert_eq!(names(dir.path()), whole);
     node.stop().await;
 }
 
-/// Parquet has no checksum of all of a file: what cannot be noticed is another value, but nothing ends the process or hangs.
+/// Importing a truncated or corrupted Parquet file must not crash or hang the server. Parquet has no
+/// whole-file checksum, so undetected corruption may produce a different value.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn parquet_that_is_cut_or_flipped() {
     let node = Node::open().await;
@@ -276,7 +279,8 @@ async fn parquet_that_is_cut_or_flipped() {
             _ => bytes[at] ^= 1 << rng.random_range(0..8),
         }
         std::fs::write(dir.path().join("damaged.parquet"), bytes).unwrap();
-        // Its keys are taken, if it gets so far.
+        // The import always fails: if the corruption goes unnoticed, the file's keys already exist in the
+        // table.
         let code = fails(
             s,
             &format!("IMPORT INTO zoo FROM {}", uri(dir.path(), "damaged.parquet")),
@@ -298,7 +302,8 @@ fn stored_bytes(dir: &Path) -> u64 {
     std::fs::read_dir(dir).unwrap().flatten().map(bytes).sum()
 }
 
-/// F402, F403, F404, F420.
+/// An incremental backup stores only changed data, yet restores index builds, row deletions and TRUNCATE
+/// correctly. Retention must keep the newest backups.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_that_follows_another_has_what_has_changed() {
     let node = Node::open().await;

@@ -1,4 +1,4 @@
-//! Foreign keys between transactions, in every order.
+//! Tests of foreign keys under concurrent transactions, in every order of operations.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,10 +10,11 @@ use super::{fails, ok, rows};
 use crate::context::SessionContext;
 use crate::testing::{Node, run, run_with_file};
 
-/// Long enough for a statement that waits for nobody to end.
+/// A delay long enough for a statement to finish unless it is blocked.
 const LOOK: Duration = Duration::from_millis(300);
 
-/// One transaction has done `first` and is open when another does `second`, which must wait for it.
+/// Runs `first` in an open transaction and asserts that `second` blocks in another session. Then ends the
+/// transaction with `end` and returns the result of `second`.
 async fn waits(node: &Node, begin: &str, first: &str, second: &str, end: &str) -> Result<(), u16> {
     let mut a = node.session();
     ok(&mut a, begin).await;
@@ -40,13 +41,15 @@ async fn tables(ctx: &mut SessionContext) {
     .await;
 }
 
-/// F101, F102 of docs/faults.md.
+/// When two transactions change a parent row and its child rows concurrently, the second waits, and its
+/// result depends on whether the first commits. No orphaned child row may be committed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_comes_second_waits_and_goes_by_what_the_first_did() {
     let node = Node::open().await;
     let s = &mut node.session();
     tables(s).await;
-    // Who refers to a row, or takes it away, may be of either kind; who inserts or deletes a row locks it only in one.
+    // Adding a reference or removing a referenced key takes a lock in both transaction modes. Inserting a
+    // parent row or deleting a child row takes a lock only in pessimistic mode.
     let both = ["BEGIN PESSIMISTIC", "BEGIN OPTIMISTIC"];
     let one = &both[..1];
     let cases: &[(&[&str], &str, &str, u16, u16)] = &[
@@ -126,7 +129,8 @@ async fn who_comes_second_waits_and_goes_by_what_the_first_did() {
     node.stop().await;
 }
 
-/// F104: whatever the transaction reads otherwise.
+/// Foreign key checks read the latest committed data, not the transaction's snapshot, at every isolation
+/// level.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_referred_to_is_looked_up_as_it_is_now() {
     let node = Node::open().await;
@@ -155,7 +159,7 @@ async fn what_is_referred_to_is_looked_up_as_it_is_now() {
         ok(a, "ROLLBACK").await;
         ok(b, "DELETE FROM p").await;
     }
-    // And so are those that refer to it.
+    // The check for child rows also reads the latest committed data.
     ok(a, "INSERT INTO p VALUES (1, 1, 0)").await;
     ok(a, "BEGIN").await;
     ok(a, "SELECT * FROM c").await;
@@ -186,8 +190,8 @@ async fn many_refer_to_one_row_at_once() {
     node.stop().await;
 }
 
-/// F103, F107: rows come and go on both sides, with every action, and statements begin anew; in the end no row refers to what
-/// is not there.
+/// Modifies parent and child rows concurrently, with every referential action and with statement retries, and
+/// checks that no orphaned child row remains.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_is_left_behind() {
     let node = Node::open().await;
@@ -233,7 +237,7 @@ async fn nobody_is_left_behind() {
     node.stop().await;
 }
 
-/// F105: the same holds of rows that come from a file.
+/// LOAD DATA must check foreign keys on both the child side and the parent side.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files_are_held_against_them() {
     let node = Node::open().await;
@@ -242,7 +246,7 @@ async fn files_are_held_against_them() {
     ok(s, "SET GLOBAL local_infile = ON").await;
     ok(s, "INSERT INTO p VALUES (1, 1, 0), (2, 2, 0)").await;
     let file = || bytes::Bytes::from_static(b"1\t1\t\\N\n2\t7\t\\N\n3\t2\t2\n");
-    // LOCAL forgives as IGNORE does.
+    // LOCAL implies IGNORE, so the row that violates the foreign key is skipped.
     let load = "LOAD DATA LOCAL INFILE 'f' INTO TABLE c";
     run_with_file(s, load, file()).await.unwrap();
     assert_eq!(rows(s, "SELECT id FROM c ORDER BY id").await, ["1", "3"]);
@@ -255,7 +259,8 @@ async fn files_are_held_against_them() {
     node.stop().await;
 }
 
-/// F111: a foreign key is added while rows of both tables come and go: either it holds, or it is not there.
+/// Adds a foreign key during concurrent writes to both tables. Either the constraint holds for all rows or
+/// the ALTER TABLE fails.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_is_added_while_rows_come_and_go() {
     let node = Node::open().await;

@@ -1,4 +1,4 @@
-//! IMPORT INTO of rows that have the keys of others.
+//! Tests of IMPORT INTO with rows that have duplicate keys.
 
 use std::fmt::Write;
 
@@ -20,7 +20,8 @@ const KEYS: [&str; 6] = [
     "PRIMARY KEY (n), UNIQUE KEY (b) GLOBAL) PARTITION BY HASH (n) PARTITIONS 3",
 ];
 
-/// The same rows stay as by LOAD DATA of one file after the other, into a table that has some already.
+/// Importing into a non-empty table with `replace` or `ignore` keeps the same rows as running LOAD DATA on
+/// each file in turn.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_are_replaced_and_ignored_as_load_data_does_it() {
     let mut rng = chance();
@@ -34,7 +35,7 @@ async fn rows_are_replaced_and_ignored_as_load_data_does_it() {
         for name in ["there", "new-1", "new-2"] {
             let mut text = String::new();
             for _ in 0..rng.random_range(1..200) {
-                // Letters of either case are equal, and NULL equals nothing.
+                // The collation treats `x` and `X` as duplicates. NULL is never a duplicate.
                 let (letter, number) = (["x", "X"][rng.random_range(0..2)], rng.random_range(0..values));
                 let b = if rng.random_bool(0.1) {
                     "\\N".into()
@@ -98,7 +99,8 @@ async fn what_is_left_out_is_counted_and_what_is_in_doubt_refused() {
             uri(files.path(), name)
         )
     };
-    // The third has the name of a row that does not stay.
+    // The third row conflicts only with the second row, which is itself ignored. The import rejects such
+    // chains of conflicts.
     write(files.path(), "chain", "1,a\n1,b\n2,b\n");
     assert_eq!(fails(s, &import("chain", "ignore")).await, 8167);
     assert_eq!(fails(s, &import("chain", "merge")).await, 8164);
@@ -129,7 +131,8 @@ async fn what_is_left_out_is_counted_and_what_is_in_doubt_refused() {
     node.stop().await;
 }
 
-/// Whatever rows lie by: the table's own stay, and of the files' every one that has a key of any other is in the second table.
+/// With `capture`, existing rows stay, and every imported row that conflicts with any other row goes to the
+/// conflicts table. This holds for every kind of primary key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_rows_of_a_conflict_are_captured() {
     let node = Node::open().await;
@@ -157,7 +160,7 @@ async fn all_rows_of_a_conflict_are_captured() {
             rows(s, "SELECT n, c FROM t ORDER BY n").await,
             ["3|c", "5|e", "9|there"]
         );
-        // It is a table as any other.
+        // The conflicts table is an ordinary, writable table.
         ok(s, "INSERT INTO t_conflicts (n) VALUES (0)").await;
         assert_eq!(
             rows(s, "SELECT * FROM t_conflicts").await,
@@ -193,7 +196,7 @@ async fn all_rows_of_a_conflict_are_captured() {
         ..Grants::default()
     };
     assert_eq!(fails(&mut node.session_of(grants), &import).await, 1142);
-    // Without conflicts there is no second table.
+    // An import without conflicts creates no conflicts table.
     assert_eq!(ok(s, &import).await.column("Result_Message"), [""]);
     assert_eq!(fails(s, "SELECT * FROM t_conflicts").await, 1146);
     node.stop().await;
@@ -229,7 +232,7 @@ async fn numbers_of_any_size_are_not_given_out_again() {
     node.stop().await;
 }
 
-/// How often the newest job began anew.
+/// Returns the number of times that the latest import job restarted.
 async fn rounds(node: &Node, s: &mut SessionContext) -> u32 {
     let ids = ok(s, "SHOW IMPORT JOBS").await.column("Job_ID");
     let id = ids.iter().map(|id| id.parse().unwrap()).max().unwrap();
@@ -259,7 +262,8 @@ async fn a_key_is_not_there_twice_unnoticed_where_rows_go_past_the_sort() {
     let import = |name| format!("IMPORT INTO t FROM {}", uri(files.path(), name));
     let error = run(s, &import("in-order-*")).await.map(drop).unwrap_err();
     assert_eq!(error.message, "Duplicate entry '17' for key 't.PRIMARY'");
-    // The sort has not seen the first of the two.
+    // The first of the two duplicates was in a presorted file and bypassed the sort, so the job had to
+    // restart once.
     assert_eq!(rounds(&node, s).await, 1);
 
     ok(s, &import("in-order-[12]")).await;
@@ -286,7 +290,7 @@ async fn no_row_is_lost_for_a_number_that_it_was_given_out_of_turn() {
         "CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, b INT, UNIQUE KEY (b))",
     )
     .await;
-    // One with a number of its own, and one with the key of another.
+    // The file has one row with an explicit id and one row that duplicates another row's unique key.
     let mut text = String::from("\\N,1\n1000000,2\n");
     for b in 2..=600 {
         writeln!(text, "\\N,{b}").unwrap();
@@ -298,7 +302,8 @@ async fn no_row_is_lost_for_a_number_that_it_was_given_out_of_turn() {
     assert_eq!(rows(s, "SELECT COUNT(*) FROM t").await, ["0"]);
     ok(s, &format!("{import}, thread = 1")).await;
     assert_eq!(rows(s, "SELECT COUNT(*) FROM t").await, ["600"]);
-    // Numbers that the table has given out before are given to no other row.
+    // An explicit id below the AUTO_INCREMENT counter cannot collide with a generated id, so a parallel
+    // import is allowed.
     write(files.path(), "f.csv", &text.replace("1000000", "1"));
     ok(s, &format!("{import}, thread = 2")).await;
     assert_eq!(rows(s, "SELECT COUNT(*) FROM t").await, ["600"]);

@@ -1,10 +1,10 @@
-//! Files that are hard on IMPORT INTO.
+//! Tests of IMPORT INTO with unusual input files.
 
 use super::imports::{uri, write};
 use super::{fails, ok, rows};
 use crate::testing::{Node, run};
 
-/// Against I11 of docs/faults.md.
+/// In a binary column, `\N` must be imported as NULL and not as a backslash followed by `N`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn null_is_told_before_a_field_becomes_bytes() {
     let node = Node::open().await;
@@ -22,12 +22,12 @@ async fn null_is_told_before_a_field_becomes_bytes() {
     node.stop().await;
 }
 
-/// Against I03 of docs/faults.md.
+/// Very long rows and very wide records must import without crashing the server.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_of_32_mib_and_of_4000_fields() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
-    // Out of order, so that it is sorted.
+    // The rows are out of key order so that the long row goes through the sort.
     write(
         files.path(),
         "long.csv",
@@ -44,7 +44,7 @@ async fn rows_of_32_mib_and_of_4000_fields() {
         ["0", "1", "33554432", "1"]
     );
 
-    // A table has as many columns as one of InnoDB: the other fields go to variables.
+    // As in InnoDB, a table has at most 1017 columns, so the remaining fields are assigned to user variables.
     let numbers: Vec<String> = (0..4000).map(|n| n.to_string()).collect();
     write(files.path(), "wide.csv", &(numbers.join(",") + "\n").repeat(2));
     let create =
@@ -73,7 +73,7 @@ async fn a_file_that_has_changed_or_vanished_is_named_and_nothing_is_imported() 
     let import = format!("IMPORT INTO t FROM {} WITH detached", uri(files.path(), "*.csv"));
     for then in [Some("2\n"), Some("2\n3\n4\n"), None] {
         write(files.path(), "b.csv", "2\n3\n");
-        // The job waits for it.
+        // The import job waits for this open transaction, which gives the test time to change the file.
         ok(writer, "BEGIN").await;
         ok(writer, "INSERT INTO t VALUES (0)").await;
         let id = ok(s, &import).await.column("Job_ID").remove(0);
@@ -92,7 +92,8 @@ async fn a_file_that_has_changed_or_vanished_is_named_and_nothing_is_imported() 
     node.stop().await;
 }
 
-/// Against I13 of docs/faults.md.
+/// Conflict resolution must remove the correct entries from an expression index after DROP COLUMN has shifted
+/// the column offsets.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn conflicts_in_an_index_of_an_expression_are_cleared_after_columns_have_moved() {
     let node = Node::open().await;

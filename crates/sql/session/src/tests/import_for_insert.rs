@@ -1,4 +1,4 @@
-//! INSERT … SELECT and CREATE TABLE … SELECT that are tried as an import.
+//! Tests of INSERT … SELECT and CREATE TABLE … SELECT when the server tries to run them as an import.
 
 use ilmenite_catalog::SchemaState;
 use ilmenite_executor::StopReason;
@@ -14,7 +14,8 @@ async fn finished(s: &mut SessionContext) -> usize {
     all.iter().filter(|found| *found == "finished").count()
 }
 
-/// All that a client can tell of it.
+/// Runs `insert` on a new table `t` with the import threshold `least_bytes`, and returns everything that a
+/// client can observe: the outcome, warnings, session state and rows.
 async fn seen(s: &mut SessionContext, least_bytes: u64, columns: &str, insert: &str) -> Vec<String> {
     ok(s, &format!("SET ilmenite_load_import_min_bytes = {least_bytes}")).await;
     ok(s, "DROP TABLE IF EXISTS t").await;
@@ -34,7 +35,8 @@ async fn seen(s: &mut SessionContext, least_bytes: u64, columns: &str, insert: &
     seen
 }
 
-/// Both ways give the same. Was it an import?
+/// Asserts that `insert` gives the same result with and without the import path, and returns whether it ran
+/// as an import.
 async fn is_imported(s: &mut SessionContext, columns: &str, insert: &str) -> bool {
     let before = finished(s).await;
     let by_transaction = seen(s, 0, columns, insert).await;
@@ -46,7 +48,7 @@ async fn is_imported(s: &mut SessionContext, columns: &str, insert: &str) -> boo
     finished(s).await > before
 }
 
-/// A table `s` of these values and NULL, whose ids fall.
+/// Creates the source table `s` with `values` and a NULL, inserted in descending id order.
 async fn source(s: &mut SessionContext, ty: &str, values: &[&str]) {
     ok(s, "DROP TABLE IF EXISTS s").await;
     ok(s, &format!("CREATE TABLE s (id INT, v {ty})")).await;
@@ -98,7 +100,7 @@ async fn values_errors_and_warnings_are_those_of_a_transaction() {
             );
         }
     }
-    // The second time that it is half past two.
+    // In Berlin, this instant is the second occurrence of 02:30 on the day that daylight saving time ends.
     source(s, "TIMESTAMP NULL", &["'2020-10-25 03:30:00'"]).await;
     ok(s, "SET time_zone = 'Europe/Berlin'").await;
     assert!(is_imported(s, "id INT, v TIMESTAMP NULL", COPY).await);
@@ -162,14 +164,15 @@ async fn joins_and_expressions_are_those_of_a_transaction() {
         ("DATETIME(3)", "SELECT k, at + INTERVAL 1 YEAR FROM o", true),
         ("DATETIME", "SELECT id, NOW() FROM s", true),
         ("BIGINT", "SELECT id, LAST_INSERT_ID() + v FROM s", true),
-        // Something is remarked.
+        // These statements raise a warning or an error, so they fall back to a transaction.
         ("DECIMAL(9,2)", "SELECT id, v / 7 FROM s", false),
         ("INT", "SELECT id, 7 DIV v FROM s", false),
         ("INT", "SELECT id, k FROM s, o", false),
-        // Not by their literals.
+        // These values would be stored differently if they were written as SQL literals.
         ("INT", "SELECT id, v / 2e0 FROM s", false),
         ("DATETIME", "SELECT id, NOW(2) FROM s", false),
-        // It would show that they were run twice, or read the table itself.
+        // These queries have side effects, are non-deterministic or read the target table, so running them
+        // twice would be observable.
         ("INT", "SELECT id, @n := @n + 1 FROM s", false),
         ("INT", "SELECT id, LAST_INSERT_ID(id) FROM s", false),
         (
@@ -219,7 +222,8 @@ async fn it_neither_commits_nor_loses_what_others_write() {
     node.stop().await;
 }
 
-/// All that a client can tell of a CREATE TABLE … SELECT.
+/// Runs a CREATE TABLE … SELECT with the import threshold `least_bytes`, and returns everything that a client
+/// can observe of its result.
 async fn made(s: &mut SessionContext, least_bytes: u64, create: &str) -> Vec<String> {
     ok(s, &format!("SET ilmenite_load_import_min_bytes = {least_bytes}")).await;
     ok(s, "DROP TABLE IF EXISTS t").await;
@@ -231,7 +235,7 @@ async fn made(s: &mut SessionContext, least_bytes: u64, create: &str) -> Vec<Str
         "SHOW TABLES",
         "SHOW CREATE TABLE t",
         "ADMIN CHECK TABLE t",
-        // No number is given out twice.
+        // This insert checks that no AUTO_INCREMENT value is allocated twice.
         "INSERT INTO t (id, v) VALUES (100, 4)",
         "SELECT * FROM t USE INDEX ()",
     ] {
@@ -267,9 +271,10 @@ async fn a_table_of_a_query_is_that_of_a_transaction() {
             "TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, v INT, w INT AS (v + 1) STORED)",
             true,
         ),
-        // It is warned of.
+        // The unsupported storage engine raises a warning, which does not prevent the import.
         ("TABLE t ENGINE = MyISAM", true),
-        // Given up by the job, and before there is one.
+        // These statements fall back to a transaction, either after the import job fails or before a job is
+        // created.
         ("TABLE t (UNIQUE KEY (v))", false),
         ("TABLE t (v TINYINT) ENGINE = MyISAM", false),
         ("TABLE t (v INT, CHECK (v < 5))", false),
@@ -316,7 +321,7 @@ async fn a_table_that_is_imported_is_there_whole_or_not_at_all() {
     };
     let reader = &mut node.session();
     match created {
-        // The job was faster.
+        // The import job finished before the KILL took effect.
         Ok(_) => assert_eq!(rows(reader, "SELECT COUNT(*) FROM t").await, ["2"]),
         Err(error) => {
             assert_eq!(error.code, 1317);

@@ -1,4 +1,4 @@
-//! LOAD DATA that is tried as an import.
+//! Tests of LOAD DATA when the server tries to run it as an import.
 
 use rand::Rng;
 
@@ -7,7 +7,8 @@ use super::{ok, rows};
 use crate::context::SessionContext;
 use crate::testing::{Node, run_with_file};
 
-/// All that a client can tell of it.
+/// Runs `load` on a new table `t` and returns everything that a client can observe: the outcome, warnings,
+/// last insert id and rows.
 async fn seen(s: &mut SessionContext, keys: &str, load: &str, text: &str) -> Vec<String> {
     ok(s, "DROP TABLE IF EXISTS t").await;
     let columns = "id INT, a VARCHAR(8) NOT NULL DEFAULT 'd', b DECIMAL(6,2), c VARCHAR(20)";
@@ -25,7 +26,7 @@ async fn seen(s: &mut SessionContext, keys: &str, load: &str, text: &str) -> Vec
         seen.extend(rows(s, query).await);
     }
     ok(s, "ADMIN CHECK TABLE t").await;
-    // No number is given out twice.
+    // This insert checks that no AUTO_INCREMENT value is allocated twice.
     ok(s, "INSERT INTO t (id) VALUES (-1), (-2)").await;
     seen
 }
@@ -41,7 +42,7 @@ async fn nobody_can_tell_which_way_a_file_has_gone() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     let clean = "3\ta\t1.5\t\\N\n1\tb\t2\tx\n2\tb\t3\ty\n";
-    // Beyond what is looked at before there is a job.
+    // This file is longer than the prefix that is checked before the import job is created.
     let long: String = (10..20_000)
         .map(|id| format!("{id}\tl\t\\N\tof a long file\n"))
         .collect();
@@ -128,7 +129,8 @@ async fn it_neither_commits_nor_waits_for_who_reads() {
     node.stop().await;
 }
 
-/// Each leaves something that another table in this one's place would not have, or has the statement do more than write rows.
+/// LOAD DATA must not run as an import if the table has state that a replacement table would lack, or if the
+/// statement has effects besides writing rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_an_import_would_do_otherwise_is_none() {
     let node = Node::open().await;
@@ -141,7 +143,7 @@ async fn what_an_import_would_do_otherwise_is_none() {
     ok(s, "SET ilmenite_load_import_min_bytes = 1").await;
     ok(s, "CREATE SEQUENCE s").await;
     let slow = [
-        // More than one batch: the first is not held back.
+        // The index build needs more than one batch to be slow, because the first batch is not throttled.
         "CREATE TABLE other AS SELECT REPEAT('x', 700) AS pad \
          FROM information_schema.collations a, information_schema.collations b LIMIT 1000",
         "SET ilmenite_ddl_async = ON, GLOBAL tidb_ddl_reorg_max_write_speed = 1024",

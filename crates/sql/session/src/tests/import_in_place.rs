@@ -1,4 +1,4 @@
-//! IMPORT INTO a table that has rows, while others write to it.
+//! Tests of IMPORT INTO a non-empty table during concurrent writes.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use super::{fails, ok, rows};
 use crate::context::SessionContext;
 use crate::testing::{Node, run};
 
-/// Of the file; its ids and names are from 1 on.
+/// The number of rows in the imported file. Their `id` and `name` values start at 1.
 const ROWS: usize = 1000;
 
 struct Import {
@@ -17,7 +17,8 @@ struct Import {
 }
 
 impl Import {
-    /// Into a table with the row 0, and held while its names are ingested and its rows are not.
+    /// Starts a throttled import into a table that holds one row, with id 0. Returns once the import has
+    /// ingested the unique index on `name` but not yet the rows.
     async fn held(with: &str) -> (Import, SessionContext) {
         let (node, files) = (Node::open().await, tempfile::tempdir().unwrap());
         let mut session = node.session();
@@ -47,14 +48,14 @@ impl Import {
         (Import { node, files, id }, session)
     }
 
-    /// Lets it go on. Its status in the end, and what it says.
+    /// Removes the throttle, waits for the import to end, and returns its status and result message.
     async fn end(&self, s: &mut SessionContext) -> String {
         ok(
             s,
             &format!("ADMIN ALTER DDL JOBS {} MAX_WRITE_SPEED = 0", self.id),
         )
         .await;
-        // It may fail.
+        // Ignore the result, because some tests expect the import to fail.
         drop(run(s, &format!("ADMIN WAIT FOR DDL JOBS {}", self.id)).await);
         ok(s, "ADMIN CHECK TABLE t").await;
         let job = ok(s, &format!("SHOW IMPORT JOB {}", self.id)).await;
@@ -68,12 +69,13 @@ async fn count(s: &mut SessionContext) -> usize {
     by_index[0].parse().unwrap()
 }
 
-/// The last job is about the table.
+/// Returns the table id recorded in the latest DDL job, which must be a job on `t`.
 async fn table_id(s: &mut SessionContext) -> String {
     ok(s, "ADMIN SHOW DDL JOBS 1").await.column("TABLE_ID").remove(0)
 }
 
-/// Against I12 of docs/faults.md.
+/// During an in-place import, concurrent inserts, updates and deletes succeed and do not break the import's
+/// checksum. Only writes to the imported keys block.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn others_go_on_to_write_but_for_the_keys_that_are_imported() {
     let (import, mut s) = Import::held("").await;
@@ -85,7 +87,7 @@ async fn others_go_on_to_write_but_for_the_keys_that_are_imported() {
     assert_eq!(fails(s, "INSERT INTO t VALUES (-4, 7, '')").await, 1205);
     ok(reader, "BEGIN").await;
     assert_eq!(count(reader).await, 2);
-    // Nobody is waited for, and the table stays the one it was.
+    // The import does not wait for the open transaction, and the table keeps its id.
     assert_eq!(import.end(s).await, "finished ");
     assert_eq!((count(reader).await, count(s).await), (2, ROWS + 2));
     assert_eq!(table_id(s).await, before);
@@ -145,7 +147,7 @@ async fn who_waits_for_a_key_has_it_when_the_import_is_cancelled() {
     import.node.stop().await;
 }
 
-/// They are the same table's, so they have to be kept up as by any statement.
+/// An in-place import must maintain a dropped index during its undo window, as any other write does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_index_that_was_dropped_comes_back_with_the_imported_rows() {
     let node = Node::open().await;
@@ -167,7 +169,8 @@ async fn an_index_that_was_dropped_comes_back_with_the_imported_rows() {
     node.stop().await;
 }
 
-/// Otherwise the next INSERT would be given the number of the file's next row.
+/// A file with ids beyond the AUTO_INCREMENT counter is not imported in place, so concurrent writers wait.
+/// Otherwise an INSERT could be allocated an id that the file also contains.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writers_wait_for_rows_that_are_ahead_of_the_counter() {
     let node = Node::open().await;

@@ -1,4 +1,4 @@
-//! What is told of an import before there is a job.
+//! Tests of the checks that run before an import job is created, and of EXPLAIN for imports.
 
 use rand::Rng;
 
@@ -31,10 +31,10 @@ async fn first_rows_that_conflict_are_refused_without_a_job() {
             assert!(error.code == 1062 && error.message.starts_with(said), "{error:?}");
         }
         assert_eq!(rows(s, "SHOW IMPORT JOBS").await.len(), jobs);
-        // No number was used up.
+        // The rejected imports consumed no AUTO_INCREMENT values.
         ok(s, "INSERT INTO t (name) VALUES ('z')").await;
         assert_eq!(rows(s, "SELECT MAX(id) FROM t").await, ["2"]);
-        // Neither numbers that are yet to be given out nor NULLs are equal.
+        // Neither AUTO_INCREMENT placeholders (0) nor NULLs count as duplicates.
         write(files.path(), "f.csv", "0,b\n0,NULL\n0,NULL\n");
         assert_eq!(ok(s, &import).await.column("Imported_Rows"), ["3"]);
         ok(s, "DROP TABLE t").await;
@@ -52,7 +52,7 @@ async fn what_there_is_no_room_for_is_refused_without_a_job() {
         .map(|id| format!("{id},{:032x}\n", rng.random::<u128>()))
         .collect();
     write(files.path(), "f.csv", &text);
-    // The rest of it is a hole, which takes no room.
+    // Make the file appear larger than the free disk space. The added part is sparse and uses no disk space.
     let free = node.engine.store.usage().unwrap().disk_free_bytes;
     let file = std::fs::File::options()
         .write(true)
@@ -68,7 +68,7 @@ async fn what_there_is_no_room_for_is_refused_without_a_job() {
     node.stop().await;
 }
 
-/// The cells of the row that begins so.
+/// Runs EXPLAIN on `statement` and returns the cells of the first row that starts with `begin`.
 async fn told(s: &mut SessionContext, statement: &str, begin: &str) -> Vec<String> {
     let all = rows(s, &format!("EXPLAIN {statement}")).await;
     let found = all.iter().find(|row| row.starts_with(begin));

@@ -1,10 +1,12 @@
-//! IMPORT INTO of files in parts, of dumps, of queries and of the client's files; into tables that have rows.
+//! Tests of the sources of IMPORT INTO (split files, SQL dumps, queries and client-side files), and of
+//! importing into non-empty tables.
 
 use super::imports::{uri, write};
 use super::{fails, ok, rows};
 use crate::testing::{Node, run, run_with_file};
 
-/// Against I23, I24, I25 of docs/faults.md.
+/// A file may be split only at record boundaries, never inside quotes or at an escaped newline. This must
+/// also hold with mixed line endings and no declared line terminator.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_file_is_divided_where_records_begin_or_not_at_all() {
     let node = Node::open().await;
@@ -40,7 +42,7 @@ async fn a_file_is_divided_where_records_begin_or_not_at_all() {
     }
     assert!(found[0].len() == 3000 && found[0] == found[1]);
 
-    // One value that is a whole file of such records.
+    // A single quoted value contains many lines that look like records.
     let inner: String = (1..2000).map(|id| format!("{id},a,1\n")).collect();
     write(files.path(), "g.csv", &format!("0,\"{inner}\",1\n"));
     ok(s, "CREATE TABLE t LIKE whole").await;
@@ -55,7 +57,7 @@ async fn a_file_is_divided_where_records_begin_or_not_at_all() {
     node.stop().await;
 }
 
-/// Against I21 of docs/faults.md.
+/// Importing into a non-empty table is allowed and keeps the existing rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_that_are_there_stay() {
     let node = Node::open().await;
@@ -93,7 +95,8 @@ async fn rows_that_are_there_stay() {
     node.stop().await;
 }
 
-/// The rows that are there are copied: nothing may change them meanwhile, also not by way of another table.
+/// This import copies the table's existing rows, so all changes to them must block until it ends, including
+/// foreign key cascades from another table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_cascades_into_a_table_that_is_being_filled() {
     let node = Node::open().await;
@@ -247,7 +250,8 @@ async fn what_a_newcomer_brings() {
     );
 }
 
-/// The server would ask any address, and with its own credentials.
+/// Importing from a URI requires the FILE privilege, because the server would access any address with its own
+/// credentials. SET expressions are evaluated as the user who runs the import.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_uri_takes_the_privilege_file_and_rows_are_made_in_the_name_of_who_asks() {
     use ilmenite_planner::Privilege::{Alter, Delete, Insert, Select, Update};

@@ -1,4 +1,4 @@
-//! IMPORT INTO, beside LOAD DATA.
+//! Tests of IMPORT INTO, including comparisons with LOAD DATA.
 
 use std::io::Write;
 use std::path::Path;
@@ -18,7 +18,8 @@ pub(super) fn write(directory: &Path, name: &str, text: &str) {
     std::fs::write(directory.join(name), text).unwrap();
 }
 
-/// By `ILMENITE_SEED`, or by a seed that is printed.
+/// Returns an RNG seeded from `ILMENITE_SEED`, or from a random seed if the variable is unset. Prints the
+/// seed.
 pub(super) fn chance() -> StdRng {
     let given = std::env::var("ILMENITE_SEED")
         .ok()
@@ -28,7 +29,8 @@ pub(super) fn chance() -> StdRng {
     StdRng::seed_from_u64(seed)
 }
 
-/// Against I09 of docs/faults.md.
+/// Imports plain and gzipped CSV files into an empty table, and checks the rows, the indexes and the reported
+/// `Imported_Rows`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files_become_the_rows_of_an_empty_table() {
     let node = Node::open().await;
@@ -75,7 +77,7 @@ async fn files_become_the_rows_of_an_empty_table() {
     node.stop().await;
 }
 
-/// Whatever is wrong, the table is as it was, and can be written to.
+/// After any kind of import failure, the table is unchanged and writable.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_import_that_fails_leaves_nothing() {
     let node = Node::open().await;
@@ -87,7 +89,7 @@ async fn an_import_that_fails_leaves_nothing() {
         "CREATE TABLE t (a INT, b VARCHAR(5), PRIMARY KEY (b, a), UNIQUE KEY u (a), KEY k (b))",
     )
     .await;
-    // Beyond what is looked at before there is a job.
+    // This file is longer than the prefix that is checked before the import job is created.
     let long: String = (0..200_000).map(|n| format!("{n},x\n")).collect();
     for (text, code, part) in [
         ("1,x\n1,y\n", 1062, "Duplicate entry '1' for key 't.u'"),
@@ -166,7 +168,7 @@ async fn an_import_that_fails_leaves_nothing() {
     ok(s, "SET foreign_key_checks = OFF").await;
     ok(s, &into_child).await;
     ok(s, "SET foreign_key_checks = ON").await;
-    // It is tied to its parent as before.
+    // The foreign key is still enforced after the import.
     assert_eq!(fails(s, "INSERT INTO child VALUES (2)").await, 1452);
     assert_eq!(rows(s, "SELECT id FROM child").await, ["1"]);
     node.stop().await;
@@ -191,7 +193,8 @@ const FIELDS: [&str; 16] = [
     "99999999999",
 ];
 
-/// The text of a file, and how it is to be read: as LOAD DATA has it, and as IMPORT INTO.
+/// Returns the text of a random delimited file, followed by its format options in LOAD DATA syntax and in
+/// IMPORT INTO syntax.
 pub(super) fn draw_file(rng: &mut StdRng) -> (String, String, String) {
     let pick = |rng: &mut StdRng, of: &[&'static str]| of[rng.random_range(0..of.len())];
     let field_end = pick(rng, &[",", "\t", ";;", "|"]);
@@ -241,7 +244,8 @@ pub(super) fn draw_file(rng: &mut StdRng) -> (String, String, String) {
     (text, load, import)
 }
 
-/// Instead of an error's number: LOAD DATA takes the rest of such a file for a value, IMPORT INTO refuses it.
+/// A pseudo error code for a file that ends inside a quoted value. IMPORT INTO rejects such a file, whereas
+/// LOAD DATA reads the rest of the file as the value.
 const ENDS_IN_QUOTES: u16 = 0;
 
 async fn outcome(s: &mut SessionContext, statement: &str, table: &str) -> Result<Vec<String>, u16> {
@@ -254,8 +258,8 @@ async fn outcome(s: &mut SessionContext, statement: &str, table: &str) -> Result
     Ok(rows(s, &format!("SELECT * FROM {table} ORDER BY id, a, b, c")).await)
 }
 
-/// However a file is written, both statements make the same table of it, or end with the same error.
-/// Against I22 of docs/faults.md.
+/// For random files and formats, IMPORT INTO and LOAD DATA produce the same rows or fail with the same error.
+/// The formats include terminators that share a prefix and files without a final terminator.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn imported_and_loaded_files_are_the_same_tables() {
     let mut rng = chance();
@@ -320,7 +324,7 @@ async fn a_table_whose_rows_end_with_their_transaction_gets_none() {
     node.stop().await;
 }
 
-/// What is known of the values of `t`.
+/// Returns the column statistics, most frequent values and histogram buckets of table `t`.
 async fn statistics(s: &mut SessionContext) -> Vec<Vec<String>> {
     let histograms = ok(s, "SHOW STATS_HISTOGRAMS").await;
     let of_columns = ["Column_name", "Distinct_count", "Null_count", "Avg_col_size"];
@@ -345,7 +349,8 @@ async fn an_import_leaves_the_statistics_that_analyze_would() {
         "IMPORT INTO t FROM {} WITH split_file = '1KiB'",
         uri(files.path(), "f.csv")
     );
-    // The second time all rows are read twice, and stay once.
+    // The second import processes every row twice (the existing row and its replacement), but the statistics
+    // must count each row once.
     let replacing = format!("{import}, on_duplicate_key = 'replace'");
     for import in [&import, &replacing] {
         ok(s, import).await;
@@ -361,7 +366,7 @@ async fn an_import_leaves_the_statistics_that_analyze_would() {
     ok(s, &replacing).await;
     assert_eq!(statistics(s).await, locked);
     assert_eq!(rows(s, "SHOW STATS_LOCKED").await.len(), 1);
-    // Rows that are added in place count as written.
+    // Rows that are imported in place count as modified rows, which lowers the health of the statistics.
     ok(s, "UNLOCK STATS t").await;
     ok(s, "ANALYZE TABLE t").await;
     ok(

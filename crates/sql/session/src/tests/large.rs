@@ -1,11 +1,14 @@
-//! What is right for a few rows, beyond the sizes at which another way is taken.
+//! Tests that results stay correct when the data is large enough to trigger spilling or a different
+//! algorithm.
 
 use std::time::{Duration, Instant};
 
 use super::{numbers, ok, rows};
 use crate::testing::{Node, run};
 
-/// F274, F276, F281, F291, F292. A window function once gave no rows at all where its partition took an eighth of the quota, or 16 MiB.
+/// Aggregations, set operations, subqueries, window functions and recursive CTEs give the same result under
+/// any memory quota. This guards against a window function returning no rows when its partition reaches 1/8
+/// of the quota or 16 MiB.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_quota_changes_no_answer() {
     let node = Node::open().await;
@@ -82,7 +85,8 @@ async fn the_quota_changes_no_answer() {
     node.stop().await;
 }
 
-/// F275. From some moment on whoever asks next is refused, be it a worker or the statement that takes their rows.
+/// Exhausts the memory quota at different times during a query. The query must finish or fail without
+/// hanging, whether the allocation fails in a parallel worker or in the consumer of the workers' rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn memory_that_ends_at_any_moment_leaves_nobody_waiting() {
     const MOMENTS: u32 = 10;
@@ -121,7 +125,7 @@ async fn memory_that_ends_at_any_moment_leaves_nobody_waiting() {
             }
             ending.join().unwrap();
             memory.set_quota(1 << 30);
-            // Workers end a moment after their statement.
+            // Parallel workers release their memory shortly after the statement ends.
             let began = Instant::now();
             while memory.used_bytes() > held {
                 assert!(began.elapsed() < Duration::from_secs(60), "{query} keeps memory");
@@ -168,7 +172,7 @@ async fn an_operator_that_spills_says_so() {
     node.stop().await;
 }
 
-/// F280.
+/// DISTINCT aggregates spill their sets of values to disk when they exceed the memory quota.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn different_values_of_aggregates_go_on_on_disk() {
     let node = Node::open().await;
@@ -182,7 +186,7 @@ async fn different_values_of_aggregates_go_on_on_disk() {
             format!("SELECT {calls} FROM numbers GROUP BY n % 2 ORDER BY a"),
             "3499|4545|9000000|",
         ),
-        // Groups that do not fit, either.
+        // In this query the groups themselves also exceed the quota.
         (
             format!(
                 "SELECT SUM(a), SUM(b), SUM(c), SUM(d) FROM (SELECT {calls} FROM numbers GROUP BY n % 1000) q"
@@ -204,7 +208,8 @@ async fn different_values_of_aggregates_go_on_on_disk() {
     node.stop().await;
 }
 
-/// Beyond 8,192 ranges the beginning of a key was once looked up as if it were a whole one.
+/// Guards against a key prefix being looked up as a complete key when a condition expands to more than 8,192
+/// ranges.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn long_lists_find_their_rows_by_unique_keys() {
     let node = Node::open().await;
@@ -248,7 +253,8 @@ async fn rows_that_spill_and_rows_in_columns_are_those_of_memory() {
     ] {
         ok(s, statement).await;
     }
-    // The second hour of two that clocks show alike.
+    // The rows cover the hour that repeats when daylight saving time ends. The second occurrence must still
+    // sort after the first.
     let sorted =
         "SELECT id FROM (SELECT id, ROW_NUMBER() OVER (ORDER BY ts, pad) n FROM z) d WHERE n IN (3600, 3601)";
     assert_eq!(rows(s, sorted).await, ["3599", "3600"]);

@@ -1,4 +1,4 @@
-//! FOR UPDATE in every place where it may stand.
+//! Tests of locking reads (FOR UPDATE and FOR SHARE) in every position where SQL allows them.
 
 use super::{affected, fails, ok, rows};
 use crate::context::SessionContext;
@@ -10,7 +10,8 @@ async fn tables(session: &mut SessionContext) {
     ok(session, "INSERT INTO t VALUES (1, 0), (2, 0), (3, 0)").await;
 }
 
-/// Statements, what they give where all of `t.v` is 7, and the rows of `t` that they leave free.
+/// The test cases: a statement, its result when every `t.v` is 7, and the ids of the rows of `t` that it
+/// leaves unlocked.
 const PLACES: &[(&str, &str, &str)] = &[
     ("SELECT SUM(v) FROM t WHERE id < 3 FOR UPDATE", "14", "3"),
     ("SELECT DISTINCT v FROM t FOR UPDATE", "7", ""),
@@ -92,7 +93,7 @@ async fn within_a_statement_they_skip_and_refuse_as_by_themselves() {
         fails(a, "SELECT COUNT(*) FROM t FOR UPDATE SKIP LOCKED").await,
         1235
     );
-    // What is not done is said.
+    // FOR UPDATE in a correlated subquery is not applied, and a warning reports this.
     ok(
         a,
         "SELECT (SELECT v FROM t AS own WHERE own.id = t.id FOR UPDATE) FROM t",
@@ -107,7 +108,7 @@ async fn within_a_statement_they_skip_and_refuse_as_by_themselves() {
 async fn the_next_number_is_given_once() {
     let node = Node::open().await;
     tables(&mut node.session()).await;
-    // The row that is locked is never written.
+    // The workers lock an existing row but never modify it. They only insert new rows.
     let workers = (0..4).map(|_| {
         let mut session = node.session();
         tokio::spawn(async move {

@@ -1,4 +1,5 @@
-//! INSERTs of many rows: those of literals are packed, and all are written piece by piece.
+//! Tests of multi-row INSERT statements. Rows of literals are stored in a compact form, and all rows are
+//! written in batches.
 
 use std::time::Duration;
 
@@ -49,7 +50,7 @@ async fn packed_rows_are_stored_as_others_are() {
             &format!("SET sql_mode = '', collation_connection = '{collation}'"),
         )
         .await;
-        // An expression among them keeps all from being packed.
+        // A single expression such as `+1` disables the compact form for the whole statement.
         let mut results = Vec::new();
         for last in ["1", "+1"] {
             ok(
@@ -85,7 +86,8 @@ async fn packed_rows_are_stored_as_others_are() {
     node.stop().await;
 }
 
-/// Drivers tell the ids of a batch by counting on from the first.
+/// The AUTO_INCREMENT ids of one statement must be consecutive, because drivers compute the ids of a batch
+/// from the first id.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_ids_of_one_statement_follow_each_other() {
     let node = Node::open().await;

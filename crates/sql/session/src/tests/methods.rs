@@ -1,4 +1,5 @@
-//! Merge joins, intersections of indexes and runtime filters: taken where they are meant to be, and with the answers of other plans.
+//! Tests that merge joins, index intersections, runtime filters and other execution methods are chosen when
+//! expected and give the same results as other plans.
 
 use super::{numbers, ok, plan, rows};
 use crate::context::SessionContext;
@@ -21,12 +22,13 @@ async fn with_tables(node: &Node) -> SessionContext {
     s
 }
 
-/// F287
+/// A merge join gives the same result as a hash join. It must sort any input that is not already in join key
+/// order.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn merged_sides_give_what_a_hash_table_does() {
     let node = Node::open().await;
     let s = &mut with_tables(&node).await;
-    // With the sides that have to be sorted.
+    // Each case lists the join and the number of its inputs that need a sort.
     for (from, sorts) in [
         ("t JOIN pair p ON p.x = t.id", 0),
         ("t LEFT JOIN pair p ON p.x = t.id AND p.y > t.b", 0),
@@ -55,7 +57,7 @@ async fn merged_sides_give_what_a_hash_table_does() {
         "SELECT COUNT(*) FROM t WHERE EXISTS (SELECT * FROM pair WHERE x = t.id AND y <> t.b)",
         "SELECT COUNT(*) FROM t WHERE NOT EXISTS (SELECT * FROM pair WHERE z = t.a)",
         "SELECT COUNT(*), COUNT(x) FROM t LEFT JOIN nothing ON x = t.id",
-        // The left side is not sorted for it.
+        // The left input's order must be preserved for ORDER BY, so it cannot be sorted for a merge join.
         "SELECT t.id FROM t LEFT JOIN pair ON x = t.a ORDER BY t.id DESC LIMIT 9",
         "SELECT t.id FROM t JOIN pair ON x = t.a ORDER BY t.id LIMIT 9",
     ] {
@@ -71,7 +73,8 @@ async fn merged_sides_give_what_a_hash_table_does() {
 async fn rows_that_another_index_lacks_are_not_fetched() {
     let node = Node::open().await;
     let s = &mut with_tables(&node).await;
-    // A row that is fetched in vain gives a warning.
+    // Fetching a row that does not match raises a division-by-zero warning, which lets the test detect
+    // unnecessary fetches.
     let query =
         "SELECT id FROM t WHERE 1 / (b = 2 AND a = 1 AND name > '') AND a = 1 AND b = 2 ORDER BY name, id";
     let shown = plan(s, query).await.unwrap();
@@ -108,7 +111,8 @@ async fn rows_that_another_index_lacks_are_not_fetched() {
     node.stop().await;
 }
 
-/// F285
+/// Runtime filters skip rows that cannot match a join, but must not drop rows from the preserved side of an
+/// outer join.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scans_leave_out_rows_that_will_find_no_match() {
     let node = Node::open().await;
@@ -188,7 +192,7 @@ async fn a_join_by_a_key_reads_the_whole_table_for_many_rows() {
     node.stop().await;
 }
 
-/// With the table `notes`, of 3 MB.
+/// Creates the 3 MB table `notes` and returns a session that uses vectorized execution.
 async fn with_long_rows(node: &Node) -> SessionContext {
     let mut s = node.session();
     numbers(&mut s).await;
@@ -208,7 +212,7 @@ async fn long_rows_that_do_not_fit_are_looked_up_a_few_at_a_time() {
     let node = Node::open().await;
     let s = &mut with_long_rows(&node).await;
     ok(s, "SET tidb_mem_quota_query = 1048576").await;
-    // The first left rows find nothing, and have been given when the others do.
+    // The first left rows have no match, and have already been returned when the later rows start to match.
     let query = "SELECT /*+ INL_JOIN(r) */ LENGTH(r.note) FROM numbers LEFT JOIN notes r ON r.id = n - 3000 \
                  WHERE n < 4000";
     assert_eq!(
@@ -237,7 +241,7 @@ async fn hints_forbid_methods_and_count_in_update_and_delete() {
     let and = "SELECT /*+ ? */ name FROM t WHERE a = 1 AND b = 2";
     let exists = "FROM t WHERE EXISTS (SELECT /*+ ? */ * FROM pair WHERE x = t.id)";
     let (select, delete) = (format!("SELECT name {exists}"), format!("DELETE {exists}"));
-    // What the plan has without the hint, and has not with it.
+    // Each case lists a statement, a hint, and plan text that appears without the hint but not with it.
     for (text, hint, part) in [
         (or, "NO_INDEX_MERGE()", "type: union"),
         (or, "NO_INDEX_MERGE(t)", "type: union"),
@@ -289,7 +293,7 @@ async fn rows_that_are_grouped_before_a_join_give_the_same_groups() {
         "CREATE TABLE sales (id INT PRIMARY KEY, k INT, n INT, price DECIMAL(9, 2), day DATE, w CHAR(1) COLLATE utf8mb4_0900_ai_ci)",
         "INSERT INTO sales SELECT n, NULLIF(n % 21, 3), IF(n % 21 = 5, NULL, n), NULLIF(n % 97, 1) / 7, \
          '2020-01-01' + INTERVAL n DAY, ELT(n % 4 + 1, 'a', 'A', 'b') FROM numbers WHERE n < 3000",
-        // Some keys twice, and some not at all.
+        // Some join keys occur twice in this table, and others are missing.
         "CREATE TABLE kinds (id INT PRIMARY KEY, k INT, w CHAR(1) COLLATE utf8mb4_0900_ai_ci)",
         "INSERT INTO kinds SELECT n, n % 18, ELT(n % 2 + 1, 'a', 'b') FROM numbers WHERE n < 20",
         "ANALYZE TABLE sales, kinds",
@@ -401,7 +405,7 @@ async fn rows_that_are_read_again_warn_once() {
     .await;
     let joined = "SELECT /*+ INL_JOIN(p) */ MAX(CONCAT(t.name, t.a, t.b, t.c, p.y)) FROM t \
                   LEFT JOIN pair p ON p.x = t.id";
-    // These groups do not fit in columns.
+    // These groups exceed the memory quota in vectorized execution, which forces the input to be read again.
     let groups = "GROUP BY CONCAT(REPEAT(t.name, 60), '-', t.id) HAVING COUNT(*) > 1";
     for condition in [
         "1 / (t.id - 1) IS NULL OR t.b >= 0",
@@ -418,7 +422,8 @@ async fn rows_that_are_read_again_warn_once() {
     node.stop().await;
 }
 
-/// What was computed of the groups stands behind the tables' slots, and has to come back from the files.
+/// Partial aggregates are stored in row slots after the tables' columns. A join that spills must save and
+/// restore these slots too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_that_are_grouped_first_go_through_a_join_that_spills() {
     let node = Node::open().await;
@@ -449,7 +454,7 @@ async fn short_keys_make_the_groups_in_columns_that_they_do_by_row() {
     numbers(s).await;
     for sql in [
         "CREATE TABLE flags (id INT PRIMARY KEY, ci VARCHAR(9) COLLATE utf8mb4_general_ci, raw VARBINARY(20), few INT, many INT)",
-        // Late rows bring a NULL and a long value.
+        // A NULL and a long key appear only late in the scan.
         "INSERT INTO flags SELECT n, ELT(n % 6 + 1, 'a', 'A', 'ä', 'a ', '', 'b'), \
          IF(n = 9000, REPEAT('x', 16), ELT(n % 5 + 1, '', x'00', 'a', x'6100', 'a ')), IF(n = 7000, NULL, n % 3 - 1), n % 999 FROM numbers",
     ] {

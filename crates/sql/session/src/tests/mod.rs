@@ -1,4 +1,4 @@
-//! Statements over a real node.
+//! Tests that run SQL statements against a real node, and the helpers that these tests share.
 
 mod alter;
 mod analyses;
@@ -45,7 +45,7 @@ use crate::context::SessionContext;
 use crate::testing::{Captured, run};
 use ilmenite_error::Result;
 
-/// Runs a statement that must succeed.
+/// Runs a statement and returns its result. Panics if the statement fails.
 async fn ok(ctx: &mut SessionContext, text: &str) -> Captured {
     match run(ctx, text).await {
         Ok(captured) => captured,
@@ -53,7 +53,7 @@ async fn ok(ctx: &mut SessionContext, text: &str) -> Captured {
     }
 }
 
-/// Rows of a query, columns by `|`, rows by line.
+/// Runs a query and returns one string per row, with the columns separated by `|`.
 async fn rows(ctx: &mut SessionContext, text: &str) -> Vec<String> {
     ok(ctx, text)
         .await
@@ -63,7 +63,7 @@ async fn rows(ctx: &mut SessionContext, text: &str) -> Vec<String> {
         .collect()
 }
 
-/// The number of the error a statement must end with.
+/// Runs a statement that must fail and returns its error code.
 async fn fails(ctx: &mut SessionContext, text: &str) -> u16 {
     match run(ctx, text).await {
         Ok(_) => panic!("{text} should have failed"),
@@ -75,7 +75,7 @@ async fn affected(ctx: &mut SessionContext, text: &str) -> u64 {
     ok(ctx, text).await.outcome.affected
 }
 
-/// The access objects and operators of a plan, in one line.
+/// Returns the query's plan as text, with each operator's name, access object and details on one line.
 async fn plan(ctx: &mut SessionContext, text: &str) -> Result<String> {
     let captured = run(ctx, &format!("EXPLAIN FORMAT='brief' {text}")).await?;
     let rows = captured.text();
@@ -86,7 +86,7 @@ async fn plan(ctx: &mut SessionContext, text: &str) -> Result<String> {
         .join("\n"))
 }
 
-/// A table `numbers` whose `n` are 0 to 9999.
+/// Creates the table `numbers`, whose column `n` holds the values 0 to 9999.
 async fn numbers(ctx: &mut SessionContext) {
     ok(ctx, "CREATE TABLE numbers (n INT PRIMARY KEY)").await;
     let sql = "INSERT INTO numbers WITH RECURSIVE h (n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM h WHERE n < 99) \

@@ -1,3 +1,5 @@
+//! Tests of the limits on query nesting depth and UNION length.
+
 use super::{fails, rows};
 use crate::testing::Node;
 
@@ -25,7 +27,7 @@ async fn queries_nest_as_deep_and_unions_are_as_long_as_in_mysql() {
         assert_eq!(rows(s, &nested(60, around)).await, ["1"]);
         assert_eq!(fails(s, &nested(70, around)).await, 1473);
     }
-    // Whatever is left of the stack where a query is copied.
+    // Cloning a query with a deep expression must not overflow the stack, however deeply the query is nested.
     let sum = format!("SELECT 1{} AS a", " + 0".repeat(400));
     for depth in 0..20 {
         let inner = format!("WITH c AS ({sum}) SELECT a FROM c");

@@ -1,4 +1,4 @@
-//! Views, temporary tables and CREATE TABLE … SELECT: whose rights count, which table a name means, and what is left of them.
+//! Tests of views, temporary tables and CREATE TABLE … SELECT: privilege checks, name resolution and cleanup.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use ilmenite_parser::{LexMode, Statement, parse_single};
 use ilmenite_planner::Privilege;
 use ilmenite_store::KeyRange;
 
-/// A session of another user, who may do this to tables of `test`.
+/// Returns a session of `user`, who has only the `granted` privileges on tables of the database `test`.
 pub(super) fn session_of(node: &Node, user: &str, granted: &[(&str, &[Privilege])]) -> SessionContext {
     let mut grants = Grants::default();
     for (table, privileges) in granted {
@@ -62,7 +62,7 @@ async fn a_view_is_used_with_the_rights_that_it_says() {
         assert_eq!(fails(u, &format!("CHECKSUM TABLE {table}")).await, 1142);
     }
     assert_eq!(rows(u, "SELECT a FROM own WHERE id = 2").await, ["20"]);
-    // The one who asks may not read the table.
+    // The view has SQL SECURITY INVOKER, and the invoker may not read the base table.
     assert_eq!(fails(u, "SELECT a FROM theirs").await, 1356);
     ok(u, "UPDATE own SET a = 21 WHERE id = 2").await;
     ok(u, "INSERT INTO own VALUES (3, 30)").await;
@@ -74,10 +74,10 @@ async fn a_view_is_used_with_the_rights_that_it_says() {
         rows(root, "SELECT a FROM t ORDER BY id").await,
         ["10", "21", "30"]
     );
-    // Nobody's rights are those of an account that is not there.
+    // A view cannot be used if its definer account does not exist.
     ok(root, "CREATE DEFINER = nobody VIEW lost AS SELECT id FROM t").await;
     assert_eq!(fails(root, "SELECT * FROM lost").await, 1449);
-    // 'root'@'%' is who would log in from there.
+    // The definer `root@localhost` resolves to the account `'root'@'%'`, as a login from that host would.
     ok(
         root,
         "CREATE DEFINER = root@localhost VIEW moved AS SELECT id FROM t",
@@ -88,7 +88,9 @@ async fn a_view_is_used_with_the_rights_that_it_says() {
     node.stop().await;
 }
 
-/// Against F157, F158, F159 and F160 of docs/faults.md.
+/// A view's `*` is expanded when the view is created, and UPDATE applies the view's filter. A view does not
+/// prevent dropping its base table. A view that reads itself after a rename fails without overflowing the
+/// stack.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_view_keeps_its_columns_and_stands_in_nobodys_way() {
     let node = Node::open().await;
@@ -99,7 +101,7 @@ async fn a_view_keeps_its_columns_and_stands_in_nobodys_way() {
     ok(s, "CREATE VIEW w AS SELECT * FROM v").await;
     ok(s, "ALTER TABLE t ADD COLUMN b INT FIRST").await;
     assert_eq!(rows(s, "SELECT * FROM w ORDER BY id").await, ["2|2", "3|3"]);
-    // A view filters in DML what it does in SELECT.
+    // A view applies the same filter in DML as in SELECT.
     ok(s, "UPDATE t SET a = a + 10 WHERE id IN (SELECT id FROM w)").await;
     assert_eq!(rows(s, "SELECT a FROM t ORDER BY id").await, ["1", "12", "13"]);
     ok(s, "UPDATE w SET a = a - 10 WHERE id = 2").await;
@@ -128,7 +130,8 @@ async fn prepared(
     captured.text().into_iter().map(|row| row.join("|")).collect()
 }
 
-/// Against F161 and F162 of docs/faults.md.
+/// A temporary table hides the base table of the same name in every kind of statement. DROP TEMPORARY TABLE
+/// never drops a base table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_name_means_the_sessions_own_table_in_every_statement() {
     let node = Node::open().await;
@@ -155,7 +158,7 @@ async fn a_name_means_the_sessions_own_table_in_every_statement() {
     node.stop().await;
 }
 
-/// How many keys there are in the ranges of these tables.
+/// Returns the number of keys stored in the key ranges of `tables`.
 pub(super) async fn keys_left(node: &Node, tables: &[i64]) -> usize {
     let store = &node.engine.store;
     let ts = store.timestamp().await.unwrap();
@@ -182,7 +185,8 @@ async fn private_tables(node: &Node) -> Vec<i64> {
     tables.iter().map(|table| table.id).collect()
 }
 
-/// Against F163 and F164 of docs/faults.md.
+/// Rows of temporary tables roll back with their transaction, and the tables are removed after their session
+/// ends.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn temporary_tables_of_a_session_that_is_gone_are_removed() {
     let node = Node::open().await;
@@ -200,7 +204,7 @@ async fn temporary_tables_of_a_session_that_is_gone_are_removed() {
         remove_abandoned(&node.engine).await.unwrap();
     }
     assert_eq!(rows(s, "SELECT COUNT(*) FROM t").await, ["2"], "it has an owner");
-    // The session dies without a word.
+    // Drop the session without closing it, so that it cannot clean up its temporary tables.
     drop(session);
     for _ in 0..2 {
         remove_abandoned(&node.engine).await.unwrap();
@@ -210,7 +214,8 @@ async fn temporary_tables_of_a_session_that_is_gone_are_removed() {
     node.stop().await;
 }
 
-/// Against F169 and F170 of docs/faults.md.
+/// CREATE TABLE … SELECT is atomic. A failed attempt leaves no table behind, and its rows do not appear in a
+/// later attempt.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_made_of_a_query_is_there_whole_or_not_at_all() {
     let node = Node::open().await;
@@ -225,7 +230,7 @@ async fn a_table_made_of_a_query_is_there_whole_or_not_at_all() {
     assert!(private_tables(&node).await.is_empty());
     ok(s, "CREATE TABLE c (KEY (a)) SELECT * FROM t").await;
     assert!(private_tables(&node).await.is_empty());
-    // Others see it, its keys agree with its rows, and new rows get handles of their own.
+    // Other sessions see the table, its indexes match its rows, and new rows get unused row ids.
     let other = &mut node.session();
     assert_eq!(
         rows(other, "SELECT id FROM c WHERE a = 1 ORDER BY id").await,
@@ -242,7 +247,7 @@ async fn rows_stay_that_others_write_before_the_maker_of_a_table_has_its_answer(
     let node = Node::open().await;
     let (s, other) = (&mut node.session(), &mut node.session());
     let mut making = Box::pin(maybe_done(ok(s, "CREATE TABLE c SELECT 1 AS a")));
-    // It goes on only until its table is there.
+    // Poll the statement only until its table becomes visible, so that it has not yet returned.
     while node.engine.catalog.view().table("test", "c").is_none() {
         let _ = making.as_mut().now_or_never();
         tokio::time::sleep(Duration::from_millis(1)).await;

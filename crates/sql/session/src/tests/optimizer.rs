@@ -1,4 +1,4 @@
-//! Optimisations: each reads few rows where it is meant to, and none changes an answer.
+//! Tests that each optimization reduces the number of rows read and that no optimization changes a result.
 
 use ilmenite_planner::Switches;
 
@@ -19,7 +19,7 @@ CREATE TABLE pair (x INT, y VARCHAR(9), z INT, PRIMARY KEY (x, y), KEY (z), KEY 
 INSERT INTO pair SELECT n DIV 2, n % 2, n % 4 FROM numbers
 ANALYZE TABLE t, few, u, pair";
 
-/// Each with the number of its rows.
+/// Queries that must read only a few rows, each with its number of result rows.
 const READ_FEW: &[(&str, usize)] = &[
     ("SELECT id FROM t WHERE name LIKE 'a123%'", 33),
     ("SELECT id FROM t WHERE a = 1 OR b = 0", 19),
@@ -160,14 +160,14 @@ const READ_FEW: &[(&str, usize)] = &[
     ),
 ];
 
-/// These end after the first batch of an index.
+/// Queries that must stop after the first batch of an index scan, each with its number of result rows.
 const STOP_EARLY: &[(&str, usize)] = &[
     ("SELECT id FROM t ORDER BY a DESC, name, id LIMIT 3, 12", 12),
     ("SELECT a, SUM(b) FROM t GROUP BY a ORDER BY a LIMIT 1, 3", 3),
     ("SELECT DISTINCT b, g FROM t ORDER BY b, g LIMIT 6", 6),
 ];
 
-/// These read a key in order, and end after its first batch. Each with its first row.
+/// Queries that must read an index in order and stop after the first batch, each with its first result row.
 const IN_ORDER: &[(&str, &str)] = &[
     (
         "SELECT id FROM u WHERE room = 1 ORDER BY id DESC LIMIT 3",
@@ -211,7 +211,8 @@ const IN_ORDER: &[(&str, &str)] = &[
     ),
 ];
 
-/// What looks like those, and would be wrong if done so.
+/// Queries that resemble the optimizable ones above, but for which the optimization would be incorrect. Each
+/// has its number of result rows.
 const LOOK_ALIKE: &[(&str, usize)] = &[
     (
         "SELECT id FROM few WHERE (SELECT 1 FROM few x WHERE x.id = few.id AND few.a = 9) IS NULL",
@@ -350,14 +351,14 @@ async fn with_tables(node: &Node) -> SessionContext {
     ctx
 }
 
-/// No table is read whole or in a large range.
+/// Asserts that the query does not scan a whole table or a large range.
 async fn assert_reads_few(ctx: &mut SessionContext, sql: &str) {
     let plan = ok(ctx, &format!("EXPLAIN ANALYZE {sql}")).await.text();
     let large = |text: &str| text.parse::<f64>().is_ok_and(|rows| rows > 400.0);
     let is_limited = |row: &[String]| row[6].contains("keep order:true");
     let reads_much =
         |row: &Vec<String>| large(&row[2]) || (row[0].contains("Scan") && large(&row[1]) && !is_limited(row));
-    // That is there for when runs by row become many.
+    // Skip the batched alternative plan of a subquery, which is used only after many per-row executions.
     let mut run = plan.iter().take_while(|row| !row[6].contains("for all at once"));
     assert!(!run.any(reads_much), "{sql}: {plan:?}");
 }
@@ -406,7 +407,12 @@ async fn few_rows_are_read_for_few() {
     node.stop().await;
 }
 
-/// F262, F263, F265, F266, F267, F268, F270, F271, F272, F283, F290, F294, F296.
+/// Compares results with all optimizations on and off. The queries cover:
+/// - subquery decorrelation, including COUNT over no rows, false filters and NOT IN with NULL
+/// - outer join simplification and join reordering
+/// - filter pushdown into outer joins, LIMIT, window functions and shared CTEs
+/// - index merge, and LIMIT with DISTINCT
+/// - a recursive CTE that reads itself in a subquery, which must be rejected
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_optimisation_changes_an_answer() {
     let node = Node::open().await;
@@ -500,7 +506,8 @@ async fn explain_tells_what_was_weighed() {
 async fn a_page_begins_where_the_last_one_ended() {
     let node = Node::open().await;
     let s = &mut with_tables(&node).await;
-    // An entry from before that is read gives a warning.
+    // Reading an index entry from before the page's start raises a division-by-zero warning, which lets the
+    // test detect the extra read.
     for (after, is_found) in [
         ("(g, b) > (1, 990)", true),
         ("g > 1 OR (g = 1 AND b > 990)", true),

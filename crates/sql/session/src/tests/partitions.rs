@@ -1,4 +1,5 @@
-//! Partitions: which of them are read, and that a table in pieces answers like its twin in one.
+//! Tests of partition pruning and partition maintenance, and that a partitioned table gives the same results
+//! as an unpartitioned copy.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -10,7 +11,7 @@ use super::{fails, ok, plan, rows};
 use crate::context::SessionContext;
 use crate::testing::{Node, run};
 
-/// The partitions that EXPLAIN names.
+/// Returns the partitions that EXPLAIN lists for `query`, or the whole plan if it lists none.
 async fn read(s: &mut SessionContext, query: &str) -> String {
     let plan = plan(s, query).await.unwrap();
     match plan.split_once("partition:") {
@@ -22,7 +23,8 @@ async fn read(s: &mut SessionContext, query: &str) -> String {
     }
 }
 
-/// Against F224 and F225 of docs/faults.md.
+/// Pruning must keep every partition that can hold a matching row. Range bounds may be mapped through a
+/// partitioning function only if the function is monotonic.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_partitions_that_may_have_rows_are_read() {
     let node = Node::open().await;
@@ -73,14 +75,15 @@ async fn only_partitions_that_may_have_rows_are_read() {
         ("ld WHERE a > 2", "p1,p2"),
         ("ts WHERE t < '2020-01-01'", "p0"),
         ("ts WHERE t = '2020-01-01'", "p1"),
-        // '2000-00-00' is less, and in the second.
+        // The date '2000-00-00' matches this condition but is stored in the second partition.
         ("y WHERE d < '2000-01-01'", "p0,p1"),
         ("y WHERE d <= '1999-12-31'", "p0"),
         ("y WHERE d <= '2000-01-01'", "p0,p1"),
         ("y WHERE d = '2005-01-01'", "p1"),
         ("y WHERE d >= '2010-01-01'", "p2"),
         ("td WHERE d < '2020-01-01'", "p0"),
-        // Dates without a day lie where NULL does.
+        // Dates with a zero day are stored in the same partition as NULL, because TO_DAYS returns NULL for
+        // them.
         ("td WHERE d >= '2020-01-15' AND d < '2020-02-01'", "p0,p1"),
         ("td WHERE d BETWEEN '2020-01-15' AND '2020-01-20'", "p1"),
         ("td WHERE d > '2020-01-02 10:00:00'", "all"),
@@ -95,7 +98,8 @@ async fn only_partitions_that_may_have_rows_are_read() {
     node.stop().await;
 }
 
-/// What is not read does not count, so that an index over all of a partition is not taken for a short cut.
+/// Row estimates exclude pruned partitions. Otherwise an index scan that covers a whole partition would
+/// wrongly appear cheaper than a table scan.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn partitions_that_are_left_out_cost_nothing() {
     let node = Node::open().await;
@@ -120,7 +124,8 @@ async fn partitions_that_are_left_out_cost_nothing() {
     node.stop().await;
 }
 
-/// Keys without the column that divides the table, `a`, are over all partitions, as others may be.
+/// Table definitions with local and global indexes. A unique index without the partitioning column `a` must
+/// be global, and any other index may be global.
 const COLUMNS: [&str; 3] = [
     "(id INT, a INT, b INT, c VARCHAR(9), PRIMARY KEY (id, a), UNIQUE KEY (a, c), KEY (b, c))",
     "(id INT, a INT, b INT, c VARCHAR(9), PRIMARY KEY (id) NONCLUSTERED GLOBAL, UNIQUE KEY (c, a) GLOBAL, KEY (b, c) GLOBAL, KEY (a))",
@@ -183,7 +188,9 @@ fn query(rng: &mut StdRng) -> String {
     }
 }
 
-/// Against F04, F205, F210, F219, F220, F222, F223, F224, F226 and F227 of docs/faults.md.
+/// Runs random DML, transactions and queries on partitioned tables and on an unpartitioned copy, and compares
+/// the results. This covers global indexes, rows that move between partitions, reads of uncommitted writes,
+/// ordering across partitions and pruning in joins.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_in_partitions_answers_like_its_twin() {
     for columns in COLUMNS {
@@ -223,7 +230,8 @@ async fn answers_like_its_twin(columns: &str) {
         for (way, s) in &mut twins {
             let answer = match run(s, &text).await {
                 Ok(captured) => Ok((captured.outcome.affected, captured.text())),
-                // Which of several rows is in the way depends on which is met first.
+                // Compare only the error code, because the duplicate named in the message depends on the scan
+                // order.
                 Err(error) => Err(error.code),
             };
             match &first {
@@ -242,7 +250,7 @@ async fn answers_like_its_twin(columns: &str) {
     node.stop().await;
 }
 
-/// Against F217 of docs/faults.md.
+/// The data of dropped and truncated partitions must eventually be deleted from the store.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn partitions_that_go_leave_nothing() {
     let node = Node::open().await;
@@ -270,7 +278,8 @@ async fn partitions_that_go_leave_nothing() {
     node.stop().await;
 }
 
-/// Writes unique values of all partitions until told to stop.
+/// Writes random values of the globally unique column `u` to all partitions until `done` is set. Returns the
+/// number of successful statements.
 async fn take_keys_until(done: &AtomicBool, mut s: SessionContext, seed: u64) -> u32 {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut written = 0;
@@ -287,14 +296,16 @@ async fn take_keys_until(done: &AtomicBool, mut s: SessionContext, seed: u64) ->
         };
         match run(&mut s, &text).await {
             Ok(_) => written += 1,
-            // The key is taken, or the value's partition is gone for a moment.
+            // The expected errors are a duplicate key, a deadlock, and a value whose partition is temporarily
+            // dropped.
             Err(error) => assert!([1062, 1213, 1526].contains(&error.code), "{text}: {error}"),
         }
     }
     written
 }
 
-/// Against F202, F211 and F212 of docs/faults.md.
+/// After DROP PARTITION or TRUNCATE PARTITION, the partition's values in a global unique index are
+/// immediately reusable. The index cleanup must neither block writers nor delete the entries of new rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_of_partitions_that_go_are_free_at_once() {
     let node = Node::open().await;
@@ -328,14 +339,14 @@ async fn keys_of_partitions_that_go_are_free_at_once() {
     );
     assert!(first.min(second) > 10, "{first} and {second} statements wrote");
     ok(s, "ADMIN CHECK TABLE t").await;
-    // The row, and one entry in each index.
+    // Each row has three keys: the row itself and one entry in each of the two indexes.
     let count = rows(s, "SELECT COUNT(*) * 3 FROM t").await;
     let sum = rows(s, "ADMIN CHECKSUM TABLE t").await;
     assert_eq!(sum[0].split('|').nth(3), Some(&*count[0]));
     node.stop().await;
 }
 
-/// Against F221 of docs/faults.md.
+/// FOR UPDATE must lock the row's key in its partition, whichever index is used to find the row.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_row_is_locked_where_it_is() {
     let node = Node::open().await;
@@ -362,7 +373,8 @@ async fn a_row_is_locked_where_it_is() {
     node.stop().await;
 }
 
-/// Writes rows and moves them between partitions until told to stop. No two have the same `u` and `a`.
+/// Writes rows and moves them between partitions until `done` is set, keeping `(u, a)` unique. Returns the
+/// number of successful statements.
 async fn write_until(done: &AtomicBool, mut s: SessionContext, seed: u64) -> u32 {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut written = 0;
@@ -375,14 +387,15 @@ async fn write_until(done: &AtomicBool, mut s: SessionContext, seed: u64) -> u32
         };
         match run(&mut s, &text).await {
             Ok(_) => written += 1,
-            // The primary key may be taken.
+            // A duplicate primary key is the only expected error.
             Err(error) => assert_eq!(error.code, 1062, "{text}: {error}"),
         }
     }
     written
 }
 
-/// Each entry is found by the partition that it lies in.
+/// Builds local and global indexes while rows move between partitions. Every index entry must refer to the
+/// partition that holds its row.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn indexes_are_built_while_rows_move() {
     let node = Node::open().await;
@@ -418,7 +431,7 @@ async fn indexes_are_built_while_rows_move() {
     node.stop().await;
 }
 
-/// What becomes of the partitions of `t`, whose rows have an `a` of less than 9.
+/// A sequence of ALTER TABLE clauses that repartition `t`. All values of its column `a` are below 9.
 const DIVISIONS: [&str; 8] = [
     "PARTITION BY RANGE (a) (PARTITION p0 VALUES LESS THAN (3), PARTITION p1 VALUES LESS THAN (6), PARTITION p2 VALUES LESS THAN MAXVALUE)",
     "REORGANIZE PARTITION p0, p1 INTO (PARTITION q0 VALUES LESS THAN (1), PARTITION q1 VALUES LESS THAN (4), PARTITION q2 VALUES LESS THAN (6))",
@@ -430,7 +443,8 @@ const DIVISIONS: [&str; 8] = [
     "REMOVE PARTITIONING",
 ];
 
-/// The same where some indexes are over all partitions, and change.
+/// Returns `DIVISIONS` with one of the UPDATE INDEXES clauses in `indexes` appended to each PARTITION BY, so
+/// that indexes switch between local and global.
 fn divisions(indexes: [&str; 3]) -> Vec<String> {
     let mut indexes = indexes.into_iter().cycle();
     let given = |change: &&str| match change.starts_with("PARTITION BY") {
@@ -440,7 +454,8 @@ fn divisions(indexes: [&str; 3]) -> Vec<String> {
     DIVISIONS.iter().map(given).collect()
 }
 
-/// Against F206, F207, F208, F209, F210 and F217 of docs/faults.md.
+/// Repartitioning during concurrent writes must not lose, duplicate or overwrite rows. The indexes must stay
+/// consistent, and the old partitions' data must be deleted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_get_other_places_while_they_are_written() {
     rows_get_other_places("UNIQUE KEY u_2 (u, a), KEY u (u)", [""; 3]).await;
@@ -504,7 +519,8 @@ async fn rows_get_other_places(keys: &str, indexes: [&str; 3]) {
     node.stop().await;
 }
 
-/// The same statements on a table that is divided otherwise now and then, and on one that never is.
+/// Runs the same random statements on a table that is repartitioned periodically and on an unpartitioned
+/// copy, and compares the results.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_answers_like_its_twin_however_it_is_divided() {
     answers_like_its_twin_however_divided(COLUMNS[0], [""; 3]).await;

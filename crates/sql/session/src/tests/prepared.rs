@@ -1,3 +1,5 @@
+//! Tests of prepared statements, cached plans and the per-statement memory quota.
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,7 +34,7 @@ async fn again(
     captured.text().into_iter().map(|row| row.join("|")).collect()
 }
 
-/// Against F10 of docs/faults.md.
+/// A cached plan is reused with new parameters, but must be rebuilt after a schema change.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plans_are_kept_and_made_anew_when_the_table_changes() {
     let node = Node::open().await;
@@ -75,8 +77,8 @@ async fn plans_are_kept_and_made_anew_when_the_table_changes() {
     node.stop().await;
 }
 
-/// F10: a statement whose plan was kept holds its tables like any other: a schema change waits for its transaction, and
-/// the next execution goes by the new schema.
+/// A statement that runs from a cached plan takes metadata locks like any other statement. A schema change
+/// waits for its transaction, and the next execution uses the new schema.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_kept_plan_holds_its_tables() {
     let node = Node::open().await;
@@ -112,8 +114,8 @@ async fn a_kept_plan_holds_its_tables() {
     node.stop().await;
 }
 
-/// Under a small quota sorting, grouping, joining and DISTINCT go to files, with the same result; what has to try every pair says that it
-/// cannot.
+/// Under a small memory quota, sorts, aggregations, joins and DISTINCT spill to disk and give the same
+/// results. A nested loop join cannot spill and fails with an out-of-memory error.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn memory_is_kept_within_its_quota() {
     let node = Node::open().await;
@@ -133,7 +135,7 @@ async fn memory_is_kept_within_its_quota() {
         "SELECT a.id, b.id, b.c FROM t a LEFT JOIN t b ON a.g = b.g + 2000 AND a.id < b.id",
         "SELECT a.id FROM t a WHERE EXISTS (SELECT 1 FROM t b WHERE b.g = a.g AND b.id <> a.id AND b.c <> a.c)",
         "SELECT a.id FROM t a WHERE NOT EXISTS (SELECT 1 FROM t b WHERE b.g = a.g AND b.id <> a.id)",
-        // Many rows of each key, and left ones without.
+        // This join has many right rows per key, and left rows with a NULL key.
         "SELECT a.id, b.id, b.c FROM (SELECT id, NULLIF(g, 5) g FROM t WHERE id % 97 = 0) a LEFT JOIN t b ON a.g = b.g % 40",
     ];
     let once = [
@@ -171,7 +173,7 @@ async fn memory_is_kept_within_its_quota() {
     node.stop().await;
 }
 
-/// Which keys the last statement of the session was planned to read.
+/// Returns the names of the indexes that the plan of the session's last statement reads.
 fn keys_read(s: &SessionContext) -> Vec<String> {
     let mut keys = Vec::new();
     s.plan.as_ref().unwrap().planned.outline(&mut |step| {
@@ -215,7 +217,9 @@ async fn a_kept_plan_that_would_read_much_gives_way_to_one_for_the_values() {
     assert_eq!(again(s, &statement, &mut kept, &values).await, ["1"]);
     assert_eq!(keys_read(s), ["b"], "a filter that is left out");
 
-    // How few rows ranges have is known without planning: of the integer key for certain, of others by statistics. A LIMIT tells it, too.
+    // The cached plan is reused if its ranges are known to be small without replanning. The size of an
+    // integer primary key range is exact, other ranges are estimated from statistics, and a LIMIT also bounds
+    // the size.
     for (text, is_kept_for_many) in [
         (
             "SELECT COUNT(a) FROM t WHERE a BETWEEN 0 AND ? OR a BETWEEN 0 AND ? OR a > 9990",

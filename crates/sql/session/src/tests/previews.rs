@@ -1,3 +1,5 @@
+//! Tests of EXPLAIN for schema changes, build cost estimates, asynchronous DDL and postponed publishing.
+
 use super::{fails, ok, rows};
 use crate::context::SessionContext;
 use crate::testing::Node;
@@ -26,7 +28,7 @@ async fn explain_says_what_a_change_would_do() {
         ("time", "not known yet: the first build here will tell")
     );
     assert_eq!((of(4)[0], of(5)[0]), ("memory", "disk"));
-    // What was built is as large as was said.
+    // The sizes of the built indexes match the estimates.
     ok(a, add).await;
     let text = rows(a, "ADMIN CHECKSUM TABLE t").await;
     let in_all: u64 = text[0].split('|').next_back().unwrap().parse().unwrap();
@@ -41,11 +43,11 @@ async fn explain_says_what_a_change_would_do() {
     near(of[1], of[0].parse().unwrap());
     near(of[3], of[2].parse().unwrap());
     assert_eq!(of[4..], ["1", "NULL", "0"], "{job:?}");
-    // Now it is known how fast this is.
+    // The first build has measured the build rate, so EXPLAIN can estimate the duration.
     let json = rows(a, "EXPLAIN FORMAT = JSON ALTER TABLE t ADD INDEX i_two (k, s)").await;
     assert!(json[0].contains("estSeconds"), "{json:?}");
 
-    // Nothing is changed, and what would be refused is refused.
+    // EXPLAIN changes nothing, and fails with the same error as the statement would.
     assert_eq!(rows(a, "EXPLAIN ALTER TABLE t ADD COLUMN c INT").await.len(), 1);
     let instant = rows(a, "EXPLAIN ALTER TABLE t ADD COLUMN c INT").await;
     assert!(
@@ -58,7 +60,7 @@ async fn explain_says_what_a_change_would_do() {
     let json = rows(a, "EXPLAIN FORMAT = JSON ALTER TABLE t DROP INDEX i_k").await;
     assert!(json[0].contains(r#""how": "instant""#), "{json:?}");
 
-    // Who is in the way is named.
+    // EXPLAIN lists the connections whose transactions would block the change.
     let b = &mut node.session();
     ok(b, "BEGIN").await;
     ok(b, "SELECT COUNT(*) FROM t").await;
@@ -68,7 +70,7 @@ async fn explain_says_what_a_change_would_do() {
     node.stop().await;
 }
 
-/// `t`, of so many rows.
+/// Creates table `t` with `count` rows.
 async fn fill(a: &mut SessionContext, count: u32) {
     ok(
         a,
@@ -162,7 +164,7 @@ async fn a_build_has_a_price_and_tells_what_it_verified() {
         ..Default::default()
     };
     assert_eq!(node.engine.price(&cost), Some(6.5));
-    // This one is sorted in memory.
+    // This build sorts in memory, so it has no object storage cost.
     ok(a, "CREATE INDEX i_s ON t (s)").await;
     let job = rows(
         a,
@@ -221,7 +223,8 @@ async fn an_index_becomes_visible_when_that_is_said() {
     let offered = "SELECT JOB_ID FROM information_schema.ddl_jobs WHERE OFFERS = 'complete'";
     assert_eq!(rows(a, offered).await, [job]);
     assert_eq!(fails(a, "SELECT * FROM t USE INDEX (u_k)").await, 1176);
-    // Writers keep to it, as to a public one, and other changes of the table wait.
+    // Writes maintain and enforce the unpublished index as if it were public. Other schema changes on the
+    // table wait.
     assert_eq!(fails(a, "INSERT INTO t VALUES (3, 2)").await, 1062);
     ok(a, "UPDATE t SET k = 5 WHERE id = 2").await;
     ok(a, "INSERT INTO t VALUES (3, 2)").await;
@@ -249,7 +252,7 @@ async fn an_index_becomes_visible_when_that_is_said() {
         8265
     );
 
-    // Or it goes again.
+    // A postponed index can be cancelled instead of published.
     ok(a, "CREATE INDEX i_k ON t (k)").await;
     let job = rows(a, "ADMIN SHOW DDL JOBS 1 WHERE state = 'running'").await;
     let job = job[0].split('|').next().unwrap();

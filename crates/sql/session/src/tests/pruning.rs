@@ -1,4 +1,5 @@
-//! Whatever divides a table, and whatever is asked: what is left out has no rows that were asked for.
+//! A randomized test that partition pruning never loses a matching row, for many partitioning schemes and
+//! conditions.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -75,7 +76,8 @@ fn condition(rng: &mut StdRng) -> String {
     }
 }
 
-/// Against F224 and F225 of docs/faults.md.
+/// Compares partitioned tables with an unpartitioned copy under random conditions. This guards against
+/// incorrect pruning with collations, multi-column keys and non-monotonic partitioning functions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_row_is_found_however_its_table_is_divided() {
     let seed = u64::from_le_bytes(ilmenite_base::rng::bytes());
@@ -100,7 +102,8 @@ async fn every_row_is_found_however_its_table_is_divided() {
         let conditions = [(); 2].map(|()| format!("({})", condition(&mut rng)));
         let conditions = conditions.join(["AND", "OR"][rng.random_range(0..2)]);
         let query = |table: &str| format!("SELECT COUNT(*), SUM(k) FROM {table} WHERE {conditions}");
-        // A value may be none of the column's: then that is so everywhere.
+        // Skip a condition that also fails on the unpartitioned table because a value is invalid for the
+        // column.
         let Ok(expected) = run(s, &query("t")).await else {
             continue;
         };

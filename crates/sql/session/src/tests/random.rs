@@ -1,3 +1,5 @@
+//! A randomized test that all access paths and join methods give the same results.
+
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -27,10 +29,10 @@ fn condition(rng: &mut StdRng, table: &str) -> String {
     }
 }
 
-/// Whatever path is taken, the answer is the same; and joins by index and by hash are what the pairs say.
+/// Every access path returns the same rows, and index joins and hash joins agree with a nested loop join.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_path_gives_the_same_rows() {
-    // A seed that failed is tried again with ILMENITE_SEED=….
+    // To reproduce a failure, set `ILMENITE_SEED` to the printed seed.
     let given = std::env::var("ILMENITE_SEED")
         .ok()
         .and_then(|seed| seed.parse().ok());
@@ -121,7 +123,8 @@ async fn every_path_gives_the_same_rows() {
                 "SELECT x.id, y.id FROM t x IGNORE INDEX (ia) {kind} t y {hint} ON {on} AND {extra} ORDER BY x.id, y.id"
             )
         };
-        // `+ 0` hides the equality from hash and index alike: every pair is tried.
+        // The `+ 0` hides the equality from both the hash join and the index join, which forces a nested loop
+        // join.
         let pairs = rows(
             s,
             &query(

@@ -1,3 +1,5 @@
+//! Tests of SELECT: access paths, grouping, joins, subqueries, user variables and result metadata.
+
 use super::{affected, fails, ok, plan, rows};
 use crate::testing::{Node, run};
 
@@ -276,7 +278,7 @@ async fn variables_are_assigned_to_in_expressions() {
         "INSERT INTO t VALUES (1,1,10),(2,1,20),(3,2,30),(4,2,40),(5,2,50)",
     )
     .await;
-    // Rows are numbered, and within groups.
+    // User variables can number rows, both overall and within groups.
     let numbered = "SELECT @n := @n + 1 AS n, v FROM t, (SELECT @n := 0) start WHERE v > 10 ORDER BY id";
     assert_eq!(rows(s, numbered).await, ["1|20", "2|30", "3|40", "4|50"]);
     let grouped = "SELECT v, @k := IF(@last = g, @k + 1, 1) AS k, @last := g \
@@ -294,7 +296,7 @@ async fn variables_are_assigned_to_in_expressions() {
         rows(s, "SELECT v FROM t").await,
         ["105", "104", "103", "102", "101"]
     );
-    // What the statement changes bounds no range.
+    // A variable that the statement assigns must not be used as a scan range bound.
     ok(s, "SET @id = 1").await;
     assert_eq!(
         rows(s, "SELECT id FROM t WHERE id = @id AND (@id := id + 1)").await,
@@ -379,7 +381,7 @@ async fn results_are_marked_not_null_where_no_row_can_have_one() {
     ] {
         ok(s, statement).await;
     }
-    // `!`: never NULL.
+    // In the expected strings, `!` marks a column that is never NULL and `?` marks a nullable column.
     for (query, expected) in [
         ("SELECT 1, 'a', NULL, NOW(), @v, DATABASE()", "!!?!??"),
         ("SELECT a + 1, -a, a + b, a / 2, a % 2 FROM t", "!!???"),

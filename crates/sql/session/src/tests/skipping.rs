@@ -1,4 +1,4 @@
-//! Loose scans: where they are taken, and that they change no answer.
+//! Tests that loose index scans (skip scans) are chosen when expected and do not change results.
 
 use super::{numbers, ok, plan, rows};
 use crate::testing::Node;
@@ -13,7 +13,7 @@ CREATE TABLE u (id BIGINT UNSIGNED PRIMARY KEY, g INT, KEY (g))
 INSERT INTO u SELECT IF(n % 5 = 0, 18446744073709551615 - n, n), n % 2 FROM numbers
 ANALYZE TABLE t, series, u";
 
-/// Each with how many loose scans it takes, and its rows.
+/// The test cases: a query, the number of loose index scans in its plan, and its result rows.
 const QUERIES: &[(&str, usize, &str)] = &[
     (
         "SELECT g, MIN(v) FROM t GROUP BY g",

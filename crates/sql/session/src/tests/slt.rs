@@ -1,4 +1,4 @@
-//! The files of `tests/slt`, each on a node of its own.
+//! Runs the sqllogictest scripts in `tests/slt`, each on a new node.
 
 use std::path::PathBuf;
 
@@ -38,15 +38,14 @@ impl AsyncDB for Connection {
     }
 }
 
-/// Among them foreign keys: F106, F108, F109, F110, F112, F113, F114, F115, F117 of docs/faults.md; changes of columns: F119, F122,
-/// F152, F153, F156; partitions: F201, F204, F205,
-/// F206, F213, F218; multi-valued indexes: F134, F135, F136.
+/// Runs all scripts with the vectorization threshold at 10,000 rows. The scripts include regression cases for
+/// foreign keys, CHECK constraints, column changes, partitions and multi-valued indexes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files_of_statements() {
     run_files("10000").await;
 }
 
-/// The same answers where all that can runs in columns, however few rows there are.
+/// Runs all scripts with vectorized execution wherever it is supported, regardless of the number of rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files_of_statements_in_columns() {
     run_files("0").await;

@@ -1,4 +1,4 @@
-//! What a transaction reads beside others that commit.
+//! Tests of which data a transaction reads while other transactions commit.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -61,7 +61,8 @@ async fn what_names_no_table_begins_no_transaction() {
     node.stop().await;
 }
 
-/// One change of the row. `fresh`: no row has had it, so that no two versions meet in a unique key.
+/// Returns a random statement that changes row `id`. No row may have had the value `fresh` before, so that
+/// row versions never collide in the unique index.
 fn change(random: &mut StdRng, id: u64, fresh: u64) -> String {
     let small = random.random_range(0..4);
     match random.random_range(0..7) {
@@ -111,7 +112,8 @@ async fn a_row_written_over_a_newer_one_is_the_same_through_every_index() {
             ok(a, "SELECT * FROM o").await;
             for step in 0..16 {
                 let (id, fresh) = (random.random_range(0..3), round * 100 + step);
-                // The other one first: later it would wait for locks.
+                // Session `b` makes its changes first, because later it would block on the locks of session
+                // `a`.
                 let (who, text) = match step {
                     0..6 => (&mut *b, change(&mut random, id, fresh)),
                     6 | 10 => (&mut *a, "SAVEPOINT s".into()),

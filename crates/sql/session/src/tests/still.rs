@@ -1,4 +1,5 @@
-//! Jobs beside locks and backups: those that stand still, and those whose session has locked their tables.
+//! Tests of how schema change jobs, including postponed and blocked ones, interact with table locks,
+//! read-only mode and backups.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ async fn all(s: &mut SessionContext, script: &str) {
     }
 }
 
-/// Of the newest job that has such a statement: its id, state and comments.
+/// Returns the id, and the state and comments joined by `|`, of the latest job whose SQL text contains
+/// `like`.
 async fn job(s: &mut SessionContext, like: &str) -> (String, String) {
     let sql = format!(
         "SELECT job_id, state, comments FROM information_schema.ddl_jobs WHERE query LIKE '%{like}%' ORDER BY job_id DESC"
@@ -22,7 +24,8 @@ async fn job(s: &mut SessionContext, like: &str) -> (String, String) {
     (id.to_owned(), rest.to_owned())
 }
 
-/// Without waiting for it, as the statement would.
+/// Requests completion of a postponed job and returns its id. Unlike ADMIN COMPLETE DDL JOBS, this does not
+/// wait for the job to finish.
 async fn complete(s: &mut SessionContext, like: &str) -> i64 {
     let id = job(s, like).await.0.parse().unwrap();
     s.engine.ddl.complete(&[id]).await.remove(0).1.unwrap();
@@ -164,7 +167,7 @@ async fn what_is_dropped_while_a_backup_runs_is_in_it() {
     node.stop().await;
 }
 
-/// Against F432 of docs/faults.md.
+/// Backup retention must not delete a backup that another cluster is restoring.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_that_another_cluster_restores_is_kept_until_that_is_over() {
     let (node, other) = (Node::open().await, Node::open().await);
@@ -208,7 +211,7 @@ async fn a_backup_of_the_past_is_whole_or_refused() {
     let ts = node.engine.store.timestamp().await.unwrap().0;
     ok(s, "ALTER TABLE d.p TRUNCATE PARTITION a").await;
     let mut refusal = None;
-    // Until the partition's rows are deleted, which nobody waits for.
+    // Retry until the truncated partition's rows have been deleted, which happens in the background.
     for round in 0..100 {
         let place = format!("'file://{}/{round}'", directory.path().display());
         refusal = run(s, &format!("BACKUP TABLE d.p TO {place} SNAPSHOT = {ts}"))
@@ -238,7 +241,7 @@ async fn a_copy_has_nothing_of_a_foreign_key_on_its_way_and_its_views_mean_the_s
         CREATE TABLE c (id INT PRIMARY KEY); INSERT INTO c VALUES (1);
         CREATE VIEW v AS SELECT id, z FROM p NATURAL JOIN c; ALTER TABLE c ADD z INT DEFAULT 7";
     all(s, script).await;
-    // It keeps the job from getting beyond its first step.
+    // The writer's open transaction blocks the job after its first step.
     let (writer, changer) = (&mut node.session(), &mut node.session());
     all(writer, "BEGIN; UPDATE c SET z = 8").await;
     let watch = async {
@@ -260,7 +263,8 @@ async fn a_copy_has_nothing_of_a_foreign_key_on_its_way_and_its_views_mean_the_s
     node.stop().await;
 }
 
-/// Against F465 of docs/faults.md.
+/// Table locks extend to tables reached by foreign key cascades, read locks can be shared, and a lock follows
+/// its table through a rename.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_cover_cascades_are_shared_by_table_and_follow_renames() {
     let node = Node::open().await;

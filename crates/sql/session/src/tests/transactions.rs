@@ -1,3 +1,5 @@
+//! Tests of transactions: isolation, savepoints, row locks and deadlocks.
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -55,7 +57,8 @@ async fn snapshots_savepoints_and_statements_that_fail() {
     node.stop().await;
 }
 
-/// Rows that a snapshot has not are no empty table.
+/// Reading a table that was created or truncated after the transaction's snapshot fails instead of returning
+/// no rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_newer_than_the_snapshot_is_refused() {
     let node = Node::open().await;
@@ -79,7 +82,7 @@ async fn a_table_newer_than_the_snapshot_is_refused() {
         ok(a, "INSERT INTO t VALUES (3)").await;
         ok(a, "COMMIT").await;
     }
-    // A view has no rows of its own.
+    // A view that is newer than the snapshot is readable, because a view stores no rows.
     ok(a, "START TRANSACTION WITH CONSISTENT SNAPSHOT").await;
     ok(b, "CREATE VIEW v AS SELECT a FROM t").await;
     assert_eq!(rows(a, "SELECT COUNT(*) FROM v").await, ["2"]);
@@ -88,7 +91,8 @@ async fn a_table_newer_than_the_snapshot_is_refused() {
     node.stop().await;
 }
 
-/// SET TRANSACTION without SESSION or GLOBAL: the next transaction is so, and no other, be it one statement or many.
+/// SET TRANSACTION without SESSION or GLOBAL applies only to the next transaction, whether that is an
+/// autocommit statement or an explicit transaction.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_the_next_transaction_is_to_be() {
     let node = Node::open().await;
@@ -129,7 +133,7 @@ async fn locks_are_waited_for_refused_or_skipped() {
     ok(b, "BEGIN").await;
     assert_eq!(fails(b, "SELECT * FROM t FOR UPDATE NOWAIT").await, 3572);
     assert_eq!(rows(b, "SELECT id FROM t FOR UPDATE SKIP LOCKED").await, ["2"]);
-    // A queue of jobs: LIMIT counts those that are free.
+    // LIMIT counts only unlocked rows, as job queues require.
     for order in ["", "ORDER BY id", "ORDER BY v"] {
         let next = format!("SELECT id FROM t {order} LIMIT 1 FOR UPDATE SKIP LOCKED");
         assert_eq!(rows(b, &next).await, ["2"], "{order}");
@@ -141,7 +145,7 @@ async fn locks_are_waited_for_refused_or_skipped() {
     b.vars.set_by_name("innodb_lock_wait_timeout", "1");
     assert_eq!(fails(b, "UPDATE t SET v = 5 WHERE id = 1").await, 1205);
     assert!(b.txn.in_transaction(), "only the statement is undone");
-    // Each now waits for the other: one of the two is a deadlock's victim.
+    // Each transaction waits for the other, so one of them is rolled back as the deadlock victim.
     b.vars.set_by_name("innodb_lock_wait_timeout", "20");
     let (ra, rb) = tokio::join!(
         crate::testing::run(a, "UPDATE t SET v = 7 WHERE id = 2"),
@@ -158,7 +162,7 @@ async fn locks_are_waited_for_refused_or_skipped() {
     );
     ok(a, "ROLLBACK").await;
     ok(b, "ROLLBACK").await;
-    // A query in FROM locks its own rows, whatever the outer one does with others.
+    // FOR UPDATE in a derived table locks only that table's rows, independently of the outer query.
     ok(a, "BEGIN").await;
     ok(
         a,
@@ -172,7 +176,7 @@ async fn locks_are_waited_for_refused_or_skipped() {
     node.stop().await;
 }
 
-/// Money moves between accounts in both ways at once; the sum stays what it was.
+/// Concurrent transfers between accounts, in both directions, must preserve the total balance.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bank_loses_nothing() {
     const ACCOUNTS: u64 = 10;
@@ -246,7 +250,7 @@ async fn a_bank_loses_nothing() {
     ok(s, "ADMIN CHECK TABLE bank").await;
 }
 
-/// Counting up without a transaction of several statements loses no step: each statement reads what it locks.
+/// Concurrent autocommit increments lose no update, because each statement reads the row under its lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_update_is_lost() {
     let node = Arc::new(Node::open().await);
@@ -269,8 +273,8 @@ async fn no_update_is_lost() {
     assert_eq!(rows(s, "SELECT v FROM n").await, ["200"]);
 }
 
-/// Write skew is possible under REPEATABLE READ, as in MySQL: each checks what the other is about to change. Reading with
-/// FOR UPDATE prevents it.
+/// As in MySQL, REPEATABLE READ allows write skew, in which each transaction reads a row that the other then
+/// changes. Reading with FOR UPDATE prevents write skew.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn write_skew_needs_locking_reads() {
     let node = Node::open().await;
@@ -297,7 +301,8 @@ async fn write_skew_needs_locking_reads() {
     node.stop().await;
 }
 
-/// A statement that others were faster than keeps the locks it has: it does not lose to them for ever.
+/// A statement that retries after a write conflict keeps the locks it has acquired, so short statements
+/// cannot starve it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_statement_gets_through_beside_short_ones() {
     let node = Node::open().await;
@@ -329,8 +334,8 @@ async fn a_long_statement_gets_through_beside_short_ones() {
     node.stop().await;
 }
 
-/// The row that a key names is locked by whoever looks for it, also where there is none, or it is not what was looked for.
-/// READ COMMITTED keeps no such locks.
+/// Under REPEATABLE READ, a write that looks up a row by key locks that key, even if the row is missing or
+/// does not match the filter. READ COMMITTED does not keep such locks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_looked_at_stays_locked() {
     let node = Node::open().await;
@@ -363,7 +368,8 @@ async fn what_was_looked_at_stays_locked() {
             ok(b, writes).await;
         }
     }
-    // What was read under the lock is not read again, and what was written over it and undone is as before.
+    // A value read under a lock is cached. After a rollback to a savepoint, later statements must see that
+    // original value again.
     ok(a, "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ").await;
     ok(a, "BEGIN").await;
     assert_eq!(rows(a, "SELECT v FROM t WHERE id = 2 FOR UPDATE").await, ["2"]);
@@ -378,7 +384,8 @@ async fn what_was_looked_at_stays_locked() {
     node.stop().await;
 }
 
-/// What mappers do to save an object.
+/// A statement that waits for a row lock holds no lock on the row's unique keys, so the lock holder can
+/// update the row without a deadlock. ORMs use this lock-then-update pattern to save an object.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_waits_for_a_row_holds_none_of_its_unique_keys() {
     let node = Node::open().await;

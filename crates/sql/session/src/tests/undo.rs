@@ -1,16 +1,16 @@
-//! ADMIN UNDO DDL JOBS.
+//! Tests of ADMIN UNDO DDL JOBS, RECOVER TABLE and FLASHBACK.
 
 use super::{fails, ok, plan, rows};
 use crate::context::SessionContext;
 use crate::testing::Node;
 
-/// The newest job's number.
+/// Returns the id of the latest DDL job.
 async fn last_job(ctx: &mut SessionContext) -> String {
     let jobs = rows(ctx, "ADMIN SHOW DDL JOBS 1").await;
     jobs[0].split('|').next().unwrap().to_owned()
 }
 
-/// What the undo of the newest job says.
+/// Undoes the latest DDL job and returns the result message.
 pub(super) async fn undo(ctx: &mut SessionContext) -> String {
     let job = last_job(ctx).await;
     undo_of(ctx, &job).await
@@ -46,7 +46,7 @@ async fn a_dropped_index_comes_back_with_what_was_written_since() {
     let a = &mut node.session();
     table(a).await;
     ok(a, "DROP INDEX i_k ON t").await;
-    // It is gone for everybody, and its name is free.
+    // The dropped index is invisible to all statements, and its name can be reused.
     assert_eq!(indexes(a).await, "u_s");
     assert_eq!(fails(a, "SELECT * FROM t USE INDEX (i_k)").await, 1176);
     assert!(!rows(a, "SHOW CREATE TABLE t").await[0].contains("i_k"));
@@ -65,7 +65,7 @@ async fn a_dropped_index_comes_back_with_what_was_written_since() {
     let by_index = "SELECT k FROM t FORCE INDEX (i_k) WHERE k > 0";
     assert!(plan(a, by_index).await.unwrap().contains("i_k"));
     assert_eq!(rows(a, by_index).await, ["10", "21", "40"]);
-    // An undo is a change like any other, but is not undone itself.
+    // An undo runs as an ordinary job, but cannot itself be undone.
     let refused = undo(a).await;
     assert!(refused.starts_with("error: [ddl:8290]"), "{refused}");
     node.stop().await;
@@ -113,7 +113,8 @@ async fn a_default_that_no_longer_fits_does_not_come_back() {
     node.stop().await;
 }
 
-/// Against F447 of docs/faults.md.
+/// Undo identifies objects by id. It follows renames and never affects a different index that has the same
+/// name.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_undone_is_found_by_its_id() {
     let node = Node::open().await;
@@ -179,7 +180,8 @@ async fn what_cannot_be_undone_says_why() {
 
     ok(a, "ALTER TABLE t DROP INDEX i_k").await;
     let dropped = last_job(a).await;
-    // In nobody's way: what has to change its column drops it for good, and then it is built anew.
+    // A dropped index does not block later changes. Changing its column removes the index for good, and undo
+    // then rebuilds it.
     ok(a, "ALTER TABLE t MODIFY k BIGINT, ADD COLUMN d INT FIRST").await;
     ok(a, "INSERT INTO t (id, k) VALUES (5, 5000000000)").await;
     assert_eq!(undo_of(a, &dropped).await, "successful");
@@ -252,7 +254,8 @@ async fn a_dropped_database_comes_back_with_the_tables_that_went_with_it() {
     ok(a, "CREATE TABLE d.later (a INT)").await;
     assert_eq!(fails(a, "FLASHBACK DATABASE d").await, 1007);
     ok(a, "DROP DATABASE d").await;
-    // Rights are asked of the name: the job's number alone finds nothing.
+    // Privileges are checked on the database name, so the name must match the job. The job id alone is not
+    // enough.
     let other = format!("FLASHBACK DATABASE other BY JOB {first}");
     assert_eq!(fails(a, &other).await, 8292);
     ok(a, "FLASHBACK SCHEMA d").await;
@@ -272,7 +275,8 @@ async fn a_dropped_database_comes_back_with_the_tables_that_went_with_it() {
     node.stop().await;
 }
 
-/// Against F442 and F443 of docs/faults.md.
+/// Dropped and truncated tables can be recovered. A previously queued deletion must not remove the recovered
+/// data, and AUTO_INCREMENT must not reuse ids.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dropped_and_emptied_tables_come_back() {
     let node = Node::open().await;
@@ -286,7 +290,7 @@ async fn dropped_and_emptied_tables_come_back() {
     ok(a, "DELETE FROM t WHERE id = 3").await;
     ok(a, "TRUNCATE TABLE t").await;
     ok(a, "INSERT INTO t (s) VALUES ('new')").await;
-    // The name is taken: back under another one.
+    // The original name is in use, so the table must be recovered under another name.
     assert_eq!(fails(a, "RECOVER TABLE t").await, 1050);
     ok(a, "FLASHBACK TABLE t TO old").await;
     assert_eq!(rows(a, "SELECT s FROM old ORDER BY id").await, ["a", "b"]);
@@ -305,7 +309,7 @@ async fn dropped_and_emptied_tables_come_back() {
     let job = last_job(a).await;
     ok(a, "CREATE TABLE t (id INT)").await;
     ok(a, "DROP TABLE t").await;
-    // The last one of the name, and then the one before it.
+    // RECOVER TABLE restores the most recently dropped table of that name. BY JOB selects an earlier one.
     ok(a, "RECOVER TABLE t").await;
     assert_eq!(rows(a, "SELECT COUNT(*) FROM t").await, ["0"]);
     ok(a, "ALTER TABLE t RENAME TO t_empty").await;

@@ -1,4 +1,5 @@
-//! Tables with features that this server does not have are listed, and every use of them is refused by name.
+//! Tests that a table which uses an unsupported feature is listed, but that every use of the table fails with
+//! an error that names the feature.
 
 use ilmenite_catalog::{Meta, SchemaDiff};
 use ilmenite_codec::key::meta::hash_key;

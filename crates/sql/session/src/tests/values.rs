@@ -1,4 +1,5 @@
-//! ADMIN CHECK TABLE on rows whose values contradict the table's definition, and snapshots older than a definition.
+//! Tests of ADMIN CHECK TABLE on rows that violate the table's definition, and of reads from snapshots older
+//! than the definition.
 
 use ilmenite_codec::key::{HandleRef, record_key};
 use ilmenite_store::{Check, CommitOptions, Transaction, TxnMode};
@@ -7,7 +8,7 @@ use super::{fails, ok, rows};
 use crate::context::SessionContext;
 use crate::testing::{Node, run};
 
-/// Stores row 1 of table `from` as row 1 of table `to`, past all checks.
+/// Copies the stored row 1 of table `from` to table `to`, bypassing all checks.
 async fn copy_stored_row(node: &Node, from: &str, to: &str) {
     let view = node.engine.catalog.view();
     let key = |name: &str| record_key(view.table("test", name).unwrap().id, HandleRef::Int(1));
@@ -58,7 +59,8 @@ async fn admin_check_finds_wrong_values() {
     node.stop().await;
 }
 
-/// Takes a snapshot without using table `t`, so that it does not block a change of `t`.
+/// Takes a snapshot without accessing table `t`, so that the transaction does not block schema changes on
+/// `t`.
 async fn take_snapshot(ctx: &mut SessionContext) {
     ok(ctx, "START TRANSACTION WITH CONSISTENT SNAPSHOT").await;
 }

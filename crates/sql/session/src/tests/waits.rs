@@ -1,10 +1,12 @@
+//! Tests of functions that block during expression evaluation, such as SLEEP and GET_LOCK.
+
 use std::time::{Duration, Instant};
 
 use super::{affected, ok, rows};
 use crate::context::SessionContext;
 use crate::testing::Node;
 
-/// The rows, and how long they took.
+/// Runs a query and returns its rows and the elapsed time.
 async fn timed(s: &mut SessionContext, text: &str) -> (Vec<String>, Duration) {
     let began = Instant::now();
     (rows(s, text).await, began.elapsed())
@@ -17,7 +19,7 @@ async fn a_call_that_waits_does_so_once_for_each_row_that_asks_for_it() {
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY, a INT, KEY (a))").await;
     ok(s, "INSERT INTO t VALUES (1, 1), (2, 2), (3, 3)").await;
-    // Statement, its rows, how often it sleeps.
+    // Each case lists a statement, its result rows, and the number of times it sleeps.
     let cases: &[(&str, &[&str], u32)] = &[
         ("SELECT SLEEP(0.05) FROM t", &["0", "0", "0"], 3),
         (
@@ -45,7 +47,7 @@ async fn a_call_that_waits_does_so_once_for_each_row_that_asks_for_it() {
         assert_eq!(found, *expected, "{text}");
         assert!(took >= STEP * *sleeps, "{text}: {took:?}");
     }
-    // Time goes on in between, and only there.
+    // SYSDATE advances across a SLEEP within one row.
     let moved = "SELECT TIMESTAMPDIFF(MICROSECOND, began, ended) >= 50000 \
                  FROM (SELECT SYSDATE(6) began, SLEEP(0.05), SYSDATE(6) ended) x";
     assert_eq!(rows(s, moved).await, ["1"]);
@@ -84,7 +86,7 @@ async fn what_has_an_effect_has_it_once_though_something_waits_after_it() {
         .await,
         ["1|NULL|1"]
     );
-    // Between waits the numbers of a row stay what they were.
+    // A row's RAND() value stays the same when evaluation resumes after a wait.
     let text = "SELECT COUNT(*) FROM (SELECT RAND() r, SLEEP(0.01) s) x WHERE r + SLEEP(0.01) = r";
     assert_eq!(rows(s, text).await, ["1"]);
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY, a INT)").await;

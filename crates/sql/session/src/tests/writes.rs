@@ -1,3 +1,5 @@
+//! Tests of INSERT, REPLACE, UPDATE, DELETE and LOAD DATA.
+
 use bytes::Bytes;
 
 use super::{affected, fails, ok, rows};
@@ -83,7 +85,7 @@ async fn null_on_duplicate_key_is_refused_also_outside_strict_mode() {
     for rows in ["VALUES (1, 1)", "SELECT 1, 1 UNION SELECT 2, 2"] {
         assert_eq!(fails(s, &format!("INSERT INTO t {rows} {null}")).await, 1048);
     }
-    // These make a 0 of it.
+    // INSERT IGNORE and a multi-row INSERT store 0 instead of the NULL.
     assert_eq!(
         affected(s, &format!("INSERT IGNORE INTO t VALUES (1, 1) {null}")).await,
         2
@@ -236,7 +238,7 @@ async fn load_data_from_the_client() {
     let load = "LOAD DATA LOCAL INFILE 'x' INTO TABLE u (@more) SET n = n + @more";
     run_with_file(s, load, Bytes::from("5\n")).await.unwrap();
     assert_eq!(rows(s, "SELECT n FROM u").await, ["12"]);
-    // A line that is too short gives zeros, not defaults.
+    // Columns missing from a short line get zero or NULL values instead of their declared defaults.
     let short = "CREATE TABLE short (n INT, a INT DEFAULT 5, b INT, c VARCHAR(5) NOT NULL DEFAULT 'x', \
                  d INT DEFAULT (1 + 1), e DATE DEFAULT '2020-01-01', id INT AUTO_INCREMENT PRIMARY KEY)";
     ok(s, short).await;
@@ -258,7 +260,7 @@ fn bytes_are_not_lost_in_a_query_that_is_kept_as_text() {
     }
 }
 
-/// What LAST_INSERT_ID() says, and the id that the client is told.
+/// Checks both the value of LAST_INSERT_ID() and the insert id that is reported to the client.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ids_of_inserted_rows_are_told() {
     let node = Node::open().await;
@@ -270,7 +272,7 @@ async fn ids_of_inserted_rows_are_told() {
     .await;
     for (statement, told, last) in [
         ("INSERT INTO t (u, v) VALUES (1, 1), (2, 2)", 1, "1"),
-        // The id of the row that was there, when it is asked for.
+        // `LAST_INSERT_ID(id)` in the UPDATE clause reports the id of the existing row.
         (
             "INSERT INTO t (u) VALUES (2) ON DUPLICATE KEY UPDATE id = LAST_INSERT_ID(id), v = 3",
             2,
@@ -281,7 +283,8 @@ async fn ids_of_inserted_rows_are_told() {
             2,
             "2",
         ),
-        // Otherwise the client is told of it where it changed, and LAST_INSERT_ID() stays.
+        // Without that call, the client gets the existing row's id only if the row changed, and
+        // LAST_INSERT_ID() is unchanged.
         (
             "INSERT INTO t (u) VALUES (1) ON DUPLICATE KEY UPDATE v = 9",
             1,
@@ -292,7 +295,7 @@ async fn ids_of_inserted_rows_are_told() {
             0,
             "2",
         ),
-        // A number that was made for a row that is not there counts for nothing.
+        // An id that was generated for an ignored row is not reported.
         ("INSERT IGNORE INTO t (u) VALUES (1)", 0, "2"),
         ("INSERT INTO t (id, u) VALUES (50, 50), (40, 40)", 40, "2"),
         ("REPLACE INTO t (id, u) VALUES (50, 51)", 50, "2"),
@@ -339,7 +342,7 @@ async fn duplicates_are_updated_from_the_rows_of_the_query() {
         rows(s, "SELECT * FROM t").await,
         ["1|15|one|1", "2|26|two|2", "3|0|NULL|NULL"]
     );
-    // Of a join, under another name, and once more within a transaction.
+    // The UPDATE clause can also read aliased tables of a join, here inside an explicit transaction.
     ok(s, "BEGIN").await;
     ok(s, "UPDATE src SET c = 'new' WHERE k = 3").await;
     let join = "INSERT INTO t (id) SELECT x.k FROM src x JOIN src y ON x.k = y.k WHERE y.k > 2 \
@@ -349,7 +352,7 @@ async fn duplicates_are_updated_from_the_rows_of_the_query() {
     assert_eq!(rows(s, "SELECT b FROM t WHERE id = 3").await, ["new!7"]);
     let unknown = "INSERT INTO t (id) SELECT k FROM src ON DUPLICATE KEY UPDATE b = src.nothing";
     assert_eq!(fails(s, unknown).await, 1054);
-    // Names of the new row's own.
+    // The new row can have column aliases.
     ok(
         s,
         "INSERT INTO t (id, b) VALUES (1, 'x') AS new(i, word) ON DUPLICATE KEY UPDATE b = word, a = new.i",
