@@ -284,7 +284,7 @@ impl TableWriter {
             txn.keep_in_memory();
         }
         if options.foreign_keys && !self.table.foreign_keys.is_empty() {
-            // Keep the transaction's locks even if this batch needs none. Later rows will lock their parent
+            // Make the transaction keep its locks however large it grows. Later rows will lock their parent
             // rows, and those locks must block concurrent changes to the parents.
             txn.keep_locks();
         }

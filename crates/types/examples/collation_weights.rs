@@ -1,16 +1,17 @@
-//! Writes `src/collation/weights/`: what the collations weigh characters by, from Unicode's own files.
+//! Generates the collation weight files in `src/collation/weights/` from Unicode's data files.
 //!
-//! `cargo run -p ilmenite-types --example collation_weights -- DIRECTORY`, where these files lie, all under
-//! <https://www.unicode.org/Public/>:
+//! Run `cargo run -p ilmenite-types --example collation_weights -- DIRECTORY`. The directory must contain
+//! these files from <https://www.unicode.org/Public/>:
 //!
-//! | Name there | Comes from |
+//! | Local file name | Source |
 //! |---|---|
 //! | `UnicodeData-3.0.0.txt` | `3.0-Update/UnicodeData-3.0.0.txt` |
 //! | `allkeys-4.0.0.txt` | `UCA/4.0.0/allkeys-4.0.0.txt` |
 //! | `allkeys-5.2.0.txt` | `UCA/5.2.0/allkeys.txt` |
 //! | `allkeys-9.0.0.txt` | `UCA/9.0.0/allkeys.txt` |
 //!
-//! Stored keys are made of these weights, so the outcome must never change: a test of the library holds their hash.
+//! The output must never change, because stored index keys are built from these weights. A test in the
+//! library verifies their hash.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -18,10 +19,10 @@ use std::path::Path;
 
 use ilmenite_types::uvarint::write_uvarint;
 
-/// The weights of each character listed, at one level; none for a character that counts for nothing.
+/// The weights of each listed character at one comparison level. An ignorable character has no weights.
 type Level = BTreeMap<u32, Vec<u16>>;
 
-/// MySQL keeps so many of the Unicode Collation Algorithm's elements of a character.
+/// The maximum number of collation elements that MySQL keeps per character.
 const MAX_ELEMENTS: usize = 8;
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -37,7 +38,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let letters = Letters::read(&read("UnicodeData-3.0.0.txt")?)?;
     write("general", &letters.general()?)?;
     write("latin1_swedish", &letters.latin1_swedish()?)?;
-    // In this version a character with more elements counts as one that is not listed.
+    // For UCA 4.0.0, a character with more than `MAX_ELEMENTS` elements is treated as unlisted.
     let mut oldest = elements(&read("allkeys-4.0.0.txt")?)?;
     oldest.retain(|c, elements| *c <= 0xffff && elements.len() <= MAX_ELEMENTS);
     write("uca_4_0_0", &level(&oldest, 0))?;
@@ -52,10 +53,11 @@ fn main() -> Result<(), Box<dyn Error>> {
 const SHARP_S: u32 = 0xdf;
 const SHORT_I: u32 = 0x419;
 
-/// What UnicodeData.txt says of case and accents.
+/// The case and accent mappings from UnicodeData.txt.
 struct Letters {
     upper: BTreeMap<u32, u32>,
-    /// Of a Latin, Greek or Cyrillic letter with an accent: the letter without it. Not of a second code for a letter.
+    /// The unaccented letter for each accented Latin, Greek or Cyrillic letter. Code points that merely
+    /// duplicate another letter are excluded.
     base: BTreeMap<u32, u32>,
 }
 
@@ -92,7 +94,7 @@ impl Letters {
         self.upper.get(&c).copied().unwrap_or(c)
     }
 
-    /// The simple upper case, without accents. Of those, the one that makes the Cyrillic short I stays.
+    /// Returns the simple upper case of a character, without accents. The Cyrillic short I keeps its breve.
     fn plain(&self, c: u32) -> u32 {
         let mut c = self.upper(c);
         while c != SHORT_I
@@ -103,7 +105,7 @@ impl Letters {
         c
     }
 
-    /// What `general_ci` takes for another letter; ß is an S.
+    /// Returns the `general_ci` weights of the characters that sort as another letter. `ß` sorts as S.
     fn general(&self) -> Result<Level, Box<dyn Error>> {
         let letters = self.upper.keys().chain(self.base.keys());
         let mut level = Level::new();
@@ -115,7 +117,8 @@ impl Letters {
         Ok(level)
     }
 
-    /// Å, Ä and Ö come after Z, Ü is a Y but ÿ is none, and all else is as the byte that it has.
+    /// Returns the `latin1_swedish_ci` weights. Å, Ä and Ö sort after Z, and Ü sorts as Y but ÿ does not.
+    /// Other characters sort by the byte value of their unaccented upper case.
     fn latin1_swedish(&self) -> Result<Level, Box<dyn Error>> {
         let weigh = |(byte, c): (u8, char)| {
             let weight = match self.upper(c.into()).try_into()? {
@@ -136,7 +139,8 @@ impl Letters {
     }
 }
 
-/// The characters of `latin1`, which is Windows' code page 1252; what that leaves open are controls.
+/// Returns the bytes and characters of `latin1`, which is Windows code page 1252 with the undefined bytes
+/// mapped to control characters.
 fn latin1() -> impl Iterator<Item = (u8, char)> {
     const FROM_0X80: [char; 32] = [
         '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž', '\u{8f}',
@@ -148,8 +152,8 @@ fn latin1() -> impl Iterator<Item = (u8, char)> {
     })
 }
 
-/// The letters with their accents between the other characters, in the order of the alphabet. Each has a place for either
-/// case, of which `latin1_general_ci` uses the first for both.
+/// Returns the `latin1_general` weights, in which accented letters follow their base letter in alphabetical
+/// order. Each letter reserves a weight for each case, and `latin1_general_ci` uses the first for both.
 fn latin1_general(by_case: bool) -> Level {
     const ALPHABET: &str = "AÀÁÂÃÄÅÆBCÇDÐEÈÉÊËFGHIÌÍÎÏJKLMNÑOÒÓÔÕÖØPQRSßTUÙÚÛÜVWXYÝÿZÞ";
     const NEXT: &str = "[\\]^_`{|}~×÷";
@@ -177,7 +181,8 @@ fn latin1_general(by_case: bool) -> Level {
 /// The collation elements of each character.
 type Elements = BTreeMap<u32, Vec<[u16; 3]>>;
 
-/// The collation elements of single characters. MySQL has no contractions but for some languages.
+/// Parses the collation elements of single characters. Contractions are skipped, because MySQL uses them only
+/// for some languages.
 fn elements(allkeys: &str) -> Result<Elements, Box<dyn Error>> {
     let mut all = BTreeMap::new();
     for line in allkeys.lines().filter(|line| !line.starts_with(['#', '@', '%'])) {
@@ -223,7 +228,7 @@ fn hex(text: &str) -> Result<u32, std::num::ParseIntError> {
     u32::from_str_radix(text, 16)
 }
 
-/// In the form that `Table::read` of the library describes.
+/// Writes a weight file in the format documented at `Table::read` in the library.
 fn write(name: &str, level: &Level) -> Result<(), Box<dyn Error>> {
     let mut out = Vec::new();
     let (mut next, mut last) = (0, 0);
@@ -239,7 +244,8 @@ fn write(name: &str, level: &Level) -> Result<(), Box<dyn Error>> {
             }
             continue;
         };
-        // Characters in a row with one weight each: all the same, or each one more than the one before.
+        // Collect a run of consecutive characters with one weight each, where the weights are all equal or
+        // increase by one.
         let mut run = vec![weight];
         let mut step = None;
         while let Some((c, weights)) = rest.peek()
@@ -263,7 +269,7 @@ fn write(name: &str, level: &Level) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The difference to the last weight, its sign in the lowest bit.
+/// Writes a weight as the difference from the previous weight, with the sign in the lowest bit.
 fn put_change(weight: u16, last: &mut u16, out: &mut Vec<u8>) {
     let change = i32::from(weight) - i32::from(*last);
     write_uvarint(u64::from((change << 1 ^ change >> 31) as u32), out);

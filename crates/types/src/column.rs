@@ -1,47 +1,48 @@
-//! Many values of one column side by side: what execution in columns works on.
+//! Defines column vectors, the in-memory format for vectorized execution.
 
 use bytes::Bytes;
 
 use crate::{Datum, Decimal, Time, TimeKind};
 
-/// The values of a column for some rows.
+/// The values of one column for a batch of rows.
 #[derive(Debug, Clone)]
 pub struct Column {
     pub values: Values,
-    /// Which of them are NULL, and have any value; empty: none is.
+    /// One flag per row that marks NULLs, whose slots in `values` are arbitrary. Empty if no row is marked.
     nulls: Vec<bool>,
 }
 
-/// Values without their NULLs, each kind as it is computed with.
+/// The typed storage of a column vector. Except in `Datums`, NULLs are tracked separately.
 #[derive(Debug, Clone)]
 pub enum Values {
     Int(Vec<i64>),
     UInt(Vec<u64>),
     Double(Vec<f64>),
-    /// Of one scale, and no longer than fits.
+    /// Decimals that share one scale and whose unscaled values fit in `i128`.
     Decimal {
         unscaled: Vec<i128>,
         scale: u8,
     },
-    /// Packed as [`Time`] is.
+    /// Dates and times in the packed format of [`Time`].
     Time {
         packed: Vec<u64>,
         kind: TimeKind,
         fsp: u8,
     },
     Text(Texts),
-    /// Whatever has no form of its own, or is of several: NULLs stand among them.
+    /// The fallback for mixed types and for types without a specialized vector. NULLs are stored inline.
     Datums(Vec<Datum>),
 }
 
-/// Strings of more bytes in all are not copied together: they stay datums, which share their memory.
+/// The maximum total size of strings that are copied into one buffer. Larger sets of strings remain datums,
+/// which share their original memory.
 const MAX_TEXTS: usize = 16 << 20;
 
-/// Strings as parts of one piece of memory.
+/// A vector of strings, stored as slices of one buffer.
 #[derive(Debug, Clone, Default)]
 pub struct Texts {
     pub data: Bytes,
-    /// Where each begins and ends.
+    /// The start and end offset of each string in `data`.
     pub places: Vec<(u32, u32)>,
 }
 
@@ -53,7 +54,8 @@ impl Texts {
     }
 }
 
-/// A row among several pieces of a column; [`NO_ROW`] is one of NULLs.
+/// The location of a row in a chunked column, as (chunk index, row index). [`NO_ROW`] stands for a row of
+/// NULLs.
 pub type Place = (u32, u32);
 
 pub const NO_ROW: Place = (u32::MAX, u32::MAX);
@@ -66,7 +68,7 @@ impl Column {
         }
     }
 
-    /// `nulls` are as many as the values, or none.
+    /// Creates a column with NULL flags. `nulls` must be empty or have one flag per value.
     pub fn with_nulls(values: Values, nulls: Vec<bool>) -> Column {
         debug_assert!(nulls.is_empty() || nulls.len() == values.len());
         Column { values, nulls }
@@ -96,7 +98,7 @@ impl Column {
         }
     }
 
-    /// The value of a row.
+    /// Returns the value of row `at`.
     pub fn datum(&self, at: usize) -> Datum {
         if self.is_null(at) {
             return Datum::Null;
@@ -115,7 +117,7 @@ impl Column {
         }
     }
 
-    /// In the form that suits them all.
+    /// Builds a column from datums, using a typed vector if one fits all of them.
     pub fn of_datums(datums: Vec<Datum>) -> Column {
         let Some(first) = datums.iter().find(|datum| !datum.is_null()) else {
             return Column::new(Values::Datums(datums));
@@ -151,7 +153,7 @@ impl Column {
         column
     }
 
-    /// Adds a value: one of another form changes the form of all.
+    /// Appends a value. If it does not fit the vector's type, the whole column is converted to `Datums`.
     pub fn push(&mut self, datum: Datum) {
         match (&mut self.values, datum) {
             (Values::Datums(datums), datum) => return datums.push(datum),
@@ -179,7 +181,7 @@ impl Column {
         self.count_value();
     }
 
-    /// A value that is not NULL was added.
+    /// Updates the NULL flags after one non-NULL value was pushed directly to `values`.
     #[inline]
     pub fn count_value(&mut self) {
         if !self.nulls.is_empty() {
@@ -187,7 +189,7 @@ impl Column {
         }
     }
 
-    /// Values that are not NULL were added.
+    /// Updates the NULL flags after any number of non-NULL values were pushed directly to `values`.
     pub fn count_values(&mut self) {
         if !self.nulls.is_empty() {
             self.nulls.resize(self.values.len(), false);
@@ -211,7 +213,7 @@ impl Column {
         self.nulls.push(true);
     }
 
-    /// The values of these rows, in their order.
+    /// Returns a column with the values of the given rows, in the given order.
     pub fn take(&self, rows: &[u32]) -> Column {
         fn of<T: Clone>(values: &[T], rows: &[u32]) -> Vec<T> {
             rows.iter().map(|at| values[*at as usize].clone()).collect()
@@ -242,7 +244,7 @@ impl Column {
         Column { values, nulls }
     }
 
-    /// The values at these places of a column in several pieces.
+    /// Builds a column from the rows at `places` in the chunks `pieces`.
     pub fn gather(pieces: &[&Column], places: &[Place]) -> Column {
         let form = pieces.iter().find(|piece| !piece.is_empty());
         let alike = |other: &&Column| form.is_some_and(|form| form.values.has_form_of(&other.values));
@@ -327,7 +329,8 @@ impl Column {
         Column { values, nulls }
     }
 
-    /// Gives strings memory of their own, where they are parts of something larger.
+    /// Copies the strings to a new buffer if they use at most half of their current one, so that the larger
+    /// buffer can be freed.
     pub fn compact(&mut self) {
         let Values::Text(texts) = &mut self.values else {
             return;
@@ -349,7 +352,7 @@ impl Column {
         texts.data = data.into();
     }
 
-    /// What it takes of memory, about.
+    /// Returns the approximate memory usage in bytes.
     pub fn memory_bytes(&self) -> usize {
         let values = match &self.values {
             Values::Int(values) => values.len() * 8,
@@ -377,7 +380,7 @@ impl Values {
         }
     }
 
-    /// For values as this one.
+    /// Creates an empty vector of the type that suits `datum`.
     fn with_form_of(datum: &Datum, capacity: usize) -> Values {
         match datum {
             Datum::Int(_) => Values::Int(Vec::with_capacity(capacity)),
@@ -421,7 +424,7 @@ fn gathered_texts(pieces: &[&Column], places: &[Place]) -> Texts {
     if let [only] = pieces
         && let Values::Text(texts) = &only.values
     {
-        // They may go on sharing its memory.
+        // With a single source chunk, the result can share its buffer.
         let place = |place: &Place| match *place {
             NO_ROW => (0, 0),
             (_, at) => texts.places[at as usize],

@@ -1,4 +1,4 @@
-//! One SQL value in memory.
+//! Defines the in-memory representation of a single SQL value.
 
 use std::cmp::Ordering;
 
@@ -6,29 +6,34 @@ use bytes::Bytes;
 
 use crate::{Collation, Decimal, Duration, Json, Time};
 
-/// One SQL value. Its column's `FieldType` carries what the value alone does not: collation, length, members.
+/// A single SQL value. The collation, length and ENUM or SET members are not part of the value, and come from
+/// the column's `FieldType`.
 ///
-/// Cloning never copies bytes: strings and JSON are reference-counted slices, often of the row they were read from.
+/// Cloning never copies bytes. Strings and JSON are reference-counted slices, often of the row they were read
+/// from.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Datum {
     Null,
-    /// Signed integers and (as 1901..=2155 or 0) YEAR.
+    /// A signed integer, or a YEAR (0 or 1901 to 2155).
     Int(i64),
     UInt(u64),
-    /// FLOAT is computed with, and compared, as a double; it is rounded to single precision when stored and printed.
+    /// A FLOAT. Arithmetic and comparisons use double precision, and the value is rounded to single precision
+    /// when stored or printed.
     Float(f32),
     Double(f64),
     Decimal(Decimal),
-    /// Strings and binary strings alike.
+    /// A character string or a binary string.
     Bytes(Bytes),
-    /// DATE, DATETIME and TIMESTAMP; a TIMESTAMP in memory is in the session's time zone, in storage in UTC.
+    /// A DATE, DATETIME or TIMESTAMP. A TIMESTAMP is in the session's time zone in memory, and in UTC in
+    /// storage.
     Time(Time),
     Duration(Duration),
-    /// The member's number, from 1; 0 is the empty "error" value. The name is in the column's `elems`.
+    /// The 1-based number of an ENUM member, or 0 for the empty error value. The member names are in the
+    /// column's `elems`.
     Enum(u64),
-    /// One bit a member.
+    /// A SET, as a bitmask with one bit per member.
     Set(u64),
-    /// BIT(n), n up to 64.
+    /// A BIT(n) value, where n is at most 64.
     Bit(u64),
     Json(Json),
 }
@@ -38,7 +43,8 @@ impl Datum {
         matches!(self, Datum::Null)
     }
 
-    /// What it takes of memory, about: strings may share theirs.
+    /// Returns the approximate memory usage in bytes. Strings are counted in full, although they may share
+    /// memory.
     pub fn memory_bytes(&self) -> usize {
         std::mem::size_of::<Datum>()
             + match self {
@@ -48,13 +54,15 @@ impl Datum {
             }
     }
 
-    /// A string.
+    /// Creates a string value.
     pub fn text(text: impl Into<String>) -> Datum {
         Datum::Bytes(Bytes::from(text.into().into_bytes()))
     }
 
-    /// Order of two values of one type, NULL before all others, strings by `collation`. Numbers of different types are
-    /// compared by value. Of values that have no order in common (the caller converts those first), the kinds are.
+    /// Compares two values of the same type. NULL sorts first, strings use `collation`, and numbers of
+    /// different types are compared by value.
+    ///
+    /// The caller should convert other mixed types first, because they are ordered only by type.
     pub fn compare_same_type(&self, other: &Datum, collation: Collation) -> Ordering {
         use Datum::*;
         match (self, other) {
@@ -79,7 +87,7 @@ impl Datum {
         }
     }
 
-    /// An exact number.
+    /// Returns an integer or decimal as a `Decimal`, and `None` for other types.
     fn exact(&self) -> Option<crate::Decimal> {
         match self {
             Datum::Int(n) => Some((*n).into()),
@@ -89,7 +97,7 @@ impl Datum {
         }
     }
 
-    /// A number of any kind.
+    /// Returns any number as a double, and `None` for other types.
     fn double(&self) -> Option<f64> {
         match self {
             Datum::Int(n) => Some(*n as f64),

@@ -1,14 +1,16 @@
-//! Defaults of columns: MySQL's own, where nothing was said, and how a default's value stands in a schema's text.
+//! Provides MySQL's implicit column defaults, and the text encoding of default values in a stored schema.
 
 use bytes::Bytes;
 
 use crate::{DateFlags, Datum, Decimal, Duration, FieldType, Json, Result, Time, TimeKind, TypeCode};
 
-/// Where bytes that are no UTF-8 stand in a schema's text: characters for private use, one for each of 0x80 to 0xFF.
+/// The base of the private-use code points that represent invalid UTF-8 bytes (0x80 to 0xFF) in a stored
+/// default.
 const BYTE_CHARS: u32 = 0x10_FF00;
 
 impl Datum {
-    /// What a NOT NULL column without a DEFAULT holds in a row that says nothing of it.
+    /// Returns MySQL's implicit default: the value of a NOT NULL column without a DEFAULT when a row does not
+    /// specify one.
     pub fn implicit_default(ty: &FieldType) -> Datum {
         let fsp = ty.decimal.clamp(0, 6) as u8;
         match ty.tp {
@@ -32,7 +34,7 @@ impl Datum {
             TypeCode::Bit => Datum::Bit(0),
             TypeCode::Json => Datum::Json(Json::null()),
             TypeCode::Null => Datum::Null,
-            // BINARY(n) is always n bytes long.
+            // A BINARY(n) value is always n bytes long.
             TypeCode::String if ty.is_binary_string() => {
                 Datum::Bytes(vec![0; usize::try_from(ty.flen).unwrap_or(1)].into())
             }
@@ -40,7 +42,8 @@ impl Datum {
         }
     }
 
-    /// What a NOT NULL column holds when it was given NULL, and that was forgiven: an ENUM no member, not its first.
+    /// Returns the value that replaces NULL in a NOT NULL column in non-strict mode. This is the implicit
+    /// default, except that an ENUM gets the empty error value instead of its first member.
     pub fn instead_of_null(ty: &FieldType) -> Datum {
         match ty.tp {
             TypeCode::Enum => Datum::Enum(0),
@@ -48,13 +51,13 @@ impl Datum {
         }
     }
 
-    /// The value as a column's default keeps it; `None` for NULL.
+    /// Formats the value as it is stored in a column's default. Returns `None` for NULL.
     pub fn to_default(&self, ty: &FieldType) -> Option<String> {
         let bytes = self.to_text(ty)?;
         if let Datum::Float(exact) = *self
             && String::from_utf8_lossy(&bytes).parse() != Ok(exact)
         {
-            // A FLOAT is shown with six digits, and has more.
+            // Store the exact value, because a FLOAT's usual six digits would lose precision.
             return Some(exact.to_string());
         }
         let mut text = String::with_capacity(bytes.len());
@@ -66,13 +69,13 @@ impl Datum {
         Some(text)
     }
 
-    /// Reads what `to_default` made for a column of this type.
+    /// Parses the output of `to_default` for a column of this type.
     pub fn parse_default(text: &str, ty: &FieldType, dates: DateFlags) -> Result<Datum> {
         Datum::parse_text(&default_bytes(text), ty, dates)
     }
 }
 
-/// The bytes that a default's text stands for.
+/// Decodes the stored text of a default to bytes, restoring any bytes that are not valid UTF-8.
 pub fn default_bytes(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
     for c in text.chars() {

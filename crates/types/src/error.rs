@@ -1,6 +1,9 @@
+//! Defines the errors for invalid values and corrupt encodings.
+
 use thiserror::Error;
 
-/// What can be wrong with bytes or values handed to this crate. All of it is permanent: the same input fails again.
+/// An error in an input value or its encoding. All of these errors are permanent: the same input always
+/// fails.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Error {
     #[error("corrupt {what}: {detail}")]

@@ -1,4 +1,4 @@
-//! Column types, with the numbers and names MySQL's protocol and TiDB's schema JSON give them.
+//! Defines column types, using the codes and names of the MySQL protocol and of TiDB's schema JSON.
 
 use std::sync::Arc;
 
@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Charset, Collation};
 
-/// A column's type code: MySQL's protocol number, which is also what TiDB's schema JSON stores.
+/// A column's type code. It is the MySQL protocol's number for the type, which TiDB's schema JSON also
+/// stores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "u8", into = "u8")]
 #[repr(u8)]
@@ -21,7 +22,7 @@ pub enum TypeCode {
     LongLong = 8,
     Int24 = 9,
     Date = 10,
-    /// TIME: what TiDB calls a duration.
+    /// The TIME type, which TiDB calls a duration.
     Duration = 11,
     DateTime = 12,
     Year = 13,
@@ -36,7 +37,7 @@ pub enum TypeCode {
     LongBlob = 251,
     Blob = 252,
     VarString = 253,
-    /// CHAR and BINARY.
+    /// The CHAR and BINARY types.
     String = 254,
 }
 
@@ -62,7 +63,7 @@ impl From<TypeCode> for u8 {
     }
 }
 
-/// Column flags, with MySQL's bit numbers.
+/// The column flags, with the same bit values as in MySQL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FieldFlags(pub u32);
@@ -92,32 +93,34 @@ impl FieldFlags {
     }
 }
 
-/// The full type of a column or of an expression's result. Cloning it allocates nothing.
+/// The full type of a column or of an expression's result. Cloning it does not allocate.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Stored", into = "Stored")]
 pub struct FieldType {
     pub tp: TypeCode,
     pub flags: FieldFlags,
-    /// Display length: characters for strings, digits for numbers, bits for BIT; -1 when not given.
+    /// The display length: characters for strings, digits for numbers, and bits for BIT. It is -1 if
+    /// unspecified.
     pub flen: i32,
-    /// Fractional digits of decimals and of times; -1 when not given.
+    /// The number of fractional digits of a decimal or time type, or -1 if unspecified.
     pub decimal: i32,
-    /// How strings compare, and which character set they have; `binary` for what is no string.
+    /// The collation, which also determines the character set. It is `binary` for non-string types.
     pub collation: Collation,
-    /// Members of ENUM and SET, in order.
+    /// The members of an ENUM or SET, in definition order.
     pub elems: Option<Arc<[String]>>,
-    /// A JSON array whose elements are of this type: what an index has an entry of for each of them. No row has such a column.
+    /// Whether this is an array of the described type. Only multi-valued indexes use arrays, and rows never
+    /// store them.
     pub array: bool,
 }
 
-/// As it stands in a schema's JSON, with TiDB's names.
+/// The serialized form of a column type in schema JSON, with TiDB's field names.
 #[derive(Serialize, Deserialize)]
 struct Stored {
     #[serde(rename = "Tp")]
     tp: TypeCode,
     #[serde(rename = "Flag", default)]
     flags: FieldFlags,
-    /// Of what has no other bound, the greatest length there is: 4294967295.
+    /// The display length. Types without a smaller limit store the maximum, 4294967295.
     #[serde(rename = "Flen")]
     flen: i64,
     #[serde(rename = "Decimal")]
@@ -128,12 +131,14 @@ struct Stored {
     collate: String,
     #[serde(rename = "Elems", default)]
     elems: Option<Vec<String>>,
-    /// Which of them are bytes, written in another way.
+    /// TiDB's flags for ENUM or SET members that were given as binary literals, which it encodes differently.
+    /// Such members are not supported.
     #[serde(rename = "ElemsIsBinaryLit", default, skip_serializing)]
     binary_elems: Option<Vec<bool>>,
     #[serde(rename = "Array", default, skip_serializing_if = "std::ops::Not::not")]
     array: bool,
-    /// Ours: the weights of 0.1.0, which the column's keys are made of.
+    /// An Ilmenite extension: whether the column's index keys use the legacy collation weights of release
+    /// 0.1.0.
     #[serde(
         rename = "IlmeniteFirstWeights",
         default,
@@ -187,7 +192,7 @@ impl From<FieldType> for Stored {
     }
 }
 
-/// TiDB writes `utf8` where MySQL says `utf8mb3`.
+/// Returns TiDB's name for a character set or collation. TiDB writes `utf8` where MySQL writes `utf8mb3`.
 fn stored_name(name: &str) -> String {
     match name.strip_prefix("utf8mb3") {
         Some(rest) => format!("utf8{rest}"),
@@ -220,7 +225,7 @@ impl FieldType {
         }
     }
 
-    /// Of strings: characters; of others `binary`.
+    /// Returns the character set, which is `binary` for non-string types.
     pub fn charset(&self) -> &'static Charset {
         self.collation.charset()
     }
@@ -233,17 +238,16 @@ impl FieldType {
         self.flags.has(FieldFlags::NOT_NULL)
     }
 
-    /// TINYINT to BIGINT. (YEAR is stored as an integer too, but is not one of these.)
-    /// The number, from 1, of the member of an ENUM or SET that has this name.
+    /// Returns the 1-based number of the ENUM or SET member with this name.
     pub fn member_number(&self, name: &[u8]) -> Option<u64> {
-        // Trailing spaces of members are dropped when the table is made.
+        // Ignore trailing spaces, because they are stripped from member names when the table is created.
         let name = Collation::UTF8MB4_BIN.trimmed(name);
         let same = |member: &String| self.collation.compare(member.as_bytes(), name).is_eq();
         let at = self.elems.as_deref()?.iter().position(same)?;
         Some(at as u64 + 1)
     }
 
-    /// Are its values `Datum::Int`?
+    /// Returns whether this is a signed integer type, whose values are `Datum::Int`.
     pub fn is_signed_integer(&self) -> bool {
         self.is_integer() && !self.is_unsigned()
     }
@@ -255,7 +259,8 @@ impl FieldType {
         )
     }
 
-    /// CHAR, VARCHAR, TEXT and their binary kin: all whose datum is `Datum::Bytes`.
+    /// Returns whether this is CHAR, VARCHAR, TEXT or a binary counterpart, that is, a type whose values are
+    /// `Datum::Bytes`.
     pub fn is_string(&self) -> bool {
         matches!(
             self.tp,
@@ -276,12 +281,12 @@ impl FieldType {
         )
     }
 
-    /// A string of bytes rather than characters: BINARY, VARBINARY, BLOB.
+    /// Returns whether this is a byte string type: BINARY, VARBINARY or BLOB.
     pub fn is_binary_string(&self) -> bool {
         self.is_string() && self.collation.is_binary()
     }
 
-    /// Least and greatest value of an integer column; of other types, those of BIGINT.
+    /// Returns the minimum and maximum of an integer type. For other types, returns the range of BIGINT.
     pub fn integer_range(&self) -> (i64, u64) {
         let bits = match self.tp {
             TypeCode::Tiny => 8,
@@ -297,7 +302,7 @@ impl FieldType {
         }
     }
 
-    /// Has a column of this type room for every value that one of `other` may have? (NULL apart.)
+    /// Returns whether this type can store every value of `other` unchanged. Nullability is not considered.
     pub fn holds_all_of(&self, other: &FieldType) -> bool {
         if self.is_integer() && other.is_integer() {
             let ((least, greatest), (others_least, others_greatest)) =
@@ -321,9 +326,9 @@ impl FieldType {
         }
     }
 
-    /// Of strings: for the longest.
+    /// Returns whether this string type can store the longest value of the string type `other` unchanged.
     fn has_room_of(&self, other: &FieldType) -> bool {
-        // The room of a TEXT is in bytes, that of others in characters.
+        // The capacity of TEXT and BLOB types is in bytes, and that of other string types is in characters.
         let bytes = |ty: &FieldType| match ty.tp {
             TypeCode::TinyBlob => 255,
             TypeCode::Blob => 65_535,
@@ -332,13 +337,14 @@ impl FieldType {
             _ => u64::try_from(ty.flen).unwrap_or(1) * u64::from(ty.charset().max_len),
         };
         match (self.is_blob(), other.is_blob()) {
-            // Characters of one byte may have several here.
+            // A character from a single-byte character set may take several bytes in this one.
             (true, _) if other.charset().max_len == 1 => {
                 bytes(self) >= bytes(other) * u64::from(self.charset().max_len)
             }
             (true, _) => bytes(self) >= bytes(other),
             (false, true) => false,
-            // BINARY(n) is filled up to its length, and CHAR(n) has no blanks at its end.
+            // BINARY(n) pads values to its length and CHAR(n) strips trailing spaces, so a longer length
+            // alone is not sufficient.
             (false, false) if self.tp == TypeCode::String => {
                 other.tp == self.tp
                     && (self.flen == other.flen || !self.is_binary_string() && self.flen > other.flen)
@@ -347,7 +353,7 @@ impl FieldType {
         }
     }
 
-    /// Precision and scale of a decimal column.
+    /// Returns the precision and scale of a DECIMAL type.
     pub fn decimal_shape(&self) -> (u8, u8) {
         let precision = if self.flen < 1 {
             10
@@ -358,7 +364,8 @@ impl FieldType {
         (precision, scale)
     }
 
-    /// Characters that the widest value takes as text: what clients are told. Of BLOB and TEXT it is bytes.
+    /// Returns the column length that is reported to clients: the maximum number of characters in a value's
+    /// text form. For BLOB and TEXT, it is in bytes.
     pub fn display_len(&self) -> u32 {
         let unsigned = self.is_unsigned();
         let default = match self.tp {
@@ -374,7 +381,7 @@ impl FieldType {
             TypeCode::Date | TypeCode::Duration => 10,
             TypeCode::DateTime | TypeCode::Timestamp => 19,
             TypeCode::NewDecimal => {
-                // The length kept is that of the digits: there may be a point and a sign besides.
+                // The stored length counts only digits, so add the decimal point and the sign.
                 let (precision, scale) = self.decimal_shape();
                 return u32::from(precision) + u32::from(scale > 0) + u32::from(!unsigned);
             }
@@ -408,7 +415,7 @@ mod tests {
         assert_eq!(old.collation, Collation::UTF8MB4_GENERAL_CI.with_first_weights());
         assert_ne!(old.collation, ty.collation);
         assert_eq!(serde_json::to_string(&old).unwrap(), text);
-        // A collation of another version, and members.
+        // An unsupported collation and ENUM members also round-trip.
         let text = r#"{"Tp":247,"Flag":0,"Flen":1,"Decimal":0,"Charset":"gbk","Collate":"gbk_chinese_ci","Elems":["a","b"]}"#;
         let ty: FieldType = serde_json::from_str(text).unwrap();
         assert!(!ty.collation.is_known());

@@ -1,7 +1,16 @@
-//! SQL values in memory, their types, and how they compare, compute and read as text, with MySQL's semantics.
+//! Defines SQL values and column types, with MySQL's semantics for comparison, arithmetic and text
+//! conversion.
 //!
-//! Pure functions: no I/O, no clock. [`Datum`] is one value, [`Column`] many of them, [`FieldType`] what their column says; then, each in a
-//! module of its own, decimals of 65 digits, dates and times, JSON in TiDB's binary form, collations, and defaults.
+//! All functions are pure: they do no I/O and read no clock. The main parts are:
+//!
+//! - [`Datum`]: a single value
+//! - [`Column`]: a vector of values, for vectorized execution
+//! - [`FieldType`]: the type of a column or expression
+//! - `decimal`: exact decimals of up to 65 digits
+//! - `time`: dates, times, durations and time zones
+//! - `json`: JSON documents in TiDB's binary format, and JSON paths
+//! - `collation`: character sets, string comparison and sort keys
+//! - `text.rs` and `default.rs`: the text form of values, and column defaults
 
 mod collation;
 pub mod column;
@@ -27,5 +36,5 @@ pub use json::{ArrayIndex, Json, JsonKind, JsonPath, JsonRef, JsonTree, PathLeg}
 pub use text::{format_double, format_double_within, format_float};
 pub use time::{DateFlags, Duration, ParsedDuration, ParsedTime, Time, TimeKind, offset_seconds, time_zone};
 
-/// No row, and so no string in one, is longer than this many bytes.
+/// The maximum size of a row in bytes, which also bounds any string in a row.
 pub const MAX_ROW_LEN: usize = 1 << 30;

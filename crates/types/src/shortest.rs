@@ -1,6 +1,7 @@
-//! The digits that a double stands for, in texts and as a decimal.
+//! Finds the shortest decimal digits that identify a double, for conversion to text and to DECIMAL.
 
-/// With an exponent, and the fewest digits that mean the number. Halfway between two that both do, the last digit is even.
+/// Formats a double in scientific notation with the fewest digits that round-trip. If two candidates are
+/// equally close, the one with an even last digit is chosen.
 pub(crate) fn shortest(value: f64) -> String {
     let text = format!("{value:e}");
     let count = count_digits(&text);
@@ -13,7 +14,7 @@ pub(crate) fn shortest(value: f64) -> String {
     text
 }
 
-/// The digits before the exponent.
+/// Counts the digits before the exponent.
 pub(crate) fn count_digits(text: &str) -> usize {
     text.bytes()
         .take_while(|b| *b != b'e')
@@ -21,8 +22,10 @@ pub(crate) fn count_digits(text: &str) -> usize {
         .count()
 }
 
-/// Large numbers and those that were a FLOAT have few bits behind the point, so that their digits may end in a 5 right behind those
-/// that it takes to mean them. With more than 25 such bits there are more than 18 digits.
+/// Returns whether the number has between 1 and 25 fractional bits, as large numbers and converted FLOATs do.
+///
+/// Only such a number can be exactly halfway between two shortest representations, with a final 5 just after
+/// their last digit. With more fractional bits, the exact value has more than 18 digits.
 pub(crate) fn has_few_fractions(magnitude: f64) -> bool {
     magnitude.fract() != 0.0 && (magnitude * f64::from(1u32 << 25)).fract() == 0.0
 }

@@ -1,4 +1,4 @@
-//! Values as text, as the text protocol prints them, and back.
+//! Formats values as the MySQL text protocol does, and parses values from text.
 
 use crate::shortest::{count_digits, has_few_fractions, shortest};
 use crate::{
@@ -6,37 +6,40 @@ use crate::{
     TimeKind, TypeCode,
 };
 
-/// A column's `decimal` at or over this has no fixed count of digits after the point.
+/// A column's `decimal` at or above this value means that the number of fractional digits is not fixed.
 const NOT_FIXED: i32 = 31;
-/// A DOUBLE, and a FLOAT, that becomes a text within an expression has so many characters at most; in results there is no bound.
+/// The maximum number of characters when a DOUBLE or FLOAT is converted to a string in an expression. Result
+/// sets have no limit.
 const DOUBLE_CHARS: usize = 22;
 const FLOAT_CHARS: usize = 12;
-/// Numbers from 1e15 on, and below 1e-15, have an exponent however much room there is.
+/// Numbers of at least 1e15 or below 1e-15 use scientific notation, regardless of the available width.
 const FIXED_DIGITS: i32 = 15;
-/// Digits that a FLOAT has.
+/// The number of significant digits that a FLOAT displays.
 const FLOAT_DIGITS: usize = 6;
 
-/// A DOUBLE as a text within an expression.
+/// Formats a DOUBLE as MySQL does when an expression converts it to a string.
 pub fn format_double(value: f64) -> String {
     format_double_within(value, DOUBLE_CHARS).0
 }
 
-/// A FLOAT as a text within an expression.
+/// Formats a FLOAT as MySQL does when an expression converts it to a string.
 pub fn format_float(value: f32) -> String {
     fitted(f64::from(value), FLOAT_DIGITS, FLOAT_CHARS).0
 }
 
-/// A DOUBLE in so many characters at most, with an exponent where that saves digits, and whether there was room for it.
+/// Formats a DOUBLE in at most `width` characters, using scientific notation if that preserves more digits.
+/// Also returns whether the number fit.
 pub fn format_double_within(value: f64, width: usize) -> (String, bool) {
     fitted(value, usize::MAX, width)
 }
 
-/// As results and documents have it: with all digits that it takes to mean this number and no other.
+/// Appends a double with all digits needed to round-trip, as in result sets and JSON documents.
 pub(crate) fn write_double(value: f64, out: &mut String) {
     out.push_str(&format_double_within(value, usize::MAX).0);
 }
 
-/// The digits of a number without blanks and points, and where the point stands: 0.0123 is `123` at -1.
+/// Returns up to `most` significant digits of a number, and the position of the decimal point. For example,
+/// 0.0123 gives `123` and -1.
 fn digits_of(magnitude: f64, most: usize) -> (String, i32) {
     let mut text = shortest(magnitude);
     if count_digits(&text) > most {
@@ -51,7 +54,8 @@ fn digits_of(magnitude: f64, most: usize) -> (String, i32) {
     (digits.to_owned(), exponent.parse::<i32>().unwrap_or(0) + 1)
 }
 
-/// With so many digits behind the point. Zeros follow those that it takes to mean the number.
+/// Formats a number with exactly `decimals` fractional digits. The shortest round-trip digits are padded with
+/// zeros.
 fn with_decimals(value: f64, decimals: usize) -> String {
     let sign = if value.is_sign_negative() { "-" } else { "" };
     let text = fixed(&digits_of(value.abs(), usize::MAX));
@@ -69,7 +73,7 @@ fn fitted(value: f64, most_digits: usize, width: usize) -> (String, bool) {
     }
     let sign = if value < 0.0 { "-" } else { "" };
     let magnitude = value.abs();
-    // Nearly all numbers are as Rust writes them.
+    // Fast path: Rust's default formatting is correct for almost all numbers.
     if most_digits == usize::MAX && (1e-15..1e14).contains(&magnitude) {
         let text = value.to_string();
         let may_be_halfway = text.len() > 16 && has_few_fractions(magnitude);
@@ -84,10 +88,11 @@ fn fitted(value: f64, most_digits: usize, width: usize) -> (String, bool) {
     let fixed = fixed(&all);
     let is_fixed = match fixed.len() <= width {
         true => point > -FIXED_DIGITS && (point <= FIXED_DIGITS || all.0.len() > leading),
-        // With one zero or two behind the point an exponent saves nothing, unless no digit were left.
+        // With only one or two zeros after the decimal point, scientific notation saves no space. It is then
+        // used only if no significant digit would fit.
         false => leading <= width && point >= -2 && (point > 0 || width > 2 + zeros),
     };
-    // Where there is no room for all digits, the number is rounded to fewer, which may move the point.
+    // If not all digits fit, round to fewer digits. Rounding may move the decimal point.
     let rounded = |digits: usize| digits_of(magnitude, digits.clamp(1, most_digits));
     if is_fixed {
         let text = match (fixed.len() <= width, point) {
@@ -121,13 +126,14 @@ fn scientific((digits, point): &(String, i32)) -> String {
 }
 
 impl Datum {
-    /// The value as the text protocol sends it for a column of this type; `None` for NULL.
+    /// Formats the value as the text protocol does for a column of this type. Returns `None` for NULL.
     pub fn to_text(&self, field_type: &FieldType) -> Option<Vec<u8>> {
         let mut out = Vec::new();
         self.write_text(field_type, &mut out).then_some(out)
     }
 
-    /// Appends the value as the text protocol sends it for a column of this type; false, and nothing, for NULL.
+    /// Appends the value as the text protocol formats it for a column of this type. For NULL, appends nothing
+    /// and returns `false`.
     pub fn write_text(&self, field_type: &FieldType, out: &mut Vec<u8>) -> bool {
         use std::io::Write;
         let start = out.len();
@@ -177,16 +183,18 @@ impl Datum {
             Datum::Json(j) => write!(out, "{j}"),
         };
         if field_type.flags.has(FieldFlags::ZEROFILL) && field_type.flen > 0 {
-            // The length of a DECIMAL is its digits; the point comes on top.
+            // A DECIMAL's length counts only digits, so add one for the decimal point.
             let point = field_type.tp == TypeCode::NewDecimal && field_type.decimal > 0;
             zero_fill(field_type.flen as usize + usize::from(point), start, out);
         }
         true
     }
 
-    /// Reads a value of a column's type from text, as LOAD DATA and defaults do: strictly, so `Invalid` when it is not
-    /// of the type, `OutOfRange` when a number does not fit and `TooLong` when a string does not. What is rounded
-    /// (decimals to the column's scale, times to its fractional digits, fractions to integers) is rounded silently.
+    /// Parses text strictly as a value of a column's type, for LOAD DATA and column defaults.
+    ///
+    /// Fails with `Invalid` if the text is not a value of the type, with `OutOfRange` if a number does not
+    /// fit, and with `TooLong` if a string does not fit. Rounding is silent: decimals are rounded to the
+    /// column's scale, times to its fractional digits, and fractions to integers.
     pub fn parse_text(text: &[u8], field_type: &FieldType, dates: DateFlags) -> Result<Datum> {
         let fsp = field_type.decimal.clamp(0, 6) as u8;
         let as_str = || String::from_utf8_lossy(text).into_owned();
@@ -328,7 +336,7 @@ fn parse_integer(text: &[u8], field_type: &FieldType) -> Result<Datum> {
     }
 }
 
-/// 1901 to 2155 and 0; of one or two digits, 1970 to 2069 are meant.
+/// Parses a YEAR, which is 0000 or 1901 to 2155. One or two digits denote 1970 to 2069.
 fn parse_year(text: &[u8]) -> Result<Datum> {
     let as_str = || String::from_utf8_lossy(text).into_owned();
     let trimmed = text.trim_ascii();
@@ -354,7 +362,7 @@ fn parse_enum(text: &[u8], field_type: &FieldType) -> Option<Datum> {
     if let Some(number) = field_type.member_number(text) {
         return Some(Datum::Enum(number));
     }
-    // A number in a text counts when no member has that name.
+    // If no member has this name, interpret a numeric string as a member number.
     let number: u64 = std::str::from_utf8(text).ok()?.trim().parse().ok()?;
     (1..=members.len() as u64)
         .contains(&number)
@@ -396,7 +404,7 @@ fn parse_string(text: &[u8], field_type: &FieldType) -> Result<Datum> {
     let Ok(max) = usize::try_from(field_type.flen) else {
         return Ok(Datum::Bytes(text.to_vec().into()));
     };
-    // Lengths of TEXT and BLOB are in bytes.
+    // The lengths of TEXT, BLOB and binary strings are in bytes.
     let count_bytes = is_binary || field_type.is_blob();
     let count = |t: &[u8]| {
         if count_bytes {
@@ -406,7 +414,7 @@ fn parse_string(text: &[u8], field_type: &FieldType) -> Result<Datum> {
         }
     };
     if count(text) > max && !is_binary {
-        // Spaces past the end are dropped without complaint.
+        // Trailing spaces beyond the maximum length are silently dropped.
         let excess = count(text) - max;
         let spaces = text.len() - Collation::UTF8MB4_BIN.trimmed(text).len();
         if spaces >= excess {

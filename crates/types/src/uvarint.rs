@@ -1,8 +1,8 @@
-//! Numbers of variable length (LEB128), as JSON's binary form and keys have them.
+//! Encodes and decodes variable-length integers (LEB128), which binary JSON and keys use.
 
 use crate::{Error, Result};
 
-/// A LEB128 number and the bytes it took.
+/// Reads an unsigned LEB128 integer and returns it with its encoded length.
 pub fn read_uvarint(bytes: &[u8]) -> Result<(u64, usize)> {
     let mut value = 0u64;
     for (i, byte) in bytes.iter().take(10).enumerate() {
@@ -18,7 +18,7 @@ pub fn read_uvarint(bytes: &[u8]) -> Result<(u64, usize)> {
     Err(corrupt("a variable-length number is cut short"))
 }
 
-/// Appends a LEB128 number.
+/// Appends an unsigned LEB128 integer.
 pub fn write_uvarint(mut value: u64, out: &mut Vec<u8>) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);

@@ -1,6 +1,6 @@
-//! The characters of bytes that may not be text.
+//! Iterates over the characters of byte strings that may contain invalid UTF-8.
 
-/// The characters of a text, U+FFFD for each byte that is not UTF-8.
+/// An iterator over a string's characters. It yields U+FFFD for each byte of invalid UTF-8.
 pub(super) struct Chars<'a> {
     pub rest: &'a [u8],
 }
@@ -39,7 +39,7 @@ impl Iterator for Chars<'_> {
     }
 }
 
-/// `a` and `b` without the characters that both begin with.
+/// Strips the longest common prefix of whole characters from `a` and `b`.
 pub(super) fn without_common<'t>(a: &'t [u8], b: &'t [u8]) -> (&'t [u8], &'t [u8]) {
     let inside = |text: &[u8], at: usize| text.get(at).is_some_and(|byte| byte & 0xc0 == 0x80);
     let mut common = a.iter().zip(b).take_while(|(a, b)| a == b).count();

@@ -1,5 +1,7 @@
-//! Character sets. All strings are kept as UTF-8; a set says which characters a column may hold, and how clients and
-//! functions that look at bytes see them.
+//! Implements character sets and conversions between them.
+//!
+//! All strings are stored as UTF-8. A character set determines which characters a column may hold, and which
+//! bytes clients and byte-oriented functions see.
 
 use std::borrow::Cow;
 
@@ -12,20 +14,20 @@ use super::Collation;
 pub struct Charset {
     pub name: &'static str,
     pub description: &'static str,
-    /// Bytes a character takes at most.
+    /// The maximum number of bytes per character.
     pub max_len: u32,
     pub(super) form: Form,
 }
 
-/// How characters are bytes.
+/// The encoding that maps a character set's characters to bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
-    /// There are no characters.
+    /// Raw bytes with no character encoding.
     Bytes,
     Ascii,
-    /// Characters of `max_len` bytes at most.
+    /// UTF-8, limited to characters of at most `max_len` bytes.
     Utf8,
-    /// The higher byte first.
+    /// Big-endian UTF-16.
     Utf16,
     Table(&'static Encoding),
 }
@@ -44,7 +46,7 @@ pub(super) static GBK: Charset = charset(
     2,
     Form::Table(encoding_rs::GBK),
 );
-/// Windows' code page 1252; what that leaves open are controls.
+/// MySQL's `latin1`, which is Windows code page 1252 with the undefined bytes mapped to control characters.
 pub(super) static LATIN1: Charset = charset("latin1", "Latin1", 1, Form::Table(encoding_rs::WINDOWS_1252));
 pub(super) static UTF16: Charset = charset("utf16", "UTF-16 Unicode", 4, Form::Utf16);
 pub(super) static UTF8MB3: Charset = charset("utf8mb3", "UTF-8 Unicode", 3, Form::Utf8);
@@ -54,11 +56,13 @@ static ALL: [&Charset; 8] = [
     &ASCII, &BINARY, &GB18030, &GBK, &LATIN1, &UTF16, &UTF8MB3, &UTF8MB4,
 ];
 
-/// The greatest extent.
+/// The highest result of `extent`, for character sets that cover all of Unicode.
 const ALL_OF_UNICODE: u8 = 4;
 
-/// In a statement a byte that is no part of a character is two: this with its two highest bits, and 0x80 with the others. No UTF-8
-/// has the first, so that the byte makes no character with what stands around it.
+/// The lead byte of the two-byte escape for a statement byte that is not part of a valid character.
+///
+/// The escape is this value plus the byte's two high bits, followed by 0x80 plus its other six bits. The lead
+/// byte never occurs in UTF-8, so the escaped byte cannot form a character with its neighbours.
 const STRAY: u8 = 0xf8;
 
 pub(super) const fn charset(
@@ -82,7 +86,7 @@ impl std::hash::Hash for Charset {
 }
 
 impl Charset {
-    /// By name, in any case; `utf8` is `utf8mb3`.
+    /// Looks up a character set by name, ignoring case. `utf8` is an alias for `utf8mb3`.
     pub fn by_name(name: &str) -> Option<&'static Charset> {
         let name = if name.eq_ignore_ascii_case("utf8") {
             "utf8mb3"
@@ -92,7 +96,7 @@ impl Charset {
         Charset::all().find(|charset| charset.name.eq_ignore_ascii_case(name))
     }
 
-    /// All there are, by name.
+    /// Returns all supported character sets, sorted by name.
     pub fn all() -> impl Iterator<Item = &'static Charset> {
         ALL.into_iter()
     }
@@ -102,7 +106,7 @@ impl Charset {
         own.unwrap_or(Collation::BINARY)
     }
 
-    /// What MySQL takes for it, where that is here.
+    /// Returns MySQL's default collation for this character set, if that collation is supported.
     pub fn mysqls_collation(&self) -> Option<Collation> {
         match self.name {
             "binary" => Some(Collation::BINARY),
@@ -112,8 +116,9 @@ impl Charset {
         }
     }
 
-    /// What is meant where it alone is said. Whoever has made `utf8mb4`, the collation for that set, one of MySQL's gets MySQL's for the
-    /// others too.
+    /// Returns the collation to use when only this character set is specified. `utf8mb4` is the configured
+    /// default collation for `utf8mb4`. If that is not a `_bin` collation, the other character sets get
+    /// MySQL's defaults too.
     pub fn collation_beside(&self, utf8mb4: Collation) -> Collation {
         if self == utf8mb4.charset() {
             return utf8mb4;
@@ -122,7 +127,7 @@ impl Charset {
         mysqls.unwrap_or_else(|| self.default_collation())
     }
 
-    /// Is it one of its characters? `binary` has none.
+    /// Returns whether the character set contains `c`. The `binary` set contains no characters.
     pub fn holds(&self, c: char) -> bool {
         match self.form {
             Form::Bytes => false,
@@ -139,13 +144,14 @@ impl Charset {
         }
     }
 
-    /// Is all text of the other text of this one?
+    /// Returns whether this character set contains every character of `other`.
     pub fn holds_all_of(&self, other: &Charset) -> bool {
         let (own, others) = (self.extent(), other.extent());
         self == other || (others > 0 && (own > others || own == ALL_OF_UNICODE))
     }
 
-    /// Which of two has all that the other has; those of legacy tables have something each.
+    /// Ranks the character set by repertoire. A higher rank is treated as containing every lower rank except
+    /// `binary`. `latin1` and `gbk` share a rank, because neither contains the other.
     fn extent(&self) -> u8 {
         match self.form {
             Form::Bytes => 0,
@@ -156,28 +162,31 @@ impl Charset {
         }
     }
 
-    /// Are its bytes those that text is kept in, as far as it has the characters?
+    /// Returns whether the character set encodes its characters with the same bytes as the internal UTF-8
+    /// storage.
     pub fn is_kept(&self) -> bool {
         matches!(self.form, Form::Bytes | Form::Ascii | Form::Utf8)
     }
 
-    /// Is all text in it just as it is kept?
+    /// Returns whether every stored string is valid in this character set without conversion.
     pub fn keeps_all(&self) -> bool {
         self.form == Form::Bytes || (self.form == Form::Utf8 && self.max_len == 4)
     }
 
-    /// May a client send statements in it? They must have ASCII's characters as ASCII has them.
+    /// Returns whether clients may send statements in this character set, which requires an ASCII-compatible
+    /// encoding.
     pub fn may_be_clients(&self) -> bool {
         self.form != Form::Utf16
     }
 
-    /// How much of a text that goes on is whole characters for certain.
+    /// Returns the length of a prefix of `text` that is certain to end at a character boundary. Use it to
+    /// split a stream into chunks.
     pub fn whole_len(&self, text: &[u8]) -> usize {
         match self.form {
-            // Lower bytes are characters of their own.
+            // Bytes below `0` (0x30) never occur inside a multi-byte character.
             Form::Table(_) if self.max_len > 1 => text.iter().rposition(|b| *b < b'0').map_or(0, |at| at + 1),
             Form::Utf16 => match text.len() & !1 {
-                // The first half of a pair.
+                // Exclude a trailing high surrogate, whose pair is incomplete.
                 len @ 2.. if text[len - 2] & 0xfc == 0xd8 => len - 2,
                 len => len,
             },
@@ -185,7 +194,7 @@ impl Charset {
         }
     }
 
-    /// Text of this set as it is kept. Bytes that are none of its characters stay as they are.
+    /// Converts text from this character set to UTF-8. Invalid bytes are passed through unchanged.
     pub fn decode<'t>(&self, text: &'t [u8]) -> Cow<'t, [u8]> {
         match self.form {
             Form::Utf16 => Cow::Owned(from_utf16(text)),
@@ -194,16 +203,20 @@ impl Charset {
         }
     }
 
-    /// The same where all bytes are characters, which `encode` makes the same bytes of again.
+    /// Converts text to UTF-8 only if the conversion is lossless: all bytes are valid, and `encode`
+    /// reproduces them.
     pub fn exact_text<'t>(&self, bytes: &'t [u8]) -> Option<Cow<'t, [u8]>> {
         let text = self.decode(bytes);
         let is_exact = std::str::from_utf8(&text).is_ok() && self.encode(&text)[..] == bytes[..];
         is_exact.then_some(text)
     }
 
-    /// A client's statement as it is read: of its literals [`Charset::sent_bytes`] gives what was sent, be that a text or not.
-    /// `has_escapes`: a backslash takes one byte, and the next begins a character. Clients rely on it: they put one before a byte that
-    /// would make a character with the backslash that they put before a quote.
+    /// Converts a client's statement to UTF-8 for parsing. [`Charset::sent_bytes`] can recover the original
+    /// bytes of its literals, even if they are not valid text.
+    ///
+    /// If `has_escapes` is set, a backslash escapes exactly one byte, and the next byte starts a new
+    /// character. Clients rely on this: they escape any byte that would otherwise form a character with the
+    /// backslash that precedes a quote.
     pub fn decode_statement<'t>(&self, sent: &'t [u8], has_escapes: bool) -> Cow<'t, [u8]> {
         if self.is_kept() || self.max_len == 1 || sent.is_ascii() {
             return self.decode(sent);
@@ -229,7 +242,8 @@ impl Charset {
         Cow::Owned(out)
     }
 
-    /// What the client sent for a part of what [`Charset::decode_statement`] gave.
+    /// Returns the bytes that the client originally sent for a part of the output of
+    /// [`Charset::decode_statement`].
     pub fn sent_bytes(&self, mut text: &[u8]) -> Vec<u8> {
         let mut out = Vec::with_capacity(text.len());
         while let Some(at) = text.windows(2).position(|pair| (pair[0] & !3) == STRAY) {
@@ -241,8 +255,8 @@ impl Charset {
         out
     }
 
-    /// Kept text in the bytes of this set: a question mark for each character that it has not. Bytes that are no UTF-8 stay
-    /// as they are.
+    /// Converts UTF-8 text to this character set. Unsupported characters become `?`, and invalid UTF-8 is
+    /// passed through unchanged.
     pub fn encode<'t>(&self, text: &'t [u8]) -> Cow<'t, [u8]> {
         let as_it_is = match self.form {
             _ if self.keeps_all() => true,
@@ -267,7 +281,8 @@ impl Charset {
         Cow::Owned(out)
     }
 
-    /// Kept text with a question mark for each character that this set has not, and for each byte that is none.
+    /// Replaces invalid UTF-8, and each character that this set does not contain, with `?`. The result is
+    /// still UTF-8.
     pub fn narrow<'t>(&self, text: &'t [u8]) -> Cow<'t, [u8]> {
         if text.is_ascii() || (self.extent() == ALL_OF_UNICODE && std::str::from_utf8(text).is_ok()) {
             return Cow::Borrowed(text);
@@ -285,14 +300,15 @@ impl Charset {
             .collect()
     }
 
-    /// MySQL's `gbk` is older than the table, which has more.
+    /// Returns whether `c` is missing from MySQL's `gbk`, which is older than the GBK table in `encoding_rs`.
     fn lacks(&self, c: char) -> bool {
         self == &GBK
             && matches!(c, '€' | 'ǹ' | 'ḿ' | '〾' | '\u{2e80}'..='\u{2fff}' | '\u{3400}'..='\u{4dff}'
                 | '\u{9fa6}'..='\u{9fff}' | '\u{e000}'..='\u{f8ff}' | '\u{fe10}'..='\u{fe1f}')
     }
 
-    /// Bytes of the character that `text` begins with, if there is text; `Some(None)`: its first byte begins none.
+    /// Returns the byte length of the first character of `text`. Returns `None` if `text` is empty, and
+    /// `Some(None)` if it does not start with a valid character.
     fn character_len(&self, text: &[u8]) -> Option<Option<usize>> {
         let first = text.first()?;
         if self.max_len == 1 || *first < 0x80 {
@@ -316,7 +332,7 @@ impl Charset {
                 Some((part, len.is_some()))
             })
         };
-        // Nearly always all are characters.
+        // Fast path: the input is almost always entirely valid.
         if parts().all(|(_, is_character)| is_character)
             && let Some(all) = read(text)
         {
@@ -335,7 +351,7 @@ impl Charset {
         while let Some(mut part) = parts.next() {
             let mut encoder = encoding.new_encoder();
             loop {
-                // Four bytes a character at most, of which each has one here at least.
+                // Each character takes at least one byte of input and at most four bytes of output.
                 out.reserve(4 * part.len() + 4);
                 let (result, read) = encoder.encode_from_utf8_to_vec_without_replacement(part, out, true);
                 part = &part[read..];
@@ -352,7 +368,8 @@ impl Charset {
     }
 }
 
-/// An odd byte is the lower half of the first unit; half a pair is no character.
+/// Converts big-endian UTF-16 to UTF-8. If the length is odd, the first byte is the low half of the first
+/// code unit. An unpaired surrogate becomes `?`.
 fn from_utf16(text: &[u8]) -> Vec<u8> {
     let (first, rest) = text.split_at(text.len() % 2);
     let units = first.iter().map(|byte| u16::from(*byte));

@@ -1,5 +1,7 @@
-//! The weights of 0.1.0: base letters, case folded, as far as Unicode's data tell. Columns of that time keep them, since
-//! their keys are made of them.
+//! Provides the legacy collation weights of release 0.1.0, which are case-folded base letters derived from
+//! Unicode data.
+//!
+//! Columns created by that release keep these weights, because their stored index keys were built from them.
 
 use std::iter::FusedIterator;
 
@@ -7,10 +9,12 @@ use unicode_normalization::char::{decompose_canonical, is_combining_mark};
 
 use super::chars::Chars;
 
-/// ASCII's printable characters but letters, in the order of the Unicode Collation Algorithm.
+/// The whitespace and printable ASCII characters other than letters, in the order of the Unicode Collation
+/// Algorithm.
 const ASCII_ORDER: &[u8] = b"\t\n\x0b\x0c\r _-,;:!?.'\"()[]{}@*/\\&#%`^+<=>|~$0123456789";
 
-/// Weight of each ASCII character: its place in `ASCII_ORDER`, letters after that; 0 (ignored) for control characters.
+/// The weight of each ASCII character: its position in `ASCII_ORDER`, with letters after those. Other control
+/// characters have weight 0 and are ignored.
 static ASCII_WEIGHTS: [u8; 128] = {
     let mut table = [0u8; 128];
     let mut i = 0;
@@ -28,7 +32,7 @@ static ASCII_WEIGHTS: [u8; 128] = {
     table
 };
 
-/// The base letter of a character: decomposed, without its marks.
+/// Returns a character's base letter: its canonical decomposition without combining marks.
 fn base(c: char) -> char {
     let mut first = None;
     decompose_canonical(c, |part| {
@@ -41,12 +45,14 @@ fn upper(c: char) -> char {
     let mut upper = c.to_uppercase();
     match (upper.next(), upper.next()) {
         (Some(u), None) => u,
-        // More than one letter: general_ci maps characters one to one.
+        // Keep a character whose upper case has several letters, because `general_ci` maps characters one to
+        // one.
         _ => c,
     }
 }
 
-/// One weight a character: the upper-case base letter; U+FFFD for all beyond the basic plane.
+/// Returns one weight per character: the upper-case base letter, or U+FFFD for characters outside the Basic
+/// Multilingual Plane.
 pub(super) fn general_weights(text: &[u8]) -> impl Iterator<Item = u16> + '_ {
     Chars { rest: text }.map(|c| {
         let folded = match c {
@@ -59,7 +65,8 @@ pub(super) fn general_weights(text: &[u8]) -> impl Iterator<Item = u16> + '_ {
     })
 }
 
-/// Weights of base letters, with the expansions of letters that stand for two; marks weigh nothing.
+/// Returns the weights of the base letters. Letters such as `ß` expand to two weights, and combining marks
+/// are ignored.
 pub(super) fn unicode_weights(text: &[u8]) -> impl Iterator<Item = u32> + '_ {
     UnicodeWeights {
         chars: Chars { rest: text },
@@ -70,7 +77,7 @@ pub(super) fn unicode_weights(text: &[u8]) -> impl Iterator<Item = u32> + '_ {
 
 struct UnicodeWeights<'a> {
     chars: Chars<'a>,
-    /// The second half of an expansion.
+    /// The second weight of an expanded letter, or 0 if none is pending.
     pending: u32,
 }
 
@@ -100,7 +107,7 @@ impl Iterator for UnicodeWeights<'_> {
 
 impl FusedIterator for UnicodeWeights<'_> {}
 
-/// Weight of an ASCII character: below 0x80, and 0 for one that does not count.
+/// Returns the weight of an ASCII character, which is below 0x80. Ignorable characters have weight 0.
 fn ascii_weight(b: u8) -> u8 {
     ASCII_WEIGHTS[usize::from(b & 0x7f)]
 }
@@ -138,7 +145,8 @@ pub(super) fn unicode_key(text: &[u8], out: &mut Vec<u8>) {
     unicode_weights(text).for_each(|weight| push_weight(weight, out));
 }
 
-/// Appends a weight as UTF-8 would be, so that bytes compare as weights do; most take one byte.
+/// Appends a weight in UTF-8 encoding, which preserves the order of weights and stores most of them in one
+/// byte.
 fn push_weight(weight: u32, out: &mut Vec<u8>) {
     match weight {
         0..0x80 => out.push(weight as u8),

@@ -1,4 +1,4 @@
-//! Which collations there are.
+//! Lists the supported collations.
 
 use super::charset::{ASCII, BINARY, Charset, GB18030, GBK, LATIN1, UTF8MB3, UTF8MB4, UTF16};
 use super::tailored::{
@@ -12,19 +12,19 @@ use super::weights::{
     UCA_9_0_0_AI_CI, UCA_9_0_0_AS_CI, UCA_9_0_0_AS_CS,
 };
 
-/// What strings compare by.
+/// The method by which a collation compares strings.
 #[derive(Clone, Copy)]
 pub(super) enum Order {
-    /// Those that text is kept in.
+    /// Compares the stored UTF-8 bytes.
     Bytes,
-    /// Those of the character set.
+    /// Compares the bytes of the string in the collation's character set.
     Encoded,
     Weights(Levels),
-    /// Of 0.1.0: one weight a character.
+    /// Compares the legacy `general_ci` weights of release 0.1.0, with one weight per character.
     FirstGeneral,
-    /// Of 0.1.0: base letters, with expansions.
+    /// Compares the legacy Unicode weights of release 0.1.0: base letters, with expansions.
     FirstUnicode,
-    /// Only its name is known.
+    /// The collation is named in a stored schema but is not implemented.
     Unknown,
 }
 
@@ -34,9 +34,9 @@ pub(super) struct Info {
     pub charset: &'static Charset,
     pub is_default: bool,
     pub order: Order,
-    /// Trailing spaces do not count.
+    /// Whether comparisons ignore trailing spaces.
     pub pad_space: bool,
-    /// As SHOW COLLATION has it.
+    /// The `Sortlen` value of SHOW COLLATION.
     pub sort_len: u32,
 }
 
@@ -62,17 +62,17 @@ pub(super) const fn info(
 
 use Order::{Bytes, Encoded, FirstGeneral, FirstUnicode, Weights};
 
-/// Of the Unicode Collation Algorithm, as before its version 9.0.0.
+/// Describes a collation based on a version of the Unicode Collation Algorithm before 9.0.0.
 const fn unicode(id: u16, name: &'static str, charset: &'static Charset, levels: Levels) -> Info {
     info(id, name, charset, false, Weights(levels), true, 8)
 }
 
-/// Of a language, by the letters of the Unicode Collation Algorithm's version 9.0.0.
+/// Describes a language-specific collation based on the primary weights of Unicode Collation Algorithm 9.0.0.
 const fn of_language(id: u16, name: &'static str, levels: Levels) -> Info {
     info(id, name, &UTF8MB4, false, Weights(levels), false, 0)
 }
 
-/// The one list of collations, by name, as SHOW COLLATION has them.
+/// All supported collations, sorted by name as in SHOW COLLATION.
 pub(super) static ALL: [Info; 72] = [
     info(65, "ascii_bin", &ASCII, true, Bytes, true, 1),
     info(11, "ascii_general_ci", &ASCII, false, Weights(GENERAL), true, 1),
@@ -212,7 +212,7 @@ pub(super) static ALL: [Info; 72] = [
     unicode(247, "utf8mb4_vietnamese_ci", &UTF8MB4, VIETNAMESE),
 ];
 
-/// Those whose weights were others in 0.1.0, as they were.
+/// The legacy variants of the collations whose weights were different in release 0.1.0.
 pub(super) static FIRST: [Info; 6] = [
     info(8, "latin1_swedish_ci", &LATIN1, false, FirstGeneral, true, 1),
     info(33, "utf8mb3_general_ci", &UTF8MB3, false, FirstGeneral, true, 1),

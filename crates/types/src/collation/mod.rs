@@ -1,22 +1,30 @@
-//! Collations: how strings compare, and the sort keys that put them in order inside index keys.
+//! Implements collations: string comparison, and the sort keys that order strings in index keys.
 //!
-//! The `_bin` collations compare bytes: those of UTF-8, in which all text is kept, `gbk_bin` and `gb18030_bin` those of their
-//! character sets. All others compare weights of characters, which are MySQL's:
+//! The `_bin` collations compare bytes. Most compare UTF-8, in which all text is stored, but `gbk_bin` and
+//! `gb18030_bin` compare the bytes of their own character sets. All other collations compare MySQL's
+//! character weights:
 //!
-//! * `general_ci` has one weight a character: its upper case, without accents, as Unicode 3.0.0 has them.
-//! * `unicode_ci`, `unicode_520_ci` and the `0900` ones are the Unicode Collation Algorithm with the weights of its
-//!   versions 4.0.0, 5.2.0 and 9.0.0: by letters, then, as the name says, by accents (`as`) and by case (`cs`).
-//!   As in MySQL there are no contractions, and a character has eight elements at most.
-//! * Those of languages are `unicode_ci` or `0900_ai_ci` with the letters of an alphabet in its order (`tailored.rs`).
+//! - `general_ci` has one weight per character: its unaccented upper case according to Unicode 3.0.0.
+//! - `unicode_ci`, `unicode_520_ci` and the `0900` collations use the Unicode Collation Algorithm (UCA) with
+//!   the weights of versions 4.0.0, 5.2.0 and 9.0.0. They compare base letters first, then accents (`as`) and
+//!   case (`cs`) if the name says so. As in MySQL, there are no contractions, and a character has at most
+//!   eight collation elements.
+//! - Language-specific collations tailor `unicode_ci` or `0900_ai_ci` to a language's alphabet
+//!   (`tailored.rs`).
 //!
-//! Not there are MySQL's collations of languages in which two letters count as one (Bosnian, Croatian, Czech, Danish, Norwegian, Serbian,
-//! Slovak, traditional Spanish, of the older ones Lithuanian, of the `0900` ones Hungarian), the Persian one, those of languages that
-//! tell accents and cases apart (`_0900_as_cs`), the Chinese and Japanese ones.
+//! These MySQL collations are not supported:
 //!
-//! Under PAD SPACE trailing spaces are left out of the key. So a string comes before all that begin with it, as in TiDB;
-//! in MySQL those that go on with a tab or a newline come first.
+//! - languages that need contractions, in which two letters sort as one: Bosnian, Croatian, Czech, Danish,
+//!   Norwegian, Serbian, Slovak, traditional Spanish, pre-`0900` Lithuanian and `0900` Hungarian
+//! - the accent- and case-sensitive language collations (`_0900_as_cs`)
+//! - Persian, Chinese and Japanese
 //!
-//! Since keys are stored, weights must never change. [`first`] has those of 0.1.0, which columns of that time keep.
+//! Under PAD SPACE, trailing spaces are omitted from the sort key. A string therefore sorts before every
+//! longer string that starts with it, as in TiDB. In MySQL, strings that continue with a tab or a newline
+//! sort first.
+//!
+//! Weights must never change, because sort keys are stored. `first.rs` holds the weights of release 0.1.0,
+//! which columns created by that release still use.
 
 mod chars;
 mod charset;
@@ -37,15 +45,16 @@ pub use charset::Charset;
 use charset::Form;
 use list::{ALL, FIRST, Info, Order, info};
 
-/// Collations of stored schemas that this version does not have, by name: kept so that a schema that names one is still
-/// read and written as it is. There are as many as schemas name.
+/// The collations that stored schemas name but this release does not implement. They are interned so that
+/// such a schema can be read and written back unchanged. The list grows only with the distinct names in
+/// schemas.
 static UNKNOWN: Mutex<Vec<&'static Info>> = Mutex::new(Vec::new());
 
-/// A collation; cheap to copy and compare.
+/// A handle to a collation. It is cheap to copy and compare.
 #[derive(Clone, Copy)]
 pub struct Collation(&'static Info);
 
-/// For constants: there is one of that number.
+/// Looks up a collation by id at compile time. The id must exist.
 const fn numbered(id: u16) -> Collation {
     let mut at = 0;
     while ALL[at].id != id {
@@ -60,7 +69,7 @@ impl Collation {
     pub const UTF8MB4_BIN: Collation = numbered(46);
     pub const UTF8MB4_GENERAL_CI: Collation = numbered(45);
 
-    /// By name, in any case; `utf8_…` is `utf8mb3_…`.
+    /// Looks up a collation by name, ignoring case. The prefix `utf8_` is an alias for `utf8mb3_`.
     pub fn by_name(name: &str) -> Option<Collation> {
         let lower = name.to_ascii_lowercase();
         let wanted = match lower.strip_prefix("utf8_") {
@@ -70,7 +79,8 @@ impl Collation {
         ALL.iter().find(|i| i.name == wanted).map(Collation)
     }
 
-    /// What a stored schema names, whether this version has it or not.
+    /// Returns the collation named in a stored schema, or a placeholder if this release does not implement
+    /// it.
     pub fn stored(charset: &str, name: &str) -> Collation {
         if let Some(known) = Collation::by_name(name) {
             return known;
@@ -100,17 +110,18 @@ impl Collation {
         Collation(made)
     }
 
-    /// By the number the protocol sends.
+    /// Looks up a collation by its id in the MySQL protocol.
     pub fn by_id(id: u16) -> Option<Collation> {
         ALL.iter().find(|i| i.id == id).map(Collation)
     }
 
-    /// All there are.
+    /// Returns all supported collations.
     pub fn all() -> impl Iterator<Item = Collation> {
         ALL.iter().map(Collation)
     }
 
-    /// The same collation with the weights of 0.1.0, if they were others.
+    /// Returns the variant of this collation that uses the legacy weights of release 0.1.0, or the collation
+    /// itself if its weights have not changed.
     pub fn with_first_weights(self) -> Collation {
         FIRST.iter().find(|i| i.id == self.0.id).map_or(self, Collation)
     }
@@ -119,12 +130,12 @@ impl Collation {
         FIRST.iter().any(|i| std::ptr::eq(i, self.0))
     }
 
-    /// The same collation with the weights that new columns get.
+    /// Returns the variant of this collation that uses the current weights, which new columns get.
     pub fn with_todays_weights(self) -> Collation {
         Collation::by_id(self.0.id).unwrap_or(self)
     }
 
-    /// Do the same texts have the same keys under both?
+    /// Returns whether both collations produce the same sort key for every string.
     pub fn has_keys_of(self, other: Collation) -> bool {
         let same_order = match (self.0.order, other.0.order) {
             (Order::Bytes, Order::Bytes)
@@ -139,12 +150,13 @@ impl Collation {
         same_order && self.0.pad_space == other.0.pad_space
     }
 
-    /// Can it compare? One that only a stored schema names cannot: what needs its order is refused.
+    /// Returns whether this release implements the collation. Operations that need the order of an unknown
+    /// collation from a stored schema are rejected.
     pub fn is_known(self) -> bool {
         !matches!(self.0.order, Order::Unknown)
     }
 
-    /// MySQL's number.
+    /// Returns MySQL's id for the collation.
     pub fn id(self) -> u16 {
         self.0.id
     }
@@ -157,38 +169,40 @@ impl Collation {
         self.0.charset
     }
 
-    /// Is it its character set's default?
+    /// Returns whether this is the default collation of its character set.
     pub fn is_default(self) -> bool {
         self.0.is_default
     }
 
-    /// As SHOW COLLATION has it.
+    /// Returns the `Sortlen` value of SHOW COLLATION.
     pub fn sort_len(self) -> u32 {
         self.0.sort_len
     }
 
-    /// Strings of bytes rather than characters.
+    /// Returns whether this is the `binary` collation, whose strings consist of bytes instead of characters.
     pub fn is_binary(self) -> bool {
         self == Collation::BINARY
     }
 
-    /// Different characters are different, trailing spaces perhaps aside: `binary` and all `_bin`.
+    /// Returns whether this is `binary` or a `_bin` collation, in which different characters never compare
+    /// equal. Trailing spaces may still be ignored.
     pub fn is_bin(self) -> bool {
         matches!(self.0.order, Order::Bytes | Order::Encoded | Order::Unknown)
     }
 
-    /// Is a text's key the text itself, trailing spaces perhaps aside?
+    /// Returns whether a string's sort key is the string itself, apart from trailing spaces that may be
+    /// removed.
     pub fn has_text_as_key(self) -> bool {
         matches!(self.0.order, Order::Bytes | Order::Unknown)
     }
 
-    /// Trailing spaces do not count ("PAD SPACE").
+    /// Returns whether comparisons ignore trailing spaces (PAD SPACE).
     pub fn is_pad_space(self) -> bool {
         self.0.pad_space
     }
 
-    /// Appends the sort key: keys compare as bytes the way the strings compare. Bytes that are not UTF-8 count as
-    /// U+FFFD each.
+    /// Appends the sort key of `text`. Comparing sort keys bytewise gives the same result as comparing the
+    /// strings. Each byte of invalid UTF-8 is treated as U+FFFD.
     pub fn sort_key(self, text: &[u8], out: &mut Vec<u8>) {
         let text = self.trimmed(text);
         match self.0.order {
@@ -200,11 +214,15 @@ impl Collation {
         }
     }
 
-    /// Appends the least key that the first `len` characters can have of a text that counts as `text` or, if `or_after`, as
-    /// one behind it. `text`: its own first `len` characters.
+    /// Appends a lower bound for a range scan on a prefix index of `len` characters. The bound holds for the
+    /// prefix of every string that compares equal to the search value or, if `or_after` is set, greater.
+    /// `text` is the first `len` characters of the search value.
     ///
-    /// It may be less than the key of `text`. A letter can stand for two: `ß` of "ßab" has the weights of "ss". And of
-    /// "Dear Sir" the first five characters have the key "Dear", which is less than that of "Dear\t", though the whole is more.
+    /// The bound may be smaller than the sort key of `text`, for two reasons:
+    ///
+    /// - One letter can expand to two. For example, the `ß` in "ßab" has the weights of "ss".
+    /// - Trailing spaces are removed. The first five characters of "Dear Sir" have the key "Dear", which is
+    ///   less than the key of "Dear\t", although the whole string is greater.
     pub fn least_key(self, text: &[u8], len: usize, or_after: bool, out: &mut Vec<u8>) {
         let padded = self.0.pad_space;
         if let Order::Weights(levels) = self.0.order {
@@ -229,7 +247,8 @@ impl Collation {
         }
     }
 
-    /// The first bytes that count as a number, where texts are ordered by their bytes: the text of a lesser one is less.
+    /// Returns the first eight significant bytes as an abbreviated sort key, or `None` if the collation does
+    /// not order by bytes. A smaller number implies a smaller string.
     pub fn leading(self, text: &[u8]) -> Option<u64> {
         let (Order::Bytes | Order::Unknown) = self.0.order else {
             return None;
@@ -240,12 +259,13 @@ impl Collation {
         Some(u64::from_be_bytes(first))
     }
 
-    /// Do two characters count as the same, as LIKE and LOCATE match one by one?
+    /// Returns whether two characters compare equal. LIKE and LOCATE match character by character in this
+    /// way.
     pub fn chars_equal(self, a: char, b: char) -> bool {
         a == b || (!self.is_bin() && self.char_class(a) == self.char_class(b))
     }
 
-    /// The same number for characters that count as the same.
+    /// Returns a number that is the same for all characters that compare equal.
     pub fn char_class(self, c: char) -> u64 {
         let mut text = [0u8; 4];
         let text = c.encode_utf8(&mut text).as_bytes();
@@ -253,14 +273,14 @@ impl Collation {
             Order::Bytes | Order::Encoded | Order::Unknown => u64::from(u32::from(c)),
             Order::Weights(levels) => weights::class(levels, text),
             Order::FirstGeneral => first::general_weights(text).fold(0, |_, weight| u64::from(weight)),
-            // Two weights at most, each that of a character.
+            // A character has at most two 32-bit weights, so both fit in the result.
             Order::FirstUnicode => {
                 first::unicode_weights(text).fold(0, |class, weight| class << 32 | u64::from(weight))
             }
         }
     }
 
-    /// The bytes of `text` that count: without trailing spaces under PAD SPACE.
+    /// Returns the part of `text` that is compared, which excludes trailing spaces under PAD SPACE.
     #[inline]
     pub fn trimmed(self, text: &[u8]) -> &[u8] {
         if !self.0.pad_space {

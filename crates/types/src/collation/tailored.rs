@@ -1,5 +1,7 @@
-//! Alphabets: where languages have letters that `unicode_ci` and `0900_ai_ci` take for others. Their order is that of
-//! Unicode's public rules for languages (CLDR).
+//! Defines the language-specific tailorings of `unicode_ci` and `0900_ai_ci`.
+//!
+//! A tailoring reorders the letters that a language treats differently from the default. The orders follow
+//! Unicode's CLDR rules.
 
 use super::weights::Rule::{After, Before, Same};
 use super::weights::{Level, Levels, unicode_9_0_0_but, unicode_9_0_0_cyrillic_first, unicode_but};
@@ -25,7 +27,7 @@ alphabet!(
     ]
 );
 alphabet!(ESTONIAN, [After('s', "š z ž"), After('w', "õ ä ö ü")]);
-// As in names.
+// German phone book order.
 alphabet!(GERMAN2, [Same("äæ", "ae"), Same("ö", "oe"), Same("ü", "ue")]);
 alphabet!(HUNGARIAN, [After('o', "öő"), After('u', "üű")]);
 alphabet!(
@@ -90,7 +92,7 @@ alphabet!(
 alphabet!(SLOVENIAN, [After('c', "č"), After('s', "š"), After('z', "ž")]);
 alphabet!(SPANISH, [After('n', "ñ")]);
 alphabet!(SWEDISH, [Same("ü", "y"), After('z', "å äæ öø")]);
-// The upper case of ı is the I without a dot.
+// In Turkish, the upper case of the dotless ı is I.
 alphabet!(
     TURKISH,
     [
@@ -113,7 +115,8 @@ alphabet!(
     ]
 );
 
-/// As `alphabet`, of the `0900` family. Letters with more accents stand with the letter.
+/// Defines a tailoring for the `0900` family, like `alphabet`. Letters with additional accents are listed in
+/// the same group as their tailored letter.
 macro_rules! alphabet_9_0_0 {
     ($name:ident, $rules:expr) => {
         pub(super) const $name: Levels = {
@@ -123,7 +126,7 @@ macro_rules! alphabet_9_0_0 {
     };
 }
 
-/// Bulgarian, Mongolian and Russian.
+/// The tailoring for Bulgarian, Mongolian and Russian, which sorts Cyrillic before Latin.
 pub(super) const CYRILLIC_9_0_0: Levels = {
     static LETTERS: Level = Level::tailored_9_0_0(unicode_9_0_0_cyrillic_first);
     &[&LETTERS]
@@ -218,7 +221,7 @@ alphabet_9_0_0!(
         After('z', "ž")
     ]
 );
-// Galician, too.
+// Galician uses this tailoring too.
 alphabet_9_0_0!(SPANISH_9_0_0, [After('n', "ñ")]);
 alphabet_9_0_0!(
     SWEDISH_9_0_0,
@@ -228,7 +231,7 @@ alphabet_9_0_0!(
         Before('ǀ', "åǻ\u{212b} äæęǟǣǽ ôöøőœǿȫốồổỗộ")
     ]
 );
-// The upper case of ı is the I without a dot, which other accents do not make another letter.
+// In Turkish, the upper case of the dotless ı is I. Accented forms of I sort as the same letter.
 alphabet_9_0_0!(
     TURKISH_9_0_0,
     [

@@ -1,4 +1,4 @@
-//! Names, and letters that are equal or in order.
+//! Tests of collation names, string equality and ordering, and character set conversion.
 
 use proptest::prelude::*;
 
@@ -68,7 +68,8 @@ fn padding() {
 
 #[test]
 fn letters_that_count_as_the_same() {
-    // What is equal in general_ci, unicode_ci, unicode_520_ci, 0900_ai_ci, 0900_as_ci and 0900_as_cs.
+    // Each y/n flag says whether the pair is equal in general_ci, unicode_ci, unicode_520_ci, 0900_ai_ci,
+    // 0900_as_ci and 0900_as_cs, in that order.
     let cases = [
         ("éàÜ", "EAu", "yyyynn"),
         ("Ж", "ж", "yyyyyn"),
@@ -85,7 +86,7 @@ fn letters_that_count_as_the_same() {
         ("か", "カ", "nyyyyn"),
         ("😀", "😁", "yynnnn"),
         ("각", "\u{1100}\u{1161}\u{11a8}", "nnnyyy"),
-        // A mark of its own.
+        // A separate combining accent is compared with the precomposed letter.
         ("e\u{301}", "é", "nyyyyy"),
         ("a ", "a", "yyynnn"),
     ];
@@ -148,7 +149,8 @@ fn order_of_ascii() {
     assert!(less("utf8mb4_bin", "Z", "a"));
 }
 
-/// The weights of MySQL's and TiDB's general_ci: upper-cased letters, two bytes each, spaces at the end dropped.
+/// Sort keys match `general_ci` in MySQL and TiDB: upper-cased letters of two bytes each, without trailing
+/// spaces.
 #[test]
 fn general_key_golden() {
     let mut key = Vec::new();
@@ -185,7 +187,8 @@ proptest! {
     }
 }
 
-/// A line is only ever added here. The last six are the weights of 0.1.0.
+/// The expected hash of each collation's sort keys. Lines may be added but must never change. The last six
+/// cover the legacy weights of release 0.1.0.
 const FROZEN: &str = "
 ascii_general_ci 7a267d03b432cd2e
 gb18030_bin 8bc342e03f8d2306
@@ -260,8 +263,8 @@ utf8mb4_general_ci 25590e3d4d06a430
 utf8mb4_unicode_ci cc3444501c595577
 ";
 
-/// Keys are stored: what they are made of must stay as it is. This is of every character that any file lists and some
-/// others, in each collation.
+/// Weights must never change, because sort keys are stored in indexes. For each collation, this hashes the
+/// keys of all characters in the weight files and of a sample of the others.
 #[test]
 fn weights_are_frozen() {
     let characters = (0..0x3_0000).chain((0x3_0000..0x11_0000).step_by(0x101));
@@ -289,7 +292,7 @@ fn weights_are_frozen() {
 #[test]
 fn texts_come_back_from_every_character_set() {
     for charset in Charset::all().filter(|charset| !charset.is_kept()) {
-        // For private use, `gb18030` has second codes of some others.
+        // Skip the private use area, where `gb18030` has duplicate codes for some other characters.
         let held = |c: &char| charset.holds(*c) && !matches!(c, '\u{e000}'..='\u{f8ff}');
         let text: String = ('\0'..='\u{2_ffff}').filter(held).collect();
         let encoded = charset.encode(text.as_bytes());
@@ -299,7 +302,8 @@ fn texts_come_back_from_every_character_set() {
             "{}",
             charset.name
         );
-        // One after another, the text begun before the end of a character.
+        // Split the text at an arbitrary byte, and check that decoding it in two chunks at `whole_len` gives
+        // the same result.
         let half = charset.whole_len(&encoded[..encoded.len() / 2 + 1]);
         let parts = [charset.decode(&encoded[..half]), charset.decode(&encoded[half..])];
         assert!(parts.concat() == text.as_bytes(), "{}", charset.name);
@@ -317,7 +321,7 @@ fn what_a_character_set_has_not() {
     assert_eq!(&*set("gbk").encode("a€ж中😀".as_bytes()), b"a?\xa7\xd8\xd6\xd0?");
     assert_eq!(&*set("ascii").encode("aé".as_bytes()), b"a?");
     assert_eq!(&*set("latin1").narrow("é中".as_bytes()), "é?".as_bytes());
-    // Bytes that mean nothing come back as they are.
+    // Invalid bytes survive a round trip unchanged.
     let bytes = b"\xd6\xd0\xff\xd8\xff\x80a\x81";
     let text = set("gbk").decode(bytes);
     assert_eq!(&*text, b"\xe4\xb8\xad\xff\xd8\xff\x80a\x81");

@@ -1,7 +1,7 @@
-//! Weights of characters, as the files in `weights/` hold them: `examples/collation_weights.rs` writes those.
+//! Loads collation weights from the files in `weights/`, which `examples/collation_weights.rs` generates.
 //!
-//! A [`Level`] is one look at a text: its letters, or its accents, or its case. A collation compares by one level after
-//! another. What characters that no file lists weigh is computed, as MySQL does it.
+//! A [`Level`] is one comparison level: base letters, accents or case. A collation compares its levels in
+//! order. Characters that are not listed in a file get implicit weights, computed as in MySQL.
 
 use std::cmp::Ordering;
 use std::sync::LazyLock;
@@ -9,26 +9,34 @@ use std::sync::LazyLock;
 use super::chars::Chars;
 use crate::uvarint::read_uvarint;
 
-/// Characters of a page; all are listed or none.
+/// The number of characters per page of the lookup table. Cells are allocated a page at a time.
 const PAGE: usize = 256;
 const UNLISTED: u32 = u32::MAX;
 
-/// Lists of weights by character.
+/// A lookup table from characters to their lists of weights.
 pub(super) struct Table {
-    /// Of the characters of ASCII, the one weight; 0 where there is none, or it is zero itself.
+    /// The fast path for ASCII: each character's single weight. Zero means that the general lookup must be
+    /// used.
     ascii: [u16; 128],
-    /// Of each page, where its cells begin.
+    /// For each page, the index of its first entry in `cells`.
     pages: Vec<u32>,
-    /// Of each character where its weights begin, and in the lowest four bits how many there are.
+    /// For each character, the index of its first weight in the upper bits, and the number of weights in the
+    /// lowest four bits.
     cells: Vec<u32>,
     weights: Vec<u16>,
 }
 
 impl Table {
-    /// From a file: records by character, all numbers LEB128. Each begins with the count of characters left out. Then
-    /// comes a zero, a count, and as many weights of one character; or twice the length of a run of characters, and the
-    /// first one's weight: the others have the same, or, if one was added to the length, each one more than the last.
-    /// A weight is given as the difference to the last one, with the sign in the lowest bit.
+    /// Parses a weight file, which consists of records in code point order. All numbers are LEB128.
+    ///
+    /// Each record starts with the number of skipped characters, followed by one of:
+    ///
+    /// - a zero, a count, and that many weights for a single character
+    /// - twice the length of a run of characters, then the first character's weight. If the first number is
+    ///   even, all characters in the run have that weight. If 1 was added to it, the weight increases by one
+    ///   per character.
+    ///
+    /// Each weight is stored as the difference from the previous weight, with the sign in the lowest bit.
     fn read(mut file: &[u8], unlisted: fn(&Table, char) -> Few) -> Table {
         let mut table = Table {
             ascii: [0; 128],
@@ -77,8 +85,10 @@ impl Table {
         }
     }
 
-    /// Puts letters where the alphabet of a language has them. `room`: the weight between two letters from which on there is
-    /// room; without it letters are put between the weights of others.
+    /// Applies a language's tailoring rules to the table.
+    ///
+    /// If `room` is given, each moved letter gets a second weight above `room`, which orders it between two
+    /// existing letters. Otherwise moved letters take the unused values between existing weights.
     fn tailor(&mut self, rules: &[Rule], room: Option<u16>) {
         for rule in rules {
             let (letters, from) = match rule {
@@ -103,7 +113,7 @@ impl Table {
                 self.weights.extend_from_slice(&weights);
                 for c in group.chars() {
                     *self.cell(c as usize) = cell;
-                    // What is two characters in capitals is no letter there.
+                    // Skip the upper case if it consists of several characters.
                     if let (Some(upper), None) = (c.to_uppercase().next(), c.to_uppercase().nth(1)) {
                         *self.cell(upper as usize) = cell;
                     }
@@ -112,7 +122,8 @@ impl Table {
         }
     }
 
-    /// Puts Cyrillic letters before Latin ones, and all that is between them with the Latin.
+    /// Reorders the weights so that Cyrillic sorts before Latin. The scripts between the two move together
+    /// with Latin.
     fn cyrillic_first(&mut self) {
         const LATIN: u16 = 0x1c47;
         const CYRILLIC: u16 = 0x2022;
@@ -148,14 +159,16 @@ impl Table {
     }
 }
 
-/// The files are part of the program: they are whole.
+/// Reads a LEB128 number from a weight file. Errors are not handled, because the files are compiled into the
+/// binary.
 fn number(file: &mut &[u8]) -> u64 {
     let (number, len) = read_uvarint(file).unwrap_or((0, file.len()));
     *file = &file[len..];
     number
 }
 
-/// A few weights of a character that is not listed, the first in the lowest bits.
+/// The implicit weights of an unlisted character, packed into an integer with the first weight in the lowest
+/// bits.
 #[derive(Clone, Copy, Default)]
 struct Few {
     weights: u64,
@@ -174,7 +187,7 @@ impl Few {
     }
 }
 
-/// One look at a text.
+/// One comparison level of a collation: base letters, accents or case.
 pub(super) struct Level {
     table: LazyLock<Table>,
     unlisted: fn(&Table, char) -> Few,
@@ -194,17 +207,19 @@ macro_rules! level {
     };
 }
 
-/// What a language does otherwise than Unicode, in both cases.
+/// A tailoring rule, which changes the default Unicode order for a language. It applies to both upper and
+/// lower case.
 pub(super) enum Rule {
-    /// Groups of letters, each behind the last and the first behind this letter; those of a group are equal.
+    /// Places the space-separated groups of letters, in order, directly after the given letter. Letters
+    /// within a group compare equal.
     After(char, &'static str),
-    /// So they follow, but before this letter and behind all that come before it.
+    /// Places the space-separated groups of letters, in order, directly before the given letter.
     Before(char, &'static str),
-    /// These are equal to those.
+    /// Makes each letter in the first string compare equal to the second string.
     Same(&'static str, &'static str),
 }
 
-/// What `unicode_ci` weighs letters by, but for a language.
+/// Returns the `unicode_ci` weights with a language's tailoring rules applied.
 pub(super) fn unicode_but(rules: &[Rule]) -> Table {
     let mut table = Table::read(include_bytes!("weights/uca_4_0_0.bin"), unlisted_4_0_0);
     table.tailor(rules, None);
@@ -212,10 +227,11 @@ pub(super) fn unicode_but(rules: &[Rule]) -> Table {
     table
 }
 
-/// No letter of version 9.0.0 weighs as much: what follows one weight of a letter puts it behind all that begins with it.
+/// A weight greater than that of any letter in UCA 9.0.0. Appending it to a letter's weight sorts the result
+/// after all strings that start with that letter.
 const ROOM_9_0_0: u16 = 0x54a4;
 
-/// What `0900_ai_ci` weighs letters by, but for a language.
+/// Returns the `0900_ai_ci` weights with a language's tailoring rules applied.
 pub(super) fn unicode_9_0_0_but(rules: &[Rule]) -> Table {
     let mut table = Table::read(include_bytes!("weights/uca_9_0_0_primary.bin"), implicit);
     table.tailor(rules, Some(ROOM_9_0_0));
@@ -223,7 +239,7 @@ pub(super) fn unicode_9_0_0_but(rules: &[Rule]) -> Table {
     table
 }
 
-/// The same, with Cyrillic letters first.
+/// Returns the `0900_ai_ci` weights with Cyrillic sorted before Latin.
 pub(super) fn unicode_9_0_0_cyrillic_first() -> Table {
     let mut table = Table::read(include_bytes!("weights/uca_9_0_0_primary.bin"), implicit);
     table.cyrillic_first();
@@ -232,7 +248,7 @@ pub(super) fn unicode_9_0_0_cyrillic_first() -> Table {
 }
 
 impl Level {
-    /// `table`: by `unicode_but`.
+    /// Creates a level from a tailored UCA 4.0.0 table, which `table` builds with `unicode_but`.
     pub(super) const fn tailored(table: fn() -> Table) -> Level {
         Level {
             table: LazyLock::new(table),
@@ -240,7 +256,7 @@ impl Level {
         }
     }
 
-    /// `table`: by `unicode_9_0_0_but`.
+    /// Creates a level from a tailored UCA 9.0.0 table, which `table` builds with `unicode_9_0_0_but`.
     pub(super) const fn tailored_9_0_0(table: fn() -> Table) -> Level {
         Level {
             table: LazyLock::new(table),
@@ -261,7 +277,7 @@ level!(UCA_9_0_0_LETTERS, "uca_9_0_0_primary", implicit);
 level!(UCA_9_0_0_ACCENTS, "uca_9_0_0_secondary", |_, c| the_same(c, 0x20));
 level!(UCA_9_0_0_CASE, "uca_9_0_0_tertiary", |_, c| the_same(c, 2));
 
-/// What a collation compares by, one after another.
+/// The comparison levels of a collation, from most to least significant.
 pub(super) type Levels = &'static [&'static Level];
 
 pub(super) const GENERAL: Levels = &[&GENERAL_LETTERS];
@@ -274,12 +290,13 @@ pub(super) const UCA_9_0_0_AI_CI: Levels = &[&UCA_9_0_0_LETTERS];
 pub(super) const UCA_9_0_0_AS_CI: Levels = &[&UCA_9_0_0_LETTERS, &UCA_9_0_0_ACCENTS];
 pub(super) const UCA_9_0_0_AS_CS: Levels = &[&UCA_9_0_0_LETTERS, &UCA_9_0_0_ACCENTS, &UCA_9_0_0_CASE];
 
-/// Its own number; all beyond the basic plane are one.
+/// Uses the code point as the weight. All characters outside the Basic Multilingual Plane share the weight
+/// 0xfffd.
 fn itself(c: char) -> Few {
     Few::new(&[u16::try_from(u32::from(c)).unwrap_or(0xfffd)])
 }
 
-/// The two implicit weights of a character: a group, and its place there.
+/// Returns a character's two implicit weights: one for its group, and one for its position in the group.
 fn grouped(group: u32, c: u32) -> Few {
     Few::new(&[(group + (c >> 15)) as u16, (c & 0x7fff | 0x8000) as u16])
 }
@@ -291,7 +308,8 @@ fn unlisted_4_0_0(_: &Table, c: char) -> Few {
     }
 }
 
-/// Before version 9.0.0: ideographs first, of the basic plane only, then all others.
+/// Returns the implicit weights used before UCA 9.0.0. Ideographs in the Basic Multilingual Plane sort before
+/// all other unlisted characters.
 fn old_implicit(c: char) -> Few {
     let group = match c {
         '\u{3400}'..='\u{4db5}' => 0xfb80,
@@ -301,7 +319,8 @@ fn old_implicit(c: char) -> Few {
     grouped(group, c.into())
 }
 
-/// Of version 9.0.0: a Korean syllable is its letters, and all ideographs are in their groups.
+/// Returns the implicit weights of UCA 9.0.0. Hangul syllables are decomposed into jamo, and ideographs in
+/// all planes are assigned to their groups.
 fn implicit(table: &Table, c: char) -> Few {
     let group = match c {
         '\u{ac00}'..='\u{d7a3}' => {
@@ -322,7 +341,8 @@ fn implicit(table: &Table, c: char) -> Few {
     grouped(group, c.into())
 }
 
-/// The second and third level of what has implicit weights at the first: one for each letter.
+/// Returns the secondary or tertiary weights of a character with implicit primary weights: `weight` once, or
+/// once per jamo for a Hangul syllable.
 fn the_same(c: char, weight: u16) -> Few {
     let letters = match c {
         '\u{ac00}'..='\u{d7a3}' => syllable(c).iter().flatten().count(),
@@ -331,7 +351,7 @@ fn the_same(c: char, weight: u16) -> Few {
     Few::new(&[weight; 3][..letters])
 }
 
-/// The letters of a Korean syllable: two or three.
+/// Decomposes a Hangul syllable into its two or three jamo.
 fn syllable(c: char) -> [Option<char>; 3] {
     let at = u32::from(c) - 0xac00;
     let third = (at % 28 != 0).then_some(0x11a7 + at % 28);
@@ -351,12 +371,12 @@ impl Level {
     }
 }
 
-/// The weights of a text at one level.
+/// An iterator over a string's weights at one level.
 pub(super) struct Weights<'t> {
     chars: Chars<'t>,
     table: &'static Table,
     unlisted: fn(&Table, char) -> Few,
-    /// Of the character at hand, what is left.
+    /// The remaining weights of the current character.
     listed: &'static [u16],
     few: Few,
 }
@@ -394,7 +414,7 @@ impl Iterator for Weights<'_> {
     }
 }
 
-/// Appends the sort key: a zero is between levels.
+/// Appends the sort key of `text`: the weights of each level, with a zero weight between levels.
 pub(super) fn sort_key(levels: Levels, text: &[u8], out: &mut Vec<u8>) {
     for (at, level) in levels.iter().enumerate() {
         if at > 0 {
@@ -407,8 +427,8 @@ pub(super) fn sort_key(levels: Levels, text: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Appends the least key of the first `len` characters of a text that counts as `text` or, if `or_after`, as one behind it;
-/// `padded`: a key has no spaces at its end. See `Collation::least_key`.
+/// Implements `Collation::least_key` for weight-based collations: appends a lower bound for the keys of a
+/// prefix index of `len` characters. `padded` means that keys omit trailing spaces.
 pub(super) fn least_key(
     levels: Levels,
     (text, len): (&[u8], usize),
@@ -418,7 +438,8 @@ pub(super) fn least_key(
 ) {
     let space = levels[0].table.ascii[usize::from(b' ')];
     let begin = out.len();
-    // Each character has one weight at least, but for those that do not count.
+    // Every non-ignorable character has at least one weight, so any matching prefix contains the first `len`
+    // weights.
     for weight in levels[0].weights(text).take(len) {
         if padded && or_after && weight < space {
             break;
@@ -430,7 +451,7 @@ pub(super) fn least_key(
     }
 }
 
-/// By one level, and where that finds no difference by the next.
+/// Compares two strings level by level, and returns the first difference.
 pub(super) fn compare(levels: Levels, a: &[u8], b: &[u8]) -> Ordering {
     let by = |level: &&'static Level| level.weights(a).cmp(level.weights(b));
     levels
@@ -440,7 +461,8 @@ pub(super) fn compare(levels: Levels, a: &[u8], b: &[u8]) -> Ordering {
         .unwrap_or(Ordering::Equal)
 }
 
-/// A number that tells characters apart as their weights do: no two lists of them have the same, as a test says.
+/// Hashes a character's weights, so that characters that compare equal get the same number. A test verifies
+/// that there are no collisions.
 pub(super) fn class(levels: Levels, character: &[u8]) -> u64 {
     const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
     let weights = levels

@@ -1,4 +1,4 @@
-//! Arithmetic, with MySQL's rules for the scale of the result.
+//! Implements decimal arithmetic, with MySQL's rules for the scale of the result.
 
 use ethnum::{I256, U256};
 
@@ -7,24 +7,25 @@ use super::{Decimal, MAX_SCALE, digit_count, div_round, out_of_range, pow10};
 use crate::Result;
 
 impl Decimal {
-    /// Sum at the larger scale.
+    /// Returns the sum, at the larger of the two scales.
     pub fn checked_add(&self, other: &Decimal) -> Result<Decimal> {
         let (a, b, scale) = aligned(self, other)?;
         Decimal::fitted(a.checked_add(b).ok_or_else(out_of_range)?, scale)
     }
 
-    /// Difference at the larger scale.
+    /// Returns the difference, at the larger of the two scales.
     pub fn checked_sub(&self, other: &Decimal) -> Result<Decimal> {
         self.checked_add(&other.negated())
     }
 
-    /// Product at the sum of the scales, at most 30.
+    /// Returns the product. Its scale is the sum of the two scales, capped at 30.
     pub fn checked_mul(&self, other: &Decimal) -> Result<Decimal> {
         let scale = u32::from(self.scale) + u32::from(other.scale);
         if let Some(product) = self.unscaled.checked_mul(other.unscaled) {
             return Decimal::fitted(product, scale);
         }
-        // Too many digits, though most may lie behind the point: drop those past the scale that can be kept.
+        // The product overflows 256 bits, but most digits may be fractional. Compute it in 512 bits and drop
+        // the fractional digits that cannot be kept.
         let int_digits = u32::from(self.int_digits()) + u32::from(other.int_digits());
         let keep = scale
             .min(u32::from(MAX_SCALE))
@@ -37,15 +38,19 @@ impl Decimal {
         signed(magnitude, self.is_negative() != other.is_negative(), keep)
     }
 
-    /// Quotient cut to a chosen scale; of more than 30 digits it is rounded to those. A division inside a longer expression wants
-    /// more digits than it would show: MySQL computes with at least 9 behind the point.
+    /// Returns the quotient truncated to `scale` fractional digits, or `None` if `other` is zero. If `scale`
+    /// exceeds 30, the quotient is rounded to 30 digits instead.
+    ///
+    /// The caller chooses the scale, because a division inside a larger expression needs more digits than it
+    /// would display. MySQL computes with at least 9 fractional digits.
     pub fn div_to_scale(&self, other: &Decimal, scale: u8) -> Result<Option<Decimal>> {
         if other.is_zero() {
             return Ok(None);
         }
         let rounds = scale > MAX_SCALE;
         let scale = u32::from(scale.min(MAX_SCALE));
-        // self / other = (a / 10^s) / (b / 10^t) = a * 10^(t - s) / b; times 10^scale to get the unscaled result.
+        // self / other = (a / 10^s) / (b / 10^t) = a * 10^(t - s) / b. Multiplying by 10^scale gives the
+        // unscaled result.
         let shift = i64::from(scale) + i64::from(other.scale) - i64::from(self.scale);
         let numerator = self.unscaled.unsigned_abs();
         let mut divisor = other.unscaled.unsigned_abs();
@@ -73,7 +78,8 @@ impl Decimal {
         signed(magnitude, self.is_negative() != other.is_negative(), scale).map(Some)
     }
 
-    /// Remainder with the sign of the dividend, at the larger scale; `None` when `other` is zero.
+    /// Returns the remainder, with the sign of the dividend and the larger of the two scales. Returns `None`
+    /// if `other` is zero.
     pub fn checked_rem(&self, other: &Decimal) -> Result<Option<Decimal>> {
         if other.is_zero() {
             return Ok(None);
@@ -82,12 +88,13 @@ impl Decimal {
         let up_self = pow10(u32::from(scale - self.scale)).unsigned_abs();
         let up_other = pow10(u32::from(scale - other.scale)).unsigned_abs();
         let Some(divisor) = other.unscaled.unsigned_abs().checked_mul(up_other) else {
-            // The divisor is larger than any dividend at this scale.
+            // The rescaled divisor overflows, so it exceeds the dividend, which is therefore the remainder.
             return Ok(Some(*self));
         };
         let remainder = match self.unscaled.unsigned_abs().checked_mul(up_self) {
             Some(dividend) => dividend % divisor,
-            // Reduce first: (a * u) mod d = ((a mod d) * u) mod d, the product taken in 512 bits.
+            // Avoid overflow by reducing first: (a * u) mod d = ((a mod d) * u) mod d, with the product
+            // computed in 512 bits.
             None => Wide::product(self.unscaled.unsigned_abs() % divisor, up_self)
                 .div_rem(divisor)
                 .map(|(_, r)| r)
@@ -96,7 +103,7 @@ impl Decimal {
         signed(remainder, self.is_negative(), u32::from(scale)).map(Some)
     }
 
-    /// Quotient without its fraction (`DIV`), truncated towards zero; `None` when `other` is zero.
+    /// Returns the integer quotient (`DIV`), truncated towards zero, or `None` if `other` is zero.
     pub fn int_div(&self, other: &Decimal) -> Result<Option<Decimal>> {
         let Some(remainder) = self.checked_rem(other)? else {
             return Ok(None);
@@ -115,13 +122,13 @@ impl Decimal {
         if self.is_negative() { self.negated() } else { *self }
     }
 
-    /// Rounded half away from zero to `frac` digits after the point; a negative `frac` rounds before the point
-    /// (`round_to(-2)` of 1250 is 1300). A number with fewer digits is returned as it is.
+    /// Rounds half away from zero to `frac` fractional digits. A negative `frac` rounds the integer part:
+    /// `round_to(-2)` turns 1250 into 1300. A number with fewer fractional digits is returned unchanged.
     pub fn round_to(&self, frac: i32) -> Decimal {
         self.cut(frac, div_round)
     }
 
-    /// Like [`Decimal::round_to`], but towards zero.
+    /// Works like [`Decimal::round_to`], but truncates towards zero.
     pub fn truncate_to(&self, frac: i32) -> Decimal {
         self.cut(
             frac,
@@ -136,7 +143,7 @@ impl Decimal {
         if frac >= scale {
             return *self;
         }
-        // Past this many digits before the point nothing is left of any number.
+        // Clamp the position, because rounding this far to the left turns any number into zero.
         let frac = frac.max(-i32::from(super::MAX_PRECISION) - 1);
         let cut = divide(self.unscaled, (scale - frac) as u32);
         if frac >= 0 {
@@ -146,14 +153,14 @@ impl Decimal {
             };
         }
         let unscaled = cut.checked_mul(pow10((-frac) as u32)).unwrap_or(I256::ZERO);
-        // Rounding up 65 nines carries past what a decimal can hold; MySQL saturates there.
+        // Rounding up 65 nines overflows the maximum precision. Saturate, as MySQL does.
         Decimal::fitted(unscaled, 0).unwrap_or_else(|_| {
             let max = Decimal::max_value(super::MAX_PRECISION, 0);
             if self.is_negative() { max.negated() } else { max }
         })
     }
 
-    /// The least integer not below the number.
+    /// Rounds up to an integer.
     pub fn ceil(&self) -> Result<Decimal> {
         let whole = self.truncate_to(0);
         if whole < *self {
@@ -163,7 +170,7 @@ impl Decimal {
         }
     }
 
-    /// The greatest integer not above the number.
+    /// Rounds down to an integer.
     pub fn floor(&self) -> Result<Decimal> {
         let whole = self.truncate_to(0);
         if whole > *self {
@@ -173,8 +180,8 @@ impl Decimal {
         }
     }
 
-    /// The number shown with exactly `scale` digits after the point: rounded, or padded with zeros as far as 65
-    /// digits allow.
+    /// Returns the number with `scale` fractional digits, by rounding or by padding with zeros. Padding stops
+    /// at 65 digits in total.
     pub fn with_scale(&self, scale: u8) -> Decimal {
         let scale = scale.min(MAX_SCALE);
         if scale <= self.scale {
@@ -189,7 +196,8 @@ impl Decimal {
     }
 }
 
-/// Both numbers at one scale: the larger, or less when 75 digits do not allow for it.
+/// Returns both unscaled values at a common scale, and that scale. It is the larger of the two scales,
+/// reduced if a value would exceed 75 digits.
 fn aligned(a: &Decimal, b: &Decimal) -> Result<(I256, I256, u32)> {
     let scale = a.scale.max(b.scale);
     let int_digits = a.int_digits().max(b.int_digits());

@@ -1,8 +1,9 @@
-//! The sortable binary form of MySQL's decimals, as rows, index keys and JSON hold it.
+//! Implements MySQL's order-preserving binary format for decimals, which rows, index keys and JSON use.
 //!
-//! Digits are packed in groups of nine to four bytes, counted from the point outwards, a shorter group at either end
-//! to as few bytes as hold it. The first bit is flipped, and a negative number is inverted throughout, so that
-//! numbers of one (precision, scale) sort as their bytes.
+//! Digits are grouped in nines, counting outwards from the decimal point, and each full group takes four
+//! bytes. A shorter group at either end takes as few bytes as it needs. The first bit is flipped, and all
+//! bits of a negative number are inverted. Numbers of the same precision and scale therefore sort by their
+//! bytes.
 
 use std::ops::Range;
 
@@ -13,10 +14,10 @@ use super::{Decimal, MAX_PRECISION, MAX_SCALE};
 use crate::{Error, Result};
 
 const GROUP: usize = 9;
-/// Bytes that hold a group of n digits.
+/// The number of bytes needed for a group of n digits, indexed by n.
 const GROUP_BYTES: [usize; GROUP + 1] = [0, 1, 1, 2, 2, 3, 3, 4, 4, 4];
 
-/// Bytes of the binary form of a DECIMAL(`precision`,`scale`).
+/// Returns the size in bytes of a binary DECIMAL(`precision`,`scale`).
 pub fn bin_size(precision: u8, scale: u8) -> Result<usize> {
     if precision == 0 || precision > MAX_PRECISION || scale > MAX_SCALE || scale > precision {
         return Err(Error::Corrupt {
@@ -28,8 +29,8 @@ pub fn bin_size(precision: u8, scale: u8) -> Result<usize> {
     Ok(int / GROUP * 4 + GROUP_BYTES[int % GROUP] + frac / GROUP * 4 + GROUP_BYTES[frac % GROUP])
 }
 
-/// Appends the binary form of a DECIMAL(`precision`,`scale`). The number is rounded to the scale; `OutOfRange` when
-/// its integer part does not fit.
+/// Appends `value` as a binary DECIMAL(`precision`,`scale`), rounded to the scale. Fails with `OutOfRange` if
+/// the integer part does not fit.
 pub fn write_bin(value: &Decimal, precision: u8, scale: u8, out: &mut Vec<u8>) -> Result<()> {
     bin_size(precision, scale)?;
     let value = value.fit(precision, scale)?;
@@ -60,7 +61,7 @@ pub fn write_bin(value: &Decimal, precision: u8, scale: u8, out: &mut Vec<u8>) -
 }
 
 impl Decimal {
-    /// Appends `precision, scale, binary form`, which is how rows and keys hold decimals.
+    /// Appends the encoding used in rows and keys: a precision byte, a scale byte and the binary decimal.
     pub fn encode(&self, precision: u8, scale: u8, out: &mut Vec<u8>) -> Result<()> {
         out.push(precision);
         out.push(scale);
@@ -71,8 +72,8 @@ impl Decimal {
         written
     }
 
-    /// Reads `precision, scale, binary form` from the start of `bytes`; returns the number, its precision and the
-    /// bytes used.
+    /// Decodes a precision byte, a scale byte and a binary decimal from the start of `bytes`. Returns the
+    /// number, its precision and the number of bytes consumed.
     pub fn decode(bytes: &[u8]) -> Result<(Decimal, u8, usize)> {
         let (precision, scale, body) = parts(bytes)?;
         let unscaled = if precision <= SMALL_PRECISION {
@@ -89,19 +90,20 @@ impl Decimal {
     }
 }
 
-/// Reads the cells of one column, whose numbers fit 128 bits for certain.
+/// A fast decoder for a DECIMAL column whose values always fit in 128 bits.
 #[derive(Debug, Clone, Copy)]
 pub struct SmallDecimals {
     precision: u8,
     scale: u8,
-    /// Digits of the short group at the front, of how many whole ones, and of the one at the end.
+    /// The digit groups: `front` digits in the leading partial group, `whole` full groups, and `end` digits
+    /// in the trailing partial group.
     front: usize,
     whole: usize,
     end: usize,
 }
 
 impl SmallDecimals {
-    /// `None` where the numbers may be longer.
+    /// Returns `None` if the type is invalid or its values may not fit in 128 bits.
     pub fn new(precision: u8, scale: u8) -> Option<SmallDecimals> {
         bin_size(precision, scale)
             .ok()
@@ -116,7 +118,7 @@ impl SmallDecimals {
         })
     }
 
-    /// `None` where the numbers may not fit 64 bits.
+    /// Returns the faster 64-bit decoder, or `None` if the values may not fit in 64 bits.
     pub fn short(&self) -> Option<ShortDecimals> {
         let whole = std::iter::repeat_n(GROUP, self.whole);
         let digits = [self.front].into_iter().chain(whole).chain([self.end]);
@@ -137,7 +139,8 @@ impl SmallDecimals {
         })
     }
 
-    /// The number times 10^scale. `None`: it was written under another definition of the column, or is damaged.
+    /// Decodes a cell to its value multiplied by 10^scale. Returns `None` if the cell is corrupt or was
+    /// written with a different precision or scale.
     #[inline]
     pub fn read(&self, cell: &[u8]) -> Option<i128> {
         let [precision, scale, body @ ..] = cell else {
@@ -179,34 +182,39 @@ impl SmallDecimals {
     }
 }
 
-/// Reads the cells of one column whose numbers fit 64 bits, without a branch that depends on them. They have three groups at most.
+/// A decoder for a DECIMAL column whose values fit in 64 bits, and so have at most three digit groups. It
+/// does not branch on the values.
 ///
-/// Bytes are moved by multiplying: a shift by what is not known when compiling takes three times as long on x86-64.
+/// It shifts bytes by multiplying, because a shift by a variable amount takes three times as long on x86-64.
 #[derive(Debug, Clone, Copy)]
 pub struct ShortDecimals {
-    /// Precision and scale, as a cell begins.
+    /// The precision and scale bytes that each cell starts with.
     head: u64,
-    /// Where the first group ends, and the last, from [`BYTES_BEFORE`] a cell on.
+    /// The end offsets of the first and of the last digit group, measured from [`BYTES_BEFORE`] bytes before
+    /// the cell.
     first_end: u8,
     end: u8,
-    /// What brings the bytes up to the first of these ends to the top of a word; and those behind it.
+    /// Multipliers that shift bytes to the top of a word: `first_up` for the bytes up to `first_end`, and
+    /// `rest_up` for the remaining bytes.
     first_up: u64,
     rest_up: u64,
     groups: [Group; 3],
 }
 
-/// With so many the shortest cell fills a word.
+/// The number of bytes that are loaded before a cell, so that even the shortest cell fills a 64-bit word.
 const BYTES_BEFORE: usize = 5;
 
 #[derive(Debug, Clone, Copy)]
 struct Group {
-    /// 256 to the power of its bytes, and 10 to that of its digits.
+    /// `span` is 256 to the power of the group's byte count, and `base` is 10 to the power of its digit
+    /// count.
     span: u64,
     base: u64,
 }
 
 impl Group {
-    /// Its number, from the top of a word; and the word without it.
+    /// Extracts the group's value from the top of `word`, and returns it with the remaining bytes shifted up.
+    /// Returns `None` if the value is invalid.
     #[inline(always)]
     fn take(&self, word: u64) -> Option<(u64, u64)> {
         let moved = u128::from(word) * u128::from(self.span);
@@ -216,10 +224,11 @@ impl Group {
 }
 
 impl ShortDecimals {
-    /// As [`SmallDecimals::read`], of a cell that has five bytes or more before it in `row`.
+    /// Works like [`SmallDecimals::read`], for a cell that is preceded by at least five bytes in `row`.
     #[inline(always)]
     pub fn read(&self, row: &[u8], cell: Range<usize>) -> Option<i128> {
-        // As long for every cell: what lies within it need not be asked each time.
+        // The slice has the same length for every cell, so the bounds checks inside it need not be repeated
+        // per cell.
         let bytes = row
             .get(cell.start.checked_sub(BYTES_BEFORE)?..)?
             .get(..usize::from(self.end))?;
@@ -230,7 +239,7 @@ impl ShortDecimals {
             return None;
         }
         let first = first << 16;
-        // All ones of a negative number.
+        // The mask is all ones for a negative number, and zero otherwise.
         let sign = !(first as i64 >> 63);
         let [of_first, of_second, of_third] = &self.groups;
         let (first, _) = of_first.take((first ^ sign as u64) & (u64::MAX >> 1))?;
@@ -241,7 +250,7 @@ impl ShortDecimals {
     }
 }
 
-/// 10 to the power of a group's length.
+/// The powers of ten, indexed by the number of digits in a group.
 const POWERS: [u32; GROUP + 1] = [
     1,
     10,
@@ -255,9 +264,9 @@ const POWERS: [u32; GROUP + 1] = [
     1_000_000_000,
 ];
 
-/// Numbers of so many digits fit 128 bits.
+/// The maximum precision whose values fit in 128 bits.
 const SMALL_PRECISION: u8 = 38;
-/// And of so many 64.
+/// The maximum precision whose magnitudes fit in 64 bits.
 const SHORT_PRECISION: u8 = 19;
 
 fn corrupt(detail: &str) -> Error {
@@ -286,8 +295,8 @@ fn small(body: &[u8], precision: u8, scale: u8) -> Result<i128> {
     Ok(if negative { -unscaled } else { unscaled })
 }
 
-/// Hands over each group of digits, from the first: ten to the power of its length, and the number it is. Returns whether the
-/// whole is negative.
+/// Calls `each` for every digit group, most significant first, with 10 to the power of the group's length and
+/// the group's value. Returns whether the number is negative.
 #[inline]
 fn groups(body: &[u8], precision: u8, scale: u8, mut each: impl FnMut(u32, u32)) -> Result<bool> {
     let negative = body[0] & 0x80 == 0;

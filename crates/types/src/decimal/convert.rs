@@ -1,4 +1,4 @@
-//! Decimals from and to text, integers and doubles.
+//! Converts decimals to and from text, integers and doubles.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,22 +9,23 @@ use super::{Decimal, MAX_PRECISION, MAX_SCALE, div_round, out_of_range, pow10};
 use crate::shortest::shortest;
 use crate::{Error, Result};
 
-/// What [`Decimal::parse_prefix`] made of a text.
+/// The result of [`Decimal::parse_prefix`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ParsedDecimal {
-    /// The number the text starts with; zero when it starts with none.
+    /// The number at the start of the text, or zero if there is none.
     pub value: Decimal,
-    /// Bytes of the text that belong to the number, leading spaces included; 0 when there is none.
+    /// The number of bytes parsed, including leading spaces, or 0 if the text does not start with a number.
     pub consumed: usize,
-    /// Nothing but spaces follows the number, and there is one.
+    /// Whether the text contains a number followed by nothing but spaces.
     pub complete: bool,
-    /// The number was too large, and `value` is the largest (or least) there is.
+    /// Whether the number was out of range, in which case `value` is the maximum or minimum decimal.
     pub overflow: bool,
 }
 
 impl Decimal {
-    /// The number a text starts with, as MySQL converts strings: leading spaces, a sign, digits with an optional
-    /// point, an optional exponent; whatever follows is reported, not refused.
+    /// Parses the number at the start of `text`, as MySQL does when it converts a string. Accepts leading
+    /// spaces, a sign, digits with an optional decimal point, and an optional exponent. Trailing characters
+    /// are reported in the result and are not an error.
     pub fn parse_prefix(text: &[u8]) -> ParsedDecimal {
         let mut at = 0;
         while at < text.len() && is_space(text[at]) {
@@ -105,7 +106,8 @@ impl Decimal {
         }
     }
 
-    /// A number and nothing else (spaces around it aside). Digits past the 30th after the point are rounded away.
+    /// Parses text that contains only a number and surrounding spaces. The number is rounded to at most 30
+    /// fractional digits.
     pub fn parse(text: &str) -> Result<Decimal> {
         let parsed = Decimal::parse_prefix(text.as_bytes());
         if !parsed.complete {
@@ -123,7 +125,8 @@ impl Decimal {
         Ok(parsed.value)
     }
 
-    /// The decimal with the shortest digits that mean this double, as MySQL converts. NaN and infinities are refused.
+    /// Converts a double to the shortest decimal that round-trips to it, as MySQL does. Fails for NaN and
+    /// infinities.
     pub fn from_f64(value: f64) -> Result<Decimal> {
         if !value.is_finite() {
             return Err(Error::OutOfRange {
@@ -134,13 +137,13 @@ impl Decimal {
         Decimal::parse(&shortest(value))
     }
 
-    /// The nearest double.
+    /// Returns the nearest double.
     pub fn to_f64(&self) -> f64 {
         const EXACT: [f64; 23] = [
             1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17,
             1e18, 1e19, 1e20, 1e21, 1e22,
         ];
-        // Both sides exact in a double, so one correctly rounded division is the nearest.
+        // Both operands are exact as doubles, so one correctly rounded division gives the nearest double.
         if self.unscaled.unsigned_abs() < U256::from(1u64 << 53)
             && let Some(power) = EXACT.get(usize::from(self.scale))
         {
@@ -151,7 +154,7 @@ impl Decimal {
             .unwrap_or(f64::NAN)
     }
 
-    /// Rounded half away from zero. `OutOfRange` when it does not fit.
+    /// Converts to `i64`, rounding half away from zero. Fails with `OutOfRange` if the result does not fit.
     pub fn to_i64(&self) -> Result<i64> {
         match self.to_i64_saturating() {
             (value, false) => Ok(value),
@@ -159,7 +162,8 @@ impl Decimal {
         }
     }
 
-    /// Rounded half away from zero and clamped; true when it was clamped.
+    /// Converts to `i64`, rounding half away from zero and saturating. The flag is true if the value was out
+    /// of range.
     pub fn to_i64_saturating(&self) -> (i64, bool) {
         let whole = div_round(self.unscaled, u32::from(self.scale));
         match i64::try_from(whole) {
@@ -169,7 +173,8 @@ impl Decimal {
         }
     }
 
-    /// Rounded half away from zero. `OutOfRange` when negative or too large.
+    /// Converts to `u64`, rounding half away from zero. Fails with `OutOfRange` if the result is negative or
+    /// too large.
     pub fn to_u64(&self) -> Result<u64> {
         match self.to_u64_saturating() {
             (value, false) => Ok(value),
@@ -177,7 +182,8 @@ impl Decimal {
         }
     }
 
-    /// Rounded half away from zero and clamped; true when it was clamped.
+    /// Converts to `u64`, rounding half away from zero and saturating. The flag is true if the value was out
+    /// of range.
     pub fn to_u64_saturating(&self) -> (u64, bool) {
         let whole = div_round(self.unscaled, u32::from(self.scale));
         match u64::try_from(whole) {
@@ -199,13 +205,13 @@ fn is_space(b: u8) -> bool {
     matches!(b, b' ' | b'\t' | b'\n' | 0x0b | 0x0c | b'\r')
 }
 
-/// The number `int.frac * 10^exponent`, or `None` when its integer part has more than 65 digits.
+/// Builds the number `int.frac * 10^exponent`. Returns `None` if its integer part has more than 65 digits.
 fn assemble(int_part: &[u8], frac_part: &[u8], exponent: i64, negative: bool) -> Option<Decimal> {
     let mut unscaled = U256::ZERO;
     let ten = U256::new(10);
     let digits = int_part.iter().chain(frac_part);
     let total = int_part.len() + frac_part.len();
-    // The first significant 70 digits decide; one more is never needed to round to 65.
+    // Only the first 70 significant digits are read, which is enough to round to 65.
     let (mut taken, mut significant) = (0usize, 0u32);
     let mut small = 0u64;
     for digit in digits {
@@ -229,7 +235,8 @@ fn assemble(int_part: &[u8], frac_part: &[u8], exponent: i64, negative: bool) ->
     if significant <= 18 {
         unscaled = U256::from(small);
     }
-    // Digits not taken are a factor of ten each; those after the point and the exponent shift it back.
+    // Each ignored digit multiplies the value by ten. The fractional digits and the exponent then determine
+    // the scale.
     let mut scale = frac_part.len() as i64 - exponent - (total - taken) as i64;
     if unscaled == U256::ZERO {
         let shown = (frac_part.len() as i64 - exponent).clamp(0, i64::from(MAX_SCALE));
@@ -284,7 +291,7 @@ impl From<u64> for Decimal {
 impl TryFrom<(i128, u8)> for Decimal {
     type Error = Error;
 
-    /// `unscaled` / 10^`scale`.
+    /// Creates the decimal `unscaled` / 10^`scale`.
     fn try_from((unscaled, scale): (i128, u8)) -> Result<Self> {
         if scale > MAX_SCALE {
             return Err(out_of_range());
@@ -293,10 +300,11 @@ impl TryFrom<(i128, u8)> for Decimal {
     }
 }
 
-/// Room for the digits of any 256-bit number.
+/// The maximum number of decimal digits in a 256-bit integer.
 pub(super) const DIGITS_LEN: usize = 78;
 
-/// Writes the decimal digits of `n` at the end of `buf`, without leading zeros, and returns where they start.
+/// Writes the decimal digits of `n` at the end of `buf`, without leading zeros, and returns the index of the
+/// first digit.
 pub(super) fn digits(mut n: U256, buf: &mut [u8; DIGITS_LEN]) -> usize {
     const CHUNK: u64 = 1_000_000_000_000_000_000;
     let mut at = DIGITS_LEN;
@@ -324,7 +332,8 @@ impl fmt::Display for Decimal {
         let mut buf = [b'0'; DIGITS_LEN];
         let start = digits(self.unscaled.unsigned_abs(), &mut buf);
         let scale = usize::from(self.scale);
-        // The buffer is filled with zeros, so a number below one has its leading zeros for the asking.
+        // The buffer is pre-filled with zeros, so moving the start is enough to give a number below 1 its
+        // leading zeros.
         let start = start.min(DIGITS_LEN - scale - 1);
         let text = |bytes: &[u8]| -> std::result::Result<String, fmt::Error> {
             String::from_utf8(bytes.to_vec()).map_err(|_| fmt::Error)

@@ -1,4 +1,4 @@
-//! DECIMAL: up to 65 digits, up to 30 of them after the point.
+//! Implements the DECIMAL type, with up to 65 digits, of which up to 30 may follow the decimal point.
 
 mod arith;
 mod bin;
@@ -16,12 +16,12 @@ pub use convert::ParsedDecimal;
 
 use crate::{Error, Result};
 
-/// Most digits a DECIMAL may have.
+/// The maximum number of digits in a DECIMAL.
 pub const MAX_PRECISION: u8 = 65;
-/// Most digits a DECIMAL may have after the point.
+/// The maximum number of digits after the decimal point.
 pub const MAX_SCALE: u8 = 30;
 
-/// Powers of ten up to the last that fits; every product of in-range numbers is checked against overflow.
+/// All powers of ten that fit in `I256`. Multiplications that could overflow are checked.
 static POW10: LazyLock<[I256; 77]> = LazyLock::new(|| {
     let mut table = [I256::ONE; 77];
     for i in 1..table.len() {
@@ -30,14 +30,16 @@ static POW10: LazyLock<[I256; 77]> = LazyLock::new(|| {
     table
 });
 
-/// 10^`n`; `n` beyond 76 (which no in-range number needs) is taken as 76.
+/// Returns 10^`n`. `n` is capped at 76, which is enough for any valid decimal.
 fn pow10(n: u32) -> I256 {
     POW10[(n as usize).min(76)]
 }
 
-/// An exact decimal number: `unscaled` / 10^`scale`. At most 65 digits, at most 30 of them after the point.
+/// An exact decimal number, `unscaled` / 10^`scale`. It has at most 65 digits, of which at most 30 follow the
+/// decimal point.
 ///
-/// Equality, order and hash go by value: 1.0 equals 1.00. `scale` is what is shown.
+/// Equality, ordering and hashing use the numeric value, so 1.0 equals 1.00. `scale` determines how many
+/// fractional digits are displayed.
 #[derive(Debug, Clone, Copy)]
 pub struct Decimal {
     unscaled: I256,
@@ -50,7 +52,7 @@ impl Decimal {
         scale: 0,
     };
 
-    /// The number `unscaled` / 10^`scale`, brought within 65 digits and a scale of 30 by rounding the fraction.
+    /// Creates the decimal `unscaled` / 10^`scale`, rounding the fraction to fit 65 digits and a scale of 30.
     fn fitted(unscaled: I256, scale: u32) -> Result<Decimal> {
         let mut unscaled = unscaled;
         let mut scale = scale;
@@ -66,7 +68,7 @@ impl Decimal {
             }
             unscaled = div_round(unscaled, excess);
             scale -= excess;
-            // Rounding up may have carried into one digit more.
+            // Rounding up may have added a digit.
             if digit_count(unscaled.unsigned_abs()) > u32::from(MAX_PRECISION) {
                 if scale == 0 {
                     return Err(out_of_range());
@@ -81,7 +83,7 @@ impl Decimal {
         })
     }
 
-    /// `unscaled` / 10^`scale`, the scale being one a DECIMAL has.
+    /// Creates the decimal `unscaled` / 10^`scale`. `scale` must not exceed `MAX_SCALE`.
     #[inline]
     pub fn of_unscaled(unscaled: i128, scale: u8) -> Decimal {
         debug_assert!(scale <= MAX_SCALE);
@@ -91,23 +93,24 @@ impl Decimal {
         }
     }
 
-    /// The number without its point, where it is not too long.
+    /// Returns the value multiplied by 10^scale, if that fits in `i128`.
     #[inline]
     pub fn to_unscaled(&self) -> Option<i128> {
         i128::try_from(self.unscaled).ok()
     }
 
-    /// Digits after the point, as shown.
+    /// Returns the number of digits after the decimal point.
     pub fn scale(&self) -> u8 {
         self.scale
     }
 
-    /// Digits before the point, leading zeros not counted: 0 for 0.5.
+    /// Returns the number of digits before the decimal point, excluding leading zeros. The result for 0.5 is 0.
     pub fn int_digits(&self) -> u8 {
         digit_count(self.unscaled.unsigned_abs()).saturating_sub(u32::from(self.scale)) as u8
     }
 
-    /// The least M of a DECIMAL(M,D) that holds the number at its scale; at least 1.
+    /// Returns the smallest M for which DECIMAL(M,D) holds the number at its current scale. The result is at
+    /// least 1.
     pub fn precision(&self) -> u8 {
         (self.int_digits() + self.scale).max(1)
     }
@@ -120,7 +123,7 @@ impl Decimal {
         self.unscaled < I256::ZERO
     }
 
-    /// The largest number a DECIMAL(`precision`,`scale`) holds: 999.99 for (5,2).
+    /// Returns the largest value of DECIMAL(`precision`,`scale`), such as 999.99 for (5,2).
     pub fn max_value(precision: u8, scale: u8) -> Decimal {
         let precision = precision.clamp(1, MAX_PRECISION);
         Decimal {
@@ -129,9 +132,10 @@ impl Decimal {
         }
     }
 
-    /// The number as a DECIMAL(`precision`,`scale`) holds it, rounded half away from zero.
-    /// `OutOfRange` when the integer part is too long: strict mode reports that, otherwise `max_value` (with the
-    /// number's sign) is stored.
+    /// Converts the number to DECIMAL(`precision`,`scale`), rounding half away from zero.
+    ///
+    /// Fails with `OutOfRange` if the integer part is too long. Callers report that error in strict mode, and
+    /// otherwise store `max_value` with the number's sign.
     pub fn fit(&self, precision: u8, scale: u8) -> Result<Decimal> {
         let scale = scale.min(MAX_SCALE);
         let unscaled = match self.scale.cmp(&scale) {
@@ -148,7 +152,7 @@ impl Decimal {
         Ok(Decimal { unscaled, scale })
     }
 
-    /// The same value in its shortest form: 1.500 becomes 1.5, 100 stays.
+    /// Removes trailing fractional zeros: 1.500 becomes 1.5, and 100 is unchanged.
     pub fn normalized(&self) -> Decimal {
         let mut out = *self;
         let ten = I256::new(10);
@@ -187,7 +191,8 @@ impl Ord for Decimal {
             .checked_mul(pow10(u32::from(other.scale - self.scale)))
         {
             Some(aligned) => aligned.cmp(&other.unscaled),
-            // Too large to bring to the other's scale, so larger in magnitude than anything at that scale.
+            // Rescaling overflowed, so this number's magnitude exceeds that of any number at the other's
+            // scale.
             None if self.is_negative() => Ordering::Less,
             None => Ordering::Greater,
         }
@@ -209,12 +214,13 @@ fn out_of_range() -> Error {
     }
 }
 
-/// Decimal digits of `n`; 0 for zero.
+/// Returns the number of decimal digits in `n`, or 0 if `n` is zero.
 fn digit_count(n: U256) -> u32 {
     if n == U256::ZERO {
         return 0;
     }
-    // log10(2) is 0.30103: exact to within one digit for 256 bits, and then settled by comparison.
+    // Estimate with log10(2) = 0.30103, which is accurate to one digit for 256 bits, and correct it with a
+    // comparison.
     let bits = 256 - n.leading_zeros();
     let guess = bits * 30103 / 100_000;
     if n >= pow10(guess).unsigned_abs() {
@@ -224,7 +230,7 @@ fn digit_count(n: U256) -> u32 {
     }
 }
 
-/// `n` / 10^`power`, rounded half away from zero.
+/// Returns `n` / 10^`power`, rounded half away from zero.
 fn div_round(n: I256, power: u32) -> I256 {
     if power > 76 {
         return I256::ZERO;
@@ -232,7 +238,7 @@ fn div_round(n: I256, power: u32) -> I256 {
     let divisor = pow10(power);
     let quotient = n / divisor;
     let remainder = (n % divisor).unsigned_abs();
-    // remainder >= divisor / 2, written so that it cannot overflow
+    // This tests `remainder >= divisor / 2` without overflow.
     if remainder >= divisor.unsigned_abs() - remainder && remainder != U256::ZERO {
         if n < I256::ZERO {
             quotient - I256::ONE

@@ -65,7 +65,8 @@ fn arithmetic_keeps_mysql_scales() {
     let nines = Decimal::max_value(65, 0);
     assert!(nines.checked_add(&d("1")).is_err());
     assert!(nines.checked_mul(&nines).is_err());
-    // 65 digits each: the product's integer part fits, its fraction is cut to what 65 digits hold.
+    // With a 65-digit operand, the product's integer part fits, and its fraction is reduced to stay within 65
+    // digits.
     let long = Decimal::max_value(65, 30);
     let product = long.checked_mul(&d("1.000000000000000000000000000000")).unwrap();
     assert_eq!(product, long);
@@ -121,7 +122,7 @@ fn conversions() {
     assert!(Decimal::from_f64(1e300).is_err());
 }
 
-/// The sample of MySQL's own description of the format: 1234567890.1234 as DECIMAL(14,4).
+/// The first case is the example from MySQL's description of the format: 1234567890.1234 as DECIMAL(14,4).
 #[test]
 fn binary_golden() {
     let cases: [(&str, u8, u8, &str); 8] = [

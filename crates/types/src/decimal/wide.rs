@@ -1,8 +1,9 @@
-//! Products and quotients whose intermediate value does not fit 256 bits. Rare, so simple rather than fast.
+//! Multiplies and divides when the intermediate value does not fit in 256 bits. This is rare, so the code
+//! favours simplicity over speed.
 
 use ethnum::U256;
 
-/// An unsigned number of 512 bits: (high, low).
+/// An unsigned 512-bit integer.
 #[derive(Clone, Copy)]
 pub(super) struct Wide {
     high: U256,
@@ -27,7 +28,8 @@ impl Wide {
         Wide { high, low }
     }
 
-    /// Quotient and remainder; `None` when the quotient does not fit 256 bits or the divisor is 2^255 or more.
+    /// Returns the quotient and remainder, or `None` if the quotient does not fit in 256 bits or the divisor
+    /// is at least 2^255.
     pub(super) fn div_rem(self, divisor: U256) -> Option<(U256, U256)> {
         if self.high >= divisor || divisor.leading_zeros() == 0 {
             return None;

@@ -1,4 +1,4 @@
-//! Documents from text and from values.
+//! Builds binary JSON documents from text and from values.
 
 use bytes::Bytes;
 use serde::Deserialize;
@@ -8,7 +8,7 @@ use crate::uvarint::write_uvarint;
 use crate::{Decimal, Duration, Time, TimeKind, TypeCode};
 
 impl Json {
-    /// From JSON text. `Invalid` names the text's fault and its place.
+    /// Parses JSON text. The `Invalid` error describes the syntax error and its position.
     pub fn parse(text: &[u8]) -> Result<Json> {
         Json::from_tree(&serde_json::from_slice(text).map_err(invalid)?)
     }
@@ -17,7 +17,7 @@ impl Json {
         Json::from_tree(&JsonTree::deserialize(value).map_err(invalid)?)
     }
 
-    /// Nesting deeper than `MAX_DEPTH` is refused.
+    /// Encodes a tree as a document. Fails if it is nested deeper than `MAX_DEPTH`.
     pub fn from_tree(tree: &JsonTree) -> Result<Json> {
         let mut out = vec![kind_of(tree)];
         write_value(tree, 0, &mut out)?;
@@ -44,7 +44,7 @@ impl Json {
         scalar(UINT64, &value.to_le_bytes())
     }
 
-    /// NaN and infinities, which JSON does not have, are refused.
+    /// Creates a JSON number. Fails for NaN and infinities, which JSON cannot represent.
     pub fn double(value: f64) -> Result<Json> {
         if !value.is_finite() {
             return Err(Error::Invalid {
@@ -55,7 +55,7 @@ impl Json {
         Ok(scalar(FLOAT64, &value.to_le_bytes()))
     }
 
-    /// With all its digits.
+    /// Creates a JSON decimal that preserves all digits.
     pub fn decimal(value: &Decimal) -> Json {
         Json::opaque(TypeCode::NewDecimal, value.to_string().as_bytes())
     }
@@ -67,7 +67,7 @@ impl Json {
         Json(out.into())
     }
 
-    /// Bytes of another SQL type, such as a BLOB.
+    /// Creates an opaque value that holds the bytes of another SQL type, such as a BLOB.
     pub fn opaque(code: TypeCode, value: &[u8]) -> Json {
         let mut out = vec![OPAQUE, code as u8];
         write_uvarint(value.len() as u64, &mut out);
@@ -91,7 +91,7 @@ impl Json {
         Json(out.into())
     }
 
-    /// An array of values. Nesting deeper than `MAX_DEPTH` is refused.
+    /// Creates an array. Fails if it is nested deeper than `MAX_DEPTH`.
     pub fn array(elements: &[JsonRef<'_>]) -> Result<Json> {
         let mut out = vec![ARRAY];
         write_container(None, elements.iter().map(|v| v.kind), &mut out, |i, out| {
@@ -101,10 +101,11 @@ impl Json {
         checked_depth(Json(out.into()))
     }
 
-    /// An object of members; of several with one key, the last counts. Nesting deeper than `MAX_DEPTH` is refused.
+    /// Creates an object. If a key appears several times, the last value wins. Fails if the object is nested
+    /// deeper than `MAX_DEPTH`.
     pub fn object(members: &[(&str, JsonRef<'_>)]) -> Result<Json> {
         let mut order: Vec<usize> = (0..members.len()).collect();
-        // Stable, so that of equal keys the last one given comes last, and is the one kept.
+        // The sort is stable, so the last of several equal keys stays last and is the one that is kept.
         order.sort_by(|a, b| members[*a].0.cmp(members[*b].0));
         let kept: Vec<usize> = order
             .iter()
@@ -168,7 +169,7 @@ fn kind_of(value: &JsonTree) -> u8 {
     }
 }
 
-/// Appends a value's payload, without its type byte. `depth` is how many containers it is in.
+/// Appends a value's payload, without its type byte. `depth` is the number of enclosing containers.
 fn write_value(value: &JsonTree, depth: usize, out: &mut Vec<u8>) -> Result<()> {
     if depth >= MAX_DEPTH {
         return Err(too_deep());
@@ -200,7 +201,8 @@ fn write_value(value: &JsonTree, depth: usize, out: &mut Vec<u8>) -> Result<()> 
     Ok(())
 }
 
-/// Appends an object's (with sorted `keys`) or array's payload; `write` appends the payload of the i-th value.
+/// Appends the payload of an object (if sorted `keys` are given) or an array. `write` must append the payload
+/// of the i-th value.
 fn write_container(
     keys: Option<&[&str]>,
     kinds: impl ExactSizeIterator<Item = u8>,
@@ -234,7 +236,7 @@ fn write_container(
         write(i, out)?;
         out[entry] = kind;
         if kind == LITERAL {
-            // Literals live in their entry.
+            // Literals are inlined in their value entry.
             out[entry + 1] = out.get(at).copied().unwrap_or(LITERAL_NULL);
             out.truncate(at);
         } else {

@@ -1,11 +1,11 @@
-//! Order of JSON values: by type first, then by value, as MySQL has it.
+//! Compares JSON values as MySQL does: first by type, then by value.
 
 use std::cmp::Ordering;
 
 use super::{JsonKind, JsonRef};
 use crate::{Decimal, TimeKind};
 
-/// The later a type, the greater its values.
+/// Returns the type's precedence. Values of a higher-ranked type compare greater.
 fn rank(kind: &JsonKind<'_>) -> u8 {
     match kind {
         JsonKind::Null => 0,
@@ -38,7 +38,7 @@ impl JsonRef<'_> {
         })
     }
 
-    /// Appends bytes that are the same for values that compare as equal, and for no others.
+    /// Appends a key that is identical for two values exactly when they compare equal.
     pub fn append_equal_key(&self, out: &mut Vec<u8>) {
         let kind = self.kind();
         out.push(rank(&kind));
@@ -51,7 +51,7 @@ impl JsonRef<'_> {
             JsonKind::Bool(b) => out.push(b.into()),
             JsonKind::Int(n) => text(n.to_string().as_bytes()),
             JsonKind::UInt(n) => text(n.to_string().as_bytes()),
-            // 1 and 1.0 are equal.
+            // Normalize numbers, because 1 and 1.0 are equal.
             JsonKind::Decimal(d) => text(d.normalized().to_string().as_bytes()),
             JsonKind::Double(d) => match Decimal::from_f64(d + 0.0) {
                 Ok(decimal) if decimal.scale() < crate::decimal::MAX_SCALE => {
@@ -92,7 +92,8 @@ impl JsonRef<'_> {
         self.len().cmp(&other.len())
     }
 
-    /// Fewer members first; then by keys and values, which only has to be some order.
+    /// Orders objects by member count, then by keys and values. The order of unequal objects is arbitrary and
+    /// only needs to be consistent.
     fn compare_objects(&self, other: &JsonRef<'_>) -> Ordering {
         self.len().cmp(&other.len()).then_with(|| {
             for i in 0..self.len() {
@@ -125,11 +126,11 @@ fn compare_numbers(a: &JsonKind<'_>, b: &JsonKind<'_>) -> Ordering {
     }
 }
 
-/// Exactly, where a double would lose the other's last digits.
+/// Compares an exact number with a double, without losing the digits that a conversion to double would drop.
 fn exact_and_double(exact: Decimal, double: f64) -> Ordering {
     match Decimal::from_f64(double) {
         Ok(decimal) if decimal.scale() < crate::decimal::MAX_SCALE => exact.cmp(&decimal),
-        // Too large or too small for a decimal: doubles tell them apart.
+        // The double is too large or too small for a decimal, so comparing as doubles is precise enough.
         _ => exact.to_f64().partial_cmp(&double).unwrap_or(Ordering::Equal),
     }
 }

@@ -1,9 +1,14 @@
-//! JSON in TiDB's binary form: a type byte and a payload.
+//! Implements JSON values in TiDB's binary format, which is a type byte followed by a payload.
 //!
-//! An object or array is `count, size` (u32 each), for objects the key entries (offset u32, length u16), the value
-//! entries (type byte, u32 offset or inlined literal), then keys and values; offsets count from the start of the
-//! payload. Keys are stored in byte order, which is what binary search goes by, and shown as MySQL shows them: shorter
-//! keys first. All integers are little-endian.
+//! The payload of an object or array contains, in order:
+//!
+//! 1. the element count and the total size (`u32` each)
+//! 2. for an object, the key entries (`u32` offset, `u16` length)
+//! 3. the value entries (a type byte, and a `u32` offset or an inlined literal)
+//! 4. the keys and the values
+//!
+//! Offsets are relative to the start of the payload, and all integers are little-endian. Keys are stored in
+//! byte order to allow binary search. They are displayed in MySQL's order, with shorter keys first.
 
 mod build;
 mod compare;
@@ -21,7 +26,7 @@ pub use tree::JsonTree;
 use crate::uvarint::read_uvarint;
 use crate::{Decimal, Error, Result, TypeCode};
 
-/// Deepest nesting allowed, as in MySQL.
+/// The maximum nesting depth, as in MySQL.
 pub const MAX_DEPTH: usize = 100;
 
 const OBJECT: u8 = 0x01;
@@ -45,18 +50,19 @@ const HEADER_LEN: usize = 8;
 const KEY_ENTRY_LEN: usize = 6;
 const VALUE_ENTRY_LEN: usize = 5;
 
-/// A JSON document as stored. Always well-formed: every way to make one checks.
+/// A JSON document in its stored binary format. It is always well-formed, because every constructor validates
+/// it.
 #[derive(Debug, Clone)]
 pub struct Json(Bytes);
 
-/// A value inside a document.
+/// A borrowed reference to a value inside a JSON document.
 #[derive(Debug, Clone, Copy)]
 pub struct JsonRef<'a> {
     kind: u8,
     data: &'a [u8],
 }
 
-/// A scalar, or what container a value is.
+/// A decoded JSON scalar, or the kind of a container.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum JsonKind<'a> {
     Null,
@@ -64,10 +70,10 @@ pub enum JsonKind<'a> {
     Int(i64),
     UInt(u64),
     Double(f64),
-    /// Stored as an opaque value of that type, whose bytes are its text.
+    /// A decimal. It is stored as an opaque DECIMAL value whose bytes are the number's text.
     Decimal(Decimal),
     String(&'a str),
-    /// A value of another SQL type: its type code and bytes.
+    /// A value of another SQL type, with its type code and bytes.
     Opaque(u8, &'a [u8]),
     Time(crate::Time),
     Duration(crate::Duration),
@@ -76,12 +82,13 @@ pub enum JsonKind<'a> {
 }
 
 impl Json {
-    /// From the stored form, which is checked throughout.
+    /// Creates a document from its binary format, validating all nested values.
     pub fn from_bytes(bytes: Bytes) -> Result<Json> {
         let Some((kind, data)) = bytes.split_first() else {
             return Err(corrupt("empty"));
         };
-        // No value is visited twice in a document laid out properly, and each takes a byte at least.
+        // Limit the number of values visited. In a well-formed document, each value takes at least one byte
+        // and is visited once.
         let mut budget = bytes.len() + 1;
         let len = check(*kind, data, 0, &mut budget)?;
         if len != data.len() {
@@ -90,7 +97,8 @@ impl Json {
         Ok(Json(bytes))
     }
 
-    /// The same document over what `keep` makes of its bytes: the same ones, held in another way.
+    /// Replaces the document's buffer with the result of `keep`, which must return the same bytes, for
+    /// example in another allocation.
     pub fn try_keep<E>(
         self,
         keep: impl FnOnce(Bytes) -> std::result::Result<Bytes, E>,
@@ -98,7 +106,7 @@ impl Json {
         keep(self.0).map(Json)
     }
 
-    /// The stored form: type byte and payload.
+    /// Returns the binary format: the type byte and the payload.
     pub fn as_slice(&self) -> &[u8] {
         &self.0
     }
@@ -107,7 +115,7 @@ impl Json {
         &self.0
     }
 
-    /// The document's outermost value.
+    /// Returns the document's top-level value.
     pub fn root(&self) -> JsonRef<'_> {
         match self.0.split_first() {
             Some((kind, data)) => JsonRef { kind: *kind, data },
@@ -120,14 +128,14 @@ impl Json {
 }
 
 impl PartialEq for Json {
-    /// As SQL compares: 1 equals 1.0.
+    /// Compares with SQL semantics, so 1 equals 1.0.
     fn eq(&self, other: &Self) -> bool {
         self.root().compare(&other.root()) == std::cmp::Ordering::Equal
     }
 }
 
 impl<'a> JsonRef<'a> {
-    /// The value's own bytes, as a document.
+    /// Copies this value into a standalone document.
     pub fn to_json(&self) -> Json {
         let mut bytes = Vec::with_capacity(1 + self.data.len());
         bytes.push(self.kind);
@@ -135,12 +143,12 @@ impl<'a> JsonRef<'a> {
         Json(bytes.into())
     }
 
-    /// Of the value as it is stored.
+    /// Returns the size of the value's binary payload in bytes.
     pub fn size_bytes(&self) -> usize {
         self.data.len()
     }
 
-    /// Tells it from all other values of its document.
+    /// Returns an identifier that distinguishes this value from all other values in the same document.
     pub fn place(&self) -> usize {
         self.data.as_ptr() as usize
     }
@@ -157,7 +165,8 @@ impl<'a> JsonRef<'a> {
             OPAQUE => {
                 let (code, rest) = self.data.split_first().unwrap_or((&0, &[]));
                 let bytes = prefixed(rest).unwrap_or(&[]);
-                // TiDB keeps no decimals; what is no text of one stays opaque.
+                // TiDB does not store decimals in JSON, so bytes that are not the text of a number are left
+                // opaque.
                 match (*code == TypeCode::NewDecimal as u8).then(|| Decimal::parse_prefix(bytes)) {
                     Some(read) if read.complete => JsonKind::Decimal(read.value),
                     _ => JsonKind::Opaque(*code, bytes),
@@ -186,7 +195,7 @@ impl<'a> JsonRef<'a> {
         }
     }
 
-    /// What JSON_TYPE says.
+    /// Returns the type name that JSON_TYPE reports.
     pub fn type_name(&self) -> &'static str {
         match self.kind() {
             JsonKind::Null => "NULL",
@@ -211,7 +220,7 @@ impl<'a> JsonRef<'a> {
         }
     }
 
-    /// JSON_LENGTH: members of an object, elements of an array, 1 for a scalar.
+    /// Returns JSON_LENGTH: the number of members of an object or elements of an array, or 1 for a scalar.
     pub fn len(&self) -> usize {
         match self.kind {
             OBJECT | ARRAY => self.count(),
@@ -219,12 +228,12 @@ impl<'a> JsonRef<'a> {
         }
     }
 
-    /// Is it an object or array without members?
+    /// Returns whether this is an empty object or array.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// JSON_DEPTH: 1 for scalars and empty containers.
+    /// Returns JSON_DEPTH, which is 1 for scalars and empty containers.
     pub fn depth(&self) -> usize {
         1 + match self.kind {
             OBJECT | ARRAY => (0..self.count())
@@ -239,19 +248,19 @@ impl<'a> JsonRef<'a> {
         u32_at(self.data, 0).unwrap_or(0)
     }
 
-    /// The elements of an array; of anything else, nothing.
+    /// Iterates over the elements of an array. Yields nothing for other values.
     pub fn elements(&self) -> impl Iterator<Item = JsonRef<'a>> + use<'a> {
         let this = *self;
         let count = if self.kind == ARRAY { self.count() } else { 0 };
         (0..count).map(move |i| this.value(i))
     }
 
-    /// An array's element.
+    /// Returns the array element at `index`, or `None` if there is none or this is not an array.
     pub fn element(&self, index: usize) -> Option<JsonRef<'a>> {
         (self.kind == ARRAY && index < self.count()).then(|| self.value(index))
     }
 
-    /// The members of an object in the order shown: shorter keys first, then by bytes.
+    /// Returns an object's members in display order: by key length, then by key bytes.
     pub fn members(&self) -> Vec<(&'a str, JsonRef<'a>)> {
         let count = if self.kind == OBJECT { self.count() } else { 0 };
         let mut members: Vec<_> = (0..count).map(|i| (self.key(i), self.value(i))).collect();
@@ -259,7 +268,7 @@ impl<'a> JsonRef<'a> {
         members
     }
 
-    /// An object's member by key.
+    /// Looks up an object's member by key.
     pub fn member(&self, key: &str) -> Option<JsonRef<'a>> {
         if self.kind != OBJECT {
             return None;
@@ -276,7 +285,7 @@ impl<'a> JsonRef<'a> {
         None
     }
 
-    /// The key at a place in stored order.
+    /// Returns the `i`th key in stored order.
     fn key(&self, i: usize) -> &'a str {
         let at = HEADER_LEN + i * KEY_ENTRY_LEN;
         let offset = u32_at(self.data, at).unwrap_or(0);
@@ -288,7 +297,7 @@ impl<'a> JsonRef<'a> {
         std::str::from_utf8(bytes).unwrap_or("")
     }
 
-    /// The value at a place in stored order.
+    /// Returns the `i`th value in stored order.
     fn value(&self, i: usize) -> JsonRef<'a> {
         let entries = match self.kind {
             OBJECT => HEADER_LEN + self.count() * KEY_ENTRY_LEN,
@@ -321,7 +330,7 @@ impl<'a> JsonRef<'a> {
     }
 }
 
-/// Bytes of the document (type byte and payload) at the start of `bytes`.
+/// Returns the length of the document (type byte and payload) at the start of `bytes`.
 pub fn encoded_len(bytes: &[u8]) -> Result<usize> {
     match bytes.split_first() {
         Some((kind, data)) => Ok(1 + payload_len(*kind, data)?),
@@ -329,7 +338,7 @@ pub fn encoded_len(bytes: &[u8]) -> Result<usize> {
     }
 }
 
-/// Bytes of a payload at the start of `data`; they are there.
+/// Returns the length of the payload at the start of `data`. Fails if `data` is too short to contain it.
 fn payload_len(kind: u8, data: &[u8]) -> Result<usize> {
     let len = match kind {
         OBJECT | ARRAY => u32_at(data, 4)
@@ -348,7 +357,7 @@ fn payload_len(kind: u8, data: &[u8]) -> Result<usize> {
     Ok(len)
 }
 
-/// Checks a value and all inside it; returns its payload's length.
+/// Validates a value recursively and returns the length of its payload.
 fn check(kind: u8, data: &[u8], depth: usize, budget: &mut usize) -> Result<usize> {
     if depth > MAX_DEPTH {
         return Err(corrupt("nested too deeply"));
@@ -428,7 +437,7 @@ fn string_len(data: &[u8]) -> Result<usize> {
         .ok_or_else(|| corrupt("a length too large"))
 }
 
-/// The bytes after a length.
+/// Returns the bytes of a length-prefixed string.
 fn prefixed(data: &[u8]) -> Option<&[u8]> {
     let (len, used) = read_uvarint(data).ok()?;
     data.get(used..)?.get(..usize::try_from(len).ok()?)

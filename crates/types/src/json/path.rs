@@ -1,11 +1,11 @@
-//! JSON paths: `$.a.b[0]`, `$[last]`, `$.a[1 to 3]`, `$.*`, `$**.b`.
+//! Parses and evaluates JSON paths, such as `$.a.b[0]`, `$[last]`, `$.a[1 to 3]`, `$.*` and `$**.b`.
 
 use std::collections::HashSet;
 
 use super::{JsonKind, JsonRef, MAX_DEPTH};
 use crate::{Error, Result};
 
-/// A place in an array, counted from the start or from the end (`last` is 0 from the end).
+/// An array position, counted from the start or from the end. `last` is `FromEnd(0)`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ArrayIndex {
     FromStart(usize),
@@ -13,7 +13,8 @@ pub enum ArrayIndex {
 }
 
 impl ArrayIndex {
-    /// The index in an array of `len` elements; `None` before its first, while one past the end is given as it is.
+    /// Resolves the position for an array of `len` elements. Returns `None` if it is before the first
+    /// element. An index past the end is returned unchanged.
     pub fn resolve(self, len: usize) -> Option<usize> {
         match self {
             ArrayIndex::FromStart(n) => Some(n),
@@ -22,7 +23,7 @@ impl ArrayIndex {
     }
 }
 
-/// One step of a path.
+/// One step of a JSON path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PathLeg {
     Member(String),
@@ -30,18 +31,18 @@ pub enum PathLeg {
     Element(ArrayIndex),
     Range(ArrayIndex, ArrayIndex),
     AnyElement,
-    /// `**`: the value itself and everything inside it.
+    /// The `**` wildcard, which matches a value and all of its descendants.
     Descend,
 }
 
-/// A parsed path. `$` alone has no legs.
+/// A parsed JSON path. The path `$` has no legs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JsonPath {
     legs: Vec<PathLeg>,
 }
 
 impl JsonPath {
-    /// `Invalid` with the path's text when it is none.
+    /// Parses a path. Fails with `Invalid`, which includes the text and the position of the error.
     pub fn parse(text: &str) -> Result<JsonPath> {
         let mut parser = Parser { text, at: 0 };
         let legs = parser.path().ok_or_else(|| Error::Invalid {
@@ -55,14 +56,14 @@ impl JsonPath {
         &self.legs
     }
 
-    /// May the path match several values (and so give an array)?
+    /// Returns whether the path can match several values, in which case results are wrapped in an array.
     pub fn is_multiple(&self) -> bool {
         self.legs
             .iter()
             .any(|leg| !matches!(leg, PathLeg::Member(_) | PathLeg::Element(_)))
     }
 
-    /// The path without its last leg, and that leg: where JSON_SET and JSON_REMOVE work.
+    /// Splits the path into its parent path and its last leg, as JSON_SET and JSON_REMOVE need.
     pub fn split_last(&self) -> Option<(JsonPath, &PathLeg)> {
         let (last, rest) = self.legs.split_last()?;
         Some((JsonPath { legs: rest.to_vec() }, last))
@@ -70,7 +71,7 @@ impl JsonPath {
 }
 
 impl<'a> JsonRef<'a> {
-    /// All values a path matches, in document order, each once.
+    /// Returns all values that the path matches, in document order and without duplicates.
     pub fn extract(&self, path: &JsonPath) -> Vec<JsonRef<'a>> {
         let mut walk = Walk {
             found: Vec::new(),
@@ -83,8 +84,8 @@ impl<'a> JsonRef<'a> {
 
 struct Walk<'a> {
     found: Vec<JsonRef<'a>>,
-    /// With `**`, which comes to a value on several ways, as many as there are subsets with several of them: where it was, by
-    /// the place in the document, and with how many legs to go.
+    /// The visited pairs of (value address, remaining legs). It is used only for paths with `**`, which can
+    /// reach the same value in exponentially many ways.
     been: Option<HashSet<(*const u8, usize)>>,
 }
 
@@ -109,7 +110,7 @@ impl<'a> Walk<'a> {
             PathLeg::AnyMember => at.members().into_iter().for_each(|(_, v)| self.follow(v, rest)),
             PathLeg::AnyElement => at.elements().for_each(|v| self.follow(v, rest)),
             PathLeg::Element(index) => {
-                // A scalar or object counts as an array of one.
+                // A scalar or an object is treated as an array of one element.
                 let len = if is_array { at.len() } else { 1 };
                 match index.resolve(len) {
                     Some(i) if is_array => {
@@ -176,7 +177,7 @@ impl Parser<'_> {
         loop {
             self.spaces();
             if legs.len() > MAX_DEPTH && self.peek().is_some() {
-                // Who follows a path recurses.
+                // Limit the number of legs, because path evaluation is recursive.
                 return None;
             }
             match self.peek() {
@@ -209,7 +210,7 @@ impl Parser<'_> {
                 Some(PathLeg::AnyMember)
             }
             '"' => {
-                // The length of the literal: up to the next quote that no backslash escapes.
+                // Find the end of the quoted key, which is the next unescaped quote.
                 let body = &self.text[self.at + 1..];
                 let mut escaped = false;
                 let end = body.find(|c| {
@@ -236,7 +237,7 @@ impl Parser<'_> {
         }
     }
 
-    /// What is between brackets, the opening one already read.
+    /// Parses an array subscript. The opening bracket has already been consumed.
     fn element(&mut self) -> Option<PathLeg> {
         self.spaces();
         let leg = if self.bump('*').is_some() {

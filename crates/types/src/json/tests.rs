@@ -18,7 +18,8 @@ fn binary_golden() {
         ("18446744073709551615", "0affffffffffffffff"),
         ("1.5", "0b000000000000f83f"),
         ("\"abc\"", "0c03616263"),
-        // count 2, size 26; entry of the integer (offset 18); the literal, inlined; the integer
+        // The bytes are: count 2, size 26, the integer's entry (offset 18), the inlined literal, and the
+        // integer.
         (
             "[1, true]",
             "03020000001a000000091200000004010000000100000000000000",
@@ -26,7 +27,8 @@ fn binary_golden() {
     ] {
         assert_eq!(hex::encode(j(text).as_slice()), hex, "{text}");
     }
-    // count 1, size 28; key entry (offset 19, length 1); value entry (offset 20); the key; the integer
+    // The bytes are: count 1, size 28, the key entry (offset 19, length 1), the value entry (offset 20), the
+    // key, and the integer.
     assert_eq!(
         hex::encode(j("{\"a\": 1}").as_slice()),
         "01010000001c0000001300000001000914000000610100000000000000"
@@ -146,7 +148,8 @@ fn built_as_parsed() {
 
 #[test]
 fn shared_bytes_are_refused() {
-    // An array whose two elements are one and the same: nested, that would take exponential time to check.
+    // Build an array whose two elements point to the same bytes. Nesting such arrays would make validation
+    // take exponential time.
     let mut doc = j("[[1], [1]]").as_slice().to_vec();
     let (first, second) = (1 + 8 + 1, 1 + 8 + 5 + 1);
     let offset: Vec<u8> = doc[first..first + 4].to_vec();

@@ -1,4 +1,4 @@
-//! Documents as text, with MySQL's spacing: `{"a": 1, "b": [1, 2]}`.
+//! Formats JSON documents as text with MySQL's spacing, such as `{"a": 1, "b": [1, 2]}`.
 
 use std::fmt::{self, Write};
 
@@ -61,7 +61,7 @@ impl fmt::Display for JsonRef<'_> {
 }
 
 impl JsonRef<'_> {
-    /// JSON_UNQUOTE: a string's content, anything else as text.
+    /// Implements JSON_UNQUOTE: returns a string's contents, or the text form of any other value.
     pub fn unquoted(&self) -> String {
         match self.kind() {
             JsonKind::String(s) => s.to_string(),
@@ -73,7 +73,7 @@ impl JsonRef<'_> {
     }
 }
 
-/// A JSON string literal.
+/// Writes `text` as a quoted and escaped JSON string.
 pub(super) fn write_quoted(text: &str, f: &mut impl Write) -> fmt::Result {
     f.write_char('"')?;
     for c in text.chars() {

@@ -1,4 +1,4 @@
-//! A document taken apart: as text is read into it, and as functions change it.
+//! Defines a mutable JSON tree, which is used to parse text and by functions that modify documents.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,7 +7,8 @@ use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use super::{Json, JsonKind, JsonRef};
 
-/// Unlike `serde_json`'s own it keeps values that JSON text has no form for, and gives no key a meaning.
+/// A mutable JSON value. Unlike `serde_json::Value`, it can hold SQL types that JSON text cannot express, and
+/// it gives no object key a special meaning.
 #[derive(Debug, Clone, Default)]
 pub enum JsonTree {
     #[default]
@@ -17,7 +18,7 @@ pub enum JsonTree {
     UInt(u64),
     Double(f64),
     String(String),
-    /// A decimal, a time, bytes.
+    /// A decimal, a temporal value or opaque bytes.
     Typed(Json),
     Array(Vec<JsonTree>),
     Object(BTreeMap<String, JsonTree>),

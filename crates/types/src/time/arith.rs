@@ -1,4 +1,4 @@
-//! Intervals, differences, rounding, and what the calendar says about a day.
+//! Implements date arithmetic: intervals, differences, rounding, and calendar functions such as WEEK.
 
 use super::calendar::{date_of_day_number, day_number, days_in_month, is_leap};
 use super::{DateFlags, MAX_FSP, Time, TimeKind};
@@ -7,28 +7,32 @@ use crate::{Error, Result};
 pub(super) const MICROS_PER_DAY: i64 = 86_400_000_000;
 
 impl Time {
-    /// TO_DAYS: days since year 0.
+    /// Returns the number of days since year 0, like TO_DAYS.
     pub fn day_number(&self) -> i64 {
         day_number(self.year(), self.month(), self.day())
     }
 
-    /// 0 for Monday to 6 for Sunday.
+    /// Returns the day of the week, from 0 for Monday to 6 for Sunday.
     pub fn weekday(&self) -> u8 {
         (self.day_number() + 5).rem_euclid(7) as u8
     }
 
-    /// 1 to 366.
+    /// Returns the day of the year, from 1 to 366.
     pub fn day_of_year(&self) -> u16 {
         (self.day_number() - day_number(self.year(), 1, 1) + 1).max(0) as u16
     }
 
-    /// WEEK and YEARWEEK: (year the week belongs to, week number) in MySQL's modes 0 to 7. In modes 0, 1, 4 and 5 the
-    /// days before the first week of a year have week 0 of that year, unless `year_week` asks for the year before.
+    /// Implements WEEK and YEARWEEK for MySQL's modes 0 to 7. Returns the year that the week belongs to, and
+    /// the week number.
+    ///
+    /// In modes 0, 1, 4 and 5, the days before a year's first week are in week 0. If `year_week` is set, they
+    /// are in the previous year's last week instead.
     pub fn week(&self, mode: u8, year_week: bool) -> (u16, u8) {
         let monday_first = mode & 1 != 0;
         let by_year = mode & 2 != 0 || year_week;
-        // Is the first week the first full one, or the first with four days of the year? Mode bit 4 means the one with
-        // weeks from Monday, and the other with weeks from Sunday.
+        // Week 1 is either the first full week (`true`) or the first week with four days in the year. Mode
+        // bit 4 selects the full week if weeks start on Monday, and the four-day rule if they start on
+        // Sunday.
         let first_weekday = (mode & 4 != 0) == monday_first;
         let start_of = |year: u16| {
             let first = day_number(year, 1, 1);
@@ -65,8 +69,10 @@ impl Time {
         (year, (days.max(0) / 7 + 1) as u8)
     }
 
-    /// Plus (or minus) microseconds. A DATE that gets a time of day becomes a DATETIME. Irregular dates and results
-    /// outside of the years 0 to 9999 are `OutOfRange`: SQL's answer is NULL.
+    /// Adds a signed number of microseconds. A DATE that gains a time of day becomes a DATETIME.
+    ///
+    /// Fails with `OutOfRange`, which SQL reports as NULL, if the date has a zero month or day or the result
+    /// is outside the years 0 to 9999.
     pub fn add_micros(&self, micros: i64) -> Result<Time> {
         let total = i128::from(self.linear_micros()?) + i128::from(micros);
         let out = self.from_linear(total)?;
@@ -80,13 +86,13 @@ impl Time {
         })
     }
 
-    /// Plus (or minus) days.
+    /// Adds a signed number of days.
     pub fn add_days(&self, days: i64) -> Result<Time> {
         let total = i128::from(self.linear_micros()?) + i128::from(days) * i128::from(MICROS_PER_DAY);
         Ok(self.from_linear(total)?.with_kind(self.kind()))
     }
 
-    /// Plus (or minus) months; the day is brought down to the last of the month reached.
+    /// Adds a signed number of months. The day is clamped to the last day of the resulting month.
     pub fn add_months(&self, months: i64) -> Result<Time> {
         if self.has_zero_in_date() {
             return Err(self.out_of_range());
@@ -101,17 +107,19 @@ impl Time {
         self.with_date(year, month, day)
     }
 
-    /// Plus (or minus) years; 29 February becomes the 28th where needed.
+    /// Adds a signed number of years. 29 February becomes 28 February in a non-leap year.
     pub fn add_years(&self, years: i64) -> Result<Time> {
         self.add_months(years.checked_mul(12).ok_or_else(|| self.out_of_range())?)
     }
 
-    /// `self` - `other` in microseconds, by the calendar. `OutOfRange` for irregular dates.
+    /// Returns `self` - `other` in microseconds, ignoring time zones. Fails with `OutOfRange` if either has a
+    /// zero month or day.
     pub fn micros_since(&self, other: &Time) -> Result<i64> {
         Ok(self.linear_micros()? - other.linear_micros()?)
     }
 
-    /// Whole months from `other` to `self`, negative when `self` is earlier: TIMESTAMPDIFF(MONTH, other, self).
+    /// Returns the number of whole months from `other` to `self`, like TIMESTAMPDIFF(MONTH, other, self). It
+    /// is negative if `self` is earlier.
     pub fn months_since(&self, other: &Time) -> i64 {
         let rank = |t: &Time| i64::from(t.year()) * 12 + i64::from(t.month());
         let rest = |t: &Time| t.to_packed() & ((1 << 46) - 1);
@@ -125,7 +133,7 @@ impl Time {
         }
     }
 
-    /// LAST_DAY.
+    /// Returns the last day of the value's month, like LAST_DAY.
     pub fn last_day_of_month(&self) -> Result<Time> {
         if self.month() == 0 {
             return Err(self.out_of_range());
@@ -136,8 +144,10 @@ impl Time {
             .with_kind(TimeKind::Date))
     }
 
-    /// Rounded half up to `fsp` digits, which may carry as far as the year. Times that would leave the year 9999, and
-    /// irregular dates that would carry over midnight, are `OutOfRange`.
+    /// Rounds half up to `fsp` fractional digits. The carry may propagate up to the year.
+    ///
+    /// Fails with `OutOfRange` if the result is after the year 9999, or if a date with a zero month or day
+    /// would carry past midnight.
     pub fn round_to_fsp(&self, fsp: u8) -> Result<Time> {
         let fsp = fsp.min(MAX_FSP);
         let unit = 10i64.pow(u32::from(MAX_FSP - fsp));
@@ -148,13 +158,13 @@ impl Time {
         }
         let base = self.with_micros(0).with_fsp(fsp);
         if base.day_micros() + 1_000_000 < MICROS_PER_DAY {
-            // No carry into the date, so the date need not be of the calendar.
+            // The carry does not reach the date, so the date need not be valid.
             return Ok(base.with_day_micros(base.day_micros() + 1_000_000));
         }
         base.add_micros(1_000_000)
     }
 
-    /// Digits past `fsp` cut off.
+    /// Truncates to `fsp` fractional digits.
     pub fn truncate_to_fsp(&self, fsp: u8) -> Time {
         let fsp = fsp.min(MAX_FSP);
         let unit = 10u32.pow(u32::from(MAX_FSP - fsp));
@@ -185,7 +195,7 @@ impl Time {
         })
     }
 
-    /// Microseconds since the day number 0.
+    /// Returns the number of microseconds since day number 0.
     pub(super) fn linear_micros(&self) -> Result<i64> {
         if self.has_zero_in_date() {
             return Err(self.out_of_range());
@@ -193,7 +203,7 @@ impl Time {
         Ok(self.day_number() * MICROS_PER_DAY + self.day_micros())
     }
 
-    #[allow(clippy::wrong_self_convention)] // takes kind and digits shown from self
+    #[allow(clippy::wrong_self_convention)] // `self` supplies the fractional precision.
     fn from_linear(&self, micros: i128) -> Result<Time> {
         let day = micros.div_euclid(i128::from(MICROS_PER_DAY));
         let rest = micros.rem_euclid(i128::from(MICROS_PER_DAY)) as i64;
@@ -218,7 +228,7 @@ impl Time {
     }
 }
 
-/// 6 when there is a fraction at all: what an interval with a fraction shows.
+/// Returns the precision of a result after adding an interval: 6 if it has fractional seconds, otherwise 0.
 fn needed_fsp(micros: i64) -> u8 {
     if micros % 1_000_000 == 0 { 0 } else { MAX_FSP }
 }

@@ -1,6 +1,6 @@
-//! Day numbers: days since the (fictitious) year 0, as TO_DAYS counts them.
+//! Converts between dates and day numbers, which count days since the proleptic year 0 as TO_DAYS does.
 
-/// Days of a month (1 to 12); 0 for month 0.
+/// Returns the number of days in a month (1 to 12), or 0 for month 0.
 pub fn days_in_month(year: u16, month: u8) -> u8 {
     match month {
         1 | 3 | 5 | 7 | 8 | 10 | 12 => 31,
@@ -11,12 +11,12 @@ pub fn days_in_month(year: u16, month: u8) -> u8 {
     }
 }
 
-/// MySQL takes the year 0 for a common year.
+/// Returns whether `year` is a leap year. As in MySQL, year 0 is not.
 pub(super) fn is_leap(year: u16) -> bool {
     year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400)) && year != 0
 }
 
-/// TO_DAYS: 719528 for 1970-01-01; 0 for the zero date.
+/// Returns the day number of a date, like TO_DAYS. It is 719528 for 1970-01-01 and 0 for the zero date.
 pub fn day_number(year: u16, month: u8, day: u8) -> i64 {
     if year == 0 && month == 0 {
         return 0;
@@ -28,11 +28,12 @@ pub fn day_number(year: u16, month: u8, day: u8) -> i64 {
     } else {
         days -= (month * 4 + 23) / 10;
     }
-    // Truncating division, so that the months before March of year 0 count no leap day.
+    // The division truncates towards zero, so that January and February of year 0 count no leap day.
     days + year / 4 - ((year / 100 + 1) * 3) / 4
 }
 
-/// FROM_DAYS: (year, month, day) of a day number, or `None` outside of 0000-01-01 to 9999-12-31.
+/// Returns the year, month and day of a day number, like FROM_DAYS. Returns `None` outside 0000-01-01 to
+/// 9999-12-31.
 pub fn date_of_day_number(number: i64) -> Option<(u16, u8, u8)> {
     if !(1..=3_652_424).contains(&number) {
         return None;
@@ -40,7 +41,7 @@ pub fn date_of_day_number(number: i64) -> Option<(u16, u8, u8)> {
     if number <= 365 {
         return month_of(0, number);
     }
-    // At most two steps from the estimate by the mean length of a year.
+    // Estimate the year from the mean year length. The loops correct it by at most two steps.
     let mut year = (number * 400 / 146_097).min(9999) as u16;
     while day_number(year, 1, 1) > number {
         year -= 1;
@@ -51,7 +52,7 @@ pub fn date_of_day_number(number: i64) -> Option<(u16, u8, u8)> {
     month_of(year, number - day_number(year, 1, 1) + 1)
 }
 
-/// The date of the `day_of_year`th day, from 1.
+/// Returns the date of the 1-based `day_of_year` in `year`.
 fn month_of(year: u16, day_of_year: i64) -> Option<(u16, u8, u8)> {
     let mut left = day_of_year;
     for month in 1..=12u8 {

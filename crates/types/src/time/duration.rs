@@ -1,4 +1,4 @@
-//! TIME.
+//! Implements the TIME type, which is a signed duration.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -8,30 +8,31 @@ use super::parse::fraction_tenths;
 use super::{DateFlags, MAX_FSP, Time, TimeKind, scaled_decimal, write_fraction};
 use crate::{Decimal, Error, Result};
 
-/// TIME, in microseconds: -838:59:59 to 838:59:59. Equality, order and hash go by the length, not the digits shown.
+/// A TIME value from -838:59:59 to 838:59:59, held in microseconds. Equality, ordering and hashing ignore the
+/// fractional precision.
 #[derive(Debug, Clone, Copy)]
 pub struct Duration {
     micros: i64,
-    /// Fractional digits, 0 to 6.
+    /// The number of fractional digits, from 0 to 6.
     fsp: u8,
 }
 
-/// What a text or number was read as.
+/// The result of converting a string or number to TIME.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ParsedDuration {
     pub duration: Duration,
-    /// Something followed that is not part of it.
+    /// Whether the input had trailing characters that were ignored.
     pub truncated: bool,
-    /// It lay outside of the range and was clamped.
+    /// Whether the value was out of range and was clamped.
     pub overflow: bool,
 }
 
 impl Duration {
     pub const ZERO: Duration = Duration { micros: 0, fsp: 0 };
-    /// 838:59:59 in microseconds.
+    /// The maximum TIME value, 838:59:59, in microseconds.
     pub const MAX_MICROS: i64 = (838 * 3600 + 59 * 60 + 59) * 1_000_000;
 
-    /// `micros` must be in range: for values that are by construction.
+    /// Creates a value without a range check. The caller must guarantee that `micros` is in range.
     pub(super) fn from_parts(micros: i64, fsp: u8) -> Duration {
         Duration { micros, fsp }
     }
@@ -49,12 +50,12 @@ impl Duration {
         })
     }
 
-    /// From nanoseconds, as rows and keys hold it.
+    /// Creates a value from nanoseconds, the unit used in rows and keys.
     pub fn from_nanos(nanos: i64, fsp: u8) -> Result<Duration> {
         Duration::from_micros(nanos / 1000, fsp)
     }
 
-    /// Clamped to the range; true when it was.
+    /// Creates a value, clamping it to the TIME range. The flag is true if it was clamped.
     pub fn from_micros_saturating(micros: i64, fsp: u8) -> (Duration, bool) {
         let clamped = micros.clamp(-Duration::MAX_MICROS, Duration::MAX_MICROS);
         let duration = Duration {
@@ -68,12 +69,12 @@ impl Duration {
         self.micros
     }
 
-    /// Nanoseconds, as rows and keys hold it.
+    /// Returns the value in nanoseconds, the unit used in rows and keys.
     pub fn nanos(&self) -> i64 {
         self.micros * 1000
     }
 
-    /// Fractional digits shown.
+    /// Returns the number of fractional digits that are displayed.
     pub fn fsp(&self) -> u8 {
         self.fsp
     }
@@ -89,7 +90,7 @@ impl Duration {
         self.micros < 0
     }
 
-    /// Hours of the absolute value, 0 to 838.
+    /// Returns the hours of the absolute value, from 0 to 838.
     pub fn hour(&self) -> u16 {
         (self.micros.unsigned_abs() / 3_600_000_000) as u16
     }
@@ -121,7 +122,7 @@ impl Duration {
         self.checked_add(&other.negated())
     }
 
-    /// Rounded half away from zero to `fsp` digits, and clamped to the range.
+    /// Rounds half away from zero to `fsp` fractional digits, and clamps the result to the TIME range.
     pub fn round_to_fsp(&self, fsp: u8) -> Duration {
         let fsp = fsp.min(MAX_FSP);
         let unit = 10i64.pow(u32::from(MAX_FSP - fsp));
@@ -129,14 +130,14 @@ impl Duration {
         Duration::from_micros_saturating((self.micros + half) / unit * unit, fsp).0
     }
 
-    /// The number 123456 for 12:34:56, with its sign; the fraction is dropped.
+    /// Returns the value as a signed number, such as 123456 for 12:34:56. Fractional seconds are dropped.
     pub fn to_number(&self) -> i64 {
         let number =
             i64::from(self.hour()) * 10_000 + i64::from(self.minute()) * 100 + i64::from(self.second());
         if self.is_negative() { -number } else { number }
     }
 
-    /// The number 123456.789, with as many digits after the point as are shown.
+    /// Returns the value as a decimal, such as 123456.789, with the displayed number of fractional digits.
     pub fn to_decimal(&self) -> Decimal {
         let number = scaled_decimal(self.to_number().abs(), self.microsecond(), self.fsp);
         if self.is_negative() {
@@ -146,8 +147,8 @@ impl Duration {
         }
     }
 
-    /// Whether a text of a time is that of a date and a time of day: a long one of digits alone, or one with a blank between the
-    /// two.
+    /// Returns whether a string given for a TIME looks like a full datetime: either a long run of digits, or
+    /// a date and a time separated by a space.
     pub fn is_in_moment(text: &[u8]) -> bool {
         let text = text.trim_ascii();
         let digits = |text: &[u8]| text.iter().take_while(|b| b.is_ascii_digit()).count();
@@ -165,8 +166,8 @@ impl Duration {
             && digits(time.trim_ascii_start()) > 0
     }
 
-    /// Reads '-12:34:56.789', '1 10:11:12', '12:34', '123456', '56', and the time of day of '2024-01-02 03:04:05'.
-    /// Rounded to `fsp` digits.
+    /// Parses TIME strings such as '-12:34:56.789', '1 10:11:12', '12:34', '123456' and '56'. A datetime such
+    /// as '2024-01-02 03:04:05' gives its time of day. The result is rounded to `fsp` digits.
     pub fn parse(text: &[u8], fsp: u8) -> Result<ParsedDuration> {
         let invalid = || Error::Invalid {
             what: "time",
@@ -181,7 +182,7 @@ impl Duration {
         if Duration::is_in_moment(trimmed) {
             let parsed = Time::parse(trimmed, TimeKind::DateTime, MAX_FSP, DateFlags::ZEROS)?;
             return Ok(ParsedDuration {
-                // The last half second of a day is 24:00:00.
+                // Round after taking the time of day, so that the last half second of a day becomes 24:00:00.
                 duration: parsed.time.time_of_day().round_to_fsp(fsp),
                 truncated: parsed.truncated,
                 overflow: false,
@@ -238,7 +239,7 @@ impl Duration {
             at += 1;
             tenths = fraction_tenths(body, &mut at);
         }
-        // An exponent is not of a time but of another number.
+        // An exponent means that the text is a floating-point number, not a time.
         let exponent = match body.get(at..) {
             Some([b'e' | b'E', b'+' | b'-', digit, ..] | [b'e' | b'E', digit, ..]) => digit.is_ascii_digit(),
             _ => false,
@@ -252,12 +253,13 @@ impl Duration {
         Ok(finish(negative, whole, tenths, fsp, truncated))
     }
 
-    /// Reads the number 123456 as 12:34:56. Large numbers that are dates give their time of day.
+    /// Converts a number such as 123456 to 12:34:56. A large number that is a valid datetime gives its time
+    /// of day.
     pub fn from_number(number: i64, fsp: u8) -> Result<ParsedDuration> {
         Duration::from_number_and_tenths(number.unsigned_abs(), number < 0, 0, fsp)
     }
 
-    /// [`Duration::from_number`] with a fraction.
+    /// Works like [`Duration::from_number`], for a number with fractional seconds.
     pub fn from_decimal(number: &Decimal, fsp: u8) -> Result<ParsedDuration> {
         let negative = number.is_negative();
         let magnitude = number.abs();
@@ -289,7 +291,8 @@ impl Duration {
     }
 }
 
-/// Puts sign and fraction to the whole seconds, rounds, and clamps.
+/// Combines the sign, the whole seconds (in microseconds) and the fraction (in tenths of a microsecond), then
+/// rounds and clamps the result.
 fn finish(negative: bool, whole: i64, tenths: u32, fsp: u8, truncated: bool) -> ParsedDuration {
     let fsp = fsp.min(MAX_FSP);
     let unit = 10i64.pow(u32::from(MAX_FSP + 1 - fsp));

@@ -1,4 +1,4 @@
-//! DATE, DATETIME, TIMESTAMP and TIME.
+//! Implements the temporal types DATE, DATETIME, TIMESTAMP and TIME.
 
 mod arith;
 mod calendar;
@@ -18,10 +18,10 @@ pub use parse::ParsedTime;
 
 use crate::{Decimal, Error, Result};
 
-/// Most fractional digits of a time.
+/// The maximum fractional seconds precision, in digits.
 pub const MAX_FSP: u8 = 6;
 
-/// Which of the three calendar types a value is of.
+/// The SQL type of a `Time` value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum TimeKind {
     Date,
@@ -30,7 +30,7 @@ pub enum TimeKind {
 }
 
 impl TimeKind {
-    /// The type's name, in SQL and in messages.
+    /// Returns the type's name, as used in SQL and in error messages.
     pub fn as_str(self) -> &'static str {
         match self {
             TimeKind::Date => "date",
@@ -40,25 +40,27 @@ impl TimeKind {
     }
 }
 
-/// Which irregular dates are let through: the `sql_mode` flags that concern dates.
+/// The `sql_mode` settings that determine which zero or invalid dates are accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DateFlags {
-    /// '0000-00-00' (off under NO_ZERO_DATE in strict mode).
+    /// Whether '0000-00-00' is accepted. NO_ZERO_DATE disables this in strict mode.
     pub zero_date: bool,
-    /// A month or day of zero in a date that is not all zero (off under NO_ZERO_IN_DATE in strict mode).
+    /// Whether a zero month or day is accepted in an otherwise nonzero date. NO_ZERO_IN_DATE disables this in
+    /// strict mode.
     pub zero_in_date: bool,
-    /// Days up to 31 in any month (ALLOW_INVALID_DATES).
+    /// Whether days up to 31 are accepted in any month (ALLOW_INVALID_DATES).
     pub invalid_dates: bool,
 }
 
 impl DateFlags {
-    /// Only dates of the calendar: MySQL's default mode.
+    /// Accepts only valid calendar dates, like MySQL's default SQL mode.
     pub const STRICT: DateFlags = DateFlags {
         zero_date: false,
         zero_in_date: false,
         invalid_dates: false,
     };
-    /// Zero dates and zero parts pass: an empty mode, and whatever is read from storage.
+    /// Also accepts zero dates and zero months or days. Used for an empty SQL mode and for values read from
+    /// storage.
     pub const ZEROS: DateFlags = DateFlags {
         zero_date: true,
         zero_in_date: true,
@@ -66,22 +68,25 @@ impl DateFlags {
     };
 }
 
-/// DATE, DATETIME or TIMESTAMP as the calendar fields of TiDB's packed form; zero dates and zero parts are legal.
+/// A DATE, DATETIME or TIMESTAMP, held as calendar fields in TiDB's packed format. Zero dates and zero months
+/// or days are representable.
 ///
-/// Equality, order and hash go by the fields, not by kind or fractional digits shown.
+/// Equality, ordering and hashing use only the calendar fields, and ignore the type and the fractional
+/// precision.
 #[derive(Debug, Clone, Copy)]
 pub struct Time {
-    /// ((year * 13 + month) << 5 | day) << 17 | hour << 12 | minute << 6 | second, all << 24, | microsecond.
+    /// The packed fields: `(((year * 13 + month) << 5 | day) << 17 | hour << 12 | minute << 6 | second) << 24 |
+    /// microsecond`.
     packed: u64,
     kind: TimeKind,
-    /// Fractional digits, 0 to 6.
+    /// The number of fractional digits, from 0 to 6.
     fsp: u8,
-    /// It was made of an instant at which clocks showed these fields for the second time, having been put back.
+    /// Whether this is the second occurrence of an ambiguous local time, after clocks were set back.
     is_repeated: bool,
 }
 
 impl Time {
-    /// '0000-00-00 00:00:00'.
+    /// Returns the zero value, '0000-00-00 00:00:00'.
     pub fn zero(kind: TimeKind, fsp: u8) -> Time {
         Time {
             packed: 0,
@@ -91,7 +96,8 @@ impl Time {
         }
     }
 
-    /// A date (and time 00:00:00); fields within their ranges, `flags` deciding on irregular ones.
+    /// Creates a DATE. The fields must be in range, and `flags` determines whether zero or invalid dates are
+    /// accepted.
     pub fn from_date(year: u16, month: u8, day: u8, flags: DateFlags) -> Result<Time> {
         Time::from_fields(
             TimeKind::Date,
@@ -102,8 +108,8 @@ impl Time {
         )
     }
 
-    /// From `[year, month, day, hour, minute, second]` and microseconds. Nothing is rounded: digits past `fsp` stay.
-    /// For a DATE the time of day is dropped.
+    /// Creates a value from `[year, month, day, hour, minute, second]` and microseconds. Digits beyond `fsp`
+    /// are kept, not rounded. For a DATE, the time of day is dropped.
     pub fn from_fields(
         kind: TimeKind,
         fields: [u16; 6],
@@ -142,8 +148,8 @@ impl Time {
         Ok(time)
     }
 
-    /// From the packed form as stored. Fields out of range are corrupt; irregular dates are let through, since some
-    /// sql_mode may have let them in.
+    /// Decodes the stored packed format, and fails with `Corrupt` if a field is out of range. Zero and
+    /// invalid dates are accepted, because a permissive SQL mode may have stored them.
     pub fn from_packed(packed: u64, kind: TimeKind, fsp: u8) -> Result<Time> {
         if !Time::is_packed(packed) {
             return Err(Error::Corrupt {
@@ -154,7 +160,7 @@ impl Time {
         Ok(Time::of_packed(packed, kind, fsp.min(MAX_FSP)))
     }
 
-    /// Are all fields of a packed form within their ranges?
+    /// Returns whether all fields of a packed value are in range.
     #[inline]
     pub fn is_packed(packed: u64) -> bool {
         let time = Time::of_packed(packed, TimeKind::DateTime, 0);
@@ -165,12 +171,12 @@ impl Time {
             && time.microsecond() < 1_000_000
     }
 
-    /// The packed form: what is stored, and what sorts as the times do.
+    /// Returns the packed format, which is used for storage and sorts chronologically.
     pub fn to_packed(&self) -> u64 {
         self.packed
     }
 
-    /// From what `to_packed` gave.
+    /// Creates a value from the result of `to_packed`, without validation.
     #[inline]
     pub(crate) fn of_packed(packed: u64, kind: TimeKind, fsp: u8) -> Time {
         Time {
@@ -181,7 +187,7 @@ impl Time {
         }
     }
 
-    /// Is the date one that `flags` let through?
+    /// Fails with `Invalid` if `flags` does not allow this date.
     pub fn check(&self, flags: DateFlags) -> Result<()> {
         let (year, month, day) = (self.year(), self.month(), self.day());
         let good = if self.packed >> 41 == 0 {
@@ -204,7 +210,7 @@ impl Time {
         self.kind
     }
 
-    /// Fractional digits shown.
+    /// Returns the number of fractional digits that are displayed.
     pub fn fsp(&self) -> u8 {
         self.fsp
     }
@@ -237,17 +243,17 @@ impl Time {
         self.packed as u32 & 0xff_ffff
     }
 
-    /// All zero: '0000-00-00 00:00:00'.
+    /// Returns whether this is the zero value, '0000-00-00 00:00:00'.
     pub fn is_zero(&self) -> bool {
         self.packed == 0
     }
 
-    /// Month or day is zero, so there is no such day in the calendar.
+    /// Returns whether the month or day is zero, so that this is not a calendar date.
     pub fn has_zero_in_date(&self) -> bool {
         self.month() == 0 || self.day() == 0
     }
 
-    /// The same fields as another kind: as a DATE without the time of day.
+    /// Returns the same fields as another type. Converting to DATE drops the time of day.
     pub fn with_kind(&self, kind: TimeKind) -> Time {
         let mut out = *self;
         out.kind = kind;
@@ -258,7 +264,8 @@ impl Time {
         out
     }
 
-    /// The fields with another count of digits shown, without rounding; see [`Time::round_to_fsp`].
+    /// Changes the number of displayed fractional digits without rounding the value. See also
+    /// [`Time::round_to_fsp`].
     pub fn with_fsp(&self, fsp: u8) -> Time {
         Time {
             fsp: fsp.min(MAX_FSP),
@@ -266,19 +273,20 @@ impl Time {
         }
     }
 
-    /// The time of day.
+    /// Returns the time of day as a TIME value.
     pub fn time_of_day(&self) -> Duration {
         Duration::from_parts(self.day_micros(), self.fsp)
     }
 
-    /// Microseconds since midnight.
+    /// Returns the number of microseconds since midnight.
     pub(crate) fn day_micros(&self) -> i64 {
         let seconds =
             i64::from(self.hour()) * 3600 + i64::from(self.minute()) * 60 + i64::from(self.second());
         seconds * 1_000_000 + i64::from(self.microsecond())
     }
 
-    /// The number 20240102, or 20240102030405 when not a DATE; the fraction is dropped.
+    /// Returns the value as a number, such as 20240102 for a DATE and 20240102030405 otherwise. Fractional
+    /// seconds are dropped.
     pub fn to_number(&self) -> i64 {
         let date = i64::from(self.year()) * 10_000 + i64::from(self.month()) * 100 + i64::from(self.day());
         if self.kind == TimeKind::Date {
@@ -289,13 +297,15 @@ impl Time {
         date * 1_000_000 + time
     }
 
-    /// The number 20240102030405.678, with as many digits after the point as are shown.
+    /// Returns the value as a decimal, such as 20240102030405.678, with the displayed number of fractional
+    /// digits.
     pub fn to_decimal(&self) -> Decimal {
         scaled_decimal(self.to_number(), self.microsecond(), self.fsp)
     }
 }
 
-/// `whole`.`micros` with `fsp` digits shown, `micros` taken with the sign of `whole`'s caller.
+/// Returns the decimal `whole`.`micros` with `fsp` fractional digits. `whole` must not be negative, so the
+/// caller applies the sign.
 fn scaled_decimal(whole: i64, micros: u32, fsp: u8) -> Decimal {
     let shown = i128::from(micros / 10u32.pow(u32::from(MAX_FSP - fsp)));
     let unscaled = i128::from(whole) * 10i128.pow(u32::from(fsp)) + shown;

@@ -1,22 +1,24 @@
-//! Dates and times as MySQL's literals write them.
+//! Parses dates and datetimes in MySQL's literal formats.
 
 use super::{DateFlags, MAX_FSP, Time, TimeKind};
 use crate::{Decimal, Error, Result};
 
-/// What a text was read as.
+/// The result of parsing a date or datetime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ParsedTime {
     pub time: Time,
-    /// Something followed that is not part of it ("truncated" in MySQL's words), or a DATE lost its time of day.
+    /// Whether trailing characters were ignored, or a DATE's time of day was dropped. MySQL calls this
+    /// "truncated".
     pub truncated: bool,
-    /// An offset from UTC, in seconds, was given ('2024-01-02 03:04:05+05:30'): the time is of that zone, and the
-    /// caller converts it.
+    /// The UTC offset in seconds, if the text had one, as in '2024-01-02 03:04:05+05:30'. `time` is local to
+    /// that offset, and the caller must convert it.
     pub offset_seconds: Option<i32>,
 }
 
 impl Time {
-    /// Reads '2024-01-02 03:04:05.678', '20240102030405', '24-1-2', '2024/01/02T03:04' and the like. Any punctuation
-    /// separates fields; years of two digits are 1970 to 2069. Fractions are rounded to `fsp` digits.
+    /// Parses strings such as '2024-01-02 03:04:05.678', '20240102030405', '24-1-2' and '2024/01/02T03:04'.
+    /// Any punctuation can separate the fields, and two-digit years denote 1970 to 2069. Fractional seconds
+    /// are rounded to `fsp` digits.
     pub fn parse(text: &[u8], kind: TimeKind, fsp: u8, flags: DateFlags) -> Result<ParsedTime> {
         let invalid = || Error::Invalid {
             what: kind.as_str(),
@@ -56,7 +58,8 @@ impl Time {
         let offset_seconds = if had_time { reader.offset() } else { None };
         let rest = &reader.bytes[reader.at..];
         let mut truncated = rest.iter().any(|b| !b.is_ascii_whitespace());
-        // What would be another time if it were understood: '01/02/2024', '10:00 PM', '10:00:00+0200'.
+        // Reject trailing text that would change the meaning, as in '01/02/2024', '10:00 PM' and
+        // '10:00:00+0200'.
         let is_misread = match rest {
             [b'0'..=b'9', ..] => !compact && count < 6,
             [b' ', ..] => had_time && count < 6,
@@ -66,7 +69,7 @@ impl Time {
         if truncated && is_misread {
             return Err(invalid());
         }
-        // Validate as a DATETIME first, so that a bad time of day is an error for a DATE as well.
+        // Validate as a DATETIME first, so that an invalid time of day is also an error for a DATE.
         let wide =
             Time::from_fields(TimeKind::DateTime, fields.values, 0, MAX_FSP, flags).map_err(|_| invalid())?;
         let time = if kind == TimeKind::Date {
@@ -84,7 +87,7 @@ impl Time {
         })
     }
 
-    /// Whether a text begins as a date does, be there such a day or not.
+    /// Returns whether the text starts with a delimited year, month and day, even if that day does not exist.
     pub fn has_fields_of_date(text: &[u8]) -> bool {
         let mut reader = Reader {
             bytes: text.trim_ascii_start(),
@@ -95,7 +98,8 @@ impl Time {
             .is_some_and(|(fields, count, _)| count >= 3 && fields.values[1] <= 12 && fields.values[2] <= 31)
     }
 
-    /// Reads the number 20240102, 240102, 20240102030405 or 240102030405; 0 is the zero date.
+    /// Converts a number such as 20240102, 240102, 20240102030405 or 240102030405. The number 0 is the zero
+    /// date.
     pub fn from_number(number: i64, kind: TimeKind, fsp: u8, flags: DateFlags) -> Result<Time> {
         let invalid = || Error::Invalid {
             what: kind.as_str(),
@@ -125,7 +129,8 @@ impl Time {
         Ok(wide.with_kind(kind))
     }
 
-    /// The moment that a number is where a time is wanted: one of eleven digits or more, and of the calendar.
+    /// Interprets a number in a TIME context as a datetime, if it has at least eleven digits and is a valid
+    /// date and time.
     pub fn of_long_number(number: i64) -> Option<Time> {
         if number < 10_000_000_000 {
             return None;
@@ -133,12 +138,13 @@ impl Time {
         Time::from_number(number, TimeKind::DateTime, 0, DateFlags::STRICT).ok()
     }
 
-    /// Whether a number is read as a date without a time of day: 20240102 and 240102.
+    /// Returns whether a number denotes a date without a time of day, such as 20240102 or 240102.
     pub fn is_number_of_date(number: i64) -> bool {
         (1..101_000_000).contains(&number)
     }
 
-    /// [`Time::from_number`] with a fraction, which belongs to a time of day: 20240102030405.678.
+    /// Works like [`Time::from_number`], for a number with fractional seconds, such as 20240102030405.678.
+    /// The fraction is ignored if there is no time of day.
     pub fn from_decimal(number: &Decimal, kind: TimeKind, fsp: u8, flags: DateFlags) -> Result<Time> {
         if number.is_negative() {
             return Err(Error::Invalid {
@@ -157,7 +163,7 @@ impl Time {
     }
 }
 
-/// Adds tenths of microseconds (as the digits after the point were read) and rounds to `fsp`.
+/// Adds parsed fractional seconds, in tenths of a microsecond, and rounds to `fsp` digits.
 fn round_tenths(time: Time, tenths: u32, fsp: u8) -> Result<Time> {
     let exact = time.with_fsp(MAX_FSP);
     let micros = tenths / 10;
@@ -173,7 +179,7 @@ fn round_tenths(time: Time, tenths: u32, fsp: u8) -> Result<Time> {
 
 struct Fields {
     values: [u16; 6],
-    /// The year was written with two digits or fewer.
+    /// Whether the year was abbreviated and needs its century added.
     short_year: bool,
 }
 
@@ -199,7 +205,8 @@ impl Reader<'_> {
         (self.at > start).then_some((value, self.at - start))
     }
 
-    /// Fields without separators: the length of the run of digits tells how long the year is.
+    /// Parses fields without separators. The number of digits, `run`, determines whether the year has two or
+    /// four digits.
     fn compact(&mut self, run: usize) -> Option<(Fields, usize, bool)> {
         let year_len = match run {
             8 | 14.. => 4,
@@ -213,7 +220,8 @@ impl Reader<'_> {
             values[count] = self.number(len.min(end - self.at))?.0;
             count += 1;
         }
-        // '20240102T030405' and '20240102 03:04:05': a date without separators, then a time with or without.
+        // A date without separators may be followed by a time with or without them, as in '20240102T030405'
+        // and '20240102 03:04:05'.
         let mut had_time = count > 3;
         if count == 3 && matches!(self.peek(), Some(b'T' | b' ')) {
             let mark = self.at;
@@ -239,7 +247,7 @@ impl Reader<'_> {
     fn delimited(&mut self) -> Option<(Fields, usize, bool)> {
         let mut values = [0u16; 6];
         let (year, year_len) = self.number(4)?;
-        // To MySQL '5-7-9' is of the year 5, and '5.7.9' of 2005.
+        // MySQL reads '5-7-9' as the year 5, but '5.7.9' as 2005.
         let short_year = year_len == 2 || year_len == 1 && self.peek() == Some(b'.');
         values[0] = year;
         let mut count = 1;
@@ -271,8 +279,8 @@ impl Reader<'_> {
         Some((Fields { values, short_year }, count, had_time))
     }
 
-    /// Hour, minute and second, with or without separators; how many of them there were. A full count lets a
-    /// fraction follow, which 'HH:MM' does not.
+    /// Parses the hour, minute and second, with or without separators, and returns the number of fields
+    /// found. Fractional seconds may follow only if all three are present.
     fn time_fields(&mut self, values: &mut [u16; 6]) -> usize {
         let mut count = 0;
         while count < 3 {
@@ -301,7 +309,8 @@ impl Reader<'_> {
         self.at - start
     }
 
-    /// '.678': in tenths of microseconds, the seventh digit being what rounding goes by.
+    /// Parses fractional seconds such as '.678' into tenths of a microsecond. The seventh digit is needed for
+    /// rounding.
     fn fraction(&mut self) -> u32 {
         if self.peek() != Some(b'.') {
             return 0;
@@ -310,7 +319,8 @@ impl Reader<'_> {
         fraction_tenths(self.bytes, &mut self.at)
     }
 
-    /// '+05:30', 'Z': seconds east of UTC. Nothing is consumed when it is not one.
+    /// Parses a UTC offset such as '+05:30' or 'Z' into seconds east of UTC. Consumes nothing if there is no
+    /// valid offset.
     fn offset(&mut self) -> Option<i32> {
         let sign = match self.peek()? {
             b'+' => 1,
@@ -338,7 +348,7 @@ impl Reader<'_> {
     }
 }
 
-/// Digits after a point as tenths of microseconds; `at` is moved past all of them.
+/// Parses the digits after a decimal point into tenths of a microsecond, and advances `at` past all of them.
 pub(super) fn fraction_tenths(bytes: &[u8], at: &mut usize) -> u32 {
     let mut tenths = 0;
     let mut weight = 1_000_000;

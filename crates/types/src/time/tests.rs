@@ -132,7 +132,7 @@ fn calendar() {
     assert_eq!(day_number(9999, 12, 31), 3_652_424);
     assert_eq!(dt("2024-01-01").weekday(), 0);
     assert_eq!(dt("2024-12-31").day_of_year(), 366);
-    // The samples of MySQL's manual.
+    // These examples are from the MySQL manual.
     assert_eq!(dt("2008-02-20").week(0, false), (2008, 7));
     assert_eq!(dt("2008-02-20").week(1, false), (2008, 8));
     assert_eq!(dt("2008-12-31").week(1, false), (2008, 53));
@@ -154,7 +154,7 @@ fn zones() {
         dt("1970-01-01 00:00:01").to_unix_micros(&TimeZone::UTC).unwrap(),
         1_000_000
     );
-    // The hour that the clocks skip, and the one they show twice (the first is meant).
+    // A time in the daylight saving gap is invalid, and an ambiguous time resolves to its first occurrence.
     assert!(dt("2024-03-31 02:30:00").to_unix_micros(&berlin).is_err());
     let twice = dt("2024-10-27 02:30:00").to_unix_micros(&berlin).unwrap();
     let back = Time::from_unix_micros(twice, &TimeZone::UTC, TimeKind::DateTime, 0).unwrap();

@@ -1,4 +1,5 @@
-//! Time zones: a TIMESTAMP is an instant, stored in UTC and shown in the session's zone.
+//! Implements time zone conversion. A TIMESTAMP is an instant that is stored in UTC and displayed in the
+//! session's time zone.
 
 use jiff::Timestamp;
 use jiff::civil;
@@ -7,12 +8,12 @@ use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use super::{DateFlags, Time, TimeKind};
 use crate::{Error, Result};
 
-/// '1970-01-01 00:00:01' UTC, the least TIMESTAMP.
+/// The minimum TIMESTAMP, '1970-01-01 00:00:01' UTC.
 const TIMESTAMP_MIN_MICROS: i64 = 1_000_000;
-/// '2038-01-19 03:14:07.999999' UTC, the greatest TIMESTAMP.
+/// The maximum TIMESTAMP, '2038-01-19 03:14:07.999999' UTC.
 const TIMESTAMP_MAX_MICROS: i64 = 2_147_483_647_999_999;
 
-/// `SYSTEM`, `+02:00`, `Europe/Berlin`; `None` when there is no such zone.
+/// Parses a time zone such as `SYSTEM`, `+02:00` or `Europe/Berlin`. Returns `None` for an unknown zone.
 pub fn time_zone(text: &str) -> Option<TimeZone> {
     if text.eq_ignore_ascii_case("SYSTEM") {
         return Some(TimeZone::system());
@@ -26,7 +27,7 @@ pub fn time_zone(text: &str) -> Option<TimeZone> {
     TimeZone::get(text).ok()
 }
 
-/// `+HH:MM`, from -13:59 to +14:00.
+/// Parses a `+HH:MM` offset between -13:59 and +14:00 into seconds.
 pub fn offset_seconds(text: &str) -> Option<i32> {
     let (sign, rest) = match text.as_bytes().first()? {
         b'+' => (1, &text[1..]),
@@ -45,29 +46,34 @@ pub fn offset_seconds(text: &str) -> Option<i32> {
 }
 
 impl Time {
-    /// Microseconds since 1970 of these fields as clocks in `zone` show them. `Invalid` for irregular dates and for
-    /// times that a change of clocks skips; of a time that comes twice the first, unless it was made of the second.
+    /// Interprets the value as a local time in `zone` and returns microseconds since the Unix epoch.
+    ///
+    /// Fails with `Invalid` for zero or invalid dates and for times in a daylight saving gap. An ambiguous
+    /// time resolves to its first occurrence, unless the value is marked as the second.
     pub fn to_unix_micros(&self, zone: &TimeZone) -> Result<i64> {
         let (first, last) = self.unix_micros(zone)?;
         Ok(if self.is_repeated { last } else { first })
     }
 
-    /// The same fields, meaning the first time that clocks show them.
+    /// Returns the same local time, marked as its first occurrence in case it is ambiguous.
     pub fn first(&self) -> Time {
         self.repeated(false)
     }
 
-    /// The same fields, meaning the second time that clocks show them, or the first.
+    /// Returns the same local time, marked as its second occurrence if `is_repeated` is set, and otherwise as
+    /// its first.
     pub fn repeated(&self, is_repeated: bool) -> Time {
         Time { is_repeated, ..*self }
     }
 
-    /// Is there more to it than its packed form?
+    /// Returns whether this is the second occurrence of an ambiguous local time. The packed format does not
+    /// preserve this flag.
     pub fn is_repeated(&self) -> bool {
         self.is_repeated
     }
 
-    /// The first and the last instant at which clocks in `zone` show these fields: two where clocks are put back.
+    /// Returns the first and last instant of this local time in `zone`. They differ only if clocks were set
+    /// back.
     fn unix_micros(&self, zone: &TimeZone) -> Result<(i64, i64)> {
         let invalid = || Error::Invalid {
             what: self.kind().as_str(),
@@ -86,7 +92,8 @@ impl Time {
         Ok((micros(first)?, micros(last)?))
     }
 
-    /// The last instant at which clocks in `zone` show these fields, as UTC; `None` where there is but one.
+    /// Returns the second occurrence, in UTC, of a local time that is ambiguous in `zone`. Returns `None` if
+    /// it is not ambiguous.
     pub fn again(&self, zone: &TimeZone) -> Option<Time> {
         let (first, last) = self.unix_micros(zone).ok()?;
         if first == last {
@@ -108,7 +115,8 @@ impl Time {
         made.ok()
     }
 
-    /// What clocks in `zone` show next where their change skips these fields; `None` for a time that comes.
+    /// Returns the first valid local time after the daylight saving gap that contains this value, or `None`
+    /// if the value is not in a gap in `zone`.
     pub fn after_skipped(&self, zone: &TimeZone) -> Option<Time> {
         let fields = self.civil()?;
         let AmbiguousOffset::Gap { after, .. } = zone.to_ambiguous_timestamp(fields).offset() else {
@@ -119,7 +127,7 @@ impl Time {
         Time::from_unix_micros(change.as_microsecond(), zone, self.kind(), self.fsp()).ok()
     }
 
-    /// The fields that clocks in `zone` show at an instant.
+    /// Returns the local time in `zone` for a Unix time in microseconds.
     pub fn from_unix_micros(micros: i64, zone: &TimeZone, kind: TimeKind, fsp: u8) -> Result<Time> {
         let out_of_range = || Error::OutOfRange {
             what: "timestamp",
@@ -147,7 +155,7 @@ impl Time {
         })
     }
 
-    /// The same instant as clocks in another zone show it. The zero time is the zero time everywhere.
+    /// Converts a local time from one time zone to another. The zero value is the same in every zone.
     pub fn convert_zone(&self, from: &TimeZone, to: &TimeZone) -> Result<Time> {
         if self.is_zero() || from == to {
             return Ok(*self);
@@ -156,8 +164,8 @@ impl Time {
         Time::from_unix_micros(micros, to, self.kind(), self.fsp())
     }
 
-    /// Is it (in `zone`) within what a TIMESTAMP can hold: the zero time, or 1970-01-01 00:00:01 to
-    /// 2038-01-19 03:14:07.999999 UTC?
+    /// Checks that the value, as a local time in `zone`, is a valid TIMESTAMP: either zero, or between
+    /// 1970-01-01 00:00:01 and 2038-01-19 03:14:07.999999 UTC.
     pub fn check_timestamp_range(&self, zone: &TimeZone) -> Result<()> {
         if self.is_zero() {
             return Ok(());
