@@ -1,4 +1,5 @@
-//! A node's handle on the simulated object store, below `ilmenite_sort`'s retries, with the faults of real ones.
+//! A node's client for the simulated object store. It sits below the retry layer of `ilmenite_sort` and
+//! injects the faults that real object stores exhibit.
 
 use std::fmt;
 use std::ops::Range;
@@ -12,12 +13,13 @@ use crate::link::{Link, Target};
 use crate::objects::{Objects, Trouble};
 use crate::world::World;
 
-/// A node's handle on the bucket.
+/// A node's client for the simulated bucket.
 #[derive(Clone)]
 pub struct SimObjects {
     pub world: Arc<World>,
     pub link: Arc<Link>,
-    /// Before every path: a node's own scratch directory lies under a name of its own.
+    /// The prefix added to every path. It separates the node's local scratch directory from the shared
+    /// bucket.
     pub prefix: String,
 }
 
@@ -52,7 +54,8 @@ impl SimObjects {
             .event(&numbers, || format!("n{} {op:?} {}", self.link.node, text()));
     }
 
-    /// A request, from its sending to its answer.
+    /// Simulates one request with its latency and faults. `effect` is applied only if the store receives and
+    /// accepts the request.
     async fn request<T>(
         &self,
         op: Op,
@@ -105,7 +108,7 @@ impl SimObjects {
     }
 }
 
-/// What the store says to a request in its trouble.
+/// Returns the error, if any, with which the object store rejects a request during the given fault.
 fn refused(op: Op, trouble: Trouble) -> Option<BackendError> {
     use StorageErrorKind as Kind;
     let writes = op == Op::Put;

@@ -1,4 +1,4 @@
-//! What must hold: while everything goes on, and in the end.
+//! The invariants that are checked during a simulation and at its end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,18 +20,20 @@ use crate::recover;
 use crate::sim::Sim;
 use crate::table::{self, Decoder, Values};
 
-/// Once troubles are over, every job ends within this, in virtual time.
+/// The virtual time within which all jobs must finish after fault injection stops.
 const JOBS_END: Duration = Duration::from_secs(90);
-/// Once nobody writes, a cancelled job ends within this.
+/// The time within which a cancelled job must finish when no clients are writing.
 const CANCEL_ENDS: Duration = Duration::from_secs(5);
-/// What finished jobs leave to be cleared away is gone after this.
+/// The time within which all data left by finished jobs must be cleaned up.
 const CLEARED: Duration = Duration::from_secs(70);
-/// MySQL's number for a constraint that is not there.
+/// MySQL's error code for a CHECK constraint that does not exist.
 const CHECK_MISSING: u16 = 3821;
-/// Of an index that a table in such partitions cannot have, of partitions that there are not, or of an index that went.
+/// The error codes caused by concurrent repartitioning: the index is invalid for the table's partitioning, or
+/// a partition or index no longer exists.
 const OF_PARTITIONS: [u16; 7] = [1176, 1503, 1505, 1507, 1508, 1735, 8200];
 
-/// Looks now and then whether every index that can be read equals its table.
+/// Periodically checks that every readable index matches its table, and that recoverable tables still have
+/// their rows.
 pub async fn auditor(sim: Arc<Sim>) {
     loop {
         tokio::time::sleep(Duration::from_millis(1700)).await;
@@ -40,7 +42,7 @@ pub async fn auditor(sim: Arc<Sim>) {
     }
 }
 
-/// The tables as they are in the store at a moment, but for those that only a newer program can read.
+/// Returns the table definitions at `ts`, except those that only a newer version of Ilmenite can read.
 async fn tables_at(sim: &Sim, ts: Timestamp) -> Vec<TableInfo> {
     let meta = MetaReader::at(&sim.truth, ts);
     let mut tables = Vec::new();
@@ -63,7 +65,8 @@ pub async fn indexes_equal_tables(sim: &Sim) {
     }
 }
 
-/// Waits until no job is live: they must all end soon, now that nothing is in their way.
+/// Waits for all jobs to finish after fault injection has stopped. Reports a violation and returns false on
+/// timeout.
 pub async fn jobs_end(sim: &Arc<Sim>) -> bool {
     let deadline = Instant::now() + JOBS_END;
     loop {
@@ -84,7 +87,8 @@ pub async fn jobs_end(sim: &Arc<Sim>) -> bool {
     }
 }
 
-/// Every node comes back by itself: none is without its lease for long, nor without a definition that it could not read.
+/// Checks that the cluster recovers without intervention. Every node must regain its lease and be able to
+/// read all table definitions, and one node must become the DDL owner.
 pub async fn nodes_come_back(sim: &Arc<Sim>) {
     let deadline = Instant::now() + sim.settings.node.lease * 2 + Duration::from_secs(5);
     while Instant::now() < deadline {
@@ -152,7 +156,8 @@ async fn ended(sim: &Sim, id: i64, within: Duration) -> Option<Job> {
     None
 }
 
-/// To the first table, which nobody else changes now.
+/// Builds a statement that adds an index to the first table. No other client changes that table at this
+/// point.
 fn add_index(sim: &Sim, index: IndexSpec) -> Option<DdlStatement> {
     let (name, nodes) = (sim.table_name(0), sim.nodes());
     let table = nodes.iter().find_map(|node| table::find(&node.catalog, &name));
@@ -163,7 +168,7 @@ fn add_index(sim: &Sim, index: IndexSpec) -> Option<DdlStatement> {
     Some(table::alter(&name, vec![table::index_on(&table, index)]))
 }
 
-/// A job that is cancelled, wherever it is, ends at once when nobody writes.
+/// Checks that a job cancelled at a random stage finishes promptly when no clients are writing.
 pub async fn job_can_be_cancelled(sim: &Arc<Sim>, rng: &mut StdRng) {
     let nodes = sim.nodes();
     let (node, other) = (
@@ -188,7 +193,7 @@ pub async fn job_can_be_cancelled(sim: &Arc<Sim>, rng: &mut StdRng) {
     }
 }
 
-/// And when all is well an index is built, quickly.
+/// Checks that an index build succeeds promptly in a healthy cluster.
 pub async fn index_can_be_built(sim: &Arc<Sim>) {
     let nodes = sim.nodes();
     let Some(statement) = add_index(sim, table::index("last", &["b", "id"], true)) else {
@@ -209,7 +214,7 @@ pub async fn index_can_be_built(sim: &Arc<Sim>) {
     }
 }
 
-/// Nothing of any job is left but its history.
+/// Checks that finished jobs eventually leave nothing behind except their history records.
 pub async fn nothing_is_left(sim: &Sim) {
     let deadline = Instant::now() + CLEARED;
     loop {
@@ -253,7 +258,8 @@ fn leftovers(sim: &Sim) -> Vec<String> {
     if !core.holds.is_empty() {
         left.push(format!("holds on garbage collection: {:?}", core.holds));
     }
-    // Left open, one would hold back garbage collection. Those of the moment are none of ours.
+    // A leaked transaction would block garbage collection. Recent transactions are ignored because they
+    // belong to running background work.
     let now = core.last_ms();
     let old = core
         .txns
@@ -286,7 +292,8 @@ fn leftovers(sim: &Sim) -> Vec<String> {
     left
 }
 
-/// Readers pass over entries of partitions that are gone: here they are looked for.
+/// Finds global index entries that refer to dropped partitions. This needs its own check because readers
+/// silently skip such entries.
 fn entries_of_no_partition(sim: &Sim) -> Vec<String> {
     let mut left = Vec::new();
     let nodes = sim.nodes();
@@ -314,7 +321,7 @@ fn entries_of_no_partition(sim: &Sim) -> Vec<String> {
     left
 }
 
-/// Every row is what its last acknowledged write made of it.
+/// Checks that every row matches its last acknowledged write, or a later write whose outcome is unknown.
 pub fn rows_are_as_acknowledged(sim: &Sim) {
     let nodes = sim.nodes();
     for number in 0..sim.settings.tables {
@@ -352,7 +359,7 @@ pub fn rows_are_as_acknowledged(sim: &Sim) {
     }
 }
 
-/// Each job ended in a way that what happened explains.
+/// Checks that every failed job has an error that the events of the simulation explain.
 pub fn jobs_ended_rightly(sim: &Sim) {
     for job in finished_jobs(sim) {
         let error = match (&job.state, &job.error) {
@@ -370,15 +377,15 @@ pub fn jobs_ended_rightly(sim: &Sim) {
         let explained = match error {
             DdlError::JobCancelled => sim.jobs.was_cancelled(job.id),
             DdlError::CannotDrop { .. } => !job.is_reorg(),
-            // Somebody else has undone the same, or changed it again.
+            // Another client has already undone the same job, or has changed the object again.
             DdlError::CannotUndo { .. } | DdlError::DuplicateKeyName { .. } => !job.is_reorg(),
-            // Somebody else has dropped it.
+            // Another client has already dropped the constraint.
             other if other.code() == CHECK_MISSING => !job.is_reorg(),
-            // The table has got other partitions since somebody thought of it.
+            // The table was repartitioned after the client built the statement.
             other if OF_PARTITIONS.contains(&other.code()) => job.snapshot == Timestamp::ZERO,
             other if recover::came_too_late(&job, other) => true,
             DdlError::DuplicateEntry { entry, key } => duplicate_was_there(sim, &job, entry, key),
-            // Refused, or gone with the bucket.
+            // The object store denied access, or the objects disappeared with the bucket.
             other => {
                 let text = other.to_string();
                 let of_objects = text.contains("object storage") || text.contains("simulated: 404");
@@ -391,7 +398,7 @@ pub fn jobs_ended_rightly(sim: &Sim) {
     }
 }
 
-/// Did two rows ever hold the value, since the job began?
+/// Returns whether two rows ever had the reported duplicate value at the same time while the job was running.
 fn duplicate_was_there(sim: &Sim, job: &Job, entry: &str, key: &str) -> bool {
     let index_name = key.rsplit('.').next().unwrap_or_default();
     let ilmenite_ddl::DdlStatement::AlterTable { actions, .. } = &job.statement else {
@@ -411,7 +418,7 @@ fn duplicate_was_there(sim: &Sim, job: &Job, entry: &str, key: &str) -> bool {
     };
     let versions = sim.world.core.lock().versions(job.table_id);
     let decoders = Decoder::of_versions(&versions);
-    // Copies, too: each changes with its row.
+    // Include the copies made by repartitioning, which are updated together with their source rows.
     let places: BTreeSet<_> = versions.iter().flat_map(|table| table.physical_ids()).collect();
     let value = |id: i64, values: &Values| -> Option<String> {
         let mut parts = Vec::new();
@@ -428,7 +435,7 @@ fn duplicate_was_there(sim: &Sim, job: &Job, entry: &str, key: &str) -> bool {
         }
         Some(parts.join("-"))
     };
-    // The history of rows, replayed in the order of commits.
+    // Replay all row versions in commit order.
     let mut steps: Vec<(Timestamp, i64, Option<String>)> = Vec::new();
     for (key, versions) in sim
         .world

@@ -1,4 +1,5 @@
-//! The state of the simulated store: versions and locks (`ilmenite_store::memory`), time, transactions, holds, regions.
+//! The state of the simulated key-value store: MVCC versions and locks (from `ilmenite_store::memory`),
+//! timestamps, transactions, GC holds and regions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,35 +14,35 @@ use ilmenite_store::{
 
 use crate::link::{Link, OUTSIDE};
 
-/// Milliseconds since 1970 at which every simulation begins.
+/// The wall-clock time at which every simulation starts, in Unix milliseconds.
 pub const BEGIN_MS: u64 = 1_700_000_000_000;
-/// Locks that nobody keeps alive run out after this.
+/// The time after which locks expire if their transaction stops sending heartbeats.
 pub const LOCK_TTL: Duration = Duration::from_secs(3);
-/// Versions are kept so long at least, whoever may read them.
+/// The minimum time for which old MVCC versions are retained, even if no transaction needs them.
 pub const GC_LIFE: Duration = Duration::from_secs(40);
-/// A transaction older than this holds garbage collection back no more.
+/// The age after which an open transaction no longer blocks garbage collection.
 const MAX_TXN_AGE: Duration = Duration::from_secs(120);
 
-/// What a deliberately broken store or node does wrong: see `mutation`.
+/// The deliberate bugs that are enabled in the simulated store. Each flag implements a `Mutation`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Broken {
     pub ignores_preconditions: bool,
     pub ignores_max_commit_ts: bool,
-    /// To a node that cannot read them, instead of something that does not parse.
+    /// Serves the last readable table definition to a node that cannot parse the current definition.
     pub shows_old_definitions: bool,
-    /// Index entries that are deleted by themselves, and not with their rows.
+    /// Discards commits that only delete index entries, such as the cleanup after dropping a partition.
     pub keeps_entries: bool,
-    /// What is noted of rows that go from one partition to another.
+    /// Discards the reconciliation notes for rows that move between partitions.
     pub forgets_moves: bool,
-    /// Transactions are not told which of their keys leave Lock records.
+    /// Hides from transactions which of their keys would leave Lock records.
     pub hides_lock_records: bool,
 }
 
-/// A transaction that has begun and not ended.
+/// An open transaction.
 #[derive(Debug)]
 pub struct Txn {
     pub node: usize,
-    /// Its locks ran out: it must not commit.
+    /// Whether the transaction's locks have expired, in which case it cannot commit.
     pub expired: bool,
 }
 
@@ -49,28 +50,29 @@ pub struct Txn {
 pub struct Core {
     pub memory: Memory,
     last: u64,
-    /// The store's time minus the world's, in milliseconds.
+    /// The offset of the store's clock from the simulation's clock, in milliseconds.
     pub time_off_ms: i64,
     pub txns: BTreeMap<Timestamp, Txn>,
-    /// Who waits for whom.
+    /// The wait-for graph, which maps each waiting transaction to the transaction that holds the lock.
     pub waits: BTreeMap<Timestamp, Timestamp>,
     pub holds: BTreeMap<String, GcHold>,
     pub safe_point: Timestamp,
-    /// Where regions begin, but the first.
+    /// The start keys of all regions except the first.
     pub boundaries: BTreeSet<Bytes>,
-    /// What a region is said to hold, in bytes: planning takes it for true.
+    /// The size in bytes that every region reports. The build planner treats it as accurate.
     pub region_bytes: u64,
-    /// Every version of every row ever committed, for judging what a build says of duplicates.
+    /// Every committed version of every row, used to validate the duplicate key errors that builds report.
     pub row_history: BTreeMap<Bytes, Vec<(Timestamp, Option<Bytes>)>>,
-    /// What open transactions go by.
+    /// The table definitions that each open transaction has pinned, by start timestamp.
     pub pinned: BTreeMap<Timestamp, Vec<TableRef>>,
-    /// Removed rows that have been in the way of scans, if somebody wants them counted.
+    /// The number of deleted rows that scans have skipped. `None` disables counting.
     pub passed: Option<u64>,
-    /// Each table's versions, the newest last; `None`: it is gone, or in other hands.
+    /// The definition history of each table, oldest first. `None` means that the table was dropped, or that a
+    /// newer Ilmenite version made its definition unreadable.
     tables: BTreeMap<TableId, Vec<Option<TableInfo>>>,
 }
 
-/// A table has become another one.
+/// A committed change to a table's definition.
 #[derive(Debug, Clone)]
 pub struct SchemaChange {
     pub table_id: TableId,
@@ -80,7 +82,7 @@ pub struct SchemaChange {
 }
 
 impl SchemaChange {
-    /// May anyone go by this version now?
+    /// Returns whether a node may still use the definition `held` after this change.
     pub fn allows(&self, held: Option<&TableInfo>) -> bool {
         let is = |version: &Option<TableInfo>| held.map(outline) == version.as_ref().map(outline);
         let was_before_job = held
@@ -90,8 +92,11 @@ impl SchemaChange {
     }
 }
 
-/// A job that goes back at once leaves the table as it was, but for the kept indexes that it has forgotten. Who still writes these
-/// does no harm: they are deleted after it, and what is left over is looked for in the end.
+/// Returns whether `held` differs from `now` only by having additional retained indexes.
+///
+/// A job that rolls back immediately restores the table, except for retained indexes that it has discarded. A
+/// node that still writes to those indexes is harmless, because their entries are deleted later and the final
+/// checks detect any leftovers.
 fn only_keeps_more(held: &TableInfo, now: &TableInfo) -> bool {
     let mut held = held.clone();
     held.kept_indexes
@@ -99,24 +104,25 @@ fn only_keeps_more(held: &TableInfo, now: &TableInfo) -> bool {
     outline(&held) == outline(now)
 }
 
-/// Where a table's id begins, if it is the key of a table's definition.
+/// Returns the offset of the table ID in a table definition's key, or `None` for any other key.
 pub fn table_in(key: &[u8]) -> Option<usize> {
     Some(key.windows(6).position(|w| w == b"Table:")? + 6)
 }
 
-/// Whose definition the key has, if it is one.
+/// Returns the table ID from a table definition's key, or `None` for any other key.
 pub fn table_of(key: &[u8]) -> Option<TableId> {
-    // Fields are padded in groups of eight bytes: digits may be parted by a group's marker.
+    // Filter for digits, because the key is encoded in 8-byte groups and a group marker may split the ID.
     let digits = key[table_in(key)?..].iter().filter(|b| b.is_ascii_digit());
     String::from_utf8(digits.copied().collect()).ok()?.parse().ok()
 }
 
-/// Can a node read the table's definition?
+/// Returns whether a node can parse this table definition.
 fn is_readable(row: &Bytes) -> bool {
     serde_json::from_slice::<TableInfo>(row).is_ok()
 }
 
-/// What of a table's version concerns those who write to it.
+/// Summarizes the parts of a table definition that affect writers: index states, retained indexes and the
+/// repartitioning state.
 pub fn outline(table: &TableInfo) -> String {
     let indexes = table.indexes.iter();
     let mut indexes: Vec<String> = indexes
@@ -131,15 +137,15 @@ pub fn outline(table: &TableInfo) -> String {
     format!("[{}{division}]", indexes.join(", "))
 }
 
-/// Whether all keys are locked now.
+/// The outcome of an attempt to lock a set of keys.
 pub enum Locked {
-    /// With their newest values.
+    /// All keys were locked. Contains their newest values.
     Yes(Vec<Option<Bytes>>),
-    /// Not while this transaction holds the key.
+    /// Another transaction holds the lock on this key.
     HeldBy(Timestamp, Bytes),
 }
 
-/// What a commit did.
+/// The effects of a successful commit.
 pub struct Committed {
     pub commit_ts: Timestamp,
     pub changes: Vec<SchemaChange>,
@@ -147,14 +153,16 @@ pub struct Committed {
 }
 
 impl Core {
-    /// Odd seeds imitate TiKV's Lock records. Even seeds leave none, like the embedded store.
+    /// Creates the store. With an odd seed, it emulates TiKV's Lock records. With an even seed, it writes no
+    /// Lock records, like the embedded store.
     pub fn new(seed: u64) -> Core {
         let mut core = Core::default();
         core.memory.lock_records = (seed % 2 == 1).then(Default::default);
         core
     }
 
-    /// A row as a node gets to see it.
+    /// Returns a stored value as the node receives it, after applying any injected fault that affects table
+    /// definitions.
     pub fn arrives(&self, link: &Link, broken: Broken, key: &[u8], value: Bytes) -> Option<Bytes> {
         if table_in(key).is_none() {
             return Some(value);
@@ -182,14 +190,14 @@ impl Core {
         self.memory.scan(range, ts, options)
     }
 
-    /// A new timestamp: greater than every one before, and no less than the store's time says.
+    /// Allocates a timestamp that is greater than all earlier timestamps and not behind the store's clock.
     pub fn timestamp(&mut self, now_ms: u64) -> Timestamp {
         let ms = (BEGIN_MS + now_ms).saturating_add_signed(self.time_off_ms);
         self.last = (self.last + 1).max(ms << Timestamp::LOGICAL_BITS);
         Timestamp(self.last)
     }
 
-    /// The store's time, as far as it was asked for.
+    /// Returns the physical time of the most recently allocated timestamp, in milliseconds.
     pub fn last_ms(&self) -> u64 {
         Timestamp(self.last).millis()
     }
@@ -204,7 +212,7 @@ impl Core {
     pub fn commit(&mut self, request: CommitRequest, broken: Broken, now_ms: u64) -> Result<Committed> {
         let start_ts = request.start_ts;
         let Some(txn) = self.txns.get(&start_ts) else {
-            // Rolled back already: what arrives late has no effect.
+            // The transaction was already rolled back, so a delayed commit has no effect.
             return Err(Error::Aborted("the transaction has ended".into()));
         };
         if txn.expired && !request.mutations.is_empty() {
@@ -279,19 +287,19 @@ impl Core {
         })
     }
 
-    /// Is it in the schema now?
+    /// Returns whether the table currently exists in the schema.
     pub fn has_table(&self, table_id: TableId) -> bool {
         let newest = self.tables.get(&table_id).and_then(|versions| versions.last());
         newest.is_some_and(Option::is_some)
     }
 
-    /// All that the table has been.
+    /// Returns all definitions that the table has had, oldest first.
     pub fn versions(&self, table_id: TableId) -> Vec<TableRef> {
         let versions = self.tables.get(&table_id).into_iter().flatten();
         versions.flatten().cloned().map(TableRef::new).collect()
     }
 
-    /// Is it the table's newest version, or the one before?
+    /// Returns whether `table` is the newest or the second newest definition of its table.
     fn is_recent(&self, table: &TableInfo) -> bool {
         let versions = self.tables.get(&table.id).map_or(&[][..], |v| v);
         let held = outline(table);
@@ -301,7 +309,7 @@ impl Core {
             || newest.is_some_and(|now| only_keeps_more(table, now))
     }
 
-    /// Takes all locks, or says whom to wait for.
+    /// Acquires all requested locks, or returns the blocking transaction.
     pub fn lock(&mut self, request: &LockRequest) -> Result<Locked> {
         if self.txns.get(&request.start_ts).is_none_or(|txn| txn.expired) {
             return Err(Error::Aborted("the transaction's locks ran out".into()));
@@ -313,7 +321,7 @@ impl Core {
         }
     }
 
-    /// Would waiting for `holder` close a circle?
+    /// Returns whether waiting for `holder` would create a cycle in the wait-for graph.
     pub fn deadlocks(&self, me: Timestamp, holder: Timestamp) -> bool {
         let mut at = holder;
         for _ in 0..=self.waits.len() {
@@ -334,7 +342,7 @@ impl Core {
         self.txns.remove(&start_ts);
     }
 
-    /// The locks of a transaction run out: nobody kept them alive.
+    /// Expires a transaction's locks, as happens when its heartbeats stop.
     pub fn expire(&mut self, start_ts: Timestamp) {
         if let Some(txn) = self.txns.get_mut(&start_ts) {
             txn.expired = true;
@@ -362,7 +370,8 @@ impl Core {
             .collect()
     }
 
-    /// Moves the safe point as far as promises allow, and removes what is behind it.
+    /// Advances the GC safe point as far as open transactions, GC holds and `GC_LIFE` allow, and removes
+    /// obsolete versions.
     pub fn collect_garbage(&mut self, now_ms: u64) {
         let now = self.timestamp(now_ms);
         let ago = |d: Duration| Timestamp::from_millis(now.millis().saturating_sub(d.as_millis() as u64));
@@ -371,7 +380,7 @@ impl Core {
         let held = self.holds.values().map(|hold| hold.ts).min();
         let bounds = [Some(ago(GC_LIFE)), open, held];
         let safe_point = bounds.into_iter().flatten().min().unwrap_or_default();
-        // A hold behind the safe point came too late and moves nothing back.
+        // The safe point never moves backwards, even for a hold that was registered too late.
         self.safe_point = self.safe_point.max(safe_point);
         self.memory.collect_garbage(self.safe_point);
     }
@@ -381,13 +390,13 @@ fn is_row(key: &[u8]) -> bool {
     key.len() > 11 && key[0] == b't' && &key[9..11] == b"_r"
 }
 
-/// As whoever clears away what partitions that are gone have left.
+/// Returns whether a mutation looks like the deletion of an index entry by the cleanup of dropped partitions.
 fn clears_entry(mutation: &Mutation) -> bool {
     let is_entry = mutation.key.len() > 11 && mutation.key[0] == b't' && &mutation.key[9..11] == b"_i";
     is_entry && mutation.value.is_none() && mutation.check == Check::Unchanged
 }
 
-/// The same handle is removed from one table or partition and written to another.
+/// Returns whether the mutations delete a row handle from one table or partition and write it to another.
 fn moves_row(mutations: &[Mutation]) -> bool {
     let rows = |removed: bool| {
         let rows = mutations.iter().filter(|m| is_row(&m.key));

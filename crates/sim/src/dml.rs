@@ -1,5 +1,5 @@
-//! Clients that write: random transactions through the real `TableWriter`, and what is known of the rows from their
-//! acknowledgements.
+//! Simulated DML clients. They run random transactions through the real `TableWriter`, and record each
+//! outcome so that the rows can be verified.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,8 @@ use crate::oracle::RowKey;
 use crate::sim::Sim;
 use crate::table::{self, Change, Decoder, Values};
 
-/// What a transaction has done so far: known also when its node dies under it.
+/// A transaction's writes so far and whether it is committing. This is stored outside the transaction so that
+/// it survives a crash of the node.
 #[derive(Default)]
 struct Intent {
     writes: BTreeMap<RowKey, Option<Values>>,
@@ -32,7 +33,7 @@ enum End {
     Unknown,
 }
 
-/// One client, until the writers are told to stop.
+/// Runs one DML client until `writers_stop` is cancelled.
 pub async fn client(sim: Arc<Sim>, me: usize, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
     while !sim.writers_stop.is_cancelled() {
@@ -63,7 +64,7 @@ pub async fn client(sim: Arc<Sim>, me: usize, seed: u64) {
     }
 }
 
-/// A client at work on a node, with the transaction it has begun.
+/// A client's open transaction on one node.
 struct Client<'a> {
     sim: &'a Sim,
     node: &'a Node,
@@ -71,9 +72,10 @@ struct Client<'a> {
     intent: &'a Mutex<Intent>,
     mode: TxnMode,
     txn: Transaction,
-    /// Behind the transaction, which must have ended when they go.
+    /// The pins on table definitions. This field is declared after `txn` because the transaction must end
+    /// before the pins are dropped.
     pins: TransactionPins,
-    /// The versions of tables it goes by.
+    /// The table definitions that the transaction uses.
     tables: Vec<TableRef>,
 }
 
@@ -125,7 +127,7 @@ async fn transaction(sim: &Sim, node: &Node, me: usize, rng: &mut StdRng, intent
 }
 
 impl Client<'_> {
-    /// One random change. False: the transaction cannot go on.
+    /// Executes one random write. Returns false if the transaction must roll back.
     async fn statement(&mut self, number: usize, table: TableRef, rng: &mut StdRng) -> bool {
         let (sim, node, me) = (self.sim, self.node, self.me);
         if !self.tables.contains(&table) {
@@ -135,7 +137,8 @@ impl Client<'_> {
         let savepoint = self.txn.savepoint();
         let start_ts = self.txn.start_ts();
         if self.mode == TxnMode::Optimistic && table.rows_since > start_ts.0 {
-            // The session says 1412: its snapshot knows nothing of how rows lie now.
+            // A real session returns error 1412 here, because the snapshot predates the table's current row
+            // layout.
             return false;
         }
         let outcome = match table::change(&node.store, &mut self.txn, &table, &change).await {
@@ -151,8 +154,9 @@ impl Client<'_> {
                 node.number
             )
         });
-        // Where the rows were by the table's old definition, they may be deleted by now if the node slept: one is not found, or its
-        // key seems to be free. Or its snapshot has one whose partition has been emptied since.
+        // Confirm the lease before trusting an outcome that may be stale. If the node was frozen, the rows
+        // under the old table definition may have been deleted, so a row appears missing or a key appears
+        // free. The snapshot may also contain a row whose partition has since been truncated.
         let key = (number, change.id());
         let doubtful = match outcome {
             RowOutcome::Duplicate { .. } | RowOutcome::Missing => true,
@@ -164,11 +168,12 @@ impl Client<'_> {
             _ => false,
         };
         if doubtful && (node.catalog.confirm_lease().await.is_err() || self.pins.lease_was_lost()) {
-            // The session says 8027 instead.
+            // A real session returns error 8027 instead of this outcome.
             return false;
         }
         if self.pins.commit_options().is_err() {
-            // It cannot commit, and what it read may be gone by now: the session says 8027 here, too.
+            // The transaction cannot commit, and the data that it read may have been deleted. A real session
+            // returns error 8027 here too.
             return false;
         }
         if !self.judge_outcome(key, &table, &change, &outcome) {
@@ -176,7 +181,8 @@ impl Client<'_> {
         }
         if outcome == RowOutcome::Written {
             if rng.random_bool(0.05) {
-                // The statement failed in the end, for whatever reason: its writes are undone, its locks stay.
+                // Simulate a statement that fails after writing. Its writes are undone, but its locks are
+                // kept.
                 self.txn.rollback_to(savepoint);
             } else {
                 self.intent.lock().writes.insert(key, change.after().cloned());
@@ -217,7 +223,8 @@ impl Client<'_> {
         }
     }
 
-    /// Is what the statement says possible? False ends the transaction.
+    /// Checks that a statement's outcome is consistent with the known state of the row. Returns false if the
+    /// transaction must roll back.
     fn judge_outcome(&self, key: RowKey, table: &TableRef, change: &Change, outcome: &RowOutcome) -> bool {
         let start_ts = self.txn.start_ts();
         let possible = match self.intent.lock().writes.get(&key) {
@@ -232,7 +239,7 @@ impl Client<'_> {
         let possible_outcome = match outcome {
             RowOutcome::Written => (inserts && may_lack) || (!inserts && may_exist),
             RowOutcome::Missing => !inserts && may_lack,
-            // Its tables have no foreign keys.
+            // The simulated tables have no foreign keys.
             RowOutcome::NoParent { .. } | RowOutcome::Referenced { .. } | RowOutcome::Misplaced(_) => false,
             RowOutcome::Duplicate { index: None, .. } => inserts && may_exist,
             RowOutcome::Duplicate {
@@ -259,7 +266,8 @@ impl Client<'_> {
         possible_outcome
     }
 
-    /// Does the row really have these values in the index's columns now?
+    /// Returns whether the row reported as a duplicate really has the conflicting values in the index's
+    /// columns.
     fn holds_key(
         &self,
         (table_number, existing): (usize, &RowId),
@@ -309,7 +317,7 @@ fn random_change(
     let id = rng.random_range(0..dml.rows_each) * dml.clients as i64 + me as i64;
     let a = (!rng.random_bool(0.1)).then(|| rng.random_range(0..dml.values));
     let b = ["x", "y", "zz"][rng.random_range(0..3)].to_owned();
-    // Mostly what can succeed, by what is known of the row.
+    // Usually choose a write that can succeed, given the known state of the row.
     let known = mine.get(&(table, id)).cloned().unwrap_or_else(|| {
         let mut possible = sim.oracle.possible((table, id));
         possible.pop().unwrap_or_default()
@@ -318,7 +326,7 @@ fn random_change(
     match (known.is_some() == sensible, rng.random_range(0..3)) {
         (true, 0) => Change::Delete(id),
         (true, _) => match known {
-            // Read, modified, written.
+            // Perform a read-modify-write update.
             Some((Some(a), b)) if rng.random_bool(0.3) => Change::Update(id, (Some((a + 1) % dml.values), b)),
             _ => Change::Update(id, (a, b)),
         },
@@ -326,7 +334,7 @@ fn random_change(
     }
 }
 
-/// Errors that a client may get; others are our bugs.
+/// Reports a violation unless the error is one that clients should expect under faults.
 fn judge_error(sim: &Sim, node: &Node, error: &WriteError) {
     let expected = match error {
         WriteError::Store(e) => {

@@ -1,4 +1,5 @@
-//! Clients that change schemas on random nodes, and ADMIN statements on the jobs they know.
+//! Simulated DDL clients. They submit schema changes on random nodes, and run ADMIN statements on existing
+//! jobs.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,7 +18,7 @@ use crate::node::Node;
 use crate::sim::Sim;
 use crate::table;
 
-/// Live jobs, as their rows say.
+/// Returns the unfinished jobs, read directly from the store.
 pub fn live_jobs(sim: &Sim) -> Vec<Job> {
     decode(sim, b"i/ddl/job/")
 }
@@ -38,7 +39,7 @@ fn decode(sim: &Sim, prefix: &[u8]) -> Vec<Job> {
     rows.iter().filter_map(|(_, raw)| job(raw)).collect()
 }
 
-/// One client, until told to stop.
+/// Runs one DDL client until `ddl_stop` is cancelled.
 pub async fn client(sim: Arc<Sim>, me: usize, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
     while !sim.ddl_stop.is_cancelled() {
@@ -63,7 +64,7 @@ async fn statement(sim: &Arc<Sim>, node: &Node, me: usize, rng: &mut StdRng) {
         let job = &jobs[rng.random_range(0..jobs.len())];
         return steer(sim, node, job, rng).await;
     }
-    // Few at a time: what is queued behind another is not tested by it.
+    // Limit the queue length, because jobs that only wait behind other jobs add no coverage.
     if jobs.len() >= 3 {
         return;
     }
@@ -119,7 +120,7 @@ async fn statement(sim: &Arc<Sim>, node: &Node, me: usize, rng: &mut StdRng) {
         verify: sim.settings.verify.unwrap_or_default(),
         service_scope: String::new(),
         postpones: rng.random_bool(0.1),
-        // Not by chance: all other seeds stay what they are.
+        // Derive this from the seed instead of the RNG, so that other seeds keep their behaviour.
         shuffles: sim.settings.seed % 4 == 2,
         undo_seconds: [0, 15][rng.random_range(0..2)],
         ..JobSettings::default()
@@ -128,7 +129,7 @@ async fn statement(sim: &Arc<Sim>, node: &Node, me: usize, rng: &mut StdRng) {
     submit(sim, node, me, statement, settings, waits).await;
 }
 
-/// Takes back what one of the newest jobs did, if that is possible and nobody has done so.
+/// Undoes one of the most recent jobs, if it can be undone and has not been undone yet.
 async fn undo(sim: &Arc<Sim>, node: &Node, me: usize, rng: &mut StdRng) {
     let done = finished_jobs(sim).into_iter().rev();
     let done: Vec<JobId> = done
@@ -166,7 +167,7 @@ fn random_index(sim: &Sim, rng: &mut StdRng) -> IndexSpec {
     table::index(&name, columns, rng.random_bool(0.5))
 }
 
-/// Submits, and perhaps waits like the client of an ALTER TABLE does.
+/// Submits a job. If `waits` is set, also waits for the job, as a client running ALTER TABLE does.
 pub async fn submit(
     sim: &Arc<Sim>,
     node: &Node,
@@ -204,7 +205,8 @@ pub async fn submit(
     Some(id)
 }
 
-/// Submits on a node that is well: again for a while, should it have lost its lease a moment ago without knowing.
+/// Submits a job on a healthy node. Retries for a while, because the node may have just lost its lease
+/// without noticing.
 pub async fn submit_surely(
     sim: &Arc<Sim>,
     node: &Node,
@@ -222,7 +224,7 @@ pub async fn submit_surely(
     None
 }
 
-/// An ADMIN statement on a job.
+/// Runs a random ADMIN statement on a job: cancel, pause, complete, resume or alter.
 async fn steer(sim: &Sim, node: &Node, job: &Job, rng: &mut StdRng) {
     let id = job.id;
     let result = match rng.random_range(0..10) {
@@ -245,7 +247,8 @@ async fn steer(sim: &Sim, node: &Node, job: &Job, rng: &mut StdRng) {
 }
 
 pub async fn cancel(sim: &Sim, node: &Node, id: JobId) -> Result<(), DdlError> {
-    // Asked for is enough: an answer may be lost.
+    // Record the request before sending it, because the cancellation may take effect even if its reply is
+    // lost.
     sim.jobs.cancel_asked(id, sim.world.log.now_ms());
     first(node.ddl.cancel(&[id]).await)
 }
@@ -254,7 +257,7 @@ fn first(results: Vec<(JobId, Result<(), DdlError>)>) -> Result<(), DdlError> {
     results.into_iter().next().map_or(Ok(()), |(_, result)| result)
 }
 
-/// Resumes what is paused, and completes what is built, on behalf of whoever looks after the cluster.
+/// Resumes paused jobs and completes postponed jobs, as an operator would.
 pub async fn resume_all(sim: &Sim, node: &Node) {
     for job in live_jobs(sim) {
         if job.stage == Stage::Postponed {
@@ -272,7 +275,7 @@ pub async fn resume_all(sim: &Sim, node: &Node) {
     }
 }
 
-/// The usual settings.
+/// Returns the standard job settings: sorting through object storage, with full verification.
 pub fn plain_settings() -> JobSettings {
     JobSettings {
         cloud_storage_uri: "s3://bucket/prefix".into(),

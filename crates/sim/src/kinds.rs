@@ -1,5 +1,6 @@
-//! Kinds of task on their way to the framework: told smaller sizes than those made for large tables, so that a few rows
-//! take many subtasks; and broken on purpose, when that is asked for.
+//! Wraps the real task kinds before they are registered with the task framework. The wrapper lowers the
+//! planners' size thresholds so that small tables produce many subtasks, and injects deliberate bugs on
+//! request.
 
 use std::sync::Arc;
 
@@ -11,12 +12,12 @@ use crate::link::Link;
 use crate::mutation::Mutation;
 use crate::world::World;
 
-/// What planners are told in place of what they gathered.
+/// Overrides for the size parameters that task planners use.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Sizes {
-    /// Of a slot's memory, when merge-sort is planned: little means that runs are merged first.
+    /// The memory per slot assumed when planning merge-sort. A small value forces a merge-sort step.
     pub merge_budget_bytes: Option<u64>,
-    /// The least of an ingest.
+    /// The minimum size of an ingest subtask, in bytes.
     pub range_bytes_min: Option<u64>,
 }
 
@@ -91,7 +92,7 @@ impl TaskKind for Wrapped {
         match self.steps()[input.step] {
             "reconcile" if self.breaks(Mutation::NoReconcile) => plan.subtasks.clear(),
             "read-index" if self.breaks(Mutation::GapInRanges) => {
-                // The end of the last range becomes its start: nothing of it is read.
+                // Make the last range empty, so that its rows are never read.
                 if let Some(range) = plan.subtasks.last_mut().and_then(|m| m.get_mut("range")) {
                     range["end"] = range["start"].clone();
                 }
@@ -116,7 +117,7 @@ impl TaskKind for Wrapped {
             for path in &inputs {
                 self.world.objects.lock().objects.remove(path);
             }
-            // The output is on its way while the inputs are gone.
+            // Delay the result, so that the inputs are missing for a while before the output is recorded.
             self.world.travel(1.0).await;
         }
         output

@@ -1,17 +1,27 @@
-//! A cluster in one thread, by seed: real catalogs, task frameworks and DDL workers of several nodes over one simulated
-//! store and one simulated object store, in virtual time, under clients that write, clients that change schemas, and
-//! troubles of every kind. A seed determines everything, so a failure is repeated by its number alone.
+//! Deterministic simulation of a cluster on one thread. Several nodes run the real catalog, task framework
+//! and DDL workers in virtual time, on a simulated key-value store and a simulated object store. Clients
+//! write rows and change schemas while faults are injected. The seed determines the whole run, so the seed
+//! alone reproduces a failure.
 //!
-//! - `settings`: what a seed means; `run`: its course, from the first table to the verdict;
-//! - `world`: what nodes share: `core` and `objects`, the state of the two stores, seen through `store` and `bucket`; `link`: a node's way there, where all that befalls it does;
-//! - `node`: what a node is made of, `kinds`: its kinds of task; `sim`: those there are;
-//! - `dml`, `jobs`, `recover`: the clients; `oracle`: what is known by them; `nemesis`: the troubles, `newer`: one of them;
-//!   `check`: what must hold;
-//! - `mutation`: deliberately broken code, which must be found.
+//! - `settings.rs` derives the configuration from a seed, and `run.rs` drives a run from setup to the final
+//!   checks.
+//! - `world.rs` holds the state that all nodes share. `core.rs` and `objects.rs` contain the data of the two
+//!   stores, which nodes access through `store.rs` and `bucket.rs`.
+//! - `link.rs` is a node's connection to the stores, where crashes, freezes and network partitions take
+//!   effect.
+//! - `node.rs` assembles a node, `kinds.rs` wraps its task kinds, and `sim.rs` tracks the running nodes.
+//! - `dml.rs`, `jobs.rs` and `recover.rs` are the clients, and `oracle.rs` records the outcomes that they
+//!   observed.
+//! - `nemesis.rs` injects faults, and `newer.rs` simulates a newer Ilmenite version that shares the store.
+//! - `check.rs` checks the invariants, and `mutation.rs` defines deliberate bugs that the checks must detect.
 //!
-//! How it stays repeatable: one thread; tokio's paused clock, which goes to the next timer whenever nothing else can
-//! happen; chance and the time of day by `ilmenite_base::simulate`; no `select!` without `biased` and no iteration over
-//! a hash map in what is under test. That it does is itself tested: the same seed twice has the same hash of events.
+//! Determinism relies on these rules:
+//! - Everything runs on one thread, with Tokio's paused clock, which advances to the next timer whenever all
+//!   tasks are idle.
+//! - Randomness and wall-clock time come from `ilmenite_base::simulate`.
+//! - The code under test uses `select!` only with `biased`, and never iterates over a hash map.
+//!
+//! A test checks that two runs of the same seed produce the same event hash.
 
 pub mod bucket;
 pub mod check;

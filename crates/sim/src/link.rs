@@ -1,5 +1,7 @@
-//! A node's way to everything outside of it. What befalls a node befalls it here: a dead one's requests never return, a
-//! frozen one's return when it is thawed, one that is cut off gets errors. So the code on the node is what it always is.
+//! A node's connection to the rest of the cluster, where node faults are injected.
+//!
+//! Requests from a killed node never return, requests from a frozen node return after it thaws, and requests
+//! from a partitioned node fail. The code on the node therefore runs unmodified.
 
 use std::time::Duration;
 
@@ -9,21 +11,21 @@ use ilmenite_store::Timestamp;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// How long a request to what cannot be reached takes before it fails.
+/// The timeout for a request to an unreachable target.
 const CUT_PATIENCE: Duration = Duration::from_millis(700);
 
-/// Of whoever looks at the stores from outside of all nodes.
+/// The node number used by observers that access the stores from outside the cluster.
 pub const OUTSIDE: usize = 999;
 
 #[derive(Debug, Default, Clone, Copy)]
 struct State {
     dead: bool,
     frozen: bool,
-    /// The node's own clock stands still while it is frozen: the machine sleeps.
+    /// Whether the node's clock stops while it is frozen, as when the machine is suspended.
     clock_stands: bool,
     store_cut: bool,
     objects_cut: bool,
-    /// Since when definitions of tables arrive damaged.
+    /// The timestamp since which this node receives corrupted table definitions, if any.
     garbled: Option<Timestamp>,
 }
 
@@ -35,7 +37,7 @@ pub struct Link {
     clock: NodeClock,
 }
 
-/// Whither a request goes.
+/// The destination of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Target {
     Store,
@@ -114,7 +116,7 @@ impl Link {
         }
     }
 
-    /// Returns when the node runs: at once, or once it is thawed, or never.
+    /// Waits until the node is running. Blocks while the node is frozen, and never returns if it was killed.
     pub async fn running(&self) {
         loop {
             let mut changed = self.changed.subscribe();
@@ -129,7 +131,7 @@ impl Link {
         }
     }
 
-    /// Whether what the request goes to can be reached now, or soon.
+    /// Returns whether `target` is reachable, waiting up to `CUT_PATIENCE` for a network partition to heal.
     pub async fn reach(&self, target: Target) -> bool {
         self.running().await;
         if !self.is_cut(target) {
@@ -157,11 +159,11 @@ impl Link {
     }
 }
 
-/// Stands still while the node is frozen in that way.
+/// A node's monotonic clock, which stops during a freeze that simulates a suspended machine.
 #[derive(Debug)]
 struct NodeClock {
     began: Instant,
-    /// How long it stood in all, and since when it does now.
+    /// The total time for which the clock was stopped, and the start of the current stop, if any.
     stood: Mutex<(Duration, Option<Instant>)>,
 }
 
@@ -173,7 +175,7 @@ impl NodeClock {
     }
 }
 
-/// A node's clock, for its catalog.
+/// Adapts a node's clock to the `Clock` trait that the catalog uses.
 #[derive(Debug)]
 pub struct LinkClock(pub std::sync::Arc<Link>);
 

@@ -1,4 +1,5 @@
-//! What happened, in order: a hash of all of it, by which two runs of a seed are compared, and on demand the text.
+//! The simulation's event log. It keeps a running hash of all events, used to compare two runs of a seed, and
+//! optionally their text.
 
 use std::collections::VecDeque;
 use std::fmt::Write;
@@ -7,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Lines kept for a failing seed.
+/// The number of most recent log lines retained for a failure report.
 const LINES_KEPT: usize = 4000;
 
 pub struct Log {
@@ -18,13 +19,14 @@ pub struct Log {
 struct Inner {
     hash: u64,
     events: u64,
-    /// `None`: no text is kept.
+    /// The most recent log lines, or `None` if text is not retained.
     lines: Option<VecDeque<String>>,
     echo: bool,
 }
 
 impl Log {
-    /// `keep`: the last lines as text. `echo`: all of them, to standard error.
+    /// Creates a log. `keep` retains the most recent lines as text, and `echo` also prints every line to
+    /// standard error.
     pub fn new(keep: bool, echo: bool) -> Self {
         Log {
             began: Instant::now(),
@@ -37,12 +39,12 @@ impl Log {
         }
     }
 
-    /// Milliseconds of virtual time since the beginning.
+    /// Returns the virtual time since the start of the simulation, in milliseconds.
     pub fn now_ms(&self) -> u64 {
         self.began.elapsed().as_millis() as u64
     }
 
-    /// An event, in a few numbers; and in words, which are made only when they are kept.
+    /// Records an event. `numbers` are added to the hash, and `text` is called only if text is retained.
     pub fn event(&self, numbers: &[u64], text: impl FnOnce() -> String) {
         let now_ms = self.now_ms();
         let mut inner = self.inner.lock();
@@ -70,7 +72,7 @@ impl Log {
         }
     }
 
-    /// Something worth words only.
+    /// Records an event that has only text. Only its time is added to the hash.
     pub fn note(&self, text: impl FnOnce() -> String) {
         self.event(&[], text);
     }

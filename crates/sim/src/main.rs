@@ -1,4 +1,4 @@
-//! Runs seeds: one, with all that happened, or many, on all cores.
+//! The simulator's command line. Runs one seed with its event log, or many seeds on all cores.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -13,28 +13,28 @@ use ilmenite_sim::run::{Report, Trace, run_seed};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Simulates clusters by seed.
+/// Runs deterministic cluster simulations with fault injection.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// Runs this seed, twice, and prints what happened.
+    /// Run this seed twice to check determinism, and print its event log if it fails.
     #[arg(long)]
     seed: Option<u64>,
-    /// Runs these seeds: from, and to (exclusive).
+    /// Run this range of seeds. The upper bound is exclusive.
     #[arg(long, value_name = "FROM..TO")]
     seeds: Option<String>,
-    /// Runs new seeds, from the time of day on, for so many minutes.
+    /// Run new seeds, starting from the current time, for this many minutes.
     #[arg(long)]
     minutes: Option<f64>,
-    /// Seeds at once; by default one for each core.
+    /// Number of seeds to run in parallel. The default is the number of cores.
     #[arg(long)]
     threads: Option<usize>,
-    /// Stops at the first seed that fails.
+    /// Stop at the first failing seed.
     #[arg(long)]
     stop: bool,
-    /// Breaks something on purpose.
+    /// Inject a deliberate bug, to test that the simulation detects it.
     #[arg(long)]
     mutation: Option<Mutation>,
-    /// Every event, as it happens, and what the code under test logs.
+    /// With --seed, print every event as it happens, along with the logs of the code under test.
     #[arg(long)]
     trace: bool,
 }
@@ -62,7 +62,7 @@ fn one(arguments: &Arguments, seed: u64) -> ExitCode {
     if !arguments.trace && !report.passed() {
         report.lines.iter().for_each(|line| eprintln!("{line}"));
     }
-    // A reader may have had enough.
+    // Ignore write errors, because the output may be piped into a program that has exited.
     let _ = writeln!(std::io::stdout(), "{report}  {took:.1?}");
     let again = run_seed(seed, arguments.mutation, Trace::No);
     if again.hash != report.hash {

@@ -1,29 +1,32 @@
-//! Deliberately broken code, to show that the simulation finds what it is for. What is broken is the simulated store, or
-//! a kind of task wrapped on its way to the framework (`kinds`): the code under test has no switch for it.
+//! Deliberate bugs for mutation testing, which show that the simulation detects the failures that it targets.
+//! Each bug is injected into the simulated store or into a wrapped task kind, so the code under test needs no
+//! test switches.
 
 use crate::core::Broken;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Mutation {
-    /// The store ignores preconditions: a late owner's, or a lost claim's, write goes through.
+    /// The store ignores preconditions, so writes from a former DDL owner or from a node that lost its
+    /// subtask succeed.
     NoFencing,
-    /// The store ignores the end of leases.
+    /// The store accepts commits after the node's lease has expired.
     NoLeaseCheck,
-    /// Keys noted by DML are not reconciled.
+    /// Index keys that concurrent DML recorded for reconciliation are not reconciled.
     NoReconcile,
-    /// An error while looking for the table's rows is taken for an empty table.
+    /// An error while finding the table's key range is treated as an empty table.
     ErrorIsEmpty,
-    /// The last range of the table is not read to its end.
+    /// The last key range of the table is not read.
     GapInRanges,
-    /// What a subtask read is deleted before its output is recorded.
+    /// A subtask's input files are deleted before its output is recorded.
     InputsDeletedEarly,
-    /// A node that cannot read a table's definition goes on by the one it had.
+    /// A node that cannot read a table's definition keeps using the previous definition.
     GoesOnWriting,
-    /// Entries of a partition that is gone stay in indexes over all partitions.
+    /// Entries of a dropped partition remain in global indexes.
     EntriesLeft,
-    /// That a row went to another partition is not noted: reconcile does not look at its key.
+    /// A row's move to another partition is not recorded, so its index key is not reconciled.
     MovesForgotten,
-    /// Locked but unwritten keys are committed as Lock records, which hide the entries ingested below them.
+    /// Keys that were locked but not written are committed as Lock records, which hide the entries ingested
+    /// below them.
     LockRecordsLeft,
 }
 

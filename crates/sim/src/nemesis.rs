@@ -1,4 +1,5 @@
-//! Troubles: nodes that die, freeze or are cut off, time that jumps, regions that move, an object store in distress.
+//! Injects faults: node crashes, freezes, network partitions, clock jumps, region splits and merges, and
+//! object store failures.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use crate::node::Node;
 use crate::objects::Trouble;
 use crate::sim::Sim;
 
-/// Makes trouble for as long as the settings say, and then puts everything right again.
+/// Injects random faults for the configured duration, and then waits until all faults have ended.
 pub async fn run(sim: Arc<Sim>, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
     let deadline = Instant::now() + sim.settings.chaos;
@@ -90,7 +91,7 @@ pub async fn run(sim: Arc<Sim>, seed: u64) {
     sim.world.log.event(&[300], || "TROUBLES are over".into());
 }
 
-/// Often the owner: what it does is what most depends on.
+/// Picks the node to inject a fault into. It often picks the DDL owner, whose failures have the most impact.
 async fn victim(sim: &Sim, rng: &mut StdRng) -> Option<Arc<Node>> {
     let wants_owner = rng.random_bool(0.4);
     let node = sim.any_node(rng)?;
@@ -116,7 +117,7 @@ async fn freeze(sim: Arc<Sim>, node: Arc<Node>, lasts: Duration, clock_stands: b
     let (until_expiry, rest) = (lasts.min(LOCK_TTL), lasts.saturating_sub(LOCK_TTL));
     tokio::time::sleep(until_expiry).await;
     if !rest.is_zero() {
-        // Nobody keeps its locks alive.
+        // The frozen node sends no heartbeats, so its locks expire.
         let mut core = sim.world.core.lock();
         let of_node = core.txns.iter().filter(|(_, txn)| txn.node == n);
         let starts: Vec<_> = of_node.map(|(start, _)| *start).collect();
@@ -159,7 +160,7 @@ async fn cut(sim: Arc<Sim>, node: Arc<Node>, target: Target, lasts: Duration) {
         .event(&[306, n as u64], || format!("n{n} reaches {target:?} again"));
 }
 
-/// Definitions of tables do not parse any more, as they would not on a node that is too old for them.
+/// Makes table definitions unparsable for one node, as if the node's version were too old to read them.
 async fn garble(sim: Arc<Sim>, node: Arc<Node>, lasts: Duration) {
     if node.link.garbled_since().is_some() {
         return;
@@ -194,7 +195,7 @@ pub fn move_regions(sim: &Sim, rng: &mut StdRng) {
         .event(&[307, n], || format!("REGIONS moved: {n} boundaries"));
 }
 
-/// Splits at keys of tables.
+/// Splits regions at up to `n` random table keys.
 pub fn split_regions(core: &mut crate::core::Core, n: usize, rng: &mut StdRng) {
     let keys: Vec<_> = core
         .memory

@@ -1,4 +1,5 @@
-//! The way of shuffled entries from one node to another. It is as bad as that to the object store.
+//! The simulated network that carries shuffled index entries between nodes. It has the same fault rates as
+//! the object store.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -9,7 +10,7 @@ use ilmenite_ddl::{Ddl, ShuffleTransport};
 use crate::link::{Link, Target};
 use crate::world::World;
 
-/// By status address.
+/// The nodes that accept shuffle messages, by status address.
 pub type Listeners = BTreeMap<String, (Weak<Ddl>, Arc<Link>)>;
 
 pub struct SimShuffle {

@@ -1,6 +1,8 @@
-//! Another program on the same store, newer than the nodes. It changes tables as an owner of schema changes does, step by step
-//! and each one waited for, but by way of a definition that no node can read: a table is taken from them for a while, and given
-//! back as it was, or with an index more.
+//! Simulates a newer Ilmenite version that shares the store with the nodes.
+//!
+//! It changes a table as a DDL owner would, waiting for all nodes after each step. It first writes a
+//! definition that the nodes cannot read. Later it restores a readable definition, either unchanged or with
+//! an additional index.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,16 +25,17 @@ use crate::core::table_of;
 use crate::jobs::live_jobs;
 use crate::sim::Sim;
 
-/// How long it waits for the nodes, before it does without what it was about to do.
+/// The maximum time to wait for the nodes to acknowledge a schema version. After this time, the planned
+/// change is skipped.
 const PATIENCE: Duration = Duration::from_secs(40);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
-/// Of a table: none that the nodes know.
+/// A table state that the nodes do not recognize.
 const NEWER_STATE: u8 = 9;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-/// Takes a table over, for so long once every node knows. `adds`: gives it back with another index, unless a job is at work on
-/// it.
+/// Makes a table unreadable for the duration `lasts`, counted from when all nodes have seen the change. If
+/// `adds` is set, also adds an index, unless a job is running on the table.
 pub async fn visit(sim: Arc<Sim>, number: usize, lasts: Duration, adds: bool) {
     if let Err(error) = Visit::run(&sim, number, lasts, adds).await {
         sim.violation(format!("the newer program could not go on: {error}"));
@@ -42,12 +45,12 @@ pub async fn visit(sim: Arc<Sim>, number: usize, lasts: Duration, adds: bool) {
 struct Visit<'a> {
     sim: &'a Sim,
     schema_id: i64,
-    /// As it was found.
+    /// The original table definition.
     table: TableInfo,
     key: Bytes,
-    /// What stands there now.
+    /// The serialized definition that is currently stored under `key`.
     row: Bytes,
-    /// Under which it asks the nodes what they hold.
+    /// The job ID used to request schema version acknowledgements from the nodes.
     job_id: i64,
 }
 
@@ -61,7 +64,7 @@ impl<'a> Visit<'a> {
             Some((key, row, table))
         });
         let Some((key, row, table)) = tables.find(|(_, _, table)| table.name.lower == name) else {
-            // It is taken already.
+            // A concurrent call has already made the table unreadable.
             return Ok(());
         };
         let meta = MetaReader::at(&sim.truth, sim.truth.timestamp().await?);
@@ -80,7 +83,8 @@ impl<'a> Visit<'a> {
             row,
             job_id,
         };
-        // Two versions apart the nodes must not be, whoever makes them.
+        // Wait for the current version first, because nodes must never be two schema versions apart,
+        // regardless of which program makes the change.
         if visit.is_everywhere(version).await? {
             visit.take_and_give_back(lasts, adds).await?;
         }
@@ -92,7 +96,7 @@ impl<'a> Visit<'a> {
         let mut newer: Value = serde_json::from_slice(&before)?;
         newer["state"] = NEWER_STATE.into();
         let Some(version) = self.step(newer.to_string().into()).await? else {
-            // A job has changed it meanwhile.
+            // A job changed the table concurrently.
             return Ok(());
         };
         let (log, table_id) = (&self.sim.world.log, self.table.id);
@@ -100,7 +104,8 @@ impl<'a> Visit<'a> {
             format!("table {table_id} is one that no node can read, for {lasts:?}")
         });
         let all_know = self.is_everywhere(version).await?;
-        // It would come in the way of one that has begun; others cannot begin.
+        // Adding an index would conflict with a job that has already started. Queued jobs cannot start while
+        // the table is unreadable.
         let at_work = |job: &ilmenite_ddl::Job| job.table_id == table_id && job.stage != Stage::Begin;
         let after = match adds && all_know && !live_jobs(self.sim).iter().any(at_work) {
             true => serde_json::to_vec(&self.with_index()?)?.into(),
@@ -116,7 +121,8 @@ impl<'a> Visit<'a> {
         Ok(())
     }
 
-    /// Another definition of the table, and the schema version that it makes. `None`: somebody else has changed it.
+    /// Writes a new table definition and returns the resulting schema version. Returns `None` if the table
+    /// was changed concurrently.
     async fn step(&mut self, row: Bytes) -> Result<Option<SchemaVersion>> {
         let diff = SchemaDiff {
             schema_id: self.schema_id,
@@ -141,7 +147,8 @@ impl<'a> Visit<'a> {
         Ok(made)
     }
 
-    /// Waits until every node holds the version, and no transaction goes by an older one of the table. False: it takes too long.
+    /// Waits until every node has loaded `version` and no transaction uses an older definition of the table.
+    /// Returns false on timeout.
     async fn is_everywhere(&self, version: SchemaVersion) -> Result<bool> {
         let table_ids = [self.table.id];
         let question = json!({
@@ -151,7 +158,8 @@ impl<'a> Visit<'a> {
         let (key, prefix) = (self.question_key(), format!("i/sync/{}/", self.job_id));
         let deadline = Instant::now() + PATIENCE;
         while Instant::now() < deadline {
-            // A new owner clears away what it has not asked itself.
+            // Rewrite the request if it is missing, because a new DDL owner deletes requests that it did not
+            // create.
             if self.sim.world.with_memory(|memory, _| memory.newest(&key)) != Some(question.clone()) {
                 self.write(vec![(key.clone(), Some(question.clone()))]).await?;
             }
@@ -181,7 +189,7 @@ impl<'a> Visit<'a> {
     }
 
     async fn ask_no_more(&self) -> Result<()> {
-        // The question first: without it nobody answers any more.
+        // Delete the request first, so that nodes stop writing acknowledgements.
         self.write(vec![(self.question_key(), None)]).await?;
         let answers = self
             .sim
@@ -203,7 +211,8 @@ impl<'a> Visit<'a> {
         Ok(())
     }
 
-    /// The table with another index, which has an entry of every row: nobody writes any meanwhile.
+    /// Builds an additional index for all rows and returns the table definition that includes it. No node can
+    /// write to the table at this point.
     fn with_index(&self) -> Result<TableInfo> {
         let mut table = self.table.clone();
         let offset = table.columns.iter().position(|column| column.name.lower == "a");

@@ -1,4 +1,5 @@
-//! A simulated node: the real catalog, task framework and DDL, over handles that the simulation controls.
+//! A simulated node. It runs the real catalog, task framework and DDL code on stores and a clock that the
+//! simulation controls.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,11 +22,11 @@ use crate::objects::SCRATCH;
 use crate::store::SimStore;
 use crate::world::World;
 
-/// How nodes are set up: the same for all of a simulation.
+/// The configuration shared by all nodes of a simulation.
 #[derive(Debug, Clone, Copy)]
 pub struct NodeSettings {
     pub lease: Duration,
-    /// How often everything is looked at when nothing wakes it.
+    /// The interval at which the task framework and DDL workers poll when they receive no notification.
     pub poll: Duration,
     pub follow: Duration,
     pub slots: u32,
@@ -41,7 +42,7 @@ pub struct Node {
     pub catalog: Arc<Catalog>,
     pub tasks: Arc<Tasks>,
     pub ddl: Arc<Ddl>,
-    /// Fires when it is killed: its clients' connections break.
+    /// The token that is cancelled when the node is killed, which disconnects its clients.
     pub killed: CancellationToken,
 }
 
@@ -64,7 +65,8 @@ impl Node {
         config.lease = settings.lease;
         config.poll = Some(settings.follow);
         config.clock = Arc::new(LinkClock(link.clone()));
-        // Several nodes sort on the object store only; a single one comes back on its own machine.
+        // All nodes can share one scratch directory. A multi-node cluster sorts only through the object
+        // store, and a single node restarts on the same machine.
         let bucket = |prefix: String| SimObjects {
             world: world.clone(),
             link: link.clone(),

@@ -1,29 +1,30 @@
-//! The state of the simulated object store: a bucket all nodes share.
+//! The state of the simulated object store, which is one bucket shared by all nodes.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ilmenite_sort::{BackendError, BackendResult, StorageErrorKind};
 
-/// What the names of objects in a node's own directory begin with: nothing befalls those but a full disk.
+/// The path prefix of objects in a node's local scratch directory. The only `Trouble` that affects these
+/// objects is a full disk.
 pub const SCRATCH: &str = "scratch:";
 
-/// What is wrong with the whole of it, for a while.
+/// A temporary fault that affects the whole object store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Trouble {
     #[default]
     None,
-    /// 503 on everything.
+    /// All requests fail with status 503.
     Down,
-    /// Writes are refused.
+    /// Writes are denied.
     ReadOnly,
-    /// Deletes are refused.
+    /// Deletes are denied.
     NoDelete,
-    /// The bucket is gone; it comes back as it was.
+    /// The bucket does not exist. It reappears with its contents when the fault ends.
     BucketGone,
-    /// No room for anything new.
+    /// Writes fail because the storage is full.
     Full,
-    /// What is new is not listed.
+    /// New objects are missing from listings.
     ListingLag,
 }
 
@@ -31,14 +32,14 @@ pub enum Trouble {
 pub struct Objects {
     pub objects: BTreeMap<String, Object>,
     pub trouble: Trouble,
-    /// Requests so far.
+    /// The number of requests received so far.
     pub requests: u64,
 }
 
 #[derive(Debug)]
 pub struct Object {
     pub data: Bytes,
-    /// Put while listings lagged: not listed until they catch up.
+    /// Whether the object was written during a listing lag. It is missing from listings until the lag ends.
     pub hidden: bool,
 }
 

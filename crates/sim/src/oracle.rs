@@ -1,4 +1,5 @@
-//! What is known from outside: of rows by what writers were told, of jobs by what was asked of them.
+//! The expected state of rows and jobs, based on the commit results that clients received and the requests
+//! that they made.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -9,14 +10,15 @@ use parking_lot::Mutex;
 
 use crate::table::Values;
 
-/// A table by number, and a row's key.
+/// A row's identity, as (table number, primary key).
 pub type RowKey = (usize, i64);
 
-/// What each row may be: one value when the last write was acknowledged or refused, more after an unknown outcome.
+/// Tracks the possible values of each row. A row has one possible value after an acknowledged write, and
+/// several after a commit with an unknown outcome.
 #[derive(Default)]
 pub struct Oracle {
     rows: Mutex<BTreeMap<RowKey, Vec<Option<Values>>>>,
-    /// The tables of `recover` that have got their rows.
+    /// The tables that the RECOVER TABLE client has populated.
     pub filled: Mutex<Vec<TableRef>>,
 }
 
@@ -47,10 +49,11 @@ impl Oracle {
     }
 }
 
-/// What clients have done to jobs.
+/// The record of the clients' DDL activity.
 #[derive(Default)]
 pub struct Jobs {
-    /// Jobs that somebody asked to be cancelled, with the time at which that was taken on.
+    /// The jobs that a client tried to cancel, each with the virtual time of the first request in
+    /// milliseconds.
     cancelled: Mutex<BTreeMap<JobId, u64>>,
     pub next_index: AtomicU64,
     pub submitted: AtomicU64,

@@ -1,5 +1,8 @@
-//! A client that drops and empties tables of its own and has them back, if their time is not over: RECOVER TABLE, FLASHBACK
-//! TABLE. A table's rows are all there as long as it is in the schema or can come back, and none of them stays after that.
+//! A client that drops and truncates its own tables, and restores them with RECOVER TABLE or FLASHBACK TABLE
+//! within the undo window.
+//!
+//! A table must keep all its rows while it exists or is recoverable, and all its rows must be deleted
+//! afterwards.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,12 +20,13 @@ use crate::sim::Sim;
 use crate::table::{self, Change};
 
 const NAMES: [&str; 2] = ["r0", "r1"];
-/// Each table gets so many, once.
+/// The number of rows written to each table. Each table is populated only once.
 const ROWS: usize = 7;
-/// The name is taken, or of no table, or nothing can come back: another job was faster, or the time is over.
+/// The error codes for a name that is in use, a missing table, or a table that cannot be recovered. They
+/// occur when another job ran first or the undo window has expired.
 const TOO_LATE: [u16; 4] = [1050, 1051, 1146, 8292];
 
-/// Until told to stop.
+/// Runs the client until `ddl_stop` is cancelled.
 pub async fn client(sim: Arc<Sim>, me: usize, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
     while !sim.ddl_stop.is_cancelled() {
@@ -67,7 +71,8 @@ fn take_away(name: &str, rng: &mut StdRng) -> DdlStatement {
     }
 }
 
-/// A table of this name: mostly one that was dropped, by its name of then or by the job.
+/// Builds a statement that creates a table with this name. Usually it recovers a dropped table, by its former
+/// name or by job ID.
 fn bring(sim: &Sim, name: &str, rng: &mut StdRng) -> DdlStatement {
     let dropped = dropped(sim);
     if dropped.is_empty() || rng.random_bool(0.2) {
@@ -83,7 +88,7 @@ fn bring(sim: &Sim, name: &str, rng: &mut StdRng) -> DdlStatement {
     }
 }
 
-/// The tables that can come back, and the jobs that dropped them.
+/// Returns the recoverable tables, each with the job that dropped it.
 fn dropped(sim: &Sim) -> Vec<(TableId, JobId)> {
     let ids = |raw: &[u8]| {
         let row: Value = serde_json::from_slice(raw).ok()?;
@@ -93,7 +98,8 @@ fn dropped(sim: &Sim) -> Vec<(TableId, JobId)> {
     rows.iter().filter_map(|(_, raw)| ids(raw)).collect()
 }
 
-/// Gives it its rows, unless it has them or is gone. That takes no time: its keys are not deleted meanwhile.
+/// Populates the table, unless it is already populated or has been dropped. This takes no virtual time, so
+/// the table's keys cannot be deleted concurrently.
 async fn fill(sim: &Sim, table: TableRef) {
     let is_filled = sim.oracle.filled.lock().iter().any(|known| known.id == table.id);
     let is_there = sim.world.core.lock().has_table(table.id);
@@ -107,7 +113,7 @@ async fn fill(sim: &Sim, table: TableRef) {
         let change = Change::Insert(id, (Some(id), "x".to_owned()));
         match table::change(&sim.truth, &mut txn, &table, &change).await {
             Ok(_) => {}
-            // Its locks were taken from it.
+            // The transaction lost its locks.
             Err(ilmenite_table::Error::Store(_)) => return,
             Err(error) => return sim.violation(format!("table {} could not be filled: {error}", table.id)),
         }
@@ -127,12 +133,12 @@ fn is_own(job: &Job) -> bool {
     )
 }
 
-/// Is it an end that a job of this client may have?
+/// Returns whether the job belongs to this client and failed with an expected error.
 pub fn came_too_late(job: &Job, error: &DdlError) -> bool {
     is_own(job) && TOO_LATE.contains(&error.code())
 }
 
-/// A table that was filled, as it is now.
+/// The current state of a populated table.
 struct Found {
     id: TableId,
     in_schema: bool,
@@ -155,7 +161,7 @@ fn found(sim: &Sim) -> Vec<Found> {
     filled.iter().map(look).collect()
 }
 
-/// At any moment.
+/// Checks that existing and recoverable tables have all their rows. This invariant holds at all times.
 pub fn rows_are_kept(sim: &Sim) {
     for table in found(sim) {
         let (id, rows) = (table.id, table.rows);
@@ -168,7 +174,7 @@ pub fn rows_are_kept(sim: &Sim) {
     }
 }
 
-/// Rows of tables that cannot come back.
+/// Describes the rows that remain from dropped tables that are no longer recoverable.
 pub fn leftovers(sim: &Sim) -> Vec<String> {
     let mut left = found(sim);
     left.retain(|table| !table.in_schema && !table.can_come_back && table.rows > 0);

@@ -1,4 +1,4 @@
-//! One seed from its beginning to its verdict.
+//! Runs one simulation, from setup to the final checks.
 
 use std::fmt;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::sim::Sim;
 use crate::table::{self, Change};
 use crate::world::World;
 
-/// What came of a seed.
+/// The result of one simulation.
 #[derive(Debug, Clone)]
 pub struct Report {
     pub seed: u64,
@@ -62,7 +62,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// How much of what happens is kept as text.
+/// Whether the text of events is discarded, retained, or also printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trace {
     No,
@@ -70,17 +70,18 @@ pub enum Trace {
     Echo,
 }
 
-/// Runs a seed on this thread. The same seed gives the same report, whatever else the machine does.
+/// Runs a seed on the current thread. The same seed always produces the same report, regardless of machine
+/// load.
 pub fn run_seed(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Report {
     run_settings(Settings::of(seed, mutation), trace)
 }
 
-/// The same, of settings that no seed has.
+/// Runs the standard random workload with explicit settings instead of settings derived from a seed.
 pub fn run_settings(settings: Settings, trace: Trace) -> Report {
     run_course(settings, trace, |sim| async move { phases(&sim).await })
 }
 
-/// A course of its own instead of the usual: for what has to happen at a certain moment.
+/// Runs a scripted scenario instead of the random workload, for tests that need precise timing.
 pub fn run_course<F>(settings: Settings, trace: Trace, course: impl FnOnce(Arc<Sim>) -> F) -> Report
 where
     F: Future<Output = ()>,
@@ -94,7 +95,7 @@ where
         Err(error) => panic!("no runtime: {error}"),
     };
     let report = runtime.block_on(simulate(settings, trace, course));
-    // What hangs in dead nodes goes with the runtime.
+    // Dropping the runtime also drops the tasks that are blocked forever on killed nodes.
     drop(runtime);
     ilmenite_base::simulate(None);
     report
@@ -141,7 +142,7 @@ async fn phases(sim: &Arc<Sim>) {
     for me in 0..sim.settings.ddl_clients {
         changers.spawn(jobs::client(sim.clone(), me, rng.random()));
     }
-    // In some seeds only: its jobs take the place of others.
+    // Run the RECOVER TABLE client only for some seeds, because its jobs displace other jobs from the queue.
     if sim.settings.seed % 5 == 2 {
         let me = sim.settings.ddl_clients;
         changers.spawn(recover::client(sim.clone(), me, rng.random()));
@@ -150,7 +151,7 @@ async fn phases(sim: &Arc<Sim>) {
     let janitor = tokio::spawn(collect_garbage(sim.clone()));
     nemesis::run(sim.clone(), rng.random()).await;
 
-    // Everything works again: all that was begun comes to its end.
+    // All faults have ended, so all pending work must complete.
     sim.ddl_stop.cancel();
     while changers.join_next().await.is_some() {}
     if !check::jobs_end(sim).await {
@@ -166,7 +167,7 @@ async fn phases(sim: &Arc<Sim>) {
     verdict(sim).await;
 }
 
-/// What must hold in the end, nobody being at work any more.
+/// Runs the final checks, after all clients have stopped.
 pub async fn verdict(sim: &Arc<Sim>) {
     check::nothing_is_left(sim).await;
     check::rows_are_as_acknowledged(sim);
@@ -175,7 +176,7 @@ pub async fn verdict(sim: &Arc<Sim>) {
     check::jobs_ended_rightly(sim);
 }
 
-/// Nodes, tables, first rows.
+/// Starts the nodes, creates the tables and inserts the initial rows.
 pub async fn setup(sim: &Arc<Sim>, rng: &mut StdRng) {
     for _ in 0..sim.settings.nodes {
         sim.start_node().await;
@@ -214,7 +215,7 @@ async fn first_rows(sim: &Sim, number: usize, rng: &mut StdRng) {
         };
         let mut writes = std::collections::BTreeMap::new();
         for &n in chunk {
-            // Some are the clients' own, the others stay as they are.
+            // Clients modify the rows with small IDs. The rows with large IDs never change.
             let id = if n % 2 == 0 { n } else { 1_000_000 + n };
             let a = (!rng.random_bool(0.1)).then(|| {
                 if dml.values > 1000 {

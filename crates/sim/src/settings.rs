@@ -1,4 +1,4 @@
-//! What a seed means: the size of the cluster, its load, its troubles.
+//! Derives a simulation's cluster size, workload and faults from its seed.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::mutation::Mutation;
 use crate::node::NodeSettings;
 use crate::world::Rates;
 
-/// What may go wrong in one seed, beside rates.
+/// The kinds of fault that are enabled for a run, in addition to the per-request faults in `Rates`.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Troubles {
     pub crashes: bool,
@@ -19,28 +19,29 @@ pub struct Troubles {
     pub partitions: bool,
     pub time_jumps: bool,
     pub regions_move: bool,
-    /// Troubles of the object store that pass, and must not end a job.
+    /// Enables transient object store outages, which must not fail a job.
     pub object_outages: bool,
-    /// Those that end or pause jobs: rights withdrawn, bucket gone, disk full.
+    /// Enables object store faults that fail or pause jobs: revoked permissions, a missing bucket and a full
+    /// disk.
     pub object_refusals: bool,
     pub listing_lag: bool,
-    /// Nodes for which definitions of tables do not parse.
+    /// Enables faults in which one node cannot parse table definitions.
     pub garbled_rows: bool,
-    /// A program that gives tables definitions which no node can read: see `newer`.
+    /// Enables a simulated newer Ilmenite version that writes table definitions which no node can read.
     pub newer_program: bool,
 }
 
-/// How a client writes.
+/// The workload of the DML clients.
 #[derive(Debug, Clone, Copy)]
 pub struct DmlSettings {
     pub clients: usize,
-    /// Rows a client owns in each table, at most.
+    /// The maximum number of rows that one client owns in each table.
     pub rows_each: i64,
-    /// `a` is below this: the lower, the more collisions.
+    /// The exclusive upper bound for values of column `a`. Lower values cause more duplicate keys.
     pub values: i64,
-    /// Milliseconds between statements, at most.
+    /// The maximum pause between statements, in milliseconds.
     pub think_ms: u64,
-    /// How often a transaction stays open for long.
+    /// The probability that a transaction stays open for a long time.
     pub lingers: f64,
 }
 
@@ -50,21 +51,23 @@ pub struct Settings {
     pub nodes: usize,
     pub node: NodeSettings,
     pub tables: usize,
-    /// Tables begin in partitions, between which rows move, and get others.
+    /// Whether tables start out partitioned. Rows then move between partitions, and clients repartition the
+    /// tables.
     pub divided: bool,
-    /// Rows of each table before anything else happens.
+    /// The initial number of rows in each table.
     pub rows_first: i64,
     pub dml: DmlSettings,
-    /// Clients that change schemas, and milliseconds between two of their statements.
+    /// The number of DDL clients. `ddl_think_ms` is the maximum pause between a client's statements, in
+    /// milliseconds.
     pub ddl_clients: usize,
     pub ddl_think_ms: u64,
     pub cancels: bool,
     pub verify: Option<Verify>,
-    /// A job sorts on the object store with this probability; otherwise within the node.
+    /// The probability that a job sorts through the object store instead of locally on the node.
     pub cloud: f64,
     pub region_bytes: u64,
     pub boundaries: usize,
-    /// How long troubles last.
+    /// The duration of the fault injection phase.
     pub chaos: Duration,
     pub rates: Rates,
     pub troubles: Troubles,
@@ -72,7 +75,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Nothing happens by itself: for a course of its own.
+    /// Returns settings without random faults, for scripted scenarios.
     pub fn still(nodes: usize, rows: i64) -> Settings {
         let mut settings = Settings::of(0, None);
         settings.nodes = nodes;
@@ -164,12 +167,13 @@ impl Settings {
             troubles,
             mutation,
         };
-        // What is drawn later does not change what was drawn before: seeds that found something stay what they are.
+        // Draw new settings last, so that earlier draws do not change and seeds that exposed a bug keep their
+        // behaviour.
         settings.node.sizes = Sizes {
             merge_budget_bytes: [None, Some(1 << 10)][rng.random_range(0..2)],
             range_bytes_min: [None, Some(200)][rng.random_range(0..2)],
         };
-        // Not by chance: all other seeds stay what they are.
+        // Derive these from the seed instead of the RNG, so that other seeds keep their behaviour.
         settings.troubles.garbled_rows = !quiet && seed % 5 == 4;
         settings.troubles.newer_program = !quiet && seed % 7 == 2;
         settings

@@ -1,10 +1,10 @@
-//! Keys and values as text, for traces.
+//! Formats keys and values for the event log.
 
 use bytes::Bytes;
 
 use crate::core::table_of;
 
-/// A key as people can read it.
+/// Formats a key in human-readable form.
 pub(crate) fn shown(key: &[u8]) -> String {
     if let (b't', Some(table)) = (key.first().copied().unwrap_or(0), key.get(1..9)) {
         let number = |bytes: &[u8]| match bytes.try_into() {

@@ -1,4 +1,4 @@
-//! One simulation: the cluster, and what everybody in it shares.
+//! The top-level state of one simulation: its nodes, and the state that the clients and checks share.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -23,11 +23,11 @@ pub struct Sim {
     next_node: Mutex<usize>,
     pub oracle: Arc<Oracle>,
     pub jobs: Jobs,
-    /// Transactions acknowledged.
+    /// The number of acknowledged DML commits.
     pub commits: AtomicU64,
     pub writers_stop: CancellationToken,
     pub ddl_stop: CancellationToken,
-    /// The store as it is, without waits and faults.
+    /// Direct access to the store, without latency or injected faults.
     pub truth: StoreRef,
 }
 
@@ -60,7 +60,7 @@ impl Sim {
         format!("t{number}")
     }
 
-    /// The nodes that were not killed.
+    /// Returns the nodes that have not been killed.
     pub fn nodes(&self) -> Vec<Arc<Node>> {
         self.nodes.lock().clone()
     }
@@ -73,7 +73,7 @@ impl Sim {
         Some(nodes[rng.random_range(0..nodes.len())].clone())
     }
 
-    /// Another node, with a number that none had before. Tried again until it is there.
+    /// Starts a node with a new node number, retrying until it starts successfully.
     pub async fn start_node(self: &Arc<Self>) -> Arc<Node> {
         let number = {
             let mut next = self.next_node.lock();
@@ -98,7 +98,7 @@ impl Sim {
         }
     }
 
-    /// As `kill -9`: nothing it asked for is answered any more, and its locks run out.
+    /// Kills a node, like `kill -9`. Its pending requests never return, and its locks expire.
     pub fn kill(&self, node: &Arc<Node>) {
         self.world
             .log

@@ -1,4 +1,5 @@
-//! A node's handle on the simulated store: the trait `Store`, with the time requests take and the faults they meet.
+//! A node's client for the simulated key-value store. It implements the `Store` trait with simulated latency
+//! and injected faults.
 
 use std::sync::Arc;
 
@@ -19,11 +20,11 @@ use crate::world::{Mishap, World};
 pub struct SimStore {
     pub world: Arc<World>,
     pub link: Arc<Link>,
-    /// Without waits, faults and log: for looking at what is.
+    /// Whether latency, faults and logging are disabled, for inspecting the store's actual state.
     pub quiet: bool,
 }
 
-/// What a request is, for the log.
+/// The type of a request, for the event log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u64)]
 enum Op {
@@ -63,7 +64,7 @@ impl SimStore {
             .event(&numbers, || format!("n{} {op:?} {}", self.link.node, text()));
     }
 
-    /// A request on its way to the store.
+    /// Simulates sending a request to the store, which may be delayed or fail.
     async fn send(&self, op: Op) -> Result<()> {
         if self.quiet {
             return Ok(());
@@ -81,7 +82,7 @@ impl SimStore {
         Ok(())
     }
 
-    /// The answer on its way back. False: it is lost.
+    /// Simulates the store's reply. Returns false if the reply is lost.
     async fn answer(&self, op: Op) -> bool {
         if self.quiet {
             return true;
@@ -125,7 +126,7 @@ impl SimStore {
         }
     }
 
-    /// Once the node keeps them alive no more, the transaction's locks run out.
+    /// Ends the transaction after the lock TTL, as happens when a node stops sending heartbeats for it.
     fn abandon(&self, start_ts: Timestamp) {
         let world = self.world.clone();
         tokio::spawn(async move {
@@ -173,7 +174,8 @@ impl SimStore {
     }
 }
 
-/// A transaction whose beginning nobody has heard of, because the reply was lost or the caller has gone: it runs out.
+/// A guard that lets a new transaction expire if the caller never receives its start timestamp, because the
+/// reply was lost or the call was cancelled.
 struct Begun<'a> {
     store: &'a SimStore,
     start_ts: Option<Timestamp>,
@@ -181,14 +183,14 @@ struct Begun<'a> {
 
 impl Drop for Begun<'_> {
     fn drop(&mut self) {
-        // With the runtime itself everything goes.
+        // No cleanup is needed if the runtime itself is being dropped.
         if let (Some(start_ts), Ok(_)) = (self.start_ts, tokio::runtime::Handle::try_current()) {
             self.store.abandon(start_ts);
         }
     }
 }
 
-/// Removed from the graph of waits when dropped.
+/// A guard that removes a transaction from the wait-for graph on drop.
 struct Wait<'a> {
     world: &'a World,
     me: Timestamp,
@@ -430,7 +432,7 @@ impl Store for SimStore {
 
 struct SimScan {
     store: SimStore,
-    /// What is left of it.
+    /// The part of the key range that has not been scanned yet.
     range: KeyRange,
     ts: Timestamp,
     options: ScanOptions,

@@ -1,5 +1,5 @@
-//! The tables of a simulation, and one transaction's way to them: pinned, locked, maintained and committed as a session
-//! does it.
+//! Defines the simulated tables and their schema changes. Also pins, locks and writes the tables in the same
+//! way as a SQL session.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,13 +23,13 @@ use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 use rand::Rng;
 use rand::rngs::StdRng;
 
-/// Longest wait for another transaction's lock.
+/// The lock wait timeout.
 const LOCK_WAIT: Duration = Duration::from_secs(4);
 
-/// `a`, which may be NULL, and `b`.
+/// The values of a row's nullable column `a` and of its column `b`.
 pub type Values = (Option<i64>, String);
 
-/// A row's change, by its integer key.
+/// A write to one row, identified by its integer primary key.
 #[derive(Debug, Clone)]
 pub enum Change {
     Insert(i64, Values),
@@ -61,11 +61,12 @@ fn text(tp: TypeCode) -> FieldType {
     ty
 }
 
-/// A change after which the table holds the same values, of a kind other than ADD and DROP INDEX. `number`: of no other.
+/// Generates a schema change that preserves all values: replacing the primary key, adding or dropping a
+/// CHECK, or changing a column type. `number` must be unique, and is used to name a new constraint.
 pub fn remake(table: &TableInfo, number: u64, rng: &mut StdRng) -> Option<Vec<AlterAction>> {
     let action = match rng.random_range(0..4) {
         0 if table.partition.is_none() => {
-            // The first time rows lie by it, and keep their keys.
+            // The first time that this runs, the primary key is clustered, and the rows keep their keys.
             let key = IndexSpec {
                 primary: true,
                 ..index("", &["id"], true)
@@ -97,8 +98,8 @@ pub fn remake(table: &TableInfo, number: u64, rng: &mut StdRng) -> Option<Vec<Al
     Some(vec![action])
 }
 
-/// MODIFY `b` to the type of text that it has not, VARCHAR or CHAR: the same values, in rows that are written again and in
-/// other keys; and `s`, which reads it, is computed anew.
+/// Switches column `b` between VARCHAR and CHAR. The values stay the same, but the rows and index keys are
+/// rewritten and the generated column `s` is recomputed.
 fn retype(table: &TableInfo) -> Option<AlterAction> {
     let b = table.column("b")?;
     let tp = match b.field_type.tp {
@@ -112,7 +113,7 @@ fn retype(table: &TableInfo) -> Option<AlterAction> {
     })
 }
 
-/// `PARTITION BY HASH (a) PARTITIONS n`
+/// Builds the partitioning `PARTITION BY HASH (a) PARTITIONS count`.
 fn hash(count: u64) -> PartitionInfo {
     let names = (0..count).map(|number| format!("p{number}"));
     PartitionInfo {
@@ -129,12 +130,14 @@ fn hash(count: u64) -> PartitionInfo {
     }
 }
 
-/// Other partitions for a table whose rows do not lie by its primary key; or the same, and one of them without its rows.
+/// Generates a statement that repartitions a table or truncates one partition. The table must not have a
+/// clustered primary key.
 pub fn divide(table: &TableInfo, rng: &mut StdRng) -> DdlStatement {
     let mut indexes = Vec::new();
     let change = match &table.partition {
         None => {
-            // Keys without `a` can be nothing else.
+            // Make the unique indexes global, which is required for those that do not include the
+            // partitioning column `a`.
             let unique = table.indexes.iter().filter(|index| index.unique);
             indexes.extend(unique.map(|index| (index.name.clone(), true)));
             PartitionChange::Divide(Box::new(hash(rng.random_range(1..4))))
@@ -157,7 +160,9 @@ pub fn divide(table: &TableInfo, rng: &mut StdRng) -> DdlStatement {
     }
 }
 
-/// `id INT PRIMARY KEY, a INT, b VARCHAR(20) NOT NULL, s VARCHAR(20) NOT NULL AS (CONCAT(b, '!')) STORED`; `divided`: by `a`.
+/// Builds the CREATE TABLE statement for the columns `id INT PRIMARY KEY`, `a INT`, `b VARCHAR(20) NOT NULL`
+/// and `s VARCHAR(20) NOT NULL AS (CONCAT(b, '!')) STORED`. If `divided` is set, the table is
+/// hash-partitioned by `a`.
 pub fn create_table(name: &str, divided: bool) -> DdlStatement {
     let int = FieldType {
         flen: 11,
@@ -219,7 +224,7 @@ pub fn create_table(name: &str, divided: bool) -> DdlStatement {
     }))
 }
 
-/// `column`, `column(n)` or `=expression` each.
+/// Builds an index definition. Each element of `columns` has the form `column`, `column(n)` or `=expression`.
 pub fn index(name: &str, columns: &[&str], unique: bool) -> IndexSpec {
     let part = |text: &&str| {
         let (column, length, expression) = match (text.strip_prefix('='), text.split_once('(')) {
@@ -256,7 +261,7 @@ pub fn alter(table: &str, actions: Vec<AlterAction>) -> DdlStatement {
     }
 }
 
-/// An index as a table can have it: over all partitions, where there are any.
+/// Builds an ADD INDEX action. The index is global if the table is partitioned.
 pub fn index_on(table: &TableInfo, index: IndexSpec) -> AlterAction {
     AlterAction::AddIndex(IndexSpec {
         global: table.partition.is_some(),
@@ -268,7 +273,7 @@ pub fn find(catalog: &Catalog, name: &str) -> Option<TableRef> {
     catalog.view().table("test", name).cloned()
 }
 
-/// Makes one change in a transaction, with the table as the transaction goes by it.
+/// Applies one row write in a transaction, using the table definition that the transaction has pinned.
 pub async fn change(
     store: &StoreRef,
     txn: &mut Transaction,
@@ -290,7 +295,7 @@ pub async fn change(
                 Datum::Int(change.id()),
                 a.map_or(Datum::Null, Datum::Int),
                 Datum::text(b),
-                // Until it is computed.
+                // A placeholder for the generated column `s`.
                 Datum::Null,
             ];
             writer.complete(None, &mut datums)?;
@@ -305,7 +310,7 @@ pub async fn change(
     };
     let place = match Partitioner::of(table)? {
         Some(partitions) if !matches!(change, Change::Insert(..)) => {
-            // As a session finds it, by whatever it reads.
+            // Find the row's partition by reading, as a SQL session would.
             let key = |id: &TableId| Bytes::from(record_key(*id, handle.as_ref()));
             let keys: Vec<Bytes> = partitions.ids().iter().map(key).collect();
             let found = match txn.mode() {
@@ -329,7 +334,7 @@ pub async fn change(
     Ok(outcomes.into_iter().next().unwrap_or(RowOutcome::Missing))
 }
 
-/// The table as the transaction will go by it to its end.
+/// Pins and returns the table definition that the transaction uses until it ends.
 pub fn pin(catalog: &Catalog, pins: &mut TransactionPins, name: &str) -> Option<TableRef> {
     loop {
         let view = catalog.view();
@@ -344,10 +349,10 @@ pub fn pin(catalog: &Catalog, pins: &mut TransactionPins, name: &str) -> Option<
     }
 }
 
-/// Decodes rows of one version of a table.
+/// Decodes rows for one version of a table's definition.
 pub struct Decoder {
     decoder: RowDecoder,
-    /// The column `b`: it gets another id when its type changes.
+    /// The ID of column `b`, which changes whenever the column's type changes.
     b: ColumnId,
 }
 
@@ -362,7 +367,7 @@ impl Decoder {
         Ok(Decoder { decoder, b })
     }
 
-    /// One for each id that `b` has had in these versions of a table.
+    /// Returns one decoder for each ID that column `b` has had in these versions of a table.
     pub fn of_versions(versions: &[Arc<TableInfo>]) -> Vec<Decoder> {
         let mut decoders: Vec<Decoder> = Vec::new();
         for decoder in versions.iter().filter_map(|table| Decoder::new(table).ok()) {
@@ -373,7 +378,7 @@ impl Decoder {
         decoders
     }
 
-    /// `None` also for a row that has `b` under another id.
+    /// Decodes a row. Returns `None` if decoding fails or if the row stores `b` under a different column ID.
     pub fn values(&self, id: i64, stored: &Bytes) -> Option<Values> {
         if RowView::new(stored).and_then(|row| row.find(self.b)).ok()? == Cell::Missing {
             return None;

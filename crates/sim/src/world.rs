@@ -1,4 +1,5 @@
-//! What all nodes share, and what may befall it: the store, the objects, chance, time, the log.
+//! The environment that all nodes share: the key-value store, the object store, the RNG, the clock, fault
+//! rates and the event log.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -22,24 +23,25 @@ use crate::network::Listeners;
 use crate::objects::Objects;
 use crate::oracle::Oracle;
 
-/// A commit that is late by chance arrives within this.
+/// The maximum delay of a randomly delayed commit, in milliseconds.
 const MAX_LATE_MS: u64 = 2500;
 
-/// How likely a request meets what. All zero: nothing ever fails, and only the time it takes is random.
+/// The per-request probability of each fault. If all are zero, requests never fail and only their latency is
+/// random.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Rates {
-    /// It takes longer than usual, up to the time.
+    /// The probability that a request is delayed, by up to `slow_max_ms`.
     pub slow: f64,
     pub slow_max_ms: u64,
-    /// It fails and has no effect.
+    /// The probability that a request fails without taking effect.
     pub error: f64,
-    /// It has its effect, and fails.
+    /// The probability that a request takes effect but its reply is lost.
     pub lost_reply: f64,
-    /// A commit that never arrives, without anyone being told.
+    /// The probability that a commit never reaches the store, leaving the sender with an unknown outcome.
     pub lost_commit: f64,
-    /// A commit that arrives later, after its sender gave it up.
+    /// The probability that a commit reaches the store after its sender has timed out.
     pub late_commit: f64,
-    /// An ingest of which only a part takes effect.
+    /// The probability that only part of an ingest takes effect.
     pub partial_ingest: f64,
     pub object_slow: f64,
     pub object_error: f64,
@@ -54,27 +56,27 @@ pub struct World {
     pub broken: Broken,
     pub core: Mutex<Core>,
     pub oracle: Arc<Oracle>,
-    /// Rings when locks were given back.
+    /// The notifier that wakes lock waiters when locks are released.
     pub released: Notifier,
     pub objects: Mutex<Objects>,
     pub listeners: Mutex<Listeners>,
-    /// How far the wall clocks of nodes are off, in milliseconds.
+    /// The offset of the nodes' wall clocks, in milliseconds.
     pub wall_off_ms: Arc<Mutex<i64>>,
-    /// What is to befall certain commits, whatever the rates.
+    /// The faults scheduled for specific commits, regardless of the fault rates.
     planned: Mutex<Vec<Planned>>,
-    /// What must never be and was.
+    /// The invariant violations found so far.
     violations: Mutex<Vec<String>>,
     catalogs: Mutex<Vec<Member>>,
 }
 
-/// What may befall a commit.
+/// A fault injected into a commit. In each case, the sender sees an unknown outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mishap {
-    /// It has its effect, and its sender is not told.
+    /// The commit takes effect, but its reply is lost.
     ReplyLost,
-    /// It never arrives, and its sender does not know.
+    /// The commit never reaches the store.
     Lost,
-    /// It arrives so much later, after its sender gave it up.
+    /// The commit reaches the store after this delay, when the sender has already timed out.
     Late(Duration),
 }
 
@@ -85,7 +87,7 @@ struct Planned {
     mishap: Mishap,
 }
 
-/// A node as the invariant of two versions sees it.
+/// A node's catalog and link, used to check that no node falls two schema versions behind.
 struct Member {
     node: usize,
     catalog: Weak<Catalog>,
@@ -123,7 +125,8 @@ impl World {
         *self.rates.lock()
     }
 
-    /// The time a request needs on its way. Zero means: at once, but after whoever else is ready.
+    /// Draws the network latency of a request. With zero latency, the request still yields to other ready
+    /// tasks.
     pub fn delay(&self, slow: f64) -> Duration {
         let slow_max_ms = self.rates.lock().slow_max_ms;
         let mut chance = self.chance.lock();
@@ -146,14 +149,14 @@ impl World {
         }
     }
 
-    /// What is in the store now, seen from outside of all nodes.
+    /// Calls `look` with the store's contents and a current timestamp, bypassing all nodes.
     pub fn with_memory<T>(&self, look: impl FnOnce(&Memory, Timestamp) -> T) -> T {
         let mut core = self.core.lock();
         let now = core.timestamp(self.log.now_ms());
         look(&core.memory, now)
     }
 
-    /// The live pairs of a range now.
+    /// Returns the current key-value pairs under a key prefix.
     pub fn pairs(&self, prefix: &[u8]) -> Vec<(Bytes, Bytes)> {
         self.with_memory(|memory, now| {
             let range = ilmenite_store::KeyRange::prefix(prefix);
@@ -165,7 +168,7 @@ impl World {
         })
     }
 
-    /// The next `times` commits that write a key with this prefix meet the mishap.
+    /// Injects `mishap` into the next `times` commits that write a key with this prefix.
     pub fn plan_mishap(&self, key_prefix: &[u8], times: u32, mishap: Mishap) {
         self.planned.lock().push(Planned {
             key_prefix: key_prefix.to_vec(),
@@ -174,7 +177,7 @@ impl World {
         });
     }
 
-    /// What befalls this commit: as planned, or by chance.
+    /// Returns the scheduled or random fault for a commit that writes `keys`, if any.
     pub fn mishap<'a>(&self, mut keys: impl Iterator<Item = &'a Bytes>) -> Option<Mishap> {
         let mut planned = self.planned.lock();
         if !planned.is_empty() {
@@ -218,26 +221,28 @@ impl World {
         });
     }
 
-    /// The transaction goes by these versions of tables: none may be older than the last but one when it commits.
+    /// Records the table definitions that a transaction uses. At commit, each must be the newest or the
+    /// second newest version.
     pub fn expect_versions(&self, start_ts: Timestamp, tables: &[TableRef]) {
         let mut core = self.core.lock();
         core.pinned.insert(start_ts, tables.to_vec());
     }
 
-    /// A table has a new version: every live node must hold the one before it, or this one.
+    /// Checks, after a table's definition changes, that every live node has either the new or the previous
+    /// version.
     pub fn check_views(&self, change: &SchemaChange) {
         for member in self.catalogs.lock().iter() {
             let Some(catalog) = member.catalog.upgrade() else {
                 continue;
             };
-            // One whose lease is over commits nothing, whatever it holds.
+            // A node whose lease has expired cannot commit, so its schema version does not matter.
             if member.link.is_dead() || catalog.lease_end() < change.commit_ts {
                 continue;
             }
             let view = catalog.view();
             let held = view.table_by_id(change.table_id);
             if held.is_some_and(|table| table.is_unreadable()) {
-                // It writes nothing there.
+                // A node does not write to a table whose definition it cannot read.
                 continue;
             }
             if !change.allows(held.map(|t| &**t)) {
@@ -253,7 +258,9 @@ impl World {
         }
     }
 
-    /// Rows go with their partitions, while nobody uses the table. Those that were copied are elsewhere.
+    /// Marks the rows of dropped or truncated partitions as deleted in the oracle. No transaction uses the
+    /// table during such a change. Repartitioning is skipped because it copies the rows to the new
+    /// partitions.
     pub fn forget_rows(&self, change: &SchemaChange) {
         let (Some(before), Some(now)) = (&change.before, &change.now) else {
             return;
@@ -271,7 +278,7 @@ impl World {
         }
     }
 
-    /// Locks of a node that keeps them alive no more run out.
+    /// Ends all of a killed node's transactions after the lock TTL.
     pub fn abandon_all(self: &Arc<Self>, node: usize) {
         let world = self.clone();
         tokio::spawn(async move {

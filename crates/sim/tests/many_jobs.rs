@@ -1,4 +1,5 @@
-//! What a job costs does not depend on how many there were before it, and none is taken for another.
+//! Tests that a job's cost does not grow with the number of earlier jobs, and that concurrent submissions get
+//! distinct jobs.
 
 use std::sync::Arc;
 
@@ -11,8 +12,8 @@ use ilmenite_sim::{check, jobs, table};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-/// A table comes, is emptied and goes, so many times. How many removed rows the scans of all nodes have passed meanwhile, in
-/// the median: what is looked at from time to time falls into few of the rounds.
+/// Creates, truncates and drops a table `count` times. Returns the median number of deleted rows that scans
+/// skipped per round. The median excludes periodic background scans, which affect only a few rounds.
 async fn rounds(sim: &Arc<Sim>, count: usize) -> u64 {
     let (nodes, name) = (sim.nodes(), TableName::new("test", "x"));
     let mut passed: Vec<u64> = Vec::new();
@@ -40,7 +41,7 @@ async fn rounds(sim: &Arc<Sim>, count: usize) -> u64 {
 
 async fn course(sim: Arc<Sim>) {
     run::setup(&sim, &mut StdRng::seed_from_u64(1)).await;
-    // It stays at the head of the queue.
+    // This postponed job stays at the head of the queue throughout.
     let index = AlterAction::AddIndex(table::index("i", &["a"], false));
     let postponed = JobSettings {
         postpones: true,

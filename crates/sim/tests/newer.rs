@@ -1,4 +1,5 @@
-//! Tables whose definitions no node can read: a newer program has written them, as happens while a cluster is upgraded.
+//! Tests tables whose definitions no node can read because a newer version wrote them, as happens during a
+//! rolling upgrade.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,7 +17,8 @@ use ilmenite_sim::{dml, newer, table};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-/// Clients write to the only table there is while it is taken over, and gets an index from those who can read it.
+/// Runs DML clients on the only table while a newer version makes that table unreadable and adds an index to
+/// it.
 async fn taken_over(sim: Arc<Sim>) {
     run::setup(&sim, &mut StdRng::seed_from_u64(1)).await;
     let mut clients = tokio::task::JoinSet::new();
@@ -58,7 +60,8 @@ fn nodes_that_go_on_writing_to_a_table_they_cannot_read_are_found() {
     }
 }
 
-/// What a node cannot read it names, again and again, and uses again once it can; so do jobs that are at work on it.
+/// Checks that nodes reject access to an unreadable table with a transient error that names the table.
+/// Clients and a running job must resume when the table becomes readable again.
 #[test]
 fn a_table_that_cannot_be_read_is_named_and_waited_for() {
     let mut settings = Settings::still(3, 300);
@@ -100,7 +103,7 @@ fn a_table_that_cannot_be_read_is_named_and_waited_for() {
             );
             assert_eq!(error.class(), ErrorClass::Transient);
         }
-        // What had begun before has ended, and nothing else begins.
+        // Wait for earlier transactions to finish, and then check that no further transaction commits.
         tokio::time::sleep(Duration::from_secs(3)).await;
         let commits = || sim.commits.load(Ordering::Relaxed);
         let before = commits();

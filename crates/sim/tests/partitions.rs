@@ -1,4 +1,4 @@
-//! What happens to tables in partitions only at a certain moment, brought about on purpose.
+//! Scripted scenarios for partitioned tables that depend on precise timing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use ilmenite_store::{Transaction, TxnMode};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-/// Another value of `a`, by which the table is divided.
+/// Updates a row's partitioning column `a`.
 async fn update(sim: &Sim, id: i64, a: i64) {
     let nodes = sim.nodes();
     let table = table::find(&nodes[0].catalog, "t0").expect("a table");
@@ -32,7 +32,8 @@ async fn update(sim: &Sim, id: i64, a: i64) {
         .acknowledged(&BTreeMap::from([((0, id), Some(values))]));
 }
 
-/// A row takes another's value and leaves it again while a unique index is built: the other's entry has to be set right.
+/// Gives a row the value of a row in another partition, and then restores it, while a unique index is being
+/// built. The other row's index entry must be reconciled.
 async fn visit(sim: Arc<Sim>) {
     run::setup(&sim, &mut StdRng::seed_from_u64(1)).await;
     let of = |id| {
@@ -77,7 +78,7 @@ fn visited(mutation: Option<Mutation>) -> Report {
     run_course(settings, Trace::Keep, visit)
 }
 
-/// Against F04 of docs/faults.md.
+/// Guards against a global index losing an entry when rows in two partitions temporarily have the same key.
 #[test]
 fn a_row_that_comes_from_another_partition_and_goes_is_reconciled() {
     let report = visited(None);

@@ -1,4 +1,4 @@
-//! What random seeds found once, brought about on purpose: each fails without its fix.
+//! Scripted regression tests for bugs that random seeds exposed. Each test fails without its fix.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ async fn submit(sim: &Arc<Sim>, node: &Node, unique: bool, settings: ilmenite_dd
         .expect("submitted")
 }
 
-/// Slow enough to be met under way.
+/// Returns job settings that throttle the build enough for a test to interfere with it.
 fn slow() -> ilmenite_ddl::JobSettings {
     ilmenite_ddl::JobSettings {
         max_write_speed_bytes: 500,
@@ -93,14 +93,15 @@ fn owner(sim: &Sim) -> Arc<Node> {
         .expect("an owner")
 }
 
-/// Against F09 of docs/faults.md.
+/// Guards against a former owner's worker affecting a job during the new owner's term.
 #[test]
 fn an_owner_that_slept_does_not_stop_its_successors_build() {
     for clock_stands in [false, true] {
         course(Settings::still(3, 300), |sim| async move {
             let first = owner(&sim);
             let id = submit(&sim, &first, false, slow()).await;
-            // In the middle of the wait for other nodes: there the old owner goes on when it wakes up.
+            // Freeze the owner while it waits for the other nodes, so that it resumes in that wait after it
+            // thaws.
             at_stage(&sim, id, Stage::DeleteOnly).await;
             first.link.freeze(clock_stands);
             until("another owner", || {
@@ -116,7 +117,8 @@ fn an_owner_that_slept_does_not_stop_its_successors_build() {
     }
 }
 
-/// Against F43 of docs/faults.md.
+/// Checks that a job completes when commits of any kind of DDL or task metadata are lost, delayed or
+/// unacknowledged. Guards against a lost schema version acknowledgement stalling the job.
 #[test]
 fn an_answer_that_is_lost_fails_no_job() {
     for prefix in [
@@ -149,7 +151,7 @@ fn an_answer_that_is_lost_fails_no_job() {
                 }
                 let id = submitted.expect("submitted");
                 synced(&sim, id).await;
-                // Not twice, the first time unnoticed.
+                // Check that a retried submission did not create a second job.
                 let adds = finished_jobs(&sim).iter().filter(|job| job.is_reorg()).count();
                 assert_eq!(adds, 1);
             });
@@ -157,7 +159,7 @@ fn an_answer_that_is_lost_fails_no_job() {
     }
 }
 
-/// Against F39 of docs/faults.md.
+/// Guards against a pause or cancel waiting for a subtask that is assigned to a node which is not running it.
 #[test]
 fn a_claim_of_unknown_outcome_holds_up_no_pause_and_no_cancel() {
     for pauses in [true, false] {
@@ -165,7 +167,7 @@ fn a_claim_of_unknown_outcome_holds_up_no_pause_and_no_cancel() {
             let node = owner(&sim);
             let id = submit(&sim, &node, false, slow()).await;
             at_stage(&sim, id, Stage::Backfill).await;
-            // Claimed, as the row says; the node does not know.
+            // The subtask's row records the claim, but the node never learns that its claim succeeded.
             sim.world.plan_mishap(b"i/task/s/", 2, Mishap::ReplyLost);
             until("a claim", || {
                 let rows = sim.world.pairs(b"i/task/s/");
@@ -199,7 +201,7 @@ fn a_job_cancelled_at_once_is_waited_for_by_the_next() {
             .into_iter()
             .find(|n| n.number != node.number)
             .expect("another");
-        // It answers nobody for a while, and its lease goes on.
+        // The other node stops acknowledging schema versions for a while, but its lease remains valid.
         let id = submit(&sim, &node, false, jobs::plain_settings()).await;
         at_stage(&sim, id, Stage::DeleteOnly).await;
         other.catalog.refresh().await.expect("refreshed");
@@ -222,7 +224,8 @@ fn a_job_cancelled_at_once_is_waited_for_by_the_next() {
     });
 }
 
-/// Against F36 of docs/faults.md.
+/// Checks that store errors during a cancellation are retried with backoff. The cancellation must not get
+/// stuck, and the job's final error must not change.
 #[test]
 fn errors_while_it_is_cancelled_are_waited_out_and_do_not_change_why_it_ended() {
     let mut settings = Settings::still(2, 300);
@@ -237,7 +240,7 @@ fn errors_while_it_is_cancelled_are_waited_out_and_do_not_change_why_it_ended() 
             for _ in 0..20_000 {
                 let Some(job) = live(&sim, id) else { break };
                 if let Some(retry) = job.retry.filter(|retry| retry.attempts >= 6) {
-                    // The pauses before them were 50, 100, 200, 400 and 800 ms at least.
+                    // The backoffs before these attempts were at least 50, 100, 200, 400 and 800 ms.
                     let took_ms = ilmenite_base::clock::wall_ms() - retry.since_ms;
                     assert!(took_ms > 1500, "{} attempts within {took_ms} ms", retry.attempts);
                 }
@@ -249,7 +252,7 @@ fn errors_while_it_is_cancelled_are_waited_out_and_do_not_change_why_it_ended() 
     });
 }
 
-/// Against F71 of docs/faults.md.
+/// Guards against leaking objects that were missing from the listing when the job cleaned up.
 #[test]
 fn objects_that_are_listed_late_are_swept() {
     course(Settings::still(2, 300), |sim| async move {
@@ -262,7 +265,7 @@ fn objects_that_are_listed_late_are_swept() {
     });
 }
 
-/// Against F71 of docs/faults.md.
+/// Guards against leaking objects that a frozen node uploads after the job has finished.
 #[test]
 fn objects_of_a_node_that_slept_are_swept() {
     let mut settings = Settings::still(3, 300);
@@ -277,7 +280,7 @@ fn objects_of_a_node_that_slept_are_swept() {
         sleeper.link.freeze(true);
         synced(&sim, id).await;
         sleeper.link.thaw();
-        // What it was about to put when it fell asleep.
+        // Wait for the upload that the node was about to make when it froze.
         until("an object", || !sim.world.objects.lock().objects.is_empty()).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
     });
@@ -290,12 +293,13 @@ fn a_hold_that_came_late_is_released() {
             id: "ddl/77/1".into(),
             ts: ilmenite_store::Timestamp(1),
         };
-        // As an owner does that slept before it.
+        // Simulate a former owner that froze just before it registered the GC hold.
         sim.truth.set_gc_hold(hold).await.expect("held");
     });
 }
 
-/// Against F62 of docs/faults.md.
+/// Guards against a job failing after a network partition because of its own node's stale lock or a cancelled
+/// request.
 #[test]
 fn a_second_failure_after_an_unreachable_store_fails_no_job() {
     course(Settings::still(1, 300), |sim| async move {
@@ -319,14 +323,16 @@ fn node_works(sim: &Sim) -> bool {
         .any(|(_, row)| row.windows(9).any(|w| w == b"\"running\""))
 }
 
-/// Against F44 of docs/faults.md.
+/// Checks that a new owner cleans up its predecessor's metadata lock requests, even if the reply to its
+/// election was lost.
 #[test]
 fn an_owner_that_does_not_know_that_it_is_clears_away_what_was_asked_before() {
     course(Settings::still(3, 10), |sim| async move {
         let first = owner(&sim);
         sim.world.plan_mishap(b"i/owner", 1, Mishap::ReplyLost);
         sim.kill(&first);
-        // As it stands in the store when an owner dies between a wait and the end of its job.
+        // Write the record that remains when an owner dies between a schema version wait and the end of its
+        // job.
         let mut txn = ilmenite_store::Transaction::begin(&sim.truth, ilmenite_store::TxnMode::Optimistic)
             .await
             .expect("begun");
@@ -411,7 +417,8 @@ fn a_job_that_is_paused_and_resumed_in_the_queue_keeps_its_place() {
         for _ in 0..30 {
             let paused = node.ddl.pause(&[second]).await;
             assert!(paused[0].1.is_ok(), "{paused:?}");
-            // The worker does not know that it has paused the job, and looks at it again.
+            // Lose the reply, so that the worker does not know that it paused the job and processes the job
+            // again.
             sim.world.plan_mishap(&row, 1, Mishap::ReplyLost);
             while node.ddl.resume(&[second]).await[0].1.is_err() {}
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -452,7 +459,7 @@ fn a_commit_that_arrives_late_finds_its_tables_as_they_were() {
             matches!(committed, Err(ilmenite_store::Error::Undetermined(_))),
             "{committed:?}"
         );
-        // The rollback that follows it does not get through either.
+        // Make the subsequent rollback fail too.
         sim.world.rates.lock().error = 1.0;
         pins.linger(&node.store, start_ts, options.max_commit_ts);
         pins.clear();
@@ -466,7 +473,8 @@ fn a_commit_that_arrives_late_finds_its_tables_as_they_were() {
     });
 }
 
-/// F08, P02: the owner is cut off in the phase; whoever follows ends the job, and what the first still wants is refused.
+/// Partitions the owner from the store in each job stage. The new owner must finish the job, and the former
+/// owner's late writes must be rejected.
 #[test]
 fn an_owner_that_is_cut_off_in_any_phase_is_followed() {
     for stage in [
@@ -492,7 +500,8 @@ fn an_owner_that_is_cut_off_in_any_phase_is_followed() {
     }
 }
 
-/// F50: the first owner sleeps, the second one too, and the first is owner again: one worker at a time is at the job.
+/// Freezes the first owner and then the second, so that the first node becomes the owner again. Only one
+/// worker may run the job at a time.
 #[test]
 fn an_owner_that_slept_and_is_owner_again_goes_on_once() {
     course(Settings::still(2, 300), |sim| async move {
@@ -516,8 +525,8 @@ fn an_owner_that_slept_and_is_owner_again_goes_on_once() {
     });
 }
 
-/// F01, F02: reads and writes of the planner fail now and then. What it plans is all of the table or nothing; nothing is
-/// verified afterwards that would hide it.
+/// Injects store errors while a build is being planned. A plan must cover the whole table or fail.
+/// Verification is off so that it cannot hide an incomplete plan.
 #[test]
 fn a_plan_that_fails_in_the_middle_is_never_a_smaller_one() {
     course(Settings::still(2, 300), |sim| async move {
@@ -547,7 +556,7 @@ fn a_plan_that_fails_in_the_middle_is_never_a_smaller_one() {
     });
 }
 
-/// F15: two rows of one value, read by different subtasks: found when their runs meet.
+/// Checks that a duplicate is detected when different subtasks read the two rows.
 #[test]
 fn a_duplicate_across_subtasks_is_found() {
     course(Settings::still(2, 300), |sim| async move {
@@ -585,8 +594,8 @@ fn a_duplicate_across_subtasks_is_found() {
     });
 }
 
-/// F60, P07: nodes die in the middle of ingesting, and ingests fail of which a part has taken effect. What is ingested
-/// twice is no duplicate.
+/// Kills nodes during ingestion and makes ingests fail partway. Entries that are ingested twice must not be
+/// reported as duplicates.
 #[test]
 fn what_another_node_ingests_again_is_no_duplicate() {
     let mut settings = Settings::still(3, 300);
@@ -607,7 +616,7 @@ fn what_another_node_ingests_again_is_no_duplicate() {
     });
 }
 
-/// F35: the owner dies, and whoever follows is told to cancel: the job's tasks end with it, on all nodes.
+/// Kills the owner and then cancels the job under the new owner. The job's tasks must stop on all nodes.
 #[test]
 fn a_job_whose_owner_died_is_cancelled_with_its_tasks() {
     course(Settings::still(3, 300), |sim| async move {

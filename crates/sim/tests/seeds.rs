@@ -1,5 +1,5 @@
-//! The simulation as part of the suite: a fixed set of seeds and some new ones, repeatability, and that what is broken on
-//! purpose is found.
+//! Runs the simulation in the test suite with fixed and new seeds. Also checks that runs are deterministic
+//! and that deliberate bugs are detected.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use ilmenite_sim::mutation::Mutation;
 use ilmenite_sim::run::{Trace, run_seed};
 
-/// Runs the seeds, on all cores, until they or the time are used up; stops at the first failure and says how to repeat it.
+/// Runs seeds on all cores until the range or the time is exhausted, and returns the number of seeds run. A
+/// failing seed panics with the command that reproduces it.
 fn run(seeds: std::ops::Range<u64>, time: Duration) -> u64 {
     let (next, ran) = (AtomicU64::new(seeds.start), AtomicU64::new(0));
     let deadline = Instant::now() + time;
@@ -34,34 +35,35 @@ fn run(seeds: std::ops::Range<u64>, time: Duration) -> u64 {
     ran.into_inner()
 }
 
-/// Enough for every kind of trouble. What seeds have found is in `scenarios`.
-/// Against F74 of docs/faults.md.
+/// Runs enough seeds to cover every kind of fault. Regression tests for bugs that seeds exposed are in
+/// `scenarios.rs`.
 #[test]
 fn a_fixed_set_passes() {
     assert_eq!(run(0..40, Duration::from_secs(600)), 40);
 }
 
-/// An owner's scan that was slow, while time jumped and its node froze, came when the versions at its timestamp were gone:
-/// a permanent error, by which the job was rolled back, until such errors were made ones that pass.
+/// Guards against a "snapshot too old" error rolling back a job instead of being retried. In this seed, a
+/// clock jump and a freeze delay the owner's scan until its snapshot has been garbage collected.
 #[test]
 fn a_seed_with_a_read_that_came_too_late_passes() {
     run(29_567..29_568, Duration::from_secs(600));
 }
 
-/// A node for which the definition of a table did not parse took it for one without indexes: entries of a partition that was emptied
-/// stayed in an index over all partitions.
+/// Guards against a node treating a table with an unparsable definition as having no indexes, which leaves a
+/// truncated partition's entries in a global index.
 #[test]
 fn a_seed_with_an_unreadable_table_in_partitions_passes() {
     run(710_639..710_640, Duration::from_secs(600));
 }
 
-/// No job was left to wait for, so the tables were looked at before the only node had tried their definitions again.
+/// Guards against running the final checks before the only node has reloaded its table definitions. In this
+/// seed, no job remains to wait for when the faults end.
 #[test]
 fn a_seed_whose_troubles_end_with_an_unreadable_table_passes() {
     run(869..870, Duration::from_secs(600));
 }
 
-/// Others each time: `ILMENITE_SIM_SEED` repeats one.
+/// Runs different seeds on each invocation. Set `ILMENITE_SIM_SEED` to rerun one seed.
 #[test]
 fn new_seeds_pass() {
     match std::env::var("ILMENITE_SIM_SEED")
@@ -87,9 +89,8 @@ fn a_seed_repeats_itself() {
     assert_ne!(one.hash, other.hash);
 }
 
-/// Each mutation must be found, within so many seeds: by the seed that is known to, unless a changed simulation means
-/// something else by it.
-/// Against P10 of docs/faults.md.
+/// Checks that the simulation detects each deliberate bug. It first tries a seed that is known to expose the
+/// bug. If a change to the simulation has invalidated that seed, it searches the first 600 seeds.
 #[test]
 fn what_is_broken_on_purpose_is_found() {
     for mutation in Mutation::ALL {
@@ -100,7 +101,7 @@ fn what_is_broken_on_purpose_is_found() {
             Mutation::GapInRanges | Mutation::LockRecordsLeft => 1,
             Mutation::GoesOnWriting => 4,
             Mutation::EntriesLeft => 19,
-            // It takes two rows that meet at a certain moment: see partitions.rs.
+            // This bug needs two rows to collide at a precise moment, so `partitions.rs` covers it instead.
             Mutation::MovesForgotten => continue,
             Mutation::NoFencing | Mutation::InputsDeletedEarly => 0,
         };
@@ -110,7 +111,7 @@ fn what_is_broken_on_purpose_is_found() {
     }
 }
 
-/// The first of the seeds, about, that fails, with what it found.
+/// Returns a failing seed near the start of the range, with its first violation.
 fn first_to_fail(mutation: Mutation, seeds: std::ops::Range<u64>) -> Option<String> {
     let next = AtomicU64::new(seeds.start);
     let found = Mutex::new(None);

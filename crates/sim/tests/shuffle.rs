@@ -1,4 +1,5 @@
-//! Builds whose entries go straight to the nodes that sort them, and what becomes of those that are lost there.
+//! Tests index builds that shuffle entries directly to the sorting nodes, including recovery when shuffled
+//! entries are lost.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -16,10 +17,11 @@ use rand::rngs::StdRng;
 
 const ROWS: u64 = 300;
 
-/// What the subtasks of the build have come to: by step, how many there were and their rows.
+/// The subtask count and row count of each build step, by step name.
 type Steps = BTreeMap<&'static str, (u32, u64)>;
 
-/// `trouble` comes while the ranges are ingested, and is told the owner of the jobs.
+/// Runs an index build with shuffling. `trouble` is called during ingestion with the DDL owner and the job
+/// ID, and `check` receives the finished job.
 fn build<F: Future<Output = ()>>(
     before: impl FnOnce(&Sim),
     trouble: impl FnOnce(Arc<Sim>, Arc<Node>, i64) -> F,

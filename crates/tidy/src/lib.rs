@@ -1,7 +1,8 @@
-//! Rules that a machine keeps: what the whole tree must be like, as tests over its sources, its manifests and its
-//! documents. Nothing of the product is built for them, so that they are the first that the gate runs.
+//! Repository lint rules, written as tests over the sources, manifests and documentation. They build no
+//! product code, so CI runs them first.
 //!
-//! This library reads the tree; each rule is a file in `tests/`.
+//! This library reads the source tree, and `modules.rs` extracts the crate and module dependency graphs. Each
+//! rule is a file in `tests/`.
 
 mod modules;
 
@@ -12,12 +13,12 @@ use serde_json::Value;
 
 pub use modules::{Crate, circles, crates};
 
-/// The root of the tree.
+/// Returns the root directory of the repository.
 pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// What cargo knows of the workspace and all it depends on.
+/// Returns the output of `cargo metadata` for the workspace and all its dependencies.
 pub fn metadata() -> Value {
     let output = Command::new(env!("CARGO"))
         .args([
@@ -36,7 +37,8 @@ pub fn metadata() -> Value {
     serde_json::from_slice(&output.stdout).unwrap_or_else(|e| panic!("cargo metadata prints no JSON: {e}"))
 }
 
-/// The files below a directory with that ending, in order, without what builds leave behind.
+/// Returns the sorted paths of the files under `dir` that end in `ending`. Skips `target` and `.git`
+/// directories.
 pub fn files(dir: &Path, ending: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     walk(dir, ending, &mut found);
@@ -59,20 +61,21 @@ fn walk(dir: &Path, ending: &str, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// The text of a file.
+/// Reads a file, and panics with its path on failure.
 pub fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
 }
 
-/// A path as documents and messages name it: from the root of the tree.
+/// Formats a path relative to the repository root.
 pub fn shown(path: &Path) -> String {
     let root = root().canonicalize().unwrap_or_else(|_| root());
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     path.strip_prefix(&root).unwrap_or(&path).display().to_string()
 }
 
-/// Names in backquotes, each with the file of the link that follows it: "`a`, `b` in `[file](path)`; `c` in `[other](path)`".
-/// `prefix`: what the links of that document begin with; it is taken off.
+/// Extracts (name, path) pairs from Markdown such as "`a`, `b` in `[file](path)`; `c` in `[other](path)`".
+/// Each name in backticks is paired with the next link whose target starts with `prefix`. The prefix is
+/// removed from the path.
 pub fn names_with_files(text: &str, prefix: &str) -> Vec<(String, String)> {
     let mut found = Vec::new();
     let mut rest = text;

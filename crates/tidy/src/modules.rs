@@ -1,7 +1,7 @@
-//! The modules of each crate and which of them name each other, read from the sources.
+//! Extracts the dependency graphs of the workspace's crates and of each crate's modules.
 //!
-//! An edge runs from the module that uses a name to the module that defines it, through re-exports. A module that only
-//! hands on what its children define (`pub use child::Name`) does not know them.
+//! An edge leads from the module that uses a name to the module that defines it, following re-exports. A
+//! re-export (`pub use child::Name`) does not count as a dependency.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -12,16 +12,16 @@ use syn::{Item, UseTree, Visibility};
 
 use crate::{files, metadata, read, shown};
 
-/// A crate of the workspace.
+/// A crate in the workspace.
 pub struct Crate {
     pub name: String,
-    /// Where its manifest is.
+    /// The directory that contains the crate's manifest.
     pub dir: PathBuf,
-    /// Those of the workspace that it depends on, but for tests; sorted.
+    /// The sorted names of the workspace crates that this crate depends on, excluding dev-dependencies.
     pub knows: Vec<String>,
 }
 
-/// All crates of the workspace, by name.
+/// Returns all workspace crates, sorted by name.
 pub fn crates() -> Vec<Crate> {
     let metadata = metadata();
     let members: BTreeSet<&str> = metadata["workspace_members"]
@@ -61,18 +61,19 @@ pub fn crates() -> Vec<Crate> {
     crates
 }
 
-/// A module's path in its crate; empty for the root.
+/// A module's path within its crate. It is empty for the crate root.
 type Path = Vec<String>;
 
 struct Module {
     items: Vec<Item>,
-    /// What it hands on: name → where that is.
+    /// The module's re-exports, which map each name to the path that it refers to.
     exports: BTreeMap<String, Path>,
 }
 
 type Modules = BTreeMap<Path, Module>;
 
-/// The circles of a crate's modules: sets of two and more that know each other, over any way round. Tests are left out.
+/// Returns the dependency cycles among a crate's modules, as strongly connected components of two or more
+/// modules. Test code is ignored.
 pub fn circles(of: &Crate) -> Vec<Vec<String>> {
     let mut modules = read_modules(of);
     let paths: Vec<Path> = modules.keys().cloned().collect();
@@ -137,7 +138,7 @@ fn read_modules(of: &Crate) -> Modules {
             items: Vec::new(),
             exports: BTreeMap::new(),
         });
-        // A binary beside a library has a root, too.
+        // Merge the items, because `main.rs` and `lib.rs` both map to the crate root.
         module
             .items
             .extend(parsed.items.into_iter().filter(|item| !is_test(item)));
@@ -162,7 +163,7 @@ fn is_test(item: &Item) -> bool {
     })
 }
 
-/// `pub use` of what other modules define.
+/// Returns the names that a module re-exports with `pub use`, and their paths.
 fn exports(modules: &Modules, at: &Path) -> BTreeMap<String, Path> {
     let mut exports = BTreeMap::new();
     for item in &modules[at].items {
@@ -200,7 +201,7 @@ fn edges(modules: &Modules, at: &Path) -> BTreeSet<Path> {
     found
 }
 
-/// Every `a::b::…` in the tokens, macros included.
+/// Collects every path of the form `a::b::…` in the tokens, including those inside macros.
 fn paths_in(tokens: TokenStream, found: &mut Vec<Vec<String>>) {
     let tokens: Vec<TokenTree> = tokens.into_iter().collect();
     let mut at = 0;
@@ -233,7 +234,7 @@ fn paths_in(tokens: TokenStream, found: &mut Vec<Vec<String>>) {
     }
 }
 
-/// Each path a `use` names, and the name it has here.
+/// Flattens a `use` tree into its paths, each with the name that it is imported as.
 fn leaves(tree: &UseTree) -> Vec<(Vec<String>, Option<String>)> {
     match tree {
         UseTree::Path(path) => leaves(&path.tree)
@@ -251,7 +252,8 @@ fn leaves(tree: &UseTree) -> Vec<(Vec<String>, Option<String>)> {
     }
 }
 
-/// From the crate's root; `None` for what is another crate's, or no module's.
+/// Resolves a path relative to the crate root. Returns `None` if the path does not start with a module of
+/// this crate.
 fn absolute(modules: &Modules, at: &Path, segments: &[String]) -> Option<Path> {
     let first = segments.first()?.as_str();
     let mut path = match first {
@@ -275,7 +277,7 @@ fn absolute(modules: &Modules, at: &Path, segments: &[String]) -> Option<Path> {
     Some(path)
 }
 
-/// The module that defines what the path names.
+/// Returns the module that defines the item at `path`.
 fn defining(modules: &Modules, path: &[String], depth: usize) -> Path {
     let mut module: Path = Vec::new();
     for segment in path {
@@ -285,7 +287,7 @@ fn defining(modules: &Modules, path: &[String], depth: usize) -> Path {
             module = child;
             continue;
         }
-        // Handed on from elsewhere; a chain that is longer leads round in a circle.
+        // Follow the re-export. The depth limit stops cyclic re-exports.
         if depth < 8
             && let Some(elsewhere) = modules[&module].exports.get(segment)
         {

@@ -1,10 +1,11 @@
-//! What we depend on: each dependency is used, has a permissive licence, and needs nothing that a bare machine lacks.
+//! Checks that every dependency is used, has a permissive licence, and needs no additional system tools or
+//! libraries.
 
 use std::path::{Path, PathBuf};
 
 use ilmenite_tidy::{crates, files, metadata, read, root};
 
-/// Licences a dependency may have: permissive ones, that ask for no more than a notice.
+/// The licences allowed for dependencies. They are permissive, except that MPL-2.0 has file-level copyleft.
 const LICENCES: &[&str] = &[
     "MIT",
     "MIT-0",
@@ -24,7 +25,7 @@ const LICENCES: &[&str] = &[
     "MPL-2.0",
 ];
 
-/// What would need more on a machine than Rust and a C compiler, or double the build time.
+/// The crates that need more than Rust and a C compiler to build, or that would double the build time.
 const BANNED: &[&str] = &[
     "aws-lc-rs",
     "aws-lc-sys",
@@ -35,7 +36,7 @@ const BANNED: &[&str] = &[
     "datafusion",
 ];
 
-/// Dependencies whose names stand in no source: (crate, dependency, why it is there).
+/// The dependencies that are needed although no source file names them, as (crate, dependency, reason).
 const UNNAMED: &[(&str, &str, &str)] = &[
     (
         "ilmenite-sort",
@@ -51,7 +52,8 @@ const UNNAMED: &[(&str, &str, &str)] = &[
     ("ilmenite-proto", "tonic-prost", "named by generated code"),
 ];
 
-/// An SPDX expression is fine when one side of every OR is, for all sides of every AND.
+/// Returns whether an SPDX expression is allowed. Every AND term must have at least one allowed OR
+/// alternative.
 fn is_permitted(expression: &str) -> bool {
     let expression = expression.replace(['(', ')'], " ").replace('/', " OR ");
     expression.split(" AND ").all(|part| {
@@ -136,7 +138,7 @@ fn every_dependency_is_used() {
     assert!(root().join("Cargo.lock").is_file());
 }
 
-/// A source's text, with that of the modules it has from elsewhere: `#[path = "…"]`.
+/// Returns a source file's text together with the text of the modules that it includes with `#[path = "…"]`.
 fn with_borrowed(file: &Path) -> String {
     let mut text = read(file);
     let dir = file.parent().unwrap_or(Path::new("."));
@@ -151,7 +153,7 @@ fn with_borrowed(file: &Path) -> String {
     text
 }
 
-/// Does the text have the name as a word of its own?
+/// Returns whether `text` contains `name` as a whole word.
 fn names(text: &str, name: &str) -> bool {
     let is_part = |c: char| c.is_alphanumeric() || c == '_';
     text.match_indices(name).any(|(at, _)| {

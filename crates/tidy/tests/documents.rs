@@ -1,10 +1,11 @@
-//! Documents: their links lead somewhere, and what they say is in a file is in it.
+//! Checks that links in the documentation resolve, and that the identifiers it mentions exist in the files
+//! that it cites.
 
 use std::path::{Path, PathBuf};
 
 use ilmenite_tidy::{crates, files, read, root, shown};
 
-/// ARCHITECTURE.md is a map: what is longer belongs in docs/.
+/// The size limit for `ARCHITECTURE.md`. That file is an overview, and details belong in the manual.
 const MAX_MAP_BYTES: usize = 15 << 10;
 
 fn documents() -> Vec<PathBuf> {
@@ -13,7 +14,7 @@ fn documents() -> Vec<PathBuf> {
     found
 }
 
-/// The targets of the links of a text, but for those to elsewhere.
+/// Returns the targets of a document's relative links.
 fn links(text: &str) -> Vec<&str> {
     let after = text.split("](").skip(1);
     after
@@ -22,7 +23,7 @@ fn links(text: &str) -> Vec<&str> {
         .collect()
 }
 
-/// A heading as links name it.
+/// Converts a heading to its link anchor.
 fn anchor(heading: &str) -> String {
     let kept = heading
         .trim_start_matches('#')
@@ -65,7 +66,8 @@ fn links_lead_somewhere() {
     assert!(wrong.is_empty(), "links to nowhere:\n{}", wrong.join("\n"));
 }
 
-/// "`name` in [file](path)", also of several names: "`a`, `b` in [file](path)".
+/// Checks references of the form "`name` in `[file](path)`", including lists such as "`a`, `b` in
+/// `[file](path)`".
 #[test]
 fn names_are_in_the_files_they_are_said_to_be_in() {
     let mut wrong = Vec::new();
@@ -98,7 +100,7 @@ fn names_are_in_the_files_they_are_said_to_be_in() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// The names in backquotes at the end of a text, with nothing but commas and "and" between them.
+/// Returns the names in backticks at the end of `text` that are separated only by commas or "and".
 fn names_before(text: &str) -> Vec<&str> {
     let mut names = Vec::new();
     let mut rest = text.trim_end();
@@ -114,10 +116,11 @@ fn names_before(text: &str) -> Vec<&str> {
     names
 }
 
-/// Documents that name files as `crate/file.rs`.
+/// The documents that refer to source files as `crate/file.rs`.
 const BY_CRATE: &[&str] = &["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/glossary.md"];
 
-/// "`crate/file.rs`" is there, and so is what is said to be in it: "`name` in `crate/file.rs`".
+/// Checks that each file cited as `crate/file.rs` exists, and that it contains the names in references such
+/// as "`name` in `crate/file.rs`".
 #[test]
 fn files_named_by_crate_are_there_with_what_is_in_them() {
     let crates = crates();
@@ -131,7 +134,8 @@ fn files_named_by_crate_are_there_with_what_is_in_them() {
     let mut wrong = Vec::new();
     let mut count = 0;
     for document in BY_CRATE {
-        // Rows of the map name files of the row's crate: tests/layers.rs looks after those.
+        // Skip the rows of the crate table. Their paths are relative to the row's crate, and `layers.rs`
+        // checks them.
         let text = read(&root().join(document));
         let lines: Vec<&str> = text.lines().filter(|line| !line.starts_with("| [")).collect();
         let text = lines.join("\n");
@@ -163,7 +167,7 @@ fn files_named_by_crate_are_there_with_what_is_in_them() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// `Type::member` is found by its parts.
+/// Returns whether `content` contains the name. For `Type::member`, each part is searched for separately.
 fn is_named(content: &str, name: &str) -> bool {
     let mut parts = name.split(['(', '<']).next().unwrap_or(name).split("::");
     parts.all(|part| content.contains(part))

@@ -1,18 +1,18 @@
-//! Which crate may know which: the table of ARCHITECTURE.md's map, held against the manifests.
+//! Checks the crate table in `ARCHITECTURE.md` against the Cargo manifests.
 //!
-//! The map's rows stand in the order of the floors, the highest first. A crate knows those that its row names, all of them,
-//! and none above itself. Tests may use more.
+//! The table lists crates from the highest layer to the lowest. Each crate must depend on exactly the crates
+//! that its row names, and all of them must be in lower layers. Dev-dependencies are exempt.
 
 use ilmenite_tidy::{circles, crates, read, root};
 
-/// Modules of one crate that know each other, at most.
+/// The maximum number of modules in a dependency cycle within one crate.
 const MAX_CIRCLE: usize = 6;
 
-/// A row of the map.
+/// A row of the crate table in `ARCHITECTURE.md`.
 struct Row {
     name: String,
     knows: Vec<String>,
-    /// Files that the crate starts at.
+    /// The files listed as the crate's entry points.
     starts_at: Vec<String>,
 }
 

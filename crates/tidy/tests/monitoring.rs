@@ -1,22 +1,23 @@
-//! docs/monitoring: what its panels and rules ask for is counted, under these names and with these labels.
+//! Checks that the Grafana dashboard and the alert rules use only metric names and labels that the code
+//! defines.
 
 use std::collections::BTreeMap;
 
 use ilmenite_tidy::{files, read, root};
 use serde_json::Value;
 
-/// What makes a metric, in `ilmenite_base::metrics`.
+/// The functions in `ilmenite_base::metrics` that register a metric.
 const MAKERS: [&str; 5] = ["counter", "counters", "gauge", "histogram", "histograms"];
-/// Labels that Prometheus adds.
+/// The labels that Prometheus adds automatically.
 const ADDED: [&str; 2] = ["instance", "le"];
 
 struct Metric {
     maker: String,
-    /// The text of the call behind the name: labels stand in it.
+    /// The source text of the registration call after the metric name, which includes the label names.
     rest: String,
 }
 
-/// The metrics that the sources make, by name.
+/// Returns the metrics registered in the source code, by name.
 fn metrics() -> BTreeMap<String, Metric> {
     let mut found = BTreeMap::new();
     for file in files(&root().join("crates"), ".rs") {
@@ -48,7 +49,7 @@ fn is_name(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_'
 }
 
-/// What is wrong with an expression: metrics and labels that there are none of.
+/// Returns the metrics and labels in a PromQL expression that do not exist.
 fn unknown(expression: &str, metrics: &BTreeMap<String, Metric>) -> Vec<String> {
     let mut wrong = Vec::new();
     let mut asked = 0;

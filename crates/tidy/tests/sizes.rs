@@ -1,15 +1,15 @@
-//! Functions and files of a readable size. What is longer stands in a list with its reason, and can but shrink.
+//! Enforces size limits on functions and files. Each exception is listed with a reason and must not grow.
 
 use ilmenite_tidy::{crates, files, read, root, shown};
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
-/// Of a function, its braces included.
+/// The maximum number of lines in a function, including its signature and braces.
 const MAX_FUNCTION_LINES: usize = 100;
-/// Of a source file.
+/// The maximum number of lines in a source file.
 const MAX_FILE_LINES: usize = 600;
 
-/// (file, function, its lines now, why it is one function).
+/// The functions allowed to exceed the limit, as (file, function, maximum lines, reason).
 const LONG_FUNCTIONS: &[(&str, &str, usize, &str)] = &[(
     "crates/tikv-server/src/convert.rs",
     "key_error",
@@ -17,7 +17,7 @@ const LONG_FUNCTIONS: &[(&str, &str, usize, &str)] = &[(
     "a flat table: each error of a transaction as TiKV's protocol has it",
 )];
 
-/// (file, its lines now, why it is one file).
+/// The files allowed to exceed the limit, as (file, maximum lines, reason).
 const LONG_FILES: &[(&str, usize, &str)] = &[
     (
         "crates/sql/error/src/codes.rs",
@@ -133,7 +133,7 @@ fn files_are_of_a_readable_size() {
     let mut met = vec![false; LONG_FILES.len()];
     for file in files(&root().join("crates"), ".rs") {
         let (path, lines) = (shown(&file), read(&file).lines().count());
-        // Code that nobody reads or writes.
+        // Generated code is exempt.
         if lines <= MAX_FILE_LINES || path.starts_with("crates/proto/generated/") {
             continue;
         }
