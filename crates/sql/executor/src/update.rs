@@ -406,7 +406,8 @@ pub(crate) async fn with_new_values(
     Ok(rows)
 }
 
-/// Deletes the target rows and returns their number. `once` is the result of `meets_rows_once`.
+/// Deletes the target rows and returns their number. Rows are deduplicated unless the caller passes a true
+/// result from `meets_rows_once`.
 pub(crate) async fn delete_rows(
     plan: &DeletePlan,
     tables: &[std::sync::Arc<WritableTable>],

@@ -1,4 +1,4 @@
-//! Users: who they are, and how they prove it.
+//! Parses CREATE, ALTER, DROP and RENAME USER, including account names and authentication options.
 
 use sqlparser::tokenizer::Token;
 
@@ -7,7 +7,7 @@ use super::cursor::{Cursor, Parse, Stop};
 use super::{password, role};
 use ilmenite_error::Error;
 
-/// `user`, `'user'@'host'`, CURRENT_USER.
+/// Parses an account name: `user`, `'user'@'host'` or CURRENT_USER.
 pub(crate) fn account_name(c: &mut Cursor) -> Parse<AccountName> {
     if c.word("CURRENT_USER") {
         if c.token(&Token::LParen) {
@@ -21,7 +21,7 @@ pub(crate) fn account_name(c: &mut Cursor) -> Parse<AccountName> {
     }
     let user = c.name_or_string()?;
     let mut host = "%".to_string();
-    // The lexer takes `@host` for one word, quoted or not.
+    // The lexer returns `@host` as one word, whether or not the host is quoted.
     if let Token::Word(word) = &c.parser.peek_token_ref().token
         && let Some(name) = word.value.strip_prefix('@')
     {
@@ -31,7 +31,7 @@ pub(crate) fn account_name(c: &mut Cursor) -> Parse<AccountName> {
         if host.is_empty() && !c.peek_token(&Token::Mod) {
             host = c.name_or_string()?;
         }
-        // `@10.0.0.%` and `@%`: what is left of it.
+        // In `@10.0.0.%` and `@%`, the `%` is a separate token.
         while c.token(&Token::Mod) {
             host.push('%');
         }
@@ -66,7 +66,7 @@ fn auth_spec(c: &mut Cursor) -> Parse<AuthSpec> {
     Ok(auth)
 }
 
-/// After REQUIRE.
+/// Parses the TLS requirements that follow REQUIRE.
 fn tls_requirement(c: &mut Cursor) -> Parse<TlsRequirement> {
     match c.any_word(&["NONE", "SSL", "X509"]) {
         Some("NONE") => return Ok(TlsRequirement::None),
@@ -98,7 +98,7 @@ fn tls_requirement(c: &mut Cursor) -> Parse<TlsRequirement> {
     })
 }
 
-/// Options after the users. Promises that would not be kept are refused.
+/// Parses the options after the user list. Restrictions that the server would not enforce are rejected.
 fn user_options(c: &mut Cursor) -> Parse<UserOptions> {
     let mut options = UserOptions::default();
     let refused = |what: &str| Err(Stop::Error(Error::not_supported_yet(what)));
@@ -109,9 +109,8 @@ fn user_options(c: &mut Cursor) -> Parse<UserOptions> {
             options.locked = Some(false);
         } else if c.word("REQUIRE") {
             options.required = Some(tls_requirement(c)?);
-            // What holds anyway.
         } else if password::option(c, &mut options.password)? {
-            // Taken.
+            // The call has consumed the option.
         } else if options.attribute.is_none() && c.word("COMMENT") {
             options.attribute = Some(UserAttribute::Comment(c.string()?));
         } else if options.attribute.is_none() && c.word("ATTRIBUTE") {
@@ -164,7 +163,7 @@ pub(crate) fn alter_user(c: &mut Cursor) -> Parse<Statement> {
         }));
     }
     let users = users(c)?;
-    // It stands alone: nothing else is changed with it.
+    // DEFAULT ROLE cannot be combined with other changes.
     let only_names = users.iter().all(|(_, auth)| *auth == AuthSpec::default());
     if only_names && let Some(roles) = role::default_roles(c)? {
         let users = users.into_iter().map(|(name, _)| name).collect();
@@ -190,7 +189,7 @@ pub(crate) fn drop_user(c: &mut Cursor) -> Parse<Statement> {
     }))
 }
 
-/// After RENAME.
+/// Parses RENAME USER, after the keyword RENAME.
 pub(crate) fn rename_user(c: &mut Cursor) -> Parse<Statement> {
     c.expect_word("USER")?;
     let renames = c.list(|c| {

@@ -1,4 +1,4 @@
-//! ADMIN.
+//! Parses ADMIN statements.
 
 use ilmenite_base::ErrorClass;
 use sqlparser::tokenizer::Token;

@@ -1,4 +1,4 @@
-//! ALTER.
+//! Parses ALTER statements.
 
 use sqlparser::tokenizer::Token;
 
@@ -22,7 +22,8 @@ pub(crate) fn alter(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         return database(c);
     }
     if c.words(&["INSTANCE", "RELOAD", "TLS"]) {
-        // What is wrong with the new certificates leaves the old ones in use in any case.
+        // This clause has no effect, because the old certificates always stay in use if the new ones are
+        // invalid.
         c.words(&["NO", "ROLLBACK", "ON", "ERROR"]);
         return Ok(Statement::ReloadTls);
     }
@@ -41,7 +42,7 @@ pub(crate) fn alter(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         let mut online = OnlineOptions::default();
         let mut more = !c.at_end();
         while more {
-            // Such a change stands alone, but for how it is to be made.
+            // A partition change can be combined only with ALGORITHM and LOCK.
             if actions.is_empty()
                 && let Some(change) = partition_action(c)?
             {
@@ -218,7 +219,7 @@ fn add(c: &mut Cursor, actions: &mut Vec<AlterAction>) -> Parse<()> {
     Ok(())
 }
 
-/// `name type … [FIRST | AFTER column]`
+/// Parses `name type … [FIRST | AFTER column]`.
 fn add_column(c: &mut Cursor, if_not_exists: bool) -> Parse<AlterAction> {
     Ok(AlterAction::AddColumn {
         column: column::column_def(c)?,

@@ -1,4 +1,5 @@
-//! What ANALYZE TABLE says behind its tables: TiDB's options, and MySQL's histograms.
+//! Parses the clauses of ANALYZE TABLE that follow the table list: TiDB's options and MySQL's histogram
+//! clauses.
 
 use ilmenite_error::Error;
 use sqlparser::tokenizer::Token;
@@ -6,11 +7,11 @@ use sqlparser::tokenizer::Token;
 use super::ast::{AnalyzeOnly, AnalyzeOptions, Maintenance};
 use super::cursor::{Cursor, Parse, Stop};
 
-/// Of a histogram, as in MySQL: where nothing is said, and at most.
+/// The default and maximum number of histogram buckets, as in MySQL.
 const BUCKETS: u64 = 100;
 const MAX_BUCKETS: u64 = 1024;
 
-/// `{UPDATE | DROP} HISTOGRAM …`, or `[ALL COLUMNS | COLUMNS c, … | INDEX [i, …]] [WITH option, …]`
+/// Parses `{UPDATE | DROP} HISTOGRAM …` or `[ALL COLUMNS | COLUMNS c, … | INDEX [i, …]] [WITH option, …]`.
 pub(crate) fn options(c: &mut Cursor, is_of_one_table: bool) -> Parse<Maintenance> {
     if c.words(&["DROP", "HISTOGRAM"]) {
         return Ok(Maintenance::Histogram(histogram_columns(c)?, None));
@@ -23,7 +24,7 @@ pub(crate) fn options(c: &mut Cursor, is_of_one_table: bool) -> Parse<Maintenanc
     } else if is_of_one_table && c.word("INDEX") {
         Some(AnalyzeOnly::Indexes(index_names(c)?))
     } else {
-        // They are anyway.
+        // ALL COLUMNS is the default.
         c.words(&["ALL", "COLUMNS"]);
         None
     };
@@ -52,7 +53,7 @@ fn index_names(c: &mut Cursor) -> Parse<Vec<String>> {
     })
 }
 
-/// `n {BUCKETS | TOPN | SAMPLES | SAMPLERATE}`
+/// Parses `n {BUCKETS | TOPN | SAMPLES | SAMPLERATE}`.
 fn option(c: &mut Cursor, options: &mut AnalyzeOptions) -> Parse<()> {
     if c.peek_word_at(1, "SAMPLERATE") {
         let rate: f64 = match &c.parser.peek_token_ref().token {
@@ -92,7 +93,7 @@ fn update_histogram(c: &mut Cursor) -> Parse<Maintenance> {
     Ok(Maintenance::Histogram(columns, Some(buckets)))
 }
 
-/// In the order in which MySQL answers for them.
+/// Parses `ON column, …` and sorts the names, because MySQL reports the results in that order.
 fn histogram_columns(c: &mut Cursor) -> Parse<Vec<String>> {
     c.expect_word("ON")?;
     let mut names = c.list(Cursor::identifier)?;

@@ -1,4 +1,4 @@
-//! BACKUP and RESTORE, as TiDB has them; and EXPORT.
+//! Parses BACKUP and RESTORE, which use TiDB's syntax, and EXPORT.
 
 use sqlparser::tokenizer::Token;
 
@@ -123,7 +123,8 @@ fn moment(c: &mut Cursor) -> Parse<Moment> {
     Ok(Moment::SecondsAgo(number.saturating_mul(unit_seconds)))
 }
 
-/// More digits than a date and time has are a timestamp.
+/// Interprets a string as a point in time. A number with more than 14 digits is a store timestamp, because a
+/// date and time has at most 14.
 fn moment_of_text(text: String) -> Moment {
     match text.parse() {
         Ok(timestamp) if text.len() > 14 => Moment::Timestamp(timestamp),

@@ -1,6 +1,8 @@
-//! Bindings, as TiDB has them: hints for statements whose text nobody can change.
+//! SQL plan bindings, as in TiDB. A binding attaches hints to a statement without changing the application's
+//! SQL text.
 //!
-//! `CREATE GLOBAL BINDING FOR statement USING statement`, `DROP GLOBAL BINDING FOR statement`, `SHOW GLOBAL BINDINGS`.
+//! The statements are `CREATE GLOBAL BINDING FOR statement USING statement`,
+//! `DROP GLOBAL BINDING FOR statement` and `SHOW GLOBAL BINDINGS`.
 
 use std::ops::ControlFlow;
 
@@ -14,7 +16,7 @@ use crate::changes::is_delete_ignore;
 use crate::cursor::{Cursor, Parse, Stop};
 use crate::lexer::lossy;
 
-/// `None`: another statement begins here.
+/// Parses a binding statement. Returns `None` if the statement is of another kind.
 pub(crate) fn binding(c: &mut Cursor, text: &[u8]) -> Parse<Option<Statement>> {
     let is_at = |c: &Cursor, at| c.peek_word_at(at, "BINDING") || c.peek_word_at(at, "BINDINGS");
     let statement = if c.words(&["SHOW", "GLOBAL", "BINDINGS"]) {
@@ -38,7 +40,7 @@ pub(crate) fn binding(c: &mut Cursor, text: &[u8]) -> Parse<Option<Statement>> {
     Ok(Some(Statement::Binding(statement)))
 }
 
-/// The text up to the end, or to a USING before another statement.
+/// Consumes and returns the text up to the end, or up to a USING that introduces another statement.
 fn piece(c: &mut Cursor, text: &[u8]) -> String {
     let start = c.offset();
     let verbs = ["SELECT", "WITH", "INSERT", "REPLACE", "UPDATE", "DELETE"];
@@ -49,7 +51,8 @@ fn piece(c: &mut Cursor, text: &[u8]) -> String {
     lossy(&text[start..c.offset()]).trim().to_owned()
 }
 
-/// The hints of a statement: of each of its SELECTs, of its UPDATE or DELETE, and of each of its tables, in their order.
+/// All hints of a statement in traversal order: the optimizer hints of each SELECT, UPDATE or DELETE, and the
+/// index hints of each table.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Hints {
     of_selects: Vec<Vec<OptimizerHint>>,
@@ -57,7 +60,7 @@ pub struct Hints {
 }
 
 impl Hints {
-    /// Puts these in the place of the statement's own, and gives those.
+    /// Replaces the statement's hints with these, and returns its previous hints.
     pub fn exchange(&self, statement: &mut sql::Statement) -> Hints {
         let mut exchange = Exchange {
             given: self,
@@ -86,7 +89,7 @@ impl VisitorMut for Exchange<'_> {
         match statement {
             sql::Statement::Update(update) => exchange(&mut update.optimizer_hints, given, taken),
             sql::Statement::Delete(delete) => {
-                // IGNORE is the last among them, and no hint.
+                // DELETE IGNORE is stored as a final pseudo-hint, which must stay with the statement.
                 let ignores = is_delete_ignore(delete).then(|| delete.optimizer_hints.pop());
                 exchange(&mut delete.optimizer_hints, given, taken);
                 delete.optimizer_hints.extend(ignores.flatten());

@@ -1,4 +1,4 @@
-//! Parsed statements by text, so that a hot statement is read once.
+//! Caches parsed statements by their text, so that a frequent statement is parsed only once.
 
 use std::collections::HashMap;
 use std::ops::Deref;
@@ -12,19 +12,21 @@ use super::heads::Heads;
 use super::{LexMode, Parsed, Statement, parse_within, values};
 use ilmenite_error::Result;
 
-/// Longer texts are mostly bulk data, never to be seen again.
+/// The maximum size of a cached text. Longer texts are mostly bulk data and rarely repeat.
 const MAX_CACHED_TEXT_BYTES: usize = 4 << 10;
-/// What a long text's literals are copied to: its tokens, the text that is shown, its plan.
+/// The number of copies of a long text's literals, for memory accounting: the tokens, the displayed text and
+/// the plan.
 const TEXT_COPIES: u64 = 3;
-/// Entries of each of the two generations, and the length of their texts together: the trees take fifty times as much.
+/// The limits for each of the two cache generations: the number of entries, and their total text size. The
+/// syntax trees take about fifty times as much memory as the texts.
 const GENERATION_ENTRIES: usize = 512;
 const GENERATION_TEXT_BYTES: usize = 512 << 10;
 
-/// The statements of a text.
+/// The parsed statements of one SQL text.
 #[derive(Debug)]
 pub struct Statements {
     all: Vec<Parsed>,
-    /// What those of a long text take, as long as anyone has them.
+    /// The memory reservation for a long text's statements, held for as long as they are in use.
     _held: Option<Held>,
 }
 
@@ -38,7 +40,8 @@ impl Deref for Statements {
 
 type Texts = HashMap<(LexMode, Box<[u8]>), Arc<Statements>, RandomState>;
 
-/// Two generations: what is asked for moves to the younger one, and when that is full the older is forgotten.
+/// A two-generation approximation of an LRU cache. A hit moves the entry to the young generation. When the
+/// young generation is full, it replaces the old one.
 #[derive(Default)]
 struct Generations {
     young: Texts,
@@ -53,7 +56,8 @@ pub struct ParseCache {
 }
 
 impl ParseCache {
-    /// The statements of `text`. Texts that do not parse are not kept. `memory`: of whoever wants them.
+    /// Returns the statements of `text`, from the cache if possible. Texts that fail to parse are not cached.
+    /// A long text is charged to the caller's `memory`.
     pub fn parse(&self, text: &[u8], mode: LexMode, memory: &Arc<Tracker>) -> Result<Arc<Statements>> {
         if text.len() > MAX_CACHED_TEXT_BYTES {
             let mut held = memory.hold(text.len() as u64 * TEXT_COPIES)?;
@@ -90,7 +94,8 @@ impl ParseCache {
         ] = &parsed.all[..]
             && values::are_literal(query)
         {
-            // Its head is known by now, and its rows hardly come again.
+            // Do not cache an INSERT of literal rows. Its prefix is already cached, and the same rows rarely
+            // repeat.
             return Ok(parsed);
         }
         self.generations.lock().insert(key, parsed.clone());

@@ -1,10 +1,11 @@
-//! Expressions as the catalog keeps them and SHOW CREATE TABLE writes them: in MySQL's own words, with every operator in
-//! parentheses, and with nothing left that depends on the session that wrote them. Read again, the text gives itself.
+//! Prints expressions in the canonical form that the catalog stores and SHOW CREATE TABLE displays. The form
+//! uses MySQL's spelling, parenthesizes every operator, and does not depend on session settings. Parsing and
+//! printing it again yields the same text.
 
 use sqlparser::ast as sql;
 use sqlparser::ast::{BinaryOperator as Op, Expr, UnaryOperator};
 
-/// The text of an expression.
+/// Returns the canonical text of an expression.
 pub fn expression_text(expr: &Expr) -> String {
     let mut text = Text { out: String::new() };
     text.expr(expr);
@@ -15,7 +16,7 @@ struct Text {
     out: String,
 }
 
-/// Functions that go by several names, and the one that is written.
+/// Function aliases, each with its canonical name.
 const NAMES: &[(&str, &str)] = &[
     ("ceil", "ceiling"),
     ("character_length", "char_length"),
@@ -63,7 +64,7 @@ impl Text {
         self.push(")");
     }
 
-    /// `(left between right)`
+    /// Writes `(left between right)`.
     fn infix(&mut self, left: &Expr, between: &str, right: &Expr) {
         self.push("(");
         self.expr(left);
@@ -150,7 +151,7 @@ impl Text {
             V::NationalStringLiteral(text) => self.string("_utf8mb3", text),
             V::HexStringLiteral(digits) => self.push(&format!("0x{digits}")),
             V::SingleQuotedByteStringLiteral(bits) => {
-                // Eight to a byte, the first of which may have fewer.
+                // Group the bits into bytes from the right, so the first byte may have fewer than eight.
                 let bytes = bits.as_bytes().rchunks(8).rev();
                 let byte = |bits: &[u8]| bits.iter().fold(0u8, |byte, bit| byte << 1 | (bit & 1));
                 self.push(&format!("0x{}", hex::encode(bytes.map(byte).collect::<Vec<_>>())));
@@ -187,7 +188,7 @@ impl Text {
             Op::Plus | Op::Minus => {
                 let sign = if *op == Op::Plus { " + " } else { " - " };
                 match without_parentheses(left) {
-                    // The date comes first.
+                    // Write the date operand before the interval.
                     Expr::Interval(_) => self.infix(right, sign, left),
                     _ => self.infix(left, sign, right),
                 }
@@ -200,7 +201,8 @@ impl Text {
         }
     }
 
-    /// The left side of a chain of one operator: `(a and b and c)` is written as one.
+    /// Writes the left operand of a chain of one logical operator without nested parentheses, as in
+    /// `(a and b and c)`.
     fn logic(&mut self, expr: &Expr, chain: &Op, between: &str) {
         match expr {
             Expr::BinaryOp { left, op, right } if op == chain && *op != Op::Xor => {
@@ -212,7 +214,7 @@ impl Text {
         }
     }
 
-    /// Whether something is true, where it is a value: `(0 <> a)`.
+    /// Writes an expression as a condition. A non-boolean value `a` becomes `(0 <> a)`.
     fn truth(&mut self, expr: &Expr) {
         if is_condition(expr) {
             return self.expr(expr);
@@ -222,7 +224,7 @@ impl Text {
         self.push(")");
     }
 
-    /// NOT of something: of a comparison, the opposite one.
+    /// Writes the negation of an expression. A comparison is replaced by its opposite.
     fn negated(&mut self, expr: &Expr) {
         let inner = without_parentheses(expr);
         if !is_condition(inner) {
@@ -490,7 +492,7 @@ impl Text {
                 self.expr(date);
                 self.push(" as date)");
             }
-            // The mode is the session's otherwise.
+            // Write the mode explicitly, because it would otherwise depend on the session.
             ("week" | "yearweek", Some([date])) => {
                 self.push(&format!("{name}("));
                 self.expr(date);
@@ -508,7 +510,8 @@ impl Text {
                 self.expr(amount);
                 self.push(&format!(" {})", unit.value.to_lowercase()));
             }
-            // The one name that is kept in full: what it names stands in a database.
+            // A sequence name is the only name that keeps its qualifier, because a sequence belongs to a
+            // database.
             ("nextval", Some([Expr::CompoundIdentifier(parts)])) => {
                 self.push("nextval(");
                 for (at, part) in parts.iter().enumerate() {
@@ -530,7 +533,7 @@ impl Text {
     }
 }
 
-/// Is it true or false, and no other value?
+/// Returns whether the expression is a boolean condition rather than a general value.
 fn is_condition(expr: &Expr) -> bool {
     match without_parentheses(expr) {
         Expr::BinaryOp { op, .. } => match op {
@@ -562,7 +565,7 @@ fn is_condition(expr: &Expr) -> bool {
     }
 }
 
-/// Of a comparison, its opposite, if it has one.
+/// Returns `None` if `op` is not a comparison. Otherwise returns its negated operator, if it has one.
 fn comparison(op: &Op) -> Option<Option<Op>> {
     Some(match op {
         Op::Eq => Some(Op::NotEq),

@@ -1,5 +1,5 @@
-//! What an UPDATE or DELETE may say that its tree has no place for: IGNORE of a DELETE stands among its hints, and WITH before
-//! either where RETURNING would, which MySQL does not know.
+//! Stores the clauses of UPDATE and DELETE that sqlparser's tree has no field for. DELETE IGNORE is stored as
+//! a pseudo-hint. A leading WITH clause is stored in the RETURNING field, which MySQL does not use.
 
 use ilmenite_error::{Error, Result};
 use sqlparser::ast::{
@@ -18,12 +18,13 @@ pub(crate) fn set_ignores(delete: &mut Delete) {
     delete.optimizer_hints.push(ignores());
 }
 
-/// Does a row that may not go stay, with a warning?
+/// Returns whether the statement is DELETE IGNORE, which skips undeletable rows with a warning.
 pub fn is_delete_ignore(delete: &Delete) -> bool {
     delete.optimizer_hints.contains(&ignores())
 }
 
-/// The statement, where sqlparser took `WITH … {UPDATE | DELETE} …` for a query.
+/// Unwraps `WITH … {UPDATE | DELETE} …`, which sqlparser parses as a query, into the UPDATE or DELETE
+/// statement. Rejects RETURNING.
 pub(crate) fn behind_with(mut statement: Statement) -> Result<Statement> {
     let mut with = None;
     if let Statement::Query(query) = &mut statement
@@ -52,7 +53,7 @@ pub(crate) fn behind_with(mut statement: Statement) -> Result<Statement> {
     Ok(statement)
 }
 
-/// The WITH that stands before an UPDATE or DELETE.
+/// Returns the WITH clause of an UPDATE or DELETE, given its `returning` field.
 pub fn with_before(returning: &Option<Vec<SelectItem>>) -> Option<&With> {
     match returning.as_deref() {
         Some([SelectItem::UnnamedExpr(Expr::Subquery(query))]) => query.with.as_ref(),

@@ -1,4 +1,4 @@
-//! Column definitions and their types.
+//! Parses column definitions and data types.
 
 use sqlparser::tokenizer::Token;
 
@@ -8,13 +8,13 @@ use super::cursor::{Cursor, Parse, Stop};
 use super::foreign_key::references;
 use ilmenite_error::Error;
 
-/// `name type attributes…`
+/// Parses `name type attributes…`.
 pub(crate) fn column_def(c: &mut Cursor) -> Parse<ColumnDef> {
     let name = c.identifier()?;
     column_body(c, name)
 }
 
-/// What follows a column's name.
+/// Parses the type and attributes that follow a column's name.
 pub(crate) fn column_body(c: &mut Cursor, name: String) -> Parse<ColumnDef> {
     let mut column = ColumnDef {
         name,
@@ -75,7 +75,7 @@ fn attribute(c: &mut Cursor, column: &mut ColumnDef) -> Parse<bool> {
             c.ignore(option);
         }
     } else if engine_attribute(c)? || c.word("VISIBLE") {
-        // Warned of, or the default.
+        // An engine attribute only produces a warning, and VISIBLE is the default.
     } else if c.word("INVISIBLE") {
         return Err(Stop::Error(Error::not_supported_yet("invisible columns")));
     } else if c.words(&["GENERATED", "ALWAYS", "AS"]) || c.word("AS") {
@@ -84,7 +84,7 @@ fn attribute(c: &mut Cursor, column: &mut ColumnDef) -> Parse<bool> {
             stored: c.any_word(&["VIRTUAL", "STORED"]) == Some("STORED"),
         });
     } else if c.word("REFERENCES") {
-        // As in MySQL: a foreign key is one of the table's.
+        // As in MySQL, an inline REFERENCES clause is ignored. A foreign key must be a table constraint.
         references(c)?;
         c.ignore("REFERENCES");
     } else if c.peek_word("CONSTRAINT") || c.peek_word("CHECK") {
@@ -100,7 +100,7 @@ fn attribute(c: &mut Cursor, column: &mut ColumnDef) -> Parse<bool> {
     Ok(true)
 }
 
-/// `ENGINE_ATTRIBUTE [=] 'text'`, of columns and of keys.
+/// Parses and ignores `ENGINE_ATTRIBUTE [=] 'text'` on a column or index. Returns whether it was present.
 pub(crate) fn engine_attribute(c: &mut Cursor) -> Parse<bool> {
     let Some(option) = c.any_word(&["ENGINE_ATTRIBUTE", "SECONDARY_ENGINE_ATTRIBUTE"]) else {
         return Ok(false);
@@ -111,9 +111,9 @@ pub(crate) fn engine_attribute(c: &mut Cursor) -> Parse<bool> {
     Ok(true)
 }
 
-/// A literal, CURRENT_TIMESTAMP, or an expression in parentheses.
+/// Parses a default value: a literal, CURRENT_TIMESTAMP, or an expression in parentheses.
 pub(crate) fn default_value(c: &mut Cursor) -> Parse<sqlparser::ast::Expr> {
-    // Tighter than NOT, so that `DEFAULT 1 NOT NULL` ends where it should.
+    // Parse only a prefix expression, so that NOT in `DEFAULT 1 NOT NULL` is not read as an operator.
     c.sql(|p| p.parse_prefix())
 }
 
@@ -122,12 +122,12 @@ pub(crate) fn clustered(c: &mut Cursor) -> Option<bool> {
         .map(|word| word == "CLUSTERED")
 }
 
-/// `[GLOBAL | LOCAL]`, of an index.
+/// Parses an index's optional `GLOBAL` or `LOCAL`, and returns whether it is GLOBAL.
 pub(crate) fn global(c: &mut Cursor) -> bool {
     c.any_word(&["GLOBAL", "LOCAL"]) == Some("GLOBAL")
 }
 
-/// An expression that the table is to keep.
+/// Parses a parenthesized expression and returns its canonical text for the catalog.
 pub(crate) fn in_parentheses(c: &mut Cursor) -> Parse<String> {
     c.expect_token(&Token::LParen)?;
     let expr = c.expr()?;
@@ -135,7 +135,7 @@ pub(crate) fn in_parentheses(c: &mut Cursor) -> Parse<String> {
     Ok(expression_text(&expr))
 }
 
-/// `CHECK (condition) [[NOT] ENFORCED]`
+/// Parses `CHECK (condition) [[NOT] ENFORCED]`.
 pub(crate) fn check(c: &mut Cursor, name: Option<String>) -> Parse<CheckDef> {
     c.expect_word("CHECK")?;
     Ok(CheckDef {
@@ -146,7 +146,7 @@ pub(crate) fn check(c: &mut Cursor, name: Option<String>) -> Parse<CheckDef> {
     })
 }
 
-/// `[[NOT] ENFORCED]`
+/// Parses `[[NOT] ENFORCED]` and returns whether the constraint is enforced.
 pub(crate) fn enforced(c: &mut Cursor) -> bool {
     let not = c.words(&["NOT", "ENFORCED"]);
     if !not {
@@ -155,7 +155,7 @@ pub(crate) fn enforced(c: &mut Cursor) -> bool {
     !not
 }
 
-/// `CHARACTER SET` or `CHARSET`.
+/// Consumes `CHARACTER SET`, `CHAR SET` or `CHARSET`, and returns whether one was present.
 pub(crate) fn charset_words(c: &mut Cursor) -> bool {
     c.words(&["CHARACTER", "SET"]) || c.words(&["CHAR", "SET"]) || c.word("CHARSET")
 }
@@ -165,7 +165,7 @@ fn type_name(c: &mut Cursor) -> Parse<TypeName> {
     if c.mode.real_as_float && c.word("REAL") {
         return Ok(Float);
     }
-    // Those of several words first.
+    // Try the multi-word names first.
     for (words, name) in [
         (&["DOUBLE", "PRECISION"][..], Double),
         (&["CHARACTER", "VARYING"], Varchar),
@@ -280,7 +280,7 @@ pub(crate) fn data_type(c: &mut Cursor) -> Parse<DataType> {
                 }
                 c.expect_token(&Token::RParen)?;
             } else if found.name == TypeName::Varchar || found.name == TypeName::Varbinary {
-                // The length is not optional here.
+                // These types require a length.
                 return c.stop();
             }
         }
@@ -311,7 +311,7 @@ pub(crate) fn data_type(c: &mut Cursor) -> Parse<DataType> {
         if numeric && c.word("UNSIGNED") {
             found.unsigned = true;
         } else if numeric && c.word("SIGNED") {
-            // The default.
+            // SIGNED is the default.
         } else if numeric && c.word("ZEROFILL") {
             found.zerofill = true;
             found.unsigned = true;

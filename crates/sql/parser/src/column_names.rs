@@ -1,4 +1,4 @@
-//! What MySQL calls the columns of a query that are given no name: by their text as written.
+//! Names the result columns that have no alias. As in MySQL, such a column is named after its source text.
 
 use std::ops::{ControlFlow, Range};
 
@@ -9,18 +9,18 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::canonical::without_parentheses;
 
-/// Bytes that a column's name has at most when it is made from an expression.
+/// The maximum length in bytes of a column name derived from an expression.
 const MAX_AUTOMATIC_NAME_BYTES: usize = 256;
 
 /// The select list of one SELECT.
 pub(crate) struct SelectList {
-    /// Where that word stands.
+    /// The position of the SELECT keyword.
     select: u64,
     /// The byte range of each item.
     items: Vec<Range<usize>>,
 }
 
-/// A select list that is being read.
+/// A select list whose end has not been reached yet.
 struct Open {
     list: SelectList,
     item: Option<Range<usize>>,
@@ -32,10 +32,10 @@ impl Open {
     }
 }
 
-/// The select lists of a statement, in the order of their SELECTs.
+/// Finds the select lists of a statement, ordered by the position of their SELECT keywords.
 pub(crate) fn select_lists(tokens: &[TokenWithSpan]) -> Vec<SelectList> {
     let mut lists = Vec::new();
-    // One for each open parenthesis, and for what is in none.
+    // One entry for the top level, plus one for each open parenthesis.
     let mut open: Vec<Option<Open>> = vec![None];
     for token in tokens {
         let start = (token.span.start.column as usize).saturating_sub(1);
@@ -111,7 +111,7 @@ fn ends_list(word: Keyword) -> bool {
     )
 }
 
-/// Names what has no name in the select lists of a statement, of queries within it as well.
+/// Gives an alias to every unnamed expression in the statement's select lists, including those of subqueries.
 pub(crate) fn name_columns(statement: &mut sql::Statement, text: &[u8], lists: &[SelectList]) {
     if !lists.is_empty() {
         let _ = statement.visit(&mut Naming { text, lists });
@@ -143,7 +143,7 @@ fn name_item(item: &mut sql::SelectItem, written: &[u8]) {
     let sql::SelectItem::UnnamedExpr(expr) = item else {
         return;
     };
-    // Around a column or a value they are no part of its name.
+    // Parentheses around a column or a literal are not part of its name.
     let bare = without_parentheses(expr);
     let is_column = match bare {
         sql::Expr::CompoundIdentifier(_) => true,
@@ -173,7 +173,8 @@ fn name_item(item: &mut sql::SelectItem, written: &[u8]) {
     };
 }
 
-/// What of a text becomes the name of a column: it begins with something to be seen, and is cut.
+/// Derives a column name from source text by removing leading white space and control characters and
+/// truncating it.
 fn automatic_name(text: &str) -> String {
     let text = text.trim_start_matches(|c: char| c.is_whitespace() || c.is_control());
     text[..text.floor_char_boundary(MAX_AUTOMATIC_NAME_BYTES)].to_owned()

@@ -1,4 +1,4 @@
-//! CREATE and DROP.
+//! Parses CREATE and DROP statements.
 
 use sqlparser::tokenizer::Token;
 
@@ -59,7 +59,7 @@ pub(crate) fn create(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
     }
     c.words(&["OR", "REPLACE"]);
     let place = c.offset();
-    // DEFINER = and AGGREGATE come before what is created.
+    // `DEFINER = …` and AGGREGATE precede the object type, so skip ahead to find it.
     let mut left = match c.peek_word("DEFINER") || c.peek_word("AGGREGATE") {
         true => LONGEST_PREFIX,
         false => 0,
@@ -74,7 +74,7 @@ pub(crate) fn create(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
     }
 }
 
-/// `ON COMMIT DELETE ROWS`
+/// Parses `ON COMMIT DELETE ROWS` of a global temporary table.
 fn ends_with_transaction(c: &mut Cursor, table: &CreateTable) -> Parse<()> {
     c.expect_words(&["ON", "COMMIT"])?;
     let refused = match c.any_word(&["DELETE", "PRESERVE"]) {
@@ -146,7 +146,7 @@ fn create_table(c: &mut Cursor, text: &[u8], temporary: bool) -> Parse<CreateTab
     Ok(found)
 }
 
-/// One element of a table's definition: a column, a key, or a constraint.
+/// Parses one element of a table definition: a column, an index or a constraint.
 fn element(c: &mut Cursor, table: &mut CreateTable) -> Parse<()> {
     let mut constraint_name = None;
     if c.word("CONSTRAINT") {

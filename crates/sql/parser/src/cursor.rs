@@ -1,4 +1,4 @@
-//! A place in the tokens of one statement, and what every part of the parser does there.
+//! The token cursor for one statement, with the parsing primitives that the whole grammar uses.
 
 use sqlparser::ast as sql;
 use sqlparser::ast::VisitMut;
@@ -14,13 +14,14 @@ use super::lexer::{LexMode, NotText};
 use super::reserved::is_reserved;
 use ilmenite_error::Error;
 
-/// Where parsing stopped making sense: a byte offset into the text. What would be right instead, MySQL does not say.
+/// The reason why parsing failed. `At` is a syntax error at a byte offset in the text. Like MySQL, the parser
+/// does not report the expected tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Stop {
     At(usize),
-    /// The statement nests too deep.
+    /// The statement is nested too deeply.
     TooDeep,
-    /// It makes sense, but has an error of its own.
+    /// The statement is syntactically valid but is rejected with a specific error.
     Error(Error),
 }
 
@@ -28,18 +29,18 @@ pub(crate) type Parse<T> = std::result::Result<T, Stop>;
 
 static DIALECT: std::sync::LazyLock<Mysql> = std::sync::LazyLock::new(Mysql::default);
 
-/// How deep expressions and subqueries may nest: each level takes a few frames of the stack.
+/// The maximum nesting depth of expressions and subqueries. Each level uses a few stack frames.
 const MAX_DEPTH: usize = 256;
 
 pub(crate) struct Cursor {
     pub parser: Parser<'static>,
     pub mode: LexMode,
-    /// Byte offset of the end of the statement.
+    /// The byte offset of the end of the statement.
     end: usize,
-    /// No tree of the statement is deeper.
+    /// An upper bound on the depth of the statement's syntax trees.
     pub depth_bound: usize,
     pub select_lists: Vec<SelectList>,
-    /// Of clauses that change nothing.
+    /// The warnings for clauses that were parsed but are ignored.
     pub warnings: Vec<Error>,
 }
 
@@ -60,7 +61,7 @@ impl Cursor {
         }
     }
 
-    /// A clause was read that changes nothing here: a warning says so when the statement runs.
+    /// Records that a clause has no effect, so that the statement raises a warning when it runs.
     pub(crate) fn ignore(&mut self, clause: &str) {
         debug_assert!(features::is_warned_of(clause), "{clause} is not in FEATURES");
         self.warnings.push(Error::option_ignored(clause));
@@ -73,12 +74,12 @@ impl Cursor {
         }
     }
 
-    /// Byte offset of the next token.
+    /// Returns the byte offset of the next token.
     pub(crate) fn offset(&self) -> usize {
         self.offset_of(self.parser.peek_token_ref())
     }
 
-    /// Takes a query, and gives it as it stands in `text`, to be read again later.
+    /// Consumes a query and returns its source text, to be parsed again later.
     pub(crate) fn query_text(&mut self, text: &[u8]) -> Parse<String> {
         let start = self.offset();
         self.sql(|p| p.parse_query())?;
@@ -87,19 +88,19 @@ impl Cursor {
             .map_err(|_| Stop::Error(Error::not_supported_yet(what)))
     }
 
-    /// Byte offset of the end of what was taken last.
+    /// Returns the byte offset of the end of the last consumed token.
     pub(crate) fn taken_to(&self) -> usize {
         let taken = (0..self.parser.index()).rev().map(|at| self.parser.token_at(at));
         let last = taken.into_iter().find(|token| token.token != Token::EOF);
         last.map_or(0, |token| token.span.end.column as usize - 1)
     }
 
-    /// The next token makes no sense here.
+    /// Fails with a syntax error at the next token.
     pub(crate) fn stop<T>(&self) -> Parse<T> {
         Err(Stop::At(self.offset()))
     }
 
-    /// What sqlparser found wrong, as a place.
+    /// Converts a sqlparser error into a `Stop`, extracting the position from its message.
     fn stopped_at(&self, error: ParserError) -> Stop {
         match error {
             ParserError::RecursionLimitExceeded => Stop::TooDeep,
@@ -115,7 +116,7 @@ impl Cursor {
         }
     }
 
-    /// Runs a part of sqlparser's grammar. What comes of it is shallow.
+    /// Runs a rule of sqlparser's grammar, and then limits the depth of the resulting tree.
     pub(crate) fn sql<T: VisitMut>(
         &mut self,
         parse: impl FnOnce(&mut Parser<'static>) -> Result<T, ParserError>,
@@ -137,7 +138,7 @@ impl Cursor {
         if self.at_end() { Ok(()) } else { self.stop() }
     }
 
-    /// Takes all that is left, whatever it says.
+    /// Consumes all remaining tokens without parsing them.
     pub(crate) fn skip_rest(&mut self) {
         while !self.at_end() {
             self.parser.advance_token();
@@ -148,7 +149,7 @@ impl Cursor {
         matches!(token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(expected))
     }
 
-    /// Is the token `ahead` of the next the word `expected`?
+    /// Returns whether the token `ahead` positions after the next one is the unquoted word `expected`.
     pub(crate) fn peek_word_at(&self, ahead: usize, expected: &str) -> bool {
         Self::is_word(&self.parser.peek_nth_token_ref(ahead).token, expected)
     }
@@ -157,7 +158,7 @@ impl Cursor {
         self.peek_word_at(0, expected)
     }
 
-    /// Takes the words when all of them come next.
+    /// Consumes the words if they all come next, in order. Returns whether they did.
     pub(crate) fn words(&mut self, expected: &[&str]) -> bool {
         let found = expected
             .iter()
@@ -175,7 +176,7 @@ impl Cursor {
         self.words(&[expected])
     }
 
-    /// Takes whichever of the words comes next.
+    /// Consumes and returns the next word if it is one of `expected`.
     pub(crate) fn any_word(&mut self, expected: &[&'static str]) -> Option<&'static str> {
         expected.iter().copied().find(|word| self.word(word))
     }
@@ -211,7 +212,7 @@ impl Cursor {
         self.token(&Token::Comma)
     }
 
-    /// A name, quoted or not. Reserved words need quotes.
+    /// Parses an identifier. A reserved word must be quoted.
     pub(crate) fn identifier(&mut self) -> Parse<String> {
         let offset = self.offset();
         match &self.parser.peek_token_ref().token {
@@ -230,7 +231,7 @@ impl Cursor {
         }
     }
 
-    /// A name where, after a dot, even reserved words are allowed.
+    /// Parses an identifier in a position where reserved words are allowed, such as after a dot.
     fn any_identifier(&mut self) -> Parse<String> {
         match &self.parser.peek_token_ref().token {
             Token::Word(word) if !word.value.starts_with('@') && !word.value.is_empty() => {
@@ -283,7 +284,7 @@ impl Cursor {
         }
     }
 
-    /// A string where bytes that are no text may stand, as hex or bit literals.
+    /// Parses a string, which may also be written as a hexadecimal literal. Its bytes must be valid UTF-8.
     pub(crate) fn string_or_hex(&mut self) -> Parse<String> {
         if let Token::HexStringLiteral(digits) | NotText(digits) = &self.parser.peek_token_ref().token {
             let bytes = hex::decode(digits).map_err(|_| Stop::At(self.offset()))?;
@@ -294,7 +295,7 @@ impl Cursor {
         self.string()
     }
 
-    /// A name or a string: character sets, engines and users are written either way.
+    /// Parses an identifier or a string. Character sets, engines and user names can be written either way.
     pub(crate) fn name_or_string(&mut self) -> Parse<String> {
         if self.peek_string() {
             self.string()
@@ -303,7 +304,7 @@ impl Cursor {
         }
     }
 
-    /// A user variable `@x`; the name without the sign, lower case.
+    /// Parses a user variable `@x` and returns its name in lowercase, without the `@`.
     pub(crate) fn user_variable(&mut self) -> Parse<String> {
         match &self.parser.peek_token_ref().token {
             Token::Word(word) if word.quote_style.is_none() && word.value.starts_with('@') => {

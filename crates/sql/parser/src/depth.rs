@@ -1,10 +1,13 @@
-//! Long chains of operators, which are trees as deep as the text is long.
+//! Protects against stack overflow from long operator chains.
 //!
-//! sqlparser counts how deep parentheses and queries nest, but `a OR b OR c …` and `… UNION … UNION …` are trees that lean to
-//! the left, a level for each operator, and whatever walks or drops one takes stack for each level. So a bound of the depth is
-//! read off the tokens ([`bound`]), the statement is parsed on a stack for that depth ([`with_stack`]), and what leaves the
-//! parser is shallow ([`settle`]): chains of an associative operator are balanced, which changes neither what they give nor the
-//! order in which they are evaluated; what is deeper still is 1436.
+//! sqlparser limits the nesting of parentheses and queries. However, `a OR b OR c …` and `… UNION … UNION …`
+//! become left-deep trees with one level per operator, and traversing or dropping them uses stack for each
+//! level. The parser handles this in three steps:
+//!
+//! 1. [`bound`] computes an upper bound on the depth from the tokens.
+//! 2. [`with_stack`] parses the statement on a stack that is large enough for that depth.
+//! 3. [`settle`] balances chains of associative operators, which changes neither their result nor their
+//!    evaluation order. A tree that is still too deep is rejected with error 1436.
 
 use std::ops::ControlFlow;
 
@@ -17,27 +20,30 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use super::cursor::{Parse, Stop};
 use super::lexer::NotText;
 
-/// Trees up to this depth need no care.
+/// Trees up to this depth need no balancing or checking.
 const SHALLOW: usize = 64;
-/// Trees deeper than this are refused. Those who walk them take a kilobyte or two a level, and have a stack of two megabytes.
+/// Deeper trees are rejected. Code that traverses a tree uses 1 to 2 KiB of stack per level, and has a 2 MiB
+/// stack.
 const MAX_DEPTH: usize = 500;
-/// So many operators in one chain are read at all: for each there is [`LEVEL_BYTES`] of stack while it is read.
+/// The maximum number of operators in one chain. Parsing reserves [`LEVEL_BYTES`] of stack for each.
 const MAX_OPERATORS: usize = 2 << 20;
-/// What dropping one level takes at most, also without optimisation.
+/// The maximum stack usage for dropping one tree level, even in an unoptimized build.
 const LEVEL_BYTES: usize = 512;
-/// Chains are not balanced yet when they are copied.
+/// The maximum depth of an operand that is cloned. It exceeds `MAX_DEPTH` because chains are not yet balanced
+/// at that point.
 const MAX_COPIED_DEPTH: usize = 2000;
-/// What copying one level takes at most.
+/// The maximum stack usage for cloning one tree level.
 const COPIED_LEVEL_BYTES: usize = 64 << 10;
-/// What parsing takes that nests as deep as it may.
+/// The stack needed for parsing at the maximum nesting depth.
 const BASE_BYTES: usize = 4 << 20;
-/// Chains from this length on are balanced.
+/// The minimum length of a chain that is balanced.
 const BALANCED_FROM: usize = 8;
 
-/// No tree of these tokens is deeper.
+/// Returns an upper bound on the depth of any tree parsed from these tokens.
 pub(crate) fn bound(tokens: &[TokenWithSpan]) -> usize {
     let mut deepest = 0;
-    // At each level of parentheses that is open: the set operations so far, what stands since the last comma, and the most before it.
+    // For each open parenthesis level: the number of set operations, the depth of the current list item, and
+    // the maximum depth of the earlier items.
     let mut open = vec![(0usize, 0usize, 0usize)];
     for token in tokens {
         let (operations, here, before) = open.last_mut().expect("the outermost level is never closed");
@@ -65,7 +71,7 @@ pub(crate) fn bound(tokens: &[TokenWithSpan]) -> usize {
             },
             _ => *here += 1,
         }
-        // sqlparser does not count all that nests: columns of JSON_TABLE, for one.
+        // sqlparser's recursion limit misses some nesting, such as the columns of JSON_TABLE.
         if open.len() > MAX_DEPTH {
             return usize::MAX;
         }
@@ -75,7 +81,7 @@ pub(crate) fn bound(tokens: &[TokenWithSpan]) -> usize {
     deepest
 }
 
-/// Runs `parse` with stack enough for trees as deep as `bound`, to make and to drop.
+/// Runs `parse` with enough stack to build and drop trees of depth `bound`.
 pub(crate) fn with_stack<T>(bound: usize, parse: impl FnOnce() -> Parse<T>) -> Parse<T> {
     if bound <= MAX_DEPTH {
         return parse();
@@ -86,7 +92,8 @@ pub(crate) fn with_stack<T>(bound: usize, parse: impl FnOnce() -> Parse<T>) -> P
     stacker::grow(BASE_BYTES + bound * LEVEL_BYTES, parse)
 }
 
-/// A copy of an operand that was just read, and may be of any depth: `clone` takes much stack for each level.
+/// Clones a freshly parsed operand, which may be arbitrarily deep. Grows the stack first, because `clone`
+/// uses much stack per level.
 pub(crate) fn copy_of(operand: &sql::Expr) -> Result<sql::Expr, ParserError> {
     let mut levels = Levels::default();
     if sql::Visit::visit(operand, &mut levels).is_break() {
@@ -157,7 +164,7 @@ impl sql::Visitor for Levels {
     }
 }
 
-/// Makes a deep tree shallow.
+/// Balances the operator chains in a tree, and fails if the tree is still too deep.
 pub(crate) fn settle(bound: usize, tree: &mut impl VisitMut) -> Parse<()> {
     if bound <= SHALLOW {
         return Ok(());
@@ -194,7 +201,7 @@ impl VisitorMut for Settle {
     }
 }
 
-/// The tree over `operands` that is as shallow as can be, in their order.
+/// Builds a tree of minimal depth over `operands`, preserving their order.
 fn balanced<T>(operands: Vec<T>, join: &impl Fn(T, T) -> T) -> T {
     fn over<T>(operands: &mut impl Iterator<Item = T>, count: usize, join: &impl Fn(T, T) -> T) -> T {
         if count == 1 {
@@ -207,7 +214,7 @@ fn balanced<T>(operands: Vec<T>, join: &impl Fn(T, T) -> T) -> T {
     over(&mut operands.into_iter(), count, join)
 }
 
-/// `a AND b AND c …`, and the same with OR.
+/// Balances a chain of AND operators or of OR operators.
 fn balance_logic(expr: &mut sql::Expr) {
     use sql::BinaryOperator::{And, Or};
     let chained = match expr {
@@ -248,8 +255,8 @@ fn balance_logic(expr: &mut sql::Expr) {
     });
 }
 
-/// `… UNION … UNION …`, and the same with ALL and with INTERSECT. EXCEPT is not associative. Chains in which operators
-/// alternate stay as they are; there is an end to their length.
+/// Balances chains of UNION, UNION ALL or INTERSECT. EXCEPT is not associative and is left unchanged. Chains
+/// of alternating operators are also left unchanged, but their length is limited.
 fn balance_set_operations(body: &mut sql::SetExpr) -> ControlFlow<()> {
     use sql::SetOperator::{Intersect, Union};
     let mut runs = 0;
@@ -282,14 +289,14 @@ fn balance_set_operations(body: &mut sql::SetExpr) -> ControlFlow<()> {
         let sql::SetExpr::SetOperation { left, right, .. } = at else {
             break;
         };
-        // INTERSECT binds tighter: to the right of a UNION there may be a chain of it.
+        // INTERSECT binds more tightly, so the right operand of a UNION may be an INTERSECT chain.
         balance_set_operations(right)?;
         at = left;
     }
     ControlFlow::Continue(())
 }
 
-/// Balances the `length` operations of one kind at the top of `body`, and what is beneath them.
+/// Balances the `length` identical operations at the top of `body`, and then their operands.
 fn balance_run(
     body: &mut sql::SetExpr,
     (op, set_quantifier): (sql::SetOperator, sql::SetQuantifier),

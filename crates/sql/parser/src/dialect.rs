@@ -1,4 +1,4 @@
-//! sqlparser's MySQL dialect with MySQL's operator precedence.
+//! Adapts sqlparser's MySQL dialect to MySQL's operator precedence and expression syntax.
 
 use std::any::TypeId;
 
@@ -12,18 +12,19 @@ use super::forms;
 use super::lexer::NotText;
 use super::reserved::is_reserved;
 
-/// Signs and BINARY bind tighter than any operator of two sides.
+/// The precedence of unary signs and BINARY, which bind more tightly than any binary operator.
 pub(crate) const SIGN: u8 = 47;
-/// `column->'path'` is one operand.
+/// The precedence of `->` and `->>`. It is the highest, because `column->'path'` is a single operand.
 const ARROW: u8 = 60;
 
-/// MySQL's dialect: everything as `MySqlDialect` has it, except where that is not what MySQL does.
+/// A dialect that delegates to `MySqlDialect`, except where that differs from MySQL's behaviour.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Mysql {
     base: MySqlDialect,
 }
 
-/// The literal so many tokens `ahead`, as `_binary x'…'` or with the introducer that it has: that is a string wherever it stands.
+/// Parses a non-UTF-8 string literal at `ahead` tokens from the cursor as `introducer x'…'`. The introducer
+/// makes it a string in every context, unlike a bare hexadecimal literal.
 fn not_text(parser: &mut Parser, introducer: String, ahead: usize) -> Option<sql::Expr> {
     let literal = parser.peek_nth_token(ahead);
     let NotText(digits) = literal.token else {
@@ -46,7 +47,7 @@ macro_rules! as_base {
 }
 
 impl Dialect for Mysql {
-    /// So that the parser's own questions for MySQL are answered with yes.
+    /// Identifies this dialect as `MySqlDialect`, so that sqlparser enables its MySQL-specific rules.
     fn dialect(&self) -> TypeId {
         TypeId::of::<MySqlDialect>()
     }
@@ -94,7 +95,7 @@ impl Dialect for Mysql {
         true
     }
 
-    /// Comments and string concatenation are the lexer's.
+    /// Returns false, because the lexer handles comments and the concatenation of adjacent strings.
     fn supports_multiline_comment_hints(&self) -> bool {
         false
     }
@@ -103,7 +104,7 @@ impl Dialect for Mysql {
         false
     }
 
-    /// What MySQL does not reserve is a name, whatever it is in other dialects.
+    /// Allows any word that MySQL does not reserve as an alias, even if other dialects reserve it.
     fn is_table_factor_alias(&self, _explicit: bool, kw: &Keyword, _parser: &mut Parser) -> bool {
         !is_reserved(*kw, &kw.to_string())
     }
@@ -112,7 +113,7 @@ impl Dialect for Mysql {
         !is_reserved(*kw, &kw.to_string())
     }
 
-    /// EXTRACT and INTERVAL with MySQL's double units, DAY_SECOND and the like.
+    /// Allows MySQL's compound units, such as DAY_SECOND, in EXTRACT and INTERVAL.
     fn allow_extract_custom(&self) -> bool {
         true
     }
@@ -171,7 +172,7 @@ impl Dialect for Mysql {
             Err(error) => return Some(Err(error)),
         };
         Some(parser.parse_subexpr(precedence).map(|right| match right {
-            // It is that of what is found, not of the path.
+            // COLLATE applies to the extracted value, not to the path.
             Expr::Collate {
                 expr: right,
                 collation,
@@ -193,7 +194,8 @@ impl Dialect for Mysql {
             Token::StringConcat => Some(Ok(46)),
             Token::Caret => Some(Ok(45)),
             Token::ShiftLeft | Token::ShiftRight => Some(Ok(26)),
-            // Only a variable is assigned to, and that is read as a whole.
+            // `:=` is not an infix operator here. Only a variable can be assigned, and the prefix parser
+            // reads the whole assignment.
             Token::Assignment => Some(Ok(0)),
             Token::Word(word) if word.quote_style.is_none() && word.keyword == Keyword::MOD => {
                 Some(Ok(self.prec_value(Precedence::MulDivModOp)))
@@ -203,8 +205,9 @@ impl Dialect for Mysql {
         }
     }
 
-    /// From tight to loose: ||, ^, * / DIV % MOD, + -, << >>, &, |, IN BETWEEN LIKE, comparisons, NOT, AND, XOR, OR. That is MySQL's
-    /// grammar; its manual puts IN and LIKE with the comparisons.
+    /// Returns the precedence levels of MySQL's grammar. From tightest to loosest they are `||`, `^`,
+    /// `* / DIV % MOD`, `+ -`, `<< >>`, `&`, `|`, `IN BETWEEN LIKE`, comparisons, NOT, AND, XOR and OR.
+    /// MySQL's manual differs from its grammar by listing IN and LIKE with the comparisons.
     fn prec_value(&self, precedence: Precedence) -> u8 {
         match precedence {
             Precedence::Ampersand => 23,

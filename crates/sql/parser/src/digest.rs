@@ -1,6 +1,8 @@
-//! What statements that differ only in their values have in common: a normalized text, and its hash.
+//! Statement digests: a normalized text and its hash, which are equal for statements that differ only in
+//! their literals.
 //!
-//! Made of the tokens that are read anyway, so a text that is cached or prepared pays for it once.
+//! The digest is computed from the tokens during parsing, so a cached or prepared statement pays for it only
+//! once.
 
 use std::borrow::Cow;
 
@@ -12,12 +14,13 @@ use crate::lexer::{NotText, lossy};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Digest {
-    /// Of the whole normalized text; the same on every node.
+    /// The hash of the complete normalized text. It is the same on every node.
     pub hash: u64,
     text: Vec<u8>,
 }
 
-/// Where the statement begins that stands behind EXPLAIN and its options.
+/// Returns the index of the token at which the explained statement begins, or `None` if the tokens are not an
+/// EXPLAIN of a query or DML statement.
 pub(crate) fn start_of_explained(tokens: &[TokenWithSpan]) -> Option<usize> {
     use Keyword::{DELETE, DESC, DESCRIBE, EXPLAIN, INSERT, REPLACE, SELECT, UPDATE, WITH};
     let is_any = |token: &TokenWithSpan, words: &[Keyword]| matches!(&token.token, Token::Word(word) if words.contains(&word.keyword));
@@ -30,15 +33,16 @@ pub(crate) fn start_of_explained(tokens: &[TokenWithSpan]) -> Option<usize> {
 }
 
 impl Digest {
-    /// So much of the normalized text is kept.
+    /// The maximum number of bytes of the normalized text that are retained.
     pub const TEXT_BYTES: usize = 2 << 10;
 
-    /// In lower case, without quotes, comments and hints, with `?` for a value and `( ... )` for lists of values.
+    /// Returns the normalized text: lowercase, without quotes, comments or hints, with `?` for each value and
+    /// `( ... )` for lists of values.
     pub fn text(&self) -> Cow<'_, str> {
         lossy(&self.text)
     }
 
-    /// The hash of what stands behind EXPLAIN and its options.
+    /// Returns the digest hash of the statement that an EXPLAIN refers to.
     pub(crate) fn of_explained(source: &[u8], tokens: &[TokenWithSpan]) -> Option<u64> {
         let start = start_of_explained(tokens)?;
         Some(Digest::of(source, &tokens[start..]).hash)
@@ -91,7 +95,7 @@ fn is_value(token: &Token) -> bool {
     )
 }
 
-/// Whether the minus there belongs to a number, and subtracts nothing.
+/// Returns whether the minus at index `at` is the sign of a number rather than a subtraction.
 fn is_sign(tokens: &[TokenWithSpan], at: usize) -> bool {
     use Keyword::{AND, BETWEEN, ELSE, OR, SELECT, THEN, WHEN};
     let Some([before, _, after]) = tokens.get(at.saturating_sub(1)..at + 2) else {
@@ -105,7 +109,8 @@ fn is_sign(tokens: &[TokenWithSpan], at: usize) -> bool {
     !follows_operand && matches!(after.token, Token::Number(..))
 }
 
-/// Behind the list of values that begins there, and with `rows` behind those that follow it.
+/// Returns the index after the parenthesized list of literals that starts at `at`. With `rows`, also skips
+/// further comma-separated lists.
 fn behind_lists(tokens: &[TokenWithSpan], at: usize, rows: bool) -> Option<usize> {
     let mut end = behind_list(tokens, at)?;
     while rows

@@ -1,11 +1,11 @@
-//! Foreign keys.
+//! Parses foreign key definitions.
 
 use sqlparser::tokenizer::Token;
 
 use super::ast::*;
 use super::cursor::{Cursor, Parse};
 
-/// `FOREIGN KEY [name] (columns) REFERENCES …`
+/// Parses `FOREIGN KEY [name] (columns) REFERENCES …`.
 pub(crate) fn foreign_key(c: &mut Cursor, name: Option<String>, keys_before: usize) -> Parse<ForeignKeyDef> {
     c.expect_words(&["FOREIGN", "KEY"])?;
     c.if_not_exists();
@@ -26,7 +26,7 @@ pub(crate) fn foreign_key(c: &mut Cursor, name: Option<String>, keys_before: usi
     })
 }
 
-/// What follows REFERENCES.
+/// Parses the table, columns and actions that follow REFERENCES.
 pub(crate) fn references(c: &mut Cursor) -> Parse<ForeignKeyDef> {
     let mut key = ForeignKeyDef {
         name: None,

@@ -1,4 +1,5 @@
-//! Expressions that begin with a word and go on with a syntax of their own, where sqlparser's is not MySQL's.
+//! Parses expressions with special syntax, such as CAST, TRIM and INTERVAL, where sqlparser's grammar differs
+//! from MySQL's.
 
 use sqlparser::ast as sql;
 use sqlparser::ast::{CharacterLength, DataType, ExactNumberInfo, Expr, TimezoneInfo};
@@ -12,7 +13,8 @@ use super::dialect::{Mysql, SIGN};
 
 type Parsed<T> = Result<T, ParserError>;
 
-/// The expression that begins with this word, which is the next token; `None` where it is read as any other.
+/// Parses the special expression that starts with the next token, whose keyword is `word`. Returns `None` to
+/// leave the expression to sqlparser.
 pub(crate) fn parse(parser: &mut Parser, word: Keyword) -> Option<Parsed<Expr>> {
     match word {
         Keyword::BINARY => return Some(binary(parser)),
@@ -35,13 +37,14 @@ pub(crate) fn parse(parser: &mut Parser, word: Keyword) -> Option<Parsed<Expr>> 
         Token::Word(second) if word == Keyword::NEXT && second.keyword == Keyword::VALUE => {
             next_value(parser)
         }
-        // Without parentheses it is a column's name.
+        // Without parentheses, TRIM is a column name.
         _ if word == Keyword::TRIM => Some(parser.parse_identifier().map(Expr::Identifier)),
         _ => without_parentheses(parser),
     }
 }
 
-/// `UTC_DATE` and its kin, which are no names of columns unless a table's stands before them.
+/// Parses `UTC_DATE`, `UTC_TIME` or `UTC_TIMESTAMP` without parentheses as a function call. They are column
+/// names only when qualified by a table.
 fn without_parentheses(parser: &mut Parser) -> Option<Parsed<Expr>> {
     let Token::Word(word) = &parser.peek_token_ref().token else {
         return None;
@@ -55,7 +58,8 @@ fn without_parentheses(parser: &mut Parser) -> Option<Parsed<Expr>> {
     Some(Ok(function(name, Vec::new())))
 }
 
-/// `NOT EXISTS (…) IS NULL`: NOT takes what it always takes.
+/// Parses NOT EXISTS with the normal precedence of NOT, so that `NOT EXISTS (…) IS NULL` negates the whole IS
+/// NULL test.
 fn not_exists(parser: &mut Parser) -> Parsed<Expr> {
     parser.advance_token();
     Ok(
@@ -72,7 +76,7 @@ fn not_exists(parser: &mut Parser) -> Parsed<Expr> {
     )
 }
 
-/// `NEXT VALUE FOR sequence`
+/// Parses `NEXT VALUE FOR sequence`.
 fn next_value(parser: &mut Parser) -> Option<Parsed<Expr>> {
     if !parser.parse_keywords(&[Keyword::NEXT, Keyword::VALUE, Keyword::FOR]) {
         return None;
@@ -84,7 +88,7 @@ fn next_value(parser: &mut Parser) -> Option<Parsed<Expr>> {
     }))
 }
 
-/// `BINARY x`: the bytes of x.
+/// Parses `BINARY x` as a cast to a binary string.
 fn binary(parser: &mut Parser) -> Parsed<Expr> {
     parser.advance_token();
     Ok(cast_to(parser.parse_subexpr(SIGN)?, DataType::Binary(None)))
@@ -99,7 +103,7 @@ fn cast_to(expr: Expr, data_type: DataType) -> Expr {
     }
 }
 
-/// `@x := value`, which takes everything to its right.
+/// Parses `@x := value`, where the value is the entire expression to the right.
 fn assignment(parser: &mut Parser) -> Option<Parsed<Expr>> {
     let Token::Word(variable) = &parser.peek_token_ref().token else {
         return None;
@@ -117,7 +121,7 @@ fn assignment(parser: &mut Parser) -> Option<Parsed<Expr>> {
     }))
 }
 
-/// `INTERVAL value UNIT`, or the function INTERVAL(a, b, …).
+/// Parses `INTERVAL value UNIT` or the function `INTERVAL(a, b, …)`.
 fn interval(parser: &mut Parser) -> Parsed<Expr> {
     parser.advance_token();
     let in_parens = parser.peek_token_ref().token == Token::LParen
@@ -133,7 +137,7 @@ fn interval(parser: &mut Parser) -> Parsed<Expr> {
             return Ok(function("INTERVAL", args));
         }
         parser.expect_token(&Token::RParen)?;
-        // The value may go on behind its first part.
+        // The value expression may continue after the closing parenthesis.
         let mut value = Expr::Nested(Box::new(first));
         loop {
             match parser.get_next_precedence()? {
@@ -182,7 +186,7 @@ fn function(name: &str, args: Vec<Expr>) -> Expr {
     })
 }
 
-/// The name of a character set.
+/// An optional character set name.
 type Charset = Option<sql::ObjectName>;
 
 fn converted(expr: Expr, data_type: Option<DataType>, charset: Charset) -> Expr {
@@ -196,7 +200,7 @@ fn converted(expr: Expr, data_type: Option<DataType>, charset: Charset) -> Expr 
     }
 }
 
-/// `CHAR(n, … [USING charset])`: with USING, the bytes are converted.
+/// Parses `CHAR(n, … [USING charset])`. USING becomes a conversion of the resulting bytes.
 fn char_function(parser: &mut Parser) -> Parsed<Expr> {
     parser.advance_token();
     parser.expect_token(&Token::LParen)?;
@@ -210,7 +214,7 @@ fn char_function(parser: &mut Parser) -> Parsed<Expr> {
     })
 }
 
-/// `[USING charset]`
+/// Parses `[USING charset]`.
 fn using(parser: &mut Parser) -> Parsed<Charset> {
     if !parser.parse_keyword(Keyword::USING) {
         return Ok(None);
@@ -222,7 +226,7 @@ fn charset_name(parser: &mut Parser) -> Parsed<sql::ObjectName> {
     Ok(sql::ObjectName::from(vec![parser.parse_identifier()?]))
 }
 
-/// `CAST(x AS type)`
+/// Parses `CAST(x AS type)`.
 fn cast(parser: &mut Parser) -> Parsed<Expr> {
     parser.advance_token();
     parser.expect_token(&Token::LParen)?;
@@ -231,7 +235,7 @@ fn cast(parser: &mut Parser) -> Parsed<Expr> {
     cast_end(parser, expr)
 }
 
-/// `CONVERT(x, type)` and `CONVERT(x USING charset)`
+/// Parses `CONVERT(x, type)` or `CONVERT(x USING charset)`.
 fn convert(parser: &mut Parser) -> Parsed<Expr> {
     parser.advance_token();
     parser.expect_token(&Token::LParen)?;
@@ -244,7 +248,7 @@ fn convert(parser: &mut Parser) -> Parsed<Expr> {
     cast_end(parser, expr)
 }
 
-/// `type [ARRAY])`
+/// Parses the end of a cast: `type [ARRAY]` and the closing parenthesis.
 fn cast_end(parser: &mut Parser, expr: Expr) -> Parsed<Expr> {
     let (mut data_type, charset) = cast_type(parser)?;
     if parser.parse_keyword(Keyword::ARRAY) {
@@ -261,10 +265,11 @@ fn cast_or_convert(expr: Expr, data_type: DataType, charset: Charset) -> Expr {
     }
 }
 
-/// Floating-point numbers of so many binary digits fit a FLOAT.
+/// The largest precision, in bits, for which `FLOAT(p)` is a FLOAT rather than a DOUBLE.
 const FLOAT_BITS: u64 = 24;
 
-/// What a value may be converted to: fewer types than columns have. A text's character set comes beside its type.
+/// Parses the target type of a cast, which allows fewer types than a column definition. Also returns the
+/// character set of a string type.
 fn cast_type(parser: &mut Parser) -> Parsed<(DataType, Charset)> {
     let data_type = match word(parser).as_str() {
         "SIGNED" => {
@@ -308,7 +313,8 @@ fn cast_type(parser: &mut Parser) -> Parsed<(DataType, Charset)> {
     Ok((data_type, None))
 }
 
-/// The next token, upper case where it is a word.
+/// Consumes the next token and returns it in uppercase, or returns an empty string if it is not an unquoted
+/// word.
 fn word(parser: &mut Parser) -> String {
     match parser.next_token().token {
         Token::Word(word) if word.quote_style.is_none() => word.value.to_uppercase(),
@@ -325,7 +331,7 @@ fn text_length(parser: &mut Parser) -> Parsed<Option<CharacterLength>> {
     Ok(length.map(|length| CharacterLength::IntegerLength { length, unit: None }))
 }
 
-/// `[CHARACTER SET name | CHARSET name | ASCII | UNICODE | BYTE]`
+/// Parses `[CHARACTER SET name | CHARSET name | ASCII | UNICODE | BYTE]`.
 fn charset(parser: &mut Parser) -> Parsed<Charset> {
     if parser.parse_keywords(&[Keyword::CHARACTER, Keyword::SET]) || parser.parse_keyword(Keyword::CHARSET) {
         return charset_name(parser).map(Some);
@@ -343,7 +349,7 @@ fn charset(parser: &mut Parser) -> Parsed<Charset> {
     Ok(named(short))
 }
 
-/// `TRIM([[BOTH | LEADING | TRAILING] [what] FROM] text)`
+/// Parses `TRIM([[BOTH | LEADING | TRAILING] [characters] FROM] text)`.
 fn trim(parser: &mut Parser) -> Parsed<Expr> {
     parser.advance_token();
     parser.expect_token(&Token::LParen)?;
@@ -380,7 +386,7 @@ pub(crate) fn at_sounds_like(parser: &Parser) -> bool {
         && matches!(&parser.peek_nth_token_ref(1).token, Token::Word(word) if word.keyword == Keyword::LIKE)
 }
 
-/// `left SOUNDS LIKE right`
+/// Parses `left SOUNDS LIKE right` as a comparison of SOUNDEX values.
 pub(crate) fn sounds_like(parser: &mut Parser, left: &Expr, precedence: u8) -> Parsed<Expr> {
     parser.advance_token();
     parser.advance_token();
@@ -393,8 +399,8 @@ pub(crate) fn sounds_like(parser: &mut Parser, left: &Expr, precedence: u8) -> P
     })
 }
 
-/// `left > ALL ((SELECT …) UNION …)` and `left IN ((SELECT …), …)`: sqlparser sees whether there is a query by the first word behind
-/// the parenthesis, and takes what begins as one for one.
+/// Parses `left > ALL ((SELECT …) UNION …)` and `left IN ((SELECT …), …)`. sqlparser misparses these, because
+/// it decides between a subquery and a list from the first word after the parenthesis.
 pub(crate) fn beside_queries(parser: &mut Parser, left: &Expr) -> Option<Parsed<Expr>> {
     let keyword = |at: usize| match &parser.peek_nth_token_ref(at).token {
         Token::Word(word) if word.quote_style.is_none() => word.keyword,
@@ -441,7 +447,8 @@ pub(crate) fn beside_queries(parser: &mut Parser, left: &Expr) -> Option<Parsed<
     }))
 }
 
-/// What stands behind so many words of `left NOT IN`: one query, or a list.
+/// Parses the subquery or value list of `left [NOT] IN (…)`. `words` is the number of keywords before the
+/// parenthesis.
 fn in_parentheses(parser: &mut Parser, left: &Expr, words: usize, negated: bool) -> Parsed<Expr> {
     (0..=words).for_each(|_| parser.advance_token());
     let expr = Box::new(copy_of(left)?);
@@ -462,7 +469,7 @@ fn in_parentheses(parser: &mut Parser, left: &Expr, words: usize, negated: bool)
     Ok(Expr::InList { expr, list, negated })
 }
 
-/// Functions whose names are no keywords.
+/// Parses the special functions whose names are not sqlparser keywords.
 fn by_name(parser: &mut Parser) -> Option<Parsed<Expr>> {
     let Token::Word(name) = &parser.peek_token_ref().token else {
         return None;
@@ -476,7 +483,8 @@ fn by_name(parser: &mut Parser) -> Option<Parsed<Expr>> {
     }
 }
 
-/// `POSITION(part IN whole)`. What sqlparser cannot read so it reads again as a call, which doubles the time with each level.
+/// Parses `POSITION(part IN whole)`. sqlparser retries a failed parse as an ordinary call, which takes
+/// exponential time for nested calls.
 fn position(parser: &mut Parser) -> Parsed<Expr> {
     parser.advance_token();
     parser.expect_token(&Token::LParen)?;
@@ -487,7 +495,7 @@ fn position(parser: &mut Parser) -> Parsed<Expr> {
     Ok(Expr::Position { expr, r#in })
 }
 
-/// `WEIGHT_STRING(x [AS {CHAR | BINARY}(n)])`: of the text that has this length.
+/// Parses `WEIGHT_STRING(x [AS {CHAR | BINARY}(n)])`. The AS clause pads or truncates `x` to length `n`.
 fn weight_string(parser: &mut Parser) -> Parsed<Expr> {
     parser.advance_token();
     parser.expect_token(&Token::LParen)?;
@@ -512,8 +520,8 @@ fn blank() -> Expr {
     Expr::value(sql::Value::SingleQuotedString(" ".into()))
 }
 
-/// `JSON_VALUE(document, path [RETURNING type] [{NULL | ERROR | DEFAULT value} ON EMPTY] [{…} ON ERROR])`: all five are arguments, the
-/// type that of a cast.
+/// Parses `JSON_VALUE(document, path [RETURNING type] [{NULL | ERROR | DEFAULT value} ON EMPTY] [{…} ON
+/// ERROR])` into a call with five arguments. The type is represented as a cast of NULL.
 fn json_value(parser: &mut Parser) -> Parsed<Expr> {
     parser.advance_token();
     parser.expect_token(&Token::LParen)?;
@@ -547,7 +555,8 @@ fn null() -> Expr {
     Expr::value(sql::Value::Null)
 }
 
-/// What comes in the place of a value; an error is the word `ERROR`.
+/// Parses an optional ON EMPTY or ON ERROR clause and returns its fallback value. ERROR is represented by the
+/// identifier `ERROR`.
 fn json_otherwise(parser: &mut Parser, when: Keyword) -> Parsed<Expr> {
     for word in [Keyword::NULL, Keyword::ERROR, Keyword::DEFAULT] {
         let found = parser.maybe_parse(|parser| {

@@ -1,4 +1,4 @@
-//! GRANT and REVOKE, of privileges and of roles.
+//! Parses GRANT and REVOKE for privileges and roles.
 
 use sqlparser::tokenizer::Token;
 
@@ -8,10 +8,11 @@ use super::cursor::{Cursor, Parse, Stop};
 use super::role::{begins_role, role_name};
 use ilmenite_error::Error;
 
-/// An entry of the list. Only what follows the list tells a privilege of one word from a role without quotes.
+/// An entry in the list after GRANT or REVOKE. A one-word privilege and an unquoted role can be distinguished
+/// only by the keyword after the list.
 enum Entry {
     Role(AccountName),
-    /// As written, one space between words.
+    /// The words as written, joined by single spaces, and an optional column list.
     Words {
         words: String,
         columns: Vec<String>,
@@ -47,7 +48,7 @@ fn entry(c: &mut Cursor) -> Parse<Entry> {
 }
 
 impl Entry {
-    /// `None`: it is a role.
+    /// Converts the entry to a privilege, or returns `None` if it can only be a role.
     fn privilege(self) -> Option<PrivilegeName> {
         let Entry::Words { words, columns } = self else {
             return None;
@@ -59,7 +60,7 @@ impl Entry {
         Some(PrivilegeName { name, columns })
     }
 
-    /// `None`: it is a privilege.
+    /// Converts the entry to a role, or returns `None` if it can only be a privilege.
     fn role(self) -> Option<AccountName> {
         match self {
             Entry::Role(name) => Some(name),
@@ -153,7 +154,7 @@ pub(crate) fn grant_or_revoke(c: &mut Cursor) -> Parse<Statement> {
     }))
 }
 
-/// The users of a GRANT or REVOKE of privileges, and what follows them.
+/// Parses the user list and trailing options of a GRANT or REVOKE of privileges.
 fn finish(
     c: &mut Cursor,
     grant: bool,

@@ -1,4 +1,5 @@
-//! What INSERTs have before their rows, read once: `INSERT INTO t (a, b) VALUES` mostly comes again, with other values.
+//! Caches parsed INSERT prefixes (heads). A prefix such as `INSERT INTO t (a, b) VALUES` usually repeats with
+//! different rows.
 
 use std::collections::HashMap;
 
@@ -8,12 +9,13 @@ use sqlparser::ast::Statement;
 
 use super::LexMode;
 
-/// Longer ones are rare.
+/// The maximum size of a cached prefix. Longer prefixes are rare.
 const MAX_HEAD_BYTES: usize = 1 << 10;
-/// With that many they are all forgotten: whoever makes them up does not send them again.
+/// The cache is cleared when it reaches this size, because a workload with this many prefixes is unlikely to
+/// repeat them.
 const MAX_HEADS: usize = 512;
 
-/// Statements without their rows, by the text before those.
+/// INSERT statements without their rows, keyed by the text before the rows.
 type Statements = HashMap<(LexMode, Box<[u8]>), Statement, RandomState>;
 
 #[derive(Default)]

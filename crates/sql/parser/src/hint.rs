@@ -1,14 +1,14 @@
-//! Hints in comments: `/*+ NAME(argument, …) … */`.
+//! Parses optimizer hints in comments: `/*+ NAME(argument, …) … */`.
 
-/// A hint as it is written.
+/// One optimizer hint as written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Hint<'t> {
     pub name: &'t str,
-    /// What stands in the parentheses.
+    /// The text between the parentheses.
     pub arguments: &'t str,
 }
 
-/// What the planner goes by, behind SELECT, UPDATE and DELETE. The names are TiDB's and MySQL's.
+/// The hints that the planner honours after SELECT, UPDATE and DELETE. The names come from TiDB and MySQL.
 const PLANNED: [&str; 20] = [
     "MERGE_JOIN",
     "NO_MERGE_JOIN",
@@ -33,12 +33,12 @@ const PLANNED: [&str; 20] = [
 ];
 
 impl<'t> Hint<'t> {
-    /// Whether a statement is planned by it. Names of query blocks are not understood.
+    /// Returns whether the planner honours this hint. Hints that name a query block are not supported.
     pub fn is_planned(&self) -> bool {
         PLANNED.iter().any(|name| name.eq_ignore_ascii_case(self.name)) && !self.arguments.contains('@')
     }
 
-    /// The system variable that it sets for one statement, and the value.
+    /// Returns the system variable and value that a MEMORY_QUOTA or SET_VAR hint sets for the statement.
     pub(crate) fn setting(&self) -> Option<(String, String)> {
         if self.name.eq_ignore_ascii_case("MEMORY_QUOTA") {
             let amount = self.arguments.trim().to_ascii_uppercase();
@@ -63,7 +63,7 @@ impl<'t> Hint<'t> {
         ))
     }
 
-    /// The names in the parentheses, with commas or blanks between them.
+    /// Returns the names in the argument list, which are separated by commas or white space.
     pub fn names(&self) -> impl Iterator<Item = &'t str> + use<'t> {
         let names = self.arguments.split(|c: char| c == ',' || c.is_whitespace());
         names
@@ -72,7 +72,8 @@ impl<'t> Hint<'t> {
     }
 }
 
-/// The hints of a comment. An error is what begins where no hint does: there is no telling where the next one would.
+/// Iterates over the hints in a comment. At malformed text it yields the rest of the comment as an error,
+/// because the start of the next hint cannot be determined.
 pub fn hints(comment: &str) -> impl Iterator<Item = Result<Hint<'_>, &str>> {
     let mut rest = comment.trim_start_matches('+');
     std::iter::from_fn(move || {
@@ -93,7 +94,7 @@ pub fn hints(comment: &str) -> impl Iterator<Item = Result<Hint<'_>, &str>> {
     })
 }
 
-/// What stands in the parentheses that follow, and what after them.
+/// Splits `text` into the contents of its leading parentheses and the remainder.
 fn arguments(text: &str) -> (&str, &str) {
     let open = text.trim_start();
     if !open.starts_with('(') {

@@ -1,4 +1,4 @@
-//! IMPORT INTO, with TiDB's options.
+//! Parses IMPORT INTO, which takes TiDB's options.
 
 use ilmenite_error::Error;
 use sqlparser::tokenizer::Token;
@@ -51,9 +51,9 @@ fn option(import: &mut ImportInto, with: &With) -> Result<(), Error> {
         "thread" => import.threads = Some(with.number(1)? as u64),
         "max_write_speed" => import.max_write_speed = Some(with.value.clone().ok_or_else(|| with.wrong())?),
         "checksum_table" => import.without_checksum = with.one_of(&["required", "optional", "off"])? == "off",
-        // -1: any number.
+        // -1 means unlimited.
         "record_errors" => import.tolerated_errors = with.number(-1)? as u64,
-        // Large files are divided anyway.
+        // The size is optional, because large files are always split.
         "split_file" => import.part_bytes = with.value.as_ref().map(|_| with.bytes()).transpose()?,
         "on_duplicate_key" => {
             import.on_duplicate = match with.one_of(&["error", "ignore", "replace", "capture"])? {
@@ -66,9 +66,9 @@ fn option(import: &mut ImportInto, with: &With) -> Result<(), Error> {
         "group_key" => import.group_key = with.text(1..=256)?,
         "detached" => import.detached = with.flag()?,
         "disable_precheck" => import.without_precheck = with.flag()?,
-        // There is no such mode.
+        // Ilmenite has no TiKV import mode, so this option has no effect.
         "disable_tikv_import_mode" => drop(with.flag()?),
-        // `tidb_cloud_storage_uri` says where runs go.
+        // The location of sorted runs is set by the variable `tidb_cloud_storage_uri` instead.
         name @ ("cloud_storage_uri" | "disk_quota") => {
             return Err(Error::import_option_unsupported(name, "IMPORT INTO"));
         }
@@ -77,7 +77,7 @@ fn option(import: &mut ImportInto, with: &With) -> Result<(), Error> {
     Ok(())
 }
 
-/// Whether it is one of these.
+/// Applies the option if it is a CSV option, and returns whether it was.
 fn csv_option(load: &mut LoadData, with: &With) -> Result<bool, Error> {
     match with.name.as_str() {
         "character_set" => load.charset = Some(with.text(1..)?),

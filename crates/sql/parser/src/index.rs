@@ -1,4 +1,5 @@
-//! Keys: in CREATE TABLE and ALTER TABLE, in CREATE INDEX and DROP INDEX, and how online their making is to be.
+//! Parses index definitions in CREATE TABLE, ALTER TABLE and CREATE INDEX, and the online DDL options
+//! ALGORITHM and LOCK.
 
 use sqlparser::tokenizer::Token;
 
@@ -14,7 +15,8 @@ pub(crate) fn starts_key(c: &Cursor) -> bool {
         .any(|word| c.peek_word(word))
 }
 
-/// `[UNIQUE | FULLTEXT | SPATIAL] {INDEX | KEY} [IF NOT EXISTS] [name] [USING …] (parts) options`, or `PRIMARY KEY …`.
+/// Parses `[UNIQUE | FULLTEXT | SPATIAL] {INDEX | KEY} [IF NOT EXISTS] [name] [USING …] (parts)
+/// options` or `PRIMARY KEY …`.
 pub(crate) fn key(c: &mut Cursor) -> Parse<IndexDef> {
     let kind = if c.word("PRIMARY") {
         c.expect_word("KEY")?;
@@ -106,7 +108,7 @@ fn index_options(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
             c.identifier()?;
             c.ignore("WITH PARSER");
         } else if column::engine_attribute(c)? {
-            // Warned of.
+            // The attribute is ignored with a warning.
         } else if let Some(clustered) = column::clustered(c) {
             index.clustered = Some(clustered);
         } else if c.peek_word("GLOBAL") || c.peek_word("LOCAL") {
@@ -119,7 +121,7 @@ fn index_options(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
     }
 }
 
-/// `CREATE [UNIQUE] INDEX …`, after CREATE; `None` when something else is created.
+/// Parses `[UNIQUE] INDEX …` after CREATE. Returns `None` if another kind of object is being created.
 pub(crate) fn create_index(c: &mut Cursor) -> Parse<Option<Ddl>> {
     let kind = if c.words(&["UNIQUE", "INDEX"]) {
         IndexKind::Unique
@@ -153,7 +155,7 @@ pub(crate) fn create_index(c: &mut Cursor) -> Parse<Option<Ddl>> {
     Ok(Some(Ddl::CreateIndex { table, index, online }))
 }
 
-/// An index's name; PRIMARY may be written without quotes.
+/// Parses an index name. PRIMARY is accepted without quotes.
 pub(crate) fn index_name(c: &mut Cursor) -> Parse<String> {
     if c.word("PRIMARY") {
         return Ok("PRIMARY".into());
@@ -161,7 +163,7 @@ pub(crate) fn index_name(c: &mut Cursor) -> Parse<String> {
     c.identifier()
 }
 
-/// `ALGORITHM = …`, `LOCK = …` at the end of CREATE INDEX and DROP INDEX.
+/// Parses `ALGORITHM = …` and `LOCK = …` at the end of CREATE INDEX or DROP INDEX.
 pub(crate) fn online_options(c: &mut Cursor) -> Parse<OnlineOptions> {
     let mut options = OnlineOptions::default();
     loop {

@@ -1,5 +1,5 @@
-//! Which word is which of sqlparser's keywords. It searches its list anew for each word, which took a third of reading a short
-//! statement.
+//! Maps words to sqlparser's keywords with a hash table. sqlparser's own lookup searches a list for each
+//! word, which takes about a third of the time to parse a short statement.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use ahash::RandomState;
 use sqlparser::keywords::{ALL_KEYWORDS, ALL_KEYWORDS_INDEX, Keyword};
 
-/// No keyword is longer.
+/// An upper bound on the length of a keyword.
 const MAX_BYTES: usize = 40;
 
 static KEYWORDS: LazyLock<HashMap<&'static [u8], Keyword, RandomState>> = LazyLock::new(|| {
@@ -15,7 +15,7 @@ static KEYWORDS: LazyLock<HashMap<&'static [u8], Keyword, RandomState>> = LazyLo
     words.zip(ALL_KEYWORDS_INDEX.iter().copied()).collect()
 });
 
-/// The keyword that the word is, in any case.
+/// Returns the keyword for `word`, ignoring case.
 pub(crate) fn keyword_of(word: &str) -> Keyword {
     let mut upper = [0; MAX_BYTES];
     let Some(upper) = upper.get_mut(..word.len()) else {

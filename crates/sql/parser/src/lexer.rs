@@ -1,8 +1,10 @@
-//! MySQL's lexical rules, giving sqlparser's tokens.
+//! A lexer that follows MySQL's rules and produces sqlparser's tokens.
 //!
-//! Ours and not sqlparser's, since MySQL's depend on `sql_mode`, run comments by version, and let string literals hold
-//! bytes that are no UTF-8 (what drivers send for `_binary'…'`). A token's place is kept exactly: `line` as usual,
-//! `column` as its byte offset plus one, so that error messages and column names can quote the statement as written.
+//! sqlparser's own lexer is not sufficient. MySQL's rules depend on `sql_mode`, execute versioned comments,
+//! and allow string literals with bytes that are not UTF-8 (drivers send these in `_binary'…'`).
+//!
+//! A token's position is exact: `line` is the line number and `column` is the byte offset in the whole text
+//! plus one. This lets error messages and column names quote the statement as written.
 
 use std::borrow::Cow;
 
@@ -11,42 +13,43 @@ use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Whitespace, Wor
 
 use crate::keywords::keyword_of;
 
-/// A string literal whose bytes are no text, in hexadecimal digits: unlike `x'…'` it is no number. It is a token that MySQL has no
-/// other use for.
+/// The token for a string literal that is not valid UTF-8, holding its bytes as hexadecimal digits. Unlike
+/// `x'…'`, it is never treated as a number. It reuses a sqlparser token that MySQL's syntax does not need.
 pub(crate) use sqlparser::tokenizer::Token::TripleSingleQuotedByteStringLiteral as NotText;
 
-/// The parts of `sql_mode` that change how text is read.
+/// The `sql_mode` flags and the client character set that affect parsing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct LexMode {
     pub ansi_quotes: bool,
     pub no_backslash_escapes: bool,
     pub pipes_as_concat: bool,
     pub real_as_float: bool,
-    /// The client's character set where it is none in which text is kept. The text itself has been converted already
-    /// ([`Charset::decode_statement`]), but a literal that is no text, or behind an introducer as in `_binary'…'`, is the
-    /// bytes that the client sent.
+    /// The client's character set, if statements in it need conversion to UTF-8. The text has already been
+    /// converted ([`Charset::decode_statement`]). A literal that is not valid text, or that has an introducer
+    /// as in `_binary'…'`, is converted back to the bytes that the client sent.
     pub charset: Option<&'static Charset>,
 }
 
-/// Comments `/*!NNNNN … */` are run up to this version: that of the MySQL we claim to be.
+/// The MySQL version that the server reports. A versioned comment `/*!NNNNN … */` is executed if its version
+/// is not higher.
 const VERSION_NUMBER: u32 = 80036;
-/// TiDB's feature comments `/*T![feature] … */` we know what to do with.
+/// The features for which TiDB's comments `/*T![feature] … */` are executed.
 const FEATURES: &[&[u8]] = &[
     b"clustered_index",
     b"auto_id_cache",
     b"partial_index",
     b"global_index",
 ];
-/// No feature's name is longer, with its brackets.
+/// An upper bound on the length of a feature name, including its brackets.
 const FEATURE_BYTES_MAX: usize = 64;
 
-/// Where the text stops making sense: a byte offset.
+/// A lexical error at a byte offset in the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LexError {
     pub offset: usize,
 }
 
-/// `String::from_utf8_lossy`, which looks at each byte for what it may replace: most text has nothing of that.
+/// A faster `String::from_utf8_lossy` for the common case of valid UTF-8.
 pub fn lossy(text: &[u8]) -> Cow<'_, str> {
     std::str::from_utf8(text).map_or_else(|_| String::from_utf8_lossy(text), Cow::Borrowed)
 }
@@ -56,18 +59,19 @@ struct Lexer<'a> {
     at: usize,
     line: u64,
     mode: LexMode,
-    /// Inside `/*! … */`, whose content counts.
+    /// Whether the lexer is inside an executable comment `/*! … */`.
     in_comment: bool,
     tokens: Vec<TokenWithSpan>,
-    /// So many tokens there is room for.
+    /// The number of tokens for which memory has been reserved.
     room: usize,
 }
 
-/// So many tokens, and as many more each time, there is room for without asking.
+/// The number of tokens per memory reservation. The first batch needs no reservation.
 pub(crate) const TOKENS_AT_ONCE: usize = 4096;
 
-/// The tokens of `text`, without white space and comments; optimizer hints `/*+ … */` stay as comment tokens. `more`: whether
-/// there is room for [`TOKENS_AT_ONCE`] more.
+/// Splits `text` into tokens, dropping white space and comments. Optimizer hints `/*+ … */` remain as comment
+/// tokens. `more` is called to reserve memory for [`TOKENS_AT_ONCE`] more tokens, and returns whether it
+/// succeeded.
 pub(crate) fn tokenize(
     text: &[u8],
     mode: LexMode,
@@ -143,7 +147,8 @@ impl Lexer<'_> {
                 }
                 b' ' | b'\t' | b'\r' | 0x0b | 0x0c => self.at += 1,
                 b'#' => self.skip_line(),
-                // Two dashes begin a comment only before white space, control characters or the end.
+                // Two dashes start a comment only before white space, a control character or the end of the
+                // text.
                 b'-' if self.peek(1) == b'-' && (self.at + 2 >= self.text.len() || self.peek(2) <= b' ') => {
                     self.skip_line()
                 }
@@ -162,12 +167,12 @@ impl Lexer<'_> {
                 b'@' => self.variable()?,
                 b'0'..=b'9' => self.number()?,
                 b'.' if self.peek(1).is_ascii_digit() && !self.after_name() => self.number()?,
-                // NULL, as the old client tools wrote it.
+                // `\N` is a legacy spelling of NULL that old client tools emit.
                 b'\\' if self.peek(1) == b'N' => self.symbol(Token::make_word("NULL", None), 2),
                 b if is_word_byte(b) => self.word()?,
                 _ => self.operator()?,
             }
-            // Whatever the rules above make of a text, they come to its end.
+            // Guard against an infinite loop if no rule consumed any input.
             if self.at == before {
                 return Err(LexError { offset: before });
             }
@@ -180,7 +185,8 @@ impl Lexer<'_> {
         Ok(())
     }
 
-    /// Is the text right before this point a name, so that `.1a` goes on with it?
+    /// Returns whether an identifier ends directly before the cursor, so that `.1a` continues a qualified
+    /// name.
     fn after_name(&self) -> bool {
         self.at > 0 && matches!(self.text[self.at - 1], b if is_word_byte(b) || b == b'`')
     }
@@ -200,7 +206,7 @@ impl Lexer<'_> {
                     .take(6)
                     .take_while(|b| b.is_ascii_digit())
                     .count();
-                // Five or six digits are a version; fewer belong to the content.
+                // Five or six digits are a version number. Fewer digits are part of the comment's content.
                 let digits = if digits >= 5 { digits } else { 0 };
                 let version = self.text[self.at + 3..self.at + 3 + digits]
                     .iter()
@@ -246,7 +252,7 @@ impl Lexer<'_> {
         Ok(())
     }
 
-    /// The bytes of the string literal that starts here, escapes resolved.
+    /// Consumes the string literal at the cursor and returns its unescaped bytes.
     fn string_bytes(&mut self) -> Result<Vec<u8>, LexError> {
         let start = self.at;
         let quote = self.text[self.at];
@@ -273,7 +279,7 @@ impl Lexer<'_> {
                         b'r' => out.push(b'\r'),
                         b't' => out.push(b'\t'),
                         b'Z' => out.push(26),
-                        // Kept for LIKE patterns.
+                        // The backslash is preserved here, because LIKE patterns need it.
                         b'%' | b'_' => out.extend_from_slice(&[b'\\', escaped]),
                         b'\n' => {
                             self.line += 1;
@@ -299,7 +305,7 @@ impl Lexer<'_> {
                 bytes = charset.sent_bytes(&bytes);
             } else if std::str::from_utf8(&bytes).is_err() {
                 let sent = charset.sent_bytes(&bytes);
-                // It is a text after all where a backslash stood before a character.
+                // The original bytes may still be valid text, if a backslash preceded a multi-byte character.
                 let Some(text) = charset.exact_text(&sent) else {
                     self.push_string(NotText(hex::encode(&sent)), start, line);
                     return Ok(());
@@ -315,7 +321,7 @@ impl Lexer<'_> {
         Ok(())
     }
 
-    /// Adjacent literals are one.
+    /// Appends a string token, concatenating it with a directly preceding string literal.
     fn push_string(&mut self, token: Token, start: usize, line: u64) {
         let Some(TokenWithSpan { token: before, span }) = self.tokens.pop_if(|last| is_string(&last.token))
         else {
@@ -330,7 +336,7 @@ impl Lexer<'_> {
         self.push(joined, span.start.column as usize - 1, span.start.line);
     }
 
-    /// The bytes that the client sent for a string literal, in hexadecimal digits.
+    /// Returns the bytes that the client sent for a string literal, as hexadecimal digits.
     fn sent_digits(&self, literal: Token) -> String {
         match (literal, self.mode.charset) {
             (Token::SingleQuotedString(text), Some(charset)) if !self.is_introduced() => {
@@ -342,7 +348,7 @@ impl Lexer<'_> {
         }
     }
 
-    /// Does the literal that ends here, or is about to begin, stand behind `_charset`?
+    /// Returns whether the current string literal follows a character set introducer (`_charset`).
     fn is_introduced(&self) -> bool {
         let mut before = self.tokens.iter().rev().map(|token| &token.token);
         match before.find(|token| !is_string(token)) {
@@ -377,7 +383,7 @@ impl Lexer<'_> {
         String::from_utf8(out).map_err(|_| LexError { offset: start })
     }
 
-    /// `@x`, `@'x y'`, `@@x`, `@@global`: the word includes the signs.
+    /// Lexes a variable such as `@x`, `@'x y'`, `@@x` or `@@global` as one word that includes the `@` signs.
     fn variable(&mut self) -> Result<(), LexError> {
         let (start, line) = (self.at, self.line);
         let signs = if self.peek(1) == b'@' { 2 } else { 1 };
@@ -389,7 +395,7 @@ impl Lexer<'_> {
             }
             _ => {
                 let from = self.at;
-                // A user variable's name may hold dots; a system variable's dots separate.
+                // A user variable's name may contain dots. In a system variable, a dot is a separator.
                 while is_word_byte(self.peek(0)) || (signs == 1 && self.peek(0) == b'.') {
                     self.at += 1;
                 }
@@ -424,7 +430,7 @@ impl Lexer<'_> {
                 let digits = lossy(&self.text[self.at + 2..end]).into_owned();
                 self.at = end;
                 let token = if is_hex {
-                    // An odd count has a zero before it.
+                    // Pad an odd number of digits with a leading zero.
                     Token::HexStringLiteral(if digits.len() % 2 == 1 {
                         format!("0{digits}")
                     } else {
@@ -440,9 +446,9 @@ impl Lexer<'_> {
         while self.peek(0).is_ascii_digit() {
             self.at += 1;
         }
-        // What begins with a dot is no name, whatever stands before and after it.
+        // A token that starts with a dot is always a number, never an identifier.
         let dotted = self.text[start] == b'.';
-        // Right after `name.`, digits are (part of) a name.
+        // Directly after `name.`, digits start an identifier.
         let after_dot = !dotted && start > 0 && self.text[start - 1] == b'.' && {
             start > 1 && matches!(self.text[start - 2], b if is_word_byte(b) || b == b'`')
         };
@@ -473,7 +479,7 @@ impl Lexer<'_> {
             self.push(Token::Number(digits, false), start, line);
             return Ok(());
         }
-        // An identifier that begins with a digit.
+        // The token is an identifier that begins with a digit.
         self.at = start;
         self.plain_word(start, line)
     }
@@ -523,7 +529,8 @@ impl Lexer<'_> {
                 self.push(Token::SingleQuotedString(text), start, line);
                 Ok(())
             }
-            // What `SELECT $$` probes for: dollar quotes, which MySQL does not have outside of routines.
+            // Clients probe for dollar quoting with `SELECT $$`. MySQL does not support it outside stored
+            // routines.
             b'$' if self.peek(1) == b'$' => Err(LexError { offset: start }),
             _ => self.plain_word(start, line),
         }

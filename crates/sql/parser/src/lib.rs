@@ -1,29 +1,36 @@
-//! From text to statements: our lexer, sqlparser for queries and DML, and our own grammar for everything around them.
+//! Parses MySQL's SQL dialect into statements. The crate has its own lexer, uses sqlparser for queries and
+//! DML, and has a hand-written grammar for all other statements.
 //!
-//! [`parse`] takes a text apart into [`Parsed`] statements; a [`ParseCache`] (`cache`) keeps those of hot texts.
+//! [`parse`] splits SQL text into [`Parsed`] statements, and a [`ParseCache`] (`cache`) caches the results
+//! for frequently used texts. Parsing takes these steps:
 //!
-//! - `lexer`: bytes to sqlparser's tokens, by MySQL's rules and the parts of `sql_mode` that change them;
-//! - `modifiers`: words and hints that change nothing, taken out of the tokens;
-//! - `rewrite`: small changes to the tokens where MySQL's grammar and sqlparser's differ;
-//! - `values`: long lists of VALUES, past sqlparser;
-//! - `table_lists`: `(a, b)` in FROM, which sqlparser does not read, as joins;
-//! - `cursor`: a place in the tokens, and what every part of the grammar does there; `reserved`: what is no name without quotes;
-//! - `depth`: trees that leave the parser are shallow, however long the text;
-//! - `statement`: which statement it is, and those of a line or two; queries and DML go to sqlparser with our `dialect`
-//!   and `forms`, expressions with a syntax of their own; `column_names` are those that nobody gave, and `changes` has what else a
-//!   DELETE or UPDATE may say;
-//! - `create`, `alter`, `view`, with what both are made of (`column`, `index`, `options`); `show`, `admin`, `set`, `account`,
-//!   `password`, `grant`, `role`, `load_data`, `import`, `analyze`: the others, a file each;
-//! - `binding`: hints that are kept for statements; `template`: a text with `?` for its values, without reading it;
-//! - `programs`: what may be said of stored ones, though there are none;
-//! - `ast`: what comes of it; `canonical`: expressions that a table keeps, as text;
-//! - `features`: what of MySQL's grammar is done, refused, or read and ignored with a warning;
-//! - `digest`: what statements that differ only in their values have in common;
-//! - `secrets`: what a statement's text must not show; `literal`: an expression that is a value as it stands.
+//! 1. `lexer` turns bytes into sqlparser tokens, following MySQL's rules and the relevant `sql_mode` flags.
+//! 2. The tokens are preprocessed. `values` extracts long VALUES lists so that they bypass sqlparser,
+//!    `modifiers` removes modifiers and hints, `rewrite` bridges small differences between MySQL's grammar
+//!    and sqlparser's, and `table_lists` turns `(a, b)` in FROM into joins.
+//! 3. `statement` identifies the statement and parses the short ones. It passes queries and DML to sqlparser,
+//!    extended by `dialect`, `forms` (expressions with special syntax) and `changes` (extra clauses of UPDATE
+//!    and DELETE). `column_names` names result columns that have no alias.
+//! 4. Other statements have their own modules: `create`, `alter` and `view` (which share `column`, `index`
+//!    and `options`), `show`, `admin`, `set`, `account`, `password`, `grant`, `role`, `load_data`, `import`,
+//!    `analyze`, `binding` (SQL plan bindings) and `programs` (stored programs, which are not supported).
 //!
-//! What makes no sense is 1064 with the text from where it stops making sense (`cursor::Stop`).
+//! Supporting modules:
 //!
-//! Tests are golden scripts of texts and trees, `tests/golden`, and random mutations of them; see `tests/statements/main.rs`.
+//! - `ast` defines the syntax trees, and `canonical` prints expressions in the form that the catalog stores.
+//! - `cursor` is the token cursor that the grammar uses, and `reserved` lists the reserved words.
+//! - `depth` bounds the depth of syntax trees, however long the text is.
+//! - `features` lists the parts of MySQL's grammar that are supported, rejected, or ignored with a warning.
+//! - `digest` fingerprints statements that differ only in their literals, and `template` replaces literals
+//!   with `?` without parsing.
+//! - `secrets` masks passwords and credentials in statement text, and `literal` extracts the value of a
+//!   literal expression.
+//!
+//! A syntax error is reported as error 1064, which quotes the text from the position of the failure
+//! (`cursor::Stop`).
+//!
+//! The tests are golden files of SQL texts and their trees in `tests/golden`, and random mutations of them.
+//! See `tests/statements/main.rs`.
 
 mod account;
 mod admin;
@@ -99,19 +106,20 @@ use secrets::{has_secrets, masked};
 pub use template::Template;
 pub use values::{Literal, packed_rows};
 
-/// Texts quoted in syntax errors are cut to this many characters, as MySQL does.
+/// The maximum number of characters that a syntax error quotes, as in MySQL.
 const MAX_QUOTED_CHARS: usize = 80;
 
-/// What a token takes, with its part of the tree and of the plan that come of it, about.
+/// The estimated memory per token in bytes, including its share of the syntax tree and the plan.
 const TOKEN_BYTES: u64 = 400;
 
-/// All statements of `text`, separated by semicolons. Empty ones are left out; a text without any is 1065. Those before one
-/// that cannot be read stand on their own: it is the last, as `Unreadable`.
+/// Parses the semicolon-separated statements in `text`. Empty statements are skipped, and a text without any
+/// statement fails with error 1065. If a statement after the first fails to parse, the earlier ones are still
+/// returned, followed by an `Unreadable` statement.
 pub fn parse(text: &[u8], mode: LexMode) -> Result<Vec<Parsed>> {
     parse_within(text, mode, &mut Arc::<Tracker>::default().holder(), None)
 }
 
-/// `parse`, with what comes of a long text counted by `held`, and with the heads of INSERTs that were read before.
+/// Works like `parse`, but charges the memory for a long text to `held` and reuses cached INSERT prefixes.
 fn parse_within(text: &[u8], mode: LexMode, held: &mut Held, heads: Option<&Heads>) -> Result<Vec<Parsed>> {
     let mut full = None;
     let mut more = || {
@@ -125,7 +133,7 @@ fn parse_within(text: &[u8], mode: LexMode, held: &mut Held, heads: Option<&Head
     })?;
     let mut statements = Vec::new();
     let mut start = 0;
-    // Those of the statement that is being gathered; all of them, where there is only one.
+    // The tokens of the current statement.
     let mut gathered = Vec::new();
     if tokens.iter().any(|t| t.token == Token::SemiColon) {
         for token in tokens {
@@ -163,11 +171,11 @@ fn parse_within(text: &[u8], mode: LexMode, held: &mut Held, heads: Option<&Head
     Ok(statements)
 }
 
-/// Adds what a piece of the text is, and says whether it is worth going on.
+/// Appends the result of parsing one statement, and returns whether to continue with the next.
 fn add(statements: &mut Vec<Parsed>, one: Result<Option<Parsed>>) -> Result<bool> {
     match one {
         Err(error) if !statements.is_empty() => {
-            // It may have secrets, and nobody can tell where.
+            // Omit the text, because it may contain secrets that cannot be located without parsing it.
             statements.push(bare("".into(), Statement::Unreadable(error)));
             Ok(false)
         }
@@ -193,7 +201,7 @@ fn bare(text: Arc<str>, statement: Statement) -> Parsed {
     }
 }
 
-/// Names of roles separated by commas, as `mandatory_roles` has them.
+/// Parses a comma-separated list of role names, as in `mandatory_roles`.
 pub fn parse_roles(text: &str) -> Result<Vec<AccountName>> {
     let wrong = |offset| syntax_error(text.as_bytes(), offset);
     let mode = LexMode::default();
@@ -213,7 +221,7 @@ pub fn parse_roles(text: &str) -> Result<Vec<AccountName>> {
     })
 }
 
-/// An expression that the catalog keeps, as text.
+/// Parses an expression from its text in the catalog.
 pub fn parse_expression(text: &str) -> Result<sqlparser::ast::Expr> {
     let wrong = |offset| syntax_error(text.as_bytes(), offset);
     let mode = LexMode::default();
@@ -231,10 +239,10 @@ pub fn parse_expression(text: &str) -> Result<sqlparser::ast::Expr> {
     })
 }
 
-/// The one statement of `text`; 1064 when there are several.
+/// Parses a text that must contain exactly one statement. Fails with error 1064 if it contains several.
 pub fn parse_single(text: &[u8], mode: LexMode) -> Result<Parsed> {
     let mut statements = parse(text, mode)?;
-    // A comment behind it is none.
+    // A trailing comment does not count as a statement.
     statements.pop_if(|last| last.statement == Statement::Do(Vec::new()) && last.warnings.is_empty());
     match (statements.pop(), statements.pop()) {
         (Some(only), None) => Ok(only),
@@ -246,7 +254,7 @@ pub fn parse_single(text: &[u8], mode: LexMode) -> Result<Parsed> {
     }
 }
 
-/// The statement in the `place` of the text; `None` where there is none.
+/// Parses the statement in the byte range `place` of the text. Returns `None` if the range is blank.
 fn parse_one(
     text: &[u8],
     place: Range<usize>,
@@ -256,7 +264,7 @@ fn parse_one(
 ) -> Result<Option<Parsed>> {
     let Range { start, end } = place;
     let (Some(first), Some(last)) = (tokens.first(), tokens.last()) else {
-        // Nothing but a comment is a statement that does nothing, and less than that is none.
+        // A lone comment is a no-op statement. White space alone is not a statement.
         let comment = lexer::lossy(text[start..end].trim_ascii());
         return Ok((!comment.is_empty()).then(|| bare(comment.into(), Statement::Do(Vec::new()))));
     };
@@ -324,7 +332,8 @@ fn parse_one(
     let text: Arc<str> = if has_secrets(&statement, text, &strings) {
         masked(text, from..to.max(from), &strings).into()
     } else {
-        // Comments that are run would end before their `*/`: the text runs to the statement's end.
+        // Take the text from the first token to the last. If that is inside an executable comment, the
+        // closing `*/` is not included.
         lexer::lossy(&text[from..to.max(from)]).trim_end().into()
     };
     let mut warnings = aside.warnings;
@@ -343,7 +352,7 @@ fn parse_one(
     }))
 }
 
-/// Where each begins and ends in the text.
+/// Returns the byte range of each string literal in the text.
 fn places_of_strings(tokens: &[TokenWithSpan]) -> Vec<(usize, usize)> {
     let is_string = |t: &&TokenWithSpan| {
         matches!(
@@ -355,7 +364,8 @@ fn places_of_strings(tokens: &[TokenWithSpan]) -> Vec<(usize, usize)> {
     tokens.iter().filter(is_string).map(place).collect()
 }
 
-/// Each `?` carries its number from here on: what reads the tree does not see them in the order they are written. Tells how many.
+/// Numbers the `?` placeholders in textual order, because tree traversals may visit them in another order.
+/// Returns their count.
 fn number_placeholders(tokens: &mut [TokenWithSpan]) -> usize {
     let placeholders = tokens.iter_mut().filter_map(|t| match &mut t.token {
         Token::Placeholder(name) => Some(name),
@@ -369,20 +379,20 @@ fn number_placeholders(tokens: &mut [TokenWithSpan]) -> usize {
     params
 }
 
-/// An INSERT whose head was known, with the rows of this text.
+/// Builds an INSERT from a cached parse of its prefix and the rows of this text.
 fn with_rows(mut insert: sqlparser::ast::Statement, rows: values::Rows, text: &[u8]) -> Result<Parsed> {
     values::add_rows(&mut insert, rows)?;
     let text = lexer::lossy(text).trim_end().into();
     Ok(bare(text, Statement::Query(Box::new(insert))))
 }
 
-/// SHOW WARNINGS and its kin.
+/// Returns whether the statement reads the diagnostics area, as SHOW WARNINGS and SHOW ERRORS do.
 fn is_diagnostic(statement: &Statement) -> bool {
     matches!(statement, Statement::Show(show)
         if matches!(show.what, ShowWhat::Warnings { .. } | ShowWhat::WarningCount { .. }))
 }
 
-/// 1064, quoting the text from where it stopped making sense.
+/// Creates syntax error 1064, which quotes the text from `offset` on.
 fn syntax_error(text: &[u8], offset: usize) -> Error {
     let offset = offset.min(text.len());
     let line = 1 + text[..offset].iter().filter(|b| **b == b'\n').count();
@@ -391,7 +401,7 @@ fn syntax_error(text: &[u8], offset: usize) -> Error {
     Error::syntax(format!("near '{near}' at line {line}"))
 }
 
-/// All reserved words, for information_schema.keywords.
+/// Returns all reserved words, for `information_schema.keywords`.
 pub fn reserved_words() -> &'static [&'static str] {
     reserved::RESERVED
 }

@@ -1,9 +1,9 @@
-//! Values that stand in the statement as such.
+//! Extracts the values of literal expressions.
 
 use ilmenite_types::{Datum, Decimal};
 use sqlparser::ast as sql;
 
-/// The value of a literal; `None` for any other expression.
+/// Returns the value of a literal, or `None` for any other expression.
 pub fn literal_value(expr: &sql::Expr) -> Option<Datum> {
     let value = match expr {
         sql::Expr::Value(value) => value,

@@ -1,4 +1,4 @@
-//! LOAD DATA.
+//! Parses LOAD DATA.
 
 use sqlparser::tokenizer::Token;
 
@@ -58,7 +58,7 @@ pub(crate) fn load_data(c: &mut Cursor) -> Parse<Statement> {
     Ok(Statement::LoadData(Box::new(load)))
 }
 
-/// As a file is read of which nothing is said.
+/// Returns a LOAD DATA statement for `table` with MySQL's default options.
 pub(crate) fn load_into(table: TableName) -> LoadData {
     LoadData {
         local: false,
@@ -81,7 +81,7 @@ pub(crate) fn load_into(table: TableName) -> LoadData {
     }
 }
 
-/// `[(column | @variable, …)] [SET column = expression, …]`
+/// Parses `[(column | @variable, …)] [SET column = expression, …]`.
 pub(crate) fn targets(c: &mut Cursor, load: &mut LoadData) -> Parse<()> {
     if c.token(&Token::LParen) && !c.token(&Token::RParen) {
         load.columns = c.list(|c| match &c.parser.peek_token_ref().token {

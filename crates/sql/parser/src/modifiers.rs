@@ -1,5 +1,5 @@
-//! Words between a statement's verb and its object that say how urgent or how large it is, and hints in comments: nothing
-//! here goes by them, but for some hints. They leave the tokens, and a warning.
+//! Handles statement modifiers, such as LOW_PRIORITY and SQL_BIG_RESULT, and optimizer hints before parsing.
+//! Modifiers without an effect are removed from the tokens. They and any unsupported hints produce warnings.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
@@ -8,25 +8,25 @@ use crate::digest::start_of_explained;
 use crate::hint::hints;
 use ilmenite_error::Error;
 
-/// Hints are read until there are so many warnings: no client is shown more.
+/// Hint parsing stops at this many warnings, because a client never sees more.
 const MAX_WARNINGS: usize = 1024;
 
-/// What stood in a statement beside what it says.
+/// The modifiers and hints that were extracted from a statement's tokens.
 #[derive(Debug, Default)]
 pub(crate) struct Aside {
-    /// Clauses that change nothing, each by what it is warned of with.
+    /// One warning for each ignored modifier or hint.
     pub warnings: Vec<Error>,
-    /// `/*+ MAX_EXECUTION_TIME(n) */` of a SELECT.
+    /// The value of a SELECT's `/*+ MAX_EXECUTION_TIME(n) */` hint.
     pub max_execution_time_ms: Option<u64>,
-    /// `SET_VAR(name = value)` and `MEMORY_QUOTA(n MB)`.
+    /// The variable assignments from `SET_VAR(name = value)` and `MEMORY_QUOTA(n MB)` hints.
     pub settings: Vec<(String, String)>,
-    /// It asks for `@@warning_count` or `@@error_count`.
+    /// Whether the statement reads `@@warning_count` or `@@error_count`.
     pub asks_for_counts: bool,
-    /// DELETE IGNORE
+    /// Whether the statement is DELETE IGNORE.
     pub delete_ignores: bool,
 }
 
-/// Takes out of the tokens what the grammar of queries and DML need not know of.
+/// Reads the hints, and removes the modifiers that the grammar for queries and DML does not need.
 pub(crate) fn take(tokens: &mut Vec<TokenWithSpan>) -> Aside {
     let mut aside = Aside::default();
     let start = start_of_explained(tokens).unwrap_or(0);
@@ -53,7 +53,7 @@ pub(crate) fn take(tokens: &mut Vec<TokenWithSpan>) -> Aside {
     aside
 }
 
-/// SELECT, UPDATE or DELETE, where the tokens end with one that begins a statement or a query.
+/// Returns the last token's keyword if it is a SELECT, UPDATE or DELETE that starts a statement or query.
 fn verb_before(tokens: &[TokenWithSpan]) -> Option<Keyword> {
     let (last, before) = tokens.split_last()?;
     match (keyword(before.last()), keyword(Some(last))) {
@@ -98,7 +98,7 @@ fn take_modifiers(tokens: &mut Vec<TokenWithSpan>, aside: &mut Aside) {
                 aside.delete_ignores = true;
                 return false;
             }
-            // More may follow.
+            // These modifiers stay in the tokens, and more may follow them.
             (
                 Keyword::SELECT,
                 Keyword::ALL
@@ -113,7 +113,7 @@ fn take_modifiers(tokens: &mut Vec<TokenWithSpan>, aside: &mut Aside) {
         true
     });
     if update_ignore {
-        // As the grammar of queries and DML has it.
+        // Rewrite UPDATE IGNORE to UPDATE OR IGNORE, which sqlparser understands.
         let is_behind_update = |at: usize| {
             let mut before = tokens[..at].iter();
             keyword(before.rfind(|token| !matches!(token.token, Token::Whitespace(_)))) == Keyword::UPDATE
@@ -144,7 +144,9 @@ fn text(token: Option<&TokenWithSpan>) -> &str {
     }
 }
 
-/// `of_the_statement`: they stand behind its first word; `verb`: right behind this, which is planned.
+/// Processes the hints in one comment. `of_the_statement` is whether the comment follows the statement's
+/// first keyword. `verb` is the SELECT, UPDATE or DELETE directly before the comment, if any, which planner
+/// hints require.
 fn read_hints(comment: &str, of_the_statement: bool, verb: Option<Keyword>, aside: &mut Aside) {
     let of_select = verb == Some(Keyword::SELECT);
     for hint in hints(comment).take(MAX_WARNINGS - aside.warnings.len().min(MAX_WARNINGS)) {

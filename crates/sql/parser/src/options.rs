@@ -1,4 +1,4 @@
-//! Options of tables and of databases.
+//! Parses table options and database options.
 
 use sqlparser::tokenizer::Token;
 
@@ -8,7 +8,7 @@ use super::cursor::{Cursor, Parse, Stop};
 use super::features::ignored_table_options;
 use ilmenite_error::Error;
 
-/// Those that SHOW CREATE TABLE says again, in MySQL's order.
+/// The ignored table options that SHOW CREATE TABLE still displays, in MySQL's order.
 pub const SHOWN_TABLE_OPTIONS: &[&str] = &[
     "MIN_ROWS",
     "MAX_ROWS",
@@ -42,12 +42,12 @@ pub(crate) fn database_options(c: &mut Cursor) -> Parse<CharsetOptions> {
     }
 }
 
-/// Table options, separated by spaces or commas, as far as they go.
+/// Parses table options separated by spaces or commas. Returns whether there were any.
 pub(crate) fn table_options(c: &mut Cursor, options: &mut TableOptions) -> Parse<bool> {
     let mut any = false;
     while table_option(c, options)? {
         any = true;
-        // A comma between options, not one before the next action of ALTER TABLE.
+        // Consume a comma between options, but not a comma before the next ALTER TABLE action.
         if c.peek_token(&Token::Comma) && starts_option(c, 1) {
             c.comma();
         }
@@ -55,7 +55,8 @@ pub(crate) fn table_options(c: &mut Cursor, options: &mut TableOptions) -> Parse
     Ok(any)
 }
 
-/// Nothing is encrypted, and nobody may think so.
+/// Parses the ENCRYPTION option and accepts only 'N'. Ignoring 'Y' would mislead users into believing that
+/// their data is encrypted.
 fn encryption(c: &mut Cursor) -> Parse<()> {
     c.token(&Token::Eq);
     if c.string()?.eq_ignore_ascii_case("N") {
@@ -118,7 +119,7 @@ fn table_option(c: &mut Cursor, options: &mut TableOptions) -> Parse<bool> {
         ignored_table_options().find(|option| c.words(&option.split(' ').collect::<Vec<_>>()))
     {
         c.token(&Token::Eq);
-        // The default is what there is.
+        // DEFAULT describes the actual behaviour, so it needs no warning.
         let value = match c.word("DEFAULT") {
             true => None,
             false => Some(match c.unsigned() {

@@ -1,4 +1,4 @@
-//! `PARTITION BY …`, as CREATE TABLE and ALTER TABLE have it.
+//! Parses the partitioning clauses of CREATE TABLE and ALTER TABLE.
 
 use sqlparser::tokenizer::Token;
 
@@ -8,7 +8,7 @@ use super::cursor::{Cursor, Parse, Stop};
 use super::statement::how_thoroughly;
 use ilmenite_error::Error;
 
-/// Behind `PARTITION BY`.
+/// Parses the clause after `PARTITION BY`.
 pub(crate) fn partition_by(c: &mut Cursor) -> Parse<PartitionBy> {
     if c.word("LINEAR") {
         if !c.peek_word("HASH") && !c.peek_word("KEY") {
@@ -66,7 +66,7 @@ const UNITS: [&str; 8] = [
     "YEAR", "QUARTER", "MONTH", "WEEK", "DAY", "HOUR", "MINUTE", "SECOND",
 ];
 
-/// Behind `INTERVAL`.
+/// Parses the clause after `INTERVAL`.
 fn interval(c: &mut Cursor) -> Parse<PartitionInterval> {
     c.expect_token(&Token::LParen)?;
     let width = expression_text(&c.expr()?);
@@ -85,7 +85,7 @@ fn interval(c: &mut Cursor) -> Parse<PartitionInterval> {
     })
 }
 
-/// `LESS THAN (…)`
+/// Parses `LESS THAN (…)`.
 fn less_than(c: &mut Cursor) -> Parse<String> {
     c.expect_words(&["LESS", "THAN"])?;
     c.expect_token(&Token::LParen)?;
@@ -94,7 +94,7 @@ fn less_than(c: &mut Cursor) -> Parse<String> {
     Ok(end)
 }
 
-/// `UPDATE INDEXES (i GLOBAL, j LOCAL)`
+/// Parses an optional `UPDATE INDEXES (i GLOBAL, j LOCAL)`.
 fn update_indexes(c: &mut Cursor) -> Parse<Vec<(String, bool)>> {
     if !c.words(&["UPDATE", "INDEXES"]) {
         return Ok(Vec::new());
@@ -128,7 +128,7 @@ fn columns(c: &mut Cursor) -> Parse<PartitionOf> {
     Ok(PartitionOf::Columns(columns))
 }
 
-/// `(PARTITION p VALUES …, …)`
+/// Parses `(PARTITION p VALUES …, …)`.
 pub(crate) fn definitions(c: &mut Cursor) -> Parse<Vec<PartitionDef>> {
     c.expect_token(&Token::LParen)?;
     let found = c.list(definition)?;
@@ -187,7 +187,7 @@ fn value(c: &mut Cursor) -> Parse<PartitionValue> {
     })
 }
 
-/// Those of tables, of which partitions have nothing but a comment.
+/// Parses one partition option, and returns whether there was one. Only COMMENT has an effect.
 fn option(c: &mut Cursor, partition: &mut PartitionDef) -> Parse<bool> {
     c.word("STORAGE");
     if c.word("ENGINE") {
@@ -222,7 +222,7 @@ fn option(c: &mut Cursor, partition: &mut PartitionDef) -> Parse<bool> {
     Ok(true)
 }
 
-/// What ALTER TABLE asks of partitions as other statements do of tables; `None`: something else comes.
+/// Parses ALTER TABLE's ANALYZE, CHECK, OPTIMIZE or REPAIR PARTITION. Returns `None` for any other action.
 pub(crate) fn maintenance(c: &mut Cursor, table: &TableName) -> Parse<Option<Statement>> {
     let kinds = [
         ("ANALYZE", Maintenance::Analyze(AnalyzeOptions::default())),
@@ -244,7 +244,7 @@ pub(crate) fn maintenance(c: &mut Cursor, table: &TableName) -> Parse<Option<Sta
     }))
 }
 
-/// ALL is none of them named.
+/// Parses a list of partition names. ALL yields an empty list.
 fn names_or_all(c: &mut Cursor) -> Parse<Vec<String>> {
     match c.word("ALL") {
         true => Ok(Vec::new()),
@@ -252,7 +252,8 @@ fn names_or_all(c: &mut Cursor) -> Parse<Vec<String>> {
     }
 }
 
-/// A clause of ALTER TABLE that is about partitions, which is the only one then; `None`: something else comes.
+/// Parses a partition operation of ALTER TABLE, which must be the only action. Returns `None` for any other
+/// action.
 pub(crate) fn partition_action(c: &mut Cursor) -> Parse<Option<AlterAction>> {
     let change = if c.words(&["ADD", "PARTITION"]) {
         match c.word("PARTITIONS") {

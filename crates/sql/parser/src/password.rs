@@ -1,10 +1,10 @@
-//! What CREATE USER and ALTER USER say of passwords: how long they hold, and how often they may be guessed.
+//! Parses the password options of CREATE USER and ALTER USER: expiry and locking after failed logins.
 
 use super::ast::{LockTime, PasswordLifetime, PasswordOptions};
 use super::cursor::{Cursor, Parse, Stop};
 use ilmenite_error::Error;
 
-/// Takes one option, if there is one of these here.
+/// Parses one password option, and returns whether there was one.
 pub(crate) fn option(c: &mut Cursor, options: &mut PasswordOptions) -> Parse<bool> {
     if c.word("FAILED_LOGIN_ATTEMPTS") {
         options.failed_login_attempts = Some(number(c, 32_767)?);
@@ -40,7 +40,8 @@ fn number(c: &mut Cursor, max: u16) -> Parse<u16> {
     number.ok_or(Stop::At(offset))
 }
 
-/// Passwords of the past are not kept, nor is the current one asked for: what does not want that holds anyway.
+/// Parses PASSWORD HISTORY, REUSE INTERVAL and REQUIRE CURRENT. These policies are not implemented, so only
+/// the values that disable them are accepted.
 fn remembered(c: &mut Cursor) -> Parse<()> {
     let holds = if c.word("HISTORY") {
         c.word("DEFAULT") || c.unsigned()? == 0

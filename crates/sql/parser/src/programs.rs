@@ -1,4 +1,5 @@
-//! Stored programs: whatever is said of one, there is none of that name.
+//! Handles statements that refer to stored programs. Ilmenite has none, so every reference reports that the
+//! program does not exist.
 
 use super::ast::{Statement, TableName};
 use super::cursor::{Cursor, Parse, Stop};
@@ -18,12 +19,12 @@ fn missing(kind: &str, TableName { database, name }: TableName) -> Error {
     }
 }
 
-/// `CALL p …`
+/// Parses the name after CALL, and fails because the procedure does not exist.
 pub(crate) fn call<T>(c: &mut Cursor) -> Parse<T> {
     Err(Stop::Error(missing("PROCEDURE", c.table_name()?)))
 }
 
-/// Behind SHOW CREATE.
+/// Parses a stored program's type and name after SHOW CREATE, and fails because the program does not exist.
 pub(crate) fn show<T>(c: &mut Cursor) -> Parse<T> {
     match c.any_word(KINDS) {
         Some(kind) => Err(Stop::Error(missing(kind, c.table_name()?))),
@@ -31,7 +32,8 @@ pub(crate) fn show<T>(c: &mut Cursor) -> Parse<T> {
     }
 }
 
-/// Behind DROP; with IF EXISTS a warning is all that comes of it.
+/// Parses a stored program's type and name after DROP. The program never exists, which is an error, or a
+/// warning with IF EXISTS.
 pub(crate) fn drop(c: &mut Cursor) -> Parse<Option<Statement>> {
     let Some(kind) = c.any_word(KINDS) else {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! MySQL's reserved words: not usable as names without quotes.
+//! MySQL's reserved words, which must be quoted when used as identifiers.
 
 use sqlparser::keywords::Keyword;
 
@@ -10,7 +10,7 @@ pub(crate) fn is_reserved(keyword: Keyword, word: &str) -> bool {
     RESERVED.binary_search(&upper.as_str()).is_ok()
 }
 
-/// Sorted.
+/// The reserved words, sorted for binary search.
 pub(crate) const RESERVED: &[&str] = &[
     "ACCESSIBLE",
     "ADD",

@@ -1,4 +1,4 @@
-//! Small changes to the tokens where MySQL's grammar and sqlparser's differ.
+//! Token-level rewrites that bridge small differences between MySQL's grammar and sqlparser's.
 
 use ilmenite_error::{Error, Result};
 use sqlparser::keywords::Keyword;
@@ -23,9 +23,16 @@ fn like(token: &TokenWithSpan, word: &str) -> TokenWithSpan {
     }
 }
 
-/// Where the grammars differ by a word: `LOCK IN SHARE MODE` becomes `FOR SHARE`, `DISTINCTROW` becomes `DISTINCT`,
-/// `FROM DUAL` goes, `TABLE t` becomes `SELECT * FROM t`, `UPDATE a, b` becomes `UPDATE a CROSS JOIN b`, `DELETE t.*` becomes
-/// `DELETE t`, `PARTITION (p) (a)` becomes `(a) PARTITION (p)`, and `FOR UPDATE OF a, b` becomes `FOR UPDATE OF a FOR UPDATE OF b`.
+/// Rewrites MySQL syntax into equivalent forms that sqlparser accepts:
+///
+/// - `LOCK IN SHARE MODE` becomes `FOR SHARE`.
+/// - `DISTINCTROW` becomes `DISTINCT`.
+/// - `FROM DUAL` is removed.
+/// - `TABLE t` becomes `SELECT * FROM t`.
+/// - `UPDATE a, b` becomes `UPDATE a CROSS JOIN b`.
+/// - `DELETE t.*` becomes `DELETE t`.
+/// - `PARTITION (p) (a)` becomes `(a) PARTITION (p)`.
+/// - `FOR UPDATE OF a, b` becomes `FOR UPDATE OF a FOR UPDATE OF b`.
 pub(crate) fn before_parsing(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     const WORDS: &[&str] = &[
         "LOCK",
@@ -46,16 +53,16 @@ pub(crate) fn before_parsing(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len() + 2);
     let mut at = 0;
     let mut depth = 0usize;
-    // Elsewhere (GRANT, ON UPDATE) UPDATE and DELETE are other words.
+    // In other statements, UPDATE and DELETE have different meanings, as in GRANT or ON UPDATE.
     let changes = ["UPDATE", "DELETE", "EXPLAIN", "DESCRIBE", "DESC", "WITH"];
     let changes = changes.iter().any(|word| word_is(tokens.first(), word));
     let inserts = ["INSERT", "REPLACE"];
     let start = behind_explain(&tokens);
     let inserts = inserts.iter().any(|word| word_is(tokens.get(start), word));
-    // Behind the TABLE of `CREATE [GLOBAL] [TEMPORARY] TABLE` another one needs no AS to be a query.
+    // After `CREATE [GLOBAL] [TEMPORARY] TABLE`, a second TABLE keyword starts a query even without AS.
     let created = (start + 1..=start + 3).find(|at| word_is(tokens.get(*at), "TABLE"));
     let created = created.filter(|_| word_is(tokens.get(start), "CREATE"));
-    // Between UPDATE and SET, outside of parentheses.
+    // Whether the cursor is between UPDATE and SET, outside parentheses.
     let mut in_update_list = false;
     let mut deletes = false;
     while at < tokens.len() {
@@ -93,7 +100,7 @@ pub(crate) fn before_parsing(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         } else if depth == 0 && word_is(Some(here), "SET") {
             in_update_list = false;
         }
-        // Of the tables of a DELETE; all other lists of columns are in parentheses.
+        // In a DELETE, `.*` outside parentheses can only follow a target table.
         deletes |= changes && depth == 0 && word_is(Some(here), "DELETE");
         if deletes
             && depth == 0
@@ -121,8 +128,8 @@ pub(crate) fn before_parsing(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     out
 }
 
-/// `INSERT INTO t (VALUES …)` becomes `INSERT INTO t () (VALUES …)`, and so with WITH: sqlparser takes the first parentheses for
-/// columns unless they begin with SELECT.
+/// Rewrites `INSERT INTO t (VALUES …)` to `INSERT INTO t () (VALUES …)`, and likewise for WITH. sqlparser
+/// would read the first parentheses as a column list, unless they begin with SELECT.
 pub(crate) fn columns_before_query(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let start = behind_explain(&tokens);
     if !word_is(tokens.get(start), "INSERT") && !word_is(tokens.get(start), "REPLACE") {
@@ -147,7 +154,7 @@ pub(crate) fn columns_before_query(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenW
     tokens
 }
 
-/// Where the statement begins, behind EXPLAIN and its options if there are any.
+/// Returns the index of the statement's first token, skipping any EXPLAIN and its options.
 fn behind_explain(tokens: &[TokenWithSpan]) -> usize {
     let is_any = |at: usize, words: &[&str]| words.iter().any(|word| word_is(tokens.get(at), word));
     if !is_any(0, &["EXPLAIN", "DESCRIBE", "DESC"]) {
@@ -165,7 +172,8 @@ fn behind_explain(tokens: &[TokenWithSpan]) -> usize {
     }
 }
 
-/// Is a TABLE behind this token a query? Behind a closing parenthesis it is the body of a WITH.
+/// Returns whether a TABLE keyword after this token starts a query. After a closing parenthesis, it is the
+/// main query of a WITH.
 fn is_before_query(token: &TokenWithSpan) -> bool {
     const WORDS: &[Keyword] = &[
         Keyword::UNION,
@@ -178,8 +186,8 @@ fn is_before_query(token: &TokenWithSpan) -> bool {
     matches!(token.token, Token::LParen | Token::RParen) || WORDS.contains(&keyword(Some(token)))
 }
 
-/// `INSERT INTO t PARTITION (p) (a, b)`: where the columns are, behind the partitions at `at`, which sqlparser takes the other way
-/// round.
+/// Returns the token range of the column list in `INSERT INTO t PARTITION (p) (a, b)`, where `at` is the
+/// index of PARTITION. sqlparser expects the two lists in the opposite order.
 fn columns_behind(tokens: &[TokenWithSpan], at: usize) -> Option<std::ops::Range<usize>> {
     let is = |at: usize, token: Token| tokens.get(at).is_some_and(|found| found.token == token);
     let end_of = |at: usize| {
@@ -197,7 +205,8 @@ fn columns_behind(tokens: &[TokenWithSpan], at: usize) -> Option<std::ops::Range
     is_list.then_some(start..end_of(start)?)
 }
 
-/// How a query locks, where the tokens begin with that: how many were taken.
+/// Rewrites a locking clause at the start of `tokens` into `out`. Returns the number of tokens consumed, or
+/// `None` if there is no such clause.
 fn locking(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> Option<usize> {
     let begins = |words: &[&str]| (0..).zip(words).all(|(at, word)| word_is(tokens.get(at), word));
     if begins(&["LOCK", "IN", "SHARE", "MODE"]) {
@@ -207,7 +216,7 @@ fn locking(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> Option<usi
     if !begins(&["FOR", "UPDATE", "OF"]) && !begins(&["FOR", "SHARE", "OF"]) {
         return None;
     }
-    // Names, commas and dots, up to what says how to wait or whatever else follows.
+    // The table list consists of names, commas and dots. It ends at NOWAIT, SKIP LOCKED or the next clause.
     let ends = |token: &TokenWithSpan| match &token.token {
         Token::Word(word) if word.quote_style.is_none() => ["NOWAIT", "SKIP", "FOR", "LOCK", "INTO"]
             .iter()
@@ -231,8 +240,9 @@ fn locking(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> Option<usi
     Some(3 + names.len() + wait.len())
 }
 
-/// `((SELECT …) UNION …)` becomes `(SELECT … UNION …)`: sqlparser takes parentheses for a query if one begins right behind them.
-/// A block with an order or a limit of its own keeps its parentheses.
+/// Rewrites `((SELECT …) UNION …)` to `(SELECT … UNION …)`, because sqlparser recognizes a subquery only if
+/// it starts directly after the parenthesis. A query block with its own ORDER BY or LIMIT keeps its
+/// parentheses.
 pub(crate) fn open_first_blocks(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let is_operation = |token: Option<&TokenWithSpan>| {
         matches!(
@@ -240,7 +250,7 @@ pub(crate) fn open_first_blocks(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan
             Keyword::UNION | Keyword::EXCEPT | Keyword::INTERSECT
         )
     };
-    // Behind two parentheses.
+    // Matches a SELECT that follows two opening parentheses.
     let begins = |at: usize| {
         let is_open = |at: usize| tokens.get(at).is_some_and(|token| token.token == Token::LParen);
         at > 0 && is_open(at - 1) && is_open(at) && keyword(tokens.get(at + 1)) == Keyword::SELECT
@@ -249,7 +259,7 @@ pub(crate) fn open_first_blocks(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan
         return tokens;
     }
     let mut dropped = vec![false; tokens.len()];
-    // Of each open parenthesis: where it is, and whether it may go.
+    // For each open parenthesis: its index, and whether it may be removed.
     let mut open: Vec<(usize, bool)> = Vec::new();
     for (at, token) in tokens.iter().enumerate() {
         match token.token {
@@ -275,7 +285,7 @@ pub(crate) fn open_first_blocks(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan
     kept.map(|(token, _)| token).collect()
 }
 
-/// Takes `INTO @a, @b` of a top-level SELECT out of the tokens: the variables, without the sign, lower case.
+/// Removes `INTO @a, @b` from a top-level SELECT. Returns the variable names in lowercase, without the `@`.
 pub(crate) fn take_into(tokens: &mut Vec<TokenWithSpan>) -> Result<Vec<String>> {
     if keyword(tokens.first()) != Keyword::SELECT {
         return Ok(Vec::new());

@@ -1,4 +1,4 @@
-//! Roles: accounts that are granted to others.
+//! Parses role statements. A role is an account that is granted to other accounts.
 
 use sqlparser::tokenizer::Token;
 
@@ -6,7 +6,7 @@ use super::account::account_name;
 use super::ast::*;
 use super::cursor::{Cursor, Parse, Stop};
 
-/// `role`, `'role'@'host'`; never CURRENT_USER.
+/// Parses `role` or `'role'@'host'`. CURRENT_USER is not allowed.
 pub(crate) fn role_name(c: &mut Cursor) -> Parse<AccountName> {
     let offset = c.offset();
     let name = account_name(c)?;
@@ -16,7 +16,7 @@ pub(crate) fn role_name(c: &mut Cursor) -> Parse<AccountName> {
     Ok(name)
 }
 
-/// After CREATE ROLE.
+/// Parses the rest of CREATE ROLE.
 pub(crate) fn create_role(c: &mut Cursor) -> Parse<Statement> {
     let if_not_exists = c.if_not_exists();
     Ok(Statement::Account(Account::CreateRoles {
@@ -25,7 +25,7 @@ pub(crate) fn create_role(c: &mut Cursor) -> Parse<Statement> {
     }))
 }
 
-/// After DROP ROLE.
+/// Parses the rest of DROP ROLE.
 pub(crate) fn drop_role(c: &mut Cursor) -> Parse<Statement> {
     let if_exists = c.if_exists();
     Ok(Statement::Account(Account::DropRoles {
@@ -34,7 +34,7 @@ pub(crate) fn drop_role(c: &mut Cursor) -> Parse<Statement> {
     }))
 }
 
-/// After SET ROLE.
+/// Parses the role selection after SET ROLE.
 pub(crate) fn choice(c: &mut Cursor) -> Parse<RoleChoice> {
     if c.word("DEFAULT") {
         return Ok(RoleChoice::Default);
@@ -45,7 +45,7 @@ pub(crate) fn choice(c: &mut Cursor) -> Parse<RoleChoice> {
     lasting_choice(c)
 }
 
-/// `{NONE | ALL | role, …}`
+/// Parses a selection of default roles: `{NONE | ALL | role, …}`.
 fn lasting_choice(c: &mut Cursor) -> Parse<RoleChoice> {
     Ok(match c.any_word(&["NONE", "ALL"]) {
         Some("NONE") => RoleChoice::None,
@@ -54,7 +54,7 @@ fn lasting_choice(c: &mut Cursor) -> Parse<RoleChoice> {
     })
 }
 
-/// After SET DEFAULT ROLE.
+/// Parses the rest of SET DEFAULT ROLE.
 pub(crate) fn set_default_role(c: &mut Cursor) -> Parse<Statement> {
     let roles = lasting_choice(c)?;
     c.expect_word("TO")?;
@@ -65,7 +65,7 @@ pub(crate) fn set_default_role(c: &mut Cursor) -> Parse<Statement> {
     }))
 }
 
-/// `DEFAULT ROLE …` of CREATE USER and ALTER USER, if it stands here.
+/// Parses the optional `DEFAULT ROLE …` clause of CREATE USER and ALTER USER.
 pub(crate) fn default_roles(c: &mut Cursor) -> Parse<Option<RoleChoice>> {
     if !c.words(&["DEFAULT", "ROLE"]) {
         return Ok(None);
@@ -73,7 +73,7 @@ pub(crate) fn default_roles(c: &mut Cursor) -> Parse<Option<RoleChoice>> {
     lasting_choice(c).map(Some)
 }
 
-/// Whether the next token can only begin the name of a role, and not that of a privilege.
+/// Returns whether the next token can only start a role name, and not a privilege name.
 pub(crate) fn begins_role(c: &Cursor) -> bool {
     let host_follows =
         || matches!(&c.parser.peek_nth_token_ref(1).token, Token::Word(word) if word.value.starts_with('@'));

@@ -1,11 +1,11 @@
-//! Passwords and storage URIs, which the text that is shown of a statement must not have.
+//! Masks passwords and storage credentials in the statement text that process lists and logs display.
 
 use ilmenite_base::redact::{names_secret, redact_uri};
 
 use crate::ast::{Account, SetItem, Statement};
 use crate::lexer::lossy;
 
-/// May a string of the statement be a password or a storage URI? Its text is shown in process lists and logs.
+/// Returns whether a string in this kind of statement may be a password or a storage URI.
 fn may_set_secrets(statement: &Statement) -> bool {
     match statement {
         Statement::Account(Account::Create { .. } | Account::Alter { .. }) => true,
@@ -21,11 +21,12 @@ fn may_set_secrets(statement: &Statement) -> bool {
     }
 }
 
-/// How far into a text it is looked for names of secrets: no statement that a person writes is longer, and logs show no
-/// more of one.
+/// The number of bytes that are searched for the names of secret parameters. Hand-written statements are
+/// shorter, and logs do not show more of a statement.
 const LOOKED_AT: usize = 4 << 10;
 
-/// Whether strings of the statement are to be masked. Each is its place in the text.
+/// Returns whether the statement's string literals must be masked. `strings` holds their byte ranges in
+/// `text`.
 pub(crate) fn has_secrets(statement: &Statement, text: &[u8], strings: &[(usize, usize)]) -> bool {
     let begin = strings.first().map_or(0, |(start, _)| *start);
     let near = strings.iter().take_while(|(start, _)| start - begin < LOOKED_AT);
@@ -36,14 +37,15 @@ pub(crate) fn has_secrets(statement: &Statement, text: &[u8], strings: &[(usize,
         })
 }
 
-/// Whether the literal at that place is the whole of a value: what is put together of several may be cut anywhere.
+/// Returns whether the literal is a complete assigned value. A value concatenated from several literals could
+/// be split anywhere, even inside a secret.
 fn is_whole(text: &[u8], start: usize, end: usize) -> bool {
     let before = text[..start].trim_ascii_end();
     let after = text[end..].trim_ascii_start();
     before.ends_with(b"=") && (after.is_empty() || after.starts_with(b",") || after.starts_with(b";"))
 }
 
-/// Whether one of the words stands before that place.
+/// Returns whether one of `words` directly precedes the offset `start`.
 fn follows(text: &[u8], start: usize, words: &[&str]) -> bool {
     let before = text[..start].trim_ascii_end();
     words.iter().any(|word| {
@@ -52,12 +54,13 @@ fn follows(text: &[u8], start: usize, words: &[&str]) -> bool {
     })
 }
 
-/// Whether the literal at that place can but name an account: who is meant is no secret.
+/// Returns whether the literal can only be an account name, which is not secret.
 fn is_account(text: &[u8], start: usize, end: usize) -> bool {
     text[end..].starts_with(b"@") || follows(text, start, &[" USER", " EXISTS", " FOR", " TO"])
 }
 
-/// The text with its string literals masked: of URIs the secret parts, of others all but names of accounts.
+/// Returns the text with its string literals masked. A storage URI loses only its secret parts, an account
+/// name stays visible, and any other string is replaced entirely.
 pub(crate) fn masked(text: &[u8], range: std::ops::Range<usize>, strings: &[(usize, usize)]) -> String {
     let mut out = String::new();
     let mut at = range.start;
@@ -69,7 +72,7 @@ pub(crate) fn masked(text: &[u8], range: std::ops::Range<usize>, strings: &[(usi
         at = *end;
         let literal = lossy(&text[*start..*end]);
         let inner = literal.trim_matches(['\'', '"']);
-        // Of a webhook's URL any part may be the secret.
+        // Any part of a webhook URL may be secret.
         let is_web = inner
             .get(..4)
             .is_some_and(|scheme| scheme.eq_ignore_ascii_case("http"));

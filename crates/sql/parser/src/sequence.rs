@@ -1,4 +1,4 @@
-//! CREATE SEQUENCE and ALTER SEQUENCE, behind those words.
+//! Parses CREATE SEQUENCE and ALTER SEQUENCE, after those keywords.
 
 use sqlparser::tokenizer::Token;
 
@@ -65,7 +65,7 @@ fn next_is_word(c: &Cursor) -> bool {
     matches!(c.parser.peek_token_ref().token, Token::Word(_))
 }
 
-/// `[word | =] n`
+/// Parses `[word | =] n`.
 fn number(c: &mut Cursor, word: &str) -> Parse<i64> {
     if !c.word(word) {
         c.token(&Token::Eq);

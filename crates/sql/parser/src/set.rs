@@ -1,4 +1,4 @@
-//! SET in all its forms.
+//! Parses all forms of SET.
 
 use sqlparser::ast as sql;
 use sqlparser::tokenizer::Token;
@@ -17,13 +17,13 @@ pub(crate) fn set(c: &mut Cursor) -> Parse<Statement> {
     if let Some(item) = alone(c)? {
         return Ok(Statement::Set(vec![item]));
     }
-    // SESSION or GLOBAL before one assignment holds for those after it too.
+    // SESSION or GLOBAL before one assignment also applies to the following assignments.
     let mut scope = SetScope::Unsaid;
     let items = c.list(|c| item(c, &mut scope))?;
     Ok(Statement::Set(items))
 }
 
-/// Forms that take the whole statement.
+/// Parses SET PASSWORD, SET ROLE and SET TRANSACTION, which cannot be combined with other assignments.
 fn alone(c: &mut Cursor) -> Parse<Option<SetItem>> {
     if c.peek_word("PASSWORD") {
         c.word("PASSWORD");
@@ -133,7 +133,7 @@ fn item(c: &mut Cursor, scope: &mut SetScope) -> Parse<SetItem> {
             value: c.expr()?,
         });
     }
-    // A variable could be called that: then an assignment sign follows at once.
+    // A scope keyword that is directly followed by an assignment operator is a variable name.
     let names_scope = !matches!(
         c.parser.peek_nth_token_ref(1).token,
         Token::Eq | Token::Assignment
@@ -154,7 +154,7 @@ fn item(c: &mut Cursor, scope: &mut SetScope) -> Parse<SetItem> {
     })
 }
 
-/// `name` or `name.part` (`validate_password.policy`).
+/// Parses `name` or `name.part`, such as `validate_password.policy`.
 fn variable_name(c: &mut Cursor) -> Parse<String> {
     let mut name = c.name_or_string()?;
     if c.token(&Token::Period) {
@@ -163,7 +163,7 @@ fn variable_name(c: &mut Cursor) -> Parse<String> {
     Ok(name.to_lowercase())
 }
 
-/// After `@@first`.
+/// Parses the rest of a system variable assignment, after the token `@@first`.
 fn system_variable(c: &mut Cursor, first: &str) -> Parse<SetItem> {
     let scope = match first.to_ascii_lowercase().as_str() {
         "session" | "local" => SetScope::Session,
@@ -180,7 +180,7 @@ fn system_variable(c: &mut Cursor, first: &str) -> Parse<SetItem> {
     };
     assignment_sign(c)?;
     Ok(SetItem::Variable {
-        // `@@x` is the session's, whatever was said before.
+        // `@@x` always has session scope, regardless of an earlier GLOBAL keyword.
         scope: if scope == SetScope::Unsaid {
             SetScope::Session
         } else {

@@ -1,4 +1,4 @@
-//! SHOW.
+//! Parses SHOW statements.
 
 use sqlparser::tokenizer::Token;
 
@@ -25,7 +25,7 @@ fn filter(c: &mut Cursor) -> Parse<Option<ShowFilter>> {
     Ok(None)
 }
 
-/// `{FROM | IN} database`
+/// Parses an optional `{FROM | IN} database`.
 fn in_database(c: &mut Cursor) -> Parse<Option<String>> {
     if c.any_word(&["FROM", "IN"]).is_some() {
         return Ok(Some(c.identifier()?));
@@ -33,7 +33,7 @@ fn in_database(c: &mut Cursor) -> Parse<Option<String>> {
     Ok(None)
 }
 
-/// `{FROM | IN} table [{FROM | IN} database]`
+/// Parses `{FROM | IN} table [{FROM | IN} database]`.
 fn in_table(c: &mut Cursor) -> Parse<TableName> {
     if c.any_word(&["FROM", "IN"]).is_none() {
         return c.stop();

@@ -1,4 +1,4 @@
-//! Which statement it is, and those whose grammar is a line or two.
+//! Dispatches on a statement's first keyword, and parses the statements that have a short grammar.
 
 use sqlparser::ast as sql;
 use sqlparser::tokenizer::Token;
@@ -11,7 +11,7 @@ use super::{
 };
 use ilmenite_error::Error;
 
-/// The statement that starts here, to the end of the tokens.
+/// Parses one statement, which must consume all tokens.
 pub(crate) fn parse(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
     let statement = one(c, text)?;
     c.expect_end()?;
@@ -97,7 +97,7 @@ fn one(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
     }
 }
 
-/// A statement of sqlparser's, with its columns named as MySQL names them.
+/// Parses a query or DML statement with sqlparser, and names its result columns as MySQL does.
 pub(crate) fn query(c: &mut Cursor, text: &[u8]) -> Parse<Box<sql::Statement>> {
     let statement = c.sql(|p| p.parse_statement())?;
     let mut statement = changes::behind_with(statement).map_err(Stop::Error)?;
@@ -112,7 +112,8 @@ pub(crate) fn query(c: &mut Cursor, text: &[u8]) -> Parse<Box<sql::Statement>> {
     Ok(Box::new(statement))
 }
 
-/// TRUNCATE, RECOVER and FLASHBACK are no reserved words: by itself each names a table that is to be described, which has no format.
+/// Returns whether a DDL statement follows EXPLAIN. TRUNCATE, RECOVER and FLASHBACK are not reserved words.
+/// Without a FORMAT clause or a following object type, they name a table to describe.
 fn begins_schema_change(c: &Cursor, has_format: bool) -> bool {
     let is_any = |words: &[&str]| words.iter().any(|word| c.peek_word(word));
     let has_object = ["TABLE", "DATABASE", "SCHEMA"]
@@ -122,7 +123,8 @@ fn begins_schema_change(c: &Cursor, has_format: bool) -> bool {
         || (is_any(&["TRUNCATE", "RECOVER", "FLASHBACK"]) && (has_format || has_object))
 }
 
-/// Nor is IMPORT one.
+/// Returns whether LOAD DATA or IMPORT INTO follows EXPLAIN. IMPORT is not reserved, so without INTO it names
+/// a table.
 fn begins_load(c: &Cursor) -> bool {
     c.peek_word("LOAD") || (c.peek_word("IMPORT") && c.peek_word_at(1, "INTO"))
 }
@@ -147,7 +149,7 @@ fn explain(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
             other => return Err(Stop::Error(Error::unknown_explain_format(other))),
         };
     } else if c.any_word(&["EXTENDED", "PARTITIONS"]).is_some() {
-        // Old words for what EXPLAIN says anyway.
+        // These legacy keywords request output that EXPLAIN always includes.
     }
     analyze |= c.word("ANALYZE");
     if c.words(&["FOR", "CONNECTION"]) {
@@ -174,7 +176,7 @@ fn explain(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
             _ => return c.stop(),
         }
     } else {
-        // DESCRIBE t [column | 'pattern'].
+        // Parse `DESCRIBE t [column | 'pattern']`.
         let table = c.table_name()?;
         let (column, filter) = if c.peek_string() {
             (None, Some(ShowFilter::Like(c.string()?)))
@@ -466,7 +468,8 @@ fn maintain(c: &mut Cursor) -> Parse<Statement> {
     })
 }
 
-/// There is one way here.
+/// Skips the mode options of CHECK, REPAIR and CHECKSUM, such as QUICK and EXTENDED, because Ilmenite has
+/// only one mode.
 pub(crate) fn how_thoroughly(c: &mut Cursor) {
     while c
         .any_word(&["QUICK", "FAST", "MEDIUM", "EXTENDED", "CHANGED", "USE_FRM"])

@@ -1,22 +1,22 @@
-//! Lists of tables in parentheses, `t LEFT JOIN (u, v) ON …`, which sqlparser does not read: they become joins, and one table
-//! loses its parentheses.
+//! Rewrites parenthesized table lists, as in `t LEFT JOIN (u, v) ON …`, which sqlparser cannot parse. A list
+//! becomes a join, and a single table loses its parentheses.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
 
-/// What is open between two parentheses.
+/// The scan state of one level of parentheses.
 struct Level {
-    /// It stands where a table may.
+    /// Whether the parentheses are in a position where a table is allowed.
     is_table: bool,
-    /// After a comma there may be a table.
+    /// Whether a comma at this level may be followed by a table.
     tables: bool,
-    /// So far.
+    /// The comma-separated elements seen so far.
     elements: Vec<Element>,
-    /// It is a query.
+    /// Whether the parentheses contain a subquery.
     is_query: bool,
 }
 
-/// What stands between commas.
+/// One comma-separated element: its first token, and whether it contains a join.
 struct Element {
     start: usize,
     joins: bool,
@@ -34,7 +34,7 @@ impl Level {
     }
 }
 
-/// What is put before the token there, and whether that, a comma, goes.
+/// An edit that inserts tokens before the token at index `at`, and removes that token if `replaces` is set.
 struct Edit {
     at: usize,
     put: &'static [Put],
@@ -71,9 +71,9 @@ fn keyword(token: &Token) -> Keyword {
     }
 }
 
-/// `{OJ a LEFT JOIN b …}`, as ODBC writes it, gets parentheses.
+/// Replaces the ODBC escape `{OJ a LEFT JOIN b …}` with parentheses.
 fn without_escapes(tokens: &mut [TokenWithSpan]) {
-    // Of each open brace, whether it is one of these.
+    // For each open brace, whether it starts an `{OJ …}` escape.
     let mut open = Vec::new();
     for at in 0..tokens.len() {
         match &tokens[at].token {
@@ -93,7 +93,8 @@ fn without_escapes(tokens: &mut [TokenWithSpan]) {
     }
 }
 
-/// `(a, b JOIN c …)` where a table may stand becomes `(a CROSS JOIN (b JOIN c …))`: the comma binds less than JOIN.
+/// Rewrites the table list `(a, b JOIN c …)` to `(a CROSS JOIN (b JOIN c …))`. The inner parentheses are
+/// needed because the comma has lower precedence than JOIN.
 pub(crate) fn to_joins(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     without_escapes(&mut tokens);
     let starts = |pair: &[TokenWithSpan]| {
@@ -135,7 +136,7 @@ pub(crate) fn to_joins(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
 fn edits(tokens: &[TokenWithSpan]) -> Vec<Edit> {
     let mut edits = Vec::new();
     let mut open = vec![Level::new(false, 0)];
-    // A table may stand next.
+    // Whether the next token may be a table.
     let mut table_next = false;
     let mut before = Keyword::NoKeyword;
     for (at, token) in tokens.iter().enumerate() {
@@ -169,7 +170,7 @@ fn edits(tokens: &[TokenWithSpan]) -> Vec<Edit> {
                     level.tables = true;
                     table_next = true;
                 }
-                // The keys of USE INDEX FOR JOIN (…) are no tables.
+                // The list in `USE INDEX FOR JOIN (…)` contains indexes, not tables.
                 Keyword::JOIN if before == Keyword::FOR => {}
                 Keyword::JOIN | Keyword::STRAIGHT_JOIN => {
                     table_next = true;
@@ -200,14 +201,16 @@ fn edits(tokens: &[TokenWithSpan]) -> Vec<Edit> {
     edits
 }
 
-/// Joins are read from the left: one without a condition gets one before the next begins, which sqlparser would otherwise
-/// take for its right side. Those that begin with NATURAL, CROSS or STRAIGHT_JOIN it does not.
+/// Adds `ON TRUE` to a join without a condition that is followed by another join, to keep joins
+/// left-associative. sqlparser would otherwise parse the next join as its right operand, unless that join
+/// starts with NATURAL, CROSS or STRAIGHT_JOIN.
 fn conditions(tokens: &[TokenWithSpan], edits: &mut Vec<Edit>) {
     let joins = tokens.iter().filter(|token| is_join(&token.token));
     if joins.take(2).count() < 2 {
         return;
     }
-    // Of each pair of parentheses the joins whose condition has not come yet: where the next one begins.
+    // For each level of parentheses, the joins that have no condition yet, each with the index at which the
+    // next join starts.
     let mut open: Vec<Vec<Option<usize>>> = vec![Vec::new()];
     let mut end = |waiting: Vec<Option<usize>>| {
         edits.extend(waiting.into_iter().flatten().map(|at| Edit {
@@ -216,7 +219,7 @@ fn conditions(tokens: &[TokenWithSpan], edits: &mut Vec<Edit>) {
             replaces: false,
         }));
     };
-    // Where the words before JOIN begin.
+    // The index of the first keyword before JOIN, such as LEFT or NATURAL.
     let mut begin = None;
     for (at, token) in tokens.iter().enumerate() {
         let Some(waiting) = open.last_mut() else { break };
@@ -225,7 +228,7 @@ fn conditions(tokens: &[TokenWithSpan], edits: &mut Vec<Edit>) {
             Token::LParen => open.push(Vec::new()),
             Token::RParen => end(open.pop().unwrap_or_default()),
             Token::Comma => end(std::mem::take(waiting)),
-            // The keys of USE INDEX FOR JOIN (…) are no tables.
+            // The list in `USE INDEX FOR JOIN (…)` contains indexes, not tables.
             token if is_join(token) && at > 0 && keyword(&tokens[at - 1].token) != Keyword::FOR => {
                 let first = begin.unwrap_or(at);
                 match keyword(&tokens[first].token) {
@@ -265,7 +268,8 @@ fn is_join(token: &Token) -> bool {
     matches!(keyword(token), Keyword::JOIN | Keyword::STRAIGHT_JOIN)
 }
 
-/// The list's elements, which end at `end`, as one join.
+/// Adds the edits that turn a list's elements into one cross join. `end` is the index of the closing
+/// parenthesis.
 fn joined(elements: &[Element], end: usize, edits: &mut Vec<Edit>) {
     for (number, element) in elements.iter().enumerate().skip(1) {
         let put: &[Put] = if element.joins {

@@ -1,14 +1,16 @@
-//! Texts that differ only in values, as one text with `?` and those values: what a client that prepares would have sent.
+//! Auto-parameterization: splits a statement into a template with `?` placeholders and its literal values, as
+//! if the client had prepared it.
 //!
-//! This is no lexer. It knows plain numbers and strings where they are all that is compared, assigned or inserted, and gives up at
-//! anything that could change how the text is read: comments, escapes, double quotes, variables.
+//! This is a fast scanner, not a full lexer. It extracts only plain integers and strings that form an entire
+//! compared, assigned or inserted value. It gives up on anything that could affect tokenization: comments,
+//! escapes, double quotes and variables.
 
 use bytes::Bytes;
 use ilmenite_types::Datum;
 
-/// Longer texts are lists, whose lengths vary.
+/// Longer texts usually contain lists of varying length, so their templates rarely repeat.
 const MAX_TEXT_BYTES: usize = 4 << 10;
-/// A BIGINT holds all of these.
+/// Every integer with this many digits fits in a BIGINT.
 const MAX_DIGITS: usize = 18;
 
 #[derive(Debug, PartialEq)]
@@ -19,7 +21,7 @@ pub struct Template {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Part {
-    /// Values there name columns, or say what the plan is.
+    /// A clause whose literals must stay, because they name result columns or determine the plan.
     Other,
     Set,
     Where,
@@ -27,7 +29,8 @@ enum Part {
 }
 
 impl Template {
-    /// Of a SELECT, INSERT, UPDATE or DELETE that has such values.
+    /// Builds the template of a SELECT, INSERT, UPDATE or DELETE. Returns `None` if there are no values to
+    /// extract or the text is not supported.
     pub fn of(text: &[u8]) -> Option<Template> {
         let verb = token(text.trim_ascii_start())?;
         if text.len() > MAX_TEXT_BYTES || !is_any(verb, &["SELECT", "INSERT", "UPDATE", "DELETE"]) {
@@ -79,7 +82,7 @@ fn is_any(token: &[u8], words: &[&str]) -> bool {
         .any(|word| token.eq_ignore_ascii_case(word.as_bytes()))
 }
 
-/// The word, quoted text or other byte that stands first.
+/// Returns the first token: a word, a quoted string or a single byte. Returns `None` for unsupported syntax.
 fn token(text: &[u8]) -> Option<&[u8]> {
     let in_word = |byte: &&u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..);
     let len = match text {
@@ -93,7 +96,8 @@ fn token(text: &[u8]) -> Option<&[u8]> {
     Some(&text[..len])
 }
 
-/// Nothing that follows belongs to what stands before it.
+/// Returns whether `rest` starts with a token that ends the preceding value, so that the literal is not part
+/// of a larger expression.
 fn ends_value(rest: &[u8]) -> bool {
     let rest = rest.trim_ascii_start();
     rest.is_empty()

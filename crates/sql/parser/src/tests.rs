@@ -1,5 +1,5 @@
-//! What is decided between the parts: which operator binds tighter, what columns are called, what a text shows of itself.
-//! What each statement is read as, and what is refused, stands in `tests/golden`.
+//! Tests of behaviour that spans several modules, such as operator precedence, column naming and secret
+//! masking. The expected tree or error for each statement is in `tests/golden`.
 
 use sqlparser::ast as sql;
 
@@ -107,7 +107,8 @@ fn rows_of_literals_are_read_like_others() {
     };
     let row = "(1, -2.5, 'a''b', NULL, TRUE, 18446744073709551615)";
     for end in ["", " ON DUPLICATE KEY UPDATE a = 1", " AS new"] {
-        // The first is read by sqlparser, as all are where one is no literal.
+        // The first row serves as the reference. If a later row has a value that is not a literal, sqlparser
+        // parses all rows.
         let read = rows(&format!("INSERT INTO t VALUES {row}, {row}, {row}{end}"));
         assert_eq!(read, vec![read[0].clone(); 3]);
         let mixed = rows(&format!("REPLACE INTO t (a) VALUES {row}, {row}, (1 + 1){end}"));
@@ -145,7 +146,7 @@ fn many_rows_of_literals_are_packed() {
     }
 }
 
-/// A tree's text without where its parts stood in the statement.
+/// Removes the source locations from a tree's debug output.
 fn without_places(tree: String) -> String {
     let mut parts = tree.split("Location(");
     let first = parts.next().unwrap_or_default().to_owned();

@@ -1,6 +1,8 @@
-//! Lists of VALUES. sqlparser tries every kind of expression at each value; rows of nothing but literals are read here
-//! instead, and given back to its tree. Many of them, as dumps have, are not given back one by one but *packed* into one value: a
-//! node of the tree is some hundred bytes, and so is one of a plan.
+//! The fast path for the VALUES lists of INSERT.
+//!
+//! sqlparser tries every kind of expression for each value, so rows that contain only literals are parsed
+//! here and added to its tree afterwards. Long lists, as in dumps, are *packed* into a single value, because
+//! each node of the tree and of the plan takes a few hundred bytes.
 
 use std::mem::take;
 
@@ -11,17 +13,17 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use ilmenite_error::{Error, Result};
 
-/// Rows of fewer tokens in all are not packed.
+/// The minimum number of tokens in a VALUES list for it to be packed.
 const MIN_PACKED_TOKENS: usize = 256;
-/// With its point: a longer number may be more than a decimal holds.
+/// The maximum length of a packed decimal, including its point. A longer number may not fit in a DECIMAL.
 const MAX_DECIMAL_BYTES: usize = 66;
 
-/// A value of packed rows.
+/// One value of a packed VALUES list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Literal<'t> {
     Null,
     Integer(i64),
-    /// Digits, and a point.
+    /// A decimal number, as its digits including the point, and its sign.
     Decimal {
         digits: &'t str,
         negative: bool,
@@ -29,7 +31,8 @@ pub enum Literal<'t> {
     Text(&'t str),
 }
 
-/// The values of the rows that this last row of an INSERT stands for, if it does: one row after another, each as wide as the row before it.
+/// Unpacks the last row of an INSERT, or returns `None` if it is not a packed row. Yields the values row by
+/// row. Each row has as many values as the unpacked row before it.
 pub fn packed_rows(row: &[Expr]) -> Option<impl Iterator<Item = Literal<'_>>> {
     let [Expr::Value(value)] = row else { return None };
     let Value::DollarQuotedString(packed) = &value.value else {
@@ -56,8 +59,8 @@ pub fn packed_rows(row: &[Expr]) -> Option<impl Iterator<Item = Literal<'_>>> {
     }))
 }
 
-/// Rows of literals as one text: of each value its length, a letter or its sign, and itself. `None`: one has not `width` values, or one of
-/// another kind.
+/// Packs rows of literals into one string. Each value is encoded as its length, a type letter or sign, and
+/// its text. Returns `None` if a row does not have `width` values or has an unsupported literal.
 fn pack(tokens: &[TokenWithSpan], width: usize) -> Option<Parens<Vec<Expr>>> {
     let text_bytes = tokens.last()?.span.end.column - tokens.first()?.span.start.column;
     let mut packed = String::with_capacity(text_bytes as usize + tokens.len());
@@ -95,7 +98,7 @@ fn pack(tokens: &[TokenWithSpan], width: usize) -> Option<Parens<Vec<Expr>>> {
     )]))
 }
 
-/// Without `write!`, whose formatter costs more than the copying of a value.
+/// Appends a number in decimal. This avoids `write!`, whose formatter costs more than copying a value.
 fn push_digits(number: usize, out: &mut String) {
     if number >= 10 {
         push_digits(number / 10, out);
@@ -103,11 +106,12 @@ fn push_digits(number: usize, out: &mut String) {
     out.push(char::from(b'0' + (number % 10) as u8));
 }
 
-/// Packs all but the first of the rows in these tokens, where that is worth it. With where that one ends.
+/// Packs all rows after the first, if the list is long enough. Returns the index after the first row, and the
+/// packed rows.
 fn pack_rest(tokens: &[TokenWithSpan], start: usize, end: usize) -> Option<(usize, Parens<Vec<Expr>>)> {
     let is_with =
         |token: &TokenWithSpan| matches!(&token.token, Token::Word(word) if word.keyword == Keyword::WITH);
-    // Behind WITH they are a query.
+    // After WITH, the VALUES list is a query and must not be packed.
     if end - start < MIN_PACKED_TOKENS || tokens[..start].iter().any(is_with) {
         return None;
     }
@@ -122,14 +126,15 @@ fn pack_rest(tokens: &[TokenWithSpan], start: usize, end: usize) -> Option<(usiz
 #[derive(Default)]
 pub(crate) struct Rows {
     rows: Vec<Parens<Vec<Expr>>>,
-    /// How many rows the tree has before them.
+    /// The number of rows in the tree that precede these rows.
     behind: usize,
-    /// Where the text before them ends, if nothing else is behind it.
+    /// The byte offset at which the statement's prefix ends, if these rows make up the entire rest of the
+    /// statement.
     pub end_of_head: Option<usize>,
 }
 
-/// Takes the rows out of the tokens of an INSERT where they are all literals, or those behind the first where only that is not.
-/// An empty one stays in the place of the first.
+/// Removes and parses the rows of an INSERT if all of them, or all but the first, contain only literals. If
+/// the first row is removed, an empty row takes its place in the tokens.
 pub(crate) fn take_rows(tokens: &mut Vec<TokenWithSpan>) -> Rows {
     let Some((start, end, has_first)) = literal_rows(tokens) else {
         return Rows::default();
@@ -188,7 +193,8 @@ pub(crate) fn take_rows(tokens: &mut Vec<TokenWithSpan>) -> Rows {
     }
 }
 
-/// Where they begin and end, and whether the first row is among them; `None` where there are none, or something else is.
+/// Returns the token range of the literal rows, and whether it includes the first row. Returns `None` if
+/// there are none, or if a later row is not all literals.
 fn literal_rows(tokens: &[TokenWithSpan]) -> Option<(usize, usize, bool)> {
     let keyword = |at: usize| match tokens.get(at).map(|token| &token.token) {
         Some(Token::Word(word)) if word.quote_style.is_none() => word.keyword,
@@ -221,7 +227,7 @@ fn literal_rows(tokens: &[TokenWithSpan]) -> Option<(usize, usize, bool)> {
     (at > start && ends).then_some((start, at, first.is_some()))
 }
 
-/// Behind the row, of whatever, that begins there.
+/// Returns the index after the parenthesized row that starts at `at`, regardless of its content.
 fn behind_row(tokens: &[TokenWithSpan], mut at: usize) -> Option<usize> {
     let mut depth = 0;
     loop {
@@ -237,7 +243,7 @@ fn behind_row(tokens: &[TokenWithSpan], mut at: usize) -> Option<usize> {
     }
 }
 
-/// Behind the row of literals that begins there.
+/// Returns the index after the row that starts at `at`, or `None` if the row is not all literals.
 fn literal_row(tokens: &[TokenWithSpan], mut at: usize) -> Option<usize> {
     let token = |at: usize| tokens.get(at).map(|token| &token.token);
     if token(at)? != &Token::LParen {
@@ -267,7 +273,7 @@ fn literal_row(tokens: &[TokenWithSpan], mut at: usize) -> Option<usize> {
     }
 }
 
-/// Gives the statement the rows back.
+/// Adds the extracted rows back to the parsed statement.
 pub(crate) fn add_rows(statement: &mut Statement, rows: Rows) -> Result<()> {
     if rows.rows.is_empty() {
         return Ok(());
@@ -280,11 +286,12 @@ pub(crate) fn add_rows(statement: &mut Statement, rows: Rows) -> Result<()> {
         values.rows.extend(rows.rows);
         return Ok(());
     }
-    // Behind a query, where a row is written ROW(…) and VALUES(…) names a column.
+    // The VALUES keyword followed a query. There, rows must be written as `ROW(…)`, and `VALUES(…)` refers to
+    // a column.
     Err(Error::syntax("near 'VALUES'"))
 }
 
-/// Is it an INSERT whose rows were all taken out?
+/// Returns whether the statement is an INSERT whose rows all took the literal fast path.
 pub(crate) fn are_literal(statement: &Statement) -> bool {
     let Statement::Insert(insert) = statement else {
         return false;

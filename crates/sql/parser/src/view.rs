@@ -1,4 +1,4 @@
-//! CREATE VIEW and ALTER VIEW.
+//! Parses CREATE VIEW and ALTER VIEW.
 
 use sqlparser::tokenizer::Token;
 
@@ -6,7 +6,7 @@ use super::account;
 use super::ast::*;
 use super::cursor::{Cursor, Parse};
 
-/// What may be created or altered behind ALGORITHM, DEFINER and SQL SECURITY.
+/// The object types that can follow ALGORITHM, DEFINER or SQL SECURITY in CREATE or ALTER.
 const OBJECTS: &[&str] = &[
     "VIEW",
     "TABLE",
@@ -17,17 +17,18 @@ const OBJECTS: &[&str] = &[
     "SEQUENCE",
 ];
 
-/// How many tokens may stand between CREATE and what is created.
+/// The maximum number of tokens between CREATE and the object type.
 pub(crate) const LONGEST_PREFIX: usize = 20;
 
-/// Is it a view that the statement behind CREATE or ALTER is about?
+/// Returns whether the tokens after CREATE or ALTER define a view.
 pub(crate) fn is_next(c: &Cursor) -> bool {
     let prefix = ["VIEW", "OR", "ALGORITHM", "DEFINER", "SQL"];
     let object = (0..LONGEST_PREFIX).find_map(|at| OBJECTS.iter().find(|word| c.peek_word_at(at, word)));
     prefix.iter().any(|word| c.peek_word(word)) && object == Some(&"VIEW")
 }
 
-/// What follows CREATE or ALTER. `text`: the whole, of which the query is kept as it is written.
+/// Parses a view definition after CREATE or ALTER. The view's query is copied verbatim from `text`, the
+/// complete SQL text.
 pub(crate) fn view(c: &mut Cursor, text: &[u8], alter: bool) -> Parse<Ddl> {
     let replace = !alter && c.words(&["OR", "REPLACE"]);
     let mut algorithm = ViewAlgorithm::Undefined;

@@ -1,4 +1,4 @@
-//! `FORMAT '…' WITH name [= value], …`, as IMPORT INTO and EXPORT have them.
+//! Parses the `FORMAT '…' WITH name [= value], …` clauses of IMPORT INTO and EXPORT.
 
 use ilmenite_error::Error;
 use ilmenite_types::Datum;
@@ -18,7 +18,7 @@ pub(crate) fn format(c: &mut Cursor) -> Parse<Option<DataFormat>> {
     known.ok_or_else(|| Stop::Error(Error::import_format_unsupported(name)))
 }
 
-/// Hands each option to `take`; 8165 for one that is there twice.
+/// Parses the WITH options and passes each to `take`. A repeated option fails with error 8165.
 pub(crate) fn options(c: &mut Cursor, mut take: impl FnMut(&With) -> Result<(), Error>) -> Parse<()> {
     let mut said: Vec<String> = Vec::new();
     let mut goes_on = c.word("WITH");
@@ -39,9 +39,9 @@ pub(crate) fn options(c: &mut Cursor, mut take: impl FnMut(&With) -> Result<(), 
     Ok(())
 }
 
-/// One option. Its functions give 8164 for a value of another kind.
+/// One WITH option. Its accessors fail with error 8164 if the value is invalid.
 pub(crate) struct With {
-    /// Lower case.
+    /// The option's name in lowercase.
     pub name: String,
     pub value: Option<sql::Expr>,
 }
@@ -55,7 +55,7 @@ impl With {
         self.value.as_ref().and_then(literal_value)
     }
 
-    /// Of so many bytes.
+    /// Returns the value as a string whose length in bytes must be within `bytes`.
     pub(crate) fn text(&self, bytes: impl std::ops::RangeBounds<usize>) -> Result<String, Error> {
         match self.literal() {
             Some(Datum::Bytes(text)) if bytes.contains(&text.len()) => {
@@ -65,7 +65,7 @@ impl With {
         }
     }
 
-    /// Which of the words it is.
+    /// Returns the entry of `known` that equals the value, ignoring case.
     pub(crate) fn one_of(&self, known: &[&'static str]) -> Result<&'static str, Error> {
         let text = self.text(..)?;
         let found = known.iter().find(|known| known.eq_ignore_ascii_case(&text));
@@ -79,7 +79,7 @@ impl With {
         }
     }
 
-    /// A number, or a text such as '64MiB': more than none.
+    /// Returns the value as a positive size in bytes. It may be a number or a string such as '64MiB'.
     pub(crate) fn bytes(&self) -> Result<u64, Error> {
         let text = self
             .text(..)
@@ -93,7 +93,7 @@ impl With {
         bytes().filter(|bytes| *bytes > 0).ok_or_else(|| self.wrong())
     }
 
-    /// It has no value.
+    /// Returns true for a flag option, and fails if the option has a value.
     pub(crate) fn flag(&self) -> Result<bool, Error> {
         self.value.is_none().then_some(true).ok_or_else(|| self.wrong())
     }

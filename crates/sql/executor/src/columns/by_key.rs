@@ -39,8 +39,8 @@ fn kept_bytes(rt: &Runtime<'_>) -> u64 {
     KEPT_BYTES.min(rt.env.statement.memory.quota_bytes() / KEPT_SHARE)
 }
 
-/// Appends the join to the `left` pipeline, as either index lookups or a hash join. `needed` is the set of
-/// joined columns that later operators read. `filters` apply to the right side.
+/// Appends the join to the `left` pipeline, as either index lookups or a hash join. The join produces only
+/// the needed columns, which later operators read. `filters` apply to the right side.
 pub(super) async fn joined(
     join: &Join,
     scan: &Arc<TableScan>,

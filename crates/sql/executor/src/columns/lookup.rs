@@ -52,7 +52,7 @@ pub(super) struct Found {
 }
 
 impl LookupStep {
-    /// Creates the step. `needed` is the set of joined columns that later operators read.
+    /// Creates the step. It produces only the needed columns of the joined rows, which later operators read.
     pub(super) fn new(
         join: &Join,
         scan: &Arc<TableScan>,

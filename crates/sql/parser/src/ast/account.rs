@@ -1,36 +1,36 @@
-//! Accounts and what they may do.
+//! Syntax trees for account, role and privilege statements.
 
 use super::name::{AccountName, TableName};
 
-/// How an account is to prove itself.
+/// How an account authenticates.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AuthSpec {
-    /// IDENTIFIED WITH.
+    /// The authentication plugin from IDENTIFIED WITH.
     pub plugin: Option<String>,
-    /// IDENTIFIED BY 'password'.
+    /// The plaintext password from IDENTIFIED BY.
     pub password: Option<String>,
-    /// IDENTIFIED … AS 'hash'.
+    /// The password hash from IDENTIFIED … AS.
     pub hash: Option<String>,
 }
 
-/// What follows the users. Options that would have to be kept, and are not, are refused when read.
+/// The options that follow the user list. The parser rejects restrictions that the server would not enforce.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct UserOptions {
-    /// ACCOUNT LOCK or UNLOCK.
+    /// `true` for ACCOUNT LOCK and `false` for ACCOUNT UNLOCK.
     pub locked: Option<bool>,
-    /// REQUIRE.
+    /// The REQUIRE clause.
     pub required: Option<TlsRequirement>,
     pub password: PasswordOptions,
     pub attribute: Option<UserAttribute>,
 }
 
-/// What connections to an account must have.
+/// The TLS requirements for connections to an account.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TlsRequirement {
     None,
     Ssl,
     X509,
-    /// At least one of them.
+    /// Specific certificate or cipher requirements. At least one field is set.
     Specified {
         subject: Option<String>,
         issuer: Option<String>,
@@ -40,18 +40,18 @@ pub enum TlsRequirement {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct PasswordOptions {
-    /// PASSWORD EXPIRE: it must be changed before anything else.
+    /// Whether PASSWORD EXPIRE was specified, which forces a password change before any other statement.
     pub expired: bool,
-    /// PASSWORD EXPIRE {DEFAULT | NEVER | INTERVAL n DAY}.
+    /// The clause `PASSWORD EXPIRE {DEFAULT | NEVER | INTERVAL n DAY}`.
     pub lifetime: Option<PasswordLifetime>,
     pub failed_login_attempts: Option<u16>,
-    /// PASSWORD_LOCK_TIME.
+    /// The PASSWORD_LOCK_TIME option.
     pub lock_time: Option<LockTime>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PasswordLifetime {
-    /// As `default_password_lifetime` says.
+    /// Use the `default_password_lifetime` variable.
     Default,
     Never,
     Days(u16),
@@ -70,19 +70,19 @@ pub enum UserAttribute {
     Json(String),
 }
 
-/// One entry of GRANT's list.
+/// One entry in the privilege list of GRANT or REVOKE.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PrivilegeName {
-    /// Upper case; `ALL` for all.
+    /// The privilege's name in uppercase. `ALL` means all privileges.
     pub name: String,
-    /// `SELECT (a, b)`: of these columns only.
+    /// The columns that the privilege is limited to, as in `SELECT (a, b)`.
     pub columns: Vec<String>,
 }
 
-/// Which of the roles that an account has.
+/// A selection among the roles granted to an account.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RoleChoice {
-    /// Those that are active after a login.
+    /// The default roles, which are active after login.
     Default,
     None,
     All,
@@ -93,7 +93,7 @@ pub enum RoleChoice {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GrantLevel {
     Global,
-    /// `None`: the current database.
+    /// All tables of a database. `None` means the current database.
     Database(Option<String>),
     Table(TableName),
 }
@@ -103,7 +103,7 @@ pub enum Account {
     Create {
         users: Vec<(AccountName, AuthSpec)>,
         if_not_exists: bool,
-        /// DEFAULT ROLE.
+        /// The DEFAULT ROLE clause.
         default_roles: Option<RoleChoice>,
         options: UserOptions,
     },
@@ -127,7 +127,7 @@ pub enum Account {
         privileges: Vec<PrivilegeName>,
         level: GrantLevel,
         users: Vec<AccountName>,
-        /// What is not there is warned of.
+        /// Whether a missing grant is a warning instead of an error.
         if_exists: bool,
     },
     RevokeAll {
@@ -151,7 +151,7 @@ pub enum Account {
         users: Vec<AccountName>,
         if_exists: bool,
     },
-    /// SET DEFAULT ROLE, ALTER USER … DEFAULT ROLE.
+    /// SET DEFAULT ROLE or ALTER USER … DEFAULT ROLE.
     SetDefaultRoles {
         roles: RoleChoice,
         users: Vec<AccountName>,

@@ -1,4 +1,4 @@
-//! BACKUP, RESTORE and EXPORT.
+//! Syntax trees for BACKUP, RESTORE and EXPORT.
 
 use super::{DataFormat, TableName};
 
@@ -6,35 +6,38 @@ use super::{DataFormat, TableName};
 pub struct Backup {
     pub restores: bool,
     pub of: BackupOf,
-    /// What the only table, or the only database, is called once it is restored.
+    /// The new name for the restored table or database, if only one is restored.
     pub to: Option<TableName>,
     pub uri: String,
-    /// On each node; 0: as fast as it goes.
+    /// The rate limit per node. 0 means unlimited.
     pub bytes_per_second: u64,
-    /// Ranges or objects at once on each node; 0: as many as it has slots.
+    /// The number of key ranges or objects that each node processes concurrently. 0 means one per task slot
+    /// of the node.
     pub concurrency: u32,
-    /// SNAPSHOT: as of when to copy; which of the backups of a place to restore.
+    /// The SNAPSHOT option. For BACKUP it is the point in time to copy. For RESTORE it selects one of the
+    /// backups at the location.
     pub snapshot: Option<Moment>,
-    /// LAST_BACKUP, INCREMENTAL: the one of its place with which it shares what has not changed.
+    /// The LAST_BACKUP or INCREMENTAL option: an earlier backup at the same location whose unchanged data is
+    /// reused.
     pub former: Option<Moment>,
-    /// UNTIL: the place is that of a log.
+    /// The UNTIL option for point-in-time recovery. With it, `uri` refers to an archived log.
     pub until: Option<Moment>,
-    /// KEEP: so many backups of the place stay.
+    /// The KEEP option: the number of backups to retain at the location.
     pub keep: Option<u32>,
-    /// CHECKSUM: what was written is read again.
+    /// The CHECKSUM option: whether to verify the written data by reading it back.
     pub checksum: bool,
-    /// WITH_SYS_TABLE: accounts, global variables and bindings, too.
+    /// The WITH_SYS_TABLE option: whether to include accounts, global variables and plan bindings.
     pub with_settings: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Moment {
-    /// Of the store.
+    /// A timestamp of the store.
     Timestamp(u64),
-    /// A date and time of the session's zone.
+    /// A date and time in the session's time zone.
     Time(String),
     SecondsAgo(u64),
-    /// The latest that there is.
+    /// The most recent point available.
     Newest,
 }
 
@@ -51,11 +54,11 @@ pub struct Export {
     pub uri: String,
     pub format: DataFormat,
     pub csv: CsvOptions,
-    /// 'gzip' or 'zstd'.
+    /// The compression format: `gzip` or `zstd`.
     pub compression: Option<&'static str>,
-    /// FILE_SIZE
+    /// The FILE_SIZE option, in bytes.
     pub file_bytes: Option<u64>,
-    /// THREAD; 0: as many as a node has slots.
+    /// The THREAD option. 0 means one thread per task slot of a node.
     pub concurrency: u32,
     pub snapshot: Option<Moment>,
 }
@@ -66,7 +69,7 @@ pub enum ExportOf {
     Query(String),
 }
 
-/// As they were given.
+/// The CSV options as specified, without defaults applied.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CsvOptions {
     pub fields_terminated_by: Option<String>,

@@ -1,4 +1,4 @@
-//! Schema changes.
+//! Syntax trees for DDL statements.
 
 use sqlparser::ast as sql;
 
@@ -15,7 +15,7 @@ pub enum Ddl {
         options: CharsetOptions,
     },
     AlterDatabase {
-        /// The current one when not said.
+        /// The database, or `None` for the current database.
         name: Option<String>,
         options: CharsetOptions,
     },
@@ -28,7 +28,7 @@ pub enum Ddl {
         tables: Vec<TableName>,
         if_exists: bool,
         temporary: bool,
-        /// GLOBAL TEMPORARY: those alone.
+        /// Whether this is DROP GLOBAL TEMPORARY TABLE, which drops only global temporary tables.
         global: bool,
     },
     CreateView(CreateView),
@@ -42,7 +42,7 @@ pub enum Ddl {
         if_exists: bool,
     },
     Truncate(TableName),
-    /// RECOVER TABLE, FLASHBACK TABLE, FLASHBACK DATABASE.
+    /// RECOVER TABLE, FLASHBACK TABLE or FLASHBACK DATABASE.
     Recover(Recover),
     RenameTables(Vec<(TableName, TableName)>),
     AlterTable {
@@ -63,19 +63,21 @@ pub enum Ddl {
     },
 }
 
-/// Which dropped table is to be there again.
+/// The dropped table or database to recover.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Recover {
     Table {
         table: TableName,
-        /// FLASHBACK TABLE … BY JOB: as that job found it. Otherwise the last one of the name.
+        /// The job from FLASHBACK TABLE … BY JOB, which recovers the table as it was before that job. By
+        /// default, the most recently dropped table with the name is recovered.
         job: Option<i64>,
-        /// FLASHBACK TABLE … TO.
+        /// The new name from FLASHBACK TABLE … TO.
         to: Option<String>,
     },
-    /// RECOVER TABLE BY JOB.
+    /// RECOVER TABLE BY JOB, with the job ID.
     OfJob(i64),
-    /// FLASHBACK DATABASE: all that went with it. `job` and `to` are as for a table.
+    /// FLASHBACK DATABASE, which also recovers everything that was dropped with the database. `job` and `to`
+    /// have the same meaning as for a table.
     Database {
         name: String,
         job: Option<i64>,
@@ -84,7 +86,7 @@ pub enum Recover {
 }
 
 impl Ddl {
-    /// Is it said to be about temporary tables?
+    /// Returns whether the statement has the TEMPORARY keyword.
     pub fn is_temporary(&self) -> bool {
         match self {
             Ddl::CreateTable(create) => create.temporary,
@@ -94,7 +96,7 @@ impl Ddl {
     }
 }
 
-/// `ALGORITHM =` and `LOCK =`, upper case.
+/// The values of the `ALGORITHM` and `LOCK` options, in uppercase.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct OnlineOptions {
     pub algorithm: Option<String>,
@@ -111,45 +113,46 @@ pub struct CharsetOptions {
 pub struct CreateTable {
     pub table: TableName,
     pub temporary: bool,
-    /// GLOBAL TEMPORARY … ON COMMIT DELETE ROWS.
+    /// Whether this is a GLOBAL TEMPORARY table with ON COMMIT DELETE ROWS.
     pub global: bool,
     pub if_not_exists: bool,
     pub like: Option<TableName>,
     pub columns: Vec<ColumnDef>,
     pub indexes: Vec<IndexDef>,
     pub foreign_keys: Vec<ForeignKeyDef>,
-    /// Those of columns too, in the order they are written.
+    /// All CHECK constraints in source order, including those in column definitions.
     pub checks: Vec<CheckDef>,
     pub options: TableOptions,
     pub partition: Option<PartitionBy>,
-    /// CREATE TABLE … AS SELECT: the query as written.
+    /// The query text of CREATE TABLE … AS SELECT.
     pub select: Option<String>,
-    /// What becomes of its rows that are duplicates.
+    /// How to handle duplicate keys in the query's rows.
     pub on_duplicate: Option<OnDuplicate>,
 }
 
-/// `PARTITION BY …`
+/// The `PARTITION BY …` clause.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionBy {
     pub method: PartitionMethod,
     pub of: PartitionOf,
-    /// `PARTITIONS n`
+    /// The count from `PARTITIONS n`.
     pub count: Option<u64>,
     pub partitions: Vec<PartitionDef>,
-    /// Instead of those.
+    /// The INTERVAL clause, which is an alternative to listing the partitions.
     pub interval: Option<PartitionInterval>,
 }
 
-/// `INTERVAL (width unit) FIRST PARTITION LESS THAN (first) LAST PARTITION LESS THAN (last)`. Expressions are as the catalog keeps them.
+/// The clause `INTERVAL (width unit) FIRST PARTITION LESS THAN (first) LAST PARTITION LESS THAN (last)`. The
+/// expressions are in the catalog's canonical text form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionInterval {
     pub width: String,
     pub unit: Option<&'static str>,
     pub first: String,
     pub last: String,
-    /// `NULL PARTITION`: one for NULL alone.
+    /// Whether `NULL PARTITION` adds a partition for NULL values only.
     pub has_null: bool,
-    /// `MAXVALUE PARTITION`: one for what comes behind the last.
+    /// Whether `MAXVALUE PARTITION` adds a partition for values beyond the last bound.
     pub has_rest: bool,
 }
 
@@ -161,38 +164,38 @@ pub enum PartitionMethod {
     Key,
 }
 
-/// What decides.
+/// The expression or columns that determine a row's partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PartitionOf {
-    /// As the catalog keeps it.
+    /// An expression in the catalog's canonical text form.
     Expression(String),
-    /// None of them: those of the primary key.
+    /// A column list. An empty list means the primary key's columns.
     Columns(Vec<String>),
 }
 
-/// What ALTER TABLE does to partitions.
+/// A partition operation of ALTER TABLE.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PartitionChange {
     Add(Vec<PartitionDef>),
     Drop(Vec<String>),
-    /// None of them named: ALL.
+    /// TRUNCATE PARTITION. An empty list means ALL.
     Truncate(Vec<String>),
-    /// PARTITION BY, and UPDATE INDEXES: which are to be over all partitions, and which no more.
+    /// PARTITION BY, with the indexes from UPDATE INDEXES and whether each becomes global or local.
     Divide(PartitionBy, Vec<(String, bool)>),
-    /// REMOVE PARTITIONING
+    /// REMOVE PARTITIONING.
     Unite,
-    /// ADD PARTITION PARTITIONS n
+    /// `ADD PARTITION PARTITIONS n`.
     Spread(u64),
     Coalesce(u64),
-    /// `FIRST PARTITION LESS THAN (…)`: those before it go.
+    /// `FIRST PARTITION LESS THAN (…)`, which drops the partitions before that one.
     First(String),
-    /// `LAST PARTITION LESS THAN (…)`: more of the width that there is, up to here.
+    /// `LAST PARTITION LESS THAN (…)`, which adds partitions of the existing interval up to that bound.
     Last(String),
     Reorganize(Vec<String>, Vec<PartitionDef>),
     Exchange {
         partition: String,
         with: TableName,
-        /// WITHOUT VALIDATION was not said.
+        /// Whether to validate the rows. It is false for WITHOUT VALIDATION.
         validates: bool,
     },
 }
@@ -213,22 +216,23 @@ pub enum PartitionValues {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PartitionValue {
-    /// As the catalog keeps expressions.
+    /// An expression in the catalog's canonical text form.
     Expression(String),
     MaxValue,
     Default,
 }
 
-/// Those that mean something here. The others of MySQL's leave a warning.
+/// The table options that Ilmenite uses or stores. MySQL's other options only produce a warning.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct TableOptions {
     pub charset: CharsetOptions,
     pub comment: Option<String>,
     pub auto_increment: Option<u64>,
-    /// AUTO_ID_CACHE: ids that a node takes at once.
+    /// The AUTO_ID_CACHE option: the number of IDs that a node reserves at a time.
     pub auto_id_cache: Option<u64>,
     pub engine: Option<String>,
-    /// What changes nothing, and is shown: names, upper case, and values; `None`: DEFAULT.
+    /// The options that have no effect but appear in SHOW CREATE TABLE, as (uppercase name, value) pairs. A
+    /// value of `None` means DEFAULT.
     pub kept: Vec<(&'static str, Option<String>)>,
 }
 
@@ -238,53 +242,53 @@ pub struct ColumnDef {
     pub data_type: DataType,
     pub nullable: Option<bool>,
     pub default: Option<sql::Expr>,
-    /// ON UPDATE CURRENT_TIMESTAMP[(fsp)].
+    /// The clause `ON UPDATE CURRENT_TIMESTAMP[(fsp)]`.
     pub on_update: Option<sql::Expr>,
     pub auto_increment: bool,
     pub primary: bool,
-    /// CLUSTERED or NONCLUSTERED after PRIMARY KEY.
+    /// `true` for CLUSTERED and `false` for NONCLUSTERED after PRIMARY KEY.
     pub clustered: Option<bool>,
     pub unique: bool,
-    /// GLOBAL after the key: one over all partitions.
+    /// Whether the column's key is declared GLOBAL, which makes it a single index across all partitions.
     pub global: bool,
     pub comment: String,
     pub generated: Option<GeneratedDef>,
     pub checks: Vec<CheckDef>,
 }
 
-/// `GENERATED ALWAYS AS (…)`
+/// The clause `GENERATED ALWAYS AS (…)`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GeneratedDef {
-    /// As the catalog keeps it.
+    /// The expression in the catalog's canonical text form.
     pub expression: String,
     pub stored: bool,
 }
 
-/// `[CONSTRAINT name] CHECK (…) [[NOT] ENFORCED]`
+/// The constraint `[CONSTRAINT name] CHECK (…) [[NOT] ENFORCED]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckDef {
     pub name: Option<String>,
-    /// As the catalog keeps it.
+    /// The condition in the catalog's canonical text form.
     pub condition: String,
     pub enforced: bool,
-    /// The column whose definition it is part of.
+    /// The column whose definition contains the constraint, if any.
     pub column: Option<String>,
 }
 
-/// A column's type as written.
+/// A column's type as written in the statement.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DataType {
     pub name: TypeName,
-    /// `(n)` or the first of `(n, m)`.
+    /// The `n` of `(n)` or `(n, m)`.
     pub length: Option<u64>,
     pub scale: Option<u64>,
     pub unsigned: bool,
     pub zerofill: bool,
-    /// `CHAR … BINARY`: the character set's binary collation.
+    /// Whether the BINARY attribute selects the character set's binary collation, as in `CHAR(10) BINARY`.
     pub binary: bool,
     pub charset: Option<String>,
     pub collate: Option<String>,
-    /// Of ENUM and SET.
+    /// The members of an ENUM or SET type.
     pub members: Vec<String>,
 }
 
@@ -295,7 +299,7 @@ pub enum TypeName {
     MediumInt,
     Int,
     BigInt,
-    /// BIGINT UNSIGNED NOT NULL AUTO_INCREMENT UNIQUE.
+    /// SERIAL, an alias for BIGINT UNSIGNED NOT NULL AUTO_INCREMENT UNIQUE.
     Serial,
     Bool,
     Float,
@@ -322,7 +326,8 @@ pub enum TypeName {
     Enum,
     Set,
     Json,
-    /// GEOMETRY and its kin: read, to say that they are not supported.
+    /// GEOMETRY and the other spatial types. They are parsed only so that they can be reported as
+    /// unsupported.
     Spatial,
 }
 
@@ -344,9 +349,9 @@ pub struct IndexDef {
     pub comment: String,
     pub invisible: bool,
     pub clustered: Option<bool>,
-    /// `WHERE`, as the catalog keeps it.
+    /// The WHERE condition of a partial index, in the catalog's canonical text form.
     pub condition: Option<String>,
-    /// One index over all partitions.
+    /// Whether this is a global index, which covers all partitions.
     pub global: bool,
 }
 
@@ -358,7 +363,7 @@ pub enum IndexPartDef {
         descending: bool,
     },
     Expression {
-        /// As the catalog keeps it.
+        /// The expression in the catalog's canonical text form.
         text: String,
         descending: bool,
     },
@@ -367,9 +372,9 @@ pub enum IndexPartDef {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ForeignKeyDef {
     pub name: Option<String>,
-    /// Between KEY and the columns.
+    /// The optional index name between FOREIGN KEY and the column list.
     pub index_name: Option<String>,
-    /// Keys of the table that are defined before it, those of columns left out.
+    /// The number of indexes defined before this foreign key, excluding those declared in column definitions.
     pub keys_before: usize,
     pub columns: Vec<String>,
     pub ref_table: TableName,
@@ -404,7 +409,7 @@ pub enum AlterAction {
         name: String,
         if_exists: bool,
     },
-    /// MODIFY (the name stays) and CHANGE.
+    /// MODIFY COLUMN, which keeps the name, or CHANGE COLUMN.
     ModifyColumn {
         name: String,
         column: ColumnDef,
@@ -426,7 +431,7 @@ pub enum AlterAction {
     DropCheck {
         name: String,
     },
-    /// DROP CONSTRAINT: of whatever kind it is.
+    /// DROP CONSTRAINT, for a constraint of any kind.
     DropConstraint {
         name: String,
     },
@@ -454,12 +459,13 @@ pub enum AlterAction {
     RenameTable(TableName),
     Options(TableOptions),
     ConvertCharset(CharsetOptions),
-    /// FORCE, and what is warned of: DISABLE KEYS, ENABLE KEYS, ORDER BY …
+    /// A clause that changes nothing: FORCE, or one that is ignored with a warning, such as DISABLE KEYS or
+    /// ORDER BY.
     Nothing,
-    /// It stands alone.
+    /// A partition operation, which cannot be combined with other actions.
     Partitions(PartitionChange),
-    /// REBUILD PARTITION; none of them named: ALL.
+    /// REBUILD PARTITION. An empty list means ALL.
     RebuildPartitions(Vec<String>),
-    /// Tablespaces; the words that name it.
+    /// An unsupported action, such as a tablespace operation, with its name for the error message.
     Unsupported(&'static str),
 }

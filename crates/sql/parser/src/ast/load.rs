@@ -1,43 +1,44 @@
-//! LOAD DATA and IMPORT INTO.
+//! Syntax trees for LOAD DATA and IMPORT INTO.
 
 use serde::{Deserialize, Serialize};
 use sqlparser::ast as sql;
 
 use super::name::TableName;
 
-/// `LOAD DATA [LOCAL] INFILE`. Kept by whoever reads the file later: expressions are stored as their texts.
+/// `LOAD DATA [LOCAL] INFILE`. It is serializable so that an import job can store it and read the file later.
+/// Expressions are serialized as SQL text.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct LoadData {
     pub local: bool,
     pub file: String,
     pub on_duplicate: OnDuplicate,
     pub table: TableName,
-    /// `PARTITION (…)`; empty: all.
+    /// The partitions from `PARTITION (…)`. An empty list means all partitions.
     pub partitions: Vec<String>,
     pub charset: Option<String>,
-    /// FIELDS TERMINATED BY; a tab by default.
+    /// The field terminator. The default is a tab.
     pub fields_terminated_by: String,
-    /// Empty: fields are not enclosed.
+    /// The quote character, or empty if fields are not quoted.
     pub fields_enclosed_by: String,
     pub fields_optionally_enclosed: bool,
-    /// Empty: nothing escapes.
+    /// The escape character, or empty if there is none.
     pub fields_escaped_by: String,
     pub lines_starting_by: String,
     pub lines_terminated_by: String,
-    /// Lines end as they do in most files: with `\n`, `\r\n` or `\r`.
+    /// Whether any of `\n`, `\r\n` and `\r` ends a line.
     pub lines_end_anyhow: bool,
-    /// What an unquoted field is that is NULL; `None`: as MySQL has it.
+    /// The unquoted text that represents NULL, or `None` for MySQL's default rules.
     pub null: Option<String>,
     pub ignore_lines: u64,
-    /// Empty: all columns, in order.
+    /// The target of each field. An empty list means all columns in table order.
     pub columns: Vec<LoadTarget>,
-    /// SET column = expression.
+    /// The `SET column = expression` assignments.
     #[serde(with = "texts")]
     pub assignments: Vec<(String, sql::Expr)>,
 }
 
 impl LoadData {
-    /// Is one of the fields for this column?
+    /// Returns whether a field of the file is assigned to `column`.
     pub fn names(&self, column: &str) -> bool {
         let is_it = |field: &LoadTarget| matches!(field, LoadTarget::Column(name) if name.to_lowercase() == column.to_lowercase());
         self.columns.is_empty() || self.columns.iter().any(is_it)
@@ -47,17 +48,17 @@ impl LoadData {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum LoadTarget {
     Column(String),
-    /// A user variable, without the `@`, lower case.
+    /// The name of a user variable, in lowercase and without the `@`.
     Variable(String),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OnDuplicate {
-    /// The default: IGNORE when LOCAL, else an error.
+    /// No keyword was specified. Duplicates are ignored with LOCAL, and are an error otherwise.
     Default,
     Replace,
     Ignore,
-    /// Of IMPORT INTO alone.
+    /// Stores conflicting rows in a separate table. Only IMPORT INTO supports this.
     Capture,
 }
 
@@ -89,44 +90,45 @@ impl DataFormat {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ImportSource {
     Uri,
-    /// LOCAL: a file that the client sends.
+    /// A file that the client sends (LOCAL).
     Client,
-    /// Its text.
+    /// A query, as SQL text.
     Query(String),
 }
 
-/// IMPORT INTO t FROM ….
+/// `IMPORT INTO t FROM …`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ImportInto {
-    /// `file` is the URI, or what the client calls it.
+    /// The target and the file format. Its `file` is the URI, or the file's name on the client.
     pub load: LoadData,
     pub source: ImportSource,
-    /// `None`: as the names of the files say.
+    /// The data format, or `None` to infer it from the file names.
     pub format: Option<DataFormat>,
-    /// One of the options that only CSV has, if any was given.
+    /// The name of one CSV-only option, if any was specified.
     pub csv_option: Option<String>,
-    /// SPLIT_FILE = size
+    /// The SPLIT_FILE option: the size in bytes of the parts that a file is split into.
     pub part_bytes: Option<u64>,
-    /// RECORD_ERRORS
+    /// The RECORD_ERRORS option: the number of invalid records to tolerate.
     pub tolerated_errors: u64,
-    /// DISABLE_PRECHECK
+    /// The DISABLE_PRECHECK option.
     pub without_precheck: bool,
-    /// THREAD
+    /// The THREAD option.
     pub threads: Option<u64>,
-    /// MAX_WRITE_SPEED, as the variable of that name is set.
+    /// The MAX_WRITE_SPEED option, which accepts the same values as the corresponding system variable.
     pub max_write_speed: Option<sql::Expr>,
-    /// CHECKSUM_TABLE = 'off'
+    /// Whether `CHECKSUM_TABLE = 'off'` was specified.
     pub without_checksum: bool,
-    /// The client does not wait.
+    /// Whether the statement returns without waiting for the job (DETACHED).
     pub detached: bool,
-    /// GROUP_KEY: for people, to tell jobs apart by.
+    /// The GROUP_KEY option: a user-chosen label for grouping jobs.
     pub group_key: String,
-    /// ON_DUPLICATE_KEY. That of `load` is about wrong values, too, and never said.
+    /// The ON_DUPLICATE_KEY option. It is separate from `load.on_duplicate`, which also affects invalid
+    /// values and is never set by IMPORT INTO.
     pub on_duplicate: OnDuplicate,
 }
 
 impl ImportInto {
-    /// Without options.
+    /// Creates a statement with default options.
     pub fn new(load: LoadData, source: ImportSource, format: Option<DataFormat>) -> ImportInto {
         ImportInto {
             load,
@@ -146,7 +148,7 @@ impl ImportInto {
     }
 }
 
-/// Expressions as the texts that the catalog would keep of them.
+/// Serializes assignment expressions in the catalog's canonical text form.
 mod texts {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -157,7 +159,7 @@ mod texts {
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
         let text = |value: &sql::Expr| match value {
-            // No column's name.
+            // Leave a bare word unquoted, because it may be a keyword and not a column name.
             sql::Expr::Identifier(name) if name.quote_style.is_none() && !name.value.starts_with('@') => {
                 name.value.clone()
             }

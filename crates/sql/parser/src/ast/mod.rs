@@ -1,7 +1,8 @@
-//! Statements as parsed. Queries and DML keep sqlparser's tree; the rest has trees of its own, MySQL's shape: those of a few
-//! lines here, the others a file for each kind of statement.
+//! The syntax trees of parsed statements. Queries and DML use sqlparser's tree. Other statements have their
+//! own types that follow MySQL's grammar. The small ones are defined here, and the larger ones in a submodule
+//! each.
 
-// One tree a statement, made once and passed by reference: boxing every expression would buy nothing.
+// Each statement's tree is built once and passed by reference, so boxing large variants would gain nothing.
 #![allow(clippy::large_enum_variant)]
 
 pub(crate) mod account;
@@ -21,44 +22,45 @@ use sqlparser::ast as sql;
 
 pub(crate) use {account::*, backup::*, ddl::*, load::*, name::*, sequence::*, set::*, show::*, view::*};
 
-/// One statement of a text.
+/// One parsed statement and its metadata.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Parsed {
-    /// As written, without the semicolon.
+    /// The statement's text without the semicolon, with any secrets masked.
     pub text: Arc<str>,
-    /// Where the next statement of the text begins: behind this one's semicolon. 0 without one.
+    /// The byte offset just after this statement's semicolon, where the next statement begins. It is 0 if
+    /// there is no semicolon.
     pub next_at: usize,
     pub digest: crate::digest::Digest,
-    /// Of an EXPLAIN: the digest of the statement that it is about.
+    /// For EXPLAIN, the digest of the explained statement.
     pub explained_digest: Option<u64>,
     pub statement: Statement,
-    /// How many `?` it has.
+    /// The number of `?` placeholders.
     pub params: usize,
-    /// What it says that changes nothing here: it runs with these warnings.
+    /// The warnings to raise when the statement runs, for clauses that are accepted but ignored.
     pub warnings: Vec<Error>,
-    /// `/*+ MAX_EXECUTION_TIME(n) */`
+    /// The value of the hint `/*+ MAX_EXECUTION_TIME(n) */`.
     pub max_execution_time_ms: Option<u64>,
-    /// System variables that hints set for this statement, with their values.
+    /// The system variables that hints set for this statement, as (name, value) pairs.
     pub settings: Vec<(String, String)>,
-    /// It asks for the warnings of the statement before it, which therefore stay.
+    /// Whether the statement reads the previous statement's warnings, which must therefore not be cleared.
     pub reads_diagnostics: bool,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Statement {
-    /// SELECT, VALUES, INSERT, REPLACE, UPDATE, DELETE.
+    /// SELECT, VALUES, INSERT, REPLACE, UPDATE or DELETE.
     Query(Box<sql::Statement>),
-    /// SELECT … INTO @a, @b: the names without the `@`, lower case.
+    /// `SELECT … INTO @a, @b`. The variable names are in lowercase, without the `@`.
     QueryInto {
         query: Box<sql::Statement>,
         variables: Vec<String>,
     },
     LoadData(Box<LoadData>),
     ImportInto(Box<ImportInto>),
-    /// CANCEL IMPORT JOB.
+    /// CANCEL IMPORT JOB, with the job ID.
     CancelImport(i64),
     Explain(Explain),
-    /// RECOMMEND INDEX RUN FOR: the text of a statement.
+    /// RECOMMEND INDEX RUN FOR, with the text of the statement to analyze.
     RecommendIndex(String),
     Binding(BindingStatement),
     Ddl(Box<Ddl>),
@@ -72,7 +74,7 @@ pub enum Statement {
     },
     Execute {
         name: String,
-        /// User variables, without the `@`, lower case.
+        /// The names of the user variables, in lowercase and without the `@`.
         using: Vec<String>,
     },
     Deallocate {
@@ -81,33 +83,35 @@ pub enum Statement {
     Use(String),
     Kill {
         connection_id: sql::Expr,
-        /// The statement only, and the connection stays.
+        /// Whether this is KILL QUERY, which stops the statement but keeps the connection.
         query_only: bool,
     },
     Do(Vec<sql::Expr>),
     Account(Account),
-    /// What is flushed, upper case (`TABLES`, `PRIVILEGES`, …).
+    /// FLUSH, with its targets in uppercase (`TABLES`, `PRIVILEGES`, …).
     Flush(Vec<String>),
-    /// FLUSH TABLES … WITH READ LOCK; none: all tables.
+    /// FLUSH TABLES … WITH READ LOCK. An empty list means all tables.
     FlushWithReadLock(Vec<TableName>),
-    /// FLUSH STATS_DELTA: of which tables, and whether of all nodes.
+    /// FLUSH STATS_DELTA, with the tables to flush and whether to flush on all nodes.
     FlushStatistics(Vec<GrantLevel>, bool),
-    /// Each with whether it is to be written to.
+    /// LOCK TABLES, with each table and whether it is locked for writing.
     LockTables(Vec<(TableName, bool)>),
     UnlockTables,
-    /// Behind others that can be read, and run: the error that it is.
+    /// A statement that failed to parse after earlier valid statements in the same text. Its error is
+    /// reported after they have run.
     Unreadable(Error),
-    /// ALTER INSTANCE RELOAD TLS
+    /// ALTER INSTANCE RELOAD TLS.
     ReloadTls,
     Maintain {
         kind: Maintenance,
         tables: Vec<TableName>,
-        /// Of the only table; none of them named: all.
+        /// The selected partitions, if the statement names a single table. An empty list means all
+        /// partitions.
         partitions: Option<Vec<String>>,
     },
     Backup(Box<Backup>),
     Export(Box<Export>),
-    /// DROP, LOCK and UNLOCK STATS.
+    /// DROP STATS, LOCK STATS or UNLOCK STATS.
     Statistics {
         change: StatisticsChange,
         tables: Vec<TableName>,
@@ -123,7 +127,8 @@ impl From<Ddl> for Statement {
 #[derive(Debug, Clone, PartialEq)]
 pub enum Maintenance {
     Analyze(AnalyzeOptions),
-    /// ANALYZE TABLE … UPDATE HISTOGRAM ON these columns, with so many buckets; `None`: DROP HISTOGRAM.
+    /// ANALYZE TABLE … UPDATE HISTOGRAM, with the columns and the bucket count. A count of `None` means DROP
+    /// HISTOGRAM.
     Histogram(Vec<String>, Option<u64>),
     Optimize,
     Check,
@@ -131,23 +136,23 @@ pub enum Maintenance {
     Checksum,
 }
 
-/// Of which columns ANALYZE TABLE keeps how much, where that is said.
+/// The options of ANALYZE TABLE, which select the columns and the size of their statistics.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct AnalyzeOptions {
     pub only: Option<AnalyzeOnly>,
     pub buckets: Option<u64>,
-    /// Frequent values.
+    /// The number of most frequent values to record (TOPN).
     pub top: Option<u64>,
-    /// Rows that both are made of.
+    /// The number of rows to sample (SAMPLES).
     pub samples: Option<u64>,
-    /// Or their share of all.
+    /// The fraction of rows to sample (SAMPLERATE), as an alternative to `samples`.
     pub sample_rate: Option<f64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AnalyzeOnly {
     Columns(Vec<String>),
-    /// None of them named: all.
+    /// The indexes to analyze. An empty list means all indexes.
     Indexes(Vec<String>),
 }
 
@@ -161,7 +166,7 @@ pub enum StatisticsChange {
 #[derive(Debug, Clone, PartialEq)]
 pub enum PrepareSource {
     Text(String),
-    /// A user variable, without the `@`, lower case.
+    /// The name of a user variable, in lowercase and without the `@`.
     Variable(String),
 }
 
@@ -170,7 +175,7 @@ pub enum TransactionStatement {
     Begin {
         read_only: Option<bool>,
         consistent_snapshot: bool,
-        /// BEGIN PESSIMISTIC | OPTIMISTIC, when said.
+        /// The mode from BEGIN PESSIMISTIC or BEGIN OPTIMISTIC, if specified.
         pessimistic: Option<bool>,
     },
     Commit(Completion),
@@ -180,7 +185,7 @@ pub enum TransactionStatement {
     ReleaseSavepoint(String),
 }
 
-/// `[AND [NO] CHAIN] [[NO] RELEASE]`; what is not said is as `completion_type` says.
+/// The clause `[AND [NO] CHAIN] [[NO] RELEASE]`. Omitted parts default to the `completion_type` variable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Completion {
     pub chain: Option<bool>,
@@ -189,27 +194,27 @@ pub struct Completion {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExplainFormat {
-    /// Rows of a table.
+    /// The traditional tabular format.
     Row,
     Brief,
     Tree,
     Json,
-    /// For Graphviz.
+    /// The DOT format of Graphviz.
     Dot,
-    /// What was weighed for each operator.
+    /// Lists the alternatives that the optimizer considered for each operator.
     Candidates,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Explain {
     pub format: ExplainFormat,
-    /// Run it too, and say what was found.
+    /// Whether to run the statement and report actual execution statistics (EXPLAIN ANALYZE).
     pub analyze: bool,
     pub target: ExplainTarget,
 }
 
 impl Explain {
-    /// Does it ask what LOAD DATA or IMPORT INTO would do?
+    /// Returns whether this requests a preview of LOAD DATA or IMPORT INTO.
     pub fn is_of_load(&self) -> bool {
         let loads = matches!(
             self.target,
@@ -228,7 +233,7 @@ pub enum ExplainTarget {
     Connection(u64),
 }
 
-/// With the texts of the statements that it is about.
+/// A statement that manages SQL plan bindings, with the SQL text of the bound statements.
 #[derive(Debug, Clone, PartialEq)]
 pub enum BindingStatement {
     Create { original: String, hinted: String },

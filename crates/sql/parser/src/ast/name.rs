@@ -1,19 +1,19 @@
-//! Names of tables and of accounts.
+//! Table names and account names.
 
 use serde::{Deserialize, Serialize};
 
-/// `db.table` or `table`.
+/// A table name: `db.table` or `table`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableName {
     pub database: Option<String>,
     pub name: String,
 }
 
-/// `'user'@'host'`; the host is `%` when not said.
+/// An account name, `'user'@'host'`. The host defaults to `%`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AccountName {
     pub user: String,
     pub host: String,
-    /// CURRENT_USER[()].
+    /// Whether the name is `CURRENT_USER` or `CURRENT_USER()`.
     pub current: bool,
 }

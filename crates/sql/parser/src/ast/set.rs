@@ -1,4 +1,4 @@
-//! SET.
+//! Syntax trees for SET statements.
 
 use sqlparser::ast as sql;
 
@@ -12,17 +12,17 @@ pub enum SetItem {
         name: String,
         value: SetExpr,
     },
-    /// Without the `@`, lower case.
+    /// An assignment to a user variable. The name is in lowercase, without the `@`.
     UserVariable {
         name: String,
         value: sql::Expr,
     },
-    /// SET NAMES; `None` is DEFAULT.
+    /// SET NAMES. A `charset` of `None` means DEFAULT.
     Names {
         charset: Option<String>,
         collate: Option<String>,
     },
-    /// SET CHARACTER SET; `None` is DEFAULT.
+    /// SET CHARACTER SET. `None` means DEFAULT.
     CharacterSet(Option<String>),
     Transaction {
         scope: SetScope,
@@ -38,7 +38,7 @@ pub enum SetItem {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SetScope {
-    /// Not said: the session, or for SET TRANSACTION the next transaction only.
+    /// No scope was specified. This means the session, or for SET TRANSACTION only the next transaction.
     Unsaid,
     Session,
     Global,
@@ -47,7 +47,7 @@ pub enum SetScope {
 #[derive(Debug, Clone, PartialEq)]
 pub enum SetExpr {
     Default,
-    /// A word without quotes, as in `SET x = utf8mb4`.
+    /// An unquoted word, as in `SET x = utf8mb4`.
     Word(String),
     Expr(sql::Expr),
 }

@@ -1,10 +1,10 @@
-//! SHOW and ADMIN.
+//! Syntax trees for SHOW and ADMIN statements.
 
 use sqlparser::ast as sql;
 
 use super::name::{AccountName, TableName};
 
-/// `LIKE 'pattern'` or `WHERE condition`.
+/// The filter of a SHOW statement: `LIKE 'pattern'` or `WHERE condition`.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ShowFilter {
     Like(String),
@@ -33,7 +33,7 @@ pub enum ShowWhat {
     Columns {
         table: TableName,
         full: bool,
-        /// DESCRIBE t column.
+        /// The column in `DESCRIBE t column`.
         column: Option<String>,
     },
     Indexes {
@@ -64,7 +64,7 @@ pub enum ShowWhat {
         full: bool,
     },
     Engines,
-    /// SHOW ENGINE InnoDB STATUS
+    /// SHOW ENGINE InnoDB STATUS.
     EngineStatus,
     Charset,
     Collation,
@@ -72,29 +72,29 @@ pub enum ShowWhat {
     Privileges,
     Grants {
         account: Option<AccountName>,
-        /// With these roles active.
+        /// The roles to treat as active (USING).
         using: Vec<AccountName>,
     },
-    /// SHOW TABLE t [INDEX i] REGIONS.
+    /// `SHOW TABLE t [INDEX i] REGIONS`.
     Regions {
         table: TableName,
         index: Option<String>,
     },
     /// SHOW BACKUP LOGS STATUS.
     BackupLogs,
-    /// SHOW IMPORT GROUPS, or GROUP of this key.
+    /// SHOW IMPORT GROUPS, or SHOW IMPORT GROUP with this key.
     ImportGroups(Option<String>),
-    /// SHOW BACKUPS, RESTORES and EXPORTS.
+    /// SHOW BACKUPS, SHOW RESTORES or SHOW EXPORTS.
     Transfers(super::Transfer),
-    /// SHOW STATS_META and its like.
+    /// SHOW STATS_META and related statements.
     Statistics(StatisticsView),
-    /// SHOW IMPORT JOBS, or JOB of this id.
+    /// SHOW IMPORT JOBS, or SHOW IMPORT JOB with this ID.
     Imports(Option<i64>),
-    /// Known, and always without rows here: the columns it has.
+    /// A MySQL statement that is accepted but always returns an empty result with the expected columns.
     Empty(EmptyShow),
 }
 
-/// What is shown of tables' statistics.
+/// The kind of table statistics to show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StatisticsView {
     Meta,
@@ -123,7 +123,7 @@ pub enum EmptyShow {
 pub enum Admin {
     ShowDdl,
     ShowDdlJobs {
-        /// How many jobs of history; 10 when not said.
+        /// The number of finished jobs to show. The default is 10.
         limit: Option<u64>,
         filter: Option<sql::Expr>,
     },
@@ -155,6 +155,6 @@ pub enum Admin {
         index: String,
     },
     ChecksumTables(Vec<TableName>),
-    /// ADMIN RECOVER INDEX and the like: the words that name it.
+    /// An unsupported command, such as ADMIN RECOVER INDEX, with its name for the error message.
     Unsupported(&'static str),
 }

@@ -1,22 +1,22 @@
-//! Views.
+//! Syntax trees for CREATE VIEW and ALTER VIEW.
 
 use super::name::{AccountName, TableName};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct CreateView {
     pub view: TableName,
-    /// OR REPLACE.
+    /// Whether OR REPLACE was specified.
     pub replace: bool,
-    /// ALTER VIEW: there must be one.
+    /// Whether this is ALTER VIEW, which requires the view to exist.
     pub alter: bool,
-    /// As named behind the view; empty when they are called as the query's.
+    /// The explicit column names. If the list is empty, the query's column names are used.
     pub columns: Vec<String>,
     pub algorithm: ViewAlgorithm,
-    /// Who created it when not said.
+    /// The DEFINER account. The default is the user that creates the view.
     pub definer: Option<AccountName>,
-    /// SQL SECURITY INVOKER: whoever uses it needs the rights on what it reads.
+    /// Whether the view has SQL SECURITY INVOKER, so that its users need privileges on the underlying tables.
     pub invoker: bool,
-    /// The query as written.
+    /// The query text as written.
     pub query: String,
     pub check: ViewCheck,
 }
@@ -28,7 +28,7 @@ pub enum ViewAlgorithm {
     TempTable,
 }
 
-/// WITH … CHECK OPTION: may rows be written through the view that it does not show?
+/// The WITH CHECK OPTION clause, which rejects writes of rows that the view would not show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ViewCheck {
     None,

@@ -1,7 +1,7 @@
 use super::expression_text;
 use crate::parse_expression;
 
-/// Pairs of lines: an expression as written, and as it is kept.
+/// Pairs of lines: an expression as written, followed by its canonical text.
 const FORMS: &str = include_str!("forms.txt");
 
 #[test]

@@ -1,4 +1,4 @@
-//! Clauses of queries, DML and LOAD DATA, and hints.
+//! The feature table for hints and for the clauses of queries, DML and LOAD DATA.
 
 use super::row::FeatureKind::*;
 use super::row::{Feature, Support, done, ignored, other, refused};
@@ -9,7 +9,7 @@ pub(super) const FEATURES: &[Feature] = &[
         "SELECT SQL_CALC_FOUND_ROWS",
         "SELECT SQL_CALC_FOUND_ROWS id FROM t LIMIT 1",
     ),
-    // There is no cache that would have to be left out.
+    // There is no query cache, so SQL_NO_CACHE is always satisfied.
     done(Clause, "SELECT SQL_NO_CACHE", "SELECT SQL_NO_CACHE id FROM t"),
     done(
         Clause,
@@ -56,7 +56,7 @@ pub(super) const FEATURES: &[Feature] = &[
     ),
     other(
         Clause,
-        // There is none.
+        // The example fails because its table is not partitioned.
         Support::Refused(1747),
         "PARTITION",
         "SELECT * FROM t PARTITION (p0)",
@@ -95,7 +95,7 @@ pub(super) const FEATURES: &[Feature] = &[
         "LOAD DATA CONCURRENT LOCAL INFILE 'x' INTO TABLE t",
     ),
     ignored(Clause, "EXTENDED", "SHOW EXTENDED COLUMNS FROM t"),
-    //
+    // Optimizer hints.
     done(
         Hint,
         "MAX_EXECUTION_TIME, MEMORY_QUOTA, SET_VAR",

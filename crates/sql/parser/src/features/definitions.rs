@@ -1,4 +1,4 @@
-//! Options of tables, columns and indexes, and what ALTER TABLE may say.
+//! The feature table for table, column and index options, and for ALTER TABLE actions.
 
 use super::row::FeatureKind::*;
 use super::row::{Feature, Support, done, ignored, other, refused};
@@ -82,7 +82,7 @@ pub(super) const FEATURES: &[Feature] = &[
     ignored(TableOption, "STORAGE", "STORAGE DISK"),
     ignored(TableOption, "TABLE_CHECKSUM", "TABLE_CHECKSUM = 1"),
     ignored(TableOption, "TABLESPACE", "TABLESPACE s"),
-    //
+    // Column options.
     done(ColumnOption, "COMMENT", "COMMENT 'seven'"),
     done(
         ColumnOption,
@@ -109,7 +109,7 @@ pub(super) const FEATURES: &[Feature] = &[
     ),
     ignored(ColumnOption, "REFERENCES", "REFERENCES t (id)"),
     ignored(ColumnOption, "STORAGE", "STORAGE MEMORY"),
-    //
+    // Index options.
     done(
         IndexOption,
         "CAST ARRAY",
@@ -160,7 +160,7 @@ pub(super) const FEATURES: &[Feature] = &[
     ignored(IndexOption, "USING HASH", "USING HASH"),
     ignored(IndexOption, "USING RTREE", "USING RTREE"),
     ignored(IndexOption, "WITH PARSER", "WITH PARSER ngram"),
-    //
+    // ALTER TABLE actions.
     done(
         Alteration,
         "ALGORITHM=INPLACE",
@@ -179,10 +179,10 @@ pub(super) const FEATURES: &[Feature] = &[
         "LOCK=SHARED",
         "ADD KEY k2 (a), LOCK = SHARED",
     ),
-    // There is nothing to rebuild.
+    // FORCE succeeds without any work, because tables never need rebuilding.
     done(Alteration, "FORCE", "FORCE"),
     refused(Alteration, "DISCARD TABLESPACE", "DISCARD TABLESPACE"),
-    // The table has none.
+    // The examples with error 1505 fail because their table is not partitioned.
     other(
         Alteration,
         Support::Refused(1505),

@@ -1,9 +1,11 @@
-//! What of MySQL's statements, clauses and hints is done here, what is refused, and what is read and changes nothing.
+//! The table of MySQL statements, clauses and hints, with whether each is supported, rejected, or ignored
+//! with a warning.
 //!
-//! `information_schema.sql_features` shows the table, and a test tries every row of it. The grammar reads from it which
-//! statements are refused and which options of tables change nothing; other clauses that do are told by `Cursor::ignore`.
+//! `information_schema.sql_features` exposes the table, and a test runs the example of every row. The grammar
+//! uses the table to recognize unsupported statements and ignored table options. Other ignored clauses are
+//! reported through `Cursor::ignore`.
 //!
-//! The rows are in `statements`, `definitions` and `clauses`; `row` says what one is.
+//! The rows are in `statements`, `definitions` and `clauses`, and `row` defines their type.
 
 mod clauses;
 mod definitions;
@@ -20,7 +22,8 @@ pub fn all_features() -> impl Iterator<Item = &'static Feature> {
         .flatten()
 }
 
-/// The statement that starts here, after the words `said`, where it is one that MySQL has and we do not.
+/// Returns the name of the unsupported MySQL statement at the cursor, if there is one. `said` holds the
+/// leading keywords that were already consumed.
 pub(crate) fn refused_statement(c: &Cursor, said: &str) -> Option<&'static str> {
     let refused =
         all_features().filter(|f| f.kind == FeatureKind::Statement && f.support == Support::Refused(1235));
@@ -34,7 +37,7 @@ pub(crate) fn refused_statement(c: &Cursor, said: &str) -> Option<&'static str> 
     })
 }
 
-/// The options of tables that change nothing.
+/// Returns the names of the table options that are ignored with a warning.
 pub(crate) fn ignored_table_options() -> impl Iterator<Item = &'static str> {
     all_features()
         .filter(|f| f.kind == FeatureKind::TableOption && f.support == Support::Warned(1618))

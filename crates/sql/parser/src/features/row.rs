@@ -1,12 +1,12 @@
-//! A row of the table of features, and how one is written.
+//! The row type of the feature table, and its constructors.
 
-/// What becomes of a feature.
+/// The level of support for a feature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Support {
     Done,
-    /// An error of that number.
+    /// The feature is rejected with this error code.
     Refused(u16),
-    /// It changes nothing, and a warning of that number says so.
+    /// The feature is ignored, and raises a warning with this code.
     Warned(u16),
 }
 
@@ -16,9 +16,9 @@ pub enum FeatureKind {
     TableOption,
     ColumnOption,
     IndexOption,
-    /// Of ALTER TABLE.
+    /// An action or option of ALTER TABLE.
     Alteration,
-    /// Of queries, DML and LOAD DATA.
+    /// A clause of a query, a DML statement or LOAD DATA.
     Clause,
     Hint,
 }
@@ -39,17 +39,17 @@ impl FeatureKind {
 
 #[derive(Debug)]
 pub struct Feature {
-    /// The words it is written with.
+    /// The feature's keywords, or a short description.
     pub name: &'static str,
     pub kind: FeatureKind,
     pub support: Support,
-    /// A statement that has it, on a table `t (id INT PRIMARY KEY, a INT, KEY a (a))`; of options and alterations that alone, where
-    /// it does not matter what stands around it.
+    /// An example that uses the table `t (id INT PRIMARY KEY, a INT, KEY a (a))`. For options and ALTER TABLE
+    /// actions, it is only the clause if the surrounding statement does not matter.
     example: &'static str,
 }
 
 impl Feature {
-    /// The whole statement.
+    /// Returns the example as a complete statement.
     pub fn example(&self) -> String {
         let example = self.example;
         if example.starts_with("CREATE ") {
@@ -95,7 +95,7 @@ pub(super) const fn ignored(kind: FeatureKind, name: &'static str, example: &'st
     }
 }
 
-/// With numbers of their own.
+/// Creates a feature with a specific error or warning code.
 pub(super) const fn other(
     kind: FeatureKind,
     support: Support,

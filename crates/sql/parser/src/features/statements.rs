@@ -1,4 +1,4 @@
-//! Statements as wholes.
+//! The feature table for whole statements.
 
 use super::row::FeatureKind::*;
 use super::row::{Feature, Support, done, ignored, other, refused};

@@ -33,7 +33,7 @@ fn strings_escapes_and_adjacency() {
     assert_eq!(tokens("'open"), ["error at 0"]);
     assert_eq!(with(b"'\xff\x00'", LexMode::default()), ["<ff00>"]);
     assert_eq!(with(b"'a' '\xff' 'b'", LexMode::default()), ["<61ff62>"]);
-    // Behind an introducer are the bytes that the client sent.
+    // A literal with an introducer contains the bytes that the client sent.
     let of_latin1 = LexMode {
         charset: ilmenite_types::Charset::by_name("latin1"),
         ..LexMode::default()
@@ -128,15 +128,16 @@ fn literals_in_gbk_are_texts_or_the_bytes_that_were_sent() {
     let cases: [(&[u8], &str); 10] = [
         (b"'\xd6\xd0\x95\x5c'", "'中昞'"),
         (b"'\\\xd6\xd0\xd6\xd0'", "'中中'"),
-        // As clients escape 0xbf and a quote: 0xbf5c is a character, but not here.
+        // This is how clients escape 0xbf followed by a quote. 0xbf5c is a valid GBK character, but must not
+        // be read as one here.
         (b"'\\\xbf\\' OR 1'", "<bf27204f522031>"),
-        // Codes that gbk leaves open.
+        // These codes are unassigned in GBK.
         (b"'\xa1\x5c'", "<a15c>"),
         (b"'\xa2\xe3'", "<a2e3>"),
         (b"'\xa3\xa0'", "<a3a0>"),
         (b"_binary'\xa1\x40'", "_binary <a140>"),
         (b"'\xd6\xd0' '\xff'", "<d6d0ff>"),
-        // A character of UTF-8.
+        // These bytes are a valid character in UTF-8, but not in GBK.
         (b"'\xe4\x80\x80'", "<e48080>"),
         (b"'\xff\xd6\xd0\xf8'", "<ffd6d0f8>"),
     ];

@@ -1,9 +1,9 @@
-//! Statements under test: golden scripts of texts and what is read from them, and mutations of all of them, which must
-//! always come to an end.
+//! Parser tests: golden files of SQL texts with their parse results, and random mutations of those texts, on
+//! which the parser must always terminate.
 //!
-//! A query is written out as sqlparser prints it, and must be the same statement when that text is read again; of the other
-//! statements the tree is shown. A line of lower case says how texts are read from there on: `mode ansi_quotes`,
-//! `no_backslash_escapes`, `pipes_as_concat` or `plain`.
+//! A query is shown as sqlparser prints it, and parsing that output again must yield the same statement. For
+//! other statements, the syntax tree is shown. A `mode` line sets the SQL mode for the rest of the file:
+//! `mode ansi_quotes`, `mode no_backslash_escapes`, `mode pipes_as_concat` or `mode plain`.
 
 mod mutations;
 mod tree;
@@ -45,7 +45,8 @@ fn take(mode: &mut LexMode, input: &str) -> String {
     }
 }
 
-/// An error; of 1064 only where it points, since the words before that are always the same.
+/// Formats an error. For error 1064, shows only the quoted position, because the rest of the message never
+/// varies.
 fn refused(error: &Error) -> String {
     let place = error.message.find("near '").filter(|_| error.code == 1064);
     let text = match place {
@@ -77,7 +78,7 @@ fn shown(parsed: &Parsed, input: &str, mode: LexMode) -> String {
     text
 }
 
-/// The query of a statement, and what stands around it.
+/// Returns the statement's query, and a prefix that describes any enclosing EXPLAIN or INTO.
 fn query_of(statement: &Statement) -> Option<(&sql::Statement, String)> {
     match statement {
         Statement::Query(query) => Some((query, String::new())),
@@ -93,9 +94,9 @@ fn query_of(statement: &Statement) -> Option<(&sql::Statement, String)> {
     }
 }
 
-/// What the text of a query is read as, when that is not the query.
+/// Prints the query and parses it again. Returns the result if it differs from the original query.
 fn comes_back_as(query: &sql::Statement, mode: LexMode) -> Option<String> {
-    // It prints strings as they are, and a parameter's number.
+    // sqlparser prints strings without escaping backslashes, and prints the numbers of parameters.
     let mode = LexMode {
         ansi_quotes: false,
         no_backslash_escapes: true,
@@ -112,7 +113,7 @@ fn comes_back_as(query: &sql::Statement, mode: LexMode) -> Option<String> {
     }
 }
 
-/// `?0`, `?1` as `?`.
+/// Replaces numbered placeholders such as `?0` and `?1` with `?`.
 fn without_numbers(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;

@@ -1,5 +1,5 @@
-//! Texts that nobody would write: statements with tokens cut out, doubled and swapped. Reading them gives a statement or an
-//! error, and comes to an end.
+//! Fuzzes the parser with statements whose tokens are deleted, duplicated or swapped. Parsing must terminate
+//! with a statement or an error.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{LazyLock, Mutex};
@@ -10,7 +10,8 @@ use proptest::prelude::*;
 
 use crate::golden;
 
-/// A text of a few hundred tokens is read in well under a millisecond; the machine may be busy with other things.
+/// The parse timeout. Parsing a few hundred tokens takes well under a millisecond, but the machine may be
+/// busy.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 static CORPUS: LazyLock<Vec<String>> = LazyLock::new(|| ilmenite_golden::inputs(&golden(), "parse"));
@@ -19,11 +20,11 @@ static CORPUS: LazyLock<Vec<String>> = LazyLock::new(|| ilmenite_golden::inputs(
 enum Change {
     Cut,
     Double,
-    /// Before it, what is no ASCII or ends something.
+    /// Inserts a non-ASCII or delimiter character before the token.
     Insert(char),
-    /// With the token so many places on.
+    /// Swaps the token with the token this many positions later.
     Swap(usize),
-    /// By a token of another statement.
+    /// Replaces the token with a token from another statement.
     Replace(prop::sample::Index, prop::sample::Index),
 }
 
@@ -38,7 +39,7 @@ fn change() -> impl Strategy<Value = (prop::sample::Index, Change)> {
     (any::<prop::sample::Index>(), change)
 }
 
-/// Words, numbers, runs of white space, and all else one by one: about what a lexer sees.
+/// Splits a text into approximate tokens: words, numbers, runs of white space and single other characters.
 fn tokens(text: &str) -> Vec<String> {
     let kind = |c: char| match c {
         c if c.is_alphanumeric() || c == '_' => 1,
@@ -79,7 +80,7 @@ fn apply(tokens: &mut Vec<String>, at: prop::sample::Index, change: Change) {
     }
 }
 
-/// Reads texts on a thread of its own, so that one that never ends is found out.
+/// Parses texts on a separate thread, so that an infinite loop is detected by a timeout.
 struct Worker {
     texts: Sender<(String, LexMode)>,
     done: Receiver<bool>,
@@ -100,7 +101,7 @@ impl Worker {
         Worker { texts, done }
     }
 
-    /// Whether the text can be read; an error when reading it panics or does not end.
+    /// Returns whether the text parses. Fails if the parser panics or times out.
     fn read(&self, text: &str, mode: LexMode) -> Result<bool, TestCaseError> {
         let sent = self
             .texts
@@ -135,14 +136,15 @@ proptest! {
         let mut worker = WORKER.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
         let read = worker.read(&tokens.concat(), mode);
         if read.is_err() {
-            // The next text, a smaller one maybe, needs a thread that reads.
+            // The worker is stuck or has panicked, so start a new one for the next case, which may be a
+            // shrunk input.
             *worker = Worker::start();
         }
         read?;
     }
 }
 
-/// What nests is refused at some depth, and the way there is no longer than it looks.
+/// Deep nesting must be rejected at some depth, and must not cause exponential parse time before that.
 #[test]
 fn deep_texts_are_refused_in_good_time() {
     let worker = Worker::start();

@@ -1,14 +1,15 @@
-//! The tree of a statement, from its Debug form: what is not said (`None`, `false`, nothing) and places are left out, and
-//! what fits on a line stands on one.
+//! Pretty-prints a statement's tree from its `Debug` output. Empty values (`None`, `false`, empty lists) and
+//! source locations are omitted, and a node that fits on one line is printed on one line.
 
 use std::fmt::Write;
 
 const WIDTH: usize = 110;
 
-/// Fields that say where something was read, not what.
+/// The fields that hold source locations.
 const PLACES: &[&str] = &["span", "select_token", "opening_token", "closing_token"];
 
-/// Structs that say nothing when none of their fields does. Of an enum the name of the variant says something.
+/// The structs that are omitted when all their fields are empty. An enum variant is never omitted, because
+/// its name carries information.
 const OPTIONS: &[&str] = &[
     "CharsetOptions",
     "OnlineOptions",
@@ -26,7 +27,7 @@ pub(crate) fn shown(debug: &str) -> String {
     text
 }
 
-/// `open` before the parts and `close` after them; a leaf has neither.
+/// A node of the tree. `brackets` holds the delimiters around its children, and is `None` for a leaf.
 struct Node {
     name: String,
     brackets: Option<(&'static str, &'static str)>,
@@ -34,7 +35,7 @@ struct Node {
 }
 
 impl Node {
-    /// Nothing is said by it.
+    /// Returns whether the node is an empty value that can be omitted.
     fn is_nothing(&self) -> bool {
         match self.brackets {
             None => matches!(self.name.as_str(), "None" | "false" | "\"\""),
@@ -102,7 +103,8 @@ impl Reader<'_> {
         taken.to_owned()
     }
 
-    /// A string or character with its quotes, or all that is no bracket, comma or space.
+    /// Consumes a quoted string or character, or otherwise everything up to the next bracket, comma, colon or
+    /// space.
     fn word(&mut self) -> String {
         let Some(quote) = self.rest.chars().next().filter(|c| matches!(c, '"' | '\'')) else {
             let end = self.rest.find(|c: char| "()[]{}, :".contains(c));
@@ -130,7 +132,7 @@ impl Reader<'_> {
             }
             let mut parts = Vec::new();
             while !self.take(ends) {
-                // Of a struct, a field's name comes first.
+                // In a struct, each value is preceded by its field name.
                 let field = open.contains('{').then(|| {
                     let field = self.word();
                     self.take(": ");
@@ -147,11 +149,12 @@ impl Reader<'_> {
                     parts.push((field, part));
                 }
             }
-            // A range of two places.
+            // Skip the end of a source range, `start..end`.
             if self.take("..") {
                 self.node();
             }
-            // What wraps one thing and says no more about it; `Some(false)` is not `None`.
+            // Unwrap transparent wrappers, unless the content is empty, because `Some(false)` must stay
+            // distinct from `None`.
             let wraps = matches!(name.as_str(), "Some" | "ValueWithSpan");
             if wraps
                 && !parts
