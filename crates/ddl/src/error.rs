@@ -270,6 +270,15 @@ impl std::fmt::Display for CommentedObject {
 pub type Result<T, E = DdlError> = std::result::Result<T, E>;
 
 impl DdlError {
+    pub(crate) fn no_referenced_row(
+        schema: &str,
+        table: &ilmenite_catalog::Name,
+        key: &ilmenite_catalog::ForeignKey,
+    ) -> Self {
+        let constraint = format!("`{schema}`.`{table}`, {}", key.clause(schema));
+        DdlError::NoReferencedRow { constraint }
+    }
+
     /// Creates the error for a violated internal invariant.
     pub fn bug(message: impl Into<String>) -> Self {
         DdlError::Internal {

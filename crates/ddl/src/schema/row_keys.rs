@@ -4,7 +4,7 @@
 //! values without rewriting any row. If the existing row ids are unsuitable, the worker renumbers the rows
 //! first.
 
-use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, Name, SchemaState, TableInfo};
+use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, SchemaState, TableInfo};
 use ilmenite_types::FieldFlags;
 
 use super::remove_column;
@@ -35,24 +35,9 @@ pub(super) fn begin_numbering(
             )));
         }
     };
-    let column_name = column.name.clone();
     subjobs.retain(|subjob| subjob.added_index() != Some(key));
     for table in [&mut *table, &mut *after] {
         table.indexes.retain(|index| index.id != key);
-    }
-    let is_it = |name: &Name| name.lower == column_name.lower;
-    let mut new_keys = after
-        .foreign_keys
-        .own
-        .iter()
-        .filter(|key| table.foreign_keys.by_id(key.id).is_none());
-    if new_keys.any(|key| {
-        key.columns.iter().any(is_it)
-            || (key.ref_table.lower == table.name.lower && key.ref_columns.iter().any(is_it))
-    }) {
-        return Err(DdlError::unsupported(format!(
-            "adding AUTO_INCREMENT column '{column_name}' and a foreign key on it in one statement: add the column first"
-        )));
     }
     remove_column(table, Some(id))?;
     Ok(Some(id))

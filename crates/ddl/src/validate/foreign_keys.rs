@@ -50,12 +50,9 @@ impl RowCheck for ForeignKeysCheck {
         };
         let key = self.table.foreign_keys.by_id(orphan.foreign_key);
         let key = key.ok_or_else(|| DdlError::bug("a foreign key that its table lacks"))?;
-        let (schema, table) = (&self.schema, &self.table.name);
         Ok(Some(Violation {
             at: orphan.row,
-            error: DdlError::NoReferencedRow {
-                constraint: format!("`{schema}`.`{table}`, {}", key.clause(schema)),
-            },
+            error: DdlError::no_referenced_row(&self.schema, &self.table.name, key),
             rule: key.name.original.clone(),
             values: orphan.values,
         }))

@@ -42,10 +42,12 @@ impl Step<'_> {
         self.job
             .warnings
             .extend(duplicate_indexes(&schema.name, &preview, is_new));
-        self.plan_numbering(&before).await?;
+        self.plan_numbering(&before, &preview).await?;
+        let copy = self.job.locked_copy.as_ref();
+        let are_validated_on_copy = copy.is_some_and(|copy| copy.validates_foreign_keys);
         // With `foreign_key_checks` off, existing rows are not validated, and the publish step adds the
         // foreign keys.
-        if adds_foreign_key && !self.job.loose_foreign_keys {
+        if adds_foreign_key && !self.job.loose_foreign_keys && !are_validated_on_copy {
             match adds_index {
                 true => self.job.foreign_keys_wait = true,
                 false => self.add_foreign_keys(&schema, &mut table).await?,

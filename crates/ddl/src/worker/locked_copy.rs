@@ -45,6 +45,7 @@ impl Step<'_> {
             locked,
             targets,
             is_complete: false,
+            validates_foreign_keys: false,
         });
         Ok(())
     }
@@ -100,7 +101,7 @@ impl Worker {
             interrupt,
         };
         let copied = match (&copy.locked[..], &copy.targets[..]) {
-            (&[table], &[target]) => copying.renumber(job, table, target).await,
+            (&[table, ..], &[target]) => copying.renumber(job, table, target).await,
             (&[table, other], &[partition, other_target]) => {
                 copying
                     .exchange(job, [table, other], [partition, other_target])
@@ -147,7 +148,17 @@ impl Copying<'_> {
             out.extend_from_slice(row);
             Ok(Handle::Int(number as i64))
         };
-        self.copy(table, &new, renumber).await
+        let rows = self.copy(table, &new, renumber).await?;
+        if job
+            .locked_copy
+            .as_ref()
+            .is_some_and(|copy| copy.validates_foreign_keys)
+        {
+            self.worker
+                .validate_foreign_keys(job, new, self.interrupt)
+                .await?;
+        }
+        Ok(rows)
     }
 
     /// Copies the partition's rows into the other table's layout, and the other table's rows into the

@@ -4,6 +4,7 @@ use ilmenite_catalog::{ColumnInfo, Meta, SchemaInfo, TableInfo};
 use ilmenite_codec::Handle;
 use ilmenite_table::row_handles;
 
+use super::new_foreign_keys::parents_if_numbered;
 use super::step::Step;
 use crate::error::{DdlError, Result};
 use crate::schema::{SubJob, change_row_keys, forget_row_keys};
@@ -21,15 +22,21 @@ pub(super) fn first_number(subjobs: &[SubJob]) -> u64 {
 impl Step<'_> {
     /// Plans to renumber the rows for a new AUTO_INCREMENT primary key, unless their row ids can serve as the
     /// key's values.
-    pub(super) async fn plan_numbering(&mut self, table: &TableInfo) -> Result<()> {
+    pub(super) async fn plan_numbering(&mut self, table: &TableInfo, after: &TableInfo) -> Result<()> {
         let Some(column) = self.job.subjobs.iter().find_map(SubJob::new_numbered_column) else {
             return Ok(());
         };
         let handles = row_handles(self.txn.store(), table.id, self.txn.start_ts()).await?;
         let are_key_values = self.job.leaves_key || table.keyed_row_ids || table.has_common_row_ids();
         let fit = handles.is_none_or(|handles| check_numbers(column, &handles).is_ok());
-        if are_key_values || !fit || first_number(&self.job.subjobs) > 1 {
+        // Writers cannot enforce a foreign key on a column that has no values yet, so they are locked out instead.
+        let parents = parents_if_numbered(self.job, after);
+        if are_key_values || !fit || first_number(&self.job.subjobs) > 1 || parents.is_some() {
             self.plan_locked_copy(vec![table.id]).await?;
+        }
+        if let (Some(copy), Some(parents)) = (&mut self.job.locked_copy, parents) {
+            copy.locked.extend(parents);
+            copy.validates_foreign_keys = true;
         }
         Ok(())
     }
