@@ -81,7 +81,7 @@ const LEAST_OBJECT_BYTES: u64 = 4 << 20;
 const SHARED_BYTES: u64 = 256 << 10;
 
 pub(crate) fn parse<T: DeserializeOwned>(value: &Value) -> Result<T, TaskError> {
-    T::deserialize(value).map_err(|e| failed(Error::Bug(format!("damaged task: {e}"))))
+    T::deserialize(value).map_err(|e| failed(Error::Bug(format!("cannot decode the task's metadata: {e}"))))
 }
 
 /// The state of a running copy subtask.
@@ -264,7 +264,7 @@ impl CopyKind {
                         read_again(&copying.storage, &run, budget, &mut copying.pace, cancel).await
                 {
                     copying.pace.go_on(0).await?;
-                    tracing::warn!(%error, "an object of the former backup is not read; its keys are written anew");
+                    tracing::warn!(%error, "cannot read a run of the previous backup; copying its keys again");
                     continue;
                 }
                 let before = KeyRange::new(std::mem::replace(&mut rest.start, range.end), range.start);
@@ -296,7 +296,7 @@ impl CopyKind {
         for run in &manifest.runs {
             if !take_whole(&mut there, run) {
                 return Err(Error::Damaged(format!(
-                    "'{}' is not there as it was written",
+                    "'{}' is missing or has the wrong size",
                     run.path
                 )));
             }
@@ -315,7 +315,7 @@ impl CopyKind {
             && let Err(error) = Manifest::expire(&storage, keep as usize, cancel).await
         {
             // The new backup is valid even so, and the next backup retries the deletion.
-            tracing::warn!(%error, "older backups were not deleted");
+            tracing::warn!(%error, "cannot delete expired backups; the next backup will retry");
         }
         Ok(())
     }
@@ -329,7 +329,8 @@ impl CopyKind {
         let needed = match Manifest::runs_in(&storage, &never).await {
             Err(error) if error.class() == ilmenite_base::ErrorClass::Transient => return Err(error),
             Err(error) => {
-                tracing::warn!(%error, directory = meta.directory, "objects stay: a manifest may name them");
+                tracing::warn!(%error, directory = meta.directory, "cannot read the manifests; keeping the failed backup's objects because a manifest may \
+                     refer to them");
                 return Ok(());
             }
             Ok(needed) => needed,
@@ -398,7 +399,7 @@ impl TaskKind for CopyKind {
                 let (regions, former) = parse(&input.facts)?;
                 let parts = plan_copy(regions, former, input.slots);
                 Ok(Plan {
-                    reason: format!("{} ranges of keys", parts.len()),
+                    reason: format!("{} key ranges", parts.len()),
                     subtasks: parts.iter().map(|part| json!(part)).collect(),
                 })
             }
@@ -449,7 +450,7 @@ impl TaskKind for CopyKind {
 pub(crate) fn one_timestamp() -> Plan {
     Plan {
         subtasks: vec![Value::Null],
-        reason: "one timestamp for all".into(),
+        reason: "one snapshot timestamp for all subtasks".into(),
     }
 }
 

@@ -26,16 +26,22 @@ pub enum Error {
     /// The error with which the distributed task ended.
     #[error("{0}")]
     Failed(TaskError),
-    #[error("there is a backup already: choose another place, or say INCREMENTAL")]
+    #[error("the destination already contains a backup; choose another destination or specify INCREMENTAL")]
     Exists,
-    #[error("there is no backup (no object '{}')", crate::manifest::MANIFEST)]
+    #[error(
+        "there is no backup at this location ('{}' not found)",
+        crate::manifest::MANIFEST
+    )]
     Missing,
     /// The statement names a database, table or backup that does not exist.
     #[error("there is no {0}")]
     Unknown(String),
     #[error("table {table}: {why}")]
     Unusable { table: String, why: String },
-    #[error("the backup was made by a newer program (its format is {found}, known is {known})")]
+    #[error(
+        "the backup was written by a newer Ilmenite version (format {found}; this version supports up to \
+         {known}); upgrade to read it"
+    )]
     Newer { found: u32, known: u32 },
     #[error("damaged backup: {0}")]
     Damaged(String),

@@ -148,8 +148,7 @@ impl ExportKind {
             |column: &&ColumnInfo| spec.layout.format != FileFormat::Sql || !column.is_generated();
         let columns: Vec<&ColumnInfo> = table.public_columns().filter(is_written).collect();
         let zone = ilmenite_types::time_zone(&spec.time_zone);
-        let zone =
-            zone.ok_or_else(|| Error::Refused(format!("no time zone is called {}", spec.time_zone)))?;
+        let zone = zone.ok_or_else(|| Error::Refused(format!("unknown time zone {}", spec.time_zone)))?;
         let column = |column: &&ColumnInfo| Column {
             name: column.name.original.clone(),
             field_type: column.field_type.clone(),

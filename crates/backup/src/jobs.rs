@@ -162,7 +162,9 @@ impl Backups {
                 && !job.task.state.is_final()
         };
         match self.list(tasks).await?.iter().any(is_there) {
-            true => Err(Error::Refused("another backup to this place is under way".into())),
+            true => Err(Error::Refused(
+                "another backup to this destination is running; wait for it to finish".into(),
+            )),
             false => Ok(()),
         }
     }
@@ -254,7 +256,10 @@ impl Backups {
         match (task.state, task.error.clone()) {
             (TaskState::Succeed, _) => Ok(task),
             (_, Some(error)) => Err(Error::Failed(error)),
-            (state, None) => Err(Error::Bug(format!("the task ended as {}", state.as_str()))),
+            (state, None) => Err(Error::Bug(format!(
+                "the task ended in state {} without reporting an error",
+                state.as_str()
+            ))),
         }
     }
 
@@ -294,7 +299,8 @@ impl Backups {
         }
         catalog.refresh().await?;
         if catalog.view().table_by_id(table).is_none() {
-            let why = "nothing was restored: its statement had ended before the tables got their names";
+            let why = "nothing was restored: the RESTORE statement ended before the tables were added to the \
+                 schema";
             task.state = TaskState::Failed;
             task.error = Some(TaskError::new(ErrorClass::Permanent, why));
         }
@@ -381,7 +387,12 @@ impl Backups {
     }
 
     pub(crate) async fn storage(&self, task: TaskId) -> Result<ObjectStorage> {
-        let gone = || Error::Refused("it was begun by the store that this one is a copy of".into());
+        let gone = || {
+            Error::Refused(
+                "the job cannot continue because it was started on the store that this one was copied from"
+                    .into(),
+            )
+        };
         let uri = self.job(task).await?.uri.ok_or_else(gone)?;
         Ok(ObjectStorage::from_uri(&uri)?)
     }

@@ -105,7 +105,8 @@ impl Manifest {
     }
 
     fn encode(&self) -> Result<Bytes> {
-        let json = serde_json::to_vec(self).map_err(|e| Error::Bug(format!("not encodable: {e}")))?;
+        let json = serde_json::to_vec(self)
+            .map_err(|e| Error::Bug(format!("cannot encode the backup manifest: {e}")))?;
         let mut out = format!("{BEGIN}{FORMAT} {:016x}\n", xxh3_64(&json)).into_bytes();
         out.extend_from_slice(&json);
         Ok(out.into())
@@ -114,23 +115,23 @@ impl Manifest {
     fn decode(data: &[u8]) -> std::result::Result<Manifest, Error> {
         let damaged = |what: &str| Error::Damaged(format!("'{MANIFEST}': {what}"));
         let end = data.iter().position(|byte| *byte == b'\n');
-        let (head, json) = data.split_at(end.ok_or_else(|| damaged("no first line"))?);
+        let (head, json) = data.split_at(end.ok_or_else(|| damaged("the header line is missing"))?);
         let json = &json[1..];
         let head = std::str::from_utf8(head)
             .ok()
             .and_then(|head| head.strip_prefix(BEGIN));
         let (format, checksum) = head
             .and_then(|head| head.split_once(' '))
-            .ok_or_else(|| damaged("it does not begin as one, or is encrypted"))?;
-        let found: u32 = format.parse().map_err(|_| damaged("no number of a format"))?;
+            .ok_or_else(|| damaged("the file is not a backup manifest, or is encrypted"))?;
+        let found: u32 = format.parse().map_err(|_| damaged("invalid format version"))?;
         if found == 0 {
-            return Err(damaged("no number of a format"));
+            return Err(damaged("invalid format version"));
         }
         if found > FORMAT {
             return Err(Error::Newer { found, known: FORMAT });
         }
         if checksum != format!("{:016x}", xxh3_64(json)) {
-            return Err(damaged("its checksum is another"));
+            return Err(damaged("checksum mismatch"));
         }
         serde_json::from_slice(json).map_err(|e| damaged(&e.to_string()))
     }
@@ -237,7 +238,7 @@ impl Manifest {
         match manifest.snapshot <= at {
             true => Ok(manifest),
             false => Err(Error::Unknown(format!(
-                "backup of {at} or before: the oldest is of {}",
+                "backup at or before timestamp {at}; the oldest backup is at {}",
                 manifest.snapshot
             ))),
         }

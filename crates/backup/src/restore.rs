@@ -83,7 +83,7 @@ impl<'a> RunEntries<'a> {
     pub(crate) async fn next(&mut self, batch: &mut KvBatch) -> Result<bool> {
         match self.merge.next_batch(batch).await? {
             false if self.merge.emitted() != self.run.digest => Err(Error::Damaged(format!(
-                "'{}' has other entries than were written",
+                "the entries of '{}' do not match the checksum in the manifest",
                 self.run.path
             ))),
             more => Ok(more),
@@ -163,7 +163,7 @@ impl RestoreKind {
             }
             if found != written {
                 return Err(Error::Bug(format!(
-                    "the store has other entries than were restored of '{}'",
+                    "verification failed: the data in the store differs from the entries restored from '{}'",
                     run.path
                 )));
             }
@@ -238,7 +238,12 @@ impl<'a> Sections<'a> {
 
     /// Opens the section whose first key in this run is `key`.
     async fn begin(&mut self, key: &[u8]) -> Result<()> {
-        let strange = || Error::Damaged(format!("'{}' has a key of no table", self.run.path));
+        let strange = || {
+            Error::Damaged(format!(
+                "'{}' contains a key that is not a row or index key",
+                self.run.path
+            ))
+        };
         let len = partition_prefix_len(key).ok_or_else(strange)?;
         self.prefix = key[..len].to_vec();
         let old = decode_table_id(key).ok_or_else(strange)?;

@@ -49,9 +49,12 @@ pub(crate) async fn hold(store: &StoreRef, task: TaskId, scope: &Scope, at: Opti
     }
     Err(match at {
         Some(_) if safe_point <= ts => Error::Refused(format!(
-            "rows or index entries of snapshot {ts} are gone: a schema change has deleted them since; take a later one"
+            "a schema change has deleted rows or index entries that snapshot {ts} needs; choose a later \
+             snapshot"
         )),
-        Some(_) => Error::Refused(format!("the versions of snapshot {ts} are gone")),
+        Some(_) => Error::Refused(format!(
+            "snapshot {ts} has been garbage collected; choose a later snapshot"
+        )),
         // This error is retried, and the next attempt takes a newer timestamp.
         None => ilmenite_store::Error::SnapshotTooOld { ts, safe_point }.into(),
     })
@@ -67,8 +70,9 @@ pub(crate) async fn ranges(store: &StoreRef, scope: &Scope, ts: Timestamp) -> Re
 pub(crate) async fn held(store: &StoreRef, task: TaskId) -> Result<Timestamp> {
     let holds = store.gc_holds().await?;
     let hold = holds.into_iter().find(|hold| hold.id == hold_id(task));
-    hold.map(|hold| hold.ts)
-        .ok_or_else(|| Error::Bug("the snapshot is not held any more".into()))
+    hold.map(|hold| hold.ts).ok_or_else(|| {
+        Error::Bug("the task's snapshot is no longer protected from garbage collection".into())
+    })
 }
 
 pub(crate) async fn release(store: &StoreRef, task: TaskId) -> Result<()> {

@@ -118,7 +118,7 @@ impl Priority {
         if let Some(priority) = self.0
             && let Err(error) = rustix::process::setpriority_process(None, priority)
         {
-            tracing::debug!(%error, "a thread works at the usual priority");
+            tracing::debug!(%error, "cannot lower a background thread's priority; it runs at normal priority");
         }
     }
 }

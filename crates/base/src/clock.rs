@@ -3,7 +3,7 @@
 //! Code may compare this clock only with its own earlier readings on the same node. Decisions that nodes must
 //! agree on use the store's timestamps.
 
-#![expect(clippy::disallowed_methods, reason = "the one place that asks the machine")]
+#![expect(clippy::disallowed_methods, reason = "this module wraps the system clock")]
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

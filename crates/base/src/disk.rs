@@ -13,7 +13,7 @@ pub fn free_bytes(path: &Path) -> std::io::Result<u64> {
 #[cfg(target_os = "linux")]
 #[expect(
     unsafe_code,
-    reason = "no crate of ours wraps the call; it takes numbers only"
+    reason = "no dependency wraps this system call; it takes only integer arguments"
 )]
 pub fn start_writing(file: &std::fs::File) {
     use std::os::fd::AsRawFd;

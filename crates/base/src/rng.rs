@@ -1,6 +1,6 @@
 //! Provides randomness for retry jitter, unique ids and secrets.
 
-#![expect(clippy::disallowed_methods, reason = "the one place that draws")]
+#![expect(clippy::disallowed_methods, reason = "this module wraps the system RNG")]
 
 use rand::{Rng, RngCore};
 

@@ -39,7 +39,11 @@ use clap::{Parser, Subcommand};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[derive(Debug, Parser)]
-#[command(name = "bench", version, about = "Ilmenite beside its peers and its limit")]
+#[command(
+    name = "bench",
+    version,
+    about = "Benchmark Ilmenite against other databases and a lower-bound baseline"
+)]
 struct Cli {
     #[command(subcommand)]
     command: Command,

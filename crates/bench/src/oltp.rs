@@ -93,7 +93,7 @@ async fn sysbench(
     ]);
     let patience = Duration::from_secs(seconds + 60);
     let said = process::run("sysbench", command, patience).await?;
-    parse(&said, seconds).ok_or_else(|| format!("sysbench said something else than expected:\n{said}"))
+    parse(&said, seconds).ok_or_else(|| format!("cannot parse the output of sysbench:\n{said}"))
 }
 
 fn parse(said: &str, seconds: u64) -> Option<Figures> {

@@ -92,7 +92,7 @@ async fn measure(server: &Ilmenite) -> Result<String, String> {
             lines.push(line(&mut conn, name, |value| join(shape, tables, value)).await?);
         }
     }
-    let header = ["µs, median (least to most)", "planning", "all of EXPLAIN"];
+    let header = ["µs, median (min to max)", "planning", "all of EXPLAIN"];
     Ok(report::table(&header.map(String::from), &lines))
 }
 

@@ -31,7 +31,7 @@ pub(crate) fn workshop(dir: Option<&Path>) -> Result<tempfile::TempDir, String> 
         Some(dir) => builder.tempdir_in(dir),
         None => builder.tempdir(),
     };
-    let base = made.map_err(|e| format!("no temporary directory: {e}"))?;
+    let base = made.map_err(|e| format!("cannot create a temporary directory: {e}"))?;
     // Servers that run as other users need to traverse this directory to reach their data.
     let open = std::fs::set_permissions(base.path(), Permissions::from_mode(0o711));
     open.map_err(|e| format!("{}: {e}", base.path().display()))?;
@@ -87,7 +87,7 @@ impl Server {
         let deadline = Instant::now() + patience;
         loop {
             if let Some(status) = self.child.try_wait().map_err(|e| e.to_string())? {
-                return Err(format!("{} ended with {status}:\n{}", self.name, self.log_end()));
+                return Err(format!("{} exited with {status}:\n{}", self.name, self.log_end()));
             }
             let attempt = tokio::time::timeout(Duration::from_secs(5), is_ready());
             if attempt.await == Ok(true) {
@@ -128,7 +128,11 @@ impl Server {
         match tokio::time::timeout(STOP, self.child.wait()).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(e)) => Err(format!("{}: {e}", self.name)),
-            Err(_) => Err(format!("{} has not ended after {} s", self.name, STOP.as_secs())),
+            Err(_) => Err(format!(
+                "{} did not finish within {} s",
+                self.name,
+                STOP.as_secs()
+            )),
         }
     }
 }
@@ -146,7 +150,7 @@ pub(crate) async fn run(name: &str, mut command: Command, patience: Duration) ->
     command.stdin(Stdio::null()).kill_on_drop(true);
     let output = tokio::time::timeout(patience, command.output())
         .await
-        .map_err(|_| format!("{name} has not ended after {} s", patience.as_secs()))?
+        .map_err(|_| format!("{name} did not finish within {} s", patience.as_secs()))?
         .map_err(|e| format!("{name} cannot be started: {e}"))?;
     finished(name, &output)
 }
@@ -158,7 +162,7 @@ pub(crate) fn finished(name: &str, output: &std::process::Output) -> Result<Stri
         return Ok(said);
     }
     let error = String::from_utf8_lossy(&output.stderr);
-    Err(format!("{name} ended with {}:\n{error}{said}", output.status))
+    Err(format!("{name} failed with {}:\n{error}{said}", output.status))
 }
 
 /// Parses the parent PID and the CPU ticks from the contents of `/proc/<pid>/stat`.
@@ -253,7 +257,7 @@ pub(crate) async fn interrupted() -> String {
     let (Ok(mut terminate), Ok(mut interrupt)) =
         (signal(SignalKind::terminate()), signal(SignalKind::interrupt()))
     else {
-        return "signals cannot be waited for".into();
+        return "cannot install the signal handlers".into();
     };
     tokio::select! {
         _ = terminate.recv() => {}

@@ -131,7 +131,10 @@ fn beside_k(records: &[Record]) -> String {
     }
     let header = std::iter::once("system").chain(workloads.iter().copied());
     let header: Vec<String> = header.map(str::to_owned).collect();
-    format!("\nin times of k\n{}", table(&header, &rows))
+    format!(
+        "\nbuild time relative to the index on k\n{}",
+        table(&header, &rows)
+    )
 }
 
 fn group_table(group: &[&Record]) -> String {
@@ -152,7 +155,7 @@ fn group_table(group: &[&Record]) -> String {
     }
     header.extend(baselines.iter().map(|(_, title)| (*title).to_owned()));
     if limits {
-        header.push("of limit".into());
+        header.push("time ÷ limit".into());
     }
     let mut names: Vec<&String> = group.iter().flat_map(|r| r.figures.keys()).collect();
     names.sort();
@@ -235,7 +238,7 @@ mod tests {
                 "rows/s",
                 "peak MiB",
                 "× mariadb",
-                "of limit"
+                "time ÷ limit"
             ]
         );
         assert_eq!(

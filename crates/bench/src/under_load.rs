@@ -229,7 +229,7 @@ impl Client {
                 Err(Error::Server(e)) if RETRIED.contains(&e.code) => {
                     self.text("ROLLBACK").await.map_err(text)?
                 }
-                Err(e) => return Err(format!("a client of the load failed: {e}")),
+                Err(e) => return Err(format!("a load generator client failed: {e}")),
             }
         }
         Ok((done, self.latencies))
@@ -290,7 +290,7 @@ impl Client {
 }
 
 fn text(error: Error) -> String {
-    format!("a client of the load failed: {error}")
+    format!("a load generator client failed: {error}")
 }
 
 #[cfg(test)]

@@ -63,7 +63,10 @@ impl FromStr for Workload {
         let found = NAMES.iter().find(|(_, name)| *name == text);
         found.map(|(workload, _)| *workload).ok_or_else(|| {
             let names: Vec<&str> = NAMES.iter().map(|(_, name)| *name).collect();
-            format!("there is no workload '{text}'; there are {}", names.join(", "))
+            format!(
+                "unknown workload '{text}'; valid workloads are {}",
+                names.join(", ")
+            )
         })
     }
 }

@@ -363,7 +363,7 @@ impl AutoIds<'_> {
             }
         }
         Err(Error::Store(StoreError::Unavailable(format!(
-            "the counter of table {table} changes all the time"
+            "cannot update the id counter of table {table}: too many concurrent changes; retry the statement"
         ))))
     }
 }

@@ -21,8 +21,8 @@ pub(crate) async fn bootstrap(store: &StoreRef) -> Result<()> {
     if found[0].is_some() {
         if found[1].is_some() {
             tracing::warn!(
-                "a TiDB was started on this cluster, too: its schema changes wait for no node of Ilmenite, and must not be made \
-                 while one runs"
+                "TiDB has also been started on this cluster; its schema changes do not wait for Ilmenite \
+                 nodes, so do not run DDL in TiDB while any Ilmenite node is running"
             );
         }
         return Ok(());

@@ -52,7 +52,7 @@ impl Catalog {
             let answerer = answerer.clone();
             Box::pin(async move {
                 if let Err(e) = catalog.empty_mailbox(&answerer).await {
-                    tracing::warn!(error = %e, "looking for questions of other nodes failed; trying again");
+                    tracing::warn!(error = %e, "failed to process requests from other nodes; retrying");
                 }
                 Pause::of(MAILBOX_POLL)
             })

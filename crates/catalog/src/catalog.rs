@@ -195,10 +195,10 @@ impl Catalog {
             if e.class() != ErrorClass::Transient || !attempts.again().await {
                 return Err(e);
             }
-            tracing::warn!(error = %e, "joining failed; trying again");
+            tracing::warn!(error = %e, "failed to join the cluster; retrying");
         }
         if let Err(e) = catalog.campaign().await {
-            tracing::warn!(error = %e, "campaigning for owner failed; trying again");
+            tracing::warn!(error = %e, "DDL owner election failed; retrying");
         }
         catalog.start();
         Ok(catalog)
@@ -273,16 +273,16 @@ impl Catalog {
 
     async fn owner_round(&self) -> Pause {
         if let Err(e) = self.campaign().await {
-            tracing::warn!(error = %e, "looking for the owner failed; trying again");
+            tracing::warn!(error = %e, "failed to check or elect the DDL owner; retrying");
         } else if let Some(term) = self.owner_term() {
             if let Err(e) = self.remove_dead_nodes(term.guard()).await {
-                tracing::warn!(error = %e, "removing rows of dead nodes failed; trying again");
+                tracing::warn!(error = %e, "failed to remove dead nodes from the registry; retrying");
             }
             if let Err(e) = self.clear_questions(&term).await {
-                tracing::warn!(error = %e, "removing questions to other nodes failed; trying again");
+                tracing::warn!(error = %e, "failed to delete obsolete schema sync requests; retrying");
             }
             if let Err(e) = self.remove_forgotten_calls().await {
-                tracing::warn!(error = %e, "removing forgotten calls to nodes failed; trying again");
+                tracing::warn!(error = %e, "failed to delete abandoned requests between nodes; retrying");
             }
         }
         Pause::of(self.campaign_interval())
@@ -299,7 +299,7 @@ impl Catalog {
             Ok::<_, Error>(())
         };
         if let Err(e) = looked.await {
-            tracing::warn!(error = %e, "looking for other nodes failed; trying again");
+            tracing::warn!(error = %e, "failed to refresh the list of nodes; retrying");
         }
         Pause::of(self.config.lease / 3)
     }
@@ -311,11 +311,11 @@ impl Catalog {
             POLL_AMONG_OTHERS
         };
         let open = self.follow(follower).await.unwrap_or_else(|e| {
-            tracing::warn!(error = %e, "looking for new schema versions failed; trying again");
+            tracing::warn!(error = %e, "failed to check for new schema versions; retrying");
             false
         });
         if let Err(e) = self.look_at_settings().await {
-            tracing::warn!(error = %e, "looking for changed settings failed; trying again");
+            tracing::warn!(error = %e, "failed to check for changed settings; retrying");
         }
         Pause {
             time: self
@@ -348,8 +348,12 @@ impl Catalog {
         };
         match tokio::time::timeout(SHUTDOWN_TIME, work).await {
             Ok(Ok(())) => {}
-            Ok(Err(e)) => tracing::warn!(error = %e, "leaving the nodes failed; the lease will run out"),
-            Err(_) => tracing::warn!("leaving the nodes took too long; the lease will run out"),
+            Ok(Err(e)) => {
+                tracing::warn!(error = %e, "failed to leave the cluster; other nodes will wait for this node's lease to expire")
+            }
+            Err(_) => tracing::warn!(
+                "timed out leaving the cluster; other nodes will wait for this node's lease to expire"
+            ),
         }
         self.local.lease.lost();
         self.owner.set(None);
@@ -477,7 +481,8 @@ impl Catalog {
         }
         if version < held.version() {
             return Err(Error::Bug(format!(
-                "the store has schema version {version}, but {} was there before",
+                "the store's schema version went backwards: it is {version}, but this node has already \
+                 loaded {}",
                 held.version()
             )));
         }

@@ -16,7 +16,7 @@ pub enum Error {
     #[error("damaged schema metadata: {0}")]
     Damaged(String),
     /// The node did not renew its lease in time, so other nodes may have changed the schema without it.
-    #[error("this node has lost its lease: it takes no writes until it has rejoined")]
+    #[error("this node has lost its lease and rejects writes until it has rejoined the cluster")]
     LeaseLost,
     /// The table uses a feature that this version does not implement, or its definition is unreadable. The
     /// message is displayed after the word "Unsupported".
@@ -29,27 +29,28 @@ pub enum Error {
     },
     /// The store contains the schemas of a TiDB cluster.
     #[error(
-        "this cluster belongs to a TiDB, and nothing was written to it: Ilmenite needs one of its own. What is possible here is \
-         `ilmenite check --store tikv://…`, which compares TiDB's tables with their indexes and writes nothing"
+        "this cluster belongs to a TiDB installation, and Ilmenite needs a cluster of its own; nothing was \
+         written. To check TiDB's tables against their indexes without writing, run `ilmenite check --store \
+         tikv://…`"
     )]
     OtherOwner,
     #[error("{0} does not exist")]
     NotFound(String),
-    #[error("auto-increment values of the table are used up")]
+    #[error("the table has run out of auto-increment values")]
     Exhausted,
     #[error("cancelled")]
     Cancelled,
     /// This node is no longer the DDL owner.
-    #[error("this node is not the owner of schema changes")]
+    #[error("this node is not the DDL owner")]
     NotOwner,
     /// The store needs a format upgrade, but running nodes of an older version would misread the upgraded
     /// data.
     #[error(
-        "the store has format {found}, and is to become {known}, but nodes of an older program are running ({nodes}): \
-         stop them first, and start this one again"
+        "cannot upgrade the store from format {found} to {known} while nodes of an older version are \
+         running ({nodes}); stop them, then restart this node"
     )]
     OlderNodes { found: u32, known: u32, nodes: String },
-    #[error("{0} nodes are running already, and there are no numbers for more")]
+    #[error("cannot join the cluster: it already has the maximum of {0} nodes")]
     TooManyNodes(u16),
     #[error("invariant broken: {0}")]
     Bug(String),

@@ -40,8 +40,8 @@ pub(crate) const fn newest(upgrades: &[Upgrade]) -> u32 {
 /// format is newer than `known`.
 pub(crate) async fn known_at(store: &StoreRef, ts: Timestamp, known: u32) -> Result<(Format, Bytes)> {
     let raw = store.get(keys::BOOTSTRAP, ts).await?;
-    let raw = raw.ok_or_else(|| Error::Damaged("the row of the bootstrap is gone".into()))?;
-    let found = Format::decode("the row of the bootstrap", &raw)?;
+    let raw = raw.ok_or_else(|| Error::Damaged("the bootstrap row is missing".into()))?;
+    let found = Format::decode("the bootstrap row", &raw)?;
     found.check("the store", known)?;
     Ok((found, raw))
 }
@@ -70,7 +70,7 @@ pub(crate) async fn upgrade(store: &StoreRef, upgrades: &[Upgrade], running: &[S
         tracing::info!(
             from = found.version,
             to = next.version,
-            "upgrading the store's rows"
+            "upgrading the store's metadata format"
         );
         step(store).await?;
         let mut change = Change::default();

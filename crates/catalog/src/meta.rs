@@ -167,7 +167,7 @@ pub(crate) fn parse_decimal(raw: Option<Bytes>) -> Result<i64> {
         Some(raw) => std::str::from_utf8(&raw)
             .ok()
             .and_then(|t| t.parse().ok())
-            .ok_or_else(|| Error::Damaged(format!("number {raw:?}"))),
+            .ok_or_else(|| Error::Damaged(format!("invalid number {raw:?}"))),
     }
 }
 
@@ -285,7 +285,7 @@ impl<'a> MetaReader<'a> {
             let field = hash_field(&hash, key)?;
             let id = std::str::from_utf8(&field).ok();
             let id = id.and_then(|field| field.strip_prefix("Table:")?.parse().ok());
-            let id = id.ok_or_else(|| Error::Damaged(format!("key {} of a table", key.escape_ascii())))?;
+            let id = id.ok_or_else(|| Error::Damaged(format!("invalid table key {}", key.escape_ascii())))?;
             Ok(read_table(id, key, raw))
         })
         .await
@@ -373,7 +373,7 @@ impl<'a> Meta<'a> {
         let last = parse_decimal(self.txn.get(&key).await?)?;
         let end = last
             .checked_add(n)
-            .ok_or_else(|| Error::Bug("global ids are used up".into()))?;
+            .ok_or_else(|| Error::Bug("the global id counter overflowed".into()))?;
         self.put(key, end.to_string().into_bytes())?;
         Ok(last + 1)
     }
@@ -408,7 +408,7 @@ impl<'a> Meta<'a> {
     pub fn put_table(&mut self, schema: SchemaId, table: &TableInfo) -> Result<()> {
         if table.is_unreadable() {
             return Err(Error::Bug(format!(
-                "table {} written without being known",
+                "attempted to overwrite the unreadable definition of table {}",
                 table.id
             )));
         }

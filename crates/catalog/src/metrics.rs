@@ -21,7 +21,7 @@ pub(crate) struct Metrics {
 pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     schema_version: gauge(
         "ilmenite_catalog_schema_version",
-        "The newest schema version this node holds.",
+        "The newest schema version that this node has loaded.",
     ),
     refresh_seconds: histogram(
         "ilmenite_catalog_refresh_seconds",
@@ -30,7 +30,7 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     ),
     full_loads: counter(
         "ilmenite_catalog_full_loads_total",
-        "Times all schemas were loaded anew.",
+        "Number of full reloads of all schemas.",
     ),
     lease_renewals: counter(
         "ilmenite_catalog_lease_renewals_total",
@@ -42,24 +42,24 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     ),
     leases_lost: counter(
         "ilmenite_catalog_leases_lost_total",
-        "Times the node's lease ended before it was renewed.",
+        "Number of times the node's lease expired before it was renewed.",
     ),
     owner_terms: counter(
         "ilmenite_catalog_owner_terms_total",
-        "Terms as owner of schema changes that began on this node.",
+        "Number of times this node became the DDL owner.",
     ),
     mdl_waits: counter(
         "ilmenite_catalog_mdl_waits_total",
-        "Schema steps that had to wait for transactions or nodes on an older version.",
+        "Schema change steps that had to wait for transactions or nodes on an older schema version.",
     ),
     mdl_wait_seconds: histogram(
         "ilmenite_catalog_mdl_wait_seconds",
-        "Time from a schema step until every node and transaction had it.",
+        "Time from a schema change step until every node and transaction used the new schema version.",
         latency_buckets(),
     ),
     auto_id_batches: counter(
         "ilmenite_catalog_auto_id_batches_total",
-        "Batches of automatic ids taken from the store.",
+        "Batches of auto-increment values, row ids and sequence values reserved in the store.",
     ),
 });
 

@@ -30,7 +30,7 @@ use crate::{Catalog, SchemaVersion, format, keys};
 /// A random id that distinguishes this process's node rows from those of other processes.
 #[expect(
     clippy::disallowed_methods,
-    reason = "drawn once a process, so it is not for a seed to say"
+    reason = "the id is generated once per process, so it must not consume a simulation's seeded RNG"
 )]
 static PROCESS: LazyLock<String> = LazyLock::new(|| uuid::Uuid::new_v4().to_string());
 
@@ -352,7 +352,7 @@ impl Catalog {
             // No other node depends on the row. Starting without it lets the user read a full store and free
             // up space.
             Err(e @ StoreError::DiskFull(_)) if self.config.alone => {
-                tracing::warn!(error = %e, "joining without the node's row");
+                tracing::warn!(error = %e, "cannot register this node because the disk is full; starting anyway");
             }
             Err(e) => return Err(e.into()),
         }
@@ -429,24 +429,24 @@ impl Catalog {
             Error::LeaseLost
         };
         if !matches!(failed, Error::LeaseLost) {
-            tracing::warn!(error = %failed, node = %self.local.node_id, "renewing the node's lease failed; trying again");
+            tracing::warn!(error = %failed, node = %self.local.node_id, "failed to renew the node's lease; retrying");
             return lease / 12;
         }
         self.local.lease.lost();
         self.owner.silence();
         if !self.lost_told.swap(true, Ordering::Relaxed) {
             METRICS.leases_lost.inc();
-            tracing::error!(node = %self.local.node_id, "this node lost its lease: it refuses writes until it has joined again");
+            tracing::error!(node = %self.local.node_id, "this node lost its lease and rejects writes until it has rejoined the cluster");
         }
         match self.join().await {
             Ok(()) => {
                 self.wake_others(Topic::Nodes);
                 self.lost_told.store(false, Ordering::Relaxed);
-                tracing::info!(node = %self.local.node_id, "this node joined again");
+                tracing::info!(node = %self.local.node_id, "this node rejoined the cluster");
                 lease / 3
             }
             Err(e) => {
-                tracing::warn!(error = %e, node = %self.local.node_id, "joining again failed; trying again");
+                tracing::warn!(error = %e, node = %self.local.node_id, "failed to rejoin the cluster; retrying");
                 lease / 12
             }
         }

@@ -185,11 +185,11 @@ impl Catalog {
             row,
         };
         METRICS.owner_terms.inc();
-        tracing::info!(node = %self.local.node_id, epoch = info.epoch, "this node is the owner now");
+        tracing::info!(node = %self.local.node_id, epoch = info.epoch, "this node is now the DDL owner");
         // Schema version waits from earlier terms are obsolete, so delete their rows.
         self.asked.lock().of_others();
         if let Err(e) = self.clear_questions(&term).await {
-            tracing::warn!(error = %e, "removing what earlier owners waited for failed; tried again later");
+            tracing::warn!(error = %e, "failed to delete the schema sync requests of earlier DDL owners; will retry later");
         }
         self.owner.set(Some(term));
         Ok(())

@@ -31,7 +31,7 @@ impl Settings {
             .map(|(key, value)| {
                 let name = key.get(self.prefix().len()..).unwrap_or_default();
                 let name = String::from_utf8(name.to_vec())
-                    .map_err(|_| Error::Damaged(format!("key {}", key.escape_ascii())))?;
+                    .map_err(|_| Error::Damaged(format!("invalid settings key {}", key.escape_ascii())))?;
                 Ok((name, value))
             })
             .collect()

@@ -195,14 +195,14 @@ impl Catalog {
                             .report_own(job_id, version, table_ids, &blockers[..own])
                             .await
                         {
-                            tracing::warn!(error = %e, job = job_id, "showing other nodes who is in the way failed");
+                            tracing::warn!(error = %e, job = job_id, "failed to publish this node's blocking transactions to other nodes");
                         }
                         told = Some(blockers.clone());
                     }
                 }
                 Err(e) if e.class() == ErrorClass::Transient && errors < MAX_ERRORS => {
                     errors += 1;
-                    tracing::warn!(error = %e, job = job_id, "asking other nodes for a schema version failed; trying again");
+                    tracing::warn!(error = %e, job = job_id, "failed to check whether other nodes have loaded the schema version; retrying");
                 }
                 Err(e) => return Err(e),
             }
@@ -227,7 +227,7 @@ impl Catalog {
         if let Some(term) = self.owner_term()
             && let Err(e) = self.clear_questions(&term).await
         {
-            tracing::warn!(error = %e, job = job_id, "removing the answers of other nodes failed; tried again later");
+            tracing::warn!(error = %e, job = job_id, "failed to delete the schema sync reports of other nodes; will retry later");
         }
         Ok(())
     }
@@ -270,7 +270,7 @@ impl Catalog {
             let job = keys::suffix(&range, &report.key).split('/').next();
             let Some(job_id) = job.and_then(|id| id.parse().ok()) else {
                 let key = report.key.escape_ascii();
-                return Err(Error::Damaged(format!("an answer under {key}")));
+                return Err(Error::Damaged(format!("invalid schema sync report key {key}")));
             };
             let of_job = report.value.blockers.into_iter();
             blockers.extend(of_job.map(|blocker| (job_id, blocker)));

@@ -138,7 +138,7 @@ impl SchemaView {
         let why = match &table.obstacle {
             Some(obstacle) => obstacle.why.clone(),
             None if self.obstructed.keys().any(|id| tied(*id)) => {
-                "foreign keys that TiDB made refer to it".into()
+                "foreign keys created by TiDB refer to it".into()
             }
             None => return Ok(()),
         };
@@ -280,7 +280,7 @@ impl SchemaView {
             Some(obstacle) => {
                 if info.is_unreadable() {
                     let (table, why) = (&info.name.original, &obstacle.why);
-                    tracing::error!(%table, %why, "no statement can use the table; trying again");
+                    tracing::error!(%table, %why, "cannot read a table's definition, so the table is unusable; retrying");
                 }
                 self.obstructed.insert(info.id, schema);
             }

@@ -187,9 +187,13 @@ impl Peer {
             let error = match tokio::time::timeout(CALL_TIMEOUT, call).await {
                 Ok(Ok(())) => continue,
                 Ok(Err(error)) => error,
-                Err(_) => "no answer in time".into(),
+                Err(_) => "timed out".into(),
             };
-            tracing::debug!(node = self.status_address, error, "waking another node failed");
+            tracing::debug!(
+                node = self.status_address,
+                error,
+                "failed to send a wakeup to another node"
+            );
         }
     }
 }

@@ -199,7 +199,7 @@ impl ColumnCodec {
     /// Decodes a cell of a row. `cell` must be a subslice of `row`, because strings and JSON are returned as
     /// slices of `row`. A TIMESTAMP is converted to `zone`, or left in UTC if `zone` is `None`.
     pub fn decode_cell(&self, cell: &[u8], row: &Bytes, zone: Option<&TimeZone>) -> Result<Datum> {
-        let bad_float = || corrupt("a float is cut short");
+        let bad_float = || corrupt("truncated floating-point value");
         Ok(match self.shape {
             Shape::Int => Datum::Int(get_int(cell)?),
             Shape::UInt => Datum::UInt(get_uint(cell)?),
@@ -227,13 +227,15 @@ impl ColumnCodec {
             Shape::Float | Shape::Double => {
                 let bytes = cell
                     .first_chunk::<8>()
-                    .ok_or_else(|| corrupt("a float is cut short"))?;
+                    .ok_or_else(|| corrupt("truncated floating-point value"))?;
                 put_flagged(FLOAT_FLAG, *bytes, out);
             }
             Shape::Decimal { precision, scale } => match cell {
                 [p, s, ..] if (*p, *s) == (precision, scale) => {
                     let len = 2 + ilmenite_types::decimal::bin_size(precision, scale)?;
-                    let bytes = cell.get(..len).ok_or_else(|| corrupt("a decimal is cut short"))?;
+                    let bytes = cell
+                        .get(..len)
+                        .ok_or_else(|| corrupt("truncated decimal value"))?;
                     out.push(DECIMAL_FLAG);
                     out.extend_from_slice(bytes);
                 }
@@ -325,9 +327,9 @@ impl ColumnCodec {
     pub fn decode_key(&self, key: &[u8], zone: Option<&TimeZone>) -> Result<(Datum, usize)> {
         let len = skip_one(key)?;
         let (flag, body) = (key[0], &key[1..len]);
-        let uint = || read_u64(body).ok_or_else(|| corrupt("a value is cut short"));
-        let int = || read_i64(body).ok_or_else(|| corrupt("a value is cut short"));
-        let float = || read_f64(body).ok_or_else(|| corrupt("a value is cut short"));
+        let uint = || read_u64(body).ok_or_else(|| corrupt("truncated value"));
+        let int = || read_i64(body).ok_or_else(|| corrupt("truncated value"));
+        let float = || read_f64(body).ok_or_else(|| corrupt("truncated value"));
         let value = match (self.shape, flag) {
             (_, NULL_FLAG) => Datum::Null,
             (Shape::Int, INT_FLAG) => Datum::Int(int()?),
@@ -346,7 +348,7 @@ impl ColumnCodec {
                 Datum::Bytes(text.into())
             }
             (Shape::Json, JSON_FLAG) => Datum::Json(Json::from_bytes(Bytes::copy_from_slice(body))?),
-            _ => return Err(corrupt("a value of another type than the column's")),
+            _ => return Err(corrupt("the value's type does not match the column's type")),
         };
         Ok((value, len))
     }
@@ -380,7 +382,7 @@ impl ColumnCodec {
     fn mismatch(&self, value: &Datum) -> Error {
         Error::Invalid {
             what: "column",
-            value: format!("{value:?} for a column of {:?}", self.shape),
+            value: format!("{value:?} for a column of type {:?}", self.shape),
         }
     }
 }
@@ -441,7 +443,7 @@ pub(crate) fn get_int(cell: &[u8]) -> Result<i64> {
         [a, b, c, d] => Ok(i64::from(i32::from_le_bytes([*a, *b, *c, *d]))),
         _ => match <[u8; 8]>::try_from(cell) {
             Ok(bytes) => Ok(i64::from_le_bytes(bytes)),
-            Err(_) => Err(corrupt("an integer of an odd length")),
+            Err(_) => Err(corrupt("an integer must be 1, 2, 4 or 8 bytes long")),
         },
     }
 }
@@ -454,7 +456,7 @@ pub(crate) fn get_uint(cell: &[u8]) -> Result<u64> {
         [a, b, c, d] => Ok(u64::from(u32::from_le_bytes([*a, *b, *c, *d]))),
         _ => match <[u8; 8]>::try_from(cell) {
             Ok(bytes) => Ok(u64::from_le_bytes(bytes)),
-            Err(_) => Err(corrupt("an integer of an odd length")),
+            Err(_) => Err(corrupt("an integer must be 1, 2, 4 or 8 bytes long")),
         },
     }
 }

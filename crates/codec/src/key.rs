@@ -219,7 +219,7 @@ pub enum TableKey<'a> {
 pub fn decode_table_key(key: &[u8]) -> Result<TableKey<'_>> {
     let corrupt = || Error::Corrupt {
         what: "key",
-        detail: format!("neither of a row nor of an index entry ({} bytes)", key.len()),
+        detail: format!("not a row key or an index key ({} bytes)", key.len()),
     };
     let table_id = decode_table_id(key).ok_or_else(corrupt)?;
     let rest = &key[9..];
@@ -247,7 +247,7 @@ pub fn decode_record_handle(key: &[u8]) -> Result<HandleRef<'_>> {
         TableKey::Record { handle, .. } => Ok(handle),
         TableKey::Index { .. } => Err(Error::Corrupt {
             what: "key",
-            detail: "of an index entry where a row's was expected".into(),
+            detail: "expected a row key, found an index key".into(),
         }),
     }
 }
@@ -309,7 +309,10 @@ pub mod meta {
     pub fn hash_field(name: &[u8], key: &[u8]) -> Result<Vec<u8>> {
         let corrupt = || Error::Corrupt {
             what: "metadata key",
-            detail: format!("{} bytes, of another hash or cut short", key.len()),
+            detail: format!(
+                "the key ({} bytes) is truncated or belongs to a different hash",
+                key.len()
+            ),
         };
         let rest = key.strip_prefix(&hash_prefix(name)[..]).ok_or_else(corrupt)?;
         let mut field = Vec::new();

@@ -85,15 +85,15 @@ pub fn decode_bytes(encoded: &[u8], out: &mut Vec<u8>) -> Result<usize> {
         at += GROUP + 1;
     }
     let Some(group) = encoded.get(at..at + GROUP + 1) else {
-        return Err(corrupt("a byte string is cut short"));
+        return Err(corrupt("truncated byte string"));
     };
     let padding = usize::from(0xff - group[GROUP]);
     if padding > GROUP {
-        return Err(corrupt("a byte string has a bad marker"));
+        return Err(corrupt("a byte string has an invalid group marker"));
     }
     let (data, zeros) = group[..GROUP].split_at(GROUP - padding);
     if zeros.iter().any(|b| *b != 0) {
-        return Err(corrupt("a byte string has padding other than zeros"));
+        return Err(corrupt("a byte string has nonzero padding"));
     }
     out.extend_from_slice(data);
     Ok(at + GROUP + 1)
@@ -104,10 +104,10 @@ fn bytes_len(encoded: &[u8]) -> Result<usize> {
     let mut at = 0;
     loop {
         match encoded.get(at + GROUP) {
-            None => return Err(corrupt("a byte string is cut short")),
+            None => return Err(corrupt("truncated byte string")),
             Some(0xff) => at += GROUP + 1,
             Some(marker) if 0xff - marker <= GROUP as u8 => return Ok(at + GROUP + 1),
-            Some(_) => return Err(corrupt("a byte string has a bad marker")),
+            Some(_) => return Err(corrupt("a byte string has an invalid group marker")),
         }
     }
 }
@@ -123,20 +123,20 @@ pub fn skip_one(encoded: &[u8]) -> Result<usize> {
         BYTES_FLAG => bytes_len(body)?,
         COMPACT_BYTES_FLAG => {
             let (len, used) = read_varint(body)?;
-            let len = usize::try_from(len).map_err(|_| corrupt("a negative length"))?;
+            let len = usize::try_from(len).map_err(|_| corrupt("negative byte string length"))?;
             used.checked_add(len)
-                .ok_or_else(|| corrupt("a length too large"))?
+                .ok_or_else(|| corrupt("the byte string length is too large"))?
         }
         DECIMAL_FLAG => match body {
             [precision, scale, ..] => 2 + ilmenite_types::decimal::bin_size(*precision, *scale)?,
-            _ => return Err(corrupt("a decimal is cut short")),
+            _ => return Err(corrupt("truncated decimal value")),
         },
         VARINT_FLAG | UVARINT_FLAG => read_uvarint(body)?.1,
         JSON_FLAG => ilmenite_types::json::encoded_len(body)?,
         other => return Err(corrupt(&format!("unknown flag {other}"))),
     };
     if body.len() < len {
-        return Err(corrupt("a value is cut short"));
+        return Err(corrupt("truncated value"));
     }
     Ok(1 + len)
 }

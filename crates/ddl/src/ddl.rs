@@ -37,7 +37,7 @@ const OUTAGE: RetryPolicy = RetryPolicy {
 };
 
 /// The reason given when a command is rejected because its job is already in the history.
-const IS_OVER: &str = "it has ended";
+const IS_OVER: &str = "the job has already finished";
 
 /// Returns the task kinds that must be registered with `Tasks` before `Ddl` starts.
 pub fn task_kinds(backfill: &Arc<Backfill>) -> Vec<Arc<dyn TaskKind>> {
@@ -247,7 +247,7 @@ impl Ddl {
             JobState::Paused | JobState::Pausing => Err(DdlError::AlreadyPaused { id: job.id }),
             _ if job.stage == Stage::Postponed => Err(DdlError::CannotPause {
                 id: job.id,
-                reason: "it is built, and waits for ADMIN COMPLETE DDL JOBS".into(),
+                reason: "the build has finished and the job is waiting for ADMIN COMPLETE DDL JOBS".into(),
             }),
             JobState::Queueing | JobState::Running
                 if !matches!(job.stage, Stage::Dropping | Stage::RollingBack | Stage::Finish) =>
@@ -299,7 +299,7 @@ impl Ddl {
             |_| false,
             |job| {
                 if !job.statement.adds_index() {
-                    let reason = "it adds no index".into();
+                    let reason = "the job does not add an index".into();
                     return Err(DdlError::CannotAlter { id: job.id, reason });
                 }
                 // A job that is still building will publish its indexes without waiting.
@@ -327,7 +327,10 @@ impl Ddl {
                 |_| false,
                 |job| {
                     if !job.is_reorg() || job.stage == Stage::Finish {
-                        let reason = "only running jobs that go through rows can be altered".into();
+                        let reason =
+                            "only a running job that builds an index, or validates, copies or imports \
+                             rows, can be altered"
+                                .into();
                         return Err(DdlError::CannotAlter { id: job.id, reason });
                     }
                     job.reorg.concurrency = change.concurrency.unwrap_or(job.reorg.concurrency);
@@ -346,32 +349,36 @@ impl Ddl {
     pub async fn undoing(&self, id: JobId) -> Result<DdlStatement> {
         let refuse = |reason: String| Err(DdlError::CannotUndo { id, reason });
         if self.worker.rows.job(id).await?.is_some() {
-            return refuse("it is not over yet; ADMIN CANCEL DDL JOBS ends it".into());
+            return refuse("the job has not finished; use ADMIN CANCEL DDL JOBS to cancel it".into());
         }
         let job = self.worker.rows.history(id).await?;
         let job = job.ok_or(DdlError::JobNotFound { id })?;
         let Some(undo) = job.undo else {
             return refuse(match job.state {
                 JobState::Synced if job.kind == JobType::DropSchema => {
-                    "FLASHBACK DATABASE brings back its tables".into()
+                    "use FLASHBACK DATABASE to recover the dropped database".into()
                 }
                 JobState::Synced if job.kind.drops_tables() => {
-                    "RECOVER TABLE brings back what it dropped".into()
+                    "use RECOVER TABLE to recover the dropped or truncated table".into()
                 }
                 JobState::Synced if job.undo_seconds > 0 => {
-                    format!("there is no way back from '{}'", job.kind.as_str())
+                    format!("this '{}' change is not reversible", job.kind.as_str())
                 }
-                JobState::Synced => "it was made without ilmenite_ddl_undo_hours".into(),
-                _ => "it changed nothing".into(),
+                JobState::Synced => {
+                    "the job has no undo window: either ilmenite_ddl_undo_hours was 0, or the job was \
+                     itself an undo"
+                        .into()
+                }
+                _ => "the job failed or was cancelled, so it changed nothing".into(),
             });
         };
         if self.worker.store.timestamp().await?.millis() >= undo.until_ms {
-            return refuse("ilmenite_ddl_undo_hours have passed since".into());
+            return refuse("the undo window (ilmenite_ddl_undo_hours) has expired".into());
         }
         self.worker.catalog.refresh().await?;
         let view = self.worker.catalog.view();
         let Some((schema, table)) = view.schema_of(job.table_id).zip(view.table_by_id(job.table_id)) else {
-            return refuse("its table has gone, or was emptied, since".into());
+            return refuse("the table has since been dropped or truncated".into());
         };
         // If this node cannot decode the table's definition, even the table's name is unknown.
         view.check_usable(table)?;
@@ -383,7 +390,7 @@ impl Ddl {
         for change in undo.changes.into_iter().rev() {
             if let Reversible::RenameTable { from, to } = &change {
                 if *to != name {
-                    return refuse(format!("table '{to}' has been renamed since"));
+                    return refuse(format!("table '{to}' has been renamed since the job ran"));
                 }
                 if table.view.is_some() || table.sequence.is_some() {
                     return Ok(DdlStatement::RenameTables {
@@ -447,7 +454,9 @@ impl Ddl {
             if !attempts.again().await {
                 return Err(failure.unwrap_or_else(|| DdlError::Internal {
                     class: ErrorClass::Transient,
-                    message: format!("job {id} changes too often to be changed"),
+                    message: format!(
+                        "cannot update job {id} because of repeated concurrent updates; try again"
+                    ),
                 }));
             }
         }

@@ -203,7 +203,12 @@ impl Pacer {
     /// not throttled.
     pub(crate) async fn reason(&self) -> Option<String> {
         let pace = *self.pace.lock();
-        let by_hand = || format!("held to {} %: ilmenite_ddl_max_time_percent", pace.max_percent);
+        let by_hand = || {
+            format!(
+                "throttled to {} % by ilmenite_ddl_max_time_percent",
+                pace.max_percent
+            )
+        };
         let by_hand = (pace.max_percent < 100).then(by_hand);
         let Some(target) = pace.target_p99 else {
             return by_hand;
@@ -219,7 +224,7 @@ impl Pacer {
             micros => format!(" ({:.2} ms without builds)", micros as f64 / 1000.0),
         };
         Some(format!(
-            "held to {} %: p99 of statements {:.2} ms{anyway}, target {} ms",
+            "throttled to {} %: p99 statement latency is {:.2} ms{anyway}, target {} ms",
             share * 100 / ALL,
             p99_micros as f64 / 1000.0,
             target.as_micros() as f64 / 1000.0

@@ -134,7 +134,7 @@ impl Ddl {
         loop {
             tokio::time::sleep(LOOK).await;
             last = self.sample(&last).await.unwrap_or_else(|error| {
-                tracing::debug!(%error, "the samples of builds will have a gap");
+                tracing::debug!(%error, "failed to sample build progress; the throughput history will have a gap");
                 Look::new()
             });
         }

@@ -291,7 +291,7 @@ impl Ddl {
                         Some("pacing")
                     }
                     None => {
-                        comments.extend(of_tasks.map(|by| format!("bound by {}", by.as_str())));
+                        comments.extend(of_tasks.map(|by| format!("bottleneck: {}", by.as_str())));
                         of_tasks.map(Bottleneck::as_str)
                     }
                 }
@@ -369,7 +369,7 @@ impl Ddl {
             }
             let name = &kept.index.name;
             text += &format!(
-                ", index {name} is written on until then and takes about {} KiB",
+                ", index {name} is maintained until then and uses about {} KiB",
                 bytes.div_ceil(1024)
             );
         }
@@ -398,10 +398,10 @@ impl Ddl {
         let kept = match (tables, job.kept_tables.len()) {
             (0, _) => return Ok(None),
             (_, all) if all > KEPT_TABLES_LOOKED_AT => {
-                format!("up to {all} tables are kept until then and {tables} of them take")
+                format!("up to {all} tables are retained until then, of which {tables} use")
             }
-            (1, _) => "1 table is kept until then and takes".to_owned(),
-            _ => format!("{tables} tables are kept until then and take"),
+            (1, _) => "1 table is retained until then and uses".to_owned(),
+            _ => format!("{tables} tables are retained until then and use"),
         };
         let (left, kib) = (time_left(until_ms - now.millis()), bytes.div_ceil(1024));
         Ok(Some(format!(

@@ -68,8 +68,12 @@ async fn a_build_waits_for_its_window_and_goes_on_by_itself() {
     let began = Instant::now();
     let id = node.submit(add_key("k1"), window(&node, 4).await).await;
     let row = paused(&node, id).await;
-    assert!(row.comments.contains("outside of its window"), "{}", row.comments);
-    assert!(row.comments.contains("goes on at"), "{}", row.comments);
+    assert!(
+        row.comments.contains("outside the DDL time window"),
+        "{}",
+        row.comments
+    );
+    assert!(row.comments.contains("resumes at"), "{}", row.comments);
     node.wait(id).await.unwrap();
     assert!(began.elapsed() > Duration::from_secs(2), "it did not wait");
 
@@ -130,7 +134,10 @@ async fn windows_pauses_and_the_time_for_an_undo_go_by_the_stores_clock() {
     let node = behind_its_store(dir.path(), 14).await;
     node.wait(id).await.unwrap();
     let late = node.ddl.undoing(first.job_id).await.unwrap_err();
-    assert!(late.to_string().contains("have passed since"), "{late}");
+    assert!(
+        late.to_string().contains("(ilmenite_ddl_undo_hours) has expired"),
+        "{late}"
+    );
     node.stop().await;
 }
 

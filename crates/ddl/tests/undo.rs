@@ -60,7 +60,10 @@ async fn an_index_is_kept_for_its_time_and_then_goes_by_itself() {
     node.assert_nothing_left(dir.path()).await;
     assert_eq!(node.entries(t, index).await, 0);
     let late = undo(&node, dropped).await.unwrap_err();
-    assert!(late.to_string().contains("have passed since"), "{late}");
+    assert!(
+        late.to_string().contains("(ilmenite_ddl_undo_hours) has expired"),
+        "{late}"
+    );
     node.stop().await;
 }
 

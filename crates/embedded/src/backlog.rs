@@ -45,7 +45,10 @@ pub(crate) fn reduce(store: &Path, max_tasks: usize) -> lsm_tree::Result<()> {
     waiting.sort_unstable();
     waiting.truncate(waiting.len().saturating_sub(max_tasks));
     if !waiting.is_empty() {
-        tracing::info!(keyspaces = waiting.len(), "compacting before the start");
+        tracing::info!(
+            keyspaces = waiting.len(),
+            "compacting keyspaces before opening the store"
+        );
     }
     let leveled = Arc::new(Leveled::default().with_l0_threshold(1));
     for (_, folder) in waiting {

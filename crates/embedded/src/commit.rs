@@ -45,7 +45,11 @@ pub(crate) async fn commit(core: &Core, request: CommitRequest) -> Result<Timest
     let staged = match (StagedCommit::begin(&core.keyspaces, start_ts), publishes) {
         (own, None) => own,
         (None, Some(ts)) => Some(StagedCommit::of_pending(&core.keyspaces, ts)?),
-        (Some(_), Some(_)) => return Err(Error::Bug("a large transaction publishes an ingest".into())),
+        (Some(_), Some(_)) => {
+            return Err(Error::Bug(
+                "a transaction with staged writes cannot also publish a pending ingest".into(),
+            ));
+        }
     };
     if mutations.is_empty() && preconditions.is_empty() && staged.is_none() {
         core.transactions.end(start_ts);
@@ -107,7 +111,7 @@ fn check_sizes(limit: usize, mutations: &[Mutation], preconditions: &[Preconditi
     if !mutations.is_sorted_by(|a, b| a.key < b.key) {
         let mut unique: HashSet<&[u8], RandomState> = HashSet::default();
         if !mutations.iter().all(|m| unique.insert(&m.key)) {
-            return Err(Error::Bug("a key twice in one commit".into()));
+            return Err(Error::Bug("a commit contains the same key twice".into()));
         }
     }
     if size > limit {
@@ -192,7 +196,11 @@ async fn queue(core: &Core, mut request: WriteRequest, room: Room) -> Result<Tim
             outcome
         }
     };
-    let gave_up = |_| Err(Error::Undetermined("the committer gave up".into()));
+    let gave_up = |_| {
+        Err(Error::Undetermined(
+            "the commit thread dropped the request without reporting a result".into(),
+        ))
+    };
     let commit_ts = outcome.await.unwrap_or_else(gave_up)?;
     if let Some(log) = log {
         // The future is boxed because few commits wait for log shipping, and it would otherwise enlarge every

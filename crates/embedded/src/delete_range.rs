@@ -47,10 +47,10 @@ pub(crate) fn resume(core: &Core) -> Result<()> {
         let Some(Record::DeleteRange(range)) = Record::take(&mut &row[..]) else {
             return Err(Error::Damaged {
                 path: keyspaces.meta.path().display().to_string(),
-                detail: "a range that was being deleted does not decode".into(),
+                detail: "cannot decode the record of an interrupted range deletion".into(),
             });
         };
-        tracing::info!("finishing the deletion of a range");
+        tracing::info!("completing an interrupted range deletion");
         complete(core, &key, &range)?;
     }
     Ok(())
@@ -118,7 +118,7 @@ fn delete_segment(keyspaces: &Keyspaces, segment: &Segment) -> Result<bool> {
         for entry in snapshot.range(&segment.keyspace.inner, (start.clone(), Bound::Unbounded)) {
             let entry = entry.key().map_err(|e| keyspaces.map_error(e))?;
             let Some((key, _)) = format::split(&entry) else {
-                return Err(segment.keyspace.damaged("an entry that is no version"));
+                return Err(segment.keyspace.damaged("an entry is not a valid MVCC version"));
             };
             // The segment's bounds apply to keys without their timestamp suffix, not to whole entries. See
             // `scan::cursor::Cursor`.

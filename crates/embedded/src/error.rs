@@ -36,8 +36,8 @@ pub(crate) fn map_error(path: &Path, error: fjall::Error) -> Error {
 /// Returns the error for a write that is rejected because an earlier write failed. See `failure`.
 fn closed_for_writes(path: &Path) -> Error {
     Error::Unavailable(format!(
-        "{}: a write failed earlier, and the store takes no more until it is opened again, which follows once the disk \
-         takes writes",
+        "{}: the store is read-only because an earlier write failed; it is reopened automatically when the \
+         disk accepts writes again",
         path.display()
     ))
 }

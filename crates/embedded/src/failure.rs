@@ -51,14 +51,14 @@ impl Failure {
             return;
         }
         if !self.told.swap(true, Ordering::Relaxed) {
-            tracing::error!(path = %path.display(), "a write failed: the store takes no more until it is opened again; reads go on");
+            tracing::error!(path = %path.display(), "a disk write failed; the store is read-only until it is reopened");
         }
         if self.opened.elapsed() < REST {
             return;
         }
         match room().and_then(|()| try_write(path)) {
             Ok(()) => drop(self.passed.send_replace(true)),
-            Err(error) => tracing::debug!(%error, "the disk does not take writes yet"),
+            Err(error) => tracing::debug!(%error, "the disk is still not writable"),
         }
     }
 }

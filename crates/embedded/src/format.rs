@@ -103,7 +103,7 @@ pub(crate) fn decode_default(stored: &[u8], out: &mut Vec<u8>) -> bool {
 
 pub(crate) fn check_key(key: &[u8]) -> Result<()> {
     if key.is_empty() {
-        return Err(Error::Bug("an empty key".into()));
+        return Err(Error::Bug("a key must not be empty".into()));
     }
     // In the worst case, escaping doubles a key's length.
     let limit = (MAX_STORED_KEY_BYTES - SUFFIX_LEN - 2) / 2;

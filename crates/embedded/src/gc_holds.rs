@@ -30,7 +30,7 @@ pub(crate) fn load(core: &Core) -> Result<()> {
     while scan.read_batch(&mut batch)? {
         for (_, value) in batch.iter() {
             let hold: GcHoldRow = serde_json::from_slice(value).map_err(|e| {
-                let detail = format!("a garbage collection hold that does not decode: {e}");
+                let detail = format!("cannot decode a garbage collection hold: {e}");
                 core.keyspaces.default.damaged(detail)
             })?;
             let id = hold.id.clone();

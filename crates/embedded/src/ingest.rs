@@ -85,9 +85,7 @@ impl Drop for GcHoldGuard {
 impl EmbeddedIngest {
     pub(crate) fn new(core: Arc<Core>, range: KeyRange, ts: Timestamp) -> Result<Self> {
         if ts > core.oracle.last() {
-            return Err(Error::IngestOrder(format!(
-                "the timestamp {ts} lies in the future"
-            )));
+            return Err(Error::IngestOrder(format!("the timestamp {ts} is in the future")));
         }
         let id = core.gc.begin_ingest(ts)?;
         Ok(EmbeddedIngest {
@@ -160,7 +158,7 @@ impl EmbeddedIngest {
         for (at, (key, value)) in batch.iter().enumerate() {
             if key <= last {
                 return Err(Error::IngestOrder(format!(
-                    "key {} does not follow {}",
+                    "keys are not in ascending order: key {} is not greater than the previous key {}",
                     hex::encode(key),
                     hex::encode(last)
                 )));
@@ -171,7 +169,7 @@ impl EmbeddedIngest {
             let may_be_other = prefix.is_empty() || at == 0 || at + 1 == batch.len();
             if may_be_other && self.core.keyspaces.partition_of(key) != prefix {
                 return Err(Error::IngestOrder(format!(
-                    "key {} is of another partition than {}",
+                    "key {} is not in the same table or index as the ingest's first key (prefix {})",
                     hex::encode(key),
                     hex::encode(prefix)
                 )));
@@ -184,7 +182,7 @@ impl EmbeddedIngest {
         for key in [batch.key(0), last] {
             if !self.range.contains(key) {
                 return Err(Error::IngestOrder(format!(
-                    "key {} lies outside of {:?}",
+                    "key {} is outside the ingest range {:?}",
                     hex::encode(key),
                     self.range
                 )));
@@ -219,7 +217,8 @@ impl EmbeddedIngest {
         Ok(Writer {
             messages,
             prefix,
-            thread: thread.map_err(|e| Error::Unavailable(format!("no thread for the ingest: {e}")))?,
+            thread: thread
+                .map_err(|e| Error::Unavailable(format!("cannot start the ingest writer thread: {e}")))?,
             failed,
             pool,
         })
@@ -232,8 +231,8 @@ impl Writer {
         let panicked = self.thread.join().is_err();
         match self.failed.lock().take() {
             Some(e) => e,
-            None if panicked => Error::Bug("the ingest's writer panicked".into()),
-            None => Error::Bug("the ingest's writer ended early".into()),
+            None if panicked => Error::Bug("the ingest writer thread panicked".into()),
+            None => Error::Bug("the ingest writer thread exited unexpectedly".into()),
         }
     }
 }
@@ -245,7 +244,9 @@ impl Ingest for EmbeddedIngest {
             return Ok(());
         }
         if std::mem::replace(&mut self.broken, true) {
-            return Err(Error::Bug("write to an ingest that has failed".into()));
+            return Err(Error::Bug(
+                "cannot write to an ingest that has already failed".into(),
+            ));
         }
         self.core.check_space(self.purpose)?;
         let writer = match self.writer.take() {
@@ -286,7 +287,9 @@ impl Ingest for EmbeddedIngest {
 
     async fn finish(mut self: Box<Self>) -> Result<IngestSummary> {
         if self.broken {
-            return Err(Error::Bug("finish of an ingest that has failed".into()));
+            return Err(Error::Bug(
+                "cannot finish an ingest that has already failed".into(),
+            ));
         }
         let Some(writer) = self.writer.take() else {
             return Ok(self.summary);

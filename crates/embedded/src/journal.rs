@@ -129,7 +129,7 @@ pub(crate) fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
         let file = entry?.path();
         if file.extension().is_some_and(|e| e == "jnl") {
             let Some(number) = file.file_stem().and_then(|s| s.to_str()?.parse().ok()) else {
-                let detail = format!("{} is not a journal's name", file.display());
+                let detail = format!("{} is not a valid journal file name", file.display());
                 return Err(io::Error::new(io::ErrorKind::InvalidData, detail));
             };
             journals.insert(number, file);
@@ -198,7 +198,10 @@ pub(crate) fn check(path: &Path, watermark: u64) -> Result<()> {
         if i < last_journal {
             return Err(damaged(
                 file,
-                format!("unreadable from byte {at} on, although later journals follow"),
+                format!(
+                    "the journal is corrupt at byte {at}; this is not a torn write, because newer journals \
+                     exist"
+                ),
             ));
         }
         if let Some(mark) = find_mark(rest) {
@@ -207,7 +210,8 @@ pub(crate) fn check(path: &Path, watermark: u64) -> Result<()> {
                 return Err(damaged(
                     file,
                     format!(
-                        "unreadable at byte {at}, behind batch {before}, in what was synced up to batch {}",
+                        "the journal is corrupt at byte {at}, after commit batch {before}, although \
+                         batches up to {} were synced",
                         mark.synced
                     ),
                 ));
@@ -219,7 +223,9 @@ pub(crate) fn check(path: &Path, watermark: u64) -> Result<()> {
     match (newest, journals.last()) {
         (Some(newest), Some(file)) if newest < watermark => Err(damaged(
             file,
-            format!("ends with batch {newest}, although batches up to {watermark} were synced"),
+            format!(
+                "the journal ends at commit batch {newest}, although batches up to {watermark} were synced"
+            ),
         )),
         _ => Ok(()),
     }

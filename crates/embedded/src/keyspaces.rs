@@ -175,13 +175,16 @@ fn open_partitions(
             continue;
         }
         let Some(prefix) = prefix_of(name.as_bytes()).map(Bytes::from) else {
-            return Err(damaged(path, format!("a keyspace of the unknown name {name:?}")));
+            return Err(damaged(
+                path,
+                format!("found a keyspace with the unrecognized name {name:?}"),
+            ));
         };
         let inner = db
             .keyspace(name, || row_options(memtable_bytes))
             .map_err(map_err)?;
         if !registered.remove(name) {
-            tracing::info!(name, "finishing the drop of a keyspace");
+            tracing::info!(name, "completing an interrupted keyspace drop");
             db.delete_keyspace(inner).map_err(map_err)?;
             continue;
         }
@@ -193,7 +196,8 @@ fn open_partitions(
         Some(name) => Err(damaged(
             path,
             format!(
-                "{} keyspaces are missing, among them {name}: their folder or its manifest is gone",
+                "{} keyspaces are missing, including {name}: their directories or manifest files were \
+                 removed",
                 registered.len()
             ),
         )),
@@ -296,7 +300,11 @@ impl Keyspaces {
         row.map(|row| {
             let bytes: [u8; 8] = row.as_ref().try_into().map_err(|_| Error::Damaged {
                 path: self.meta.path().display().to_string(),
-                detail: format!("row {} is {} bytes long", String::from_utf8_lossy(key), row.len()),
+                detail: format!(
+                    "metadata row {} is {} bytes long, expected 8",
+                    String::from_utf8_lossy(key),
+                    row.len()
+                ),
             })?;
             Ok(u64::from_be_bytes(bytes))
         })

@@ -565,7 +565,9 @@ impl LockTable {
                 }
             }
         }
-        Err(Error::Unavailable("too many commits on the same keys".into()))
+        Err(Error::Unavailable(
+            "too many concurrent commits on the same keys; retry the transaction".into(),
+        ))
     }
 
     /// Returns the approximate memory usage of all locks, in bytes.

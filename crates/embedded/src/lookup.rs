@@ -83,13 +83,13 @@ impl Lookup {
                 Some((key, _)) if key != stored => return Ok(None),
                 Some((_, ts)) if !self.view.times.sees(ts, self.ts) || format::is_lock_record(raw) => {}
                 Some(_) => break,
-                None => return Err(self.keyspace.damaged("an entry that is no version")),
+                None => return Err(self.keyspace.damaged("an entry is not a valid MVCC version")),
             }
         }
         let Some((_, raw)) = self.iter.entry() else {
             return Ok(None);
         };
-        format::decode_value(raw).ok_or_else(|| self.keyspace.damaged("a value that does not decode"))
+        format::decode_value(raw).ok_or_else(|| self.keyspace.damaged("cannot decode a stored value"))
     }
 
     /// Reads the rows from `start` to `end` until the batch holds `batch_bytes` bytes, or only the first row
@@ -108,7 +108,7 @@ impl Lookup {
         let (mut decided, mut passed) = (false, 0);
         while let Some((entry, raw)) = self.iter.next().map_err(map_error)? {
             let Some((key, ts)) = format::split(entry) else {
-                return Err(self.keyspace.damaged("an entry that is no version"));
+                return Err(self.keyspace.damaged("an entry is not a valid MVCC version"));
             };
             if end.is_some_and(|end| key >= end) {
                 break;
@@ -134,7 +134,7 @@ impl Lookup {
                 continue;
             }
             let Some(value) = format::decode_value(raw) else {
-                return Err(self.keyspace.damaged("a value that does not decode"));
+                return Err(self.keyspace.damaged("cannot decode a stored value"));
             };
             passed = 0;
             decided = true;

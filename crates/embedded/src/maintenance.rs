@@ -19,7 +19,7 @@ pub(crate) fn run(core: &Core) {
     let pause = WATERMARK_INTERVAL.min(core.options.gc_interval);
     while !core.shutdown.sleep(pause) {
         if let Err(e) = core.batches.save(&core.path) {
-            tracing::warn!(error = %e, "renewing the watermark failed");
+            tracing::warn!(error = %e, "cannot update the watermark file that records synced commits");
         }
         for keyspace in core.keyspaces.all() {
             keyspace.cache.tick();
@@ -29,13 +29,13 @@ pub(crate) fn run(core: &Core) {
         if core.check_space(Purpose::Data).is_err()
             && let Err(e) = free_dropped(core)
         {
-            tracing::warn!(error = %e, "the room of what was dropped could not be given back");
+            tracing::warn!(error = %e, "cannot reclaim the disk space of dropped tables and indexes");
         }
         let due = last_gc.elapsed() >= core.options.gc_interval;
         if due && core.check_space(Purpose::Upkeep).is_ok() {
             match collect_garbage(core, false) {
                 Ok(0) => {}
-                Ok(removed) => tracing::debug!(removed, "garbage collected"),
+                Ok(removed) => tracing::debug!(removed, "garbage collection removed old versions"),
                 Err(e) => tracing::warn!(error = %e, "garbage collection failed"),
             }
             last_gc = Instant::now();

@@ -86,7 +86,7 @@ pub(crate) fn run(keyspaces: &Keyspaces, shutdown: &Shutdown) {
     let mut watch = Watch::new(Instant::now(), shutdown);
     while !shutdown.sleep(BUSY_PAUSE) {
         if let Err(error) = watch.look(keyspaces, Instant::now()) {
-            tracing::warn!(%error, "memtables could not be sealed or freed");
+            tracing::warn!(%error, "cannot flush or free memtables");
         }
     }
 }

@@ -43,7 +43,7 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     ),
     conflicts: counters(
         "ilmenite_store_conflicts_total",
-        "Commits and locks refused, by kind.",
+        "Commits and lock requests rejected because of a conflict, by kind.",
         &["kind"],
     ),
     lock_waits: counter(
@@ -52,14 +52,14 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     ),
     lock_wait_seconds: histogram(
         "ilmenite_store_lock_wait_seconds",
-        "Time lock requests waited.",
+        "Time that lock requests spent waiting.",
         exponential_buckets(0.001, 2.0, 16),
     ),
     lock_timeouts: counter(
         "ilmenite_store_lock_timeouts_total",
-        "Lock requests that waited in vain.",
+        "Lock requests that timed out.",
     ),
-    deadlocks: counter("ilmenite_store_deadlocks_total", "Deadlocks found."),
+    deadlocks: counter("ilmenite_store_deadlocks_total", "Deadlocks detected."),
     gc_versions_removed: counter(
         "ilmenite_store_gc_versions_removed_total",
         "Versions removed by garbage collection.",
@@ -74,11 +74,11 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     ),
     range_cache_fills: counter(
         "ilmenite_store_range_cache_fills_total",
-        "Ranges of rows with many old versions copied to memory.",
+        "Key ranges loaded into the range cache because they are read often or have many old versions.",
     ),
     range_cache_hits: counter(
         "ilmenite_store_range_cache_hits_total",
-        "Reads, or parts of scans, answered from such copies.",
+        "Point reads and parts of scans served from the range cache.",
     ),
     keyspaces_created: counter(
         "ilmenite_store_keyspaces_created_total",

@@ -38,7 +38,7 @@ impl Preallocation {
         let newest = crate::journal::list(&keyspaces.path).map(|mut journals| journals.pop());
         let written = newest.and_then(|journal| journal.map_or(Ok(0), |journal| allocate(&journal)));
         let written = written.unwrap_or_else(|error| {
-            tracing::debug!(%error, "the journal's blocks could not be allocated");
+            tracing::debug!(%error, "cannot preallocate disk blocks for the journal");
             0
         });
         // Flush the smallest memtable to make fjall start a new sparse journal.
@@ -46,7 +46,7 @@ impl Preallocation {
             && keyspaces.db.outstanding_flushes() == 0
             && let Err(error) = keyspaces.meta.rotate_memtable()
         {
-            tracing::warn!(%error, "a memtable could not be sealed");
+            tracing::warn!(%error, "cannot seal a memtable for flushing");
         }
     }
 }

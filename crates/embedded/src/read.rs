@@ -51,7 +51,7 @@ fn versions_between(
         let is_lock_record = format::is_lock_record(raw);
         let value = format::decode_value(raw).or(is_lock_record.then_some(None));
         let (Some((_, place)), Some(value)) = (format::split(entry), value) else {
-            return Err(keyspace.damaged("an entry that is no version"));
+            return Err(keyspace.damaged("an entry is not a valid MVCC version"));
         };
         if let Some(ts) = view.times.of(place).filter(|ts| *ts <= at)
             && !goes_on(Version {

@@ -47,7 +47,8 @@ pub(crate) fn compact(store: &Path) -> lsm_tree::Result<()> {
 /// created or dropped concurrently.
 pub(crate) fn sweep(store: &Path) {
     if let Err(error) = remove_former(&folder(store)) {
-        tracing::warn!(%error, "former lists of the engine's keyspaces stay until the next start");
+        tracing::warn!(%error, "cannot delete old copies of the storage engine's keyspace list; they remain until the next \
+             restart");
     }
 }
 
@@ -82,7 +83,7 @@ fn remove_numbered(folder: &Path, prefix: &str, is_former: impl Fn(u64) -> bool)
 }
 
 fn tables_of(manifest: &Path) -> io::Result<BTreeSet<u64>> {
-    let other_format = || io::Error::other("a manifest of another format");
+    let other_format = || io::Error::other("the manifest has an unexpected format");
     let archive = sfa::Reader::new(manifest).map_err(io::Error::other)?;
     let mut section = archive
         .toc()

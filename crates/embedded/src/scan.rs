@@ -223,7 +223,7 @@ impl EmbeddedScan {
             };
             let keyspace = &cursor.segment.keyspace;
             let Some((key, ts)) = format::split(entry) else {
-                return Err(keyspace.damaged("an entry that is no version"));
+                return Err(keyspace.damaged("an entry is not a valid MVCC version"));
             };
             let decided = self.decided.as_deref() == Some(key);
             if !decided {
@@ -248,7 +248,7 @@ impl EmbeddedScan {
                 continue;
             }
             let Some(value) = format::decode_value(raw) else {
-                return Err(keyspace.damaged("a value that does not decode"));
+                return Err(keyspace.damaged("cannot decode a stored value"));
             };
             self.passed = 0;
             let rows_may_follow = value.is_some() && !keyspace.is_default();
@@ -376,7 +376,10 @@ impl EmbeddedScan {
                 continue;
             };
             let Some((key, ts)) = format::split(&entry) else {
-                return Err(cursor.segment.keyspace.damaged("an entry that is no version"));
+                return Err(cursor
+                    .segment
+                    .keyspace
+                    .damaged("an entry is not a valid MVCC version"));
             };
             if key < &cursor.segment.start[..] {
                 continue;
@@ -402,7 +405,7 @@ impl EmbeddedScan {
         };
         let keyspace = &cursor.segment.keyspace;
         let (Some((key, _)), Some(value)) = (format::split(&entry), format::decode_value(&raw)) else {
-            return Err(keyspace.damaged("a value that does not decode"));
+            return Err(keyspace.damaged("cannot decode a stored value"));
         };
         if let Some(value) = value {
             let value = if self.options.key_only { &[] } else { value };

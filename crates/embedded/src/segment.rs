@@ -55,7 +55,7 @@ impl Segment {
     pub(crate) fn decode_key(&self, stored: &[u8], out: &mut Vec<u8>) -> Result<()> {
         if self.keyspace.is_default() {
             if !format::decode_default(stored, out) {
-                return Err(self.keyspace.damaged("a key that does not decode"));
+                return Err(self.keyspace.damaged("cannot decode a stored key"));
             }
         } else {
             out.clear();

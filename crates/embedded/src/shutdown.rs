@@ -45,7 +45,7 @@ impl Shutdown {
         let thread = std::thread::Builder::new()
             .name(name.into())
             .spawn(main)
-            .map_err(|e| Error::Unavailable(format!("no thread for {name}: {e}")))?;
+            .map_err(|e| Error::Unavailable(format!("cannot start the thread {name}: {e}")))?;
         self.threads.lock().push(thread);
         Ok(())
     }
@@ -56,7 +56,7 @@ impl Shutdown {
         let any = !threads.is_empty();
         for thread in threads {
             if thread.join().is_err() {
-                tracing::error!("a thread of the store panicked");
+                tracing::error!("a background thread of the store panicked");
             }
         }
         any

@@ -58,7 +58,7 @@ pub(crate) fn check(path: &Path, reserve_bytes: u64, purpose: Purpose) -> Result
         return Ok(());
     }
     Err(Error::DiskFull(format!(
-        "{}: {} MiB are free, {} MiB are kept in reserve",
+        "{}: only {} MiB of disk space is free, but {} MiB must stay in reserve; free some space and retry",
         path.display(),
         free >> 20,
         wanted >> 20

@@ -171,7 +171,7 @@ impl Sweep<'_> {
             false => format::decode_value(raw),
         };
         let (Some((key, ts)), Some(value)) = (format::split(entry), value) else {
-            return Err(self.keyspace.damaged("an entry that is no version"));
+            return Err(self.keyspace.damaged("an entry is not a valid MVCC version"));
         };
         if self.rolled_back.binary_search(&ts).is_ok() {
             batch.remove(&self.keyspace.inner, entry.clone());

@@ -78,7 +78,7 @@ pub(crate) fn seal_long_memtables<'k>(
     let is_long = |keyspace: &&Keyspace| keyspace.tree.active_memtable().len() > max_memtable_entries;
     for keyspace in keyspaces.filter(is_long) {
         if let Err(error) = keyspace.rotate_memtable() {
-            tracing::warn!(%error, "a memtable could not be sealed");
+            tracing::warn!(%error, "cannot seal a memtable for flushing");
         }
     }
 }

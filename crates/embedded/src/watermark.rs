@@ -83,7 +83,7 @@ impl Batches {
             if let Err(error) = self.latest.write_all_at(line(number).as_bytes(), 0) {
                 // Log only at debug level, because the periodic write of the synced watermark file reports
                 // failures too.
-                tracing::debug!(%error, "the latest watermark could not be written");
+                tracing::debug!(%error, "cannot write the WATERMARK.latest file");
             }
         }
     }
@@ -149,11 +149,14 @@ fn read_file(path: &Path) -> Result<u64> {
     let text = match std::fs::read(&file) {
         Ok(text) => text,
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
-            return Err(damaged(&file, "the file is missing from a directory with data"));
+            return Err(damaged(
+                &file,
+                "the file is missing, although the data directory contains data",
+            ));
         }
         Err(e) => return Err(map_io(&file, &e)),
     };
-    parse(&text).ok_or_else(|| damaged(&file, "its content is not what was written"))
+    parse(&text).ok_or_else(|| damaged(&file, "the file has an invalid format or checksum"))
 }
 
 /// Parses the batch number from the contents of a watermark file. Returns `None` if the contents are corrupt.
@@ -220,7 +223,7 @@ pub(crate) fn before_open(path: &Path) -> Result<Opened> {
     let journals = || names.iter().filter(|n| n.ends_with(".jnl"));
     if !ours && journals().next().is_none() {
         return Err(Error::Io(format!(
-            "{}: the directory is not empty and holds no store",
+            "{}: the directory is not empty and is not an Ilmenite data directory; use an empty directory",
             path.display()
         )));
     }
@@ -244,11 +247,14 @@ pub(crate) fn before_open(path: &Path) -> Result<Opened> {
     let watermark = latest.and_then(|text| parse(&text)).unwrap_or(0).max(saved);
     for name in [ENGINE_MARKER, ENGINE_LOCK, KEYSPACES] {
         if !names.contains(name) {
-            return Err(damaged(&path.join(name), "missing from a directory with data"));
+            return Err(damaged(
+                &path.join(name),
+                "this path is missing, although the data directory contains data",
+            ));
         }
     }
     if journals().next().is_none() {
-        return Err(damaged(path, "no journal (*.jnl) is there"));
+        return Err(damaged(path, "the data directory has no journal file (*.jnl)"));
     }
     journal::check(path, watermark)?;
     // Without its keyspace list, fjall would treat all keyspaces as orphans and delete them.
@@ -256,7 +262,7 @@ pub(crate) fn before_open(path: &Path) -> Result<Opened> {
     if !manifest.metadata().is_ok_and(|m| m.len() > 0) {
         return Err(damaged(
             &manifest,
-            "the manifest of the list of keyspaces is missing or empty",
+            "the manifest of the keyspace list is missing or empty",
         ));
     }
     Ok(Opened {
@@ -282,7 +288,10 @@ pub(crate) fn guarded(
                 .map(String::as_str)
                 .or_else(|| panic.downcast_ref::<&str>().copied())
                 .unwrap_or("panic");
-            damaged(path, format!("the engine cannot open it: {detail}"))
+            damaged(
+                path,
+                format!("the storage engine cannot open the data directory: {detail}"),
+            )
         }
     };
     match error {
@@ -340,8 +349,8 @@ pub(crate) fn after_open(path: &Path, opened: &Opened, newest: Option<u64>) -> R
         return Err(damaged(
             path,
             format!(
-                "commits are missing: batches up to {} were synced, those found end at {newest}; a journal (*.jnl) \
-                 or a keyspace is damaged or was removed",
+                "commits are missing: batches up to {} were synced, but the last recovered batch is \
+                 {newest}; a journal (*.jnl) or a keyspace is damaged or was removed",
                 opened.watermark
             ),
         ));

@@ -103,7 +103,7 @@ impl DumpReader {
                 }
                 Err(Stop::More) if self.pending.is_empty() && unread > MAX_BYTES => {
                     return Err(Error(format!(
-                        "a row or statement of more than {MAX_BYTES} bytes"
+                        "a row or statement exceeds the limit of {MAX_BYTES} bytes"
                     )));
                 }
                 Err(Stop::More) if self.pending.is_empty() || (unread < self.enough && !self.ended) => {
@@ -149,7 +149,9 @@ impl State {
             Some("SET") => self.set(&tokens[1..]),
             Some(word) if !PASSED_OVER.contains(&word) => {
                 let shown: String = word.chars().take(30).collect();
-                wrong(format!("a statement that begins with {shown} is no INSERT"))
+                wrong(format!(
+                    "expected an INSERT, but found a statement that begins with {shown}"
+                ))
             }
             _ => Ok(()),
         }
@@ -172,7 +174,7 @@ impl State {
             match value.filter(|(_, value)| !value.starts_with('@')) {
                 Some(("time_zone", zone)) => self.now.time_zone = Some(zone.to_owned()),
                 Some(("sql_mode", mode)) if mode.to_uppercase().contains("NO_BACKSLASH_ESCAPES") => {
-                    return wrong("it is written with NO_BACKSLASH_ESCAPES");
+                    return wrong("dumps written with NO_BACKSLASH_ESCAPES are not supported");
                 }
                 Some(("sql_mode", mode)) => {
                     self.now.keeps_zero = mode.to_uppercase().contains("NO_AUTO_VALUE_ON_ZERO");
@@ -180,7 +182,9 @@ impl State {
                 Some(("names", set))
                     if !["utf8", "utf8mb3", "utf8mb4", "ascii", "binary"].contains(&&*set.to_lowercase()) =>
                 {
-                    return wrong(format!("its character set is {set}: dump it as utf8mb4"));
+                    return wrong(format!(
+                        "the dump's character set {set} is not supported (dump it as utf8mb4)"
+                    ));
                 }
                 _ => {}
             }
@@ -204,18 +208,18 @@ impl State {
             text.expect(b')')?;
         }
         if !text.word_is("VALUES")? && !text.word_is("VALUE")? {
-            return wrong("an INSERT without VALUES");
+            return wrong("an INSERT without VALUES is not supported");
         }
         (self.now.table, self.now.columns) = (table, columns);
         let first = self.first.get_or_insert_with(|| self.now.clone());
         if first.table != self.now.table {
             return wrong(format!(
-                "it has rows of '{}' and of '{}': dump each table by itself",
+                "the dump contains rows of both '{}' and '{}' (dump each table to a separate file)",
                 first.table, self.now.table
             ));
         }
         if *first != self.now {
-            return wrong("its INSERTs differ in their columns or settings");
+            return wrong("the dump's INSERT statements differ in their column lists or session settings");
         }
         self.in_values = true;
         Ok(())
@@ -330,7 +334,7 @@ impl<'t> Text<'t> {
             true => Ok(()),
             false if self.at == self.bytes.len() => self.cut_short(),
             false => wrong(format!(
-                "'{}' is expected: rows are of literals alone",
+                "'{}' is expected (only plain INSERTs of literal values are supported)",
                 char::from(byte)
             )),
         }
@@ -467,7 +471,7 @@ impl<'t> Text<'t> {
             _ => None,
         };
         let shown = || String::from_utf8_lossy(&word[..word.len().min(30)]);
-        read.map_or_else(|| wrong(format!("'{}' is no literal", shown())), Ok)
+        read.map_or_else(|| wrong(format!("'{}' is not a literal", shown())), Ok)
     }
 }
 
@@ -557,8 +561,8 @@ mod tests {
             ("INSERT INTO t VALUES (1),(2)", "ends within"),
             ("INSERT INTO t VALUES (1),", "ends within"),
             ("INSERT INTO t VALUES ('a", "ends within"),
-            ("INSERT INTO t VALUES (NOW());", "'NOW' is no literal"),
-            ("INSERT INTO t VALUES (1+1);", "'1+1' is no literal"),
+            ("INSERT INTO t VALUES (NOW());", "'NOW' is not a literal"),
+            ("INSERT INTO t VALUES (1+1);", "'1+1' is not a literal"),
             (
                 "INSERT INTO t VALUES (1) ON DUPLICATE KEY UPDATE a = 2;",
                 "';' is expected",
@@ -566,7 +570,7 @@ mod tests {
             ("INSERT INTO t SELECT 1;", "without VALUES"),
             (
                 "INSERT INTO t VALUES (1); INSERT INTO u VALUES (1);",
-                "of 't' and of 'u'",
+                "of both 't' and 'u'",
             ),
             (
                 "INSERT INTO t (a) VALUES (1); INSERT INTO t (b) VALUES (1);",

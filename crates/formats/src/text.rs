@@ -51,17 +51,18 @@ impl Csv {
         let in_ends = |byte: u8| ends.iter().any(|end| end.contains(&byte));
         let null = self.null.as_deref().filter(|null| *null != "\\N");
         let wrong = if ends[0].starts_with(ends[1]) || ends[1].starts_with(ends[0]) {
-            "one terminator begins with the other"
+            "neither the field terminator nor the line terminator may be a prefix of the other"
         } else if marks().any(in_ends)
             || marks()
                 .chain(ends.map(|end| end[0]))
                 .any(|b| b.is_ascii_alphanumeric())
         {
-            "terminators, quote and escape must be other than each other, letters and digits"
+            "terminators must not contain the quote or escape character, and none of these may start with \
+             a letter or digit"
         } else if self.quote.is_none() && (self.escape.is_none() || null.is_some()) {
-            "without a quote it takes an escape, and NULL is \\N"
+            "without a quote character, an escape character is required and NULL must be written as \\N"
         } else if null.is_some_and(|null| null.bytes().any(|b| in_ends(b) || marks().any(|mark| mark == b))) {
-            "NULL has a terminator, quote or escape in it"
+            "the text for NULL must not contain a terminator, quote or escape character"
         } else {
             return Ok(());
         };

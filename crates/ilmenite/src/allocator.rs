@@ -8,7 +8,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[expect(
     unsafe_code,
-    reason = "a function of the allocator's that its crate does not export; it takes a flag and touches only what is free"
+    reason = "the mimalloc crate does not export this function; it takes only a flag and touches only free memory"
 )]
 unsafe extern "C" {
     safe fn mi_collect(force: bool);

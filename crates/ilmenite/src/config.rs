@@ -54,7 +54,7 @@ impl Security {
         let certificate = match (self.cluster_ssl_cert.clone(), self.cluster_ssl_key.clone()) {
             (Some(chain), Some(key)) => Some((chain, key)),
             (None, None) => None,
-            _ => return Err("--cluster-ssl-cert and --cluster-ssl-key go together".into()),
+            _ => return Err("--cluster-ssl-cert and --cluster-ssl-key must be specified together".into()),
         };
         let ca = self.cluster_ssl_ca.clone();
         Ok((certificate.is_some() || ca.is_some()).then_some(PemFiles { certificate, ca }))
@@ -311,7 +311,8 @@ impl ServerArgs {
         let text = std::fs::read_to_string(path).map_err(|e| failed(e.to_string()))?;
         let token = text.trim();
         if token.len() < TOKEN_LEAST || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            let why = format!("a token is one word of at least {TOKEN_LEAST} characters of ASCII");
+            let why =
+                format!("the token must be one word of at least {TOKEN_LEAST} printable ASCII characters");
             return Err(failed(why));
         }
         Ok(Some(token.to_owned()))
@@ -422,7 +423,7 @@ mod tests {
             Some((one.value.as_str(), one.source.as_str(), one.default.as_deref()))
         };
         assert_eq!(of("port"), Some(("2", "flag", Some("4000"))));
-        assert_eq!(of("slots"), Some(("3", "file", Some("one a core"))));
+        assert_eq!(of("slots"), Some(("3", "file", Some("one per CPU core"))));
         assert_eq!(of("host"), None);
         let (place, ..) = of("ship-to").unwrap();
         assert!(
@@ -510,6 +511,6 @@ mod tests {
             cluster_ssl_key: Some("k".into()),
             ..Security::default()
         };
-        assert!(alone.files().unwrap_err().contains("go together"));
+        assert!(alone.files().unwrap_err().contains("must be specified together"));
     }
 }

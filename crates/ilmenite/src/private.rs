@@ -24,19 +24,22 @@ pub(crate) fn keep_files_private() {
 pub(crate) fn close_to_others(data: &Path) {
     let closed = fs::metadata(data).and_then(|found| match found.mode() {
         mode if mode & OTHERS == 0 => Ok(false),
-        mode if mode & STICKY != 0 => Err(io::Error::other("it is everyone's")),
+        mode if mode & STICKY != 0 => Err(io::Error::other(
+            "it is a shared directory (the sticky bit is set)",
+        )),
         _ => close(data).map(|()| true),
     });
     let directory = data.display();
     match closed {
         Ok(false) => {}
         Ok(true) => {
-            tracing::warn!(%directory, "others could read the data: its rights are now the owner's alone")
+            tracing::warn!(%directory, "the data directory was accessible to other users; restricted its permissions to the owner")
         }
         // This happens on a volume owned by another user, for example. New files are still private because of
         // the umask.
         Err(error) => {
-            tracing::warn!(%directory, %error, "others may read the data, and its rights stay as they are")
+            tracing::warn!(%directory, %error, "the data directory is accessible to other users, and its permissions could not be \
+                 restricted")
         }
     }
 }
@@ -46,7 +49,7 @@ pub(crate) fn close_to_others(data: &Path) {
 pub(crate) fn make_among_others(path: &Path) -> io::Result<()> {
     fs::create_dir_all(path)?;
     if fs::symlink_metadata(path)?.uid() != geteuid().as_raw() {
-        return Err(io::Error::other("it belongs to another user"));
+        return Err(io::Error::other("the directory belongs to another user"));
     }
     fs::set_permissions(path, fs::Permissions::from_mode(0o700))
 }

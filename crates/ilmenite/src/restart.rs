@@ -18,6 +18,6 @@ pub(crate) fn restart() -> String {
     });
     let (Ok(error) | Err(error)) = failed;
     format!(
-        "the store has to be opened again, and this process cannot start itself anew ({error}): start it again"
+        "the store must be reopened, but the process cannot restart itself ({error}); restart it manually"
     )
 }

@@ -45,7 +45,10 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), String> {
         ended = ended => Some(ended),
     };
     if tokio::time::timeout(STOP, node.stop()).await.is_err() {
-        tracing::warn!("stopping took too long: what still runs is cut off and goes on after the next start");
+        tracing::warn!(
+            "shutdown timed out; aborting the remaining work, and unfinished jobs will resume at the next \
+             start"
+        );
     }
     ended.map_or(Ok(()), |ended| Err(ended.act()))
 }
@@ -136,7 +139,7 @@ impl Node {
             Some(("tikv", _)) => connect(url, args).await?,
             Some((scheme, _)) => {
                 return Err(format!(
-                    "store {url}: there is no '{scheme}' store; give a directory, or tikv://HOST:PORT"
+                    "store {url}: unsupported scheme '{scheme}'; specify a directory or tikv://HOST:PORT"
                 ));
             }
             None if args.security.files()?.is_some() => {
@@ -185,7 +188,7 @@ impl Node {
             let text = std::fs::read(path).map_err(|e| failed(&e))?;
             let ran = Session::run_unchecked(&engine, &text).await;
             ran.map_err(|e| failed(&e))?;
-            tracing::warn!(file = %path.display(), "statements were run without a login");
+            tracing::warn!(file = %path.display(), "ran the statements of --init-file without authentication");
         }
         let (_statements, statements) = Statements::start().map_err(|e| e.to_string())?;
         let config = ServerConfig {
@@ -220,7 +223,7 @@ impl Node {
             None => self.store.close().await.map_err(|e| e.to_string()),
         };
         if let Err(error) = closed {
-            tracing::error!(error, "stopping");
+            tracing::error!(error, "error during shutdown");
         }
         tracing::info!("stopped");
     }
@@ -263,7 +266,8 @@ async fn connect(url: &str, args: &ServerArgs) -> Result<(StoreRef, PathBuf), St
         || args.shipping.is_asked_for()
     {
         return Err(format!(
-            "--ship…, --sync, --cache-bytes and --reserve-bytes are matters of the store itself, not of a node on {url}"
+            "--ship*, --standby, --sync, --cache-bytes and --reserve-bytes configure the store process and \
+             cannot be set on a node that connects to {url}"
         ));
     }
     let (temp_dir, made) = match &args.temp_dir {

@@ -84,12 +84,12 @@ impl Shipping {
         let uri = self
             .ship_to
             .as_deref()
-            .ok_or("--ship… and --standby need --ship-to")?;
+            .ok_or("the --ship* and --standby flags require --ship-to")?;
         if self
             .ship_lease_ms
             .is_some_and(|lease_ms| lease_ms < LEASE_LEAST_MS)
         {
-            return Err(format!("--ship-lease-ms must be {LEASE_LEAST_MS} at least"));
+            return Err(format!("--ship-lease-ms must be at least {LEASE_LEAST_MS}"));
         }
         let plain = ShipOptions::new(ObjectStorage::from_uri(uri).map_err(|e| format!("--ship-to: {e}"))?);
         let hours = |hours: std::num::NonZeroU32| Duration::from_secs(u64::from(hours.get()) * 3600);
@@ -149,7 +149,8 @@ impl OwnStore {
         };
         tokio::select! {
             () = self.store.wants_reopening() => {
-                tracing::warn!("a write had failed, and the disk takes writes again: starting anew");
+                tracing::warn!("the disk is writable again after a failed write; restarting the process to reopen the \
+                     store");
                 Ended::WantsReopening
             }
             error = fenced => Ended::Fenced(error.to_string()),
@@ -245,7 +246,7 @@ pub(crate) async fn restore_store(args: RestoreStoreArgs) -> Result<(), String> 
     store.close().await.map_err(|e| e.to_string())?;
     let time = jiff::Timestamp::from_millisecond(reached.millis() as i64).map_err(|e| e.to_string())?;
     println!(
-        "{}: with every commit until {time} (timestamp {reached})",
+        "{}: restored all commits up to {time} (timestamp {reached})",
         args.store.display()
     );
     Ok(())

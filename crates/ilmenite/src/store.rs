@@ -52,7 +52,8 @@ pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
     let advertise = args.advertise.clone().unwrap_or_else(|| listen.clone());
     if args.advertise.is_none() && (listen.starts_with("0.0.0.0:") || listen.starts_with("[::]:")) {
         return Err(format!(
-            "--listen {listen} is no address that clients can connect to: give one with --advertise"
+            "clients cannot connect to the wildcard address in --listen {listen}; specify a reachable \
+             address with --advertise"
         ));
     }
     let dir = args.path.clone().unwrap_or_else(|| "./ilmenite-data".into());
@@ -85,7 +86,7 @@ pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
     }
     match tokio::time::timeout(CLOSE, own.close()).await {
         Ok(closed) => closed.map(|()| tracing::info!("stopped"))?,
-        Err(_) => tracing::warn!("closing took too long: the next start reads the journal"),
+        Err(_) => tracing::warn!("closing the store timed out; the next start will recover from the journal"),
     }
     Ok(())
 }

@@ -273,7 +273,7 @@ async fn a_build_says_that_stores_are_busy() {
 
 /// Runs on two clusters concurrently, because the rounds spend most of their time waiting.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long (an hour): cargo test --release --test away -- --ignored --nocapture"]
+#[ignore = "long (an hour): cargo test --release --test outages -- --ignored --nocapture"]
 async fn jobs_outlive_twenty_absences_of_five_minutes() {
     let seed = seed("away, 20 rounds");
     let trials = [0, 1].map(|cluster| {

@@ -156,7 +156,7 @@ async fn a_mariadb_is_taken_over_and_given_its_rows_back() {
     assert_eq!(rows(conn, "SELECT most FROM films.best").await, [["1667"]]);
     admin_check(conn, "films.film").await;
     let (status, said) = output(ours(&["take-over", "--from", &from, "films"]), 300).await;
-    assert!(status == Some(1) && said.contains("NOT TAKEN OVER"), "{said}");
+    assert!(status == Some(1) && said.contains("NOT MIGRATED"), "{said}");
 
     theirs.make_tpch().await;
     let said = succeeds(ours(&["take-over", "--from", &from, "tpch"])).await;

@@ -390,7 +390,7 @@ impl Look<'_> {
         for settings in settings {
             self.seen.truncate(shown);
             if let Ok(Outcome::Error { code, .. }) = self.ask(settings.clone()).await {
-                return Some(format!("the settings are refused with {code}"));
+                return Some(format!("the SET statement fails with error {code}"));
             }
             let answer = self.ask(query.sql(Style::Plain)).await;
             self.ours.run(DEFAULT_SETTINGS).await;
@@ -513,7 +513,9 @@ impl Look<'_> {
         for table in tables.into_iter().flatten().flatten() {
             match self.ask(format!("ADMIN CHECK TABLE {table}")).await {
                 Err(kind) => return Some(kind),
-                Ok(Outcome::Error { code, .. }) => return Some(format!("the check fails with {code}")),
+                Ok(Outcome::Error { code, .. }) => {
+                    return Some(format!("ADMIN CHECK TABLE fails with error {code}"));
+                }
                 Ok(_) => {}
             }
         }

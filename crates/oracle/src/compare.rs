@@ -58,7 +58,7 @@ const UNKNOWN: u16 = 1105;
 /// Describes an outcome that is a bug regardless of any other result: a broken response or an unknown error.
 pub(crate) fn fault(of: &Outcome) -> Option<String> {
     match of {
-        Outcome::Broken(text) => Some(format!("broken off: {text}")),
+        Outcome::Broken(text) => Some(format!("no valid response: {text}")),
         Outcome::Error { code: UNKNOWN, text } => {
             let words = text
                 .split(|c: char| !c.is_alphabetic())
@@ -101,7 +101,7 @@ pub(crate) fn difference(one: &Outcome, other: &Outcome, given: Given) -> Option
         }
         (Outcome::Broken(_), _) | (_, Outcome::Broken(_)) => None,
         (Outcome::Rows(_), Outcome::Done { .. }) | (Outcome::Done { .. }, Outcome::Rows(_)) => {
-            Some("rows from one only".to_owned())
+            Some("only one side returns a result set".to_owned())
         }
     }
 }

@@ -26,7 +26,7 @@ impl Known {
                 Ok(pattern) => Ok((pattern, *reason)),
                 Err(error) => Err(error.to_string()),
             },
-            _ => Err(format!("known.txt: not three lines: {entry:?}")),
+            _ => Err(format!("known.txt: an entry must have three lines: {entry:?}")),
         });
         let patterns = patterns.collect::<Result<_, _>>()?;
         Ok(Known { patterns })

@@ -24,7 +24,7 @@ pub async fn letters(program: &Path, peer: Option<&Path>) -> Result<Vec<String>,
     let mut shared = collations(&mut ours).await?;
     shared.retain(|collation| theirs.contains(collation));
     if shared.is_empty() {
-        return Err("there is no collation that both have".into());
+        return Err("the servers have no case-insensitive collation in common".into());
     }
     let mut differences = Vec::new();
     for collation in &shared {
@@ -40,7 +40,7 @@ pub async fn letters(program: &Path, peer: Option<&Path>) -> Result<Vec<String>,
             .iter()
             .zip(&theirs)
             .filter(|(ours, theirs)| ours != theirs)
-            .map(|(ours, theirs)| format!("{} here, {} there", ours[0], theirs[0]))
+            .map(|(ours, theirs)| format!("Ilmenite: {}, reference: {}", ours[0], theirs[0]))
             .collect();
         if !different.is_empty() || ours.len() != theirs.len() {
             let shown = different
@@ -49,7 +49,11 @@ pub async fn letters(program: &Path, peer: Option<&Path>) -> Result<Vec<String>,
                 .cloned()
                 .collect::<Vec<_>>()
                 .join("\n");
-            differences.push(format!("{}, {} classes:\n{shown}", collation[0], different.len()));
+            differences.push(format!(
+                "{}, {} classes differ:\n{shown}",
+                collation[0],
+                different.len()
+            ));
         }
     }
     Ok(differences)

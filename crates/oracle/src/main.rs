@@ -75,7 +75,7 @@ async fn main() -> ExitCode {
     let beside = std::env::current_exe().map(|path| path.with_file_name("ilmenite"));
     let Some(server) = arguments.server.or(beside.ok()).filter(|path| path.is_file()) else {
         eprintln!(
-            "there is no server beside this program: build it (`cargo build --release`), or name it with --server"
+            "server binary not found; build it with `cargo build --release` or specify it with --server"
         );
         return ExitCode::from(2);
     };

@@ -229,7 +229,7 @@ impl Pairs {
         unknown.map(|(ours, theirs)| {
             let (a, b) = (cell(ours, 0), cell(ours, 1));
             format!(
-                "   {types}: of {a} and {b} {}, there {}",
+                "   {types}: for {a} and {b}, Ilmenite returns {} and the reference returns {}",
                 cell(ours, 2),
                 cell(theirs, 2)
             )

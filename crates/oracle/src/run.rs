@@ -142,12 +142,15 @@ pub async fn run(mut settings: Settings) -> Result<Vec<String>, String> {
         rounds += 1;
         for server in &mut servers {
             if server.revive().await? {
-                println!("another server has crashed at seed {seed}; it is started again");
+                println!("a reference server crashed at seed {seed} and was restarted");
             }
         }
         let is_gone = !stand.ours.answers().await;
         if is_gone {
-            println!("the server is gone; it is started again\n{}", ilmenite.log());
+            println!(
+                "the server under test is not responding; restarting it\n{}",
+                ilmenite.log()
+            );
         }
         if is_gone || rounds.is_multiple_of(ROUNDS_A_START) {
             ilmenite.restart().await?;
@@ -158,7 +161,8 @@ pub async fn run(mut settings: Settings) -> Result<Vec<String>, String> {
         server.kill().await?;
     }
     println!(
-        "{rounds} seeds from {}, {} checks in {:.0?} ({:.0?} of processor time), some of errors {:?}",
+        "{rounds} seeds from {}, {} checks in {:.0?} ({:.0?} of CPU time); failed statements by error \
+         code: {:?}",
         settings.seeds.first().unwrap_or(&0),
         findings.statements,
         began.elapsed(),
@@ -169,7 +173,7 @@ pub async fn run(mut settings: Settings) -> Result<Vec<String>, String> {
         println!("{times:6} {explanation}");
     }
     println!(
-        "{:6} unexplained, of {} shapes",
+        "{:6} unexplained differences with {} distinct statement shapes",
         findings.differences,
         findings.shapes.len()
     );
@@ -241,8 +245,10 @@ impl Findings {
     /// for a minimized case, because in a larger case it may have an unrelated cause.
     async fn is_settled(&mut self, case: &Case, found: &Difference, is_smallest: bool) -> bool {
         let explanation = match arbiter::ask(&mut self.arbiters, case, found).await {
-            Opinion::PeerAsIlmenite => "The peer answers as Ilmenite does once its planner has no say.",
-            Opinion::AsIlmenite => "An arbiter answers as Ilmenite does.",
+            Opinion::PeerAsIlmenite => {
+                "The reference server agrees with Ilmenite when its optimizer is bypassed."
+            }
+            Opinion::AsIlmenite => "An arbiter agrees with Ilmenite.",
             Opinion::Third if is_smallest && !self.settings.disputed => {
                 "Disputed: the other servers do not agree with each other."
             }
@@ -279,9 +285,8 @@ impl Findings {
         let mut smallest = None;
         if stand.ours.answers().await {
             if first.kind.contains(NO_ANSWER) && tables_joined(&case) >= MANY_TABLES {
-                let reason = format!(
-                    "Not compared: no answer in time to a statement of {MANY_TABLES} tables or more."
-                );
+                let reason =
+                    format!("Not compared: a statement that joins {MANY_TABLES} or more tables timed out.");
                 *self.explained.entry(reason).or_default() += 1;
                 return false;
             }
@@ -324,7 +329,8 @@ impl Findings {
             .map(|theme| format!(" --theme {theme:?}").to_lowercase());
         let family = family.to_owned() + &theme.unwrap_or_default();
         let script = format!(
-            "-- {:?}: {} (cut down in {:.0?}); again: --family {family} --seed {seed} --replay\n{script}",
+            "-- {:?}: {} (minimized in {:.0?}); reproduce with: --family {family} --seed {seed} \
+             --replay\n{script}",
             case.way,
             found.kind,
             began.elapsed()

@@ -25,7 +25,7 @@ pub(crate) struct Server {
 }
 
 fn directory() -> Result<TempDir, String> {
-    tempfile::tempdir().map_err(|e| format!("no temporary directory: {e}"))
+    tempfile::tempdir().map_err(|e| format!("cannot create a temporary directory: {e}"))
 }
 
 fn spawn(program: &Path, arguments: &[String], log: &Path) -> Result<Child, String> {
@@ -87,7 +87,7 @@ impl Server {
         ];
         let store = Server::of_ours(program, dir, &arguments).await?;
         let Place::Port(address) = store.place else {
-            return Err("the store has no address".into());
+            return Err("the store is not listening on a TCP port".into());
         };
         let mut servers = vec![store];
         for _ in 0..nodes {
@@ -127,7 +127,10 @@ impl Server {
     pub(crate) async fn peer(program: Option<&Path>) -> Result<(Server, Dialect), String> {
         let program = program.map(Path::to_owned);
         let program = program.or_else(|| find(&["mysqld", "mariadbd"]));
-        let program = &program.ok_or("there is neither mysqld nor mariadbd: Debian has mariadb-server")?;
+        let program = &program.ok_or(
+            "cannot find mysqld or mariadbd; install one (Debian package mariadb-server) or specify it \
+             with --peer",
+        )?;
         let version = output(program, &["--version"]).await?;
         let dialect = match version.contains("MariaDB") {
             true => Dialect::MariaDb,
@@ -149,7 +152,7 @@ impl Server {
         };
         match dialect {
             Dialect::MariaDb => {
-                let install = find(&["mariadb-install-db"]).ok_or("there is no mariadb-install-db")?;
+                let install = find(&["mariadb-install-db"]).ok_or("cannot find mariadb-install-db")?;
                 let how = arguments_and(&["--auth-root-authentication-method=normal", "--skip-test-db"]);
                 output(&install, &how).await?;
             }
@@ -181,7 +184,10 @@ impl Server {
         let mut client = Client::new(server.place.clone());
         for sql in crate::zones::statements() {
             if let Outcome::Error { text, .. } | Outcome::Broken(text) = client.run(&sql).await {
-                return Err(format!("{} takes no time zones: {text}", program.display()));
+                return Err(format!(
+                    "cannot load time zones into {}: {text}",
+                    program.display()
+                ));
             }
         }
         Ok((server, dialect))
@@ -192,7 +198,7 @@ impl Server {
         while !Client::new(self.place.clone()).answers().await {
             if Instant::now() > deadline {
                 return Err(format!(
-                    "{} does not answer:\n{}",
+                    "{} is not accepting connections:\n{}",
                     self.program.display(),
                     self.log()
                 ));
@@ -232,7 +238,7 @@ impl Server {
             }
             let ended = self.process.try_wait().map_err(|e| e.to_string())?;
             if ended.is_some() || Instant::now() > deadline {
-                return Err(format!("the server does not come up:\n{log}"));
+                return Err(format!("the server failed to start:\n{log}"));
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

@@ -83,7 +83,9 @@ impl Compression {
         }
         let length = (&self.packed[..3]).get_uint_le(3) as usize;
         if self.packed[3] != self.sequence {
-            return Err(io::Error::other("a compressed packet out of order"));
+            return Err(io::Error::other(
+                "received a compressed packet with an unexpected sequence number",
+            ));
         }
         // Nothing is consumed until the whole frame has arrived, which makes this method cancel-safe.
         self.fill(stream, HEADER_BYTES + length).await?;
@@ -116,7 +118,7 @@ impl Compression {
     /// Decompresses `piece` and appends the result to `out`. Fails unless the result is exactly `length`
     /// bytes long.
     fn unpack(&mut self, piece: &[u8], length: usize, out: &mut BytesMut) -> io::Result<()> {
-        let damaged = || io::Error::other("a compressed packet that is damaged");
+        let damaged = || io::Error::other("received a corrupt compressed packet");
         let at = out.len();
         out.resize(at + length, 0);
         let unpacked = match &self.method {

@@ -160,7 +160,7 @@ impl Connection {
                     return Ended::Closed;
                 }
                 _ = idle.timeout() => {
-                    tracing::info!(connection = self.session.id(), "closed after wait_timeout");
+                    tracing::info!(connection = self.session.id(), "closed an idle connection after wait_timeout");
                     return Ended::Closed;
                 }
             };

@@ -86,7 +86,7 @@ pub(crate) enum HandshakeError {
     Malformed,
     #[error("TLS: {0}")]
     Tls(std::io::Error),
-    #[error("a client older than protocol 4.1")]
+    #[error("the client does not support MySQL protocol 4.1; upgrade the client")]
     TooOld,
 }
 

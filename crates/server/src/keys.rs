@@ -25,7 +25,7 @@ impl PasswordKey {
                     tokio::task::spawn_blocking(|| RsaPrivateKey::new(&mut rsa::rand_core::OsRng, RSA_BITS));
                 made.await
                     .ok()?
-                    .inspect_err(|e| tracing::error!(error = %e, "no RSA key could be made"))
+                    .inspect_err(|e| tracing::error!(error = %e, "cannot generate the RSA key for password encryption"))
                     .ok()
             })
             .await

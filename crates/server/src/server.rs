@@ -65,7 +65,7 @@ pub enum ServerError {
     Bind { address: String, source: std::io::Error },
     #[error("TLS: {0}")]
     Tls(String),
-    #[error("cannot set up the calls to other nodes: {0}")]
+    #[error("cannot create the HTTP client for requests to other nodes: {0}")]
     Wake(String),
 }
 
@@ -173,7 +173,9 @@ impl Server {
             .await
             .is_err()
         {
-            tracing::warn!("statements still running are interrupted");
+            tracing::warn!(
+                "the shutdown timeout expired; interrupting the statements that are still running"
+            );
             self.engine.interrupt_all();
             let _ = tokio::time::timeout(Duration::from_secs(1), self.connections.wait()).await;
         }
@@ -221,7 +223,7 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>, connections: TaskTra
                         Ok(()) => {}
                         // This is usually a load balancer's TCP health check.
                         Err(HandshakeError::Read(ReadError::Closed)) => {
-                            tracing::debug!(%peer, "closed before the handshake");
+                            tracing::debug!(%peer, "the client disconnected before the handshake");
                         }
                         Err(e) => tracing::info!(%peer, error = %e, "handshake failed"),
                     }
@@ -270,7 +272,7 @@ async fn serve(shared: &Arc<Shared>, tcp: TcpStream, peer: SocketAddr) -> Result
     let greeted = tokio::select! {
         greeted = tokio::time::timeout(shared.engine.connect_timeout(), greet) => greeted,
         _ = half_open.displaced.cancelled() => {
-            tracing::info!(%peer, "cut off in its handshake: too many of them at once");
+            tracing::info!(%peer, "closed a connection during its handshake: too many handshakes are in progress");
             return Ok(());
         }
     };

@@ -89,7 +89,10 @@ impl HttpShuffle {
 #[async_trait]
 impl ShuffleTransport for HttpShuffle {
     async fn push(&self, status_address: &str, message: Vec<u8>) -> Result<(), String> {
-        let body = self.seal.close(message).ok_or("it cannot be encrypted")?;
+        let body = self
+            .seal
+            .close(message)
+            .ok_or("cannot encrypt the shuffle batch")?;
         let request = self.client.post(format!("http://{status_address}{PATH}"));
         let answer = request.bearer_auth(&self.secret).body(body).send().await;
         match answer.map_err(|error| error.to_string())? {
@@ -129,7 +132,7 @@ pub(crate) async fn receive(State(at): State<Arc<Receiver>>, request: Request) -
     let Some(message) = body.and_then(|body| at.seal.open(body.into())) else {
         return (
             StatusCode::BAD_REQUEST,
-            "it is too long, too slow, or does not decrypt".into(),
+            "the shuffle batch is too large, arrived too slowly, or cannot be decrypted".into(),
         );
     };
     match at.engine.ddl.receive(message) {

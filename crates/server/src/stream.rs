@@ -44,7 +44,9 @@ impl Stream {
     /// Performs the TLS handshake. `read` holds the handshake bytes that were already read from the socket.
     pub(crate) async fn start_tls(self, read: Bytes, acceptor: &TlsAcceptor) -> io::Result<Stream> {
         let Stream::Plain(tcp) = self else {
-            return Err(io::Error::other("TLS within TLS"));
+            return Err(io::Error::other(
+                "cannot start TLS on a connection that already uses TLS",
+            ));
         };
         let stream = acceptor.accept(Rewound { read, tcp }).await?;
         Ok(Stream::Tls(Box::new(stream)))

@@ -36,7 +36,7 @@ const STALE_MS: u64 = 3_600_000;
 static EVENTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     counters(
         "ilmenite_webhook_events_total",
-        "Events of schema changes that were delivered, or dropped.",
+        "Number of schema change events delivered to the webhook or dropped, by outcome.",
         &["outcome"],
     )
 });
@@ -64,7 +64,7 @@ async fn look_for_delays(engine: &Engine) {
         if target(engine).is_some()
             && let Err(error) = engine.ddl.announce_delays(&mut delays).await
         {
-            tracing::warn!(%error, "whether schema changes are delayed could not be read; tried again");
+            tracing::warn!(%error, "cannot check for delayed schema changes; will retry");
         }
     }
 }
@@ -74,7 +74,7 @@ async fn deliver_all(engine: &Engine) {
         match deliver_oldest(engine).await {
             Ok(true) => continue,
             Ok(false) => {}
-            Err(error) => tracing::warn!(%error, "events for the webhook could not be read; tried again"),
+            Err(error) => tracing::warn!(%error, "cannot read the queued webhook events; will retry"),
         }
         tokio::time::sleep(POLL).await;
     }
@@ -94,7 +94,10 @@ async fn deliver_oldest(engine: &Engine) -> Result<bool> {
                 return Ok(true);
             }
             if event.at.millis() + STALE_MS < engine.store.timestamp().await?.millis() {
-                break Err(Error::other(ErrorClass::Permanent, "it has waited for an hour"));
+                break Err(Error::other(
+                    ErrorClass::Permanent,
+                    "the event is more than an hour old",
+                ));
             }
             match post(&to, &body).await {
                 Err(error) if error.class() == ErrorClass::Transient && attempts.again().await => {}
@@ -102,7 +105,7 @@ async fn deliver_oldest(engine: &Engine) -> Result<bool> {
             }
         };
         if let Err(error) = &sent {
-            tracing::warn!(job = event.job_id, event = ?event.kind, error = error.message, "the webhook was not told");
+            tracing::warn!(job = event.job_id, event = ?event.kind, error = error.message, "dropped a webhook event that could not be delivered");
         }
         engine.ddl.remove_event(event).await?;
         EVENTS
@@ -162,7 +165,10 @@ async fn post(to: &WebhookTarget, body: &str) -> Result<()> {
         408 | 429 | 500.. => ErrorClass::Transient,
         _ => ErrorClass::Permanent,
     };
-    Err(Error::other(class, format!("it answered {status}")))
+    Err(Error::other(
+        class,
+        format!("the webhook returned HTTP status {status}"),
+    ))
 }
 
 /// Returns the message of the root cause. The outer errors only report that a request failed.
@@ -182,7 +188,11 @@ impl Resolve for PermittedAddresses {
                 .filter(|address| WebhookTarget::may_be(address.ip()))
                 .collect();
             if permitted.is_empty() {
-                return Err(format!("{} has no address that may be called", name.as_str()).into());
+                return Err(format!(
+                    "host {} does not resolve to an address that webhooks are allowed to use",
+                    name.as_str()
+                )
+                .into());
             }
             Ok(Box::new(permitted.into_iter()) as Addrs)
         })

@@ -111,14 +111,18 @@ fn decode<T: DeserializeOwned>(path: &str, mut object: Bytes) -> std::result::Re
     let take_line = |object: &mut Bytes| {
         let end = object.iter().position(|byte| *byte == b'\n');
         end.map(|end| object.split_to(end + 1).slice(..end))
-            .ok_or("it does not begin as one of a log")
+            .ok_or("the log archive header is missing")
     };
     let line = take_line(&mut object)?;
     if !line.starts_with(format!("ilmenite log {FORMAT} ").as_bytes()) {
-        return Err("it is of no log, of a newer program's, or encrypted".into());
+        return Err(
+            "the object is not part of a log archive, was written by a newer Ilmenite version, or is \
+             encrypted"
+                .into(),
+        );
     }
     if line != first_line(path, &object) {
-        return Err("its checksum is another".into());
+        return Err("checksum mismatch".into());
     }
     let head = serde_json::from_slice(&take_line(&mut object)?);
     Ok((head.map_err(|error| error.to_string())?, object))
@@ -126,7 +130,7 @@ fn decode<T: DeserializeOwned>(path: &str, mut object: Bytes) -> std::result::Re
 
 /// Decompresses the records of an object. This call blocks.
 pub(crate) fn unpack(packed: &[u8]) -> Result<Vec<u8>> {
-    zstd::decode_all(packed).map_err(|error| Error::Hole(format!("records do not unpack: {error}")))
+    zstd::decode_all(packed).map_err(|error| Error::Hole(format!("cannot decompress log records: {error}")))
 }
 
 impl Archive {
@@ -164,7 +168,8 @@ impl Archive {
         match is_conditional {
             true => Ok(()),
             false => Err(Error::Refused(format!(
-                "{} replaces objects although told not to (If-None-Match): two stores could write to one log there",
+                "cannot archive the log at {}: the object store ignores conditional writes \
+                 (If-None-Match), so two stores could write to the same log",
                 self.place()
             ))),
         }
@@ -238,7 +243,7 @@ impl Archive {
             while let Some((segment, _)) = self.segment(number).await? {
                 (last, number) = (Some(segment), number + 1);
             }
-            let gone = || Error::Hole(format!("'{}' is listed, and not there", segment_path(number)));
+            let gone = || Error::Hole(format!("'{}' is listed but does not exist", segment_path(number)));
             return last.map(Some).ok_or_else(gone);
         }
         Ok(None)
@@ -268,7 +273,7 @@ impl Archive {
     pub(crate) async fn part(&self, base: &str, part: u64) -> Result<Bytes> {
         let path = format!("base/{base}/{part:08x}");
         let found = self.get::<()>(&path).await?;
-        let missing = || Error::Hole(format!("'{path}' is not there"));
+        let missing = || Error::Hole(format!("'{path}' is missing"));
         found.map(|((), packed)| packed).ok_or_else(missing)
     }
 

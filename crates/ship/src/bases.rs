@@ -42,7 +42,7 @@ pub(crate) async fn keep(archive: Archive, log: StoreLog, next: Arc<AtomicU64>, 
             attempts = AGAIN.begin();
             continue;
         };
-        tracing::warn!(%error, "a base of the log was not written, or old ones not deleted; tried again");
+        tracing::warn!(%error, "cannot write a base backup or delete old ones; retrying");
         keeper.log.show(|shown| shown.error = Some(error.to_string()));
         attempts.again().await;
     }
@@ -72,14 +72,19 @@ impl Keeper {
             // backups.
             match self.expire(&mut bases, newest).await {
                 Ok(()) => drop(self.log.show(|shown| shown.since = bases[0].ts)),
-                Err(error) => tracing::warn!(%error, "what is older than the retention stays in the log"),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot delete archived log data that is older than the retention period")
+                }
             }
             let mut seen = Instant::now();
             while !self.is_due(newest) {
                 tokio::time::sleep(LOOK).await;
                 if seen.elapsed() >= STILL_THERE.min(self.retention / 8) {
                     if self.archive.manifest(&newest.name).await?.is_none() {
-                        tracing::error!(base = newest.name, "a base of the log has vanished");
+                        tracing::error!(
+                            base = newest.name,
+                            "the newest base backup is missing from the log archive; writing a new one"
+                        );
                         return Ok(());
                     }
                     seen = Instant::now();
@@ -143,7 +148,8 @@ impl Keeper {
         let is_of_use = || self.log.end().timeline == manifest.position.timeline;
         let mut parts = read(base)?;
         loop {
-            let stopped = || ilmenite_store::Error::Bug("the reader of a base ended early".into());
+            let stopped =
+                || ilmenite_store::Error::Bug("the base backup reader thread stopped unexpectedly".into());
             let records = parts.recv().await.ok_or_else(stopped)??;
             if records.is_empty() || !is_of_use() {
                 break;
@@ -166,7 +172,7 @@ impl Keeper {
         tracing::info!(
             base = manifest.name,
             bytes = manifest.bytes,
-            "a base of the log is shipped"
+            "base backup written to the log archive"
         );
         Ok(())
     }
@@ -188,6 +194,8 @@ fn read(mut base: Base) -> Result<mpsc::Receiver<Result<Vec<u8>>>> {
                 }
             }
         });
-    thread.map_err(|e| ilmenite_store::Error::Unavailable(format!("no thread for a base: {e}")))?;
+    thread.map_err(|e| {
+        ilmenite_store::Error::Unavailable(format!("cannot start the base backup thread: {e}"))
+    })?;
     Ok(receiver)
 }

@@ -12,10 +12,11 @@ pub enum Error {
     /// The requested operation is not possible with this data directory or log archive.
     #[error("{0}")]
     Refused(String),
-    #[error("the log has a hole: {0}")]
+    #[error("the archived log is incomplete: {0}")]
     Hole(String),
     #[error(
-        "another store has taken over the log: this one must not go on, and may have commits that the other lacks"
+        "another store has taken over the log; this store must stop serving, and may have commits that the \
+         new leader lacks"
     )]
     Fenced,
 }

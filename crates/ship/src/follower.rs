@@ -65,7 +65,7 @@ impl Follower {
         work: impl FnOnce(&mut Replica) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let replica = self.replica.clone();
-        let panicked = || ilmenite_store::Error::Bug("applying the log has panicked".into());
+        let panicked = || ilmenite_store::Error::Bug("a thread panicked while applying the log".into());
         blocking(move || work(&mut *replica.lock().map_err(|_| panicked())?)).await
     }
 
@@ -78,7 +78,11 @@ impl Follower {
 
     /// Replaces the replica's contents with a base backup.
     async fn load(&mut self, base: &Manifest) -> Result<()> {
-        tracing::info!(base = base.name, bytes = base.bytes, "loading a base of the log");
+        tracing::info!(
+            base = base.name,
+            bytes = base.bytes,
+            "loading a base backup from the log archive"
+        );
         (self.position, self.last) = (None, None);
         self.with(|replica| Ok(replica.clear()?)).await?;
         let parts = stream::iter(0..base.parts).map(|part| self.archive.part(&base.name, part));
@@ -165,7 +169,9 @@ pub async fn restore(
     let place = archive.place().to_owned();
     let (bases, last) = archive.extent().await?;
     let (Some(oldest), Some(last)) = (bases.first(), last) else {
-        return Err(Error::Refused(format!("there is no log with a base at {place}")));
+        return Err(Error::Refused(format!(
+            "there is no log archive with a base backup at {place}"
+        )));
     };
     let wanted = until.unwrap_or(Timestamp::MAX);
     let out_of_reach = |what: &str, ts: Timestamp| {
@@ -185,11 +191,11 @@ pub async fn restore(
         match follower.apply_segments(wanted, SEGMENTS_AHEAD).await? {
             End::Reached => Ok(follower.until),
             End::OfLog if follower.next <= last.number => Err(Error::Hole(format!(
-                "'{}' is not there",
+                "'{}' is missing",
                 segment_path(follower.next)
             ))),
             End::OfLog if last.to.timeline != base.position.timeline => Err(out_of_reach(
-                "has a gap there; the last moment before it is",
+                "has a gap at the requested time; the last restorable time before the gap is",
                 follower.until,
             )),
             End::OfLog if until.is_none() => Ok(follower.until),
@@ -206,7 +212,7 @@ pub async fn restore(
 
 fn time_text(ts: Timestamp) -> String {
     let time = jiff::Timestamp::from_millisecond(ts.millis() as i64);
-    time.map_or_else(|_| "no time".into(), |time| time.to_string())
+    time.map_or_else(|_| "an invalid time".into(), |time| time.to_string())
 }
 
 /// A replica that follows the archived log until it is promoted to leader.
@@ -253,7 +259,8 @@ impl Standby {
             let opened = Follower::open(archive, &self.path, &self.options).await;
             let mut follower = opened.map_err(|error| match error {
                 Error::Store(ilmenite_store::Error::Invalid(reason)) => Error::Refused(format!(
-                    "{reason}, and has not written the log last: it may have commits that the log lacks; move it away to follow"
+                    "{reason}, and was not the last writer of the archived log, so it may have commits \
+                     that the log lacks; move the directory away to start a standby"
                 )),
                 error => error,
             })?;
@@ -271,7 +278,10 @@ impl Standby {
             reviewed: None,
             is_told: false,
         };
-        tracing::info!(log = follower.archive.place(), "standby: following");
+        tracing::info!(
+            log = follower.archive.place(),
+            "standby: following the archived log"
+        );
         let mut attempts = AGAIN.begin();
         loop {
             let pause = match self.look(follower, &mut watch, &name).await {
@@ -282,7 +292,7 @@ impl Standby {
                 }
                 Err(error @ Error::Refused(_)) => return Err(error),
                 Err(error) => {
-                    tracing::warn!(%error, "standby: not following; tried again");
+                    tracing::warn!(%error, "standby: cannot follow the archived log; retrying");
                     watch.reviewed = None;
                     attempts.failed().unwrap_or_default()
                 }
@@ -370,7 +380,7 @@ const OPENING: Duration = Duration::from_secs(30);
 async fn review(follower: &mut Follower) -> Result<()> {
     let (bases, last) = follower.archive.extent().await?;
     let (Some(newest), Some(last)) = (bases.last(), last) else {
-        tracing::info!("standby: there is no log with a base yet");
+        tracing::info!("standby: the log archive has no base backup yet");
         return Ok(());
     };
     let at = follower.position;
@@ -386,7 +396,7 @@ async fn review(follower: &mut Follower) -> Result<()> {
     let applied = follower.apply_segments(Timestamp::MAX, SEGMENTS_AHEAD).await;
     let hole = match applied {
         Err(Error::Hole(hole)) => hole,
-        Ok(_) if follower.next <= last.number => format!("'{}' is not there", segment_path(follower.next)),
+        Ok(_) if follower.next <= last.number => format!("'{}' is missing", segment_path(follower.next)),
         applied => {
             applied?;
             if follower.last.is_none() && follower.next == last.number + 1 {
@@ -395,7 +405,7 @@ async fn review(follower: &mut Follower) -> Result<()> {
             }
             tracing::info!(
                 with_commits_until = time_text(follower.until),
-                "standby: at the end of the log"
+                "standby: caught up with the archived log"
             );
             return Ok(());
         }

@@ -30,13 +30,14 @@ const IDLE: Duration = Duration::from_secs(60);
 const RECENT: Duration = Duration::from_secs(10);
 
 static LAG_MS: LazyLock<IntGauge> = LazyLock::new(|| {
-    let help = "Milliseconds of commits that would be lost with this machine; -1: all would.";
+    let help = "Log shipping lag: milliseconds of commits that would be lost if this machine failed. -1 means \
+         that all data would be lost.";
     gauge("ilmenite_log_lag_ms", help)
 });
 static WAITING_BYTES: LazyLock<IntGauge> = LazyLock::new(|| {
     gauge(
         "ilmenite_log_waiting_bytes",
-        "Bytes of the log that are not shipped.",
+        "Bytes of the log that have not been shipped to the archive yet.",
     )
 });
 
@@ -100,7 +101,8 @@ impl Leader {
         let last = archive.last_segment().await?;
         if last.as_ref().is_some_and(|last| !has_written(path, last)) {
             return Err(Error::Refused(format!(
-                "the log at {} is another store's: follow it from an empty directory with --standby, or give {} a place of its own",
+                "the log at {} belongs to another store; follow it from an empty directory with --standby, \
+                 or give {} its own archive location",
                 archive.place(),
                 path.display()
             )));
@@ -112,7 +114,8 @@ impl Leader {
         });
         let directory = path.to_owned();
         let store = Arc::new(blocking(move || Ok(EmbeddedStore::open(directory, options)?)).await?);
-        let no_log = || ilmenite_store::Error::Bug("a store without its log".into());
+        let no_log =
+            || ilmenite_store::Error::Bug("the store was opened for log shipping but has no log".into());
         let log = store.log().ok_or_else(no_log)?;
         if let Some(last) = &last {
             log.go_on(last.to);
@@ -161,7 +164,9 @@ impl Leader {
         self.store.close().await?;
         let shipped = self.fenced.run_until_cancelled(self.log.all_shipped());
         if tokio::time::timeout(timeout, shipped).await.is_err() {
-            tracing::warn!("the end of the log is not shipped");
+            tracing::warn!(
+                "timed out shipping the end of the log; the rest will be shipped after the next start"
+            );
         }
         Ok(())
     }
@@ -219,7 +224,7 @@ impl Shipper {
     }
 
     fn show(&self, error: &Error) {
-        tracing::warn!(%error, "the log is not shipped; tried again");
+        tracing::warn!(%error, "cannot ship the log; retrying");
         self.log.show(|shown| shown.error = Some(error.to_string()));
     }
 

@@ -500,8 +500,8 @@ async fn an_older_copy_of_the_leaders_directory_does_not_lead() {
     let epoch = |name| ilmenite_embedded::log_directory(&world.path(name)).join("epoch");
     std::fs::copy(epoch("first"), epoch("by a commit")).unwrap();
     for (older, said) in [
-        ("by a start", "another store's"),
-        ("by a commit", "has less than its log"),
+        ("by a start", "belongs to another store"),
+        ("by a commit", "is older than its archived log"),
     ] {
         for _ in 0..2 {
             let refused = world.standby(older).lead().await.err().unwrap().to_string();

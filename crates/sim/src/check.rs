@@ -76,7 +76,7 @@ pub async fn jobs_end(sim: &Arc<Sim>) -> bool {
         }
         if Instant::now() > deadline {
             for job in live {
-                sim.violation(format!("HANGS: {}", outline(&job)));
+                sim.violation(format!("JOB STUCK: {}", outline(&job)));
             }
             return false;
         }
@@ -101,7 +101,8 @@ pub async fn nodes_come_back(sim: &Arc<Sim>) {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     sim.violation(
-        "a node does not get its lease or its tables back, or none becomes the owner, although all is well"
+        "after all faults ended, a node did not regain its lease or its table definitions, or no node \
+         became the DDL owner"
             .into(),
     );
 }
@@ -162,7 +163,7 @@ fn add_index(sim: &Sim, index: IndexSpec) -> Option<DdlStatement> {
     let (name, nodes) = (sim.table_name(0), sim.nodes());
     let table = nodes.iter().find_map(|node| table::find(&node.catalog, &name));
     let Some(table) = table else {
-        sim.violation(format!("{name} is gone"));
+        sim.violation(format!("table {name} is missing"));
         return None;
     };
     Some(table::alter(&name, vec![table::index_on(&table, index)]))
@@ -189,7 +190,7 @@ pub async fn job_can_be_cancelled(sim: &Arc<Sim>, rng: &mut StdRng) {
     if ended(sim, id, CANCEL_ENDS).await.is_none() {
         let live = live_jobs(sim);
         let job = live.iter().find(|job| job.id == id).map(outline);
-        sim.violation(format!("CANCELLED ({cancelled:?}) BUT ALIVE: {job:?}"));
+        sim.violation(format!("JOB STILL RUNNING AFTER CANCEL ({cancelled:?}): {job:?}"));
     }
 }
 
@@ -205,11 +206,11 @@ pub async fn index_can_be_built(sim: &Arc<Sim>) {
     };
     match ended(sim, id, Duration::from_secs(20)).await {
         Some(job) if job.state == JobState::Synced => {}
-        Some(job) => sim.violation(format!("ALL IS WELL, YET: {}", outline(&job))),
+        Some(job) => sim.violation(format!("JOB FAILED IN A HEALTHY CLUSTER: {}", outline(&job))),
         None => {
             let live = live_jobs(sim);
             let job = live.iter().find(|job| job.id == id).map(outline);
-            sim.violation(format!("ALL IS WELL, YET HANGS: {job:?}"));
+            sim.violation(format!("JOB STUCK IN A HEALTHY CLUSTER: {job:?}"));
         }
     }
 }
@@ -224,7 +225,7 @@ pub async fn nothing_is_left(sim: &Sim) {
         }
         if Instant::now() > deadline {
             for what in left {
-                sim.violation(format!("LEFT BEHIND: {what}"));
+                sim.violation(format!("NOT CLEANED UP: {what}"));
             }
             return;
         }
@@ -256,7 +257,7 @@ fn leftovers(sim: &Sim) -> Vec<String> {
     left.extend(recover::leftovers(sim));
     let core = sim.world.core.lock();
     if !core.holds.is_empty() {
-        left.push(format!("holds on garbage collection: {:?}", core.holds));
+        left.push(format!("GC holds: {:?}", core.holds));
     }
     // A leaked transaction would block garbage collection. Recent transactions are ignored because they
     // belong to running background work.
@@ -268,7 +269,7 @@ fn leftovers(sim: &Sim) -> Vec<String> {
     let old: Vec<_> = old.map(|(start, txn)| (*start, txn.node)).collect();
     if !old.is_empty() {
         left.push(format!(
-            "{} transactions that nobody ended: {:?}",
+            "{} leaked transactions: {:?}",
             old.len(),
             &old[..old.len().min(5)]
         ));
@@ -312,7 +313,7 @@ fn entries_of_no_partition(sim: &Sim) -> Vec<String> {
             let count = of.filter(|row| !partitions.contains(&row.table)).count();
             if count > 0 {
                 left.push(format!(
-                    "{count} entries of partitions that are gone in {}",
+                    "{count} entries of dropped partitions in index {}",
                     index.name
                 ));
             }
@@ -329,7 +330,7 @@ pub fn rows_are_as_acknowledged(sim: &Sim) {
             .iter()
             .find_map(|n| table::find(&n.catalog, &sim.table_name(number)))
         else {
-            return sim.violation(format!("table {number} is gone"));
+            return sim.violation(format!("table {number} is missing"));
         };
         let Ok(decoder) = Decoder::new(&table) else { return };
         let mut actual: BTreeMap<i64, Option<Values>> = BTreeMap::new();
@@ -354,7 +355,7 @@ pub fn rows_are_as_acknowledged(sim: &Sim) {
             }
         }
         if !actual.is_empty() {
-            sim.violation(format!("rows that nobody wrote: {actual:?}"));
+            sim.violation(format!("found rows that no client wrote: {actual:?}"));
         }
     }
 }
@@ -365,12 +366,15 @@ pub fn jobs_ended_rightly(sim: &Sim) {
         let error = match (&job.state, &job.error) {
             (JobState::Synced, None) => continue,
             (JobState::Synced, Some(error)) => {
-                sim.violation(format!("synced in spite of {error}: {}", outline(&job)));
+                sim.violation(format!(
+                    "job is synced but has the error {error}: {}",
+                    outline(&job)
+                ));
                 continue;
             }
             (JobState::RollbackDone | JobState::Cancelled, Some(error)) => error,
             _ => {
-                sim.violation(format!("ENDED STRANGELY: {}", outline(&job)));
+                sim.violation(format!("UNEXPECTED FINAL JOB STATE: {}", outline(&job)));
                 continue;
             }
         };
@@ -393,7 +397,7 @@ pub fn jobs_ended_rightly(sim: &Sim) {
             }
         };
         if !explained {
-            sim.violation(format!("ENDED FOR NO REASON: {}", outline(&job)));
+            sim.violation(format!("UNEXPLAINED JOB FAILURE: {}", outline(&job)));
         }
     }
 }

@@ -129,10 +129,10 @@ pub fn outline(table: &TableInfo) -> String {
         .map(|i| format!("{} {}", i.name, i.state.as_str()))
         .collect();
     let kept = table.kept_indexes.iter();
-    indexes.extend(kept.map(|kept| format!("{} kept", kept.index.name)));
+    indexes.extend(kept.map(|kept| format!("{} retained", kept.index.name)));
     let division = table.new_division.as_ref();
     let division = division.map_or(String::new(), |new| {
-        format!(", divided anew {}", new.state.as_str())
+        format!(", repartitioning {}", new.state.as_str())
     });
     format!("[{}{division}]", indexes.join(", "))
 }
@@ -256,7 +256,8 @@ impl Core {
             let old = pinned.iter().find(|table| !self.is_recent(table))?;
             let now = self.tables.get(&old.id).and_then(|v| v.last()?.as_ref());
             Some(format!(
-                "TWO VERSIONS APART: {start_ts}, which went by {}, committed at {commit_ts} to {}",
+                "TWO VERSIONS APART: transaction {start_ts} used table definition {}, but committed at \
+                 {commit_ts} when the definition was {}",
                 outline(old),
                 now.map_or("nothing".into(), outline)
             ))
@@ -312,7 +313,7 @@ impl Core {
     /// Acquires all requested locks, or returns the blocking transaction.
     pub fn lock(&mut self, request: &LockRequest) -> Result<Locked> {
         if self.txns.get(&request.start_ts).is_none_or(|txn| txn.expired) {
-            return Err(Error::Aborted("the transaction's locks ran out".into()));
+            return Err(Error::Aborted("the transaction's locks expired".into()));
         }
         match self.memory.lock(request) {
             Ok(values) => Ok(Locked::Yes(values)),

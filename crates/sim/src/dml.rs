@@ -251,7 +251,8 @@ impl Client<'_> {
                     && !self.holds_key((key.0, existing), table, *id, (key.1, values))
                 {
                     self.sim.violation(format!(
-                        "FALSE DUPLICATE: {change:?} in {start_ts} is said to collide with {existing:?} in index {id}"
+                        "FALSE DUPLICATE: {change:?} in transaction {start_ts} was reported to conflict \
+                         with {existing:?} in index {id}"
                     ));
                     return false;
                 }
@@ -260,7 +261,8 @@ impl Client<'_> {
         };
         if !possible_outcome {
             self.sim.violation(format!(
-                "LOST WRITE: {change:?} in {start_ts} was {outcome:?}, but row {key:?} is one of {possible:?}"
+                "LOST WRITE: {change:?} in transaction {start_ts} returned {outcome:?}, but row {key:?} is \
+                 one of {possible:?}"
             ));
         }
         possible_outcome

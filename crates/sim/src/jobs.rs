@@ -32,7 +32,7 @@ fn decode(sim: &Sim, prefix: &[u8]) -> Vec<Job> {
     let job = |raw: &[u8]| match serde_json::from_slice(raw) {
         Ok(job) => Some(job),
         Err(error) => {
-            sim.violation(format!("the row of a job does not parse: {error}"));
+            sim.violation(format!("cannot parse a stored job: {error}"));
             None
         }
     };
@@ -220,7 +220,7 @@ pub async fn submit_surely(
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    sim.violation("a job could not be submitted although all is well".into());
+    sim.violation("a job could not be submitted to a healthy cluster".into());
     None
 }
 
@@ -242,7 +242,7 @@ async fn steer(sim: &Sim, node: &Node, job: &Job, rng: &mut StdRng) {
         }
     };
     sim.world.log.event(&[203, id as u64], || {
-        format!("job {id} steered on n{}: {result:?}", node.number)
+        format!("ADMIN statement for job {id} on n{}: {result:?}", node.number)
     });
 }
 

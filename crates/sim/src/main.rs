@@ -66,7 +66,10 @@ fn one(arguments: &Arguments, seed: u64) -> ExitCode {
     let _ = writeln!(std::io::stdout(), "{report}  {took:.1?}");
     let again = run_seed(seed, arguments.mutation, Trace::No);
     if again.hash != report.hash {
-        println!("  NOT REPEATABLE: hash {:016x} the second time", again.hash);
+        println!(
+            "  NOT DETERMINISTIC: the second run has event hash {:016x}",
+            again.hash
+        );
         return ExitCode::FAILURE;
     }
     exit(report.passed())
@@ -128,7 +131,8 @@ fn many(arguments: &Arguments) -> ExitCode {
     let failed = failed.into_inner().unwrap_or_default();
     let (ran, took) = (ran.into_inner(), began.elapsed());
     println!(
-        "{ran} seeds from {from} in {took:.1?} ({:.0} a minute): {} failed; {:.1} h of virtual time, {} commits, {} jobs",
+        "{ran} seeds from {from} in {took:.1?} ({:.0} per minute): {} failed; {:.1} h of virtual time, {} \
+         commits, {} jobs",
         ran as f64 / took.as_secs_f64() * 60.0,
         failed.len(),
         virtual_ms.into_inner() as f64 / 3.6e6,
@@ -137,7 +141,7 @@ fn many(arguments: &Arguments) -> ExitCode {
     );
     for report in &failed {
         println!(
-            "again: cargo run --release -p ilmenite-sim -- --seed {}",
+            "reproduce with: cargo run --release -p ilmenite-sim -- --seed {}",
             report.seed
         );
     }

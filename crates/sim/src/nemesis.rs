@@ -88,7 +88,7 @@ pub async fn run(sim: Arc<Sim>, seed: u64) {
     }
     while under_way.join_next().await.is_some() {}
     *sim.world.rates.lock() = Default::default();
-    sim.world.log.event(&[300], || "TROUBLES are over".into());
+    sim.world.log.event(&[300], || "FAULT INJECTION ended".into());
 }
 
 /// Picks the node to inject a fault into. It often picks the DDL owner, whose failures have the most impact.
@@ -110,7 +110,7 @@ async fn freeze(sim: Arc<Sim>, node: Arc<Node>, lasts: Duration, clock_stands: b
     sim.world.log.event(&[303, n as u64], || {
         format!(
             "FREEZE n{n} for {lasts:?}, its clock {}",
-            if clock_stands { "stands" } else { "goes on" }
+            if clock_stands { "stops" } else { "keeps running" }
         )
     });
     node.link.freeze(clock_stands);
@@ -167,15 +167,15 @@ async fn garble(sim: Arc<Sim>, node: Arc<Node>, lasts: Duration) {
     }
     let n = node.number;
     sim.world.log.event(&[310, n as u64], || {
-        format!("n{n} cannot read definitions of tables for {lasts:?}")
+        format!("n{n} cannot read table definitions for {lasts:?}")
     });
     let now = sim.world.with_memory(|_, now| now);
     node.link.garble(Some(now));
     tokio::time::sleep(lasts).await;
     node.link.garble(None);
-    sim.world
-        .log
-        .event(&[311, n as u64], || format!("n{n} reads them again"));
+    sim.world.log.event(&[311, n as u64], || {
+        format!("n{n} can read table definitions again")
+    });
 }
 
 pub fn move_regions(sim: &Sim, rng: &mut StdRng) {
@@ -241,5 +241,5 @@ async fn distress(sim: Arc<Sim>, trouble: Trouble, lasts: Duration) {
     sim.world.objects.lock().set_trouble(trouble);
     tokio::time::sleep(lasts).await;
     sim.world.objects.lock().set_trouble(Trouble::None);
-    sim.world.log.event(&[309], || "OBJECT STORE well again".into());
+    sim.world.log.event(&[309], || "OBJECT STORE recovered".into());
 }

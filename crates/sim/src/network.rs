@@ -27,17 +27,17 @@ impl ShuffleTransport for SimShuffle {
         }
         world.travel(rates.object_slow).await;
         let listener = world.listeners.lock().get(status_address).cloned();
-        let (ddl, link) = listener.ok_or("nobody listens")?;
+        let (ddl, link) = listener.ok_or("no node is listening at this address")?;
         if world.draw(rates.object_error) || link.is_dead() || !link.reach(Target::Objects).await {
-            return Err("it does not arrive".into());
+            return Err("the message was lost".into());
         }
-        let ddl = ddl.upgrade().ok_or("nobody listens")?;
+        let ddl = ddl.upgrade().ok_or("no node is listening at this address")?;
         let again = world.draw(rates.object_truncated).then(|| message.clone());
         let received = ddl.receive(message);
         let twice = again.map(|message| ddl.receive(message));
         let text = || {
             format!(
-                "n{} pushes to n{}: {received:?}, again {twice:?}",
+                "n{} pushes to n{}: {received:?}, duplicate delivery: {twice:?}",
                 self.link.node, link.node
             )
         };
@@ -46,7 +46,7 @@ impl ShuffleTransport for SimShuffle {
             .event(&[401, self.link.node as u64, link.node as u64], text);
         self.link.running().await;
         match world.draw(rates.object_lost_reply) {
-            true => Err("the answer is lost".into()),
+            true => Err("the reply was lost".into()),
             false => received,
         }
     }

@@ -38,7 +38,7 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>
 /// `adds` is set, also adds an index, unless a job is running on the table.
 pub async fn visit(sim: Arc<Sim>, number: usize, lasts: Duration, adds: bool) {
     if let Err(error) = Visit::run(&sim, number, lasts, adds).await {
-        sim.violation(format!("the newer program could not go on: {error}"));
+        sim.violation(format!("the simulated newer version failed: {error}"));
     }
 }
 
@@ -77,7 +77,7 @@ impl<'a> Visit<'a> {
         .await?;
         let mut visit = Visit {
             sim,
-            schema_id: schema.ok_or("there is no schema")?.id,
+            schema_id: schema.ok_or("database 'test' does not exist")?.id,
             table,
             key,
             row,
@@ -101,7 +101,7 @@ impl<'a> Visit<'a> {
         };
         let (log, table_id) = (&self.sim.world.log, self.table.id);
         log.event(&[312, table_id as u64], || {
-            format!("table {table_id} is one that no node can read, for {lasts:?}")
+            format!("table {table_id} is unreadable on all nodes for {lasts:?}")
         });
         let all_know = self.is_everywhere(version).await?;
         // Adding an index would conflict with a job that has already started. Queued jobs cannot start while
@@ -113,7 +113,7 @@ impl<'a> Visit<'a> {
         };
         tokio::time::sleep(lasts).await;
         if self.step(after).await?.is_none() {
-            return Err(format!("somebody wrote table {table_id} without being able to read it").into());
+            return Err(format!("a node overwrote the unreadable definition of table {table_id}").into());
         }
         log.event(&[313, table_id as u64], || {
             format!("table {table_id} can be read again")
@@ -218,7 +218,7 @@ impl<'a> Visit<'a> {
         let offset = table.columns.iter().position(|column| column.name.lower == "a");
         let part = IndexColumn {
             name: Name::new("a"),
-            offset: offset.ok_or("there is no column")?,
+            offset: offset.ok_or("column 'a' does not exist")?,
             length: -1,
             descending: false,
             unknown: Default::default(),

@@ -166,7 +166,7 @@ pub fn rows_are_kept(sim: &Sim) {
     for table in found(sim) {
         let (id, rows) = (table.id, table.rows);
         if table.in_schema && table.can_come_back {
-            sim.violation(format!("table {id} is there, and can come back once more"));
+            sim.violation(format!("table {id} exists but is also listed as recoverable"));
         }
         if (table.in_schema || table.can_come_back) && rows != ROWS {
             sim.violation(format!("LOST WRITE: table {id} has {rows} rows of {ROWS}"));
@@ -178,6 +178,6 @@ pub fn rows_are_kept(sim: &Sim) {
 pub fn leftovers(sim: &Sim) -> Vec<String> {
     let mut left = found(sim);
     left.retain(|table| !table.in_schema && !table.can_come_back && table.rows > 0);
-    let shown = |table: &Found| format!("{} rows of table {}, which is gone", table.rows, table.id);
+    let shown = |table: &Found| format!("{} rows of dropped table {}", table.rows, table.id);
     left.iter().map(shown).collect()
 }

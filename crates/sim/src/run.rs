@@ -92,7 +92,7 @@ where
         .build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
-        Err(error) => panic!("no runtime: {error}"),
+        Err(error) => panic!("cannot create the Tokio runtime: {error}"),
     };
     let report = runtime.block_on(simulate(settings, trace, course));
     // Dropping the runtime also drops the tasks that are blocked forever on killed nodes.
@@ -205,7 +205,7 @@ async fn first_rows(sim: &Sim, number: usize, rng: &mut StdRng) {
     let nodes = sim.nodes();
     let node = &nodes[0];
     let Some(table) = table::find(&node.catalog, &sim.table_name(number)) else {
-        return sim.violation("the table is not there after it was created".into());
+        return sim.violation("the table is missing after it was created".into());
     };
     let dml = &sim.settings.dml;
     let first: Vec<i64> = (0..sim.settings.rows_first).collect();
@@ -227,13 +227,13 @@ async fn first_rows(sim: &Sim, number: usize, rng: &mut StdRng) {
             let values = (a, ["x", "y", "zz"][rng.random_range(0..3)].to_owned());
             let change = Change::Insert(id, values.clone());
             if let Err(error) = table::change(&sim.truth, &mut txn, &table, &change).await {
-                return sim.violation(format!("the first rows could not be written: {error}"));
+                return sim.violation(format!("the initial rows could not be written: {error}"));
             }
             writes.insert((number, id), Some(values));
         }
         match txn.commit(Default::default()).await {
             Ok(_) => sim.oracle.acknowledged(&writes),
-            Err(error) => return sim.violation(format!("the first rows could not be committed: {error}")),
+            Err(error) => return sim.violation(format!("the initial rows could not be committed: {error}")),
         }
     }
 }

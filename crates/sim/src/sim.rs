@@ -91,7 +91,7 @@ impl Sim {
                 Err(error) => {
                     self.world
                         .log
-                        .note(|| format!("n{number} does not start: {error}"));
+                        .note(|| format!("n{number} failed to start: {error}"));
                     tokio::time::sleep(std::time::Duration::from_millis(200)).await;
                 }
             }

@@ -346,11 +346,11 @@ impl Store for SimStore {
         let unknown = |what: &str| Err(Error::Undetermined(format!("simulated: {what}")));
         let result = match mishap {
             Some(Mishap::Lost) => {
-                self.event(Op::Commit, 7, || format!("{start_ts} lost on its way"));
+                self.event(Op::Commit, 7, || format!("{start_ts} lost in transit"));
                 unknown("the commit was lost")
             }
             Some(Mishap::Late(late)) => {
-                self.event(Op::Commit, 8, || format!("{start_ts} delayed on its way"));
+                self.event(Op::Commit, 8, || format!("{start_ts} delayed in transit"));
                 let this = self.clone();
                 tokio::spawn(async move {
                     tokio::time::sleep(late).await;
@@ -533,7 +533,7 @@ impl Ingest for SimIngest {
             format!("{taken} of {} at {}: {start} .. {end}", summary.entries, self.ts)
         });
         if partial || !self.store.answer(Op::Ingest).await {
-            return Err(unavailable("the ingest broke off"));
+            return Err(unavailable("the ingest was interrupted"));
         }
         Ok(summary)
     }

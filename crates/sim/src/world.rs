@@ -247,7 +247,7 @@ impl World {
             }
             if !change.allows(held.map(|t| &**t)) {
                 self.violation(format!(
-                    "TWO VERSIONS APART: at {} table {} went to {}, while n{} holds {}",
+                    "TWO VERSIONS APART: at {}, table {} changed to {} while n{} still uses {}",
                     change.commit_ts,
                     change.table_id,
                     change.now.as_ref().map_or("nothing".into(), outline),

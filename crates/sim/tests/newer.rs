@@ -33,7 +33,7 @@ async fn taken_over(sim: Arc<Sim>) {
         table.is_some_and(|table| table.indexes.iter().any(|index| index.name.lower == "n0"))
     };
     if !sim.nodes().iter().all(has_index) {
-        sim.violation("NO INDEX, or not everywhere".into());
+        sim.violation("the new index is missing on at least one node".into());
     }
     sim.writers_stop.cancel();
     while clients.join_next().await.is_some() {}

@@ -26,7 +26,7 @@ fn run(seeds: std::ops::Range<u64>, time: Duration) -> u64 {
                     ran.fetch_add(1, Ordering::Relaxed);
                     assert!(
                         report.passed(),
-                        "{report}\nagain: cargo run --release -p ilmenite-sim -- --seed {seed}"
+                        "{report}\nreproduce with: cargo run --release -p ilmenite-sim -- --seed {seed}"
                     );
                 }
             });

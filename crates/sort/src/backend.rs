@@ -150,7 +150,11 @@ impl CloudBackend {
                     .with_client_options(client_options(request_timeout));
                 Arc::new(builder.build().map_err(fail)?)
             }
-            Scheme::File => return Err(Error::Bug("a file URI has no cloud client".into())),
+            Scheme::File => {
+                return Err(Error::Bug(
+                    "cannot create a cloud storage client for a file URI".into(),
+                ));
+            }
         };
         Ok(CloudBackend { store })
     }

@@ -140,7 +140,9 @@ impl MemoryBudget {
                 bytes,
             }),
             Ok(Err(error)) => Err(error),
-            Err(_) => Err(Error::Bug("a memory request was dropped unanswered".into())),
+            Err(_) => Err(Error::Bug(
+                "a queued memory request was dropped without being granted or rejected".into(),
+            )),
         }
     }
 
@@ -197,7 +199,7 @@ impl State {
 
 fn too_much(bytes: u64, limit: u64) -> Error {
     Error::BudgetTooSmall {
-        what: "the work of one slot",
+        what: "one subtask",
         needed: bytes,
         budget: limit,
     }

@@ -49,7 +49,8 @@ fn plain_bytes(stored_bytes: u64) -> u64 {
 
 fn unreadable() -> BackendError {
     let text = format!(
-        "it does not decrypt: it was written with another '{ENCRYPTION_KEY}' or none, or was changed"
+        "cannot decrypt the object: it was written with a different '{ENCRYPTION_KEY}' or without one, or \
+         has been modified"
     );
     BackendError::new(StorageErrorKind::Damaged, text)
 }
@@ -138,7 +139,7 @@ impl Backend for Encrypted {
         if tail.len() as u64 != wanted.min(total) {
             return Err(BackendError::new(
                 StorageErrorKind::Transient,
-                "an answer was cut short",
+                "the response was truncated",
             ));
         }
         let start = total - tail.len() as u64;

@@ -56,7 +56,7 @@ pub enum Error {
     /// An object is corrupt, and reading it again did not help.
     #[error("damaged object '{path}': {detail}")]
     Damaged { path: String, detail: String },
-    #[error("{what} too large: {size} bytes where {limit} are allowed")]
+    #[error("{what} too large: {size} bytes exceeds the limit of {limit} bytes")]
     TooLarge {
         what: &'static str,
         size: u64,

@@ -69,7 +69,10 @@ impl BlockInfo {
     /// Verifies the length and checksum of the block's stored bytes.
     pub(crate) fn check(&self, stored: &[u8]) -> FormatResult<()> {
         if stored.len() != self.stored_len as usize || xxh3_64(stored) != self.checksum {
-            return Err(format!("the checksum of the block at {} is wrong", self.offset));
+            return Err(format!(
+                "checksum mismatch in the block at offset {}",
+                self.offset
+            ));
         }
         Ok(())
     }
@@ -130,7 +133,7 @@ impl Footer {
         // cannot cause a huge allocation.
         if count > data.len() / 32 {
             return Err(format!(
-                "{count} blocks do not fit a footer of {} bytes",
+                "the footer lists {count} blocks but is only {} bytes long",
                 data.len()
             ));
         }
@@ -152,18 +155,18 @@ impl Footer {
                 || block.entries == 0
                 || block.raw_len as usize > MAX_BLOCK_RAW_BYTES
             {
-                return Err(format!("block {index} is described wrongly"));
+                return Err(format!("the footer entry for block {index} is invalid"));
             }
             offset = block.end();
             entries += u64::from(block.entries);
             blocks.push(block);
         }
         if reader.at != data.len() {
-            return Err("bytes follow the footer's last block".into());
+            return Err("unexpected bytes after the footer's last block entry".into());
         }
         if offset + data.len() as u64 + TRAILER_BYTES as u64 != file_bytes {
             return Err(format!(
-                "blocks and footer do not make up the file's {file_bytes} bytes"
+                "the block and footer sizes do not add up to the file size of {file_bytes} bytes"
             ));
         }
         let ordered = blocks
@@ -172,7 +175,7 @@ impl Footer {
         let ends_fit = blocks.first().is_none_or(|first| first.first_key == min_key)
             && blocks.last().is_none_or(|last| last.first_key <= max_key);
         if entries != digest.entries || !ordered || !ends_fit {
-            return Err("the footer contradicts itself".into());
+            return Err("the footer's entry count or key order is inconsistent".into());
         }
         Ok(Footer {
             digest,
@@ -211,10 +214,10 @@ impl Trailer {
     /// Decodes the trailer from the tail of a file, which must be at least [`TRAILER_BYTES`] long.
     pub(crate) fn decode(tail: &[u8]) -> FormatResult<Trailer> {
         let Some(trailer) = tail.last_chunk::<TRAILER_BYTES>() else {
-            return Err(format!("{} bytes are too few for a run file", tail.len()));
+            return Err(format!("{} bytes is too short for a run file", tail.len()));
         };
         if trailer[24..] != MAGIC {
-            return Err("this is no run file: its last bytes are wrong".into());
+            return Err("not a run file: the magic number is wrong".into());
         }
         let mut reader = Reader {
             data: &Bytes::copy_from_slice(trailer),
@@ -228,7 +231,9 @@ impl Trailer {
             return Err("the trailer's checksum is wrong".into());
         }
         if version != VERSION {
-            return Err(format!("format version {version} is not known, only {VERSION}"));
+            return Err(format!(
+                "unsupported run file format version {version}; expected version {VERSION}"
+            ));
         }
         Ok(Trailer { footer_len, checksum })
     }
@@ -254,7 +259,7 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn array<const N: usize>(&mut self) -> FormatResult<[u8; N]> {
         let rest = self.data.get(self.at..).and_then(|rest| rest.first_chunk::<N>());
-        let array = *rest.ok_or("the footer ends too early")?;
+        let array = *rest.ok_or("the footer is truncated")?;
         self.at += N;
         Ok(array)
     }
@@ -274,7 +279,7 @@ impl Reader<'_> {
     fn bytes(&mut self) -> FormatResult<Bytes> {
         let len = self.u32()? as usize;
         let end = self.at.checked_add(len).filter(|&end| end <= self.data.len());
-        let end = end.ok_or("the footer ends too early")?;
+        let end = end.ok_or("the footer is truncated")?;
         let bytes = self.data.slice(self.at..end);
         self.at = end;
         Ok(bytes)
@@ -338,10 +343,10 @@ pub(crate) fn decode_block(info: &BlockInfo, stored: &[u8], out: &mut Vec<u8>) -
     }
     let written = DECOMPRESSOR
         .with_borrow_mut(|decompressor| decompressor.decompress_to_buffer(stored, out))
-        .map_err(|error| format!("the block at {} does not decompress: {error}", info.offset))?;
+        .map_err(|error| format!("cannot decompress the block at offset {}: {error}", info.offset))?;
     if written != raw_len {
         return Err(format!(
-            "the block at {} has {written} bytes, not {raw_len}",
+            "the block at offset {} decompresses to {written} bytes instead of {raw_len}",
             info.offset
         ));
     }

@@ -85,7 +85,7 @@ struct Abandoned(Arc<AtomicBool>);
 impl Abandoned {
     fn check(&self) -> io::Result<()> {
         if self.0.load(Ordering::Acquire) {
-            return Err(io::Error::other("given up"));
+            return Err(io::Error::other("the write was cancelled"));
         }
         Ok(())
     }
@@ -107,7 +107,7 @@ async fn blocking<T: Send + 'static>(
         Ok(result) => result,
         Err(error) => Err(BackendError::new(
             StorageErrorKind::Other,
-            format!("file task: {error}"),
+            format!("the file I/O task failed: {error}"),
         )),
     }
 }

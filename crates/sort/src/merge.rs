@@ -163,7 +163,7 @@ impl Merge {
             steps += 1;
             let winner = self.tree.winner();
             let Some(reader) = &self.readers[winner] else {
-                return Err(Error::Bug("an empty slot won the merge".into()));
+                return Err(Error::Bug("the merge selected an exhausted run reader".into()));
             };
             let (key, value) = (reader.key(), reader.value());
             let mut passes = true;
@@ -284,7 +284,7 @@ impl Merge {
         let opened = match (&mut opening.0).await {
             Ok(result) => result?,
             Err(_) if self.cancel.is_cancelled() => return Err(Error::Cancelled),
-            Err(error) => return Err(Error::Bug(format!("the task of a read ended: {error}"))),
+            Err(error) => return Err(Error::Bug(format!("a background read of a run failed: {error}"))),
         };
         self.waiting.pop_front();
         let Some(reader) = opened else {

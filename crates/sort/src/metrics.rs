@@ -167,19 +167,19 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
         ),
         memory_held: gauge(
             "ilmenite_sort_memory_held_bytes",
-            "Bytes of the index build budget now held.",
+            "Bytes of the index build memory budget currently in use.",
         ),
         memory_peak: gauge(
             "ilmenite_sort_memory_peak_bytes",
-            "The most bytes of the index build budget ever held.",
+            "Peak usage of the index build memory budget, in bytes.",
         ),
         memory_limit: gauge(
             "ilmenite_sort_memory_limit_bytes",
-            "The index build budget of this node, in bytes.",
+            "The index build memory budget of this node, in bytes.",
         ),
         memory_waiters: gauge(
             "ilmenite_sort_memory_waiters",
-            "Pieces of work waiting for memory.",
+            "Subtasks waiting for memory from the index build memory budget.",
         ),
     };
     for op in Op::ALL {

@@ -25,11 +25,13 @@ pub fn needs_merge(runs: &[RunMeta], budget_bytes: usize) -> Decision {
     let overlap = overlap(runs);
     let fan_in = fan_in_for(budget_bytes, ReaderNeeds::of(runs));
     let merge = overlap > fan_in;
-    let counted = format!("{} runs, at most {overlap} over one key", runs.len());
+    let counted = format!("{} runs, at most {overlap} overlapping", runs.len());
     let reason = if merge {
-        format!("{counted}; {fan_in} can be read at once within {budget_bytes} bytes: merge-sort first")
+        format!(
+            "{counted}; only {fan_in} can be read concurrently within {budget_bytes} bytes: merge-sort first"
+        )
     } else {
-        format!("{counted}; they can be read at once within {budget_bytes} bytes: no merge-sort")
+        format!("{counted}; all can be read concurrently within {budget_bytes} bytes: no merge-sort")
     };
     Decision { merge, reason }
 }

@@ -37,7 +37,7 @@ impl ObjectStorage {
 
         let expect = |right: bool| match right {
             true => Ok(()),
-            false => Err("other bytes were read than were put".to_string()),
+            false => Err("the test object's contents differ from the data written".to_string()),
         };
         self.get_range(path, 3..17, |read| expect(*read == content[3..17]), cancel)
             .await?;
@@ -50,7 +50,7 @@ impl ObjectStorage {
             return Err(wrong(
                 Op::List,
                 directory,
-                "the object just put is not in the list",
+                "the test object that was just written is missing from the listing",
             ));
         }
 
@@ -58,7 +58,7 @@ impl ObjectStorage {
             return Err(wrong(
                 Op::List,
                 directory,
-                "the object put before is no longer in the list",
+                "the test object disappeared from the listing before it was deleted",
             ));
         }
         Ok(())

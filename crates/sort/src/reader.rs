@@ -26,7 +26,7 @@ pub async fn read_footer(
     if run.footer_bytes > run.stored_bytes {
         return Err(Error::Damaged {
             path: run.path.clone(),
-            detail: "its description contradicts itself".into(),
+            detail: "the run's metadata is invalid: the footer is larger than the file".into(),
         });
     }
     let decode = |tail: Bytes, total: u64| {
@@ -34,12 +34,12 @@ pub async fn read_footer(
         let start = run.object_starts(&footer.blocks).pop().unwrap_or(0);
         if start + total != run.stored_bytes {
             return Err(format!(
-                "it has {total} bytes, {} were written",
+                "the object has {total} bytes, but {} were written",
                 run.stored_bytes - start
             ));
         }
         if footer.digest != run.digest || footer.min_key != run.min_key || footer.max_key != run.max_key {
-            return Err("its footer is that of another run".into());
+            return Err("the footer belongs to a different run".into());
         }
         Ok(footer)
     };
@@ -53,7 +53,7 @@ fn decode_tail(tail: &Bytes, file_bytes: u64) -> FormatResult<Footer> {
     let body = &tail[..tail.len() - TRAILER_BYTES];
     if trailer.footer_len != body.len() as u64 {
         return Err(format!(
-            "its footer has {} bytes, {} were written",
+            "the footer has {} bytes, but {} were written",
             trailer.footer_len,
             body.len()
         ));
@@ -70,7 +70,7 @@ fn check_blocks(blocks: &[BlockInfo], fetched: &[u8]) -> FormatResult<()> {
         let stored;
         (stored, rest) = rest
             .split_at_checked(block.stored_len as usize)
-            .ok_or("blocks are missing")?;
+            .ok_or("the response is missing some of the requested blocks")?;
         block.check(stored)?;
     }
     Ok(())
@@ -328,7 +328,7 @@ impl RunReader {
             self.fetched = match (&mut fetch.task).await {
                 Ok(result) => result?,
                 Err(_) if self.cancel.is_cancelled() => return Err(Error::Cancelled),
-                Err(error) => return Err(Error::Bug(format!("the task of a read ended: {error}"))),
+                Err(error) => return Err(Error::Bug(format!("a background read of a run failed: {error}"))),
             };
             self.fetched_blocks = fetch.blocks.clone();
             #[cfg(test)]
@@ -348,7 +348,7 @@ impl RunReader {
             return Err(self.damaged("an entry reaches past the end of its block"));
         };
         if self.block[entry.key..entry.value] != info.first_key[..] {
-            return Err(self.damaged("a block does not begin with the key that the footer names"));
+            return Err(self.damaged("a block's first key differs from the key recorded in the footer"));
         }
         self.entry = entry;
         self.entries_left = info.entries - 1;

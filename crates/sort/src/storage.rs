@@ -322,7 +322,7 @@ impl ObjectStorage {
     pub async fn delete_prefix(&self, prefix: &str, cancel: &CancellationToken) -> Result<u64> {
         if prefix.trim_matches('/').is_empty() {
             return Err(Error::Bug(
-                "deleting everything in an object store was asked for".into(),
+                "refusing to delete an empty prefix, which would delete every object".into(),
             ));
         }
         let mut deleted = 0;
@@ -454,7 +454,7 @@ fn whole(data: &Bytes, wanted: u64) -> BackendResult<()> {
     if data.len() as u64 == wanted {
         return Ok(());
     }
-    let detail = format!("{} bytes came of {wanted}", data.len());
+    let detail = format!("received {} bytes instead of {wanted}", data.len());
     Err(BackendError::new(StorageErrorKind::Transient, detail))
 }
 

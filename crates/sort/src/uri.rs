@@ -87,7 +87,7 @@ impl StorageUri {
         // Reject a secret that appears before the `?`. It would become part of the object names, and requests
         // would use any ambient credentials instead.
         if uri.split('?').next().is_some_and(names_secret) {
-            return Err(invalid("parameters stand behind a '?'".into()));
+            return Err(invalid("parameters must follow a '?'".into()));
         }
         // Object stores have no URL fragments, so treat '#' as an ordinary character.
         let url = Url::parse(&uri.trim().replace('#', "%23")).map_err(|error| invalid(error.to_string()))?;
@@ -109,7 +109,7 @@ impl StorageUri {
         }
         if url.port().is_some() {
             return Err(invalid(
-                "a port is not part of a bucket; use the parameter 'endpoint'".into(),
+                "a bucket name cannot have a port; use the parameter 'endpoint'".into(),
             ));
         }
 
@@ -138,7 +138,9 @@ impl StorageUri {
             }
         }
         if parameters.contains_key("access-key") != parameters.contains_key("secret-access-key") {
-            return Err(invalid("'access-key' and 'secret-access-key' go together".into()));
+            return Err(invalid(
+                "'access-key' and 'secret-access-key' must be given together".into(),
+            ));
         }
 
         if parameters.get(ENCRYPTION_KEY).is_some_and(String::is_empty) {
@@ -149,7 +151,9 @@ impl StorageUri {
                 .host_str()
                 .is_some_and(|host| !host.is_empty() && host != "localhost")
             {
-                return Err(invalid("a file URI has three slashes: file:///directory".into()));
+                return Err(invalid(
+                    "a file URI needs three slashes, as in file:///directory".into(),
+                ));
             }
             let path = url
                 .to_file_path()

@@ -99,7 +99,8 @@ pub(crate) struct RunEncoder {
 impl RunEncoder {
     pub(crate) fn new(part_bytes: usize, zstd_level: Option<i32>) -> Result<RunEncoder> {
         let compressor = zstd_level.map(zstd::bulk::Compressor::new).transpose();
-        let compressor = compressor.map_err(|error| Error::Bug(format!("zstd does not start: {error}")))?;
+        let compressor = compressor
+            .map_err(|error| Error::Bug(format!("cannot initialize the zstd compressor: {error}")))?;
         Ok(RunEncoder {
             block: Vec::with_capacity(BLOCK_RAW_BYTES + 4096),
             block_entries: 0,
@@ -133,7 +134,9 @@ impl RunEncoder {
             });
         }
         if self.digest.entries > 0 && key < &self.last_key[..] {
-            return Err(Error::Bug("entries reach a run out of order".into()));
+            return Err(Error::Bug(
+                "entries were written to a run out of key order".into(),
+            ));
         }
         if self.block_entries == 0 {
             self.block_first_key.clear();
@@ -288,7 +291,7 @@ struct RunWriter {
 }
 
 fn outcome<T>(joined: std::result::Result<Result<T>, JoinError>) -> Result<T> {
-    joined.map_err(|error| Error::Bug(format!("the task of an upload ended: {error}")))?
+    joined.map_err(|error| Error::Bug(format!("a background upload of a run failed: {error}")))?
 }
 
 impl RunWriter {

@@ -107,7 +107,8 @@ impl Gathering {
                 done = tasks.join_next() => done,
             };
             let Some(done) = done else { break };
-            let part = done.map_err(|e| Error::Bug(format!("gathering failed: {e}")))??;
+            let part =
+                done.map_err(|e| Error::Bug(format!("a statistics collection task failed: {e}")))??;
             sum.merge(part)?;
         }
         work.of.conclude(sum, &survey).await

@@ -102,11 +102,13 @@ struct Reader {
 }
 
 fn sketch() -> Result<HllSketch> {
-    HllSketch::new(SKETCH_SIZE, HllType::Hll8).map_err(|e| Error::Bug(format!("a sketch: {e}")))
+    HllSketch::new(SKETCH_SIZE, HllType::Hll8)
+        .map_err(|e| Error::Bug(format!("cannot create a HyperLogLog sketch: {e}")))
 }
 
 fn unite(sketch: &mut HllSketch, other: &HllSketch) -> Result<()> {
-    let union = HllUnion::new(SKETCH_SIZE).map_err(|e| Error::Bug(format!("a union of sketches: {e}")));
+    let union =
+        HllUnion::new(SKETCH_SIZE).map_err(|e| Error::Bug(format!("cannot create a HyperLogLog union: {e}")));
     let mut union = union?;
     union.update(sketch);
     union.update(other);
@@ -115,7 +117,8 @@ fn unite(sketch: &mut HllSketch, other: &HllSketch) -> Result<()> {
 }
 
 fn unite_packed(sketch: &mut HllSketch, other: &[u8]) -> Result<()> {
-    let other = HllSketch::deserialize(other).map_err(|e| Error::Damaged(format!("a sketch: {e}")))?;
+    let other = HllSketch::deserialize(other)
+        .map_err(|e| Error::Damaged(format!("cannot decode a HyperLogLog sketch: {e}")))?;
     unite(sketch, &other)
 }
 
@@ -302,11 +305,15 @@ impl Part {
             .split_last_chunk::<8>()
             .filter(|(part, sum)| xxh3_64(part) == u64::from_be_bytes(**sum))
             .and_then(|(part, _)| PackedPart::decode(part).ok());
-        let other = other.ok_or_else(|| Error::Damaged("a piece of statistics cannot be read".into()))?;
+        let other = other.ok_or_else(|| {
+            Error::Damaged("partial statistics have a bad checksum or cannot be decoded".into())
+        })?;
         let together: usize = self.indexes.iter().map(|index| index.distinct.len()).sum();
         let fits = other.columns.len() == self.columns.len() && other.together.len() == together;
         let (true, Some(sample), Some(kept)) = (fits, other.sample, other.kept) else {
-            return Err(Error::Damaged("a piece of statistics has other columns".into()));
+            return Err(Error::Damaged(
+                "partial statistics do not match the table's columns and indexes".into(),
+            ));
         };
         self.rows += other.rows;
         for (column, other) in self.columns.iter_mut().zip(other.columns) {

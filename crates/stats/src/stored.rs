@@ -42,7 +42,7 @@ pub async fn read(store: &StoreRef, tables: &[TableId]) -> Result<Vec<Option<Tab
         if statistics.is_none() {
             tracing::warn!(
                 table,
-                "statistics of another version, or damaged: the planner does without"
+                "table statistics are corrupt or in an unknown format; the planner will ignore them"
             );
         }
         statistics
@@ -131,7 +131,7 @@ pub async fn remove_orphans(store: &StoreRef, is_there: impl Fn(TableId) -> bool
             };
             if !is_there(id) {
                 remove(store, id, CommitOptions::default()).await?;
-                tracing::info!(table = id, "statistics of a table that is no more removed");
+                tracing::info!(table = id, "removed the statistics of a dropped table");
             }
         }
     }

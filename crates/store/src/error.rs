@@ -25,10 +25,10 @@ pub enum Error {
     Deadlock { key: Vec<u8>, waiting_for: Timestamp },
     #[error("lock wait timeout exceeded")]
     LockTimeout { key: Vec<u8>, holder: Timestamp },
-    #[error("the key is locked and NOWAIT was asked for")]
+    #[error("the key is locked and NOWAIT was specified")]
     LockNotAvailable { key: Vec<u8>, holder: Timestamp },
     /// The commit timestamp would exceed `max_commit_ts`, which means that the node's lease has expired.
-    #[error("commit timestamp {commit_ts} lies past the limit {max_commit_ts}")]
+    #[error("commit timestamp {commit_ts} exceeds the latest allowed commit timestamp {max_commit_ts}")]
     CommitTooLate {
         commit_ts: Timestamp,
         max_commit_ts: Timestamp,
@@ -50,7 +50,7 @@ pub enum Error {
     /// The keys passed to an ingest were not strictly ascending, or were outside its range.
     #[error("ingest refused: {0}")]
     IngestOrder(String),
-    #[error("{what} too large: {size} bytes where {limit} are allowed")]
+    #[error("{what} too large: {size} bytes exceeds the limit of {limit} bytes")]
     TooLarge {
         what: &'static str,
         size: usize,
@@ -66,8 +66,8 @@ pub enum Error {
     #[error("damaged data: {path}: {detail}")]
     Damaged { path: String, detail: String },
     #[error(
-        "{what} has format {found}, which ilmenite {program} wrote, and this is ilmenite {}, which knows formats up to \
-         {known}: use ilmenite {program} or newer",
+        "{what} has format {found}, written by ilmenite {program}, but ilmenite {} only supports formats \
+         up to {known}: use ilmenite {program} or newer",
         crate::format::PROGRAM
     )]
     NewerFormat {

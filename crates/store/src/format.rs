@@ -43,7 +43,7 @@ impl Format {
             }),
             _ => Err(Error::Damaged {
                 path: place.to_owned(),
-                detail: format!("\"{}\" is no version of a format", raw.escape_ascii()),
+                detail: format!("\"{}\" is not a valid format version", raw.escape_ascii()),
             }),
         }
     }
@@ -95,8 +95,8 @@ mod tests {
         assert_eq!(
             error.to_string(),
             format!(
-                "the directory has format 3, which ilmenite 0.9.1 wrote, and this is ilmenite {PROGRAM}, which knows \
-                 formats up to 2: use ilmenite 0.9.1 or newer"
+                "the directory has format 3, written by ilmenite 0.9.1, but ilmenite {PROGRAM} only \
+                 supports formats up to 2: use ilmenite 0.9.1 or newer"
             )
         );
     }

@@ -54,7 +54,7 @@ impl<T: DeserializeOwned> Stored<T> {
 pub fn encode<T: Serialize>(value: &T) -> Result<Bytes> {
     serde_json::to_vec(value)
         .map(Bytes::from)
-        .map_err(|e| Error::Bug(format!("a row that cannot be encoded: {e}")))
+        .map_err(|e| Error::Bug(format!("cannot encode a metadata row: {e}")))
 }
 
 /// Parses a row's JSON value. `key` is used in the error message.

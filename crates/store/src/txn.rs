@@ -549,7 +549,7 @@ impl Drop for Transaction {
         let (store, start_ts) = (self.store.clone(), self.start_ts);
         let mut unlock: Pin<Box<dyn Future<Output = ()> + Send>> = Box::pin(async move {
             if let Err(e) = store.unlock(start_ts, None).await {
-                tracing::warn!(error = %e, %start_ts, "giving back a transaction's locks failed");
+                tracing::warn!(error = %e, %start_ts, "cannot release the locks of a dropped transaction");
             }
         });
         let polled = unlock.as_mut().poll(&mut Context::from_waker(Waker::noop()));

@@ -26,7 +26,7 @@ impl RowConverter {
     pub fn new(from: &TableInfo, to: &TableInfo) -> Result<Self> {
         if from.public_columns().count() != to.public_columns().count() {
             return Err(Error::Bug(
-                "rows are converted between tables with different columns".into(),
+                "cannot convert rows between tables with different columns".into(),
             ));
         }
         let columns: Vec<_> = from.public_columns().map(row_column).collect::<Result<_>>()?;

@@ -165,7 +165,7 @@ impl Copier {
                 Ok(None) => places.no_place().into(),
                 Err(error) => error,
             },
-            None => Error::Bug("a row that does not fit into all of a table".into()),
+            None => Error::Bug("a row fits no partition, but the target table is not partitioned".into()),
         }
     }
 }

@@ -166,7 +166,7 @@ fn compile(table: &TableInfo) -> Result<Vec<DerivedColumn>> {
         let next = rest.iter().position(|column| !waits(column));
         let next = next.ok_or_else(|| {
             let name = &rest[0].name;
-            Error::Damaged(format!("column {name} is computed from itself"))
+            Error::Damaged(format!("generated column {name} has a circular dependency"))
         })?;
         ordered.push(rest.remove(next));
     }

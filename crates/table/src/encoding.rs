@@ -27,7 +27,7 @@ pub fn handle_layout(table: &TableInfo) -> Result<HandleLayout> {
     if table.is_common_handle {
         let primary = table.primary_index().ok_or_else(|| {
             Error::Damaged(format!(
-                "table {} has a clustered key without an index",
+                "table {} has a clustered primary key but no primary index definition",
                 table.name
             ))
         })?;
@@ -62,7 +62,7 @@ pub fn is_in_handle(handle: &HandleLayout, column: &ColumnInfo) -> Result<bool> 
 }
 
 fn column_at(table: &TableInfo, offset: usize) -> Result<&ColumnInfo> {
-    let missing = || Error::Damaged(format!("table {} has no column at {offset}", table.name));
+    let missing = || Error::Damaged(format!("table {} has no column at position {offset}", table.name));
     table.columns.get(offset).ok_or_else(missing)
 }
 
@@ -241,9 +241,12 @@ impl TableCodec {
                     continue;
                 }
             };
-            let value = datums
-                .get(position)
-                .ok_or_else(|| Error::Bug(format!("a row of {} values lacks some", datums.len())))?;
+            let value = datums.get(position).ok_or_else(|| {
+                Error::Bug(format!(
+                    "cannot encode a row: it has {} values, fewer than the table has columns",
+                    datums.len()
+                ))
+            })?;
             match value {
                 Datum::Null if column.skip_null => {}
                 Datum::Null => writer.null(column.id),

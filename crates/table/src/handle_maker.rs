@@ -27,7 +27,8 @@ impl HandleMaker {
                 let positions = columns
                     .iter()
                     .map(|part| Some(table.column_by_id(part.id)?.offset));
-                let missing = || Error::Bug("a key column that is not in its table".into());
+                let missing =
+                    || Error::Bug("a primary key column is missing from the table definition".into());
                 let positions = positions.collect::<Option<_>>().ok_or_else(missing)?;
                 HandleMaker::Columns(positions, HandleEncoder::new(columns)?)
             }
@@ -41,7 +42,9 @@ impl HandleMaker {
             HandleMaker::Column(at) => match datums.get(*at) {
                 Some(Datum::Int(id)) => Ok(Handle::Int(*id)),
                 Some(Datum::UInt(id)) => Ok(Handle::Int(*id as i64)),
-                _ => Err(Error::Bug("a primary key that is no integer".into())),
+                _ => Err(Error::Bug(
+                    "the value of an integer primary key is missing or is not an integer".into(),
+                )),
             },
             HandleMaker::Columns(positions, encoder) => {
                 let value = |at: &usize| datums.get(*at).cloned().unwrap_or(Datum::Null);
@@ -49,7 +52,9 @@ impl HandleMaker {
                 Ok(encoder.encode(&values, zone)?)
             }
             HandleMaker::Generated(make) => {
-                let missing = || Error::Bug("a row without a handle".into());
+                let missing = || {
+                    Error::Bug("no row id was allocated for a row in a table without a clustered key".into())
+                };
                 row_id.map(make).ok_or_else(missing)
             }
         }

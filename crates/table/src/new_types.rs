@@ -109,7 +109,7 @@ impl NewTypes {
             // Repeat the check with a separate context, so that the error message has the correct row number.
             let Err(refusal) = column.check(value, &strict(number)) else {
                 return Err(Error::Bug(format!(
-                    "a value of column {} fits at times",
+                    "validating a value of column {} against its new type gave inconsistent results",
                     column.name
                 )));
             };

@@ -51,7 +51,11 @@ pub fn append_note_prefix(table: TableId, index: IndexId, index_key: &[u8], out:
 
 /// Decodes a note's key into the index key and the row that wrote or removed it.
 pub fn split_note(note: &[u8], index: &IndexInfo) -> Result<(Vec<u8>, RowId)> {
-    let cut_short = || Error::Damaged("a note cut short".into());
+    let cut_short = || {
+        Error::Damaged(
+            "a record of a concurrent write to a unique index (under i/note/) has a truncated key".into(),
+        )
+    };
     let rest = note.get(NOTE_PREFIX.len() + 16..).ok_or_else(cut_short)?;
     let mut index_key = Vec::with_capacity(rest.len());
     let used = ilmenite_codec::memcomparable::decode_bytes(rest, &mut index_key)?;

@@ -269,7 +269,9 @@ impl Partitioner {
                 key_of_columns(codecs, values)
             }
             Of::Number(expr) => self.key_of_number(&expr.eval(row, &self.context)?),
-            Of::Sum(_) => Err(Error::Bug("keys of partitions by KEY".into())),
+            Of::Sum(_) => Err(Error::Bug(
+                "a range or list key was requested for a table that is partitioned by KEY".into(),
+            )),
         }
     }
 
@@ -473,7 +475,11 @@ fn number_of(text: &str) -> Result<Datum> {
     }
     let number = text.parse().map(Datum::Int);
     let number = number.or_else(|_| text.parse().map(Datum::UInt));
-    number.map_err(|_| Error::Damaged(format!("a partition's value is '{text}'")))
+    number.map_err(|_| {
+        Error::Damaged(format!(
+            "the partition definition contains '{text}', which is not a valid integer"
+        ))
+    })
 }
 
 #[cfg(test)]

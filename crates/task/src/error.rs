@@ -12,13 +12,13 @@ pub enum Error {
     #[error(transparent)]
     Store(#[from] ilmenite_store::Error),
     /// A stored task or subtask row cannot be parsed.
-    #[error("damaged row of the task framework: {0}")]
+    #[error("damaged task metadata: {0}")]
     Damaged(String),
     /// A row was modified concurrently. Read it again and retry.
     #[error("the task was changed by another node")]
     Lost,
     /// The operation requires the DDL owner, and the owner term in which it was requested has ended.
-    #[error("this node is not the owner any more")]
+    #[error("this node is no longer the DDL owner")]
     NotOwner,
     #[error("task {0} does not exist")]
     NotFound(TaskId),
@@ -28,9 +28,11 @@ pub enum Error {
         state: TaskState,
         verb: &'static str,
     },
-    #[error("no kind of task is registered under the name {0}")]
+    #[error("unknown task type {0}")]
     UnknownKind(String),
-    #[error("a plan of {subtasks} subtasks takes {bytes} bytes, more than can be written at once")]
+    #[error(
+        "a plan of {subtasks} subtasks takes {bytes} bytes, which is too large to write in one transaction"
+    )]
     PlanTooLarge { subtasks: usize, bytes: usize },
     #[error("cancelled")]
     Cancelled,

@@ -173,7 +173,8 @@ impl Executor {
             Place::Runtime => None,
             Place::Background => Background::new("subtask", slots as usize)
                 .inspect_err(
-                    |error| tracing::warn!(%error, "no threads for subtasks: they run among statements"),
+                    |error| tracing::warn!(%error, "cannot start background threads for subtasks; subtasks will share threads with \
+                         statements"),
                 )
                 .ok(),
         };
@@ -473,7 +474,7 @@ impl Executor {
             )),
             Err(join) => Err(TaskError::new(
                 ErrorClass::Bug,
-                format!("could not be joined: {join}"),
+                format!("the subtask's thread ended without a result: {join}"),
             )),
         };
         let outcome = match &result {
@@ -536,7 +537,7 @@ impl Executor {
             match written.await {
                 Ok(()) | Err(Error::Lost) => return,
                 Err(e) => {
-                    tracing::warn!(subtask = name, attempt = attempts.number(), error = %e, "the end of a subtask could not be written");
+                    tracing::warn!(subtask = name, attempt = attempts.number(), error = %e, "failed to record a subtask's result");
                     // The output cannot be stored, for example because it is too large. A rerun would produce
                     // the same output, so record a failure instead.
                     if result.is_ok() && e.is_lasting() {

@@ -7,14 +7,14 @@ use ilmenite_base::metrics::{self, Histogram, IntCounter, IntCounterVec, IntGaug
 pub(crate) static SUBTASKS_RUNNING: LazyLock<IntGauge> = LazyLock::new(|| {
     metrics::gauge(
         "ilmenite_task_subtasks_running",
-        "Subtasks this node runs just now.",
+        "Number of subtasks currently running on this node.",
     )
 });
 
 pub(crate) static SUBTASKS_ENDED: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "ilmenite_task_subtasks_ended_total",
-        "Attempts at subtasks that ended on this node, by outcome: succeed, or the error's class.",
+        "Subtask attempts that ended on this node, by outcome: succeed, or the error class.",
         &["outcome"],
     )
 });
@@ -22,14 +22,14 @@ pub(crate) static SUBTASKS_ENDED: LazyLock<IntCounterVec> = LazyLock::new(|| {
 pub(crate) static SUBTASK_RETRIES: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "ilmenite_task_subtask_retries_total",
-        "Subtasks put back after a transient error.",
+        "Subtasks requeued after a transient error.",
     )
 });
 
 pub(crate) static SUBTASK_SECONDS: LazyLock<Histogram> = LazyLock::new(|| {
     metrics::histogram(
         "ilmenite_task_subtask_seconds",
-        "How long an attempt at a subtask took.",
+        "Duration of subtask attempts.",
         vec![0.001, 0.01, 0.1, 1.0, 10.0, 60.0, 600.0],
     )
 });
@@ -37,7 +37,7 @@ pub(crate) static SUBTASK_SECONDS: LazyLock<Histogram> = LazyLock::new(|| {
 pub(crate) static TASKS_ENDED: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "ilmenite_task_tasks_ended_total",
-        "Tasks that became final, by state.",
+        "Tasks that ended, by final state.",
         &["state"],
     )
 });

@@ -179,6 +179,6 @@ impl Rows {
 pub(crate) fn decode_id(raw: &[u8]) -> Result<TaskId> {
     let bytes = raw
         .try_into()
-        .map_err(|_| Error::Damaged(format!("task id {raw:?}")))?;
+        .map_err(|_| Error::Damaged(format!("invalid task id {raw:?}")))?;
     Ok(u64::from_be_bytes(bytes))
 }

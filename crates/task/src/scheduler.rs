@@ -142,7 +142,7 @@ impl Scheduler {
                     // The new DDL owner continues the task.
                     Err(Error::NotOwner) => {}
                     Err(e) => {
-                        tracing::warn!(task = id, error = %e, "a decision on the task could not be written")
+                        tracing::warn!(task = id, error = %e, "task scheduler failed to update a task's state")
                     }
                 }
             });
@@ -170,7 +170,10 @@ impl Scheduler {
         let live: HashSet<String> = nodes.iter().map(|n| n.id.clone()).collect();
         match task.value.state {
             TaskState::Pending | TaskState::Running if self.has_lost_its_node(&task.value, &nodes) => {
-                let gone = TaskError::new(ErrorClass::Permanent, "the node that has its files is gone");
+                let gone = TaskError::new(
+                    ErrorClass::Permanent,
+                    "the node that holds the task's local files has left the cluster",
+                );
                 self.fail_planning(&task, gone).await
             }
             TaskState::Pending => self.plan(&task, &subtasks, 0, &nodes).await,
@@ -317,7 +320,7 @@ impl Scheduler {
                 Ok(Err(error)) => return self.fail_planning(task, error).await,
                 Err(_) => {
                     return self
-                        .fail_planning(task, timed_out("gathering facts for the plan"))
+                        .fail_planning(task, timed_out("reading the input for planning"))
                         .await;
                 }
             };
@@ -426,7 +429,7 @@ impl Scheduler {
                     next.retry = retry;
                     return self.move_subtasks(task, next, &[], |_| None).await;
                 }
-                tracing::error!(task = task.value.id, %error, "clean-up given up: the scrubber will remove what is left");
+                tracing::error!(task = task.value.id, %error, "task cleanup abandoned after repeated failures; the scrubber will remove the leftovers");
             }
         }
         next.state = state;

@@ -326,7 +326,7 @@ impl Tasks {
             return Err(Error::InvalidState {
                 id,
                 state: task.state,
-                verb: "forgotten",
+                verb: "deleted",
             });
         }
         for subtask in self.rows.subtasks(task).await? {

@@ -31,10 +31,11 @@ pub fn metadata() -> Value {
         ])
         .current_dir(root())
         .output()
-        .unwrap_or_else(|e| panic!("cargo metadata does not run: {e}"));
+        .unwrap_or_else(|e| panic!("cannot run cargo metadata: {e}"));
     let problem = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{problem}");
-    serde_json::from_slice(&output.stdout).unwrap_or_else(|e| panic!("cargo metadata prints no JSON: {e}"))
+    serde_json::from_slice(&output.stdout)
+        .unwrap_or_else(|e| panic!("cargo metadata printed invalid JSON: {e}"))
 }
 
 /// Returns the sorted paths of the files under `dir` that end in `ending`. Skips `target` and `.git`

@@ -41,12 +41,12 @@ const UNNAMED: &[(&str, &str, &str)] = &[
     (
         "ilmenite-sort",
         "reqwest",
-        "for its TLS feature: object_store takes the client as configured here",
+        "enables the TLS feature of the HTTP client that object_store uses",
     ),
     (
         "ilmenite-server",
         "flate2",
-        "mysql_common needs to be told which of its backends to build",
+        "selects the compression backend that mysql_common uses",
     ),
     ("ilmenite-proto", "prost", "named by generated code"),
     ("ilmenite-proto", "tonic-prost", "named by generated code"),
@@ -76,7 +76,11 @@ fn licences_of_dependencies_are_permissive() {
         .filter(|p| !p["license"].as_str().is_some_and(is_permitted))
         .map(|p| format!("{} {}: {}", p["name"], p["version"], p["license"]))
         .collect();
-    assert!(bad.is_empty(), "licences to look at:\n{}", bad.join("\n"));
+    assert!(
+        bad.is_empty(),
+        "dependencies whose licence is not allowed:\n{}",
+        bad.join("\n")
+    );
     assert!(!is_permitted("GPL-3.0") && !is_permitted("MIT AND GPL-2.0") && is_permitted("GPL-2.0 OR MIT"));
 }
 
@@ -134,7 +138,7 @@ fn every_dependency_is_used() {
             }
         }
     }
-    assert!(unused.is_empty(), "no source names:\n{}", unused.join("\n"));
+    assert!(unused.is_empty(), "unused dependencies:\n{}", unused.join("\n"));
     assert!(root().join("Cargo.lock").is_file());
 }
 

@@ -63,7 +63,7 @@ fn links_lead_somewhere() {
             }
         }
     }
-    assert!(wrong.is_empty(), "links to nowhere:\n{}", wrong.join("\n"));
+    assert!(wrong.is_empty(), "broken links:\n{}", wrong.join("\n"));
 }
 
 /// Checks references of the form "`name` in `[file](path)`", including lists such as "`a`, `b` in
@@ -149,7 +149,7 @@ fn files_named_by_crate_are_there_with_what_is_in_them() {
             }
             count += 1;
             let Some(path) = source(piece) else {
-                wrong.push(format!("{document}: there is no {piece}"));
+                wrong.push(format!("{document}: {piece} does not exist"));
                 continue;
             };
             let Some(before) = before.trim_end().strip_suffix(" in") else {

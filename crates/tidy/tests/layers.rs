@@ -57,24 +57,27 @@ fn the_map_is_what_the_manifests_say() {
     let mut wrong = Vec::new();
     for found in &crates {
         match map.iter().find(|row| row.name == found.name) {
-            None => wrong.push(format!("{} is not on the map", found.name)),
+            None => wrong.push(format!(
+                "{} is missing from the crate table in ARCHITECTURE.md",
+                found.name
+            )),
             Some(row) => {
                 for name in found.knows.iter().filter(|name| !row.knows.contains(name)) {
                     wrong.push(format!(
-                        "{} must not know {name}: its row does not name it",
+                        "{} depends on {name}, which its row in ARCHITECTURE.md does not list",
                         found.name
                     ));
                 }
                 for name in row.knows.iter().filter(|name| !found.knows.contains(name)) {
                     wrong.push(format!(
-                        "{} does not know {name}, but its row says so",
+                        "{} does not depend on {name}, which its row in ARCHITECTURE.md lists",
                         found.name
                     ));
                 }
                 for file in &row.starts_at {
                     let places = [found.dir.join("src").join(file), found.dir.join(file)];
                     if !places.iter().any(|place| place.is_file()) {
-                        wrong.push(format!("{}: there is no {file}", found.name));
+                        wrong.push(format!("{}: {file} does not exist", found.name));
                     }
                 }
             }
@@ -82,7 +85,9 @@ fn the_map_is_what_the_manifests_say() {
     }
     for Row { name, .. } in &map {
         if !crates.iter().any(|found| found.name == *name) {
-            wrong.push(format!("{name} is on the map, and not in the workspace"));
+            wrong.push(format!(
+                "{name} is listed in ARCHITECTURE.md but is not in the workspace"
+            ));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -95,7 +100,10 @@ fn no_crate_knows_one_above_it() {
     for (at, Row { name, knows, .. }) in map.iter().enumerate() {
         for known in knows {
             let below = floor(known).is_some_and(|other| other > at);
-            assert!(below, "{name} stands below {known} on the map, and knows it");
+            assert!(
+                below,
+                "{name} depends on {known}, which is not in a lower layer in ARCHITECTURE.md"
+            );
         }
     }
 }
@@ -107,7 +115,7 @@ fn no_circle_of_modules_is_large() {
         for circle in circles(&of) {
             if circle.len() > MAX_CIRCLE {
                 large.push(format!(
-                    "{}: {} modules know each other: {}",
+                    "{}: {} modules form a dependency cycle: {}",
                     of.name,
                     circle.len(),
                     circle.join(", ")

@@ -87,12 +87,12 @@ fn unknown(expression: &str, metrics: &BTreeMap<String, Metric>) -> Vec<String> 
             .filter(|label| !label.is_empty())
         {
             if !ADDED.contains(&label) && !metric.rest.contains(&format!("\"{label}\"")) {
-                wrong.push(format!("{label} of {name}"));
+                wrong.push(format!("label {label} of metric {name}"));
             }
         }
     }
     if asked == 0 {
-        wrong.push(format!("nothing is asked for: {expression}"));
+        wrong.push(format!("the expression uses no Ilmenite metric: {expression}"));
     }
     wrong
 }

@@ -115,7 +115,7 @@ fn functions_are_of_a_readable_size() {
     for (known, met) in LONG_FUNCTIONS.iter().zip(met) {
         if !met {
             wrong.push(format!(
-                "{}: {} is short now: strike it off the list",
+                "{}: {} does not match its size exception; update or remove the exception",
                 known.0, known.1
             ));
         }
@@ -144,7 +144,10 @@ fn files_are_of_a_readable_size() {
     }
     for (known, met) in LONG_FILES.iter().zip(met) {
         if !met {
-            wrong.push(format!("{} is short now: strike it off the list", known.0));
+            wrong.push(format!(
+                "{} does not match its size exception; update or remove the exception",
+                known.0
+            ));
         }
     }
     assert!(

@@ -107,7 +107,7 @@ pub(crate) async fn with_faults<T>(
     refuse: impl FnOnce(Box<errorpb::Error>) -> T,
     work: impl Future<Output = T>,
 ) -> Result<T, Status> {
-    let struck = || Status::unavailable(format!("asked for: {} fails", target.method));
+    let struck = || Status::unavailable(format!("injected fault: {} failed", target.method));
     match cluster.faults.strike(target) {
         None => Ok(work.await),
         Some(Strike::Delay(delay)) => {

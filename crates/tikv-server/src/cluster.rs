@@ -70,14 +70,14 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Loads or initializes the cluster ID, the ID allocator and the regions. Performs blocking I/O.
     pub(crate) fn open(store: Arc<EmbeddedStore>, options: ServerOptions) -> Result<Self> {
-        let txns = store
-            .two_phase()
-            .ok_or_else(|| Error::Bug("the store is not opened for transactions in two phases".into()))?;
+        let txns = store.two_phase().ok_or_else(|| {
+            Error::Bug("the embedded store was not opened with two-phase commit enabled".into())
+        })?;
         let cluster_id = match store.server_rows(CLUSTER_ROW)?.first() {
             Some((_, row)) => {
                 let bytes: [u8; 8] = row[..].try_into().map_err(|_| Error::Damaged {
                     path: "cluster_id".into(),
-                    detail: format!("{} bytes", row.len()),
+                    detail: format!("expected 8 bytes, found {}", row.len()),
                 })?;
                 u64::from_be_bytes(bytes)
             }

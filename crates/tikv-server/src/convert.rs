@@ -257,7 +257,7 @@ fn mutation(m: &kvrpcpb::Mutation, action: PessimisticAction) -> Result<Prewrite
         kvrpcpb::Op::CheckNotExists => Op::CheckNotExists,
         other => {
             return Err(TxnError::Aborted(format!(
-                "mutations of the kind {} cannot be prewritten here",
+                "this server does not support {} mutations in a prewrite",
                 other.as_str_name()
             )));
         }

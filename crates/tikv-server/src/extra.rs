@@ -23,7 +23,7 @@ impl DebugService {
     /// Returns the estimated numbers of bytes and entries in a region.
     fn size(&self, region_id: u64) -> Result<(u64, u64), Status> {
         let region = self.0.regions.get(region_id);
-        let region = region.ok_or_else(|| Status::not_found(format!("region {region_id}")))?;
+        let region = region.ok_or_else(|| Status::not_found(format!("region {region_id} was not found")))?;
         self.0.size(&region.range).map_err(status)
     }
 }
@@ -75,12 +75,16 @@ impl Ilmenite for IlmeniteService {
         let missing = |what: &str| Status::not_found(what.to_owned());
         let mut answer = ChaosResponse::default();
         match request.into_inner().action {
-            None => return Err(Status::invalid_argument("nothing to do")),
+            None => return Err(Status::invalid_argument("the request has no action")),
             Some(Action::SplitRegion(split)) => {
                 let key = keys::decode(&split.key).filter(|key| !key.is_empty());
-                let key = key.ok_or_else(|| Status::invalid_argument("not an encoded key"))?;
+                let key = key.ok_or_else(|| {
+                    Status::invalid_argument("the split key is empty or not memcomparable-encoded")
+                })?;
                 if cluster.regions.at(&key).is_some_and(|r| r.range.start == key) {
-                    return Err(Status::invalid_argument("the key is a region's bound"));
+                    return Err(Status::invalid_argument(
+                        "the split key is already a region boundary",
+                    ));
                 }
                 let regions = cluster.regions.split(&[key]).map_err(status)?;
                 answer.regions = regions.iter().map(|r| r.meta.clone()).collect();
@@ -90,12 +94,13 @@ impl Ilmenite for IlmeniteService {
                     .regions
                     .merge(merge.source_region_id, merge.target_region_id)
                     .map_err(status)?;
-                let merged = merged.ok_or_else(|| missing("no such neighbours"))?;
+                let merged = merged.ok_or_else(|| missing("the regions do not exist or are not adjacent"))?;
                 answer.regions.push(merged.meta.clone());
             }
             Some(Action::TransferLeader(to)) => {
                 let moved = cluster.regions.transfer_leader(to.region_id, to.store_id);
-                let moved = moved.ok_or_else(|| missing("no such region, or no peer of it there"))?;
+                let moved =
+                    moved.ok_or_else(|| missing("the region does not exist or has no peer on that store"))?;
                 answer.regions.push(moved.meta.clone());
             }
             Some(Action::AddFault(fault)) => {

@@ -65,19 +65,19 @@ impl Faults {
     /// Adds a fault, or returns the reason why it is invalid.
     pub(crate) fn add(&self, id: u64, fault: Fault) -> Result<(), &'static str> {
         if fault.kind() == FaultKind::Unspecified {
-            return Err("a fault of no known kind");
+            return Err("the fault kind is missing or unknown");
         }
         if fault.requests == 0 && fault.duration_ms == 0 {
-            return Err("a fault without an end: give requests or duration_ms");
+            return Err("the fault would never expire; set requests or duration_ms");
         }
         if fault.of_pd && fault.kind() != FaultKind::Unavailable {
-            return Err("PD can only be UNAVAILABLE");
+            return Err("a fault on PD must be of the kind UNAVAILABLE");
         }
         let mut active = self.active.lock();
         let now = Instant::now();
         active.retain(|a| !a.ended(now));
         if active.len() >= MAX_FAULTS {
-            return Err("too many faults");
+            return Err("too many active faults");
         }
         active.push(Active {
             id,
@@ -126,7 +126,7 @@ impl Faults {
 /// Returns the region error for a fault kind. For `EPOCH_NOT_MATCH`, callers build a fuller error from the
 /// current region instead.
 pub(crate) fn region_error(kind: FaultKind, region_id: u64, backoff_ms: u64) -> errorpb::Error {
-    let message = format!("asked for: {}", kind.as_str_name());
+    let message = format!("injected fault: {}", kind.as_str_name());
     let none = errorpb::Error {
         message,
         ..Default::default()

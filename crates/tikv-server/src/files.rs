@@ -22,7 +22,9 @@ impl Files {
     pub(crate) fn put(&self, uuid: &[u8], file: File) -> Result<(), Status> {
         let mut files = self.0.lock();
         if files.len() >= MAX_FILES {
-            return Err(Status::resource_exhausted("too many files that are not ingested"));
+            return Err(Status::resource_exhausted(
+                "too many import files are waiting to be ingested",
+            ));
         }
         files.insert(Bytes::copy_from_slice(uuid), file);
         Ok(())

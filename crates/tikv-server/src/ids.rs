@@ -23,7 +23,7 @@ impl Ids {
             Some((_, row)) => {
                 let bytes: [u8; 8] = row[..].try_into().map_err(|_| Error::Damaged {
                     path: "last_id".into(),
-                    detail: format!("{} bytes", row.len()),
+                    detail: format!("expected 8 bytes, found {}", row.len()),
                 })?;
                 u64::from_be_bytes(bytes)
             }

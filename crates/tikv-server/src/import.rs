@@ -45,7 +45,7 @@ impl ImportService {
             .is_some_and(|r| r.meta.region_epoch == meta.region_epoch);
         let (Some(region), true) = (region, fits) else {
             return Err(Status::unknown(format!(
-                "{name}: region {} has another epoch",
+                "{name}: region {} does not exist or has a different epoch",
                 meta.region_id
             )));
         };
@@ -53,12 +53,18 @@ impl ImportService {
         while let Some(request) = requests.message().await? {
             match request.chunk {
                 Some(write_request::Chunk::Batch(batch)) => writer.take(batch).await?,
-                _ => return Err(Status::invalid_argument("a batch is expected")),
+                _ => {
+                    return Err(Status::invalid_argument(
+                        "every message after the first in a write stream must contain a batch",
+                    ));
+                }
             }
         }
         let (ingests, pairs, bytes) = writer.end().await?;
         if ingests.is_empty() {
-            return Err(Status::invalid_argument("a file without pairs"));
+            return Err(Status::invalid_argument(
+                "cannot write an import file without pairs",
+            ));
         }
         self.0.files.put(&meta.uuid, File::new(ingests))?;
         Ok(vec![SstMeta {
@@ -75,7 +81,9 @@ impl ImportService {
             let Some(file) = self.0.files.take(&sst.uuid) else {
                 // The file may have been ingested already or lost in a restart.
                 return Err(Box::new(errorpb::Error {
-                    message: "the file is not here".into(),
+                    message: "the import file was not found; it was already ingested, expired, or lost in a \
+                         restart"
+                        .into(),
                     stale_command: Some(errorpb::StaleCommand {}),
                     ..Default::default()
                 }));
@@ -149,7 +157,9 @@ impl<'c> Writer<'c> {
         if self.commit_ts == 0 {
             self.commit_ts = batch.commit_ts;
         } else if self.commit_ts != batch.commit_ts {
-            return Err(Status::invalid_argument("two commit timestamps in one file"));
+            return Err(Status::invalid_argument(
+                "all batches of an import file must have the same commit_ts",
+            ));
         }
         if !batch.pairs.take_rest().is_empty() {
             return Err(Status::unimplemented("only puts can be imported"));
@@ -205,7 +215,9 @@ impl ImportSst for ImportService {
             context,
         }) = first
         else {
-            return Err(Status::invalid_argument("the first message has no meta"));
+            return Err(Status::invalid_argument(
+                "the first message of a write stream must contain the SST metadata",
+            ));
         };
         let mut target = target("Write", context.as_ref());
         target.region_id = meta.region_id;
@@ -245,7 +257,9 @@ impl ImportSst for ImportService {
         &self,
         _: Request<DuplicateDetectRequest>,
     ) -> Answer<Self::DuplicateDetectStream> {
-        Err(Status::unimplemented("duplicates are not looked for here"))
+        Err(Status::unimplemented(
+            "this server does not support duplicate detection",
+        ))
     }
 
     /// Does nothing. Clients split regions explicitly, and this server has no temporary partition ranges.

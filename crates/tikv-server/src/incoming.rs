@@ -71,7 +71,7 @@ async fn greet(
     match shaken.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
         Ok(secured) => Ok(Some(Incoming::of(Either::Right(Box::new(secured))).await)),
         Err(error) => {
-            tracing::warn!(?peer, %error, "a client was turned away: no TLS with it");
+            tracing::warn!(?peer, %error, "rejected a connection because the TLS handshake failed");
             Ok(None)
         }
     }

@@ -109,7 +109,7 @@ impl Server {
                 .map(|files| Fresh::new(files, incoming::acceptor));
             let tls = tls
                 .transpose()
-                .map_err(|e| ServeError::Failed(format!("TLS: {e}")))?;
+                .map_err(|e| ServeError::Failed(format!("cannot set up TLS: {e}")))?;
             let listener = TcpListener::bind(listen).await.map_err(failed)?;
             let address = listener.local_addr().map_err(failed)?;
             if let Some(host) = options.address.strip_suffix(":0") {
@@ -126,7 +126,7 @@ impl Server {
             );
 
             let background = Background::new("store-rows", processors::count())
-                .map_err(|e| ServeError::Failed(format!("no threads for background work: {e}")))?;
+                .map_err(|e| ServeError::Failed(format!("cannot start the background threads: {e}")))?;
             let (usual, for_background) = parted(incoming::connections(listener, tls.map(Arc::new)));
             let (stop, stopped) = watch::channel(false);
             let tasks = vec![
@@ -227,7 +227,7 @@ async fn serve(
         .serve_with_incoming_shutdown(connections, until_stopped(stopped))
         .await;
     if let Err(e) = served {
-        tracing::error!(error = %e, "the server has ended");
+        tracing::error!(error = %e, "the gRPC server stopped with an error");
     }
 }
 
@@ -252,7 +252,7 @@ async fn keep_up(cluster: Arc<Cluster>, stopped: watch::Receiver<bool>) {
             _ = abandoned.tick() => {
                 cluster.files.expire();
                 if let Err(e) = cluster.txns.end_abandoned(ABANDONED_AGE).await {
-                    tracing::warn!(error = %e, "ending transactions that were left failed");
+                    tracing::warn!(error = %e, "cleaning up abandoned transactions failed");
                 }
             }
         }

@@ -57,7 +57,7 @@ impl PdService {
         };
         match self.0.faults.strike(of_pd) {
             None => Ok(()),
-            Some(_) => Err(Status::unavailable("asked for: PD is away")),
+            Some(_) => Err(Status::unavailable("injected fault: PD is unavailable")),
         }
     }
 
@@ -124,7 +124,8 @@ impl PdService {
 
     async fn split_at(&self, encoded: &[bytes::Bytes]) -> Result<Vec<u64>, Status> {
         let cuts: Option<Vec<_>> = encoded.iter().map(|key| keys::decode(key)).collect();
-        let cuts = cuts.ok_or_else(|| Status::invalid_argument("a split key that is not encoded"))?;
+        let cuts =
+            cuts.ok_or_else(|| Status::invalid_argument("a split key is not memcomparable-encoded"))?;
         let cluster = self.0.clone();
         let split = tokio::task::spawn_blocking(move || cluster.regions.split(&cuts)).await;
         let regions = split
@@ -136,7 +137,7 @@ impl PdService {
 
 fn raw(encoded: &[u8]) -> Result<bytes::Bytes, Status> {
     // A bound that is not a complete encoded key, such as a bare prefix, is rejected.
-    keys::decode(encoded).ok_or_else(|| Status::invalid_argument("a key that is not encoded"))
+    keys::decode(encoded).ok_or_else(|| Status::invalid_argument("the key is not memcomparable-encoded"))
 }
 
 fn listed(region: &RegionInfo) -> Region {
@@ -377,7 +378,7 @@ impl Pd for PdService {
         self.check(request.header.as_ref())?;
         let store = &self.0.store;
         let id = String::from_utf8(request.service_id.to_vec())
-            .map_err(|_| Status::invalid_argument("a service id that is no text"))?;
+            .map_err(|_| Status::invalid_argument("the service ID is not valid UTF-8"))?;
         let now_ms = store.now_millis();
         if request.ttl <= 0 {
             if id == GC_WORKER {

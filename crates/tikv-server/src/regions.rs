@@ -39,7 +39,7 @@ impl RegionInfo {
         let bound = |key: &[u8]| {
             keys::decode(key).ok_or_else(|| Error::Damaged {
                 path: format!("region {}", meta.id),
-                detail: "a bound that is no encoded key".into(),
+                detail: "a region boundary is not a valid encoded key".into(),
             })
         };
         let range = KeyRange::new(bound(&meta.start_key)?, bound(&meta.end_key)?);
@@ -163,7 +163,10 @@ impl Regions {
             if at.as_ref() != Some(&region.range.start) {
                 return Err(Error::Damaged {
                     path: "regions".into(),
-                    detail: format!("region {} does not follow the one before", region.id()),
+                    detail: format!(
+                        "region {} does not start where the previous region ends",
+                        region.id()
+                    ),
                 });
             }
             let end = &region.range.end;
@@ -173,7 +176,7 @@ impl Regions {
             None => Ok(()),
             Some(_) => Err(Error::Damaged {
                 path: "regions".into(),
-                detail: "the last region has an end".into(),
+                detail: "the last region does not extend to the end of the key space".into(),
             }),
         }
     }
@@ -247,7 +250,7 @@ impl Regions {
         let peer = context.peer.unwrap_or_default();
         if !self.stores.contains(&peer.store_id) {
             return refuse(errorpb::Error {
-                message: format!("store {} is not here", peer.store_id),
+                message: format!("store {} is not served at this address", peer.store_id),
                 store_not_match: Some(errorpb::StoreNotMatch {
                     request_store_id: peer.store_id,
                     actual_store_id: self.stores[0],
@@ -313,7 +316,7 @@ impl Regions {
             }
             let region = self
                 .at(cut)
-                .ok_or_else(|| Error::Bug("a key in no region".into()))?;
+                .ok_or_else(|| Error::Bug("no region contains the split key".into()))?;
             touched.push(cut.clone());
             if region.range.start != *cut {
                 by_region
@@ -327,7 +330,7 @@ impl Regions {
             cuts.dedup();
             let region = self
                 .at(&start)
-                .ok_or_else(|| Error::Bug("a region is gone".into()))?;
+                .ok_or_else(|| Error::Bug("a region disappeared during a split".into()))?;
             let mut epoch = region.epoch();
             epoch.version += cuts.len() as u64;
             let mut changed = Vec::with_capacity(cuts.len() + 1);

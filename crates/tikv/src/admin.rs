@@ -47,7 +47,7 @@ struct Size {
 impl Cluster {
     pub(crate) async fn regions_of(&self, range: &KeyRange) -> Result<Vec<Region>> {
         if range.is_empty() {
-            return Err(Error::Bug("the regions of an empty range".into()));
+            return Err(Error::Bug("regions were requested for an empty key range".into()));
         }
         let mut backoff = self.backoff("regions");
         let found = self.regions.scan(&range.start, &range.end, &mut backoff).await?;
@@ -145,7 +145,9 @@ impl Cluster {
             if let Some(lock) = lock_in_the_way(&info, &request.key)
                 && let Met::Alive { start_ts, .. } = self.meet_for_write(&lock, &mut backoff).await?
             {
-                let last = Error::Unavailable(format!("the key is being committed by {start_ts}"));
+                let last = Error::Unavailable(format!(
+                    "the key is locked by transaction {start_ts}, which is still committing"
+                ));
                 backoff.wait(Pause::Lock, "lock", last).await?;
                 continue;
             } else if lock_in_the_way(&info, &request.key).is_some() {
@@ -218,8 +220,10 @@ impl Cluster {
         let mut client = link.tikv(false);
         let asked = tokio::time::timeout(DESTROY_TIMEOUT, client.unsafe_destroy_range(request));
         let answer = match asked.await {
-            Err(_) => return Err("no answer".into()),
-            Ok(Err(status)) if status.code() == Code::Ok => return Err("a failure without a code".into()),
+            Err(_) => return Err("the request to delete the range timed out".into()),
+            Ok(Err(status)) if status.code() == Code::Ok => {
+                return Err("the call failed without a gRPC error code".into());
+            }
             Ok(Err(status)) => return Err(status.message().to_owned()),
             Ok(Ok(answer)) => answer.into_inner(),
         };

@@ -113,7 +113,7 @@ impl Backoff {
     pub(crate) fn give_up(&self, last: Error) -> Error {
         match last {
             Error::Unavailable(text) => Error::Unavailable(format!(
-                "{}: given up after {} attempts in {} ms: {text}",
+                "{} failed after {} attempts in {} ms: {text}",
                 self.what,
                 self.attempts,
                 self.began.elapsed().as_millis()
@@ -138,7 +138,7 @@ mod tests {
         tokio::time::advance(Duration::from_secs(2)).await;
         let error = backoff.wait(Pause::Network, "test", cause()).await.unwrap_err();
         let text = error.to_string();
-        assert!(text.contains("get: given up after 2 attempts"), "{text}");
+        assert!(text.contains("get failed after 2 attempts"), "{text}");
         assert!(text.contains("the last straw"), "{text}");
         assert_eq!(error.class(), ilmenite_base::ErrorClass::Transient);
     }

@@ -52,7 +52,7 @@ pub(crate) struct Dialer {
 fn connector(files: &PemFiles) -> std::result::Result<TlsConnector, String> {
     let trusted = files
         .authorities()?
-        .ok_or("the authority of its certificates is not given")?;
+        .ok_or("no CA certificate is configured; set cluster-ssl-ca")?;
     let mut config = client_config(trusted, files.identity()?)?;
     // TiKV's server requires HTTP/2 to be negotiated through ALPN.
     config.alpn_protocols = vec![b"h2".to_vec()];
@@ -66,7 +66,7 @@ async fn connect_secured(tls: Arc<Fresh<TlsConnector>>, mut tcp: HttpConnector, 
     let name = ServerName::try_from(host.to_owned())?;
     let stream = tcp.call(to).await?.into_inner();
     let handshake = tokio::time::timeout(CONNECT_TIMEOUT, tls.get().connect(name, stream));
-    let secured = handshake.await.map_err(|_| "no answer to the TLS handshake")??;
+    let secured = handshake.await.map_err(|_| "the TLS handshake timed out")??;
     Ok(TokioIo::new(secured))
 }
 
@@ -75,10 +75,13 @@ impl Dialer {
     /// cannot be started.
     pub(crate) fn new(tls: Option<PemFiles>) -> Result<Self> {
         let tls = tls.map(|files| Fresh::new(files, connector)).transpose();
-        let tls = tls.map_err(|e| Error::Invalid(format!("TLS to the cluster: {e}")))?;
+        let tls =
+            tls.map_err(|e| Error::Invalid(format!("cannot set up TLS for cluster connections: {e}")))?;
 
         let background = Background::new("store-rows", processors::count().div_ceil(PROCESSORS_A_THREAD))
-            .map_err(|e| Error::Unavailable(format!("no threads for connections to the cluster: {e}")))?;
+            .map_err(|e| {
+                Error::Unavailable(format!("cannot start the threads for cluster connections: {e}"))
+            })?;
         Ok(Dialer {
             tls: tls.map(Arc::new),
             usual: Handle::current(),
@@ -102,12 +105,12 @@ impl Dialer {
         let _served_there = runtime.enter();
         if address.starts_with("https://") && self.tls.is_none() {
             return Err(Error::Invalid(format!(
-                "{address} asks for TLS: give the authority of its certificates (cluster-ssl-ca)"
+                "{address} requires TLS; set cluster-ssl-ca to the cluster's CA certificate"
             )));
         }
         let scheme = self.tls.as_ref().map_or("http", |_| "https");
         let endpoint = Endpoint::from_shared(format!("{scheme}://{}", bare(address)))
-            .map_err(|e| Error::Unavailable(format!("{address:?} is no address to connect to: {e}")))?
+            .map_err(|e| Error::Unavailable(format!("{address:?} is not a valid address: {e}")))?
             .tcp_nodelay(true)
             .tcp_keepalive(Some(KEEPALIVE_INTERVAL))
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)

@@ -136,7 +136,7 @@ impl Cluster {
             Ok(Ok(room)) => room,
             _ => {
                 let full = format!(
-                    "region {}: store {} has too many requests under way",
+                    "region {}: store {} has too many requests in flight",
                     region.id, link.id
                 );
                 return Err(Failure::NotSent(Error::Unavailable(full)));
@@ -186,13 +186,13 @@ impl Cluster {
                     );
                     return Err(Failure::NotSent(Error::Unavailable(problem)));
                 }
-                tracing::debug!(method = Q::NAME, address = link.address, %status, "a call failed");
+                tracing::debug!(method = Q::NAME, address = link.address, %status, "a gRPC call to a store failed");
                 Err(Failure::Call(status))
             }
             None => {
                 count("failed");
                 let waited = began.elapsed().min(timeout).as_millis();
-                let silence = format!("no answer to {} within {waited} ms", Q::NAME);
+                let silence = format!("no response to {} within {waited} ms", Q::NAME);
                 Err(Failure::Call(Status::deadline_exceeded(silence)))
             }
         }

@@ -87,7 +87,7 @@ fn encode<T: Serialize>(value: &T) -> Result<Bytes> {
 fn decode<T: for<'d> Deserialize<'d>>(key: &[u8], raw: &[u8]) -> Result<T> {
     serde_json::from_slice(raw).map_err(|e| Error::Damaged {
         path: String::from_utf8_lossy(key).into_owned(),
-        detail: format!("a row that does not decode: {e}"),
+        detail: format!("cannot decode the garbage collection record: {e}"),
     })
 }
 
@@ -133,12 +133,12 @@ impl Gc {
 
     async fn once(&self) {
         if let Err(e) = self.register().await {
-            tracing::warn!(error = %e, "registering what this node reads failed");
+            tracing::warn!(error = %e, "cannot register this node's service safe point with PD");
         }
         if self.cluster().options.gc
             && let Err(e) = self.round(false).await
         {
-            tracing::warn!(error = %e, "a round of garbage collection failed");
+            tracing::warn!(error = %e, "a garbage collection round failed");
         }
     }
 
@@ -351,10 +351,7 @@ impl Gc {
         if let (Some(id), Some(before)) = (orphan, before)
             && id == before
         {
-            tracing::warn!(
-                id,
-                "a hold on garbage collection that nobody knows of any more is removed"
-            );
+            tracing::warn!(id, "removing an orphaned garbage collection hold from PD");
             let pd = &self.cluster().pd;
             pd.update_service_safe_point(service_id, Timestamp::ZERO, 0)
                 .await?;

@@ -63,7 +63,7 @@ pub(crate) fn least_end(a: &Bytes, b: &Bytes) -> Bytes {
 
 pub(crate) fn check_key(key: &[u8]) -> Result<()> {
     if key.is_empty() {
-        return Err(Error::Bug("an empty key".into()));
+        return Err(Error::Bug("keys must not be empty".into()));
     }
     if key.len() > MAX_KEY_BYTES {
         return Err(Error::TooLarge {

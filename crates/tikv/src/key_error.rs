@@ -16,7 +16,7 @@ pub(crate) fn to_error(e: KeyError, seen_at: Timestamp) -> Error {
     let count = |kind: &str| METRICS.conflicts.with_label_values(&[kind]).inc();
     if let Some(lock) = e.locked {
         return Error::Unavailable(format!(
-            "a key is locked by the transaction {} for {} ms",
+            "a key is locked by transaction {} with a TTL of {} ms",
             lock.lock_version, lock.lock_ttl
         ));
     }
@@ -24,7 +24,7 @@ pub(crate) fn to_error(e: KeyError, seen_at: Timestamp) -> Error {
         if conflict.reason() == Reason::SelfRolledBack {
             count("locks_lost");
             return Error::LocksLost(format!(
-                "the transaction {} was rolled back by another that met its locks",
+                "transaction {} was rolled back by another transaction that encountered its locks",
                 conflict.start_ts
             ));
         }
@@ -50,11 +50,17 @@ pub(crate) fn to_error(e: KeyError, seen_at: Timestamp) -> Error {
     }
     if let Some(missing) = e.txn_lock_not_found {
         count("locks_lost");
-        return Error::LocksLost(format!("no lock on the key {:02x?}", &missing.key[..]));
+        return Error::LocksLost(format!(
+            "the lock on key {:02x?} no longer exists",
+            &missing.key[..]
+        ));
     }
     if let Some(missing) = e.txn_not_found {
         count("locks_lost");
-        return Error::LocksLost(format!("the store knows no transaction {}", missing.start_ts));
+        return Error::LocksLost(format!(
+            "transaction {} was not found in the store",
+            missing.start_ts
+        ));
     }
     if let Some(large) = e.commit_ts_too_large {
         return Error::Unavailable(format!("the commit timestamp {} is too large", large.commit_ts));
@@ -63,7 +69,9 @@ pub(crate) fn to_error(e: KeyError, seen_at: Timestamp) -> Error {
         return Error::Bug(format!("an assertion on the key {:02x?} failed", &failed.key[..]));
     }
     if let Some(mismatch) = e.primary_mismatch {
-        return Error::Bug(format!("not the transaction's primary: {mismatch:?}"));
+        return Error::Bug(format!(
+            "the key is not the transaction's primary key: {mismatch:?}"
+        ));
     }
     let text = if e.abort.is_empty() { e.retryable } else { e.abort };
     // The protocol has no dedicated field for these errors, so they are recognized by their text.

@@ -21,7 +21,7 @@ use crate::key_error::to_error;
 use crate::resolve::{Status, is_pessimistic};
 
 const LOCKS_PER_PAGE: u32 = 1024;
-const WHAT: &str = "resolving locks that were left";
+const WHAT: &str = "resolving leftover locks";
 
 impl Cluster {
     /// Resolves the locks that match `wanted` and belong to transactions that started at or before `began`.
@@ -137,7 +137,9 @@ impl Cluster {
                     Status::Ended(outcome) => break self.clear_locks(&locks, outcome, &mut backoff).await?,
                     Status::Alive { pushed: true, .. } if after.is_some() => break,
                     Status::Alive { .. } => {
-                        let why = Error::Unavailable(format!("the transaction {start_ts} does not end"));
+                        let why = Error::Unavailable(format!(
+                            "transaction {start_ts} is still active and its locks cannot be resolved"
+                        ));
                         backoff.wait(Pause::Lock, "lock", why).await?;
                     }
                 }

@@ -124,7 +124,7 @@ impl Links {
         let store = self.pd.store(store_id).await?;
         if store.state() == StoreState::Tombstone {
             return Err(Error::Unavailable(format!(
-                "store {store_id} was taken out of the cluster"
+                "store {store_id} was removed from the cluster"
             )));
         }
         let link = Arc::new(StoreLink::new(&store, &self.dialer, &self.options)?);

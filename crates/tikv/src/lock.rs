@@ -81,7 +81,7 @@ fn answer(
     }
     if response.values.len() != keys {
         return Err(Error::Io(format!(
-            "{} values for {keys} locked keys",
+            "the store returned {} values for {keys} locked keys",
             response.values.len()
         )));
     }
@@ -115,7 +115,8 @@ impl Engine {
             locks.check()?;
             if locks.flushed.is_some() {
                 return Err(Error::Bug(
-                    "a lock for a transaction that writes without them".into(),
+                    "a pessimistic lock was requested for a transaction that has already flushed writes"
+                        .into(),
                 ));
             }
             let mut unique = keys.clone();
@@ -258,13 +259,13 @@ impl Engine {
     /// Releases the store's pessimistic locks on keys that the transaction does not hold or no longer needs.
     /// Retries are bounded, and any remaining locks expire through their TTL.
     pub(crate) async fn give_back(&self, txn: &Txn, for_update_ts: Timestamp, keys: Vec<Bytes>) {
-        let mut backoff = self.cluster.backoff("giving back locks");
+        let mut backoff = self.cluster.backoff("releasing locks");
         let given = self
             .cluster
             .pessimistic_rollback(txn.start_ts.0, for_update_ts.0, keys, &mut backoff)
             .await;
         if let Err(e) = given {
-            tracing::warn!(error = %e, start_ts = %txn.start_ts, "giving back locks failed; they will run out");
+            tracing::warn!(error = %e, start_ts = %txn.start_ts, "releasing locks failed; they will expire after their TTL");
         }
     }
 
@@ -395,7 +396,9 @@ impl Engine {
                 Ok(()) => {}
                 Err(Error::LocksLost(_)) => return,
                 // Keep trying, because the store may recover before the lock expires.
-                Err(e) => tracing::debug!(error = %e, start_ts = %txn.start_ts, "no sign of life"),
+                Err(e) => {
+                    tracing::debug!(error = %e, start_ts = %txn.start_ts, "a transaction heartbeat failed")
+                }
             }
         }
     }

@@ -32,24 +32,24 @@ pub(crate) struct Metrics {
 pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     requests: counters(
         "ilmenite_tikv_requests_total",
-        "Calls made, by outcome.",
+        "gRPC calls to PD and TiKV, by method and outcome.",
         &["method", "outcome"],
     ),
     request_seconds: histograms(
         "ilmenite_tikv_request_seconds",
-        "Time of calls that were answered.",
+        "Latency of gRPC calls to PD and TiKV that received a response.",
         &["method"],
         exponential_buckets(0.0001, 2.0, 18),
     ),
     retries: counters(
         "ilmenite_tikv_retries_total",
-        "Calls made again, by reason.",
+        "Retried calls to PD and TiKV, by reason.",
         &["reason"],
     ),
-    region_lookups: counter("ilmenite_tikv_region_lookups_total", "Regions asked of PD."),
+    region_lookups: counter("ilmenite_tikv_region_lookups_total", "Region lookups sent to PD."),
     tso_batch_size: histogram(
         "ilmenite_tikv_tso_batch_timestamps",
-        "Timestamps asked for in one request.",
+        "Timestamp requests batched into one call to PD.",
         exponential_buckets(1.0, 2.0, 12),
     ),
     commits: counters(
@@ -59,17 +59,17 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     ),
     conflicts: counters(
         "ilmenite_tikv_conflicts_total",
-        "Commits and locks refused, by kind.",
+        "Rejected commits and lock requests, by kind of conflict.",
         &["kind"],
     ),
     lock_wait_seconds: histogram(
         "ilmenite_tikv_lock_seconds",
-        "Time lock requests took, waiting for other holders included.",
+        "Duration of lock requests, including waits for other transactions.",
         exponential_buckets(0.001, 2.0, 16),
     ),
     lock_timeouts: counter(
         "ilmenite_tikv_lock_timeouts_total",
-        "Lock requests that waited in vain.",
+        "Lock requests that timed out.",
     ),
     deadlocks: counter(
         "ilmenite_tikv_deadlocks_total",
@@ -77,7 +77,7 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     ),
     locks_met: counters(
         "ilmenite_tikv_locks_met_total",
-        "Locks of other transactions met, by what became of them.",
+        "Locks of other transactions encountered, by the status of their owner.",
         &["outcome"],
     ),
     ingest_entries: counter("ilmenite_tikv_ingest_entries_total", "Entries ingested."),
@@ -87,6 +87,6 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     ),
     gc_rounds: counter(
         "ilmenite_tikv_gc_rounds_total",
-        "Times this node moved the safe point.",
+        "Garbage collection rounds in which this node advanced the safe point.",
     ),
 });

@@ -105,12 +105,12 @@ pub(crate) fn parse_url(url: &str) -> Result<Vec<String>> {
         }
         if host.contains(':') && !(host.starts_with('[') && host.ends_with(']')) {
             return Err(bad(format!(
-                "the IPv6 address in {part:?} must stand in brackets"
+                "the IPv6 address in {part:?} must be enclosed in brackets"
             )));
         }
         match port.parse::<u16>() {
             Ok(port) if port > 0 => {}
-            _ => return Err(bad(format!("{port:?} is no port"))),
+            _ => return Err(bad(format!("{port:?} is not a valid port"))),
         }
         if !endpoints.iter().any(|e| e == part) {
             endpoints.push(part.to_owned());
@@ -141,9 +141,9 @@ mod tests {
             ("tikv://a:1,,b:2", "no port"),
             ("tikv://:1", "no usable host"),
             ("tikv://u@h:1", "no usable host"),
-            ("tikv://a:x", "is no port"),
-            ("tikv://a:0", "is no port"),
-            ("tikv://a:70000", "is no port"),
+            ("tikv://a:x", "is not a valid port"),
+            ("tikv://a:0", "is not a valid port"),
+            ("tikv://a:70000", "is not a valid port"),
             ("tikv://::1:9", "brackets"),
         ] {
             let error = parse_url(url).unwrap_err().to_string();

@@ -165,7 +165,7 @@ pub(crate) fn plan(failure: &Failure, store_id: u64) -> Reaction {
         Failure::Call(status) if status.code() == Code::Unimplemented => fail(
             "unimplemented",
             Error::Io(format!(
-                "store {store_id} does not know the call: {}",
+                "store {store_id} does not support this gRPC method: {}",
                 status.message()
             )),
         ),
@@ -260,7 +260,7 @@ fn plan_region(e: &errorpb::Error) -> Reaction {
         // was based on.
         fail(
             "flashback_in_progress",
-            Error::Unavailable(format!("the region is being taken back in time: {}", e.message)),
+            Error::Unavailable(format!("a flashback is in progress on the region: {}", e.message)),
         )
     } else if e.undetermined_result.is_some() {
         retry("undetermined_result", Cached::Forget, Pause::Settle)

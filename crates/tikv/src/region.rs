@@ -194,7 +194,7 @@ impl RegionCache {
     }
 
     async fn wait_for_pd(&self, key: &[u8], backoff: &mut Backoff) -> Result<()> {
-        let why = Error::Unavailable(format!("PD knows no region with a leader for the key {key:02x?}"));
+        let why = Error::Unavailable(format!("PD reports no region with a leader for key {key:02x?}"));
         backoff.wait(Pause::Settle, "no_region", why).await
     }
 

@@ -21,7 +21,7 @@ const LOCK_OVERHEAD_BYTES: usize = 160;
 const LONGEST_FLUSHED: Duration = Duration::from_secs(24 * 3600);
 
 /// The reason reported when a transaction loses its locks because it exceeded the maximum age.
-pub(crate) const TOO_OLD: &str = "the transaction is too old";
+pub(crate) const TOO_OLD: &str = "the transaction exceeded the maximum transaction age";
 
 /// A pessimistic lock that a transaction holds.
 #[derive(Debug, Clone)]
@@ -92,7 +92,9 @@ impl Txn {
     /// cannot take effect after a client has checked its outcome.
     pub(crate) fn check_not_abandoned(&self) -> Result<()> {
         match self.abandoned.load(Ordering::Relaxed) {
-            true => Err(Error::Unavailable("nobody waits for the commit any more".into())),
+            true => Err(Error::Unavailable(
+                "the commit was not retried because its caller was cancelled".into(),
+            )),
             false => Ok(()),
         }
     }
@@ -203,7 +205,7 @@ impl Registry {
         for txn in self.txns.lock().values().filter(|t| t.is_older_than(age)) {
             txn.stop_heartbeat();
             if txn.locks.lock().lost.replace(TOO_OLD.into()).is_none() {
-                tracing::warn!(start_ts = %txn.start_ts, "a transaction is too old and given up");
+                tracing::warn!(start_ts = %txn.start_ts, "aborting a transaction that exceeded the maximum transaction age");
             }
         }
     }

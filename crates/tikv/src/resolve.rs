@@ -71,7 +71,7 @@ pub(crate) fn is_pessimistic(lock: &LockInfo) -> bool {
 
 fn locked(lock: &LockInfo) -> Error {
     Error::Unavailable(format!(
-        "a key is locked by the transaction {}, which is still alive",
+        "a key is locked by transaction {}, which is still active",
         lock.lock_version
     ))
 }
@@ -185,11 +185,11 @@ impl Cluster {
             key: primary.clone(),
             ..LockInfo::default()
         };
-        let mut backoff = self.backoff("asking for the outcome of a commit");
+        let mut backoff = self.backoff("checking the outcome of a commit");
         match self.txn_status(&own, Timestamp::ZERO, true, &mut backoff).await {
             Ok(Status::Ended(outcome)) => Ok(outcome),
             Ok(Status::Alive { .. }) => Err(Error::Undetermined(
-                "the store would neither commit nor roll back".into(),
+                "the store still reports the transaction as active after a forced rollback".into(),
             )),
             Err(e) => Err(Error::Undetermined(e.to_string())),
         }

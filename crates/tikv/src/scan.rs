@@ -102,9 +102,11 @@ impl TikvScan {
                 return Err(error);
             }
             State::Idle(cursor) => cursor.fetch().await,
-            State::Ahead(mut task) => (&mut task)
-                .await
-                .unwrap_or_else(|e| Err(Error::Bug(format!("reading ahead: {e}")))),
+            State::Ahead(mut task) => (&mut task).await.unwrap_or_else(|e| {
+                Err(Error::Bug(format!(
+                    "the scan prefetch task ended unexpectedly: {e}"
+                )))
+            }),
         };
         let (cursor, pairs) = match fetched {
             Ok(fetched) => fetched,

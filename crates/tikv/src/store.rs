@@ -218,7 +218,10 @@ impl Store for TikvStore {
             .await
             .is_err()
         {
-            tracing::warn!("the store closed with clean-ups still under way; locks left run out");
+            tracing::warn!(
+                "the store closed while cleanups were still running; remaining locks will expire after \
+                 their TTL"
+            );
         }
         Ok(())
     }

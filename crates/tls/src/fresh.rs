@@ -35,9 +35,12 @@ impl<T> Fresh<T> {
             match (self.make)(&self.files) {
                 Ok(made) => {
                     current.0 = Arc::new(made);
-                    tracing::info!("TLS files were replaced, and are used from now on");
+                    tracing::info!("TLS files changed and were reloaded for new connections");
                 }
-                Err(error) => tracing::warn!(error, "changed TLS files are not used"),
+                Err(error) => tracing::warn!(
+                    error,
+                    "cannot load the changed TLS files; continuing with the previous certificates"
+                ),
             }
         }
         current.0.clone()
@@ -48,7 +51,7 @@ impl<T> Fresh<T> {
         let mut current = self.current.lock();
         let written = written(&self.files);
         *current = (Arc::new((self.make)(&self.files)?), written);
-        tracing::info!("TLS files were read again");
+        tracing::info!("TLS files were reloaded");
         Ok(())
     }
 }

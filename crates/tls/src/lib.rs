@@ -42,7 +42,7 @@ fn failed(path: &Path, error: impl Display) -> String {
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     match read {
-        Ok(found) if found.is_empty() => Err(failed(path, "no certificate in it")),
+        Ok(found) if found.is_empty() => Err(failed(path, "the file contains no certificate")),
         read => read.map_err(|e| failed(path, e)),
     }
 }

@@ -28,7 +28,7 @@ const MAX_ELEMENTS: usize = 8;
 fn main() -> Result<(), Box<dyn Error>> {
     let from = std::env::args()
         .nth(1)
-        .ok_or("which directory are Unicode's files in?")?;
+        .ok_or("usage: collation_weights DIRECTORY (the directory that contains the Unicode data files)")?;
     let read = |name: &str| {
         let path = Path::new(&from).join(name);
         std::fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))
@@ -70,7 +70,7 @@ impl Letters {
         let (mut upper, mut base, mut scripts) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         for row in &rows {
             let [code, name, category, _, _, decomposition, .., to_upper, _, _] = row[..] else {
-                return Err(format!("not a character: {}", row.join(";")).into());
+                return Err(format!("invalid line in the Unicode data file: {}", row.join(";")).into());
             };
             let code = hex(code)?;
             if !to_upper.is_empty() {

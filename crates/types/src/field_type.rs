@@ -152,7 +152,7 @@ impl TryFrom<Stored> for FieldType {
 
     fn try_from(stored: Stored) -> Result<Self, Self::Error> {
         if stored.binary_elems.is_some_and(|all| all.contains(&true)) {
-            return Err("members of ENUM or SET given as binary literals");
+            return Err("ENUM or SET members given as binary literals are not supported");
         }
         Ok(FieldType {
             tp: stored.tp,

@@ -15,7 +15,7 @@ pub fn read_uvarint(bytes: &[u8]) -> Result<(u64, usize)> {
             return Ok((value, i + 1));
         }
     }
-    Err(corrupt("a variable-length number is cut short"))
+    Err(corrupt("truncated variable-length integer"))
 }
 
 /// Appends an unsigned LEB128 integer.

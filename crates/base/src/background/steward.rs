@@ -68,7 +68,8 @@ pub fn start_steward() {
                 steward: started.thread().clone(),
             }),
             Err(error) => {
-                tracing::warn!(%error, "no thread to keep builds out of the way of statements");
+                tracing::warn!(%error, "cannot start the watchdog thread for background work; index builds may increase \
+                     statement latency");
                 None
             }
         }
@@ -163,8 +164,8 @@ impl Steward {
         let may_use_idle_class = may_use_idle_class();
         if !may_use_idle_class {
             tracing::info!(
-                "statements beside builds would be faster if this process could use the idle scheduling class: \
-                 allow it by `ulimit -e 20`, or systemd's LimitNICE=+0"
+                "this process may not use the idle scheduling class, so index builds slow down statements \
+                 more than necessary; allow it with `ulimit -e 20` or systemd's LimitNICE=+0"
             );
         }
         Steward {
@@ -250,7 +251,7 @@ impl Steward {
                 placed = placed.and(thread.set_idle_class(place.is_of_idle_class));
             }
             if let Err(error) = placed {
-                tracing::debug!(%error, ?place, "a background thread stays where it is");
+                tracing::debug!(%error, ?place, "cannot set the CPU affinity or scheduling class of a background thread");
             }
         }
     }

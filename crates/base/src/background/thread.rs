@@ -21,7 +21,7 @@ impl Thread {
     /// niceness.
     #[expect(
         unsafe_code,
-        reason = "no crate of ours wraps the call; it reads one number that outlives it"
+        reason = "no dependency wraps this system call; it only reads an integer that outlives the call"
     )]
     pub(super) fn set_idle_class(self, is_idle: bool) -> io::Result<()> {
         let policy = if is_idle {
@@ -44,7 +44,7 @@ impl Thread {
     /// Returns the thread's total CPU time, or `None` if the thread has exited.
     #[expect(
         unsafe_code,
-        reason = "no crate of ours wraps another thread's clock; the call fills in what outlives it"
+        reason = "no dependency can read another thread's clock; the output buffer outlives the call"
     )]
     pub(super) fn processor_time(self) -> Option<Duration> {
         // This is the kernel's encoding of a thread's CPU clock id. `pthread_getcpuclockid(3)` returns the

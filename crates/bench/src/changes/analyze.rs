@@ -57,10 +57,13 @@ pub(super) async fn run(server: &Ilmenite, args: &AnalyzeArgs) -> Result<String,
         ratios.push(p99_ms[1] / p99_ms[0]);
     }
     Ok(report::table(
-        &[String::new(), "median (least to most)".into()],
+        &[String::new(), "median (min to max)".into()],
         &[
-            vec!["p99 beside builds, ms".into(), spread(without)],
-            vec!["p99 beside ANALYZE as well, ×".into(), spread(ratios)],
+            vec!["p99 during builds, ms".into(), spread(without)],
+            vec![
+                "p99 during builds and ANALYZE, × builds only".into(),
+                spread(ratios),
+            ],
             vec![format!("ANALYZE of {TABLES} tables, s"), spread(seconds)],
         ],
     ))

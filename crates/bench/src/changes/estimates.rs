@@ -90,7 +90,7 @@ pub(super) async fn run(server: &Ilmenite, args: &EstimatesArgs) -> Result<Strin
             errors.push(off);
         }
     }
-    let mut last = vec!["within its bound; the worst".to_owned()];
+    let mut last = vec!["within tolerance; largest error".to_owned()];
     for (at, (_, bound)) in FIGURES.iter().enumerate() {
         let off = errors.iter().map(|off| off[at].abs());
         let (within, worst) = (
@@ -103,7 +103,7 @@ pub(super) async fn run(server: &Ilmenite, args: &EstimatesArgs) -> Result<Strin
     let names = FIGURES
         .iter()
         .map(|(name, bound)| format!("{name} (± {:.0} %)", bound * 100.0));
-    let header: Vec<String> = ["taken, and how far EXPLAIN was off".to_owned()]
+    let header: Vec<String> = ["actual value and error of EXPLAIN's estimate".to_owned()]
         .into_iter()
         .chain(names)
         .collect();

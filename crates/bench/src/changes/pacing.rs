@@ -77,21 +77,24 @@ pub(super) async fn run(server: &Ilmenite, args: &PacingArgs) -> Result<String, 
         let is_monotone = rounds.iter().all(|round| round.built.is_monotone());
         let figures = [
             ("p99 without a build, ms", of(&|r| r.without.p99_ms)),
-            ("p99 with it, ×", of(&|r| r.with.p99_ms / r.without.p99_ms)),
-            ("longest statement with it, ms", of(&|r| r.with.max_ms)),
             (
-                "transactions with it, ×",
+                "p99 during the build, × baseline",
+                of(&|r| r.with.p99_ms / r.without.p99_ms),
+            ),
+            ("slowest statement during the build, ms", of(&|r| r.with.max_ms)),
+            (
+                "throughput during the build, × baseline",
                 of(&|r| r.with.transactions_per_s / r.without.transactions_per_s),
             ),
-            ("the build alone, s", of(&|r| r.alone_seconds)),
+            ("build time without clients, s", of(&|r| r.alone_seconds)),
             (
-                "the build beside clients, ×",
+                "build time with clients, × baseline",
                 of(&|r| r.built.seconds / r.alone_seconds),
             ),
-            ("its percentage never went back", is_monotone.to_string()),
-            ("stood still at most, s", of(&|r| r.built.still_seconds())),
+            ("progress never decreased", is_monotone.to_string()),
+            ("longest progress stall, s", of(&|r| r.built.still_seconds())),
             (
-                "time to go told at 50 %, × true",
+                "ETA at 50 %, × actual remaining time",
                 spread(rounds.iter().filter_map(|round| round.built.eta_at_half())),
             ),
         ];
@@ -104,14 +107,14 @@ pub(super) async fn run(server: &Ilmenite, args: &PacingArgs) -> Result<String, 
         };
         if limits().next().is_some() {
             let p99s = spread(limits().map(|((with, _), without)| with.p99_ms / without.p99_ms));
-            lines.push(line(("p99 beside a loop that only computes, ×", p99s)));
+            lines.push(line(("p99 with a CPU-only background loop, × baseline", p99s)));
             let shares = spread(limits().map(|((_, share), _)| share));
-            lines.push(line(("processors that the loop got", shares)));
+            lines.push(line(("CPUs used by the background loop", shares)));
         }
     }
     let header = [
         format!("{} rows", report::thousands(args.rows)),
-        "median (least to most)".into(),
+        "median (min to max)".into(),
     ];
     Ok(report::table(&header, &lines))
 }
@@ -149,7 +152,8 @@ async fn round(table: &Table<'_>, load: Load, target: f64) -> Result<Round, Stri
         max_ms: before.max_ms.max(after.max_ms),
     };
     say(&format!(
-        "target {target_ms} ms, build {:.1} s, alone {alone_seconds:.1}: {before:.2?}, with it {with:.2?}, then {after:.2?}",
+        "target {target_ms} ms, build {:.1} s ({alone_seconds:.1} s without clients); before: \
+         {before:.2?}, during: {with:.2?}, after: {after:.2?}",
         built.seconds
     ));
     Ok(Round {
@@ -186,7 +190,10 @@ async fn beside_a_loop(table: &Table<'_>, rate: Option<f64>) -> Result<(Phase, f
     let phase = table.work_for(WITHOUT, rate).await;
     drop(stop);
     let share = computing.join().ok().flatten();
-    Ok((phase?, share.ok_or("this system does not tell a thread's time")?))
+    Ok((
+        phase?,
+        share.ok_or("cannot read the thread's CPU time from /proc/thread-self/schedstat")?,
+    ))
 }
 
 /// Returns the p99 latency that an operator would base the target on. Samples the slowest node's p99 once per

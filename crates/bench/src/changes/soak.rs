@@ -76,7 +76,7 @@ pub(super) async fn run(server: &Ilmenite, args: &SoakArgs) -> Result<String, St
     clients.stop().await?;
     let checked = table.run(&format!("ADMIN CHECK TABLE {}", table.name)).await;
     checked.map_err(|why| format!("{why}\n{lines}"))?;
-    Ok(format!("{lines}ADMIN CHECK TABLE finds nothing."))
+    Ok(format!("{lines}ADMIN CHECK TABLE found no inconsistencies."))
 }
 
 /// Runs clients for `count` minutes. Returns the measurements of each minute, and the clients, which are
@@ -143,7 +143,7 @@ fn faults(minutes: &[Minute], longest_ms: f64) -> Vec<String> {
             faults.push(format!("in minute {nth} a statement took {ms:.0} ms"));
         }
         if minute.builds == before {
-            faults.push(format!("in minute {nth} no build got any further"));
+            faults.push(format!("in minute {nth} the index build made no progress"));
         }
         before = minute.builds;
     }
@@ -170,7 +170,7 @@ fn a_long_statement_and_a_build_that_stands_still_are_faults() {
         faults(&minutes, 1000.0),
         [
             "in minute 2 a statement took 1001 ms",
-            "in minute 3 no build got any further"
+            "in minute 3 the index build made no progress"
         ]
     );
 }

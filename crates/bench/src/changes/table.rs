@@ -47,7 +47,7 @@ impl<'a> Table<'a> {
 
     pub(super) async fn settle(&self) {
         if !process::settle(&self.server.pids(), SETTLE).await {
-            say("the servers are still busy; going on");
+            say("the servers are still busy; continuing anyway");
         }
     }
 
@@ -71,7 +71,7 @@ impl<'a> Table<'a> {
         for _ in 0..6 {
             let mut busy = Busy::from_now();
             self.work_for(TRY, Some(rate)).await?;
-            share = busy.share().ok_or("this system does not tell how busy it is")?;
+            share = busy.share().ok_or("cannot read CPU utilization on this system")?;
             if (0.47..0.53).contains(&share) {
                 break;
             }
@@ -79,7 +79,7 @@ impl<'a> Table<'a> {
         }
         let percent = share * 100.0;
         say(&format!(
-            "{rate:.0} transactions a second keep the machine {percent:.0} % busy"
+            "{rate:.0} transactions per second keep the machine {percent:.0} % busy"
         ));
         Ok(rate)
     }

@@ -62,11 +62,11 @@ pub(super) async fn run(server: &Ilmenite, args: &UndoArgs) -> Result<String, St
     }
     let rows = report::thousands(args.rows);
     Ok(report::table(
-        &[String::new(), "median (least to most)".into()],
+        &[String::new(), "median (min to max)".into()],
         &[
             vec![format!("undo of DROP INDEX on {rows} rows, ms"), spread(undo_ms)],
             vec![
-                "transactions beside a postponed index, × beside a public one".into(),
+                "throughput with a postponed index, × with a public index".into(),
                 spread(ratios),
             ],
         ],
@@ -78,5 +78,7 @@ async fn newest_job(conn: &mut Conn) -> Result<i64, String> {
         .query_first("ADMIN SHOW DDL JOBS 1")
         .await
         .map_err(|e| e.to_string())?;
-    Ok(row.and_then(|row| row.get("JOB_ID")).ok_or("there is no job")?)
+    Ok(row
+        .and_then(|row| row.get("JOB_ID"))
+        .ok_or("ADMIN SHOW DDL JOBS returned no job")?)
 }

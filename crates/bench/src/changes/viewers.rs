@@ -57,7 +57,7 @@ pub(super) async fn run(server: &Ilmenite, args: &ViewersArgs) -> Result<String,
     mysql::run(&mut conn, "SET ilmenite_ddl_async = ON").await?;
     let sql = Index::C.add_mysql(&watched.name, "");
     let id: Option<i64> = conn.query_first(&sql).await.map_err(|e| format!("{sql}: {e}"))?;
-    let id = id.ok_or("no job")?;
+    let id = id.ok_or("the asynchronous ALTER TABLE returned no job ID")?;
     watched.settle().await;
 
     let pids = server.pids();
@@ -73,7 +73,7 @@ pub(super) async fn run(server: &Ilmenite, args: &ViewersArgs) -> Result<String,
         bytes_with = bytes_with.max(process::resident_bytes(&pids));
         viewers.close().await?;
         say(&format!(
-            "{without:.2} % of the machine, with viewers {with:.2} % for {pages} pages"
+            "CPU usage: {without:.2} % without viewers, {with:.2} % with viewers ({pages} page updates)"
         ));
         percents.push(with - without);
         renewals.push(MEASURED.as_secs_f64() * f64::from(args.viewers) / pages as f64);
@@ -84,7 +84,7 @@ pub(super) async fn run(server: &Ilmenite, args: &ViewersArgs) -> Result<String,
     mysql::run(&mut conn, &format!("ADMIN PAUSE DDL JOBS {id}")).await?;
     let sql = format!("SELECT 1 FROM information_schema.ddl_jobs WHERE JOB_ID = {id} AND END_TIME IS NULL");
     let live: Option<i64> = conn.query_first(&sql).await.map_err(|e| format!("{sql}: {e}"))?;
-    live.ok_or("the build that was watched has ended too soon")?;
+    live.ok_or("the watched build finished before the measurement ended")?;
     server.set(speed, "0").await?;
     let mut ratios = Vec::new();
     for round in 0..args.runs as usize {
@@ -96,21 +96,18 @@ pub(super) async fn run(server: &Ilmenite, args: &ViewersArgs) -> Result<String,
             viewers.close().await?;
             table.drop_indexes(Index::K).await?;
         }
-        say(&format!("a build without viewers and with them: {seconds:.2?} s"));
+        say(&format!("build time without and with viewers: {seconds:.2?} s"));
         ratios.push(seconds[1] / seconds[0]);
     }
     let added_mib = bytes_with.saturating_sub(bytes_without) as f64 / f64::from(1u32 << 20);
     let figures = [
-        ("processor time for them, % of the machine", spread(percents)),
-        ("each gets its page anew after, s", spread(renewals)),
-        ("resident memory for them at most, MiB", report::figure(added_mib)),
-        ("a build beside them, × without", spread(ratios)),
+        ("additional CPU usage, % of all CPUs", spread(percents)),
+        ("page update interval per viewer, s", spread(renewals)),
+        ("peak additional resident memory, MiB", report::figure(added_mib)),
+        ("build time with viewers, × without", spread(ratios)),
     ];
     Ok(report::table(
-        &[
-            format!("{} viewers", args.viewers),
-            "median (least to most)".into(),
-        ],
+        &[format!("{} viewers", args.viewers), "median (min to max)".into()],
         &figures.map(|(name, figure)| vec![name.to_owned(), figure]),
     ))
 }
@@ -143,7 +140,7 @@ async fn login(port: u16) -> Result<String, String> {
     let cookie = head
         .split_once("set-cookie: ")
         .and_then(|(_, rest)| rest.split_once(';'));
-    let (cookie, _) = cookie.ok_or_else(|| format!("no login: {head}"))?;
+    let (cookie, _) = cookie.ok_or_else(|| format!("console login returned no cookie: {head}"))?;
     Ok(cookie.to_owned())
 }
 
@@ -161,7 +158,10 @@ impl Viewers {
             let rest = format!("Cookie: {cookie}\r\nAccept: text/event-stream\r\n\r\n");
             let (mut socket, head) = request(port, &format!("GET /jobs/{job}"), &rest).await?;
             if !head.starts_with("HTTP/1.1 200") {
-                return Err(format!("viewer {} is refused: {head}", reading.len() + 1));
+                return Err(format!(
+                    "the server rejected viewer {}: {head}",
+                    reading.len() + 1
+                ));
             }
             let pages = pages.clone();
             reading.spawn(async move {
@@ -184,7 +184,7 @@ impl Viewers {
 
     async fn close(mut self) -> Result<(), String> {
         if self.reading.try_join_next().is_some() {
-            return Err("the server has let go of a viewer".into());
+            return Err("the server closed a viewer's event stream".into());
         }
         self.reading.shutdown().await;
         Ok(())

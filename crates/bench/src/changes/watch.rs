@@ -31,7 +31,7 @@ impl Table<'_> {
         mysql::run(&mut conn, "SET ilmenite_ddl_async = ON").await?;
         let (began, sql) = (Instant::now(), index.add_mysql(&self.name, ""));
         let id: Option<i64> = conn.query_first(&sql).await.map_err(|e| format!("{sql}: {e}"))?;
-        let id = id.ok_or("no job")?;
+        let id = id.ok_or("the asynchronous ALTER TABLE returned no job ID")?;
         let (mut looks, wait) = (Vec::new(), format!("ADMIN WAIT FOR DDL JOBS {id}"));
         tokio::select! {
             ended = mysql::run(&mut conn, &wait) => ended?,

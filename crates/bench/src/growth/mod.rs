@@ -68,7 +68,7 @@ pub(crate) async fn run(args: &GrowthArgs) -> Result<(), String> {
     let mut text = String::new();
     let _ = writeln!(
         text,
-        "an entry of the index on k: {} bytes, {} stored; a run's description: {} bytes, {} in plans",
+        "index entry on k: {} bytes raw, {} bytes stored; run metadata: {} bytes, {} bytes in plans",
         figure(sample.entry_bytes()),
         figure(sample.entry_bytes() * sample.stored_share()),
         sample.described_bytes,
@@ -103,7 +103,7 @@ fn checked(sample: &Sample, records: &[Record], args: &GrowthArgs, text: &mut St
     if measured.is_empty() {
         let _ = writeln!(
             text,
-            "no result of {SYSTEM} to check the calculation by: `bench run` first"
+            "no {SYSTEM} results to validate the model against; run `bench run` first"
         );
         return Ok(());
     }
@@ -135,16 +135,16 @@ fn checked(sample: &Sample, records: &[Record], args: &GrowthArgs, text: &mut St
     let header = [
         "rows",
         "puts",
-        "counted",
+        "measured",
         "gets",
-        "counted",
+        "measured",
         "MiB stored",
-        "counted",
+        "measured",
     ]
     .map(str::to_owned);
     let _ = writeln!(
         text,
-        "\ncalculated beside counted ({SYSTEM}, {WORKLOAD}):\n{}",
+        "\nmodelled and measured counts ({SYSTEM}, {WORKLOAD}):\n{}",
         report::table(&header, &rows)
     );
     Ok(())
@@ -175,7 +175,7 @@ fn calculate(
     };
     let _ = writeln!(
         text,
-        "{} nodes of {} cores, {} MiB a slot, rows of {} bytes:",
+        "{} nodes with {} cores each, {} MiB per slot, {} bytes per row:",
         setup.nodes,
         setup.slots_per_node,
         args.slot_bytes >> 20,
@@ -203,7 +203,7 @@ fn calculate(
             thousands(build.gets),
             figure(build.request_dollars()),
             hours.map_or("–".into(), |hours| figure(build.storage_dollars(hours))),
-            first.map_or("nothing".into(), |o| format!("{o:?}")),
+            first.map_or("none".into(), |o| format!("{o:?}")),
         ]);
     }
     let header = [
@@ -219,27 +219,28 @@ fn calculate(
         "gets",
         "$ requests",
         "$ storage",
-        "breaks",
+        "limit exceeded",
     ]
     .map(str::to_owned);
     let _ = writeln!(text, "{}", report::table(&header, &rows));
 
     let said = match speed {
-        None => "no time can be told without a measured speed: `bench run` first, or --entries-per-core-s\n"
+        None => "cannot estimate build times without a measured speed; run `bench run` first or pass \
+             --entries-per-core-s\n"
             .into(),
         Some(speed) => format!(
-            "hours, at {} entries a second and core, were cores to add up in full:\n{}",
+            "build time in hours at {} entries per core per second, assuming linear scaling:\n{}",
             figure(speed),
             times(args, sample, &machinery, &setup, speed)
         ),
     };
     text.push_str(&said);
-    let _ = writeln!(text, "what breaks first, and at which size of the index:");
+    let _ = writeln!(text, "index size at which each limit is reached:");
     for obstacle in Obstacle::ALL {
         let most = (1e15 / sample.entry_bytes()) as u64;
         let size = machinery
             .reach(&setup, obstacle, most)
-            .map_or("not below 1,000 TB".into(), |entries| {
+            .map_or("above 1,000 TB".into(), |entries| {
                 format!("{} TB", figure(entries as f64 * sample.entry_bytes() / 1e12))
             });
         let _ = writeln!(text, "  {size}: {}", obstacle.text());
@@ -250,7 +251,7 @@ fn calculate(
 fn times(args: &GrowthArgs, sample: &Sample, machinery: &Machinery, setup: &Setup, speed: f64) -> String {
     let mut header = vec!["index".to_owned()];
     header.extend(args.nodes.iter().map(|n| format!("{n} nodes")));
-    header.push("S3's rate, one prefix".into());
+    header.push("minimum at S3's per-prefix rate limit".into());
     let mut rows = Vec::new();
     for &terabytes in &args.terabytes {
         let entries = (terabytes as f64 * 1e12 / sample.entry_bytes()) as u64;

@@ -211,10 +211,10 @@ impl Obstacle {
 
     pub(super) fn text(self) -> &'static str {
         match self {
-            Obstacle::MergePlan => "the plan of merge-sort is longer than a transaction may be",
-            Obstacle::IngestPlan => "the plan of write&ingest is longer than a transaction may be",
+            Obstacle::MergePlan => "the merge-sort plan exceeds the transaction size limit",
+            Obstacle::IngestPlan => "the write&ingest plan exceeds the transaction size limit",
             Obstacle::SecondMerge => {
-                "one round of merge-sort is not enough (the build pauses for more memory)"
+                "one merge-sort pass is not enough (the build pauses until it is given more memory)"
             }
         }
     }

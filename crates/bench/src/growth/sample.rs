@@ -41,15 +41,18 @@ impl Sample {
         for id in 1..=ENTRIES {
             entry(id, &mut key);
             if !sorter.push(&key, b"0").map_err(|e| e.to_string())? {
-                return Err("the sample does not fit its budget".into());
+                return Err("the sample entries exceed the sorter's memory budget".into());
             }
         }
         let sorted = sorter.finish().await.map_err(|e| e.to_string())?;
         let SortedRun::Stored(runs) = sorted.run else {
-            return Err("the sample was not written".into());
+            return Err("the sorter did not write the sample run to storage".into());
         };
         let [run] = &runs[..] else {
-            return Err(format!("the sample became {} objects", runs.len()));
+            return Err(format!(
+                "expected the sample run to be one object, but the sorter wrote {}",
+                runs.len()
+            ));
         };
         Sample::of(run.clone())
     }

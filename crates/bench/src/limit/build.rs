@@ -35,7 +35,7 @@ pub(crate) struct Report {
 }
 
 fn failed(e: fjall::Error) -> String {
-    format!("the storage engine: {e}")
+    format!("storage engine error: {e}")
 }
 
 pub(super) fn run(
@@ -79,7 +79,7 @@ pub(super) fn run(
     let of_table = of_table.map_err(|_| "a thread panicked")??;
     let verify_seconds = began.elapsed().as_secs_f64();
     if Sum::of(&of_table) != Sum::of(&of_index?) || Sum::of(&of_table).count != rows {
-        return Err("the index does not hold what the table says".into());
+        return Err("verification failed: the index does not match the table".into());
     }
     Ok(Report {
         rows,
@@ -139,7 +139,7 @@ fn find_table(db: &Database, table_id: Option<i64>) -> Result<Keyspace, String> 
     }
     found
         .map(|(_, keyspace)| keyspace)
-        .ok_or_else(|| "there is no such table in the store".into())
+        .ok_or_else(|| "the table was not found in the store".into())
 }
 
 /// A half-open range of row handles, `from..to`.
@@ -153,7 +153,8 @@ fn handle_parts(table: &Keyspace, count: usize) -> Result<Vec<Part>, String> {
     let (Some(first), Some(last)) = (table.first_key_value(), table.last_key_value()) else {
         return Err("the table has no rows".into());
     };
-    let handle = |key: UserKey| memcomparable::read_i64(&key).ok_or("a row's key is none");
+    let handle =
+        |key: UserKey| memcomparable::read_i64(&key).ok_or("a row key does not contain an integer handle");
     let first = handle(first.key().map_err(failed)?)?;
     let last = handle(last.key().map_err(failed)?)?;
     let (first, width, count) = (
@@ -333,7 +334,7 @@ fn sum_index(index: &Keyspace, bound: &Bound) -> Result<Sum, String> {
             .map(|len| &key[..len])
             .ok_or("an entry's key is too short")?;
         if value[..] != VALUE {
-            return Err("an entry with another value".into());
+            return Err("an index entry has an unexpected value".into());
         }
         sum.add(key);
     }

@@ -33,13 +33,15 @@ pub(super) fn encode(column: Column, handle: &[u8], row: &[u8], out: &mut Vec<u8
         Column::C => C_ID,
     };
     let Cell::Value(cell) = view.find(id).map_err(|e| e.to_string())? else {
-        return Err(format!("a row without column {id}: the table is not sysbench's"));
+        return Err(format!(
+            "a row has no value for column {id}; the table must have sysbench's schema"
+        ));
     };
     out.clear();
     match column {
         Column::K => {
             let Some(value) = int(cell) else {
-                return Err(format!("an integer of {} bytes", cell.len()));
+                return Err(format!("invalid integer length in a row: {} bytes", cell.len()));
             };
             out.push(INT_FLAG);
             out.extend_from_slice(&memcomparable::i64_bytes(value));
@@ -81,7 +83,7 @@ struct Slot {
 
 impl Entries {
     pub(super) fn push(&mut self, key: &[u8]) -> Result<(), String> {
-        let len = u16::try_from(key.len()).map_err(|_| "a key of over 64 KiB")?;
+        let len = u16::try_from(key.len()).map_err(|_| "an index key exceeds 64 KiB")?;
         let mut word = [0; 8];
         let rest = &key[1..key.len().min(9)];
         word[..rest.len()].copy_from_slice(rest);

@@ -51,7 +51,12 @@ pub(crate) fn run(args: &LimitArgs) -> Result<(), String> {
         let scratch = tempfile::Builder::new()
             .prefix("ilmenite-limit-")
             .tempdir_in(parent.unwrap_or(Path::new(".")))
-            .map_err(|e| format!("no directory beside {}: {e}", args.store.display()))?;
+            .map_err(|e| {
+                format!(
+                    "cannot create a temporary directory next to {}: {e}",
+                    args.store.display()
+                )
+            })?;
         let copy = scratch.path().join("store");
         clone_store(&args.store, &copy)?;
         let mut report = build::run(&copy, column, args.table_id, args.cache_bytes)?;
@@ -69,8 +74,12 @@ pub(crate) fn run(args: &LimitArgs) -> Result<(), String> {
 /// inconsistent.
 fn check_stopped(store: &Path) -> Result<(), String> {
     let path = store.join(LOCK);
-    let file = std::fs::File::open(&path)
-        .map_err(|e| format!("{}: {e}: is it a data directory of Ilmenite?", path.display()))?;
+    let file = std::fs::File::open(&path).map_err(|e| {
+        format!(
+            "{}: {e}: is it a data directory created by Ilmenite?",
+            path.display()
+        )
+    })?;
     match file.try_lock() {
         Ok(()) => Ok(()),
         Err(TryLockError::WouldBlock) => Err(format!("a server has {} open: stop it first", store.display())),
@@ -83,8 +92,8 @@ fn describe(column: Column, report: &Report) -> String {
     let built = report.read_seconds + report.write_seconds;
     let full = built + report.verify_seconds;
     format!(
-        "{column:?}: {} rows on {} cores; read and sort {} s, merge and write {} s\n  \
-         built {} s ({} rows/s); verified {} s, in all {} s ({} rows/s)",
+        "{column:?}: {} rows on {} cores; read and sort {} s, merge and write {} s\n  built {} s ({} \
+         rows/s); verified {} s, total {} s ({} rows/s)",
         thousands(report.rows),
         machine::cores(),
         figure(report.read_seconds),

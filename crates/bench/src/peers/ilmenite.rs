@@ -56,7 +56,7 @@ struct Node {
     status_port: u16,
 }
 
-const HALTED: &str = "Ilmenite does not run";
+const HALTED: &str = "Ilmenite is not running";
 const VERIFIES: [&str; 2] = ["sort", "full"];
 
 impl Ilmenite {
@@ -76,7 +76,9 @@ impl Ilmenite {
         )
         .await?;
         for setting in &peer.options.variables {
-            let (name, value) = setting.split_once('=').ok_or("a variable is set as name=value")?;
+            let (name, value) = setting
+                .split_once('=')
+                .ok_or("invalid variable setting: expected name=value")?;
             peer.set(name, value).await?;
         }
         peer.address()?
@@ -338,7 +340,7 @@ impl Peer for Ilmenite {
     async fn build(&mut self, variant: &str, index: Index) -> Result<Built, String> {
         let mut words = variant.rsplit('-');
         let (Some(verify), Some(storage)) = (words.next(), words.next()) else {
-            return Err(format!("there is no variant '{variant}'"));
+            return Err(format!("unknown variant '{variant}'"));
         };
         self.sort_through(storage).await?;
         self.set("ilmenite_ddl_verify", verify).await?;

@@ -64,7 +64,7 @@ impl Peer for Limit {
     }
 
     async fn bulk_load(&mut self, _rows: u64) -> Result<f64, String> {
-        Err("the limit program loads nothing".into())
+        Err("the limit baseline does not support bulk loads".into())
     }
 
     async fn build(&mut self, variant: &str, index: Index) -> Result<Built, String> {
@@ -76,10 +76,10 @@ impl Peer for Limit {
             .arg(self.cache_bytes.to_string())
             .arg("--store")
             .arg(&self.snapshot);
-        let said = process::run("the limit program", command, STATEMENT).await?;
+        let said = process::run("`bench limit`", command, STATEMENT).await?;
         let line = said.lines().last().unwrap_or_default();
-        let report: Report =
-            serde_json::from_str(line).map_err(|e| format!("the limit program: {e}: {said}"))?;
+        let report: Report = serde_json::from_str(line)
+            .map_err(|e| format!("cannot parse the output of `bench limit`: {e}: {said}"))?;
         let verify = if variant == FULL {
             report.verify_seconds
         } else {

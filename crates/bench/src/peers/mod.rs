@@ -117,7 +117,7 @@ async fn timed<T>(what: &str, work: impl Future<Output = Result<T, String>>) -> 
     let began = std::time::Instant::now();
     let result = tokio::time::timeout(STATEMENT, work)
         .await
-        .map_err(|_| format!("{what} has not ended after {} s", STATEMENT.as_secs()))??;
+        .map_err(|_| format!("{what} did not finish within {} s", STATEMENT.as_secs()))??;
     Ok((result, began.elapsed().as_secs_f64()))
 }
 

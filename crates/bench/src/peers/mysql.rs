@@ -67,7 +67,10 @@ pub(crate) async fn load(conn: &mut Conn, table: &str, rows: u64) -> Result<(), 
         .await?;
         let loaded = conn.affected_rows();
         if !maker.await.map_err(|e| e.to_string())? || loaded != to - from + 1 {
-            return Err(format!("{loaded} of {} rows were loaded", to - from + 1));
+            return Err(format!(
+                "LOAD DATA loaded {loaded} rows, expected {}",
+                to - from + 1
+            ));
         }
     }
     Ok(())

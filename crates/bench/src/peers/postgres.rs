@@ -75,7 +75,7 @@ impl Postgres {
                 let passwd =
                     std::fs::read_to_string("/etc/passwd").map_err(|e| format!("/etc/passwd: {e}"))?;
                 let owner = find_user(&passwd, "postgres");
-                Some(owner.ok_or("PostgreSQL does not run as root, and there is no user 'postgres'")?)
+                Some(owner.ok_or("PostgreSQL cannot run as root, and the user 'postgres' does not exist")?)
             }
             false => None,
         };
@@ -141,7 +141,7 @@ impl Postgres {
         let (count, seconds) = times(&said);
         if count != statements.len() {
             return Err(format!(
-                "psql gave {count} times for {} statements:\n{said}",
+                "psql reported {count} timings for {} statements:\n{said}",
                 statements.len()
             ));
         }
@@ -159,7 +159,10 @@ impl Postgres {
         let mut child = command
             .spawn()
             .map_err(|e| format!("psql cannot be started: {e}"))?;
-        let mut stdin = child.stdin.take().ok_or("psql has no input")?;
+        let mut stdin = child
+            .stdin
+            .take()
+            .ok_or("cannot open the standard input of psql")?;
         let (sender, mut receiver) = tokio::sync::mpsc::channel(4);
         let maker = tokio::task::spawn_blocking(move || {
             data::pieces(1, rows, rows).all(|piece| sender.blocking_send(piece).is_ok())
@@ -175,7 +178,7 @@ impl Postgres {
         process::finished("psql", &output)?;
         match maker.await {
             Ok(true) => Ok(()),
-            _ => Err("psql did not take all rows".into()),
+            _ => Err("psql exited before reading all rows".into()),
         }
     }
 }

@@ -126,7 +126,8 @@ pub(crate) fn find_binary(given: Option<&PathBuf>) -> Result<PathBuf, String> {
     match path.is_file() {
         true => path.canonicalize().map_err(|e| e.to_string()),
         false => Err(format!(
-            "no server at {}: build it (`cargo build --release`), or name it with --binary",
+            "server binary not found at {}; build it with `cargo build --release` or specify it with \
+             --binary",
             path.display()
         )),
     }

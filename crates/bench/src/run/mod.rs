@@ -95,15 +95,15 @@ impl Bench<'_> {
         if args.wants_any_of("mariadb") {
             match MariaDb::start(base, &args.mariadb_settings).await? {
                 Some(peer) => self.peers.push(Box::new(peer)),
-                None => say("mariadb: left out, it is not installed (Debian's mariadb-server)"),
+                None => say("mariadb: skipped because it is not installed (Debian package mariadb-server)"),
             }
         }
         if args.wants_any_of("postgres") && args.load {
-            say("postgres: left out, the clients of --load speak MySQL's protocol");
+            say("postgres: skipped because --load requires the MySQL protocol");
         } else if args.wants_any_of("postgres") {
             match Postgres::start(base, &args.postgres_locale, &args.postgres_settings).await? {
                 Some(peer) => self.peers.push(Box::new(peer)),
-                None => say("postgres: left out, it is not installed (Debian's postgresql)"),
+                None => say("postgres: skipped because it is not installed (Debian package postgresql)"),
             }
         }
         // The `limit` baseline needs an Ilmenite server too, because it builds on a copy of Ilmenite's data.
@@ -119,7 +119,7 @@ impl Bench<'_> {
             };
             self.peers.push(Box::new(Ilmenite::start(base, options).await?));
             if args.s3_uri.is_none() {
-                say("ilmenite through s3: left out, no --s3-uri was given");
+                say("ilmenite with S3: skipped because --s3-uri was not given");
             }
         }
         Ok(())
@@ -178,14 +178,14 @@ impl Bench<'_> {
             self.systems.extend(wanted.map(|name| System { peer: at, name }));
         }
         if self.systems.is_empty() {
-            return Err("no system of these names takes part".into());
+            return Err("no available system matches --systems".into());
         }
         if !self.mixes().is_empty() {
             let options = self.oltp_options()?;
             for peer in &self.peers {
                 if let Some(address) = peer.mysql() {
                     oltp::prepare(address, &options).await?;
-                    say(&format!("{}: table for OLTP made", peer.name()));
+                    say(&format!("{}: OLTP table created", peer.name()));
                 }
             }
         }
@@ -196,7 +196,7 @@ impl Bench<'_> {
     fn oltp_options(&self) -> Result<OltpOptions, String> {
         let sysbench = process::installed("sysbench", &[]);
         Ok(OltpOptions {
-            sysbench: sysbench.ok_or("sysbench is not installed (Debian's sysbench)")?,
+            sysbench: sysbench.ok_or("sysbench is not installed (Debian package sysbench)")?,
             rows: self.args.oltp_rows,
             threads: self.args.threads,
             seconds: self.args.seconds,
@@ -207,7 +207,7 @@ impl Bench<'_> {
         let pids: Vec<u32> = self.peers.iter().flat_map(|peer| peer.pids()).collect();
         if !process::settle(&pids, SETTLE).await {
             say(&format!(
-                "servers are still busy after {} s; going on",
+                "servers are still busy after {} s; continuing anyway",
                 SETTLE.as_secs()
             ));
         }
@@ -329,7 +329,7 @@ impl Bench<'_> {
                     _ => self.args.rows,
                 },
                 unit: unit.into(),
-                summary: Summary::of(&samples.values).ok_or("a workload without a run")?,
+                summary: Summary::of(&samples.values).ok_or("a workload has no measurements")?,
                 peak_bytes: Summary::of(&samples.peaks).map(|s| s.max as u64),
                 objects: samples
                     .objects

@@ -44,7 +44,7 @@ fn order(a: &Row, b: &Row) -> Ordering {
 /// ties unspecified.
 pub(super) fn difference(ours: &[Row], theirs: &[Row]) -> Option<String> {
     if ours.len() != theirs.len() {
-        return Some(format!("{} rows and {}", ours.len(), theirs.len()));
+        return Some(format!("row counts differ: {} and {}", ours.len(), theirs.len()));
     }
     let sorted = |rows: &[Row]| {
         let mut rows = rows.to_vec();
@@ -82,7 +82,7 @@ mod tests {
         let difference = |a, b| difference(&rows(a), &rows(b));
         assert_eq!(difference("a|1.5\nb|2", "b|2.0000\na|1.4999"), None);
         assert_eq!(difference("a|NULL", "a|NULL"), None);
-        assert_eq!(difference("a\nb", "a"), Some("2 rows and 1".into()));
+        assert_eq!(difference("a\nb", "a"), Some("row counts differ: 2 and 1".into()));
         assert_eq!(difference("a|1", "a|2"), Some("(a, 1) and (a, 2)".into()));
         assert_eq!(difference("a|NULL", "a|0"), Some("(a, NULL) and (a, 0)".into()));
         assert_eq!(difference("123456789012|x", "123456789012.01|x"), None);

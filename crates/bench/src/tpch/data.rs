@@ -42,7 +42,8 @@ pub(super) fn write(dir: &Path, scale: f64) -> Result<Vec<Table>, String> {
     let created = SCHEMA.split(';').map(str::trim).filter(|text| !text.is_empty());
     let tables = created.map(|create| {
         let name = create.split_whitespace().nth(2).unwrap_or_default();
-        let files = write_table(dir, name, scale).map_err(|e| format!("{name} cannot be written: {e}"))?;
+        let files = write_table(dir, name, scale)
+            .map_err(|e| format!("cannot write the data for table {name}: {e}"))?;
         Ok(Table { name, create, files })
     });
     tables.collect()
@@ -87,7 +88,7 @@ fn write_table(dir: &Path, name: &str, scale: f64) -> std::io::Result<Vec<PathBu
                 LineItemGenerator::new(scale, part, parts).iter()
             })
         }
-        _ => Err(std::io::Error::other("no table of TPC-H")),
+        _ => Err(std::io::Error::other("not a TPC-H table")),
     }
 }
 

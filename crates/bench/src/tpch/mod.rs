@@ -173,7 +173,7 @@ impl Participant {
 
 pub(crate) async fn run(args: &TpchArgs) -> Result<(), String> {
     if !(args.scale > 0.0 && args.scale <= 1000.0) {
-        return Err("a scale factor is above 0 and at most 1000".into());
+        return Err("--scale must be greater than 0 and at most 1000".into());
     }
     let base = process::workshop(args.dir.as_deref())?;
     let mut servers: Vec<Box<dyn Peer>> = Vec::new();
@@ -207,7 +207,7 @@ async fn work(
 ) -> Result<Vec<Participant>, String> {
     let mut participants = start(args, base, peers).await?;
     if participants.is_empty() {
-        return Err("no system of these names takes part".into());
+        return Err("no available system matches --systems".into());
     }
     let files = base.join("tables");
     std::fs::create_dir(&files).map_err(|e| format!("{}: {e}", files.display()))?;
@@ -220,7 +220,7 @@ async fn work(
     }
     let pids: Vec<u32> = peers.iter().flat_map(|peer| peer.pids()).collect();
     if !process::settle(&pids, run::SETTLE).await {
-        say("servers are still busy with what was loaded; going on");
+        say("servers are still busy after the load; continuing anyway");
     }
     let limit = Duration::from_secs(args.limit_s);
     for number in numbers(args) {
@@ -236,7 +236,9 @@ async fn work(
         for number in numbers(args).into_iter().filter(|number| [1, 6].contains(number)) {
             let shares =
                 shares_of_scan(&mut *ours.system, &query(number, args.scale), args.runs, limit).await;
-            report::print(&format!("query {number}, % of the rate of a bare scan: {shares}"))?;
+            report::print(&format!(
+                "query {number}, speed as % of a plain table scan: {shares}"
+            ))?;
         }
     }
     Ok(participants)
@@ -251,7 +253,7 @@ async fn shares_of_scan(system: &mut dyn System, sql: &str, pairs: u32, limit: D
         for (time, sql) in times.iter_mut().zip([BARE_SCAN, sql]) {
             *time = match system.ask(sql, limit).await {
                 Outcome::Answered { seconds, .. } => seconds,
-                Outcome::TooLong => return format!("no answer in {} s", limit.as_secs()),
+                Outcome::TooLong => return format!("timed out after {} s", limit.as_secs()),
                 Outcome::Failed(why) => return format!("failed: {why}"),
             };
         }
@@ -271,7 +273,7 @@ async fn start(
     if wants("mariadb") {
         match MariaDb::start(base, &args.mariadb_settings).await? {
             Some(peer) => peers.push(Box::new(peer)),
-            None => say("mariadb: left out, it is not installed (Debian's mariadb-server)"),
+            None => say("mariadb: skipped because it is not installed (Debian package mariadb-server)"),
         }
     }
     if wants("ilmenite") {
@@ -288,7 +290,9 @@ async fn start(
     }
     let mut participants = Vec::new();
     for peer in peers {
-        let address = peer.mysql().ok_or("a server without MySQL's protocol")?;
+        let address = peer
+            .mysql()
+            .ok_or("the server does not support the MySQL protocol")?;
         let system = Box::new(MySql::connect(address).await?);
         participants.push(Participant::new(
             peer.name(),
@@ -455,7 +459,7 @@ mod tests {
         assert_eq!(lines[4], ["3", "9.25", ">", "60", "–", "–"]);
         assert_eq!(lines[5], ["mean", "of", "2", "8.00", "2.83", "2.83"]);
         assert!(
-            text.contains("query 2, mariadb and ilmenite: 1 rows and 0"),
+            text.contains("query 2, mariadb and ilmenite: row counts differ: 1 and 0"),
             "{text}"
         );
     }

@@ -70,7 +70,10 @@ impl MySql {
                 self.address.run(None, &kill).await?;
                 return match tokio::time::timeout(GRACE, query).await {
                     Ok(_) => Ok(Outcome::TooLong),
-                    Err(_) => Err(format!("goes on {} s after {kill}", GRACE.as_secs())),
+                    Err(_) => Err(format!(
+                        "the query is still running {} s after {kill}",
+                        GRACE.as_secs()
+                    )),
                 };
             }
         };
@@ -174,7 +177,7 @@ impl DuckDb {
             .spawn()
             .map_err(|e| format!("{} cannot be started: {e}", python.display()))?;
         let (Some(stdin), Some(stdout)) = (child.stdin.take(), child.stdout.take()) else {
-            return Err("a process without its pipes".into());
+            return Err("cannot open pipes to the DuckDB process".into());
         };
         let mut duckdb = DuckDb {
             version: String::new(),
@@ -190,7 +193,7 @@ impl DuckDb {
     async fn run(&mut self, sql: &str) -> Result<Vec<Row>, String> {
         match self.ask(sql, crate::peers::STATEMENT).await {
             Outcome::Answered { rows, .. } => Ok(rows),
-            Outcome::TooLong => Err(format!("{sql}: has not ended")),
+            Outcome::TooLong => Err(format!("{sql}: timed out")),
             Outcome::Failed(why) => Err(format!("{sql}: {why}")),
         }
     }
@@ -201,8 +204,10 @@ impl DuckDb {
         request.push(b'\n');
         self.stdin.write_all(&request).await.map_err(|e| e.to_string())?;
         let line = tokio::time::timeout(limit + GRACE, self.stdout.next_line()).await;
-        let line = line.map_err(|_| "does not end when interrupted")?;
-        let line = line.map_err(|e| e.to_string())?.ok_or("its process has ended")?;
+        let line = line.map_err(|_| "DuckDB did not stop the query when interrupted")?;
+        let line = line
+            .map_err(|e| e.to_string())?
+            .ok_or("the DuckDB process exited")?;
         serde_json::from_str(&line).map_err(|e| e.to_string())
     }
 }

@@ -38,7 +38,7 @@ async fn pass(store: &StoreRef, range: KeyRange) -> Result<bool> {
         value: store.get(keys::BOOTSTRAP, ts).await?,
     };
     if let Some(raw) = &bootstrap.value
-        && Format::decode("the row of the bootstrap", raw)?.version > 1
+        && Format::decode("the bootstrap row", raw)?.version > 1
     {
         return Ok(true);
     }

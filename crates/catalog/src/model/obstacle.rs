@@ -45,32 +45,28 @@ const OF_TABLE: &[Known] = &[
     (
         "old_schema_id",
         Some(Reach::Use),
-        "automatic ids that are counted in another database",
+        "an auto-increment counter stored in another database",
     ),
     ("compression", None, ""),
-    ("Lock", Some(Reach::Use), "a lock of TiDB's"),
+    ("Lock", Some(Reach::Use), "a TiDB table lock"),
     ("version", None, ""),
     ("revision", None, ""),
     ("tiflash_replica", None, ""),
-    ("is_columnar", Some(Reach::Data), "columns instead of rows"),
+    ("is_columnar", Some(Reach::Data), "columnar storage"),
     (
         "cache_table_status",
         Some(Reach::Use),
-        "copies in the memory of TiDB's nodes (ALTER TABLE … CACHE)",
+        "TiDB's table cache enabled (ALTER TABLE … CACHE)",
     ),
     ("policy_ref_info", None, ""),
     ("stats_options", None, ""),
     (
         "exchange_partition_info",
         Some(Reach::Use),
-        "an exchange of partitions under way",
+        "an EXCHANGE PARTITION in progress",
     ),
     ("ttl_info", Some(Reach::Use), "TTL"),
-    (
-        "mode",
-        Some(Reach::Use),
-        "a mode in which TiDB imports or restores it",
-    ),
+    ("mode", Some(Reach::Use), "TiDB's import or restore mode enabled"),
 ];
 
 /// The harmless partitioning fields. All other unknown fields describe a partition change that TiDB is
@@ -137,7 +133,10 @@ fn obstacles_in(unknown: &UnknownFields, known: &[Known], found: &mut Vec<Obstac
         let (reach, what) = match known.iter().find(|(known, ..)| known == name) {
             Some((_, None, _)) => continue,
             Some((_, Some(reach), what)) => (*reach, (*what).to_owned()),
-            None => (Reach::Data, format!("'{name}', which this version does not know")),
+            None => (
+                Reach::Data,
+                format!("the attribute '{name}', which this version does not support"),
+            ),
         };
         found.push(Obstacle::feature(&what, reach));
     }
@@ -154,7 +153,7 @@ impl Obstacle {
     /// Returns the reason for refusing foreign keys that TiDB created. Their parent tables lack the back
     /// references that Ilmenite needs.
     pub(crate) fn foreign_keys_of_tidb() -> Self {
-        Obstacle::feature("foreign keys that TiDB made", Reach::Use)
+        Obstacle::feature("foreign keys created by TiDB", Reach::Use)
     }
 }
 
@@ -200,11 +199,14 @@ impl TableInfo {
             .as_ref()
             .is_some_and(|sequence| sequence.counter == 0)
         {
-            found.push(Obstacle::feature("values that TiDB counts", Reach::Use));
+            found.push(Obstacle::feature(
+                "a sequence counter managed by TiDB",
+                Reach::Use,
+            ));
         }
         let version = self.unknown.get("version").and_then(Value::as_u64);
         if self.auto_id_cache == 1 && version >= Some(SEPARATE_AUTO_IDS) {
-            found.push(Obstacle::feature("AUTO_ID_CACHE 1 of TiDB's", Reach::Use));
+            found.push(Obstacle::feature("AUTO_ID_CACHE 1 set by TiDB", Reach::Use));
         }
         found
     }

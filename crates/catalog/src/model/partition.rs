@@ -38,7 +38,7 @@ impl TryFrom<u8> for PartitionKind {
         [Range, Hash, List, Key]
             .into_iter()
             .find(|kind| *kind as u8 == n)
-            .ok_or_else(|| format!("unknown kind of partitions {n}"))
+            .ok_or_else(|| format!("unknown partitioning type {n}"))
     }
 }
 

@@ -169,8 +169,8 @@ async fn what_is_not_implemented_is_listed_and_refused_by_name() {
         ("/cache_table_status", json!(1), "CACHE"),
         ("/auto_id_cache", json!(1), "AUTO_ID_CACHE 1"),
         ("/old_schema_id", json!(77), "another database"),
-        ("/fk_info", key, "foreign keys that TiDB made"),
-        ("/sequence", sequence, "values that TiDB counts"),
+        ("/fk_info", key, "foreign keys created by TiDB"),
+        ("/sequence", sequence, "a sequence counter managed by TiDB"),
         (
             "/softdelete_info",
             json!({"retention": "7d"}),

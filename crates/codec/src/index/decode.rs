@@ -122,8 +122,8 @@ impl IndexDecoder {
         match self.global {
             true => ValueParts::new(value)?
                 .partition
-                .ok_or_else(|| corrupt("without its partition")),
-            false => decode_table_id(key).ok_or_else(|| corrupt("a key of no table")),
+                .ok_or_else(|| corrupt("the global index entry has no partition id")),
+            false => decode_table_id(key).ok_or_else(|| corrupt("the key has no table prefix")),
         }
     }
 
@@ -174,11 +174,15 @@ impl IndexDecoder {
                         None => *handle_ends.insert(split_handle(bytes)?),
                     };
                     if ends[at] >= ends[at + 1] {
-                        return Err(corrupt("a handle of too few columns"));
+                        return Err(corrupt("the row handle has too few columns"));
                     }
                     &bytes[ends[at]..ends[at + 1]]
                 }
-                _ => return Err(corrupt("a handle of another kind than the table's")),
+                _ => {
+                    return Err(corrupt(
+                        "the row handle's type does not match the table's primary key",
+                    ));
+                }
             };
             out.push(wanted.decode(part, restored.as_ref(), value, zone)?);
         }
@@ -215,7 +219,7 @@ impl IndexDecoder {
     /// Returns the byte offsets of the column boundaries in the key, and whether the entry is distinct.
     fn split_key(&self, key: &[u8]) -> Result<([usize; MAX_INDEX_COLUMNS + 1], bool)> {
         if !self.has(key) {
-            return Err(corrupt("a key of another index"));
+            return Err(corrupt("the key belongs to a different index"));
         }
         let mut ends = [INDEX_PREFIX_LEN; MAX_INDEX_COLUMNS + 1];
         let mut distinct = self.unique;
@@ -242,15 +246,15 @@ impl IndexDecoder {
         };
         let handle = if distinct {
             if !tail.is_empty() {
-                return Err(corrupt("bytes after the key of a distinct entry"));
+                return Err(corrupt("unexpected bytes after the key of a unique entry"));
             }
             parts
                 .handle
-                .ok_or_else(|| corrupt("a distinct entry without a handle"))?
+                .ok_or_else(|| corrupt("the unique entry has no row handle"))?
         } else if self.int_handle {
             match tail {
                 [INT_FLAG, body @ ..] if body.len() == 8 => {
-                    HandleRef::Int(read_i64(body).ok_or_else(|| corrupt("a handle cut short"))?)
+                    HandleRef::Int(read_i64(body).ok_or_else(|| corrupt("truncated row handle"))?)
                 }
                 _ => return Err(corrupt("no integer handle at the end of the key")),
             }
@@ -260,7 +264,9 @@ impl IndexDecoder {
             return Err(corrupt("no handle at the end of the key"));
         };
         if matches!(handle, HandleRef::Int(_)) != self.int_handle {
-            return Err(corrupt("a handle of another kind than the table's"));
+            return Err(corrupt(
+                "the row handle's type does not match the table's primary key",
+            ));
         }
         Ok(handle)
     }
@@ -362,7 +368,7 @@ impl Wanted {
         value: &Bytes,
         zone: Option<&TimeZone>,
     ) -> Result<Datum> {
-        let missing = || corrupt("no restored data for a string");
+        let missing = || corrupt("the data needed to restore a string from its sort key is missing");
         match self.restore {
             Restore::No => Ok(self.codec.decode_key(part, zone)?.0),
             _ if part.first() == Some(&NULL_FLAG) => Ok(Datum::Null),
@@ -378,7 +384,7 @@ impl Wanted {
                     Some(Cell::Null | Cell::Missing) | None => return Err(missing()),
                 };
                 let Datum::Bytes(text) = trimmed else {
-                    return Err(corrupt("not a string where one was expected"));
+                    return Err(corrupt("expected a string value"));
                 };
                 // A count of trailing spaces that exceeds the maximum row size indicates corruption.
                 let spaces = usize::try_from(spaces)
@@ -438,7 +444,7 @@ impl<'a> ValueParts<'a> {
             .len()
             .checked_sub(tail_len)
             .filter(|end| *end >= 1)
-            .ok_or_else(|| corrupt("a tail longer than the value"))?;
+            .ok_or_else(|| corrupt("the tail length exceeds the length of the value"))?;
         let (mut segments, tail) = (&value[1..segments_end], &value[segments_end..]);
         if let [VERSION_FLAG, _, rest @ ..] = segments {
             segments = rest;
@@ -447,7 +453,7 @@ impl<'a> ValueParts<'a> {
         if let [COMMON_HANDLE_FLAG, high, low, rest @ ..] = segments {
             let len = usize::from(u16::from_be_bytes([*high, *low]));
             if rest.len() < len {
-                return Err(corrupt("a handle cut short"));
+                return Err(corrupt("truncated row handle"));
             }
             let (bytes, rest) = rest.split_at(len);
             handle = Some(HandleRef::Common(bytes));
@@ -456,14 +462,14 @@ impl<'a> ValueParts<'a> {
         let mut partition = None;
         if let [PARTITION_FLAG, rest @ ..] = segments {
             partition = read_i64(rest);
-            segments = rest.get(8..).ok_or_else(|| corrupt("a partition id cut short"))?;
+            segments = rest.get(8..).ok_or_else(|| corrupt("truncated partition id"))?;
         }
         let restored = segments
             .first()
             .filter(|b| **b == RESTORED_FLAG)
             .map(|_| segments);
         if restored.is_none() && !segments.is_empty() {
-            return Err(corrupt("an unknown segment"));
+            return Err(corrupt("the value contains an unknown segment"));
         }
         if handle.is_none() && tail.len() >= 8 {
             handle = read_u64(tail).map(|n| HandleRef::Int(n as i64));

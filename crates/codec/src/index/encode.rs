@@ -202,7 +202,7 @@ impl IndexEncoder {
         if matches!(handle, HandleRef::Int(_)) != self.int_handle {
             return Err(Error::Corrupt {
                 what: "handle",
-                detail: "of another kind than the table's".into(),
+                detail: "the handle's type does not match the table's primary key".into(),
             });
         }
         key.extend_from_slice(&self.prefix);
@@ -546,7 +546,7 @@ impl Column {
                 None => {
                     return Err(Error::Corrupt {
                         what: "array",
-                        detail: "without the element asked for".into(),
+                        detail: "the requested element does not exist".into(),
                     });
                 }
             },
@@ -581,7 +581,7 @@ impl HandleEncoder {
             return Err(Error::Invalid {
                 what: "primary key",
                 value: format!(
-                    "{} values for {} columns, none NULL",
+                    "got {} values, expected {} non-NULL values",
                     values.len(),
                     self.codecs.len()
                 ),

@@ -109,7 +109,10 @@ impl IndexLayout {
         if self.columns.is_empty() || self.columns.len().max(handle_columns) > MAX_INDEX_COLUMNS {
             return Err(Error::Invalid {
                 what: "index",
-                value: format!("of {} columns", self.columns.len()),
+                value: format!(
+                    "unsupported number of index or primary key columns (the index has {})",
+                    self.columns.len()
+                ),
             });
         }
         Ok(())

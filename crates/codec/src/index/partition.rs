@@ -18,7 +18,7 @@ pub fn renumber_partition(
     value: &mut [u8],
     new_id: impl Fn(i64) -> Option<i64>,
 ) -> Result<bool> {
-    let at = in_value(value).ok_or_else(|| corrupt("without its partition"))?;
+    let at = in_value(value).ok_or_else(|| corrupt("the global index entry has no partition id"))?;
     if !renumber(&mut value[at..], &new_id)? {
         return Ok(false);
     }
@@ -40,7 +40,7 @@ pub fn renumber_partition(
 }
 
 fn renumber(bytes: &mut [u8], new_id: &impl Fn(i64) -> Option<i64>) -> Result<bool> {
-    let old = read_i64(bytes).ok_or_else(|| corrupt("a partition id cut short"))?;
+    let old = read_i64(bytes).ok_or_else(|| corrupt("truncated partition id"))?;
     let Some(new) = new_id(old) else {
         return Ok(false);
     };

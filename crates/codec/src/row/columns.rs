@@ -183,7 +183,7 @@ impl RowDecoder {
                 match key::decode_record_handle(rows.key(*row))? {
                     HandleRef::Int(id) => values.push(column.int_handle(id)),
                     HandleRef::Common(_) => {
-                        return Err(corrupt("a handle of columns where an integer was expected"));
+                        return Err(corrupt("expected an integer row handle, found a common handle"));
                     }
                 }
                 continue;
@@ -287,7 +287,7 @@ impl DecoderColumn {
             Values::Int(values) => values.push(get_int(cell)?),
             Values::UInt(values) => values.push(get_uint(cell)?),
             Values::Double(values) => {
-                values.push(read_f64(cell).ok_or_else(|| corrupt("a float is cut short"))?);
+                values.push(read_f64(cell).ok_or_else(|| corrupt("truncated floating-point value"))?);
             }
             Values::Time { packed, kind, fsp } if *kind != TimeKind::Timestamp => {
                 packed.push(Time::from_packed(get_uint(cell)?, *kind, *fsp)?.to_packed());

@@ -97,7 +97,7 @@ impl RowDecoder {
             let value = match (column.source, handle) {
                 (Source::Handle, HandleRef::Int(id)) => column.int_handle(id),
                 (Source::Handle, HandleRef::Common(_)) => {
-                    return Err(corrupt("a handle of columns where an integer was expected"));
+                    return Err(corrupt("expected an integer row handle, found a common handle"));
                 }
                 (_, handle) => match view.find(column.id)? {
                     Cell::Value(cell) => column.codec.decode_cell(cell, row, zone)?,

@@ -115,7 +115,7 @@ impl RowEncoder {
         if compiled.windows(2).any(|pair| pair[0].id == pair[1].id) {
             return Err(Error::Invalid {
                 what: "columns",
-                value: "two with one id".into(),
+                value: "duplicate column id".into(),
             });
         }
         Ok(RowEncoder {

@@ -31,10 +31,10 @@ pub struct RowView<'a> {
 impl<'a> RowView<'a> {
     pub fn new(row: &'a [u8]) -> Result<RowView<'a>> {
         let Some((header, rest)) = row.split_first_chunk::<HEADER_LEN>() else {
-            return Err(corrupt("cut short"));
+            return Err(corrupt("the row is truncated"));
         };
         if header[0] != VERSION {
-            return Err(corrupt("of another version"));
+            return Err(corrupt("unsupported row format version"));
         }
         let large = header[1] & FLAG_LARGE != 0;
         let values = usize::from(u16::from_le_bytes([header[2], header[3]]));
@@ -43,7 +43,7 @@ impl<'a> RowView<'a> {
         let ids_len = (values + nulls) * id_len;
         let ends_len = values * end_len;
         if rest.len() < ids_len + ends_len {
-            return Err(corrupt("cut short"));
+            return Err(corrupt("the row is truncated"));
         }
         let (ids, rest) = rest.split_at(ids_len);
         let (ends, data) = rest.split_at(ends_len);
@@ -131,7 +131,7 @@ impl<'a> RowView<'a> {
         let start = if at == 0 { 0 } else { self.end(at - 1) };
         self.data
             .get(start..self.end(at))
-            .ok_or_else(|| corrupt("a value out of bounds"))
+            .ok_or_else(|| corrupt("a value's offset is out of bounds"))
     }
 
     /// Iterates over all stored columns: first the non-NULL columns, then the NULL columns, each in id order.

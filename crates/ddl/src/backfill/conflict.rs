@@ -23,7 +23,9 @@ fn conflict_of(
     entries: &[&bytes::Bytes],
 ) -> Result<Conflict> {
     let Some(first) = entries.first() else {
-        return Err(DdlError::bug("a conflict of no entries"));
+        return Err(DdlError::bug(
+            "a duplicate key was reported without any index entries",
+        ));
     };
     let values = codec.values(key, first, None)?;
     let (mut handles, mut keys) = (Vec::new(), Vec::new());
@@ -74,7 +76,9 @@ fn conflicts_of_rows(table: &TableInfo, duplicates: &Duplicates) -> Result<Vec<C
             TableKey::Index { index_id, .. } => index_id,
         };
         let index = table.index_by_id(index_id);
-        let index = index.ok_or_else(|| DdlError::bug("an entry of an index that is not there"))?;
+        let index = index.ok_or_else(|| {
+            DdlError::bug("a duplicate entry belongs to an index that the table does not have")
+        })?;
         let codec = IndexCodec::new(table, index)?;
         let handle = codec.handle_of(&sample.key, &sample.first)?;
         if handle == codec.handle_of(&sample.key, &sample.second)? {
@@ -102,7 +106,9 @@ pub(crate) fn duplicate_under(table: &TableInfo, key: &[u8], value: &Bytes) -> R
         TableKey::Record { handle, .. } => conflict_of_rows(table, &handle.to_owned(), value)?,
         TableKey::Index { index_id, .. } => {
             let index = table.index_by_id(index_id);
-            let index = index.ok_or_else(|| DdlError::bug("an entry of an index that is not there"))?;
+            let index = index.ok_or_else(|| {
+                DdlError::bug("a duplicate entry belongs to an index that the table does not have")
+            })?;
             conflict_of(table, index, &IndexCodec::new(table, index)?, key, &[value])?
         }
     };
@@ -120,7 +126,7 @@ pub(super) fn add_duplicates(
         COPIES if meta.import.is_some() => conflicts_of_rows(&meta.table, duplicates)?,
         // Two partitions can contain the same key after `EXCHANGE PARTITION ... WITHOUT VALIDATION`.
         COPIES => {
-            let what = "copying rows of two partitions that have the same key";
+            let what = "repartitioning of a table in which two partitions contain rows with the same key";
             return Err(DdlError::unsupported(what).into());
         }
         _ => {
@@ -136,7 +142,7 @@ pub(super) fn add_duplicates(
         }
     };
     let Some(first) = conflicts.first() else {
-        return Err(DdlError::bug("duplicates were counted, but none was kept").into());
+        return Err(DdlError::bug("the sort counted duplicate keys but recorded no sample of them").into());
     };
     let error = error_of(&meta.table, first);
     let failure = failure.get_or_insert(BuildFailure {

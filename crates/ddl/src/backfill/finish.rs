@@ -64,9 +64,12 @@ impl TaskKind for FinishKind {
                 let facts: ReconcileFacts = parse(&input.facts)?;
                 let subtasks = facts.parts.iter().map(value).collect::<Result<Vec<_>, _>>()?;
                 let reason = if subtasks.is_empty() {
-                    "no key of a unique index was written during the build".into()
+                    "no unique index keys were written during the build".into()
                 } else {
-                    format!("{} ranges of noted keys", subtasks.len())
+                    format!(
+                        "{} ranges of unique keys that were written during the build",
+                        subtasks.len()
+                    )
                 };
                 Ok(Plan { subtasks, reason })
             }
@@ -87,10 +90,14 @@ impl TaskKind for FinishKind {
                         })?);
                     }
                 }
-                let reason = format!("{} ranges of rows and entries at {}", subtasks.len(), facts.ts);
+                let reason = format!(
+                    "{} ranges of rows and index entries to verify at timestamp {}",
+                    subtasks.len(),
+                    facts.ts
+                );
                 Ok(Plan { subtasks, reason })
             }
-            step => Err(DdlError::bug(format!("finish has no step {step}")).into()),
+            step => Err(DdlError::bug(format!("the 'finish' task has no step {step}")).into()),
         }
     }
 
@@ -100,7 +107,7 @@ impl TaskKind for FinishKind {
             match context.subtask.step {
                 RECONCILE_STEP => reconcile::run(&self.0, &context, &meta).await,
                 VERIFY_STEP => verify::run(&self.0, &context, &meta).await,
-                step => Err(DdlError::bug(format!("finish has no step {step}")).into()),
+                step => Err(DdlError::bug(format!("the 'finish' task has no step {step}")).into()),
             }
         };
         // Both steps wait only for the store, so all of their waiting time is attributed to it.

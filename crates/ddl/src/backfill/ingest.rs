@@ -338,7 +338,10 @@ impl<'a> Ingesting<'a> {
             .waiting_for(Bottleneck::Store, self.ingest.finish());
         let ingested = self.ingested + finished.await.map_err(store_error)?.entries;
         if ingested != self.entries {
-            let text = format!("{ingested} entries ingested of {} written", self.entries);
+            let text = format!(
+                "the store ingested {ingested} entries, but {} were written",
+                self.entries
+            );
             return Err(crate::DdlError::bug(text).into());
         }
         Ok(self.distinct)

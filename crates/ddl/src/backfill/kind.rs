@@ -107,7 +107,11 @@ impl TaskKind for BackfillKind {
             .delete_prefix(&prefix, &CancellationToken::new())
             .await
             .map_err(sort_error)?;
-        tracing::info!(task = task.id, objects = deleted, "objects of the task deleted");
+        tracing::info!(
+            task = task.id,
+            objects = deleted,
+            "deleted the task's temporary objects"
+        );
         Ok(())
     }
 }
@@ -125,7 +129,7 @@ impl BackfillKind {
             MERGE_STEP => ingest::run_merge(&self.engine, context, meta).await,
             INGEST_STEP if meta.finds_conflicts() => resolve::collect(&self.engine, context, meta).await,
             INGEST_STEP => ingest::run(&self.engine, context, meta).await,
-            step => Err(DdlError::bug(format!("backfill has no step {step}")).into()),
+            step => Err(DdlError::bug(format!("the 'backfill' task has no step {step}")).into()),
         }
     }
 }
@@ -135,7 +139,7 @@ fn plan_step(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
         READ_STEP => plan_build(input),
         MERGE_STEP => plan_merge(input),
         INGEST_STEP => plan_ingest(input),
-        step => Err(DdlError::bug(format!("backfill has no step {step}")).into()),
+        step => Err(DdlError::bug(format!("the 'backfill' task has no step {step}")).into()),
     }
 }
 
@@ -181,7 +185,9 @@ impl Backfill {
         match &ends[..] {
             [] => Ok(None),
             [first, last] => Ok(Some(KeyRange::new(first.clone(), ilmenite_sort::after_key(last)))),
-            _ => Err(DdlError::bug("a range is empty in one direction only").into()),
+            _ => Err(
+                DdlError::bug("forward and reverse scans disagree on whether a key range is empty").into(),
+            ),
         }
     }
 }

@@ -98,7 +98,7 @@ impl BuildMeta {
 
     /// Returns the shuffle layout. Fails if the build does not use a shuffle.
     pub(crate) fn layout(&self) -> Result<&Layout> {
-        let missing = || DdlError::bug("a shuffle without its ranges");
+        let missing = || DdlError::bug("the shuffle task has no range layout");
         self.layout.as_ref().ok_or_else(missing)
     }
 
@@ -154,9 +154,11 @@ impl BuildMeta {
     }
 
     pub(crate) fn index(&self, id: IndexId) -> Result<&IndexInfo> {
-        self.table
-            .index_by_id(id)
-            .ok_or_else(|| DdlError::bug(format!("task names index {id}, which its table lacks")))
+        self.table.index_by_id(id).ok_or_else(|| {
+            DdlError::bug(format!(
+                "the task refers to index {id}, which its table does not have"
+            ))
+        })
     }
 
     /// Returns the units that are sorted separately, as (partition, index) pairs. A local index of a
@@ -495,11 +497,11 @@ impl From<DdlError> for TaskError {
 }
 
 pub(crate) fn parse<T: DeserializeOwned>(value: &serde_json::Value) -> Result<T> {
-    T::deserialize(value).map_err(|e| DdlError::permanent(format!("damaged task: {e}")))
+    T::deserialize(value).map_err(|e| DdlError::permanent(format!("cannot decode the task's metadata: {e}")))
 }
 
 pub(crate) fn value<T: Serialize>(value: &T) -> Result<serde_json::Value> {
-    serde_json::to_value(value).map_err(|e| DdlError::bug(format!("not encodable: {e}")))
+    serde_json::to_value(value).map_err(|e| DdlError::bug(format!("cannot encode the task's metadata: {e}")))
 }
 
 /// Returns the error with which a subtask stops early, so that a pause or cancel request does not have to

@@ -176,7 +176,7 @@ impl Backfill {
     pub(crate) fn row_maker(&self) -> Result<Arc<dyn MakeRows>> {
         let starting = || DdlError::Internal {
             class: ErrorClass::Transient,
-            message: "the server is starting".into(),
+            message: "cannot run the import yet because the server is still starting".into(),
         };
         self.row_maker.get().cloned().ok_or_else(starting)
     }
@@ -191,7 +191,11 @@ impl Backfill {
         cancel: &CancellationToken,
     ) -> Result<FileText> {
         let uri = self.rows.source_uri(job).await?;
-        let missing = || DdlError::permanent("the URI of the job's files is gone");
+        let missing = || {
+            DdlError::permanent(
+                "cannot read the import files: the job's source URI is missing from the store",
+            )
+        };
         FileText::open(&uri.ok_or_else(missing)?, file, part, cancel).await
     }
 
@@ -202,7 +206,12 @@ impl Backfill {
     /// Returns the store's interface for pending ingests, which an in-place import needs. Fails if the store
     /// does not support them.
     pub(crate) fn pending_ingests(&self) -> Result<&dyn PendingIngests> {
-        let lacking = || DdlError::permanent("the import was begun in place, which this store cannot do");
+        let lacking = || {
+            DdlError::permanent(
+                "cannot continue the import: it was started in place, but this store does not support in-place \
+             imports",
+            )
+        };
         self.config.store.pending_ingests().ok_or_else(lacking)
     }
 
@@ -233,7 +242,11 @@ impl Backfill {
             return self.scratch();
         }
         let uri = self.rows.storage_uri(meta.job_id).await?;
-        let missing = || DdlError::permanent("the storage URI of the job is gone");
+        let missing = || {
+            DdlError::permanent(
+                "cannot open the job's object storage: its storage URI is missing from the store",
+            )
+        };
         self.open_storage(StorageAt::Uri(&uri.ok_or_else(missing)?))
     }
 

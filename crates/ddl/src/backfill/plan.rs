@@ -40,7 +40,7 @@ pub(crate) struct IngestFacts {
 }
 
 pub(super) fn outputs<T: DeserializeOwned>(subtasks: Option<&Vec<Subtask>>) -> Result<Vec<T>, TaskError> {
-    let missing = || TaskError::from(DdlError::bug("a succeeded subtask has no output"));
+    let missing = || TaskError::from(DdlError::bug("a successful subtask has no output"));
     subtasks
         .into_iter()
         .flatten()
@@ -91,7 +91,11 @@ pub(crate) fn plan_read(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
             })?);
         }
     }
-    let reason = format!("{} ranges of the table for {} slots", subtasks.len(), input.slots);
+    let reason = format!(
+        "split the table into {} ranges for {} slots",
+        subtasks.len(),
+        input.slots
+    );
     Ok(Plan { subtasks, reason })
 }
 
@@ -186,7 +190,7 @@ pub(crate) fn plan_merge(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
         }
     }
     if reasons.is_empty() {
-        reasons.push("no runs".into());
+        reasons.push("no sorted runs".into());
     }
     Ok(Plan {
         subtasks,
@@ -214,7 +218,10 @@ pub(crate) fn plan_ingest(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
         }
         let again = needs_merge(&runs, merge_budget_bytes(facts.budget_bytes));
         if again.merge {
-            let message = format!("{}; give ilmenite_ddl_memory_budget more", again.reason);
+            let message = format!(
+                "too many sorted runs to ingest even after merging ({}); increase ilmenite_ddl_memory_budget",
+                again.reason
+            );
             return Err(TaskError::new(ErrorClass::Resource, message));
         }
         let total: u64 = runs.iter().map(RunMeta::raw_bytes).sum();
@@ -227,7 +234,7 @@ pub(crate) fn plan_ingest(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
         let ranges = plan_ranges(&runs, target, boundaries);
         check_runs_covered(&runs, &ranges)?;
         reasons.push(format!(
-            "{}: {} ranges of {} runs",
+            "{}: {} ranges from {} sorted runs",
             meta.index_name(index_id),
             ranges.len(),
             runs.len()
@@ -251,7 +258,7 @@ pub(crate) fn plan_ingest(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
         subtasks.push(value(&adding_up)?);
     }
     if reasons.is_empty() {
-        reasons.push("no runs".into());
+        reasons.push("no sorted runs".into());
     }
     Ok(Plan {
         subtasks,

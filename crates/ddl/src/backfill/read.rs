@@ -116,7 +116,11 @@ pub(super) async fn run(
         if pass == 0 {
             output.rows = rows;
         } else if rows != output.rows {
-            return Err(DdlError::bug(format!("{rows} rows, and {} at the first scan", output.rows)).into());
+            return Err(DdlError::bug(format!(
+                "a repeated scan of the snapshot returned {rows} rows, but the first scan returned {}",
+                output.rows
+            ))
+            .into());
         }
         scan.finish(&mut output, &mut progress).await?;
     }

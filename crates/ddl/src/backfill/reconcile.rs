@@ -59,7 +59,11 @@ impl<'a> Reconciler<'a> {
         index_id: IndexId,
         snapshot: Timestamp,
     ) -> Result<Self> {
-        let missing = || DdlError::bug(format!("reconcile of index {index_id}, which the table lacks"));
+        let missing = || {
+            DdlError::bug(format!(
+                "cannot reconcile index {index_id}: the table has no such index"
+            ))
+        };
         let index = table.index_by_id(index_id).ok_or_else(missing)?;
         let codec = IndexCodec::new(table, index)?;
         let encoder = codec.encoder()?;

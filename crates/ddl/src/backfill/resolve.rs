@@ -66,7 +66,7 @@ fn places_of(ordinal: u32) -> KeyRange {
 }
 
 fn damaged() -> TaskError {
-    DdlError::bug("a key of a run has no place in it").into()
+    DdlError::bug("an entry in a sorted run has no valid row position").into()
 }
 
 /// Runs a collect-conflicts subtask over one range of the unique keys. The output lists the runs that hold
@@ -121,7 +121,10 @@ pub(super) async fn collect(
     contest.end_key().await?;
     match contest.marks.finish().await.map_err(sort_error)?.run {
         SortedRun::Stored(runs) => Ok(value(&runs.iter().map(to_read).collect::<Vec<_>>())?),
-        SortedRun::InMemory(_) => Err(DdlError::bug("marks were kept in memory").into()),
+        SortedRun::InMemory(_) => Err(DdlError::bug(
+            "conflict marks stayed in memory instead of being written to sorted runs",
+        )
+        .into()),
     }
 }
 
@@ -211,7 +214,7 @@ pub(super) fn plan_reading(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
         subtasks.push(value(&ReadMeta::of(Source::AsRead(as_read), rows))?);
     }
     let marks: u64 = marks.iter().flatten().map(RunMeta::entries).sum();
-    let reason = format!("{} parts, with {marks} marks of conflicts", subtasks.len());
+    let reason = format!("{} input parts with {marks} conflict marks", subtasks.len());
     Ok(Plan { subtasks, reason })
 }
 

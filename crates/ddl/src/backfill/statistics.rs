@@ -36,7 +36,7 @@ pub(super) fn memory_bytes(meta: &BuildMeta, spare_bytes: u64) -> u64 {
 
 pub(super) fn or_none<T>(meta: &BuildMeta, made: Result<T, impl Into<DdlError>>) -> Option<T> {
     let without = |error: DdlError| {
-        tracing::warn!(job = meta.job_id, %error, "an imported table will be without statistics at first");
+        tracing::warn!(job = meta.job_id, %error, "cannot collect statistics during the import; the table will have none until it is analyzed");
     };
     made.map_err(|error| without(error.into())).ok()
 }

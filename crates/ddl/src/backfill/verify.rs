@@ -57,7 +57,7 @@ pub(super) async fn run(
         None if meta.copies_rows() => {
             let mut copier = meta
                 .copier()?
-                .ok_or_else(|| DdlError::bug("no rows are copied"))?;
+                .ok_or_else(|| DdlError::bug("cannot verify copied rows: the task does not copy any"))?;
             let digest = range.of_copies(&mut copier, seen).await;
             vec![(COPIES, digest.map_err(DdlError::from)?)]
         }

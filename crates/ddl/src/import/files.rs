@@ -73,7 +73,7 @@ fn invalid(reason: impl std::fmt::Display) -> DdlError {
 fn split(uri: &str) -> Result<(StorageUri, String)> {
     let (path, parameters) = uri.split_at(uri.find('?').unwrap_or(uri.len()));
     let begin = path.find("://").map_or(0, |at| at + 3);
-    let no_file = || invalid("it names no file");
+    let no_file = || invalid("the URI does not end in a file name or pattern");
     let name_at = path[begin..].rfind('/').ok_or_else(no_file)? + begin + 1;
     let (directory, name) = path.split_at(name_at);
     let pattern = decoded(name)
@@ -88,7 +88,10 @@ impl Source {
         let (directory, pattern) = split(uri)?;
         if directory.scheme == Scheme::File && !Path::new(&directory.prefix).is_dir() {
             // Check first, because opening the directory as object storage would create it.
-            return Err(cannot_read(format!("there is no directory {}", directory.prefix)));
+            return Err(cannot_read(format!(
+                "directory {} does not exist",
+                directory.prefix
+            )));
         }
         let storage = ObjectStorage::open(&directory).map_err(invalid)?;
         Ok(Source {
@@ -126,7 +129,10 @@ impl Source {
             .filter(|name| !name.contains('/') && fits(&self.pattern, name))
         {
             if files.len() == MAX_FILES {
-                return Err(cannot_read(format!("more than {MAX_FILES} of them")));
+                return Err(cannot_read(format!(
+                    "the pattern matches more than {MAX_FILES} files; split the import into several \
+                     statements"
+                )));
             }
             files.push(self.look_at(name, cancel).await?);
         }
@@ -142,7 +148,7 @@ impl Source {
             let found = found.map_err(|error| cannot_read(format!("{name}: {error}")))?;
             // Reject pipes and other special files, which have no length and would appear empty.
             if !found.is_file() {
-                return Err(cannot_read(format!("{name} is no regular file")));
+                return Err(cannot_read(format!("{name} is not a regular file")));
             }
             let modified = found
                 .modified()

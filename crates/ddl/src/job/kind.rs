@@ -223,7 +223,7 @@ impl DdlStatement {
     /// reported as a bug.
     pub fn as_import(&self) -> Result<&crate::ImportInto> {
         self.import()
-            .ok_or_else(|| DdlError::bug("an import that is none"))
+            .ok_or_else(|| DdlError::bug("expected an IMPORT INTO statement"))
     }
 
     pub(crate) fn import_mut(&mut self) -> Option<&mut crate::ImportInto> {

@@ -579,7 +579,7 @@ impl Job {
             return false;
         };
         let (when, opens) = (&self.reorg.window, window.local(opens_ms));
-        self.pause_reason = format!("outside of its window {when}: goes on at {opens}");
+        self.pause_reason = format!("outside the DDL time window {when}; resumes at {opens}");
         self.state = JobState::Pausing;
         self.goes_on_at_ms = opens_ms;
         true

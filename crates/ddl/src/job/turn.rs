@@ -132,7 +132,7 @@ impl Job {
                     node: session.node.clone(),
                     connection_id: session.connection_id,
                     user: String::new(),
-                    statement: "(has locked it)".into(),
+                    statement: "(holds a table lock)".into(),
                     age_ms: 0,
                     table_id: lock.table_id,
                     table: table.unwrap_or_else(|| "all tables".into()),

@@ -81,7 +81,7 @@ pub fn begin_alter(
     let numbered = begin_numbering(table, &mut preview, &mut subjobs)?;
     if table.partition.is_some() && (numbered.is_some() || leaves_clustered_key(table, &preview)) {
         return Err(DdlError::unsupported(
-            "another clustered primary key for a partitioned table",
+            "change to the clustered primary key of a partitioned table",
         ));
     }
     let copies = begin_retype(table, &preview, job, zone)?;
@@ -198,7 +198,9 @@ fn add_objects(
                 let id = preview.columns[part.offset].id;
                 let column = table.column_by_id(id);
                 part.offset = column
-                    .ok_or_else(|| DdlError::bug(format!("column {id} of a new index is gone")))?
+                    .ok_or_else(|| {
+                        DdlError::bug(format!("column {id} of a new index is missing from the table"))
+                    })?
                     .offset;
             }
             subjob.index_id = Some(index.id);

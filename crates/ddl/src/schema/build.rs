@@ -105,7 +105,7 @@ fn cluster(table: &mut TableInfo, clustered: Option<bool>) -> Result<()> {
     let descends = table.indexes[at].columns.iter().any(|part| part.descending);
     if descends && clustered == Some(true) {
         return Err(DdlError::unsupported(
-            "a clustered primary key that is descending",
+            "descending column in a clustered primary key; declare the key NONCLUSTERED",
         ));
     }
     if descends || clustered == Some(false) {

@@ -29,7 +29,7 @@ pub(super) fn check_column(column: &ColumnInfo) -> Result<()> {
         }
         if !ft.is_integer() && !matches!(ft.tp, TypeCode::Float | TypeCode::Double) {
             return Err(DdlError::unsupported(format!(
-                "AUTO_INCREMENT on column '{name}' of this type"
+                "AUTO_INCREMENT on column '{name}': the column must have an integer or floating-point type"
             )));
         }
     }

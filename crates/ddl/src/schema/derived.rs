@@ -297,7 +297,8 @@ fn check_leaving_readers(before: &TableInfo, after: &TableInfo) -> Result<()> {
         .find(is_renamed)
     {
         Some(column) => Err(DdlError::unsupported(format!(
-            "renaming column '{}' and dropping what is computed from it at once: drop that first",
+            "rename of column '{}' in a statement that drops a generated column or index that depends on \
+             it: drop the dependent object first",
             column.name
         ))),
         None => Ok(()),
@@ -422,7 +423,8 @@ pub(super) fn check_names_read(table: &TableInfo, after: &TableInfo) -> Result<(
     };
     let refuse = |what: &Name| {
         Err(DdlError::unsupported(format!(
-            "making '{what}' together with the renaming of columns that it reads"
+            "creation of '{what}' in a statement that renames columns that it depends on: rename the \
+             columns in a separate statement"
         )))
     };
     for column in after.columns.iter().filter(|column| column.is_generated()) {

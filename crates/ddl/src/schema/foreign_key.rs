@@ -302,7 +302,7 @@ pub(crate) fn check_tied_values(before: &TableInfo, after: &TableInfo) -> Result
         let is_rounded = !is.is_string() && !is.is_integer() && (0..was.decimal).contains(&is.decimal.max(0));
         if is_rounded || !keeps_values(was, is) {
             let what = format!(
-                "changing the values of column '{}' of a foreign key: drop the key first",
+                "type change that converts the values of foreign key column '{}': drop the foreign key first",
                 old.name
             );
             return Err(DdlError::unsupported(what));

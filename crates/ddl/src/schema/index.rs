@@ -11,7 +11,7 @@ use crate::statement::{IndexPart, IndexSpec, JobWarning};
 
 const MAX_INDEX_COMMENT_CHARS: usize = 1024;
 pub(super) const PRIMARY: &str = "PRIMARY";
-pub(super) const GLOBAL_AND_CLUSTERED: &str = "a primary key that is both GLOBAL and clustered";
+pub(super) const GLOBAL_AND_CLUSTERED: &str = "primary key that is both GLOBAL and clustered";
 
 /// Builds the index that `spec` describes, with id 0 and in `state`. Its name must not be in use in `table`.
 pub fn build_index(table: &TableInfo, spec: &IndexSpec, state: SchemaState) -> Result<IndexInfo> {
@@ -94,12 +94,12 @@ fn index_condition(table: &TableInfo, spec: &IndexSpec, name: &Name) -> Result<S
         return Ok(String::new());
     };
     if spec.primary {
-        return Err(DdlError::unsupported("a primary key of some of the rows"));
+        return Err(DdlError::unsupported("WHERE clause on a primary key"));
     }
     let made = TableExpr::define(&table.columns, condition, Owner::Index(&name.original))?;
     if !made.expr.is_condition() {
         return Err(DdlError::unsupported(format!(
-            "index '{name}' WHERE what is no condition"
+            "WHERE clause of index '{name}': the expression must be a boolean condition"
         )));
     }
     Ok(condition.clone())

@@ -114,7 +114,7 @@ pub(crate) fn reorder_columns(table: &mut TableInfo, change: impl FnOnce(&mut Ta
             let id = before.get(part.offset).copied();
             let column = columns.iter().find(|c| Some(c.id) == id).ok_or_else(|| {
                 DdlError::bug(format!(
-                    "index {} names a column that is gone: {}",
+                    "index {} refers to a column that no longer exists: {}",
                     index.name, part.name
                 ))
             })?;

@@ -54,7 +54,7 @@ pub(super) fn check_action(table: &TableInfo, action: &AlterAction) -> Result<()
     let refused = |name: &Name| Err(Error::column_of_partitions(name).into());
     let moves = |name: &Name| {
         Err(DdlError::unsupported(format!(
-            "another type for column '{name}', by which the table is partitioned"
+            "type change of column '{name}', by which the table is partitioned"
         )))
     };
     match action {
@@ -96,7 +96,7 @@ pub(super) fn check_rows_stay(table: &TableInfo, differing: &BTreeSet<String>) -
     let mut names = deciding.map(|at| &table.columns[*at].name);
     match names.find(|name| differing.contains(&name.lower)) {
         Some(name) => Err(DdlError::unsupported(format!(
-            "other values for column '{name}', by which the table is partitioned"
+            "change to the values of column '{name}', by which the table is partitioned"
         ))),
         None => Ok(()),
     }
@@ -112,7 +112,7 @@ pub(crate) fn change_partitions(table: &mut TableInfo, change: &PartitionChange)
     match change {
         PartitionChange::Add(_) if !by_values => {
             return Err(DdlError::bug(
-                "partitions by HASH or KEY are added by copying rows",
+                "HASH or KEY partitions cannot be added without copying rows",
             ));
         }
         PartitionChange::Add(new) => {
@@ -126,7 +126,7 @@ pub(crate) fn change_partitions(table: &mut TableInfo, change: &PartitionChange)
                 .any(PartitionDefinition::takes_others)
             {
                 return Err(DdlError::unsupported(
-                    "ADD PARTITION beside a DEFAULT partition: use REORGANIZE PARTITION",
+                    "ADD PARTITION on a table with a DEFAULT partition: use REORGANIZE PARTITION",
                 ));
             }
             partition.definitions.extend(new.iter().cloned());
@@ -154,7 +154,11 @@ pub(crate) fn change_partitions(table: &mut TableInfo, change: &PartitionChange)
                 }
             }
         }
-        _ => return Err(DdlError::bug("rows get other places without being copied")),
+        _ => {
+            return Err(DdlError::bug(
+                "a partition change that moves rows was run without copying them",
+            ));
+        }
     }
     partition.num = partition.definitions.len() as u64;
     ilmenite_table::check_partitions(table)?;
@@ -209,7 +213,11 @@ pub(crate) fn divide(
             Some(all_new(new))
         }
         PartitionChange::Reorganize(names, into) => Some(reorganize(table, now()?, names, into)?),
-        _ => return Err(DdlError::bug("rows stay where they are")),
+        _ => {
+            return Err(DdlError::bug(
+                "a partition change that moves no rows was run as a repartitioning",
+            ));
+        }
     };
     let mut new = TableInfo {
         partition,

@@ -186,7 +186,7 @@ fn add_index(table: &mut TableInfo, id: IndexId, primary: bool) -> Result<()> {
 /// Makes a dropped but retained index public again.
 fn restore_index(table: &mut TableInfo, id: IndexId) -> Result<()> {
     let at = table.kept_indexes.iter().position(|kept| kept.index.id == id);
-    let at = at.ok_or_else(|| DdlError::bug(format!("kept index {id} is gone")))?;
+    let at = at.ok_or_else(|| DdlError::bug(format!("retained index {id} is missing from the table")))?;
     let kept = table.kept_indexes.remove(at);
     table.indexes.push(kept.index);
     add_index(table, id, false)
@@ -289,7 +289,7 @@ fn index_position(table: &TableInfo, id: IndexId) -> Result<usize> {
         .indexes
         .iter()
         .position(|i| i.id == id)
-        .ok_or_else(|| DdlError::bug(format!("index {id} is gone")))
+        .ok_or_else(|| DdlError::bug(format!("index {id} is missing from the table")))
 }
 
 fn index_mut(table: &mut TableInfo, id: IndexId) -> Result<&mut IndexInfo> {
@@ -302,5 +302,5 @@ fn column_mut(table: &mut TableInfo, id: ColumnId) -> Result<&mut ColumnInfo> {
         .columns
         .iter_mut()
         .find(|c| c.id == id)
-        .ok_or_else(|| DdlError::bug(format!("column {id} is gone")))
+        .ok_or_else(|| DdlError::bug(format!("column {id} is missing from the table")))
 }

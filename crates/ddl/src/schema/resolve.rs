@@ -129,7 +129,10 @@ pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Found, 
             .into()),
             None => Ok(Found::index(*id)),
         },
-        AlterAction::Undo(_) => Err(DdlError::bug("an undo that nobody has looked at").into()),
+        AlterAction::Undo(_) => Err(DdlError::bug(
+            "an undo action was not converted to an ALTER TABLE action before name resolution",
+        )
+        .into()),
         AlterAction::RenameTable(to) => {
             check_table_name(&to.table.original)?;
             Ok(Found::default())

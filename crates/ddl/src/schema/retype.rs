@@ -193,7 +193,7 @@ fn converted(column: &ColumnInfo, ty: &FieldType, zone: &str) -> Result<String> 
             )))
         }
         (false, true) => Err(DdlError::unsupported(format!(
-            "modify column '{}': make it a DATETIME first, then a TIMESTAMP",
+            "modify column '{}': convert it to DATETIME first, and then to TIMESTAMP",
             column.name
         ))),
         _ => Ok(name),
@@ -292,7 +292,8 @@ fn parts_in(
             id, ref field_type, ..
         } = after.columns[part.offset];
         let own = before.columns.iter().position(|column| column.id == id);
-        let own = own.ok_or_else(|| DdlError::bug(format!("column {id} of an index is gone")))?;
+        let own =
+            own.ok_or_else(|| DdlError::bug(format!("indexed column {id} is missing from the table")))?;
         part.offset = copied.get(&own).copied().unwrap_or(own);
         part.name = before.columns[part.offset].name.clone();
         part.length = length_in(part.length, field_type);
@@ -312,7 +313,11 @@ pub(super) fn length_in(length: i32, ty: &FieldType) -> i32 {
 /// Swaps a shadow column or index into place, so that the original with id `of` uses the shadow's values or
 /// entries from now on. The job must hold an exclusive lock on the table.
 pub(super) fn settle_copy(table: &mut TableInfo, subjob: &SubJob, of: i64) -> Result<()> {
-    let gone = || DdlError::bug(format!("a copy of {of}, or what it is a copy of, is gone"));
+    let gone = || {
+        DdlError::bug(format!(
+            "column or index {of}, or its shadow copy, is missing from the table"
+        ))
+    };
     if let Some(id) = subjob.added_index() {
         let at = table
             .indexes

@@ -23,14 +23,15 @@ pub(super) fn begin_numbering(
         return Ok(None);
     };
     let column = after.column_by_id(id);
-    let column = column.ok_or_else(|| DdlError::bug(format!("column {id} is gone")))?;
+    let column = column.ok_or_else(|| DdlError::bug(format!("column {id} is missing from the table")))?;
     let has_it = |index: &&IndexInfo| index.columns.iter().any(|part| part.offset == column.offset);
     let keys: Vec<&IndexInfo> = after.indexes.iter().filter(has_it).collect();
     let key = match keys[..] {
         [key] if key.primary && key.columns.len() == 1 && column.field_type.is_integer() => key.id,
         _ => {
             return Err(DdlError::unsupported(format!(
-                "add column '{}' with AUTO_INCREMENT that is not the primary key, or in another key, too",
+                "add column '{}' with AUTO_INCREMENT: it must be an integer column, the only column of the \
+                 primary key, and in no other index",
                 column.name
             )));
         }

@@ -176,7 +176,7 @@ fn by_present_names(
         if let Some(id) = part.column_id.take() {
             let mut columns = table.public_columns().chain(restored.iter().copied());
             let column = columns.find(|column| column.id == id || column.first_id == Some(id));
-            let gone = || format!("column '{}' has gone since", part.column);
+            let gone = || format!("column '{}' no longer exists", part.column);
             part.column = column.ok_or_else(gone)?.name.clone();
         }
     }
@@ -235,20 +235,22 @@ impl Undo {
         let restored: Vec<&ColumnInfo> = restored.collect();
         let refuse = |reason: String| DdlError::CannotUndo { id: self.job, reason };
         if table.id != self.table {
-            return Err(refuse("its table has gone, or was emptied, since".into()));
+            return Err(refuse(
+                "its table has been dropped or truncated since the job ran".into(),
+            ));
         }
         if table.undone.has(self.job) {
             return Err(refuse(
-                "it was undone already, or its table has been exchanged since".into(),
+                "it has already been undone, or its table has been exchanged since the job ran".into(),
             ));
         }
         let index = |id: IndexId| {
             let mut public = table.indexes.iter().filter(|i| i.state == SchemaState::Public);
             let found = public.find(|index| index.id == id);
-            found.ok_or_else(|| refuse("its index has gone since".into()))
+            found.ok_or_else(|| refuse("its index no longer exists".into()))
         };
         let changed = |what: &str, name: &dyn std::fmt::Display| {
-            refuse(format!("{what} '{name}' has been changed since"))
+            refuse(format!("{what} '{name}' has been changed since the job ran"))
         };
         Ok(match &self.change {
             Reversible::AddIndex(id) => AlterAction::DropIndex {
@@ -261,7 +263,7 @@ impl Undo {
                     name: kept.index.name.clone(),
                 },
                 None if table.index_by_id(*id).is_some() => {
-                    return Err(refuse("the index is there again".into()));
+                    return Err(refuse("the dropped index has already been restored".into()));
                 }
                 None => AlterAction::AddIndex(by_present_names(spec, table, &restored).map_err(refuse)?),
             },
@@ -286,7 +288,7 @@ impl Undo {
             }
             Reversible::Default { column, from, to } => {
                 let column = table.column_by_id(*column);
-                let column = column.ok_or_else(|| refuse("its column has gone since".into()))?;
+                let column = column.ok_or_else(|| refuse("its column no longer exists".into()))?;
                 if ColumnDefault::of(column) != *to {
                     return Err(changed("the default of", &column.name));
                 }
@@ -307,7 +309,7 @@ impl Undo {
             }
             Reversible::RenameTable { from, to } => {
                 if table.name != to.table {
-                    return Err(refuse(format!("table '{to}' has been renamed since")));
+                    return Err(refuse(format!("table '{to}' has been renamed since the job ran")));
                 }
                 AlterAction::RenameTable(from.clone())
             }

@@ -49,7 +49,7 @@ impl RowCheck for ForeignKeysCheck {
             return Ok(None);
         };
         let key = self.table.foreign_keys.by_id(orphan.foreign_key);
-        let key = key.ok_or_else(|| DdlError::bug("a foreign key that its table lacks"))?;
+        let key = key.ok_or_else(|| DdlError::bug("the violated foreign key is missing from the table"))?;
         Ok(Some(Violation {
             at: orphan.row,
             error: DdlError::no_referenced_row(&self.schema, &self.table.name, key),

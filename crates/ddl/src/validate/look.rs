@@ -102,7 +102,7 @@ impl<'a> Look<'a> {
             values,
         }) = violation
         else {
-            return Err(DdlError::bug("a row breaks a rule only at times").into());
+            return Err(DdlError::bug("a row failed validation but passed when it was checked again").into());
         };
         let handle = rows.handle(at)?.to_owned();
         Ok(BuildFailure {

@@ -44,7 +44,9 @@ impl Worker {
             // The node stalled after taking the timestamp, and the safe point passed it before the hold was
             // set. The next attempt takes a new snapshot.
             Ok(()) | Err(ilmenite_store::Error::SnapshotTooOld { .. }) if safe_point > ts => {
-                let message = format!("garbage collection got ahead of the snapshot {ts}, to {safe_point}");
+                let message = format!(
+                    "the build's snapshot {ts} is older than the garbage collection safe point {safe_point}"
+                );
                 let class = ErrorClass::Transient;
                 Err(DdlError::Internal { class, message }.into())
             }
@@ -154,7 +156,7 @@ impl Worker {
         }
         let why = DdlError::Internal {
             class: ErrorClass::Cancelled,
-            message: "the build begins anew".into(),
+            message: "the task was cancelled because the build is restarting".into(),
         };
         self.stop_tasks(job, &why, term, interrupt).await?;
         self.abandon_pending(job).await
@@ -238,7 +240,11 @@ impl Worker {
         term: &OwnerTerm,
         interrupt: &CancellationToken,
     ) -> StepResult<Option<Task>> {
-        let lost = || DdlError::bug(format!("task {key} is gone while its job waits for it"));
+        let lost = || {
+            DdlError::bug(format!(
+                "task {key} was not found although its job is waiting for it"
+            ))
+        };
         let status = self
             .tasks
             .get_by_key(key)
@@ -309,12 +315,13 @@ impl Worker {
             if let DdlStatement::ImportInto(import) = &next.statement
                 && import.only_at.is_some()
             {
-                let reason = "the node that has them on its disk is gone";
+                let reason = "the node that has the files on its local disk has left the cluster";
                 return Err(StepError::Final(Error::import_cannot_read(reason).into()));
             }
             tracing::warn!(
                 job = next.id,
-                "the node that sorted for the build is gone: it begins anew on another"
+                "the node that held the build's sort files has left the cluster; restarting the build on \
+                 another node"
             );
             // The old snapshot's garbage collection hold is released only when the job ends, because the
             // write that records this restart may still fail. For the same reason, the old task is stopped
@@ -408,7 +415,7 @@ impl Worker {
             let options = CommitOptions::default();
             let kept = ilmenite_stats::add_index(&self.store, meta.table.id, rows, &known, options).await;
             if let Err(error) = kept {
-                tracing::warn!(job = meta.job_id, %error, "an index becomes public without its statistics");
+                tracing::warn!(job = meta.job_id, %error, "failed to store the statistics of a new index; the index will be published without them");
             }
         }
     }
@@ -432,7 +439,7 @@ impl Worker {
         let outputs: Vec<FinishOutput> = self.outputs(&task, VERIFY_STEP).await?;
         next.verified.clear();
         if outputs.iter().any(|output| output.met_writers) {
-            begin_anew_without_writers(next, "others have been at its keys");
+            begin_anew_without_writers(next, "concurrent transactions accessed the imported keys");
             return Ok(Action::JobOnly);
         }
         for &id in &meta.index_ids {
@@ -486,15 +493,16 @@ impl Worker {
         [table, index]: [EntryDigest; 2],
     ) -> DdlError {
         let counts = format!(
-            "entries due by the table's rows: {} (hash {:032x}), entries in the index: {} (hash {:032x})",
+            "entries expected from the table's rows: {} (hash {:032x}), entries in the index: {} (hash \
+             {:032x})",
             table.entries, table.sum, index.entries, index.sum
         );
         let found = match id {
-            COPIES => "the copy of the rows differs".to_owned(),
+            COPIES => "the copied rows differ from their source".to_owned(),
             _ => match ilmenite_table::check_index_at(&self.store, &meta.table, id, ts, &self.stop).await {
                 Err(ilmenite_table::Error::Inconsistent { detail, .. }) => detail,
-                Err(error) => format!("the row could not be looked for ({error})"),
-                Ok(()) => "a second reading of the same snapshot finds no difference".to_owned(),
+                Err(error) => format!("the search for the inconsistent row failed ({error})"),
+                Ok(()) => "a second scan of the same snapshot found no difference".to_owned(),
             },
         };
         let detail = format!("{found}; {counts}; built at {}, verified at {ts}", meta.snapshot);

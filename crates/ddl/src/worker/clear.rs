@@ -50,7 +50,12 @@ impl Worker {
         if job.gone_partitions.is_empty() {
             return Ok(0);
         }
-        let gone = || DdlError::bug(format!("table {} is gone while its job is at work", job.table_id));
+        let gone = || {
+            DdlError::bug(format!(
+                "table {} was not found while its DDL job is running",
+                job.table_id
+            ))
+        };
         let view = self.catalog.view();
         let table = view.table_by_id(job.table_id).cloned().ok_or_else(gone)?;
         // A table whose definition cannot be decoded would appear to have no indexes.

@@ -41,7 +41,10 @@ pub fn discarded_by_alter(table: &TableInfo, actions: &[AlterAction]) -> Result<
             "the values of column {}, which are replaced by computed ones",
             column.name
         ),
-        false => format!("the precision of column {} that its new type lacks", column.name),
+        false => format!(
+            "the precision that the new type of column {} cannot represent",
+            column.name
+        ),
     }));
     let name = TableName::new("", table.name.original.clone());
     Ok((lost, reversible(table, &after, &name, &subjobs).is_some()))

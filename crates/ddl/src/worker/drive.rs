@@ -570,7 +570,10 @@ impl Worker {
             return self.write(stored, next, term, Action::JobOnly).await.map(drop);
         }
         next.begin_anew();
-        next.pause_reason = "the pause outlasted the snapshot: the build begins anew when resumed".into();
+        next.pause_reason =
+            "paused for too long to retain the build's snapshot; the build will restart from the beginning \
+             when resumed"
+                .into();
         let given_up = self.write(stored, next, term, Action::JobOnly).await?;
         // The cleanup must follow the write, because a concurrent resume makes the write fail and still needs
         // the task and the snapshot. If the cleanup is interrupted, the build's next round completes it.

@@ -116,7 +116,9 @@ impl Step<'_> {
         self.job.schema_id = schema.id;
         self.job.warnings.push(JobWarning {
             code: ilmenite_error::code::unknown,
-            message: "Tables are recovered; views, sequences and global temporary tables, if there were any, are not".into(),
+            message: "Tables are recovered, but any views, sequences and global temporary tables of the \
+                 database are not"
+                .into(),
         });
         for dropped in tables {
             let name = dropped.value.table.name.clone();

@@ -117,14 +117,14 @@ impl Worker {
         let error = match tokio::time::timeout(PATIENCE, estimating).await {
             Ok(Ok(estimate)) => {
                 if let Some(reason) = estimate.as_ref().and_then(|estimate| estimate.way.as_ref()) {
-                    tracing::info!(job = job.id, reason, "way of the sort chosen");
+                    tracing::info!(job = job.id, reason, "chose the sort strategy for the build");
                 }
                 return estimate;
             }
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "it takes too long".into(),
+            Err(_) => "the estimation timed out".into(),
         };
-        tracing::info!(job = job.id, error, "the build begins without an estimate");
+        tracing::info!(job = job.id, error, "starting the build without a cost estimate");
         None
     }
 
@@ -232,7 +232,9 @@ impl Worker {
             old.entries.first_mut(),
             new.entries.first_mut(),
         ) else {
-            return Err(DdlError::bug("an import that copies no rows"));
+            return Err(DdlError::bug(
+                "the import's estimate has no sample of copied rows",
+            ));
         };
         let of_all = |n: u64| (n as f64 * times).round() as u64;
         let packed = |sample: &mut Entries, bytes: u64| match bytes {

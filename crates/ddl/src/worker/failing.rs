@@ -192,7 +192,7 @@ impl Worker {
         error: &DdlError,
         interrupt: &CancellationToken,
     ) -> bool {
-        tracing::warn!(%error, "the row of a DDL job could not be read or written");
+        tracing::warn!(%error, "failed to read or write the stored record of a DDL job; retrying");
         failures.unreadable += 1;
         let delay = UNREADABLE.delay(failures.unreadable);
         tokio::select! {
@@ -227,7 +227,11 @@ impl Worker {
             .fail(&stored, term, DdlError::bug(format!("panic: {text}")))
             .await
         {
-            tracing::error!(job = id, ?error, "the failure could not be written");
+            tracing::error!(
+                job = id,
+                ?error,
+                "failed to mark the DDL job as failed after a panic"
+            );
         }
     }
 }

@@ -26,8 +26,10 @@ pub(super) fn note_read(job: &mut Job, reads: &[ReadOutput]) -> Result<()> {
     let (skipped, tolerated) = (remarks.skipped, import.tolerated_errors);
     if skipped > tolerated {
         let first = remarks.warnings.first().map_or("", |warning| &warning.message);
-        let reason =
-            format!("{skipped} records are wrong, where record_errors is {tolerated}; among them: {first}");
+        let reason = format!(
+            "{skipped} records are invalid, but record_errors allows only {tolerated}; for example: \
+                 {first}"
+        );
         return Err(Error::import_cannot_read(reason).into());
     }
     import.found.first_auto_id = remarks.first_auto_id;
@@ -37,17 +39,18 @@ pub(super) fn note_read(job: &mut Job, reads: &[ReadOutput]) -> Result<()> {
     }
     let conflicting: u64 = reads.iter().map(|read| read.conflicting).sum();
     if conflicting > 0 && !is_in_turn && numbers_may_meet(reads) {
-        let reason = "some rows have AUTO_INCREMENT values, which others may have been given meanwhile; with thread = 1 they are numbered in their order";
+        let reason = "explicit AUTO_INCREMENT values in some rows may collide with values generated concurrently \
+             for other rows; import with thread = 1 to generate the values in file order";
         return Err(Error::import_cannot_read(reason).into());
     }
     let fate = match (import.conflicts_name(), import.on_duplicate) {
         (Some(name), _) => {
             import.found.captured = conflicting;
             import.found.last_captured_id = last_captured_id(reads.len());
-            format!("put aside in {name} for other")
+            format!("moved to {name} because of other")
         }
         (None, OnDuplicate::Replace) => "replaced by later".into(),
-        (None, _) => "left out for earlier".into(),
+        (None, _) => "skipped in favor of earlier".into(),
     };
     let counts = [
         (skipped > 0).then(|| Error::import_records_skipped(skipped)),
@@ -79,7 +82,7 @@ pub(super) fn begins_anew_with_a_sort(job: &mut Job) -> bool {
     if trusted {
         tracing::warn!(
             job = job.id,
-            "rows that came in order do not add up: the import begins anew, and sorts them"
+            "verification of presorted rows failed; restarting the import with a full sort"
         );
         job.begin_anew();
     }
@@ -89,7 +92,11 @@ pub(super) fn begins_anew_with_a_sort(job: &mut Job) -> bool {
 /// Restarts an in-place import from its first step, this time with a shadow table and a lock that blocks
 /// writers.
 pub(super) fn begin_anew_without_writers(job: &mut Job, why: &str) {
-    tracing::warn!(job = job.id, why, "the import begins anew, and writers wait");
+    tracing::warn!(
+        job = job.id,
+        why,
+        "cannot import in place; restarting the import with writes to the table blocked"
+    );
     if let Some(import) = job.statement.import_mut() {
         (import.found.in_place, import.found.writers_wait) = (false, true);
     }
@@ -103,7 +110,8 @@ pub(super) fn check_replacing(import: &ImportInto, table: &TableInfo, with_rows:
     let is_referred_to = import.found.checks_foreign_keys && !table.foreign_keys.referred_by.is_empty();
     if import.on_duplicate == OnDuplicate::Replace && is_referred_to && !with_rows.is_empty() {
         return Err(DdlError::unsupported(
-            "IMPORT INTO that replaces rows to which foreign keys may refer, while foreign_key_checks is ON",
+            "IMPORT INTO that replaces rows in a table referenced by a foreign key, while \
+             foreign_key_checks is ON",
         ));
     }
     Ok(())
@@ -176,7 +184,8 @@ impl Step<'_> {
                 Some(parent) if parent != table.id && checks => self.names.locks.need(parent, LockMode::Read),
                 _ if checks => {
                     return Err(DdlError::unsupported(
-                        "IMPORT INTO a table that refers to itself, or to one that is not there, while foreign_key_checks is ON",
+                        "IMPORT INTO a table whose foreign key references the table itself or a missing \
+                         table, while foreign_key_checks is ON",
                     ));
                 }
                 _ => {}
@@ -234,7 +243,8 @@ impl Step<'_> {
             return Ok(());
         };
         if self.names.table(self.txn, schema, &name.table).await?.is_some() {
-            let said = format!("captured rows would go to {name}, which is there already: drop or rename it");
+            let said =
+                format!("the table for captured duplicate rows, {name}, already exists; drop or rename it");
             return Err(Error::import_precheck_failed(said).into());
         }
         Ok(())
@@ -292,7 +302,10 @@ impl Step<'_> {
             let is_as_seen =
                 |seen: &(TableId, u64)| *seen == (table.id, table.update_ts) && with_rows.is_empty();
             if !import.load_into.iter().all(is_as_seen) {
-                return Err(Error::import_precheck_failed("the table has changed meanwhile").into());
+                return Err(Error::import_precheck_failed(
+                    "the table was modified after the statement started",
+                )
+                .into());
             }
             import.found.last_auto_id = last_auto_id;
             import.found.with_rows = with_rows;
@@ -368,7 +381,7 @@ impl Step<'_> {
             return Ok(0);
         };
         self.check_conflicts_name(schema).await?;
-        table.comment = format!("Rows that import job {} has left out", self.job.id);
+        table.comment = format!("Rows with duplicate keys captured by import job {}", self.job.id);
         self.names.create_table(self.txn, schema, &table).await?;
         Meta::new(self.txn)
             .raise_row_id(schema.id, table.id, last_id)

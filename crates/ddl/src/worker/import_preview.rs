@@ -112,7 +112,8 @@ impl Worker {
             .map(|free| {
                 let (least, free) = (estimate.least_bytes.div_ceil(1 << 20), free >> 20);
                 let said = format!(
-                    "the rows need {least} MiB at the very least, and the store has room for {free} MiB"
+                    "the import needs at least {least} MiB of disk space, but the store has only {free} \
+                     MiB free"
                 );
                 DdlError::from(Error::import_precheck_failed(said))
             });

@@ -54,7 +54,9 @@ impl Step<'_> {
     /// been written since.
     pub(super) async fn lock_for_copy(&mut self) -> Result<()> {
         let copy = self.job.locked_copy.as_mut();
-        let copy = copy.ok_or_else(|| DdlError::bug("a lock for a job that copies no rows"))?;
+        let copy = copy.ok_or_else(|| {
+            DdlError::bug("cannot lock tables for a row copy because the job has no copy planned")
+        })?;
         copy.is_complete = false;
         let tables: Vec<_> = copy.locked.iter().map(|id| (*id, LockMode::Read)).collect();
         self.job.stage = Stage::Publish;
@@ -107,7 +109,7 @@ impl Worker {
                     .exchange(job, [table, other], [partition, other_target])
                     .await
             }
-            _ => Err(DdlError::bug("a copy of neither one table nor two")),
+            _ => Err(DdlError::bug("a locked row copy must involve one or two tables")),
         };
         job.row_count = match copied {
             Err(_) if interrupt.is_cancelled() => return Err(StepError::Interrupted),
@@ -127,7 +129,7 @@ impl Copying<'_> {
         let view = self.worker.catalog.view();
         let table = view
             .table_by_id(id)
-            .ok_or_else(|| DdlError::bug(format!("locked table {id} is gone")))?;
+            .ok_or_else(|| DdlError::bug(format!("locked table {id} was not found")))?;
         view.check_usable(table)?;
         Ok(TableInfo::clone(table))
     }
@@ -139,7 +141,9 @@ impl Copying<'_> {
         new.id = target;
         forget_row_keys(&mut new);
         let column = job.subjobs.iter().find_map(SubJob::new_numbered_column);
-        let column = column.ok_or_else(|| DdlError::bug("rows are renumbered for no column"))?;
+        let column = column.ok_or_else(|| {
+            DdlError::bug("cannot renumber rows because the job adds no AUTO_INCREMENT column")
+        })?;
         let (first, (_, greatest)) = (first_number(&job.subjobs), column.field_type.integer_range());
         let renumber = |row: &[u8], _: HandleRef<'_>, ordinal: u64, out: &mut Vec<u8>| {
             let number = first.checked_add(ordinal).filter(|number| *number <= greatest);
@@ -171,7 +175,9 @@ impl Copying<'_> {
             ..
         } = &job.statement
         else {
-            return Err(DdlError::bug("two tables are copied for no exchange"));
+            return Err(DdlError::bug(
+                "a locked row copy involves two tables, but the job is not EXCHANGE PARTITION",
+            ));
         };
         let (table, other) = (self.table(tables[0])?, self.table(tables[1])?);
         let of = table.partition.as_ref();

@@ -106,7 +106,9 @@ impl Locks {
             if lock.holders == [job.clone()] {
                 lock.mode = mode;
             } else if !lock.holders.is_empty() && lock.mode.max(mode) == LockMode::Write {
-                return Err(DdlError::bug(format!("table {table_id} is locked by another")));
+                return Err(DdlError::bug(format!(
+                    "table {table_id} is already locked by another session or job"
+                )));
             } else {
                 lock.holders.push(job.clone());
             }
@@ -249,7 +251,11 @@ impl Step<'_> {
                 }
                 self.names.locks.set_read_only(self.txn, read_only)?;
             }
-            other => return Err(DdlError::bug(format!("no lock is changed by {other:?}"))),
+            other => {
+                return Err(DdlError::bug(format!(
+                    "expected a statement that changes locks, got {other:?}"
+                )));
+            }
         }
         self.done(SchemaState::Public);
         Ok(())

@@ -403,7 +403,8 @@ impl Names {
         let last = meta.row_id(schema.id, table.id).await?;
         let all = last.checked_mul(partitions.len() as u64);
         let all = all.filter(|all| i64::try_from(*all).is_ok());
-        let all = all.ok_or_else(|| DdlError::unsupported("so many row ids"))?;
+        let all = all.ok_or_else(|| DdlError::unsupported("repartitioning of this table: renumbering the rows of its exchanged partitions would overflow \
+             the row id range"))?;
         meta.raise_row_id(schema.id, table.id, all).await?;
         self.auto_ids = true;
         Ok(Some(last as i64))

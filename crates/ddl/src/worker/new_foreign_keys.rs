@@ -125,7 +125,8 @@ impl Step<'_> {
             let mut key = key.clone();
             key.state = SchemaState::WriteOnly;
             let columns = key.columns_in(&finished);
-            let columns = columns.ok_or_else(|| DdlError::bug("a new foreign key lacks a column"))?;
+            let columns = columns
+                .ok_or_else(|| DdlError::bug("a column of a new foreign key was not found in the table"))?;
             key.column_ids = columns.iter().map(|column| column.id).collect();
             let parent_id = self.find_parent(schema, &key, table, table, &mut parents).await?;
             let other = parents

@@ -111,7 +111,7 @@ impl Step<'_> {
             DdlStatement::DropSequences { sequences, if_exists } => {
                 self.drop_tables(&sequences, if_exists, "SEQUENCE").await
             }
-            _ => Err(DdlError::bug("a statement about no sequence")),
+            _ => Err(DdlError::bug("expected CREATE, ALTER or DROP SEQUENCE")),
         }
     }
 
@@ -184,7 +184,7 @@ impl Step<'_> {
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
         let Some(old) = table.sequence.take() else {
-            return Err(DdlError::bug("a sequence that is none"));
+            return Err(DdlError::bug("the sequence object has no sequence definition"));
         };
         let new = define_sequence(name, Some(&old), options)?;
         let taken = Meta::new(self.txn).end_sequence(old.counter).await?;

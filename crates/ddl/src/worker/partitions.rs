@@ -102,7 +102,7 @@ impl Step<'_> {
         greatest = greatest.max(Meta::new(self.txn).auto_id(schema.id, table.id).await?);
         self.names.locks.need(table.id, LockMode::Write);
         let Some(of) = &mut table.partition else {
-            return Err(DdlError::bug("a partition of a table without any"));
+            return Err(DdlError::bug("the table of EXCHANGE PARTITION has no partitions"));
         };
         of.exchanged = true;
         let (coming, going) = match copy {
@@ -185,10 +185,11 @@ impl Step<'_> {
             if ranges.iter().any(meets) {
                 if doomed::oldest_reader(self.txn.store()).await?.is_some() {
                     return Err(DdlError::unsupported(
-                        "dividing a table as it was before while a BACKUP or EXPORT keeps its rows of then: try again after it",
+                        "return to the table's earlier partitioning while a running BACKUP or EXPORT \
+                         retains the rows of that layout; try again after it finishes",
                     ));
                 }
-                let message = format!("what was {} is yet to be deleted", stored.value.what);
+                let message = format!("the old data of {} has not been deleted yet", stored.value.what);
                 let class = ErrorClass::Transient;
                 return Err(DdlError::Internal { class, message });
             }

@@ -31,12 +31,14 @@ impl Step<'_> {
     /// copies under a table lock, and must either complete immediately or roll back.
     pub(super) fn check_postponable(&self) -> Result<()> {
         if self.job.postpones && self.job.subjobs.iter().any(|s| s.added_foreign_key().is_some()) {
-            let what = "ilmenite_ddl_postpone_publish = ON where a foreign key is added with its index";
+            let what = "ilmenite_ddl_postpone_publish = ON for a statement that adds a foreign key together with \
+                 an index";
             return Err(DdlError::unsupported(what));
         }
         match self.job.postpones && self.job.replaces() {
             true => Err(DdlError::unsupported(
-                "ilmenite_ddl_postpone_publish = ON where columns change in the same statement",
+                "ilmenite_ddl_postpone_publish = ON for a statement that also rewrites columns or changes \
+                 the clustered primary key",
             )),
             false => Ok(()),
         }

@@ -33,7 +33,7 @@ impl Worker {
     pub(crate) async fn run_reaper(self: std::sync::Arc<Self>) {
         // Only this node can clean up its local sort directory, so it does that even if it is not the owner.
         if let Err(error) = self.scrub_scratch().await {
-            tracing::warn!(%error, "what an earlier run left in the sort directory could not be removed");
+            tracing::warn!(%error, "failed to remove leftover files from the sort directory at startup");
         }
         let mut ended = self.ended.subscribe();
         let mut scrubbed: Option<(ilmenite_catalog::OwnerTerm, tokio::time::Instant)> = None;
@@ -47,11 +47,13 @@ impl Worker {
                 if due {
                     match self.list_ranges().await {
                         Ok(()) => listed = Some((term.clone(), tokio::time::Instant::now())),
-                        Err(error) => tracing::warn!(%error, "ranges could not be listed; tried again later"),
+                        Err(error) => {
+                            tracing::warn!(%error, "failed to list the key ranges scheduled for deletion; retrying later")
+                        }
                     }
                 }
                 if let Err(error) = self.delete_ranges().await {
-                    tracing::warn!(%error, "ranges of dropped objects could not be deleted; tried again later");
+                    tracing::warn!(%error, "failed to delete the key ranges of dropped objects; retrying later");
                 }
                 let due = scrubbed
                     .as_ref()
@@ -59,7 +61,9 @@ impl Worker {
                 if due {
                     match self.scrub().await {
                         Ok(()) => scrubbed = Some((term, tokio::time::Instant::now())),
-                        Err(error) => tracing::warn!(%error, "scrubbing failed; tried again later"),
+                        Err(error) => {
+                            tracing::warn!(%error, "failed to clean up orphaned DDL data; retrying later")
+                        }
                     }
                 }
             }
@@ -81,7 +85,7 @@ impl Worker {
         loop {
             if self.catalog.owner_term().is_some() {
                 if let Err(error) = self.sweep().await {
-                    tracing::warn!(%error, "where finished tasks had objects could not be looked at; tried again later");
+                    tracing::warn!(%error, "failed to check object storage for leftovers of finished tasks; retrying later");
                 }
                 let began = tokio::time::Instant::now();
                 if began >= kept_due {
@@ -96,7 +100,7 @@ impl Worker {
                     match self.release_orphaned_holds().await {
                         Ok(()) => holds_at = Some(tokio::time::Instant::now()),
                         Err(error) => {
-                            tracing::warn!(%error, "holds could not be looked at; tried again later")
+                            tracing::warn!(%error, "failed to check for orphaned garbage collection holds; retrying later")
                         }
                     }
                 }
@@ -123,10 +127,15 @@ impl Worker {
             };
             match swept {
                 Ok(0) => {}
-                Ok(objects) => tracing::info!(task, looks, objects, "objects that turned up late deleted"),
+                Ok(objects) => tracing::info!(
+                    task,
+                    looks,
+                    objects,
+                    "deleted leftover objects of a finished task"
+                ),
                 // The next scheduled pass retries the deletion.
                 Err(error) => {
-                    tracing::warn!(task, looks, %error, "objects that turned up late could not be deleted")
+                    tracing::warn!(task, looks, %error, "failed to delete leftover objects of a finished task")
                 }
             }
             self.rows
@@ -146,8 +155,9 @@ impl Worker {
     /// with an unknown outcome.
     async fn list_ranges(&self) -> Result<()> {
         for stored in self.rows.delete_ranges().await? {
-            let id = delete_range_job(&stored.key)
-                .ok_or_else(|| DdlError::permanent("a delete range under a damaged key"))?;
+            let id = delete_range_job(&stored.key).ok_or_else(|| {
+                DdlError::permanent("the record of a key range scheduled for deletion has a corrupt key")
+            })?;
             self.to_reap.lock().insert(id);
         }
         Ok(())
@@ -185,7 +195,11 @@ impl Worker {
         self.store.delete_ranges(of_keys).await?;
         for stored in &due {
             self.rows.range_deleted(stored).await?;
-            tracing::info!(job = id, what = stored.value.what, "range deleted");
+            tracing::info!(
+                job = id,
+                what = stored.value.what,
+                "deleted an obsolete key range"
+            );
         }
         Ok(due.len() == ranges.len())
     }
@@ -219,7 +233,11 @@ impl Worker {
                 .any(|d| d.value.range == note_range(table, index));
             if !owned && !to_be_deleted {
                 self.store.delete_range(note_range(table, index)).await?;
-                tracing::info!(table, index, "notes that no live job owns deleted");
+                tracing::info!(
+                    table,
+                    index,
+                    "deleted orphaned reconciliation records of a unique index build"
+                );
             }
         }
         Ok(())
@@ -242,7 +260,7 @@ impl Worker {
                 self.store.release_gc_hold(&hold.id).await?;
                 tracing::info!(
                     hold = hold.id,
-                    "garbage collection hold that no live job owns released"
+                    "released the orphaned garbage collection hold of a finished DDL job"
                 );
             }
         }
@@ -258,7 +276,11 @@ impl Worker {
         for id in listed {
             if !tasks.iter().any(|task| task.id == id && !task.state.is_final()) {
                 let objects = self.backfill.delete_objects(&storage, id).await?;
-                tracing::info!(task = id, objects, "objects that no live task owns deleted");
+                tracing::info!(
+                    task = id,
+                    objects,
+                    "deleted orphaned files from the sort directory"
+                );
             }
         }
         Ok(())
@@ -281,8 +303,9 @@ impl Worker {
             if !scan.next_batch(&mut batch).await? || batch.is_empty() {
                 return Ok(found);
             }
-            let owner =
-                note_owner(batch.key(0)).ok_or_else(|| DdlError::permanent("a note under a damaged key"))?;
+            let owner = note_owner(batch.key(0)).ok_or_else(|| {
+                DdlError::permanent("a reconciliation record of a unique index build has a corrupt key")
+            })?;
             found.push(owner);
             let of_index = note_range(owner.0, owner.1);
             if of_index.end.is_empty() {

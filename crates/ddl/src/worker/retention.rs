@@ -97,7 +97,8 @@ impl Worker {
                 table,
                 actions: vec![action],
             },
-            query: "(dropped indexes or columns that were kept for ADMIN UNDO DDL JOBS)".into(),
+            query: "(release of dropped indexes or columns that were retained for ADMIN UNDO DDL JOBS)"
+                .into(),
             settings: JobSettings {
                 by_administrator: true,
                 ..JobSettings::default()

@@ -60,7 +60,8 @@ impl Step<'_> {
             (None, Some((_, Handle::Int(greatest)))) => {
                 if *greatest == i64::MAX {
                     return Err(DdlError::unsupported(format!(
-                        "drop of a clustered primary key of which {greatest} is a value"
+                        "drop of a clustered primary key that contains the value {greatest}: no row ids \
+                         would remain for new rows"
                     )));
                 }
                 let last = u64::try_from(*greatest).unwrap_or(0);
@@ -86,7 +87,8 @@ fn check_numbers(column: &ColumnInfo, handles: &(Handle, Handle)) -> Result<()> 
     match fits(&handles.0) && fits(&handles.1) {
         true => Ok(()),
         false => Err(DdlError::unsupported(format!(
-            "add column '{}' with AUTO_INCREMENT: its values would be row ids, which are none of its type",
+            "add column '{}' with AUTO_INCREMENT: the existing row ids would become its values, but do not \
+             fit its type",
             column.name
         ))),
     }

@@ -255,7 +255,7 @@ impl<'a> Step<'a> {
         let (schema_id, table_id) = (self.job.schema_id, self.job.table_id);
         let gone = || {
             DdlError::bug(format!(
-                "table {table_id} is gone while job {} changes it",
+                "table {table_id} was not found while job {} is changing it",
                 self.job.id
             ))
         };

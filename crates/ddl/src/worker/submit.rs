@@ -102,7 +102,10 @@ impl Worker {
                 Err(error) if error.class() != ErrorClass::Transient => return Err(error),
                 Err(_) if attempts.again().await => {}
                 Err(_) => {
-                    let message = format!("whether job {id} was submitted is not known: {text}");
+                    let message = format!(
+                        "cannot determine whether job {id} was submitted; check ADMIN SHOW DDL JOBS before \
+                         retrying: {text}"
+                    );
                     return Err(DdlError::permanent(message));
                 }
             }

@@ -84,7 +84,7 @@ impl Worker {
     pub(super) async fn learn(&self, job: &Job) {
         let learned = async { Rates::learn(&self.store, self.catalog.commit_options()?, job).await };
         if let Err(error) = learned.await {
-            tracing::info!(job = job.id, %error, "later builds are estimated without this one");
+            tracing::info!(job = job.id, %error, "failed to record the build's timings; estimates of later builds will not use them");
         }
     }
 }

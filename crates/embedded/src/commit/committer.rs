@@ -44,7 +44,7 @@ pub(crate) fn write(core: &Core, requests: Vec<QueuedRequest>) {
     // later batches proceed.
     let outcome = std::panic::catch_unwind(AssertUnwindSafe(|| process(core, requests)));
     if outcome.is_err() {
-        tracing::error!("the committer panicked; the batch's outcome is unknown");
+        tracing::error!("panic while writing a commit batch; the outcome of its transactions is unknown");
         for keyspace in core.keyspaces.all() {
             keyspace.cache.clear();
         }

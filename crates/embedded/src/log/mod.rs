@@ -108,7 +108,8 @@ pub(crate) fn open(keyspaces: &Keyspaces, options: Option<LogOptions>) -> Result
     if was_replica && applied.is_none() {
         let path = keyspaces.path.display();
         return Err(Error::Io(format!(
-            "{path}: a copy of another store, which was not loaded to its end"
+            "{path}: the directory is an incomplete replica of another store, because its base backup was \
+             not fully loaded"
         )));
     }
     let mut batch = keyspaces.db.batch();
@@ -131,7 +132,8 @@ pub(crate) fn open(keyspaces: &Keyspaces, options: Option<LogOptions>) -> Result
         && recovered.as_ref().map_or(at.offset, |(_, end)| *end) < shipped.offset
     {
         return Err(Error::Invalid(format!(
-            "{} has less than its log: it is an older copy, or its machine has crashed. Move it away, and start with --standby",
+            "{} is older than its archived log, because it is an outdated copy or lost writes in a machine \
+             crash. Move the directory aside and start with --standby",
             keyspaces.path.display()
         )));
     }
@@ -207,7 +209,7 @@ impl Log {
         let written = match waiting_bytes < self.options.spool_bytes {
             true => place.and_then(|place| place.write(record)),
             false => Err(std::io::Error::other(format!(
-                "{waiting_bytes} bytes wait to be shipped"
+                "the log spool is full: {waiting_bytes} bytes are waiting to be shipped"
             ))),
         };
         match written {
@@ -222,7 +224,8 @@ impl Log {
 
     /// Discards the spool and starts a new timeline. The caller must hold `order`.
     fn begin_anew(&self, reason: &dyn std::fmt::Display) {
-        tracing::error!(%reason, "the log has a gap: what follows is safe only once a new base is shipped");
+        tracing::error!(%reason, "the replication log has a gap; later commits cannot be restored from it until a new base \
+             backup is shipped");
         let end = Position::of_new_timeline();
         // If the spool file cannot be created, use an empty spool. The next record retries the creation.
         let empty = |_| Spool::empty(&self.directory, end.timeline);
@@ -251,7 +254,7 @@ impl Log {
             return Ok(());
         }
         Err(Error::Unavailable(format!(
-            "the lease on the log has run out, and a standby may have taken over{}",
+            "the lease on the replication log has expired, and a standby may have taken over{}",
             self.last_error()
         )))
     }
@@ -266,7 +269,7 @@ impl Log {
     pub(crate) async fn acknowledge(&self) -> Result<()> {
         if self.options.sync && tokio::time::timeout(SHIP_TIMEOUT, self.shipped()).await.is_err() {
             return Err(Error::Undetermined(format!(
-                "it is written here, but was not shipped within {} s{}",
+                "the commit was written locally, but its log record was not shipped within {} s{}",
                 SHIP_TIMEOUT.as_secs(),
                 self.last_error()
             )));

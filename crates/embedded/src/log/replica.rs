@@ -55,7 +55,10 @@ impl Replica {
         if !is_replica(keyspaces)? {
             if keyspaces.all().len() > 1 || !keyspaces.default.inner.is_empty().map_err(map_err)? {
                 let path = path.display();
-                return Err(Error::Invalid(format!("{path} has data of its own")));
+                return Err(Error::Invalid(format!(
+                    "cannot use {path} as a replica because it already contains a store's data; use an \
+                     empty directory"
+                )));
             }
             keyspaces.meta.insert(meta::REPLICA, []).map_err(map_err)?;
             keyspaces.meta.remove(meta::LOG_POSITION).map_err(map_err)?;
@@ -219,7 +222,7 @@ impl Replica {
     fn damaged(&self) -> Error {
         Error::Damaged {
             path: self.core.path.display().to_string(),
-            detail: "a record of the log that it follows does not decode".into(),
+            detail: "cannot decode a record of the primary's replication log".into(),
         }
     }
 }

@@ -61,7 +61,7 @@ impl StoreLog {
         } else {
             drop(state);
             self.log
-                .begin_anew(&"the store was changed without it, or its machine has crashed");
+                .begin_anew(&"the store was modified without log shipping, or the machine crashed");
         }
     }
 
@@ -98,7 +98,8 @@ impl StoreLog {
                 // way.
                 Err(error) => {
                     let _order = self.log.order.lock();
-                    self.log.begin_anew(&format!("its files: {error}"));
+                    self.log
+                        .begin_anew(&format!("cannot read the log spool files: {error}"));
                 }
             }
         }
@@ -121,7 +122,7 @@ impl StoreLog {
         self.log.progressed.notify_waiters();
         for (path, _open) in gone {
             if let Err(error) = std::fs::remove_file(&path) {
-                tracing::warn!(path = %path.display(), %error, "a file that is shipped stays");
+                tracing::warn!(path = %path.display(), %error, "cannot delete a log spool file that has been shipped");
             }
         }
     }

@@ -31,7 +31,7 @@ pub(crate) fn fill(keyspaces: &Keyspaces, keyspace: &VersionedKeyspace, stored_k
     let view = keyspaces.view();
     let rows = read(keyspaces, &view, keyspace, stored_key, limit);
     if let Err(error) = &rows {
-        tracing::warn!(%error, "rows could not be copied to the range cache");
+        tracing::warn!(%error, "cannot load rows into the range cache");
     }
     if range.fill(rows.ok().flatten()) {
         METRICS.range_cache_fills.inc();

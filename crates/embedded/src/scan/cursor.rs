@@ -136,7 +136,7 @@ fn key_below(
     };
     let entry = first.key().map_err(|e| keyspaces.map_error(e))?;
     let Some((key, _)) = format::split(&entry) else {
-        return Err(keyspace.damaged("an entry that is no version"));
+        return Err(keyspace.damaged("an entry is not a valid MVCC version"));
     };
     if key.len() < end.len() && end.starts_with(key) {
         return Ok(Some([key, &[0xff; SUFFIX_LEN]].concat()));

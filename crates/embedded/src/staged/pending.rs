@@ -60,7 +60,7 @@ pub(crate) fn check_partition(core: &Core, ts: Timestamp, partition: &[u8]) -> R
     match partitions.binary_search_by(|known| known[..].cmp(partition)) {
         Ok(_) => Ok(()),
         Err(_) => Err(Error::IngestOrder(format!(
-            "{} is no prefix that is pending at {ts}",
+            "key prefix {} was not declared for the pending ingest at {ts}",
             hex::encode(partition)
         ))),
     }
@@ -84,7 +84,9 @@ impl PendingIngests for Core {
         }
         let is_whole = |prefix: &Bytes| !prefix.is_empty() && self.keyspaces.partition_of(prefix) == prefix;
         if !prefixes.iter().all(is_whole) {
-            return Err(Error::Bug("a pending ingest outside of partitions".into()));
+            return Err(Error::Bug(
+                "a pending ingest must use the key prefixes of tables or indexes".into(),
+            ));
         }
         let mut partitions = prefixes.to_vec();
         partitions.sort_unstable();
@@ -117,7 +119,7 @@ impl PendingIngests for Core {
         self.keyspaces.staged.roll_back(ts);
         let piece = self.keyspaces.staged.piece(ts);
         if piece.as_ref().is_some_and(Piece::goes_on) {
-            let said = format!("what was ingested at {ts} is just being published");
+            let said = format!("cannot abandon the pending ingest at {ts} because it is being published");
             return Err(Error::Unavailable(said));
         }
         self.transactions.end(ts);

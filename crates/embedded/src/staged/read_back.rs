@@ -120,7 +120,7 @@ impl EmbeddedReadBack {
             passed += 1;
             let value = format::decode_value(raw).or(format::is_lock_record(raw).then_some(None));
             let (Some((key, place)), Some(value)) = (format::split(entry), value) else {
-                return Err(segment.keyspace.damaged("an entry that is no version"));
+                return Err(segment.keyspace.damaged("an entry is not a valid MVCC version"));
             };
             if !of_key.key.is_empty() && of_key.key != key {
                 of_key.end(batch, &self.held, clashes);

@@ -175,7 +175,10 @@ impl Drop for StagedCommit {
             Ok(None) => self.end(self.refused),
             Ok(Some(commit_ts)) => self.end(Fate::Committed(Timestamp(commit_ts))),
             // The pieces stay invisible until the store is reopened.
-            Err(e) => tracing::error!(error = %e, txn = %self.txn, "what became of a commit is not known"),
+            Err(e) => {
+                tracing::error!(error = %e, txn = %self.txn, "cannot determine whether a large transaction committed; its writes stay invisible until \
+                 the store is reopened")
+            }
         }
     }
 }
@@ -188,13 +191,13 @@ impl Drop for StagedCommit {
 pub(crate) fn load(keyspaces: &Keyspaces, open_from: Timestamp) -> Result<()> {
     let damaged = |what: &str| Error::Damaged {
         path: keyspaces.meta.path().display().to_string(),
-        detail: format!("{what} of a staged transaction does not decode"),
+        detail: format!("cannot decode {what} of a large transaction's staged writes"),
     };
     let mut pieces = Pieces::new();
     for row in keyspaces.meta.prefix(meta::STAGED) {
         let (key, row) = row.into_inner().map_err(|e| keyspaces.map_error(e))?;
-        let ts = timestamp_of(&key, meta::STAGED).ok_or_else(|| damaged("a key"))?;
-        let (txn, partitions) = decode_piece_row(&row).ok_or_else(|| damaged("a piece"))?;
+        let ts = timestamp_of(&key, meta::STAGED).ok_or_else(|| damaged("a metadata key"))?;
+        let (txn, partitions) = decode_piece_row(&row).ok_or_else(|| damaged("a metadata row"))?;
         let commit_ts = keyspaces.meta_u64(&commit_key(txn))?;
         let undecided = if txn < open_from && txn != ts {
             Fate::RolledBack
@@ -212,7 +215,7 @@ pub(crate) fn load(keyspaces: &Keyspaces, open_from: Timestamp) -> Result<()> {
     if !pieces.is_empty() {
         let rolled_back = pieces.values().filter(|piece| piece.fate == Fate::RolledBack);
         let (all, rolled_back) = (pieces.len(), rolled_back.count());
-        tracing::info!(all, rolled_back, "pieces of large transactions");
+        tracing::info!(all, rolled_back, "loaded the staged writes of large transactions");
     }
     keyspaces.staged.change(|known| *known = pieces);
     Ok(())

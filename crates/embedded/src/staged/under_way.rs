@@ -52,5 +52,7 @@ impl Pending {
 }
 
 pub(super) fn ended(ts: Timestamp) -> Error {
-    Error::Aborted(format!("what was ingested at {ts} is pending no more"))
+    Error::Aborted(format!(
+        "the pending ingest at {ts} has already been published or abandoned"
+    ))
 }

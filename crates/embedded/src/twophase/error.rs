@@ -29,16 +29,16 @@ pub enum TxnError {
         key: Bytes,
         circle: Vec<LockWait>,
     },
-    #[error("commit timestamp {commit_ts} lies before {min_commit_ts}")]
+    #[error("commit timestamp {commit_ts} is below the minimum commit timestamp {min_commit_ts}")]
     CommitTooEarly {
         key: Bytes,
         start_ts: Timestamp,
         commit_ts: Timestamp,
         min_commit_ts: Timestamp,
     },
-    #[error("no lock of transaction {start_ts} on the key")]
+    #[error("transaction {start_ts} has no lock on the key")]
     LockNotFound { key: Bytes, start_ts: Timestamp },
-    #[error("transaction {start_ts} is not known")]
+    #[error("transaction {start_ts} was not found")]
     TxnNotFound { start_ts: Timestamp, primary: Bytes },
     #[error("the key is not the transaction's primary")]
     PrimaryMismatch(Box<LockInfo>),

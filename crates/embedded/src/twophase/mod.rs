@@ -167,9 +167,10 @@ impl TwoPhase {
             // Release the acquired keys before waiting, so that requests cannot deadlock.
             holds.release();
             if began.elapsed() > BUSY_LIMIT {
-                return Err(
-                    Error::Unavailable("requests under way on the same keys do not end".into()).into(),
-                );
+                return Err(Error::Unavailable(
+                    "timed out waiting for other requests on the same keys".into(),
+                )
+                .into());
             }
             match ended {
                 Some(rx) => {

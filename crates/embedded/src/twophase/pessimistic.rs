@@ -66,7 +66,9 @@ impl TwoPhase {
         for (i, key) in request.keys.iter().enumerate() {
             let own = self.index().own(key, start_ts);
             if !self.lock_table().holds(start_ts, key) {
-                return Err(aborted("a lock was taken away while the request waited"));
+                return Err(aborted(
+                    "another request released the transaction's lock while this request was waiting",
+                ));
             }
             if own.as_ref().is_some_and(|own| own.is_prewrite()) {
                 return Err(aborted(format!(
@@ -199,7 +201,7 @@ impl TwoPhase {
                             self.check_busy(began, request.wait)?;
                             continue 'again;
                         };
-                        tracing::debug!(%start_ts, %holder, "waited in vain for a lock");
+                        tracing::debug!(%start_ts, %holder, "lock wait timed out");
                         let lock = LockInfo {
                             key: (*key).clone(),
                             lock: (*lock).clone(),
@@ -217,7 +219,9 @@ impl TwoPhase {
 
     fn check_busy(&self, began: Instant, wait: Duration) -> TxnResult<()> {
         if began.elapsed() > wait + BUSY_LIMIT {
-            return Err(Error::Unavailable("requests under way on the same keys do not end".into()).into());
+            return Err(
+                Error::Unavailable("timed out waiting for other requests on the same keys".into()).into(),
+            );
         }
         Ok(())
     }

@@ -290,7 +290,9 @@ impl TwoPhase {
             }
             Some(own) => {
                 if m.expected_for_update_ts.is_some_and(|ts| ts != own.for_update_ts) {
-                    return Err(not_found("locked at another for_update_ts than expected"));
+                    return Err(not_found(
+                        "the lock's for_update_ts differs from the expected value",
+                    ));
                 }
                 lock.outlast(&own);
             }
@@ -312,7 +314,9 @@ impl TwoPhase {
             if amend && ts >= start_ts {
                 // The pessimistic lock was lost in a restart, and another transaction has written the key
                 // since.
-                return Err(not_found("the lock is lost, and the key was written since"));
+                return Err(not_found(
+                    "the lock was lost, and another transaction has since written the key",
+                ));
             }
             if must_be_unchanged && ts > start_ts {
                 return Err(TxnError::WriteConflict {
@@ -328,7 +332,9 @@ impl TwoPhase {
                 });
             }
             if retried && ts > request.for_update_ts {
-                return Err(not_found("a key that was not locked was written since"));
+                return Err(not_found(
+                    "the key was not locked, and was written after for_update_ts",
+                ));
             }
         }
         let value = newest.as_ref().and_then(|v| v.value.as_deref());
@@ -379,7 +385,7 @@ fn check_sizes(limit: usize, request: &Prewrite) -> TxnResult<()> {
         format::check_value(&m.value)?;
         bytes += m.key.len() + m.value.len() + 64;
         if !unique.insert(&m.key) {
-            return Err(aborted("a key twice in one prewrite"));
+            return Err(aborted("a prewrite request contains the same key twice"));
         }
     }
     if bytes > limit {

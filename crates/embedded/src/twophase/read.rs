@@ -117,7 +117,8 @@ impl TwoPhase {
                 Some(LockKind::Delete) => None,
                 Some(LockKind::Lock | LockKind::Pessimistic) => {
                     return Err(aborted(format!(
-                        "LockTypeNotMatch: start_ts {start_ts}: a key that the transaction has locked, not written"
+                        "LockTypeNotMatch: start_ts {start_ts}: the transaction has locked the key but has \
+                         not written it"
                     )));
                 }
             };
@@ -347,7 +348,7 @@ impl Answer<'_> {
             self.bytes += batch.bytes();
             if self.bytes > MAX_ANSWER_BYTES {
                 return Err(Error::TooLarge {
-                    what: "scan's answer",
+                    what: "scan result",
                     size: self.bytes,
                     limit: MAX_ANSWER_BYTES,
                 }

@@ -150,7 +150,7 @@ impl LockRecord {
 pub(crate) fn decode(row: &[u8], path: &std::path::Path) -> Result<(LockRecord, usize)> {
     LockRecord::decode(row).ok_or_else(|| Error::Damaged {
         path: path.display().to_string(),
-        detail: "a lock that does not decode".into(),
+        detail: "cannot decode a stored lock".into(),
     })
 }
 

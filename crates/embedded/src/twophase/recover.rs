@@ -42,12 +42,16 @@ pub(crate) fn load(core: &Core) -> Result<()> {
         }
         match core.transactions.locks.try_lock(lock.start_ts, &key)? {
             TryLock::New => core.transactions.index.put(key, lock),
-            _ => return Err(Error::Bug("a lock on a key that is held".into())),
+            _ => {
+                return Err(Error::Bug(
+                    "cannot load a stored lock because its key is already locked".into(),
+                ));
+            }
         }
         count += 1;
     }
     if count > 0 {
-        tracing::info!(count, "locks of transactions that have not ended");
+        tracing::info!(count, "recovered the locks of unfinished transactions");
     }
     Ok(())
 }
@@ -100,7 +104,7 @@ fn settle(core: &Core) -> Result<()> {
         tracing::info!(
             committed,
             rolled_back,
-            "settled locks that a store over the network left"
+            "resolved locks left from when this directory was served over the network"
         );
     }
     Ok(())
@@ -158,7 +162,7 @@ impl TwoPhase {
                     FinalStatus::RolledBack
                 }
             };
-            tracing::info!(%start_ts, fate = ?status, "ending a transaction that its client has left");
+            tracing::info!(%start_ts, fate = ?status, "resolving a transaction that its client abandoned");
             self.resolve(start_ts, status, &KeyRange::default(), None).await?;
         }
         Ok(())

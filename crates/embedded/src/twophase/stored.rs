@@ -29,7 +29,7 @@ impl FinalStatus {
 
 pub(super) fn two_phase(keyspaces: &Keyspaces) -> Result<&TwoPhaseKeyspaces> {
     let two_phase = keyspaces.two_phase.as_ref();
-    two_phase.ok_or_else(|| Error::Bug("not opened for transactions in two phases".into()))
+    two_phase.ok_or_else(|| Error::Bug("the store was opened without two-phase commit".into()))
 }
 
 /// Returns the transaction's final status, or `None` if it has not been committed or rolled back.
@@ -42,7 +42,10 @@ pub(super) fn final_status(keyspaces: &Keyspaces, start_ts: Timestamp) -> Result
     row.map(|row| {
         let bytes: [u8; 8] = row.as_ref().try_into().map_err(|_| Error::Damaged {
             path: two_phase.status.path().display().to_string(),
-            detail: format!("the status of transaction {start_ts} is {} bytes long", row.len()),
+            detail: format!(
+                "the stored status of transaction {start_ts} is {} bytes long, expected 8",
+                row.len()
+            ),
         })?;
         Ok(match u64::from_be_bytes(bytes) {
             0 => FinalStatus::RolledBack,
@@ -79,13 +82,22 @@ pub(super) fn lock_value(keyspaces: &Keyspaces, key: &[u8]) -> Result<Bytes> {
 pub(super) fn version_of(keyspaces: &Keyspaces, key: &Bytes) -> Result<VersionWrite> {
     let locks = &two_phase(keyspaces)?.locks;
     let row = locks.get(key).map_err(|e| keyspaces.map_error(e))?;
-    let row = row.ok_or_else(|| Error::Bug(format!("the lock on {} is not stored", hex::encode(key))))?;
+    let row = row.ok_or_else(|| {
+        Error::Bug(format!(
+            "the prewrite lock on key {} is missing from storage",
+            hex::encode(key)
+        ))
+    })?;
     let (lock, value_at) = record::decode(&row, locks.path())?;
     let raw = match lock.kind {
         LockKind::Put => format::encode_value(Some(&row[value_at..])),
         LockKind::Delete => format::encode_value(None),
         LockKind::Lock => format::encode_lock_record(),
-        LockKind::Pessimistic => return Err(Error::Bug("a pessimistic lock is stored".into())),
+        LockKind::Pessimistic => {
+            return Err(Error::Bug(
+                "found a pessimistic lock in storage, but such locks exist only in memory".into(),
+            ));
+        }
     };
     Ok(VersionWrite::new(keyspaces, key.clone(), raw, lock.hides))
 }

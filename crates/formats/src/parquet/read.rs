@@ -49,7 +49,7 @@ impl Window {
     /// available.
     fn from(&self, start: u64, least: u64) -> io::Result<Bytes> {
         let end = start.checked_add(least).filter(|end| *end <= self.file.bytes());
-        let end = end.ok_or_else(|| io::Error::other("it points behind its end"))?;
+        let end = end.ok_or_else(|| io::Error::other("the Parquet file refers to an offset past its end"))?;
         let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
         if start < held.0 || end > held.0 + held.1.len() as u64 {
             let ahead = (start + self.ahead_bytes).min(self.end).min(self.file.bytes());
@@ -116,12 +116,16 @@ impl ParquetFile {
             .collect::<Result<Vec<_>>>()?;
         let groups = meta.row_groups().iter();
         if meanings.is_empty() || groups.clone().any(|group| group.num_rows() < 0) {
-            return Err(Error::of("its footer names no columns, or fewer rows than none"));
+            return Err(Error::of(
+                "the Parquet footer has no columns or a negative row count",
+            ));
         }
         if groups.map(|group| i128::from(group.num_rows())).sum::<i128>()
             != i128::from(meta.file_metadata().num_rows())
         {
-            return Err(Error::of("its footer contradicts itself in the number of rows"));
+            return Err(Error::of(
+                "the row count in the Parquet footer differs from the sum of its row groups",
+            ));
         }
         Ok(ParquetFile { file, meta, meanings })
     }
@@ -236,7 +240,7 @@ fn fill<T: DataType>(
 ) -> Result<()> {
     let (mut levels, mut values) = (Vec::new(), Vec::with_capacity(rows.len()));
     let (records, ..) = reader.read_records(rows.len(), Some(&mut levels), None, &mut values)?;
-    let too_few = || Error::of("it has fewer values than its row group has rows");
+    let too_few = || Error::of("the column has fewer values than its row group has rows");
     if records != rows.len() {
         return Err(too_few());
     }

@@ -143,7 +143,7 @@ impl Reading {
                     seconds % 60
                 ))
             }
-            Meaning::Time { .. } => return Err(Error(format!("{value} is no time of a day"))),
+            Meaning::Time { .. } => return Err(Error(format!("{value} is not a valid time of day"))),
             Meaning::Timestamp {
                 unit_nanos,
                 is_instant,
@@ -165,7 +165,9 @@ impl Reading {
     pub(super) fn real(value: f64) -> Result<Datum> {
         match value.is_finite() {
             true => Ok(Datum::Double(value)),
-            false => Err(Error(format!("no column can hold {value}"))),
+            false => Err(Error(format!(
+                "the non-finite value {value} cannot be stored in a column"
+            ))),
         }
     }
 
@@ -193,7 +195,10 @@ impl Reading {
                 Reading::real(if *high >= 0x80 { -size } else { size })
             }
             (Meaning::Themselves, _) => Ok(Datum::Bytes(Bytes::copy_from_slice(bytes))),
-            _ => Err(Error(format!("{} bytes are no {meaning:?}", bytes.len()))),
+            _ => Err(Error(format!(
+                "a value of {} bytes is not a valid {meaning:?}",
+                bytes.len()
+            ))),
         }
     }
 
@@ -212,9 +217,10 @@ impl Reading {
             .map(SignedDuration::from_micros);
         let time = since.and_then(|since| DateTime::from(date(1970, 1, 1)).checked_add(since).ok());
         match time.filter(|time| time.year() >= 0) {
-            None => Err(Error::of("a time before the year 0 or after 9999")),
+            None => Err(Error::of("the date is before the year 0 or after 9999")),
             Some(time) if self.has_old_calendar && time < sure_from => Err(Error(format!(
-                "{time} was written by the old calendar of Spark or Hive, and may mean another day: write it anew with the rebase mode CORRECTED"
+                "{time} is ambiguous because it was written with the old calendar (hybrid Julian) of Spark \
+                 or Hive; rewrite the file with the rebase mode CORRECTED"
             ))),
             Some(time) => Ok(time),
         }
@@ -236,7 +242,8 @@ impl Reading {
                 .map_err(Error::of)?;
             if instant.is_ok_and(|instant| self.zone.to_timestamp(time).is_ok_and(|read| read != instant)) {
                 return Err(Error(format!(
-                    "{time} is there twice in the session's time zone: SET time_zone = '+00:00' first"
+                    "{time} is ambiguous because it occurs twice in the session's time zone; run SET \
+                     time_zone = '+00:00' first"
                 )));
             }
         }

@@ -108,7 +108,10 @@ impl ParquetWriter {
                 .iter()
                 .any(|other| other.name == column.name)
             {
-                return Err(Error(format!("two columns are called '{}'", column.name)));
+                return Err(Error(format!(
+                    "Parquet needs unique column names, but two columns are called '{}'",
+                    column.name
+                )));
             }
             let (values, logical) = type_of(&column.field_type);
             let (physical, length) = match values {
@@ -160,7 +163,8 @@ impl ParquetWriter {
                 let Column { name, field_type } = &buffer.column;
                 let text = value.to_text(field_type).unwrap_or_default();
                 return Err(Error(format!(
-                    "Parquet cannot hold '{}' of column '{name}': export it as 'csv' or 'sql', or by a query that casts it",
+                    "Parquet cannot hold '{}' of column '{name}'; export as 'csv' or 'sql', or export a \
+                     query that casts the column",
                     String::from_utf8_lossy(&text)
                 )));
             };
@@ -186,7 +190,7 @@ impl ParquetWriter {
         {
             let mut writer = group
                 .next_column()?
-                .ok_or_else(|| Error::of("a column too many"))?;
+                .ok_or_else(|| Error::of("the row group has more columns than the Parquet schema"))?;
             let levels = std::mem::take(levels);
             let levels = Some(&levels[..]);
             match std::mem::replace(values, type_of(&column.field_type).0) {

@@ -75,7 +75,7 @@ pub(crate) async fn run(args: CheckArgs) -> Result<u8, String> {
     let store = Arc::new(store.map_err(|e| e.to_string())?);
     let checked = check(&store, &args).await;
     if let Err(error) = store.close().await {
-        tracing::warn!(%error, "what was held for the check runs out by itself");
+        tracing::warn!(%error, "cannot release the check's GC safe point; it will expire automatically");
     }
     let report = checked?;
     match args.format {
@@ -132,7 +132,7 @@ async fn subjects(store: &StoreRef, ts: Timestamp, named: &[String]) -> Result<V
     let meta = MetaReader::at(store, ts);
     let mut schemas = meta.schemas().await.map_err(|e| e.to_string())?;
     if schemas.is_empty() {
-        return Err("the cluster has no schemas: neither a TiDB nor an Ilmenite was started on it".into());
+        return Err("the cluster has no schemas: neither TiDB nor Ilmenite has been started on it".into());
     }
     schemas.sort_by(|a, b| a.name.cmp(&b.name));
     let collates = subject::has_collations(store, ts, &schemas).await?;

@@ -49,7 +49,7 @@ impl State {
     fn tell(&self) {
         let read = self.read();
         eprintln!(
-            "table {} of {}, {}: {} rows and entries, {:.0}/s, {:.1} MiB/s",
+            "table {} of {}, {}: {} rows and index entries read, {:.0}/s, {:.1} MiB/s",
             self.begun.load(Ordering::Relaxed),
             self.tables,
             self.name.lock(),

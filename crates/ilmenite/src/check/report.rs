@@ -137,7 +137,8 @@ impl fmt::Display for Report {
         }
         writeln!(
             f,
-            "{} tables: {} different, {} not checked or not wholly; {} rows and entries in {:.1} s ({:.0}/s)",
+            "{} tables: {} inconsistent, {} skipped or partly checked; {} rows and index entries read in \
+             {:.1} s ({:.0}/s)",
             self.outcomes.len(),
             self.different(),
             self.unknown(),

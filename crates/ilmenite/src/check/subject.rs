@@ -72,7 +72,7 @@ fn parts(mut table: TableInfo, collates: bool) -> Result<Vec<Part>, String> {
     let mut keyed = keyed.filter_map(|part| table.columns.get(part.offset));
     if !collates && keyed.any(|column| column.field_type.is_string()) {
         return Err(
-            "it has strings in indexes, and the cluster was made without collations \
+            "the table has indexed string columns, and the cluster was created without collation support \
              (new_collations_enabled_on_first_bootstrap = false)"
                 .into(),
         );

@@ -35,7 +35,7 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<(), String> {
         .any(|known| known.eq_ignore_ascii_case(verb))
     {
         return Err(format!(
-            "a schema change begins with one of {}",
+            "the statement is not a schema change: it must begin with one of {}",
             SCHEMA_CHANGE_VERBS.join(", ")
         ));
     }

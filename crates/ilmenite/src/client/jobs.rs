@@ -73,10 +73,10 @@ async fn list(conn: &mut Conn, args: &JobsArgs) -> Result<String, String> {
         return Ok(serde_json::Value::Array(jobs).to_string() + "\n");
     }
     if rows.is_empty() {
-        return Ok("No schema has been changed here yet.\n".into());
+        return Ok("No schema change jobs found.\n".into());
     }
     let lines: Vec<Vec<String>> = rows.iter().map(line).collect();
-    let head = ["JOB", "TABLE", "CHANGE", "STATE", "ROWS", "TO GO", ""];
+    let head = ["JOB", "TABLE", "CHANGE", "STATE", "ROWS", "ETA", ""];
     Ok(grid(&head, &lines))
 }
 
@@ -92,7 +92,7 @@ fn line(job: &Row) -> Vec<String> {
         None => of("STATE"),
     };
     let note = match (of("BLOCKED_BY"), of("ERROR")) {
-        (waits, _) if !waits.is_empty() => format!("waits for {waits}"),
+        (waits, _) if !waits.is_empty() => format!("blocked by {waits}"),
         (_, error) => error,
     };
     vec![

@@ -73,14 +73,16 @@ pub(crate) async fn run(args: TakeOverArgs) -> Result<(), String> {
     work.views(views).await;
     match work.missing {
         0 => Ok(()),
-        count => Err(format!("{count} of them are not here as they are there")),
+        count => Err(format!(
+            "{count} objects were not migrated or differ from the source"
+        )),
     }
 }
 
 impl TakeOver {
     fn say(&mut self, database: &str, object: &str, outcome: Result<String, String>) {
         self.missing += usize::from(outcome.is_err());
-        let said = outcome.unwrap_or_else(|error| format!("NOT TAKEN OVER: {error}"));
+        let said = outcome.unwrap_or_else(|error| format!("NOT MIGRATED: {error}"));
         println!("{database}.{object}: {said}");
     }
 
@@ -101,7 +103,7 @@ impl TakeOver {
             .map_err(text)?;
         let create = shown.and_then(|row| row.get_opt::<String, _>(1)?.ok());
         self.here
-            .query_drop(create.ok_or("it has no definition")?)
+            .query_drop(create.ok_or("SHOW CREATE on the source returned no definition")?)
             .await
             .map_err(text)
     }
@@ -126,7 +128,10 @@ impl TakeOver {
                     views.push(object);
                     continue;
                 }
-                _ => Err(format!("it is a {}", kind.to_lowercase())),
+                _ => Err(format!(
+                    "objects of type {} are not supported",
+                    kind.to_lowercase()
+                )),
             };
             self.say(database, &object, outcome);
         }
@@ -139,7 +144,7 @@ impl TakeOver {
             let (count, mut failed) = (views.len(), Vec::new());
             for (database, view) in std::mem::take(&mut views) {
                 match self.create("VIEW", database, &view).await {
-                    Ok(()) => self.say(database, &view, Ok("a view".into())),
+                    Ok(()) => self.say(database, &view, Ok("view created".into())),
                     Err(error) => failed.push((database, view, error)),
                 }
             }
@@ -193,7 +198,11 @@ impl TakeOver {
         let said = |digest: EntryDigest| format!("{} rows, hash {:032x}", digest.entries, digest.sum);
         match here == there {
             true => Ok(format!("{}: equal", said(here))),
-            false => Err(format!("there {}; here {}", said(there), said(here))),
+            false => Err(format!(
+                "the data differs: source has {}; target has {}",
+                said(there),
+                said(here)
+            )),
         }
     }
 }

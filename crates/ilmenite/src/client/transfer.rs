@@ -283,7 +283,7 @@ fn pieces(mut file: std::fs::File) -> impl Stream<Item = std::io::Result<Bytes>>
     futures::stream::iter(std::iter::from_fn(move || {
         let mut piece = Vec::new();
         if let Err(error) = (&mut file).take(PIECE_BYTES).read_to_end(&mut piece) {
-            eprintln!("ilmenite: reading the file: {error}");
+            eprintln!("ilmenite: cannot read the input file: {error}");
             std::process::exit(1);
         }
         (!piece.is_empty()).then(|| Ok(piece.into()))
@@ -301,7 +301,7 @@ enum Watched<'a> {
 /// Runs `sql` and returns its first result row. Fails if the statement returns no row.
 async fn run(server: &ClientArgs, conn: Conn, sql: &str, watched: Watched<'_>) -> Result<Row, String> {
     let (row, _) = answer(server, conn, sql, watched).await?;
-    row.ok_or_else(|| "the server has not said what it did".into())
+    row.ok_or_else(|| "the server returned no result row for the statement".into())
 }
 
 /// Runs `sql`, shows its progress on a terminal and prints its warnings. Returns the first result row and the

@@ -81,7 +81,7 @@ pub(crate) async fn run(args: DemoArgs) -> Result<(), String> {
     logging::init(&args.log_level, LogFormat::Text)?;
     let temporary = match &args.dir {
         Some(_) => None,
-        None => Some(tempfile::tempdir().map_err(|e| format!("no temporary directory: {e}"))?),
+        None => Some(tempfile::tempdir().map_err(|e| format!("cannot create a temporary directory: {e}"))?),
     };
     let dir = match (&args.dir, &temporary) {
         (Some(dir), _) => dir.clone(),
@@ -145,7 +145,7 @@ fn show_in_browser(url: &str) {
         // The opener exits immediately and the browser outlives it. Wait for the opener so that it does not
         // become a zombie process.
         Ok(mut child) => drop(std::thread::spawn(move || child.wait())),
-        Err(error) => eprintln!("no browser was opened ({opener}: {error}); the console is at {url}"),
+        Err(error) => eprintln!("cannot open a browser ({opener}: {error}); the console is at {url}"),
     }
 }
 
@@ -204,7 +204,7 @@ impl<'a> Demo<'a> {
             .await
             .map_err(text)?;
         let load = load::Load::start(&self.opts, WRITERS, READERS, orders.unwrap_or(1)).await?;
-        println!("{WRITERS} writers and {READERS} readers are at work on it.\n");
+        println!("{WRITERS} writers and {READERS} readers are running against lineitem.\n");
         let warm_up = Instant::now();
         tokio::time::sleep(WARM_UP).await;
         if let Some(times) = target_p99 {
@@ -226,11 +226,11 @@ impl<'a> Demo<'a> {
         let check = Instant::now();
         execute(&mut conn, "ADMIN CHECK TABLE lineitem").await?;
         println!(
-            "ADMIN CHECK TABLE lineitem: every index equals the table ({:.1} s).",
+            "ADMIN CHECK TABLE lineitem: all indexes match the table ({:.1} s).",
             check.elapsed().as_secs_f64()
         );
         let (checked, lost) = load::lost_writes(&mut conn, &tallies).await?;
-        println!("{checked} rows that clients had written read back as acknowledged, {lost} did not.");
+        println!("Verified {checked} rows written by the workload: {lost} acknowledged writes were lost.");
         let storage = ObjectStorage::from_uri(uri).map_err(|e| e.to_string())?;
         let left = storage
             .list("", &CancellationToken::new())
@@ -263,7 +263,11 @@ impl<'a> Demo<'a> {
         report::print_query(QUERY, &without, &with);
         match (lost, left, with.answer == without.answer) {
             (0, 0, true) => Ok(()),
-            _ => Err("the demo found something lost or left behind".into()),
+            _ => Err(
+                "the demo failed: writes were lost, temporary objects remain, or the index changed the \
+                 query result"
+                    .into(),
+            ),
         }
     }
 
@@ -275,9 +279,10 @@ impl<'a> Demo<'a> {
         execute(&mut self.connect().await?, &set).await?;
         self.is_over.set(true);
         println!(
-            "\nThe server stays until Ctrl-C. Build an index of your own; pause it, resume it, make it visible, and undo it:\n  \
-             http://{}/change?database=test&postpone=true&statement={}\n\
-             So that there is time for that, builds are slow now: {set}",
+            "\nThe server runs until you press Ctrl-C. Try building an index yourself, then pause it, \
+             resume it, make it visible and undo it:\n  \
+             http://{}/change?database=test&postpone=true&statement={}\nIndex builds are throttled to give \
+             you time: {set}",
             self.node.server.status_address(),
             OWN_INDEX
                 .replace(' ', "+")

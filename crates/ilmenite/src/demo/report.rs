@@ -65,7 +65,7 @@ pub(super) fn progress_line(job: &JobRow) -> (f64, String) {
         return (0.0, format!("{}: {}", job.state, job.comments));
     };
     let eta = match p.eta_seconds {
-        Some(seconds) => format!("{seconds:.0} s to go"),
+        Some(seconds) => format!("ETA {seconds:.0} s"),
         None => "estimating".into(),
     };
     let line = format!(
@@ -137,7 +137,7 @@ pub(super) async fn measure_query(conn: &mut Conn, sql: &str) -> Result<Measured
 
 pub(super) fn print_query(sql: &str, without: &Measured, with: &Measured) {
     println!("{sql}");
-    for (name, measured) in [("without an index", without), ("with it", with)] {
+    for (name, measured) in [("without an index", without), ("with the index", with)] {
         println!(
             "  {name}: {:.1} ms, answer {}",
             measured.time.as_secs_f64() * 1000.0,

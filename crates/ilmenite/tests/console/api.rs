@@ -312,7 +312,7 @@ async fn a_dropped_table_comes_back_from_its_page() {
     let root = Visitor::login(server.status_address(), "root", "").await;
     let page = root.get(&format!("/jobs/{id}")).await.body;
     assert!(page.contains("Bring its rows back"), "{page}");
-    let kept = "can be recovered for 24 h, 1 table is kept until then and takes about";
+    let kept = "can be recovered for 24 h, 1 table is retained until then and uses about";
     assert!(page.contains(kept), "{page}");
     let recover = format!("RECOVER TABLE BY JOB {id}");
     let fields = |act| [("statement", recover.as_str()), ("act", act)];
@@ -492,7 +492,7 @@ async fn settings_say_what_each_node_was_started_with_and_where_nodes_differ() {
     assert!(found("version").await.is_empty());
     let root = Visitor::login(near.status_address(), "root", "").await;
     let page = root.get("/settings?search=slots").await.body;
-    assert!(page.contains("one a core"), "{page}");
+    assert!(page.contains("one per CPU core"), "{page}");
     run(
         &mut near.connect().await,
         "SET GLOBAL tidb_service_scope = 'near'",

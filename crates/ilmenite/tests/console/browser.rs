@@ -180,7 +180,7 @@ async fn look_around(browser: &mut Browser, cluster: &Cluster) {
     browser.sees("Store answers in").await;
     inspect(browser, "nodes").await;
     browser.press("Settings").await;
-    browser.sees("one a core").await;
+    browser.sees("one per CPU core").await;
     browser.fill("search", "_ddl_").await;
     browser.press("Search").await;
     inspect(browser, "settings").await;
@@ -238,7 +238,7 @@ async fn follow_advice(browser: &mut Browser) {
         .await;
     browser.press("Run it").await;
     state_is(browser, "paused").await;
-    browser.sees("outside of its window").await;
+    browser.sees("outside the DDL time window").await;
     browser.press("Cancel…").await;
     browser.press("Cancel job").await;
     browser.sees("Ended").await;

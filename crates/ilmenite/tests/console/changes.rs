@@ -73,7 +73,7 @@ async fn a_dropped_index_comes_back_over_its_renamed_column() {
     assert_eq!(rows(&mut conn, &undos[0]).await[0][1], "successful");
     assert!(rows(&mut conn, "SHOW CREATE TABLE t").await[0][1].contains("KEY `i` (`renamed`,`a`)"));
     admin_check(&mut conn, "t").await;
-    assert!(rows(&mut conn, &undos[1]).await[0][1].contains("column 'c' has gone since"));
+    assert!(rows(&mut conn, &undos[1]).await[0][1].contains("column 'c' no longer exists"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

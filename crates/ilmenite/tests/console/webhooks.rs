@@ -100,7 +100,7 @@ async fn a_webhook_hears_what_becomes_of_changes() {
     );
     assert_eq!(hook.answer("queued", StatusCode::OK).await["job"]["job_id"], id);
     run(&mut conn, "SET GLOBAL ilmenite_ddl_max_time_percent = 50").await;
-    assert!(hook.reason("throttled").await.contains("held to"));
+    assert!(hook.reason("throttled").await.contains("throttled to"));
     run(&mut conn, "SET GLOBAL ilmenite_ddl_max_time_percent = 100").await;
     run(&mut conn, &format!("ADMIN PAUSE DDL JOBS {id}")).await;
     assert!(hook.reason("paused").await.contains("ADMIN PAUSE"));
@@ -184,7 +184,7 @@ async fn a_webhook_leads_nowhere_else_and_keeps_its_secrets() {
     hook.answer("queued", StatusCode::TEMPORARY_REDIRECT).await;
     hook.reason("done").await;
     let mut seen = server.log();
-    assert!(seen.contains("it answered 307"));
+    assert!(seen.contains("the webhook returned HTTP status 307"));
     for sql in [
         "SELECT @@ilmenite_ddl_webhook_url",
         "SHOW GLOBAL VARIABLES",

@@ -108,7 +108,11 @@ async fn what_the_server_writes_others_cannot_read() {
     open(&data, 0o755).expect("changed");
     server.restart().await;
     assert_eq!(readable_by_others(&data), [""; 0]);
-    assert!(server.log().contains("others could read the data"));
+    assert!(
+        server
+            .log()
+            .contains("the data directory was accessible to other users")
+    );
 }
 
 /// Guards against a `file://` storage URI that creates directories in arbitrary locations, or without the

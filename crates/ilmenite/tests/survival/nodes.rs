@@ -65,7 +65,9 @@ async fn sessions_of_a_node_that_was_taken_for_dead_learn_what_they_have_lost() 
     let mut other = stays.connect().await;
     assert_eq!(value(&mut other, "SELECT GET_LOCK('x', 100)").await, "1");
     wait_until(120, "its table is removed", || async {
-        stays.log().contains("a table that nobody has")
+        stays
+            .log()
+            .contains("removed an abandoned temporary or unpublished table")
     })
     .await;
     away.signal("CONT");

@@ -45,11 +45,15 @@ pub(super) fn different_outcome(
                 && *code == 1265
                 && succeeded(theirs) =>
         {
-            Some("Ilmenite refuses every index on a virtual value that does not fit, and MySQL only some")
+            Some(
+                "Ilmenite always rejects an index on a virtual column whose value does not fit its type; \
+                 MySQL does so only sometimes",
+            )
         }
-        None if text.contains("incorrect DOUBLE") && !sql.starts_with("ALTER") && !succeeded(ours) => {
-            Some("Ilmenite refuses a row whose CHECK or generated column reads a text as a number")
-        }
+        None if text.contains("incorrect DOUBLE") && !sql.starts_with("ALTER") && !succeeded(ours) => Some(
+            "Ilmenite rejects a row whose CHECK or generated column converts a non-numeric string to a \
+                 number",
+        ),
         _ if [1048, 1265].contains(code) && sql.contains("timestamp NOT NULL") && !succeeded(ours) => {
             Some("MySQL replaces NULL with the current time when a TIMESTAMP becomes NOT NULL")
         }
@@ -65,5 +69,5 @@ pub(super) fn different_outcome(
 /// The error codes for a value that does not fit its column.
 const MISFITS: [u16; 6] = [1048, 1264, 1265, 1292, 1366, 1406];
 const RECOMPUTES: &str =
-    "the servers recompute a generated value that never fitted its column in different UPDATEs";
-const REVALIDATES: &str = "MySQL's copy of a table validates all its columns and constraints again";
+    "the servers differ in which UPDATEs recompute a generated value that does not fit its column";
+const REVALIDATES: &str = "MySQL revalidates all columns and constraints when it copies a table";

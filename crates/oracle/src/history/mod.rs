@@ -68,7 +68,7 @@ pub async fn histories(settings: HistorySettings) -> Result<Vec<String>, String>
     Client::new(reference.place.clone())
         .run("SET GLOBAL innodb_file_per_table = ON")
         .await;
-    let backups = tempfile::tempdir().map_err(|e| format!("no temporary directory: {e}"))?;
+    let backups = tempfile::tempdir().map_err(|e| format!("cannot create a temporary directory: {e}"))?;
     let tally = RefCell::new(Tally::default());
     for first in settings.seeds.clone().step_by(HISTORIES_PER_SERVER) {
         let servers = start(program, &settings.store).await?;

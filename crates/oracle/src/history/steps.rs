@@ -245,7 +245,7 @@ impl History<'_> {
         match reused {
             Outcome::Rows(rows) if !inserted || rows.is_empty() => Ok(()),
             _ => Err(Stop::Difference(
-                "AUTO_INCREMENT gave an id below the greatest in the table".into(),
+                "AUTO_INCREMENT generated an ID that is not greater than all IDs in the table".into(),
             )),
         }
     }

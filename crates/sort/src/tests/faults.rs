@@ -130,7 +130,7 @@ async fn an_outage_without_end_is_a_bounded_error() {
     faults.add(Rule::always(Op::Get, Fault::Truncate));
     let error = round_trip(&storage).await.unwrap_err();
     assert_eq!(error.class(), ErrorClass::Transient);
-    assert!(error.to_string().contains("bytes came of"), "{error}");
+    assert!(error.to_string().contains("bytes instead of"), "{error}");
 
     // Simulate a store that never responds.
     let (_dir, storage, faults) = faulty();

@@ -107,7 +107,7 @@ impl Part {
 }
 
 fn damaged() -> Error {
-    Error::bug("a row that was set aside has lost its key or its number")
+    Error::bug("a spilled row is missing its key or sequence number")
 }
 
 fn pop_number(row: &mut Row) -> Result<u64> {

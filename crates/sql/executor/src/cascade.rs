@@ -277,7 +277,9 @@ impl WriteContext<'_> {
         options: WriteOptions<'_>,
         way: &Way,
     ) -> Result<RowOutcome> {
-        let old = change.old.ok_or_else(|| Error::bug("no row is to be deleted"))?;
+        let old = change
+            .old
+            .ok_or_else(|| Error::bug("a cascading delete has no old row"))?;
         for &at in turns {
             let referral = &table.info().foreign_keys.referred_by[at];
             if referral.on_delete.changes_rows() {
@@ -302,7 +304,7 @@ impl WriteContext<'_> {
             // locked.
             self.follow(table, txn, turns, &[(change, stored)], way).await?;
         }
-        outcome.ok_or_else(|| Error::bug("a change without an outcome"))
+        outcome.ok_or_else(|| Error::bug("the table writer returned no outcome for a row change"))
     }
 
     /// Applies the actions of the foreign keys in `turns` to the child rows of the `changed` rows.
@@ -374,7 +376,7 @@ impl WriteContext<'_> {
             .collect();
         if columns.len() != referral.columns.len() {
             return Err(Error::bug(format!(
-                "a foreign key of table {} is not there",
+                "a foreign key of table {} or one of its columns is missing",
                 info.name
             )));
         }
@@ -391,8 +393,11 @@ impl WriteContext<'_> {
     /// transaction has pinned.
     fn tied(&self, table: TableId) -> Result<Arc<WritableTable>> {
         let pinned = self.env.pins.pinned(table);
-        let info =
-            pinned.ok_or_else(|| Error::bug(format!("table {table} follows another and is not pinned")))?;
+        let info = pinned.ok_or_else(|| {
+            Error::bug(format!(
+                "child table {table} of a foreign key is not pinned by the transaction"
+            ))
+        })?;
         self.env.tables.writable(&info)
     }
 
@@ -441,7 +446,9 @@ impl WriteContext<'_> {
                     foreign_key: followers.referral.foreign_key,
                 };
                 let refusal = self.refusal(&followers.child, &outcome, &[])?;
-                return Err(refusal.unwrap_or_else(|| Error::bug("a refusal without an error")));
+                return Err(
+                    refusal.unwrap_or_else(|| Error::bug("a rejected foreign key cascade produced no error"))
+                );
             }
             let entries: Vec<(Bytes, Bytes)> = batch
                 .iter()

@@ -384,7 +384,7 @@ async fn replace(
         inserted.duplicates += 1;
     }
     Err(Error::bug(
-        "REPLACE meets more rows in its way than there are unique keys",
+        "REPLACE found more conflicting rows than the table has unique keys",
     ))
 }
 

@@ -160,7 +160,7 @@ impl<'p> SemiJoinExecutor<'p> {
     async fn by_parts(&mut self, rt: &Runtime<'_>) -> Result<Merged> {
         let join = self.join;
         let Wanted::Members(comparers) = &rt.subqueries.plan(join.subquery)?.wanted else {
-            return Err(Error::bug("a semi join without members"));
+            return Err(Error::bug("the subquery of a semi-join has no value set"));
         };
         let key_of = |row: &[Datum]| match row.contains(&Datum::Null) {
             true => Ok(None),

@@ -97,7 +97,8 @@ impl OnDemand {
             return Ok(Vec::new());
         }
         let last = rt.subqueries.plan(whole)?.plan.last_filter();
-        let (input, conditions, _) = last.ok_or_else(|| Error::bug("no conditions to decide on demand"))?;
+        let (input, conditions, _) =
+            last.ok_or_else(|| Error::bug("a lazily evaluated IN subquery has no filter"))?;
         let kept = self.kept.get_or_init(|| async {
             let rows = KeyedRows::of(input, std::slice::from_ref(key), rt).await.ok();
             rows.map(|rows| {

@@ -105,7 +105,12 @@ impl<'s> Input<'s> {
             Input::Client(sink) => sink.read_file().await,
             Input::File(file) => {
                 let mut buffer = BytesMut::with_capacity(READ_BYTES);
-                let failed = |e| Error::other(ErrorClass::Permanent, format!("reading the file: {e}"));
+                let failed = |e| {
+                    Error::other(
+                        ErrorClass::Permanent,
+                        format!("cannot read the LOAD DATA input file: {e}"),
+                    )
+                };
                 file.read_buf(&mut buffer).await.map_err(failed)?;
                 Ok(buffer.freeze())
             }

@@ -105,7 +105,7 @@ impl Partition {
     }
 
     pub(crate) fn row(&mut self, at: usize) -> Result<&Row> {
-        let missing = || Error::bug("a row beyond its partition");
+        let missing = || Error::bug("a row index is outside its window partition");
         match &mut self.rows {
             Rows::Memory(rows, _) => rows.get(at).ok_or_else(missing),
             Rows::File { rows, pieces, read } => {

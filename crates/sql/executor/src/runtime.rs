@@ -326,7 +326,7 @@ impl<'a> SubqueryRunner<'a> {
         self.ready(id)?;
         self.rows
             .members(id)
-            .ok_or_else(|| Error::bug("a semi join without members"))
+            .ok_or_else(|| Error::bug("the subquery of a semi-join has no value set"))
     }
 
     /// Returns the value set of an IN subquery, or `None` if it does not fit in memory. In that case the
@@ -370,9 +370,9 @@ impl<'a> SubqueryRunner<'a> {
     pub(crate) fn working(&self, id: usize) -> Result<Arc<KeptRows>> {
         let working = self.working.lock();
         let found = working.iter().find(|(other, _)| *other == id);
-        found
-            .and_then(|(_, rows)| rows.upgrade())
-            .ok_or_else(|| Error::bug("a recursive CTE read outside of itself"))
+        found.and_then(|(_, rows)| rows.upgrade()).ok_or_else(|| {
+            Error::bug("the working table of a recursive CTE was read while the CTE was not running")
+        })
     }
 
     /// Returns the rows of a CTE, materializing them on first use.
@@ -387,13 +387,13 @@ impl<'a> SubqueryRunner<'a> {
     pub(crate) fn keep(&self, id: usize, rows: KeptRows) -> Result<()> {
         self.kept[id]
             .set(rows)
-            .map_err(|_| Error::bug("rows were read before they were locked"))
+            .map_err(|_| Error::bug("a subquery's rows were materialized before they were locked"))
     }
 
     pub(crate) fn plan(&self, id: usize) -> Result<&'a SubqueryPlan> {
         self.plans
             .get(id)
-            .ok_or_else(|| Error::bug(format!("there is no subquery {id}")))
+            .ok_or_else(|| Error::bug(format!("subquery {id} is not in the plan")))
     }
 
     /// Runs the subqueries `ids` for the outer row `row`, so that an expression can then be evaluated on that

@@ -65,7 +65,8 @@ impl SpillDir {
             return Ok(());
         }
         Err(Error::disk_full(format!(
-            "no room for this statement's temporary files: {} MiB are free, {} MiB are kept for commits; --temp-dir can name another disk",
+            "not enough space for this statement's temporary files: {} MiB are free and {} MiB are \
+             reserved for commits; use --temp-dir to choose another disk",
             free >> 20,
             self.keep_free_bytes >> 20
         )))
@@ -78,8 +79,9 @@ impl SpillDir {
         }
         self.used_bytes.fetch_sub(bytes, Ordering::Relaxed);
         let said = format!(
-            "Out Of Quota For Local Temporary Space! Statements and cursors on this server may have {} bytes in temporary files together. \
-             Narrow the query, raise tidb_mem_quota_query so that it spills less, or start the server with a higher --tmp-storage-quota",
+            "Out Of Quota For Local Temporary Space! Temporary files of all statements and cursors are \
+             limited to {} bytes. Narrow the query, raise tidb_mem_quota_query so that it spills less, or \
+             start the server with a higher --tmp-storage-quota",
             self.quota_bytes
         );
         Err(Error::other(ErrorClass::Resource, said))
@@ -162,11 +164,14 @@ fn io_error(e: std::io::Error) -> Error {
     ) {
         return Error::disk_full(e);
     }
-    Error::other(ErrorClass::Permanent, format!("temporary file: {e}"))
+    Error::other(
+        ErrorClass::Permanent,
+        format!("cannot access a temporary spill file: {e}"),
+    )
 }
 
 fn damaged() -> Error {
-    Error::bug("a temporary file does not hold what was written to it")
+    Error::bug("a temporary spill file is corrupt")
 }
 
 impl SpillWriter {

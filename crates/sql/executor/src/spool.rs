@@ -105,7 +105,7 @@ impl Spool {
             None => Ok(None),
             Some(Datum::Bytes(row)) => Ok(Some(row)),
             Some(_) => Err(Error::bug(
-                "the file of a cursor has something else than its rows",
+                "a cursor's temporary file contains a value that is not an encoded row",
             )),
         }
     }

@@ -210,7 +210,9 @@ fn found(row: &[Datum], target: &TargetTable) -> Result<Option<Found>> {
                 stored: stored.clone(),
                 key: key.clone(),
             })),
-            TableKey::Index { .. } => Err(Error::bug("a row under the key of an entry")),
+            TableKey::Index { .. } => Err(Error::bug(
+                "a row to modify has an index key instead of a record key",
+            )),
         },
         _ => Ok(None),
     }
@@ -314,8 +316,9 @@ async fn changed_before(
     write: &WriteContext<'_>,
 ) -> Result<(Found, Vec<Datum>, Vec<Datum>)> {
     let eval = write.eval;
-    let moved =
-        || Error::not_supported_yet("a change of a row that the same statement has moved to another key");
+    let moved = || {
+        Error::not_supported_yet("updating a row that the same statement has already moved to another key")
+    };
     let stored = match txn.buffered(&found.key) {
         Some(own) => own.cloned(),
         None if txn.has_pieces() => txn.get_at(&found.key, write.for_update_ts).await?,

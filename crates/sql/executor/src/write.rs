@@ -126,7 +126,7 @@ impl WriteContext<'_> {
     pub(crate) async fn stored(&self, txn: &mut Transaction, row: &RowId) -> Result<bytes::Bytes> {
         let key = ilmenite_codec::record_key(row.table, row.handle.as_ref());
         let stored = self.current(txn, key.into()).await?;
-        stored.ok_or_else(|| Error::bug("the row an entry names is not there"))
+        stored.ok_or_else(|| Error::bug("a unique index entry points to a row that does not exist"))
     }
 
     /// Returns the current value of a key. A pessimistic transaction also locks the key.

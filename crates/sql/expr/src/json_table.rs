@@ -205,7 +205,9 @@ impl Column {
                     value => value,
                 }
             }
-            Column::Nested(_) => Err(Error::bug("a table as a value")),
+            Column::Nested(_) => Err(Error::bug(
+                "a NESTED PATH clause of JSON_TABLE was evaluated as a single column",
+            )),
         }
     }
 }

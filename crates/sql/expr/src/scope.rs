@@ -63,7 +63,7 @@ pub trait Scope {
     }
 
     fn subquery(&mut self, _query: &Query, _usage: SubqueryUse) -> Result<BoundSubquery> {
-        Err(Error::not_supported_yet("a subquery here"))
+        Err(Error::not_supported_yet("a subquery in this context"))
     }
 
     /// Tells the scope how a subquery's rows will be compared. `columns` are expressions that convert the
@@ -100,7 +100,9 @@ pub trait Scope {
     /// Registers a compiled window function call, and returns the placeholder for its result
     /// (`Expr::window`).
     fn window(&mut self, _call: WindowCall) -> Result<Expr> {
-        Err(Error::bug("a window function where none may stand"))
+        Err(Error::bug(
+            "a window function was compiled in a clause that does not allow window functions",
+        ))
     }
 
     /// Resolves the `index`th `?` placeholder, either to an `Expr::param` with the bound value's type or to
@@ -122,7 +124,9 @@ pub trait Scope {
 
     /// Records that the statement assigns a value of the given type to a user variable (`@name := …`).
     fn assign_variable(&mut self, _name: &str, _ty: &FieldType) -> Result<()> {
-        Err(Error::not_supported_yet("an assignment to a variable here"))
+        Err(Error::not_supported_yet(
+            "assignment to a user variable in this context",
+        ))
     }
 
     /// Checks that this sequence may be read here, or modified if `moves` is set.

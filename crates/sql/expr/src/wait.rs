@@ -185,5 +185,5 @@ impl EvalContext {
 }
 
 fn nobody_waits() -> Error {
-    Error::not_supported_yet("SLEEP(), GET_LOCK() and BENCHMARK() here")
+    Error::not_supported_yet("blocking functions such as SLEEP(), GET_LOCK() and BENCHMARK() in this context")
 }

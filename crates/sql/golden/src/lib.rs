@@ -62,7 +62,7 @@ pub fn check<S: Default>(dir: &Path, extension: &str, run: impl Fn(&mut S, &str)
     }
     assert!(
         update || differences.is_empty(),
-        "{differences}\nIf this is as it should be: UPDATE_GOLDEN=1"
+        "{differences}\nIf the new output is correct, rerun with UPDATE_GOLDEN=1"
     );
     outputs
 }

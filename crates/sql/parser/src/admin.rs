@@ -93,7 +93,7 @@ fn alter_job(c: &mut Cursor) -> Parse<Admin> {
         if slot.is_some() {
             return Err(Stop::Error(Error::other(
                 ErrorClass::User,
-                "an option of ADMIN ALTER DDL JOBS is given twice",
+                "an option of ADMIN ALTER DDL JOBS is specified more than once",
             )));
         }
         *slot = Some(c.expr()?);
@@ -117,7 +117,7 @@ fn unsupported(c: &mut Cursor) -> Option<&'static str> {
         (&["REPAIR", "TABLE"], "ADMIN REPAIR TABLE"),
         (&["RELOAD"], "ADMIN RELOAD"),
         (&["PLUGINS"], "ADMIN PLUGINS"),
-        (&["SHOW"], "ADMIN SHOW of something else"),
+        (&["SHOW"], "this form of ADMIN SHOW"),
         (&["CAPTURE"], "ADMIN CAPTURE BINDINGS"),
         (&["EVOLVE"], "ADMIN EVOLVE BINDINGS"),
         (&["FLUSH"], "ADMIN FLUSH"),

@@ -36,7 +36,7 @@ pub(crate) fn options(c: &mut Cursor, is_of_one_table: bool) -> Parse<Maintenanc
         c.list(|c| option(c, &mut options))?;
     }
     if options.samples.is_some() && options.sample_rate.is_some() {
-        let said = "ANALYZE TABLE: either SAMPLES or SAMPLERATE";
+        let said = "ANALYZE TABLE: SAMPLES and SAMPLERATE cannot be used together";
         return Err(Stop::Error(Error::wrong_arguments(said)));
     }
     no_more(c)?;

@@ -54,7 +54,7 @@ fn tables(c: &mut Cursor) -> Parse<BackupOf> {
 fn option(c: &mut Cursor, backup: &mut Backup) -> Parse<()> {
     if c.word("SEND_CREDENTIALS_TO_TIKV") {
         let statement = if backup.restores { "RESTORE" } else { "BACKUP" };
-        let refused = Error::not_supported_yet(format!("SEND_CREDENTIALS_TO_TIKV of {statement}"));
+        let refused = Error::not_supported_yet(format!("SEND_CREDENTIALS_TO_TIKV in {statement}"));
         return Err(Stop::Error(refused));
     }
     let own: &[&str] = match backup.restores {

@@ -78,8 +78,8 @@ pub(crate) fn create(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
 fn ends_with_transaction(c: &mut Cursor, table: &CreateTable) -> Parse<()> {
     c.expect_words(&["ON", "COMMIT"])?;
     let refused = match c.any_word(&["DELETE", "PRESERVE"]) {
-        Some("DELETE") if table.like.is_some() => "LIKE of GLOBAL TEMPORARY tables",
-        Some("DELETE") if table.select.is_some() => "SELECT of GLOBAL TEMPORARY tables",
+        Some("DELETE") if table.like.is_some() => "CREATE GLOBAL TEMPORARY TABLE ... LIKE",
+        Some("DELETE") if table.select.is_some() => "CREATE GLOBAL TEMPORARY TABLE ... SELECT",
         Some("DELETE") => return c.expect_word("ROWS"),
         Some(_) => "ON COMMIT PRESERVE ROWS",
         None => return c.stop(),

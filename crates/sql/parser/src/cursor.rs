@@ -83,7 +83,7 @@ impl Cursor {
     pub(crate) fn query_text(&mut self, text: &[u8]) -> Parse<String> {
         let start = self.offset();
         self.sql(|p| p.parse_query())?;
-        let what = "bytes that are no text in the query of this statement: write them as x'..'";
+        let what = "non-UTF-8 string literals in the query of this statement; write them as x'..' instead";
         String::from_utf8(text[start..self.taken_to()].to_vec())
             .map_err(|_| Stop::Error(Error::not_supported_yet(what)))
     }

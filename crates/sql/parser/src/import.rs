@@ -36,7 +36,7 @@ pub(crate) fn import_into(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
     let mut import = ImportInto::new(load, source, format);
     options(c, |with| option(&mut import, with))?;
     if import.detached && import.source != ImportSource::Uri {
-        let refused = Error::import_option_unsupported("detached", "rows of a query or of the client");
+        let refused = Error::import_option_unsupported("detached", "an import from a query or a LOCAL file");
         return Err(Stop::Error(refused));
     }
     Ok(Statement::ImportInto(Box::new(import)))

@@ -93,13 +93,13 @@ impl Choice {
             .index
             .map_or(alias.into(), |index| format!("{alias} by index {}", index.name));
         let remarks = [
-            (self.path.bounds().is_empty(), ", all of it"),
+            (self.path.bounds().is_empty(), ", full scan"),
             (
                 matches!(self.path, Path::Index { covering: true, .. }),
                 ", covering",
             ),
             (!request.order.is_empty() && self.ordered, ", in order"),
-            (!self.ordered, ", and a sort"),
+            (!self.ordered, ", needs a sort"),
         ];
         let remarks = remarks.into_iter().filter(|(holds, _)| *holds);
         Candidate {
@@ -119,9 +119,9 @@ impl Binder<'_> {
         self.env.eval.check_cancelled()?;
         let block = &self.blocks[request.level];
         let source = &block.sources[request.source];
-        let table = source
-            .table()
-            .ok_or_else(|| Error::bug("a path for what is no table"))?;
+        let table = source.table().ok_or_else(|| {
+            Error::bug("cannot choose an access path for a source that is not a base table")
+        })?;
         let mut access = Access {
             binder: self,
             request,
@@ -154,7 +154,7 @@ impl Binder<'_> {
             candidate.is_chosen = true;
         }
         let (key, mut best) =
-            best.ok_or_else(|| Error::bug(format!("table {} has no path", table.info.name)))?;
+            best.ok_or_else(|| Error::bug(format!("found no access path for table {}", table.info.name)))?;
         access.intersect(&key, &mut best);
         Ok(Choice {
             by_key,
@@ -171,7 +171,7 @@ impl Binder<'_> {
         let source = &block.sources[source_at];
         let table = source
             .table()
-            .ok_or_else(|| Error::bug("a scan of what is no table"))?;
+            .ok_or_else(|| Error::bug("cannot build a table scan for a source that is not a base table"))?;
         let columns = block.used_columns(source_at);
         let named = &source.hints.partitions;
         let filter = &choice.filter;

@@ -172,13 +172,15 @@ impl<'a> Binder<'a> {
 
     /// Removes and returns the innermost query block.
     pub(crate) fn close_block(&mut self) -> Result<Block> {
-        self.blocks.pop().ok_or_else(|| Error::bug("no block to close"))
+        self.blocks
+            .pop()
+            .ok_or_else(|| Error::bug("the binder has no open query block to close"))
     }
 
     pub(crate) fn finish(self) -> Result<Vec<SubqueryPlan>> {
         self.subqueries
             .into_iter()
-            .map(|plan| plan.ok_or_else(|| Error::bug("a subquery was not bound to its end")))
+            .map(|plan| plan.ok_or_else(|| Error::bug("binding finished while a subquery still had no plan")))
             .collect()
     }
 

@@ -94,9 +94,9 @@ impl ViewUse {
         match self.statements.first().map(|parsed| &parsed.statement) {
             Some(ilmenite_parser::Statement::Query(statement)) => match &**statement {
                 Statement::Query(query) => Ok(query),
-                _ => Err(Error::bug("a view of what is no query")),
+                _ => Err(Error::bug("the stored view definition is not a query")),
             },
-            _ => Err(Error::bug("a view of what is no query")),
+            _ => Err(Error::bug("the stored view definition is not a query")),
         }
     }
 }

@@ -96,7 +96,9 @@ impl Binder<'_> {
 
     pub(crate) fn scan_of_shared(&self, id: SubqueryId, name: String) -> Result<QueryPlan> {
         let bound = self.subqueries.get(id.0).and_then(|plan| plan.as_ref());
-        let query = &bound.ok_or_else(|| Error::bug("a CTE within itself"))?.plan;
+        let query = &bound
+            .ok_or_else(|| Error::bug("a materialized CTE was referenced before its plan was complete"))?
+            .plan;
         let scan = CteScan { name, subquery: id.0 };
         let root = Node::new(query.root.rows, NodeKind::Cte(scan));
         Ok(QueryPlan::of(root, query.columns.to_vec()))

@@ -228,7 +228,9 @@ impl Binder<'_> {
                 if !partitions.is_empty() {
                     let names = partitions.iter().map(|name| name.value.as_str());
                     let source = self.blocks[level].sources.last_mut();
-                    let source = source.ok_or_else(|| Error::bug("a source that is not there"))?;
+                    let source = source.ok_or_else(|| {
+                        Error::bug("the table of a PARTITION clause is missing from the query block")
+                    })?;
                     let table = source
                         .table()
                         .ok_or_else(Error::partition_clause_without_partitions)?;

@@ -342,8 +342,12 @@ impl KeyBuilder {
         ctx: &EvalContext,
     ) -> Result<Option<Span>> {
         match interval {
-            Interval::Elements { .. } => Err(Error::bug("elements of what is no array")),
-            Interval::Selected { .. } => Err(Error::bug("bounds of a subquery that nobody runs")),
+            Interval::Elements { .. } => Err(Error::bug(
+                "an array element bound was applied to a key column that is not multi-valued",
+            )),
+            Interval::Selected { .. } => Err(Error::bug(
+                "a key range depends on a subquery whose result is not available",
+            )),
             Interval::Prefix { pattern, escape } => {
                 let prefix = like_prefix(&pattern.eval(row, ctx)?, *escape);
                 let codec = column.prefix.as_ref().unwrap_or(&column.codec);
@@ -501,7 +505,11 @@ impl KeyBuilder {
             return Ok(match (unsigned, value) {
                 (false, Datum::Int(n)) => Some(i64_bytes(*n).to_vec()),
                 (true, Datum::UInt(n)) => Some(n.to_be_bytes().to_vec()),
-                _ => return Err(Error::bug("a handle that is no integer")),
+                _ => {
+                    return Err(Error::bug(
+                        "the bound on an integer primary key is not an integer of the key's signedness",
+                    ));
+                }
             });
         }
         let mut out = Vec::with_capacity(16);

@@ -40,7 +40,8 @@ impl Binder<'_> {
         self.outermost_read = self.outermost_read.min(before);
         let plan = plan?;
         if is_correlated {
-            let what = "locks of a query that reads rows around it: it takes none";
+            let what = "a locking clause in a correlated subquery or recursive CTE (the clause is ignored and \
+                 takes no locks)";
             self.env.warn(Error::not_supported_yet(what));
             return Ok(unlocked(plan));
         }
@@ -64,7 +65,7 @@ impl Binder<'_> {
         self.planned_again += 1;
         if self.planned_again > MAX_PLANNED_AGAIN {
             return Err(Error::not_supported_yet(
-                "so many locking queries in one statement",
+                "this many locking queries in one statement",
             ));
         }
         let one = Ast::value(Value::Number("1".into(), false));

@@ -155,7 +155,7 @@ impl Binder<'_> {
             [] => None,
             [first, rest @ ..] if rest.iter().any(|lock| lock.nonblock != first.nonblock) => {
                 return Err(Error::not_supported_yet(
-                    "locking clauses that wait in different ways",
+                    "locking clauses with different NOWAIT or SKIP LOCKED options in one query",
                 ));
             }
             [first, ..] => Some(LockMode {
@@ -253,7 +253,8 @@ impl Binder<'_> {
                 )?;
                 self.leave();
                 if tail.lock.is_some() {
-                    let what = "locks behind a query's parentheses: none are taken";
+                    let what = "a locking clause after a parenthesized query (the clause is ignored and takes no \
+                         locks)";
                     self.env.warn(Error::not_supported_yet(what));
                 }
                 self.finish_rows(inner, tail)

@@ -203,7 +203,7 @@ impl Binder<'_> {
             .collect();
         let mut inputs = branches.into_iter().map(|branch| converted(branch, &columns));
         let mut open: Vec<Rows> = Vec::new();
-        let unpaired = || Error::bug("a set operation without its branches");
+        let unpaired = || Error::bug("a set operation is missing an operand");
         for part in parts {
             let rows = match part {
                 Part::Branch(_) => Rows::of(inputs.next().ok_or_else(unpaired)?, 1),
@@ -265,7 +265,7 @@ impl Binder<'_> {
 /// types of all branches.
 fn common_columns(branches: &[QueryPlan]) -> Result<Vec<ResultColumn>> {
     let Some(first) = branches.first() else {
-        return Err(Error::bug("no branch of a set operation"));
+        return Err(Error::bug("a set operation has no branches"));
     };
     let width = first.columns.len();
     if branches.iter().any(|branch| branch.columns.len() != width) {

@@ -35,7 +35,7 @@ impl Binder<'_> {
     ) -> Result<(FromTree, Vec<VisibleColumn>)> {
         let name = format!("{}.{}", view.database, view.info.name);
         let (Some(definition), Some(use_)) = (view.info.view.clone(), view.view.clone()) else {
-            return Err(Error::bug("a view without a query"));
+            return Err(Error::bug("the view has no stored query"));
         };
         if self.views.iter().any(|open| open.info.id == view.info.id) {
             return Err(Error::view_recursive(name));
@@ -184,7 +184,7 @@ impl Binder<'_> {
         );
         let tree = self
             .bind_from(level, &select.from)?
-            .ok_or_else(|| Error::bug("a view without tables among tables"))?;
+            .ok_or_else(|| Error::bug("cannot merge a view that has no FROM clause"))?;
         let mut conditions = Vec::new();
         if let Some(selection) = &select.selection {
             let condition = self.expr(level, Clause::Where, selection)?;
@@ -205,7 +205,9 @@ impl Binder<'_> {
         let mut columns = Vec::with_capacity(select.projection.len());
         for item in &select.projection {
             let (SelectItem::UnnamedExpr(ast) | SelectItem::ExprWithAlias { expr: ast, .. }) = item else {
-                return Err(Error::bug("a view that selects *"));
+                return Err(Error::bug(
+                    "cannot merge a view whose select list contains an unexpanded *",
+                ));
             };
             columns.push(self.view_column(level, ast)?);
         }
@@ -244,7 +246,11 @@ impl Binder<'_> {
             let name = match item {
                 SelectItem::ExprWithAlias { alias, .. } => alias.value.clone(),
                 SelectItem::UnnamedExpr(ast) => written(ast),
-                _ => return Err(Error::bug("a view that selects *")),
+                _ => {
+                    return Err(Error::bug(
+                        "cannot merge a view whose select list contains an unexpanded *",
+                    ));
+                }
             };
             let expr = match stands_for {
                 ViewColumn::Column(source, column) => block.column_expr(*source, *column),

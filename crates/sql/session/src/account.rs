@@ -64,7 +64,7 @@ impl Credential {
                 hash: String::new(),
             }),
             CACHING_SHA2 if password.len() > PASSWORD_BYTES_MAX => Err(Error::wrong_arguments(format!(
-                "IDENTIFIED BY: a password has at most {PASSWORD_BYTES_MAX} bytes"
+                "IDENTIFIED BY: the password must not be longer than {PASSWORD_BYTES_MAX} bytes"
             ))),
             CACHING_SHA2 => {
                 let salt: [u8; SALT_BYTES] = rng::bytes();
@@ -242,7 +242,9 @@ impl Account {
             .into_iter()
             .map(|(name, raw)| match serde_json::from_slice(&raw) {
                 Ok(account) => Ok((name, account)),
-                Err(e) => Err(Error::bug(format!("damaged row of account {name}: {e}"))),
+                Err(e) => Err(Error::bug(format!(
+                    "the stored record of account {name} is corrupt: {e}"
+                ))),
             })
             .collect();
         let accounts = accounts?;

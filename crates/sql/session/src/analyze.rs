@@ -26,7 +26,7 @@ fn detail(ctx: &mut SessionContext, options: &AnalyzeOptions) -> Detail {
     let mut within = |said: Option<u64>, most: u64, word: &str| {
         let said = said?;
         if said > most {
-            let text = format!("{said} {word} are too many: {most} are taken");
+            let text = format!("{said} {word} exceeds the maximum; using {most} instead");
             ctx.warnings.push(WarningLevel::Warning, code::unknown, text);
         }
         Some(said.min(most) as usize)
@@ -49,7 +49,7 @@ fn shown_column<'t>(table: &'t TableInfo, name: &str) -> Option<&'t ColumnInfo> 
 fn left_out(table: &TableInfo, column: &ColumnInfo) -> Option<String> {
     let why = match column.field_type.tp {
         TypeCode::Json => "has an unsupported data type",
-        _ => "is virtual, and no index has it",
+        _ => "is a virtual column that is not part of any index",
     };
     (!is_gathered(table, column)).then(|| format!("The column '{}' {why}.", column.name.original))
 }
@@ -102,7 +102,8 @@ fn named_columns(ctx: &mut SessionContext, table: &TableInfo, names: &[String]) 
 async fn locked(ctx: &SessionContext, table: &TableInfo) -> Result<Option<String>> {
     let is_locked = written::of_table(&ctx.engine.store, table.id).await?.locked;
     let name = &table.name;
-    Ok(is_locked.then(|| format!("The statistics of {name} are locked, and stay as they are")))
+    Ok(is_locked
+        .then(|| format!("The statistics of {name} are locked and were not updated; run UNLOCK STATS first")))
 }
 
 async fn gather(
@@ -165,7 +166,9 @@ pub(crate) async fn analyze(
     };
     if found.sampled < found.rows {
         let (sampled, rows) = (found.sampled, found.rows);
-        let said = format!("Frequent values and buckets are those of a sample: {sampled} of {rows} rows");
+        let said = format!(
+            "The most frequent values and histograms are based on a sample of {sampled} of {rows} rows"
+        );
         ctx.warnings.push(WarningLevel::Note, code::unknown, said);
     }
     Ok(())
@@ -342,8 +345,10 @@ pub(crate) async fn flush(
     if cluster {
         let answers = ctx.ask_all(true, Question::TellWrittenRows).await?;
         for (address, _) in answers.iter().filter(|(_, told)| *told != Some(true)) {
-            let said =
-                format!("Node {address} has not confirmed that its counts are stored: they come later");
+            let said = format!(
+                "Node {address} did not confirm that it flushed its modified row counts; they will be \
+                     flushed later"
+            );
             ctx.warnings.push(WarningLevel::Warning, code::unknown, said);
         }
     }

@@ -61,7 +61,8 @@ fn key(task: TaskId, numbers: &[u32]) -> Bytes {
 }
 
 fn parse<T: DeserializeOwned>(value: &Value) -> Result<T> {
-    serde_json::from_value(value.clone()).map_err(|e| Error::bug(format!("a row of an analysis: {e}")))
+    serde_json::from_value(value.clone())
+        .map_err(|e| Error::bug(format!("cannot parse the metadata of an ANALYZE task: {e}")))
 }
 
 fn of_framework(error: ilmenite_task::Error) -> Error {
@@ -138,7 +139,10 @@ impl AnalyzeKind {
             let piece = piece.clone();
             async move {
                 let Some(asker) = txn.get(&key(task, &[])).await? else {
-                    return Err(Error::other(ErrorClass::Permanent, "nobody waits for it"));
+                    return Err(Error::other(
+                        ErrorClass::Permanent,
+                        "the ANALYZE task was abandoned by the node that requested it",
+                    ));
                 };
                 if txn.get(&key(task, &[ordinal, 0])).await?.is_none() {
                     txn.require(key(task, &[]), Some(asker));
@@ -271,7 +275,7 @@ impl Analyses {
         let id = self.submit(spec).await?;
         let found = self.add_up(id, of, survey, seen).await;
         if let Err(error) = self.clear(id).await {
-            tracing::warn!(task = id, %error, "what is left of an analysis is removed later");
+            tracing::warn!(task = id, %error, "cannot clean up an ANALYZE task; will retry later");
         }
         found.map(Some)
     }
@@ -375,7 +379,10 @@ impl Analyses {
         };
         if !task.state.is_final() {
             if let Some(term) = self.catalog.owner_term() {
-                let why = TaskError::new(ErrorClass::Cancelled, "nobody waits for it");
+                let why = TaskError::new(
+                    ErrorClass::Cancelled,
+                    "the ANALYZE task was abandoned by the node that requested it",
+                );
                 self.tasks.cancel(id, why, &term).await.map_err(of_framework)?;
             }
             return Ok(());

@@ -32,16 +32,18 @@ pub(crate) async fn run(engine: Weak<Engine>, stop: CancellationToken) {
         }
         let Some(engine) = engine.upgrade() else { return };
         if let Err(error) = engine.tell_written_rows().await {
-            tracing::warn!(%error, "how many rows were written could not be told to other nodes; tried again");
+            tracing::warn!(%error, "cannot flush the modified row counts to the store; will retry");
         }
         if engine.catalog.owner_term().is_none() || !is_time(&engine) {
             continue;
         }
         match analyze_next(&engine, &stop).await {
-            Ok(Some(table)) => tracing::info!(table = %table.name, "analysed, since many rows were written"),
+            Ok(Some(table)) => {
+                tracing::info!(table = %table.name, "auto-analyze updated the statistics of a table with many modified rows")
+            }
             Ok(None) => {}
             Err(error) => {
-                tracing::warn!(%error, "a table could not be analysed; tried again once more of it is written")
+                tracing::warn!(%error, "auto-analyze failed; will retry after more rows of the table are modified")
             }
         }
     }
@@ -189,8 +191,12 @@ pub(crate) async fn gather(
     if let Some(found) = gather_on_all_nodes(engine, &gathering, &survey, &seen).await? {
         return Ok(found);
     }
-    let background = Background::new("analyze", threads)
-        .map_err(|error| Error::other(ErrorClass::Resource, format!("threads for statistics: {error}")))?;
+    let background = Background::new("analyze", threads).map_err(|error| {
+        Error::other(
+            ErrorClass::Resource,
+            format!("cannot start the threads for ANALYZE: {error}"),
+        )
+    })?;
     let (background, cancel) = (Arc::new(background), gathering.cancel.clone());
     let threads = background.clone();
     let found = background.start(async move {

@@ -96,7 +96,7 @@ pub(crate) async fn snapshot_of(
         Some(ts) if ts.millis() > now.millis() => Err(failed(
             ctx,
             what,
-            BackupError::Refused("the snapshot lies in the future".into()),
+            BackupError::Refused("the snapshot time is in the future".into()),
         )),
         _ => Ok(now.min(named.unwrap_or(now))),
     }
@@ -230,7 +230,8 @@ async fn follows(
     match Manifest::read(storage, None, cancel).await {
         Err(BackupError::Missing) if named.is_none() => Ok(None),
         Ok(newest) if newest.snapshot >= snapshot => Err(BackupError::Refused(format!(
-            "the place has a backup of {}, which is no older than this would be",
+            "the destination already has a backup at timestamp {}; an incremental backup needs a later \
+             snapshot",
             newest.snapshot
         ))),
         newest if named.is_none() => Ok(Some(newest?.snapshot)),
@@ -315,13 +316,15 @@ async fn restore(
     if let Ok(task) = &task
         && let Err(error) = ctx.engine.node.backups.note_adopted(task.id).await
     {
-        tracing::warn!(%error, "the restore is shown as finished only as long as its tables are there");
+        tracing::warn!(%error, "cannot record that the restore finished; SHOW RESTORES will report it as finished only while \
+             the restored tables exist");
     }
     if task.is_ok()
         && let Err(error) = count_rows(ctx, &manifest, &ids).await
     {
         // Only a warning: the tables have been restored regardless.
-        tracing::warn!(%error, "restored tables are analysed once they are written to");
+        tracing::warn!(%error, "cannot schedule auto-analyze for the restored tables; they will be analyzed after they are \
+             next modified");
     }
     match task {
         Ok(task) => {
@@ -445,7 +448,8 @@ fn adopt(ctx: &mut SessionContext, manifest: &Manifest, ids: &Ids) -> AdoptTable
             left_out.extend(late.map(|key| key.name.original));
             for key in left_out {
                 let said = format!(
-                    "foreign key {key} of {}.{} is left out: the table that it refers to was not restored with it",
+                    "foreign key {key} of {}.{} was not restored, because its parent table is not part of \
+                     this restore",
                     database.info.name, table.table.name
                 );
                 ctx.warnings.push(WarningLevel::Warning, code::unknown, said);

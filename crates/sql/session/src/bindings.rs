@@ -34,10 +34,7 @@ impl Bindings {
         let mut all = BTreeMap::new();
         for (name, row) in catalog.settings(Settings::Bindings).await? {
             let Ok(mut binding) = serde_json::from_slice::<Binding>(&row) else {
-                tracing::warn!(
-                    name,
-                    "a binding cannot be read; its statement is planned without it"
-                );
+                tracing::warn!(name, "cannot parse a stored plan binding; the binding is ignored");
                 continue;
             };
             if let Ok(Statement::Query(mut hinted)) =

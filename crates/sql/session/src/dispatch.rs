@@ -29,7 +29,7 @@ use ilmenite_planner::Privilege;
 static STATEMENT_SECONDS: LazyLock<HistogramVec> = LazyLock::new(|| {
     histograms(
         "ilmenite_statement_seconds",
-        "How long statements took, by type.",
+        "Statement latency in seconds, by statement type.",
         &["type"],
         vec![
             0.0001, 0.0003, 0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 100.0,
@@ -179,7 +179,7 @@ impl Session {
         if result.as_ref().is_err_and(|error| error.code == code::deadlock)
             && let Err(error) = Box::pin(self.ctx.txn.rollback()).await
         {
-            tracing::warn!(%error, "rolling back a deadlock's victim failed");
+            tracing::warn!(%error, "cannot roll back the transaction of a deadlock victim");
         }
         let ended = Instant::now();
         self.entry.end(ended);

@@ -347,7 +347,7 @@ impl Engine {
             }
             let Some(engine) = this.upgrade() else { return };
             if let Err(e) = engine.load_settings().await {
-                tracing::warn!(error = %e, "stored variables and accounts could not be read");
+                tracing::warn!(error = %e, "cannot reload global variables and accounts from the store; will retry");
             }
             match engine.user_locks.settle().await {
                 // As in MySQL, a connection finds out that it has lost a named lock by being closed.
@@ -356,20 +356,20 @@ impl Engine {
                     .filter_map(|id| engine.registry.get(*id))
                     .for_each(|session| session.kill()),
                 Err(e) => {
-                    tracing::warn!(error = %e, "named locks that nobody holds could not be freed; tried again")
+                    tracing::warn!(error = %e, "cannot remove abandoned named locks (GET_LOCK); will retry")
                 }
             }
             polls += 1;
             if polls % ABANDONED_POLLS == 0
                 && let Err(e) = remove_abandoned(&engine).await
             {
-                tracing::warn!(error = %e, "temporary tables of sessions that are gone could not be removed; tried again");
+                tracing::warn!(error = %e, "cannot remove the temporary tables of closed sessions; will retry");
             }
             if let Err(e) = engine.analyses.sweep().await {
-                tracing::warn!(error = %e, "analyses that nobody waits for could not be removed; tried again");
+                tracing::warn!(error = %e, "cannot remove abandoned ANALYZE tasks; will retry");
             }
             if let Err(e) = release_abandoned(&engine).await {
-                tracing::warn!(error = %e, "tables that nobody holds any more could not be unlocked; tried again");
+                tracing::warn!(error = %e, "cannot unlock the tables locked by closed sessions; will retry");
             }
         }
     }
@@ -421,7 +421,9 @@ impl Engine {
     /// Registers the handler for ALTER INSTANCE RELOAD TLS. The server calls this once.
     pub fn on_reload_tls(&self, reload: ReloadTls) {
         if self.reload_tls.set(reload).is_err() {
-            tracing::error!("there are two servers for one engine");
+            tracing::error!(
+                "a TLS reload handler is already registered: two servers were started for one node"
+            );
         }
     }
 

@@ -117,7 +117,7 @@ async fn take_over(ctx: &SessionContext, storage: &ObjectStorage, own: Bytes) ->
     ctx.statement.check()?;
     let refusal = |what: &str| {
         Error::export_failed(format!(
-            "{what}; if it is at work no more, delete the object '{CLAIM}' and its files"
+            "{what}; if that export is no longer running, delete the object '{CLAIM}' and the exported files"
         ))
     };
     let text = match read {
@@ -130,14 +130,15 @@ async fn take_over(ctx: &SessionContext, storage: &ObjectStorage, own: Bytes) ->
             let is_own = storage.create(CLAIM, own, cancel).await;
             return match is_own.map_err(|error| export_failed(ctx, error))? {
                 true => Ok(()),
-                false => Err(refusal("another export has the place")),
+                false => Err(refusal("another export has locked the destination")),
             };
         }
         Err(error) => return Err(export_failed(ctx, error)),
     };
     let holder = serde_json::from_slice::<Claim>(&text).map_err(|error| {
         Error::export_failed(format!(
-            "what says whose the place is cannot be read ({error}); if no export is at work there, delete the object '{CLAIM}'"
+            "cannot read the export lock file ({error}); if no export is running, delete the object \
+             '{CLAIM}'"
         ))
     })?;
     let is_earlier = holder.directory == directory_of(catalog.local_id()) && holder.node != catalog.node_id();
@@ -146,7 +147,7 @@ async fn take_over(ctx: &SessionContext, storage: &ObjectStorage, own: Bytes) ->
         return put.map_err(|error| export_failed(ctx, error));
     }
     Err(refusal(&format!(
-        "another export has the place, of connection {} to the server at '{}'",
+        "another export has locked the destination (connection {} to the server at '{}')",
         holder.connection, holder.address
     )))
 }
@@ -175,7 +176,7 @@ async fn claim(ctx: &SessionContext, storage: &ObjectStorage) -> Result<()> {
     // Never delete existing files, because a stale lock does not prove that they belong to its export.
     let taken = |name: &str| {
         Error::export_failed(format!(
-            "the place is not empty: there is '{name}'; empty it, or name another"
+            "the destination is not empty: it contains '{name}'; empty it or choose another destination"
         ))
     };
     let refusal = match storage.list("", cancel).await {
@@ -192,7 +193,7 @@ async fn claim(ctx: &SessionContext, storage: &ObjectStorage) -> Result<()> {
 async fn release(storage: &ObjectStorage) {
     let (names, never) = ([CLAIM.to_owned()], CancellationToken::new());
     if let Err(error) = storage.delete(&names, &never).await {
-        tracing::warn!(%error, "the object by which an export had its place stays");
+        tracing::warn!(%error, "cannot delete the export lock file");
     }
 }
 
@@ -221,7 +222,7 @@ fn layout(export: &Export) -> Result<Layout> {
     let most = max_file_bytes();
     if export.file_bytes.is_some_and(|bytes| bytes > most) {
         return Err(Error::import_option_value(format!(
-            "file_size, which may be {most} at most"
+            "file_size: the maximum is {most} bytes"
         )));
     }
     Ok(Layout {
@@ -339,7 +340,7 @@ async fn definitions(
 
 async fn give_up(storage: &ObjectStorage, stems: &[String]) {
     if let Err(error) = delete_files(storage, stems).await {
-        tracing::warn!(%error, "files of an export that has failed stay");
+        tracing::warn!(%error, "cannot delete the files of a failed export");
     }
 }
 
@@ -383,7 +384,7 @@ pub(crate) async fn write_query(
         }
         _ => {
             return Err(Error::export_failed(
-                "only a SELECT, without parameters, has rows to export",
+                "the exported query must be a SELECT without parameter markers",
             ));
         }
     };
@@ -403,7 +404,9 @@ pub(crate) async fn write_query(
     ctx.vars.set_by_name("sql_select_limit", &limit);
     ctx.statement.check()?;
     ran?;
-    let files = sink.files.ok_or_else(|| Error::bug("a query without columns"))?;
+    let files = sink
+        .files
+        .ok_or_else(|| Error::bug("the exported query returned no column definitions"))?;
     files
         .finish(true)
         .await
@@ -452,7 +455,7 @@ impl ResultSink for FileSink<'_> {
         let files = self
             .files
             .as_mut()
-            .ok_or_else(|| Error::bug("rows before their columns"))?;
+            .ok_or_else(|| Error::bug("the exported query returned rows before its column definitions"))?;
         for row in rows {
             files.push(row).await.map_err(Error::export_failed)?;
         }
@@ -464,10 +467,10 @@ impl ResultSink for FileSink<'_> {
     }
 
     async fn request_file(&mut self, _: &str) -> Result<()> {
-        Err(Error::bug("a query asks for a file"))
+        Err(Error::bug("the exported query requested a file from the client"))
     }
 
     async fn read_file(&mut self) -> Result<Bytes> {
-        Err(Error::bug("a query asks for a file"))
+        Err(Error::bug("the exported query requested a file from the client"))
     }
 }

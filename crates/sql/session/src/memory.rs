@@ -19,19 +19,19 @@ use crate::registry::SessionEntry;
 static RESIDENT: LazyLock<IntGauge> = LazyLock::new(|| {
     gauge(
         "ilmenite_memory_bytes",
-        "Memory of the process, without pages of files.",
+        "Resident memory of the process in bytes, excluding file-backed pages.",
     )
 });
 static LIMIT: LazyLock<IntGauge> = LazyLock::new(|| {
     gauge(
         "ilmenite_memory_limit_bytes",
-        "What the process may take (--memory-limit).",
+        "Memory limit of the process in bytes (--memory-limit).",
     )
 });
 static STOPPED: LazyLock<IntCounter> = LazyLock::new(|| {
     counter(
         "ilmenite_memory_stopped_total",
-        "Statements and idle connections ended because they held the most when memory ran out.",
+        "Number of statements and idle connections terminated as the largest consumers when memory ran low.",
     )
 });
 
@@ -155,7 +155,7 @@ fn end(
             resident_mib = resident >> 20,
             limit_mib = limit >> 20,
             ended = if is_idle { "connection" } else { "statement" },
-            "memory runs out: who holds the most ends"
+            "the process is close to its memory limit; stopping the session that uses the most memory"
         );
     }
     Ending {

@@ -93,7 +93,7 @@ impl ClaimedTables {
     pub(crate) async fn give_up(self, catalog: &Catalog) {
         for table in self.ids {
             if let Err(e) = catalog.delete_private_table(table).await {
-                tracing::warn!(table, error = %e, "what was restored of a table is removed later");
+                tracing::warn!(table, error = %e, "cannot delete a partially restored table; it will be cleaned up later");
             }
         }
     }
@@ -194,7 +194,7 @@ impl SessionContext {
         }
         for table in std::mem::take(&mut self.own_tables.dropped) {
             if let Err(e) = self.engine.catalog.delete_private_table(table).await {
-                tracing::warn!(table, error = %e, "rows of a dropped temporary table stay until the session is gone");
+                tracing::warn!(table, error = %e, "cannot delete the rows of a dropped temporary table; they will be cleaned up later");
             }
         }
     }
@@ -238,7 +238,7 @@ pub(crate) async fn remove_abandoned(engine: &Engine) -> Result<()> {
     }
     for table in gone {
         catalog.delete_private_table(table).await?;
-        tracing::info!(table, "a table that nobody has any more is removed");
+        tracing::info!(table, "removed an abandoned temporary or unpublished table");
     }
     Ok(())
 }

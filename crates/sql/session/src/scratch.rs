@@ -21,7 +21,9 @@ impl Scratch {
         let directory = tempfile::TempDir::with_prefix_in(PREFIX, parent).map_err(no_room)?;
         let uri = url::Url::from_directory_path(directory.path());
         Ok(Scratch {
-            uri: uri.map_err(|()| Error::bug("a directory without a URI"))?.into(),
+            uri: uri
+                .map_err(|()| Error::bug("cannot convert the temporary directory's path to a URI"))?
+                .into(),
             directory,
         })
     }
@@ -34,7 +36,7 @@ impl Scratch {
 pub(crate) fn no_room(error: std::io::Error) -> Error {
     Error::other(
         ErrorClass::Resource,
-        format!("the server's temporary directory: {error}"),
+        format!("cannot write to the server's temporary directory: {error}"),
     )
 }
 

@@ -24,8 +24,8 @@ pub(crate) fn barred(ctx: &SessionContext, path: &Path) -> Option<String> {
     // An empty `secure_file_priv` is a prefix of every path, so it allows all paths.
     let Some(real) = real_path(path).filter(|real| real.starts_with(&*allowed)) else {
         return Some(match &*allowed {
-            "" => "the path leads nowhere".into(),
-            _ => format!("the server may use directories below --secure-file-priv alone, which is {allowed}"),
+            "" => "the path cannot be resolved".into(),
+            _ => format!("the path is outside the directory allowed by --secure-file-priv ({allowed})"),
         });
     };
     let mut own = ctx
@@ -34,7 +34,9 @@ pub(crate) fn barred(ctx: &SessionContext, path: &Path) -> Option<String> {
         .iter()
         .filter_map(|own| own.canonicalize().ok());
     let is_own = own.any(|own| real.starts_with(&own) && !Path::new(&*allowed).starts_with(&own));
-    is_own.then(|| "the server's own files and directories are not for statements".into())
+    is_own.then(|| {
+        "statements cannot access the server's own files and directories; use a different path".into()
+    })
 }
 
 /// Resolves symbolic links in the existing part of `path`, and appends the components that do not exist yet.

@@ -392,7 +392,7 @@ impl Session {
         self.ctx.renew_statement(Arc::default());
         self.ctx.engine.registry.remove(self.ctx.connection_id);
         if let Err(e) = self.ctx.txn.rollback().await {
-            tracing::warn!(connection = self.ctx.connection_id, error = %e, "rolling back a closed session failed");
+            tracing::warn!(connection = self.ctx.connection_id, error = %e, "cannot roll back the transaction of a closed session");
         }
         self.ctx.release_user_locks().await;
         self.ctx.drop_all_own().await;

@@ -211,7 +211,10 @@ impl SessionContext {
             let address = &node.address;
             Error::other(
                 ErrorClass::Transient,
-                format!("node {address}, which has the connection, did not answer: it may still run"),
+                format!(
+                    "node {address}, which serves the connection, did not respond to KILL; the connection \
+                     may still be running"
+                ),
             )
         })
     }

@@ -209,7 +209,7 @@ pub(crate) async fn abandon(ctx: &mut SessionContext) {
         Ok::<_, Error>(())
     };
     if let Err(e) = released.await {
-        tracing::warn!(connection = ctx.connection_id, error = %e, "freeing locked tables failed; tried again later");
+        tracing::warn!(connection = ctx.connection_id, error = %e, "cannot unlock the tables of a closing session; will retry later");
     }
 }
 

@@ -117,7 +117,8 @@ impl UserLockTable {
         let Some(catalog) = &self.shared else { return };
         for held in gone {
             if let Err(error) = catalog.give_back_user_lock(&held.lock).await {
-                return tracing::warn!(%error, "other nodes get a named lock later");
+                return tracing::warn!(%error, "cannot remove a named lock from the store; other nodes cannot acquire it until a \
+                     retry succeeds");
             }
         }
     }

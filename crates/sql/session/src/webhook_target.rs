@@ -21,7 +21,7 @@ impl WebhookTarget {
     pub(crate) fn parse(text: &str) -> Result<WebhookTarget, String> {
         let mut url = Url::parse(text).map_err(|e| e.to_string())?;
         if !matches!(url.scheme(), "http" | "https") {
-            return Err("it begins with neither http:// nor https://".into());
+            return Err("the URL must start with http:// or https://".into());
         }
         let is_permitted = match url.host() {
             Some(Host::Ipv4(address)) => WebhookTarget::may_be(address.into()),
@@ -29,7 +29,9 @@ impl WebhookTarget {
             _ => true,
         };
         if !is_permitted {
-            return Err("link-local, multicast and metadata addresses are not called".into());
+            return Err(
+                "link-local, multicast, unspecified and cloud metadata addresses are not allowed".into(),
+            );
         }
         let pairs = url.query().unwrap_or_default().split('&');
         let (keys, others): (Vec<_>, Vec<_>) = pairs.partition(|pair| pair.starts_with(KEY_PARAMETER));

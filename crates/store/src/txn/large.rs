@@ -105,7 +105,9 @@ impl Transaction {
     pub fn check_whole(&self) -> Result<()> {
         match self.large.broken {
             true => Err(Error::LocksLost(
-                "part of the transaction's writes could not be put down".into(),
+                "some writes of this large transaction could not be spilled to the store or undone; roll \
+                 back and retry"
+                    .into(),
             )),
             false => Ok(()),
         }

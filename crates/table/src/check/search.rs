@@ -68,7 +68,8 @@ impl<'a> Search<'a> {
         }
         if self.found.is_empty() && !self.rephrased {
             return Err(Error::Bug(format!(
-                "table and index '{}' add up to {due:?} and {there:?}, yet no row differs",
+                "the digests of the table and of index '{}' differ (expected {due:?}, found {there:?}), \
+                 but no mismatching row was found",
                 self.index.name
             )));
         }

@@ -80,7 +80,8 @@ pub(super) async fn compare(
         tasks.spawn(async move { work.run().await });
     }
     while let Some(done) = tasks.join_next().await {
-        let (rows, entries) = done.map_err(|e| Error::Bug(format!("adding up failed: {e}")))??;
+        let (rows, entries) =
+            done.map_err(|e| Error::Bug(format!("a task that computes index digests failed: {e}")))??;
         let merge =
             |into: &mut Digests, from: Digests| into.iter_mut().zip(&from).for_each(|(d, o)| d.merge(o));
         merge(&mut due, rows);
@@ -92,7 +93,7 @@ pub(super) async fn compare(
 fn index_of(table: &TableInfo, id: IndexId) -> Result<&IndexInfo> {
     table
         .index_by_id(id)
-        .ok_or_else(|| Error::Bug("an index vanished".into()))
+        .ok_or_else(|| Error::Bug("the index to check is missing from the table definition".into()))
 }
 
 impl Work {

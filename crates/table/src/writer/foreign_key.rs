@@ -157,7 +157,7 @@ fn layout(table: &TableInfo, columns: &[ColumnId], parent: TableId) -> Result<In
     let column = |id: &ColumnId| {
         let missing = || {
             Error::Damaged(format!(
-                "a foreign key of table {} has no column {id}",
+                "a foreign key of table {} uses column id {id}, which does not exist",
                 table.name
             ))
         };
@@ -203,7 +203,12 @@ impl TableWriter {
     /// Returns the child key encoder for the n-th foreign key that references this table.
     pub fn followers_of(&self, referral: usize) -> Result<FollowerKeys<'_>> {
         let mut ties = self.ties.iter().filter(|tie| tie.side != Side::Child);
-        let missing = || Error::Bug(format!("table {} has no referral {referral}", self.table.name));
+        let missing = || {
+            Error::Bug(format!(
+                "table {} has no referencing foreign key at position {referral}",
+                self.table.name
+            ))
+        };
         let tie = ties.nth(referral).ok_or_else(missing)?;
         Ok(FollowerKeys {
             tie,

@@ -65,7 +65,7 @@ async fn carry_out(s: &TikvService, request: Request) -> Result<Option<response:
     use response::Cmd as Done;
     let Some(cmd) = request.cmd else {
         // Fail on an unknown command, so that the client does not wait for a response forever.
-        return Err(Status::unimplemented("an unknown command"));
+        return Err(Status::unimplemented("unsupported command in BatchCommands"));
     };
     Ok(Some(match cmd {
         Cmd::Get(r) => Done::Get(s.serve(r, read::get).await?),

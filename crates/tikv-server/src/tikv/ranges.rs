@@ -46,7 +46,7 @@ pub(super) async fn destroy(
 ) -> Result<UnsafeDestroyRangeResponse, Status> {
     if s.0.options.testing && (request.start_key.is_empty() || request.end_key.is_empty()) {
         return Err(Status::invalid_argument(
-            "TiKV panics when a bound of the range is empty",
+            "UnsafeDestroyRange requires non-empty range bounds; a real TiKV would panic",
         ));
     }
     let target = Target {

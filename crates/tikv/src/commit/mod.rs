@@ -71,9 +71,11 @@ impl Engine {
             let _turn = txn.turn.lock().await;
             engine.commit_in_turn(&txn, request).await
         });
-        let outcome = committing
-            .await
-            .unwrap_or_else(|e| Err(Error::Undetermined(format!("the commit's task ended: {e}"))));
+        let outcome = committing.await.unwrap_or_else(|e| {
+            Err(Error::Undetermined(format!(
+                "the commit task ended unexpectedly: {e}"
+            )))
+        });
         if let Err(e) = &outcome {
             let kind = match e {
                 Error::PreconditionFailed { .. } => "precondition",

@@ -196,7 +196,7 @@ impl Phases {
                     // The single one-phase request may have committed. Its outcome must be determined before
                     // the writes are split into several requests.
                     return Err(Error::Unavailable(
-                        "the region was split while the reply was lost".into(),
+                        "the response to a one-phase commit was lost and the region has since split".into(),
                     ));
                 }
                 one_phase = false;
@@ -285,14 +285,19 @@ impl Phases {
                     return Ok(commit_ts);
                 }
                 Primary::Pushed => {
-                    let why =
-                        Error::Unavailable("readers push the commit timestamp away again and again".into());
+                    let why = Error::Unavailable(
+                        "concurrent readers keep pushing the transaction's minimum commit timestamp \
+                             forward"
+                            .into(),
+                    );
                     self.backoff.wait(Pause::Lock, "commit_ts_pushed", why).await?;
                 }
             }
         }
         Err(Error::Unavailable(
-            "readers pushed the commit timestamp away again and again".into(),
+            "cannot commit because concurrent readers keep pushing the minimum commit timestamp forward; \
+             retry the transaction"
+                .into(),
         ))
     }
 
@@ -300,7 +305,7 @@ impl Phases {
     async fn commit_primary(&mut self, commit_ts: Timestamp) -> Result<Primary> {
         let cluster = self.engine.cluster.clone();
         // Use a new retry budget, so that a slow prewrite does not make the commit time out.
-        let mut backoff = cluster.backoff("commit of the primary");
+        let mut backoff = cluster.backoff("commit of the primary key");
         let mut unknown = false;
         let failed = loop {
             let region = match cluster
@@ -387,7 +392,7 @@ impl Phases {
         let cluster = self.engine.cluster.clone();
         let start_ts = self.txn.start_ts;
         let work = async move {
-            let mut backoff = cluster.backoff("commit of secondaries");
+            let mut backoff = cluster.backoff("commit of secondary keys");
             let make = |keys: &[Bytes]| CommitRequest {
                 keys: keys.to_vec(),
                 ..request.clone()
@@ -437,7 +442,7 @@ impl Phases {
                 })
             };
             if let Err(e) = cluster.by_keys(keys, KEYS_BYTES, &mut backoff, make, take).await {
-                tracing::warn!(error = %e, start_ts = start_version, "rolling back failed; the locks will run out");
+                tracing::warn!(error = %e, start_ts = start_version, "rollback failed; the transaction's locks will expire after their TTL");
             }
         };
         self.cluster().in_background(work).await;

@@ -56,7 +56,7 @@ pub(super) fn check(request: &CommitRequest, max_transaction_bytes: usize) -> Re
     for m in &request.mutations {
         bytes += check_mutation(m)?;
         if !unique.insert(&m.key) {
-            return Err(Error::Bug("a key twice in one commit".into()));
+            return Err(Error::Bug("a commit request contains the same key twice".into()));
         }
     }
     if bytes > max_transaction_bytes {

@@ -51,7 +51,7 @@ impl Engine {
                 futures::stream::iter(resolving).buffer_unordered(cluster.options.concurrency);
             while let Some(resolved) = resolving.next().await {
                 if let Err(e) = resolved {
-                    tracing::warn!(error = %e, %start_ts, "resolving flushed locks failed; whoever meets them will");
+                    tracing::warn!(error = %e, %start_ts, "resolving flushed locks failed; later readers and writers will resolve them");
                 }
             }
         };

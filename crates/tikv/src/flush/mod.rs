@@ -113,7 +113,8 @@ impl Stage for TikvStage {
     /// Marks the transaction as failed, because flushed writes cannot be partially undone. This should never
     /// be called, since `Store::stage` returns this stage only to transactions that promise not to call it.
     fn undo_to(&mut self, _written: usize) {
-        self.txn.locks.lock().lost = Some("flushed writes cannot be undone by themselves".into());
+        self.txn.locks.lock().lost =
+            Some("writes that were already flushed to TiKV cannot be partially rolled back".into());
     }
 
     async fn batch_get(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {

@@ -126,7 +126,7 @@ impl Job {
             }
         };
         let away = Error::Unavailable(format!(
-            "store {store} is away: what region {} is to take in goes through its log, which is slower",
+            "store {store} is unreachable; ingesting into region {} through the Raft log, which is slower",
             region.id
         ));
         tracing::warn!("{away}");
@@ -247,7 +247,10 @@ impl Job {
         let written = try_join_all(writes).await?;
         let leader = region.leader.store_id;
         let Some((_, metas)) = written.into_iter().find(|(store_id, _)| *store_id == leader) else {
-            let text = format!("region {} has no peer on its leader's store {leader}", region.id);
+            let text = format!(
+                "region {} has no peer on store {leader}, which was cached as its leader",
+                region.id
+            );
             return Err(Failure::NotSent(Error::Unavailable(text)));
         };
         let range = KeyRange::new(self.key(from), key::after(last));
@@ -284,7 +287,7 @@ impl Job {
         let answer = tokio::time::timeout(WRITE_TIMEOUT, client.write(Request::new(messages))).await;
         let answer = match answer {
             Err(_) => Err(Status::deadline_exceeded(format!(
-                "no answer to Write within {} s",
+                "no response to Write within {} s",
                 WRITE_TIMEOUT.as_secs()
             ))),
             Ok(answer) => answer,
@@ -295,7 +298,7 @@ impl Job {
             .into_inner();
         match answer.error {
             None if answer.metas.is_empty() => {
-                let text = format!("store {store_id} wrote no file");
+                let text = format!("store {store_id} did not write any SST file");
                 Err(Failure::Region(Box::new(errorpb::Error {
                     message: text,
                     ..errorpb::Error::default()
@@ -332,8 +335,7 @@ impl Job {
             request.set_timeout(INGEST_TIMEOUT);
             let mut client = link.import();
             let answer = tokio::time::timeout(INGEST_TIMEOUT, client.multi_ingest(request)).await;
-            let answer =
-                answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer to MultiIngest")));
+            let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("MultiIngest timed out")));
             count("MultiIngest", answer.is_ok());
             let answer = answer.map_err(|status| Failure::of_import(status, leader))?;
             let failure = match answer.into_inner().error {
@@ -361,7 +363,7 @@ impl Job {
             }
         }
         Err(Failure::Region(Box::new(errorpb::Error {
-            message: "the region's leader is too busy to take files in".into(),
+            message: "the region's leader is too busy to ingest SST files".into(),
             ..errorpb::Error::default()
         })))
     }

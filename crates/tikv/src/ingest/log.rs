@@ -95,7 +95,7 @@ impl Job {
             skip_constraint_check: true,
             ..PrewriteRequest::default()
         };
-        let waits = Mutex::new(Backoff::new("locks in the way of an ingest", JOB_TIME));
+        let waits = Mutex::new(Backoff::new("waiting for locks that block an ingest", JOB_TIME));
         let take = |some: Vec<At>, answer: PrewriteResponse| async {
             let mut errors = answer.errors.into_iter().peekable();
             if errors.peek().is_none() {

@@ -73,7 +73,7 @@ impl TikvIngest {
         };
         if ts > engine.cluster.pd.last_timestamp() && ts > engine.cluster.timestamp().await? {
             return Err(Error::IngestOrder(format!(
-                "the timestamp {ts} lies in the future"
+                "the ingest timestamp {ts} is in the future"
             )));
         }
         let safe_point = engine.cluster.pd.gc_safe_point().await?;
@@ -104,13 +104,13 @@ impl TikvIngest {
             // The keys are sorted, so only the first and last need a range check.
             if (at == 0 || at + 1 == batch.len()) && !self.range.contains(key) {
                 return Err(Error::IngestOrder(format!(
-                    "the key {key:02x?} lies outside of {:?}",
+                    "key {key:02x?} is outside the ingest range {:?}",
                     self.range
                 )));
             }
             if key <= last {
                 return Err(Error::IngestOrder(format!(
-                    "the key {key:02x?} comes after {last:02x?}"
+                    "keys must be strictly ascending, but {key:02x?} follows {last:02x?}"
                 )));
             }
             last = key;
@@ -166,7 +166,8 @@ impl TikvIngest {
     async fn settle(&mut self) -> Result<()> {
         if let Some(mut running) = self.running.take() {
             let ended = (&mut running).await;
-            self.placed = ended.unwrap_or_else(|e| Err(Error::Bug(format!("ingest: {e}"))))?;
+            self.placed = ended
+                .unwrap_or_else(|e| Err(Error::Bug(format!("the ingest task ended unexpectedly: {e}"))))?;
         }
         Ok(())
     }
@@ -180,7 +181,9 @@ impl Ingest for TikvIngest {
 
     async fn write(&mut self, batch: &KvBatch) -> Result<()> {
         if self.broken {
-            return Err(Error::IngestOrder("the ingest has failed before".into()));
+            return Err(Error::IngestOrder(
+                "an earlier write to this ingest failed or was cancelled".into(),
+            ));
         }
         // Set the flag first, so that it stays set if this future is dropped midway.
         self.broken = true;
@@ -191,7 +194,9 @@ impl Ingest for TikvIngest {
 
     async fn finish(mut self: Box<Self>) -> Result<IngestSummary> {
         if self.broken {
-            return Err(Error::IngestOrder("the ingest has failed before".into()));
+            return Err(Error::IngestOrder(
+                "an earlier write to this ingest failed or was cancelled".into(),
+            ));
         }
         self.send().await?;
         self.settle().await?;

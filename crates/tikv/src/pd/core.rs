@@ -62,7 +62,7 @@ async fn ask_member(dialer: &Dialer, address: &str, within: Duration) -> std::re
     let mut client = PdClient::new(channel.clone());
     let asked = client.get_members(GetMembersRequest::default());
     let answer = match tokio::time::timeout(within, asked).await {
-        Err(_) => return Err(format!("no answer within {} ms", within.as_millis())),
+        Err(_) => return Err(format!("no response within {} ms", within.as_millis())),
         Ok(Err(status)) => return Err(text(&status)),
         Ok(Ok(answer)) => answer.into_inner(),
     };
@@ -73,14 +73,14 @@ async fn ask_member(dialer: &Dialer, address: &str, within: Duration) -> std::re
     let urls = |m: &pdpb::Member| m.client_urls.clone();
     let known = answer.members.iter().flat_map(urls);
     let Some(leader) = answer.leader else {
-        return Err("it knows of no leader".into());
+        return Err("this PD member reports no leader".into());
     };
     // A single member is always the leader. Keep the address that reached it, because its advertised address
     // may be unreachable behind a NAT.
     let is_itself = answer.members.len() <= 1 || leader.client_urls.iter().any(|u| bare(u) == bare(address));
     let (url, channel) = match leader.client_urls.first() {
         _ if is_itself => (address, channel),
-        None => return Err("its leader has no address".into()),
+        None => return Err("the PD leader has no client URL".into()),
         Some(url) => (&url[..], dialer.connect_lazy(url).map_err(|e| e.to_string())?),
     };
     Ok(Told {
@@ -111,7 +111,7 @@ async fn ask(
         match told {
             Ok(told) if cluster.is_none_or(|id| id == told.cluster_id) => return Ok(told),
             Ok(told) => problems.push(format!(
-                "{address}: it belongs to another cluster, {}",
+                "{address}: this PD member belongs to a different cluster (ID {})",
                 told.cluster_id
             )),
             Err(problem) => problems.push(format!("{address}: {problem}")),
@@ -190,13 +190,13 @@ impl PdCore {
                     tracing::info!(
                         from = state.leader.url,
                         to = told.leader.url,
-                        "PD has another leader"
+                        "the PD leader changed"
                     );
                 }
                 state.leader = told.leader;
                 state.known.extend(told.known);
             }
-            Err(problems) => tracing::debug!(problems, "no PD says who leads"),
+            Err(problems) => tracing::debug!(problems, "no PD member reported a leader"),
         }
         *last = Some(Instant::now());
     }
@@ -221,7 +221,7 @@ impl PdCore {
             let answer = tokio::time::timeout(timeout, call(client, Request::new(request.clone()))).await;
             let failed = |outcome: &str| METRICS.requests.with_label_values(&[name, outcome]).inc();
             let problem = match answer {
-                Err(_) => format!("no answer within {} ms", timeout.as_millis()),
+                Err(_) => format!("no response within {} ms", timeout.as_millis()),
                 Ok(Err(status)) if is_final(status.code()) => {
                     failed("failed");
                     return Err(Error::Io(format!(

@@ -126,7 +126,7 @@ impl Pd {
         let answer: pdpb::GetStoreResponse = self.core.call("GetStore", request, call).await?;
         answer
             .store
-            .ok_or_else(|| Error::Unavailable(format!("PD knows no store {store_id}")))
+            .ok_or_else(|| Error::Unavailable(format!("store {store_id} was not found in PD")))
     }
 
     pub(crate) async fn stores(&self) -> Result<Vec<Store>> {

@@ -106,7 +106,7 @@ async fn run(core: Arc<PdCore>, mut queue: mpsc::Receiver<Waiter>, shared: Arc<S
         };
         let began = Instant::now();
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, ask(&core, &mut stream, request)).await;
-        let answer = answer.unwrap_or_else(|_| Err("no answer".into()));
+        let answer = answer.unwrap_or_else(|_| Err("the request timed out".into()));
         match answer.and_then(|a| timestamps(a, count)) {
             Ok((first, last)) => {
                 failures = 0;
@@ -127,7 +127,7 @@ async fn run(core: Arc<PdCore>, mut queue: mpsc::Receiver<Waiter>, shared: Arc<S
                 METRICS.requests.with_label_values(&["Tso", "failed"]).inc();
                 METRICS.retries.with_label_values(&["tso"]).inc();
                 let url = core.leader().url;
-                tracing::debug!(url, problem, "no timestamps");
+                tracing::debug!(url, problem, "a timestamp request to PD failed");
                 *shared.problem.lock() = format!("PD at {url}: {problem}");
                 failures = failures.saturating_add(1);
                 tokio::time::sleep(PAUSE.delay(failures)).await;
@@ -175,7 +175,7 @@ fn timestamps(answer: TsoResponse, asked: usize) -> std::result::Result<(u64, u6
         return Err(error.message);
     }
     let Some(last) = answer.timestamp.filter(|_| answer.count as usize == asked) else {
-        return Err(format!("{} timestamps instead of {asked}", answer.count));
+        return Err(format!("received {} timestamps instead of {asked}", answer.count));
     };
     let last = ((last.physical as u64) << Timestamp::LOGICAL_BITS) + last.logical as u64;
     Ok((last - (asked as u64 - 1), last))

@@ -139,7 +139,10 @@ async fn past_a_store_that_is_away(patience: Duration) {
     let told = ingest_telling(&s, ts, &rows).await.unwrap();
     println!("without a store: {:?}", began.elapsed());
     assert!(told[0].contains("store 3"), "{told:?}");
-    assert!(told.last().unwrap().contains("store 3 is away"), "{told:?}");
+    assert!(
+        told.last().unwrap().contains("store 3 is unreachable; ingesting"),
+        "{told:?}"
+    );
     assert_eq!(fake.calls("MultiIngest"), 0);
     let seen =
         async |s: &TikvStore, ts| scan_all(s, KeyRange::prefix(b"i"), ts, ScanOptions::default()).await;

@@ -22,7 +22,7 @@ pub fn bin_size(precision: u8, scale: u8) -> Result<usize> {
     if precision == 0 || precision > MAX_PRECISION || scale > MAX_SCALE || scale > precision {
         return Err(Error::Corrupt {
             what: "decimal",
-            detail: format!("precision {precision}, scale {scale}"),
+            detail: format!("invalid precision {precision} or scale {scale}"),
         });
     }
     let (int, frac) = (usize::from(precision - scale), usize::from(scale));
@@ -279,10 +279,12 @@ fn corrupt(detail: &str) -> Error {
 #[inline]
 fn parts(bytes: &[u8]) -> Result<(u8, u8, &[u8])> {
     let &[precision, scale, ref body @ ..] = bytes else {
-        return Err(corrupt("no precision and scale"));
+        return Err(corrupt("the precision and scale bytes are missing"));
     };
     let size = bin_size(precision, scale)?;
-    let body = body.get(..size).ok_or_else(|| corrupt("cut short"))?;
+    let body = body
+        .get(..size)
+        .ok_or_else(|| corrupt("the value is truncated"))?;
     Ok((precision, scale, body))
 }
 

@@ -85,14 +85,14 @@ impl Json {
     /// Creates a document from its binary format, validating all nested values.
     pub fn from_bytes(bytes: Bytes) -> Result<Json> {
         let Some((kind, data)) = bytes.split_first() else {
-            return Err(corrupt("empty"));
+            return Err(corrupt("the document is empty"));
         };
         // Limit the number of values visited. In a well-formed document, each value takes at least one byte
         // and is visited once.
         let mut budget = bytes.len() + 1;
         let len = check(*kind, data, 0, &mut budget)?;
         if len != data.len() {
-            return Err(corrupt("bytes after its end"));
+            return Err(corrupt("unexpected bytes after the end of the document"));
         }
         Ok(Json(bytes))
     }
@@ -334,7 +334,7 @@ impl<'a> JsonRef<'a> {
 pub fn encoded_len(bytes: &[u8]) -> Result<usize> {
     match bytes.split_first() {
         Some((kind, data)) => Ok(1 + payload_len(*kind, data)?),
-        None => Err(corrupt("empty")),
+        None => Err(corrupt("the document is empty")),
     }
 }
 
@@ -343,16 +343,21 @@ fn payload_len(kind: u8, data: &[u8]) -> Result<usize> {
     let len = match kind {
         OBJECT | ARRAY => u32_at(data, 4)
             .filter(|size| *size >= HEADER_LEN)
-            .ok_or_else(|| corrupt("no size"))?,
+            .ok_or_else(|| corrupt("an object or array has a missing or invalid size"))?,
         LITERAL => 1,
         INT64 | UINT64 | FLOAT64 | DATE | DATETIME | TIMESTAMP => 8,
         DURATION => 12,
         STRING => string_len(data)?,
-        OPAQUE => 1 + string_len(data.get(1..).ok_or_else(|| corrupt("cut short"))?)?,
+        OPAQUE => {
+            1 + string_len(
+                data.get(1..)
+                    .ok_or_else(|| corrupt("the document is truncated"))?,
+            )?
+        }
         other => return Err(corrupt(&format!("unknown type {other:#x}"))),
     };
     if len > data.len() {
-        return Err(corrupt("cut short"));
+        return Err(corrupt("the document is truncated"));
     }
     Ok(len)
 }
@@ -364,14 +369,14 @@ fn check(kind: u8, data: &[u8], depth: usize, budget: &mut usize) -> Result<usiz
     }
     *budget = budget
         .checked_sub(1)
-        .ok_or_else(|| corrupt("values that share bytes"))?;
+        .ok_or_else(|| corrupt("several values overlap in the document"))?;
     let len = payload_len(kind, data)?;
     let data = &data[..len];
     match kind {
         LITERAL if data[0] > LITERAL_FALSE => Err(corrupt("unknown literal")),
         STRING => match prefixed(data).map(std::str::from_utf8) {
             Some(Ok(_)) => Ok(len),
-            _ => Err(corrupt("a string that is not UTF-8")),
+            _ => Err(corrupt("a string is not valid UTF-8")),
         },
         DATE | DATETIME | TIMESTAMP => {
             let packed = u64_at(data, 0).unwrap_or(u64::MAX);
@@ -388,7 +393,7 @@ fn check(kind: u8, data: &[u8], depth: usize, budget: &mut usize) -> Result<usiz
                 .checked_mul(per_member)
                 .and_then(|n| n.checked_add(HEADER_LEN))
                 .filter(|end| *end <= len)
-                .ok_or_else(|| corrupt("more members than bytes"))?;
+                .ok_or_else(|| corrupt("the member count exceeds the size of the object or array"))?;
             let this = JsonRef { kind, data };
             if kind == OBJECT {
                 let mut last: Option<&str> = None;
@@ -401,11 +406,11 @@ fn check(kind: u8, data: &[u8], depth: usize, budget: &mut usize) -> Result<usiz
                             .get(offset..offset + key_len)
                             .is_some_and(|key| std::str::from_utf8(key).is_ok());
                     if !valid {
-                        return Err(corrupt("a key out of bounds"));
+                        return Err(corrupt("an object key is out of bounds or is not valid UTF-8"));
                     }
                     let key = this.key(i);
                     if last.is_some_and(|last| last >= key) {
-                        return Err(corrupt("keys out of order"));
+                        return Err(corrupt("the object's keys are not sorted"));
                     }
                     last = Some(key);
                 }
@@ -419,7 +424,7 @@ fn check(kind: u8, data: &[u8], depth: usize, budget: &mut usize) -> Result<usiz
                     let inner = data
                         .get(word..)
                         .filter(|_| word >= entries_end)
-                        .ok_or_else(|| corrupt("a value out of bounds"))?;
+                        .ok_or_else(|| corrupt("a value's offset is out of bounds"))?;
                     check(kind, inner, depth + 1, budget)?;
                 }
             }
@@ -434,7 +439,7 @@ fn string_len(data: &[u8]) -> Result<usize> {
     usize::try_from(len)
         .ok()
         .and_then(|len| len.checked_add(used))
-        .ok_or_else(|| corrupt("a length too large"))
+        .ok_or_else(|| corrupt("a string's length is too large"))
 }
 
 /// Returns the bytes of a length-prefixed string.

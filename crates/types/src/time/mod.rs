@@ -154,7 +154,7 @@ impl Time {
         if !Time::is_packed(packed) {
             return Err(Error::Corrupt {
                 what: "time",
-                detail: format!("packed form {packed:#x}"),
+                detail: format!("the packed value {packed:#x} has a field that is out of range"),
             });
         }
         Ok(Time::of_packed(packed, kind, fsp.min(MAX_FSP)))

@@ -50,7 +50,7 @@ impl Copying<'_> {
         match sorters {
             [sorter] => self.copy(rows, sorter).await,
             [keys, as_read] => self.keep(rows, keys, as_read).await,
-            _ => Err(DdlError::bug("rows are copied beside something else").into()),
+            _ => Err(DdlError::bug("a scan that copies rows has an unexpected number of sorters").into()),
         }
     }
 

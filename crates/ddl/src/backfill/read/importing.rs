@@ -84,7 +84,9 @@ impl ReadPass<'_> {
             Some((file, file.parts().nth(*part)?))
         };
         let parts: Option<Vec<_>> = parts.iter().map(find).collect();
-        let parts = parts.ok_or_else(|| DdlError::bug("a file that the import does not have"))?;
+        let parts = parts.ok_or_else(|| {
+            DdlError::bug("the subtask refers to a file or file part that is not in the import")
+        })?;
         let all_bytes = parts.iter().map(|(_, part)| part.end - part.start).sum();
         self.expect(all_bytes).await?;
         let maker = engine.row_maker()?;

@@ -117,9 +117,9 @@ impl Inboxes {
     /// Buffers a message from another node. `node_id` is this node's id. An error gives the reason why the
     /// message was rejected.
     pub(crate) fn receive(&self, node_id: &str, message: Vec<u8>) -> Result<(), String> {
-        let (label, parcel) = Label::take_off(message).ok_or("it is damaged")?;
+        let (label, parcel) = Label::take_off(message).ok_or("the shuffle message is corrupt")?;
         if label.node_id != node_id {
-            return Err("another node has its address".into());
+            return Err("the destination address now belongs to a different node".into());
         }
         self.add(&label, parcel)
     }
@@ -131,11 +131,11 @@ impl Inboxes {
         let inbox = all.entry((label.task_id, label.range));
         let inbox = inbox.or_insert(Inbox::Open(BTreeMap::new()));
         let Inbox::Open(senders) = inbox else {
-            return Err("its node has given it up".into());
+            return Err("the receiving node no longer accepts entries for this range".into());
         };
         let Some(memory) = memory else {
             *inbox = Inbox::Closed;
-            return Err("its node has no more of ilmenite_ddl_memory_budget".into());
+            return Err("the receiving node has exhausted its ilmenite_ddl_memory_budget".into());
         };
         let sent = senders.entry(label.ordinal).or_default();
         if label.attempt > sent.attempt {
@@ -144,7 +144,7 @@ impl Inboxes {
         // Accept batches only in sequence. No entry can then be buffered twice, so an inbox is complete if
         // its entry count equals the number pushed.
         if (label.attempt, label.number) != (sent.attempt, sent.parcels.len()) {
-            return Err("it is not the next one".into());
+            return Err("the shuffle batch is out of sequence or comes from an earlier attempt".into());
         }
         sent.parcels.push((parcel, memory));
         Ok(())
@@ -214,7 +214,8 @@ impl Inboxes {
             tracing::warn!(
                 task,
                 range,
-                "entries in memory are given up for others, and will be read again"
+                "discarded buffered index entries to free memory for other subtasks; they will be rebuilt \
+                 from the table"
             );
             *inbox = Inbox::Closed;
         }

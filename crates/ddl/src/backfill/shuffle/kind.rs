@@ -63,7 +63,7 @@ impl TaskKind for ShuffleKind {
             READ_STEP => self.0.plan(input),
             MERGE_STEP => Ok(Plan {
                 subtasks: Vec::new(),
-                reason: "entries were pushed: no runs".into(),
+                reason: "entries were shuffled in memory, so there are no sorted runs to merge".into(),
             }),
             INGEST_STEP => plan_ranges(input),
             READ_LOST_STEP => plan_lost(input),
@@ -133,7 +133,11 @@ fn plan_lost(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
             ..parse(&read.meta)?
         })?);
     }
-    let reason = format!("{} of {} ranges were lost", lost.len(), ingests.len());
+    let reason = format!(
+        "{} of {} shuffle ranges were lost and must be rebuilt",
+        lost.len(),
+        ingests.len()
+    );
     Ok(Plan { subtasks, reason })
 }
 
@@ -148,7 +152,7 @@ async fn ingest_range(
     let ranges = &meta.layout()?.ranges;
     let range = ranges
         .get(part.range)
-        .ok_or_else(|| DdlError::bug("no such range"))?;
+        .ok_or_else(|| DdlError::bug("the subtask refers to a range that is not in the shuffle layout"))?;
     let mut output = IngestOutput {
         index_id: range.index_id,
         ..IngestOutput::default()

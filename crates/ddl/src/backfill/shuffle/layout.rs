@@ -74,7 +74,7 @@ impl Layout {
         let of_round = |round| (0..sorters.len()).filter(move |at| sorters[*at].threads > round);
         let threads: Vec<usize> = rounds.flat_map(of_round).collect();
         if threads.is_empty() {
-            return Err("no node takes part".into());
+            return Err("no node is available to sort the index entries".into());
         }
         let at_once = parts.clamp(1, threads.len() as u64);
         let (mut ranges, mut held_bytes) = (Vec::new(), vec![0; sorters.len()]);
@@ -85,7 +85,7 @@ impl Layout {
             let points = split_points(&index.keys, wanted.min(MAX_RANGES as u64) as usize);
             let range_bytes = bytes / (points.len() as u64 + 1);
             if range_bytes > MAX_RANGE_BYTES || ranges.len() + points.len() >= MAX_RANGES {
-                return Err("its entries are too many to be sorted in memory".into());
+                return Err("the index entries are too large to sort in memory".into());
             }
             for start in std::iter::once(Bytes::new()).chain(points) {
                 let (index_id, owner) = (index.id, threads[ranges.len() % threads.len()]);
@@ -105,7 +105,8 @@ impl Layout {
             if bytes > free_bytes / BUDGET_PARTS {
                 let (mib, free_mib) = (bytes.div_ceil(1 << 20), free_bytes >> 20);
                 return Err(format!(
-                    "a node would hold {mib} MiB of its entries, more than half of the {free_mib} MiB that are left of ilmenite_ddl_memory_budget"
+                    "a node would hold {mib} MiB of index entries, more than half of the {free_mib} MiB \
+                     available in its ilmenite_ddl_memory_budget"
                 ));
             }
         }
@@ -141,9 +142,11 @@ impl Layout {
     pub(crate) fn describe(&self) -> String {
         let owns = |at: &usize| self.ranges.iter().any(|range| range.owner == *at);
         match ((0..self.owners.len()).filter(owns).count(), self.ranges.len()) {
-            (1, 1) => "its entries fit in the memory of one node".into(),
-            (1, ranges) => format!("its entries fit in the memory of one node, in {ranges} ranges"),
-            (nodes, ranges) => format!("its entries fit in the memory of {nodes} nodes, in {ranges} ranges"),
+            (1, 1) => "the index entries fit in the memory of one node".into(),
+            (1, ranges) => format!("the index entries fit in the memory of one node, in {ranges} ranges"),
+            (nodes, ranges) => {
+                format!("the index entries fit in the memory of {nodes} nodes, in {ranges} ranges")
+            }
         }
     }
 }

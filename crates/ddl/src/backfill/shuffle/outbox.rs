@@ -140,7 +140,7 @@ impl<'a> Outbox<'a> {
         filling.is_in_flight = true;
         let (transport, address) = (self.engine.transport.get().cloned(), owner.status_address.clone());
         let pushed = async move {
-            let transport = transport.ok_or("this node reaches no other")?;
+            let transport = transport.ok_or("this node has no shuffle transport to other nodes")?;
             transport.push(&address, label.put_on(parcel)?).await
         };
         self.in_flight.spawn(async move {
@@ -159,7 +159,8 @@ impl<'a> Outbox<'a> {
             .cancel
             .run_until_cancelled(self.in_flight.join_next())
             .await;
-        let ended = || crate::DdlError::bug("the task of a push has ended");
+        let ended =
+            || crate::DdlError::bug("the background task that sends a shuffle batch ended unexpectedly");
         let (range, outcome) = joined
             .ok_or_else(cancelled)?
             .and_then(Result::ok)
@@ -177,7 +178,7 @@ impl<'a> Outbox<'a> {
             Outcome::TimedOut => {
                 let of_owner = (0..self.ranges.len()).filter(|other| self.layout.owner_of(*other) == owner);
                 of_owner.for_each(|other| self.ranges[other].is_lost = true);
-                "no answer in time".into()
+                "the request timed out".into()
             }
         };
         self.ranges[range].is_lost = true;
@@ -187,7 +188,8 @@ impl<'a> Outbox<'a> {
             range,
             node,
             why,
-            "a range does not take its entries, which will be read again"
+            "cannot deliver index entries to the owner of a shuffle range; the range will be rebuilt from \
+             the table"
         );
     }
 }

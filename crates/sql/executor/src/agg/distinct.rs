@@ -118,7 +118,9 @@ impl Values {
         while self.0.rest(rt, &mut batch).await? {
             for mut args in batch.drain(..) {
                 let Some(Datum::UInt(place)) = args.pop() else {
-                    return Err(Error::bug("a value that was set aside has lost its place"));
+                    return Err(Error::bug(
+                        "a spilled DISTINCT value has no aggregate state index",
+                    ));
                 };
                 let (at, nth) = (place as usize / calls.len(), place as usize % calls.len());
                 groups[at].states[nth].add_row(&calls[nth], args, Vec::new(), &rt.eval)?;

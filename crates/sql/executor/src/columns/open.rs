@@ -99,13 +99,17 @@ fn pipeline<'f>(
                     let left = pipeline(&join.left, below.and(scan.bound_exprs()), &for_left, rt).await?;
                     by_key::joined(join, scan, left, needed, &for_right, rt).await?
                 }
-                _ => return Err(Error::bug("a join of another kind in columns")),
+                _ => {
+                    return Err(Error::bug(
+                        "vectorized execution does not support this join method",
+                    ));
+                }
             },
             NodeKind::Aggregate(aggregate) => {
                 let groups = groups(aggregate, rt).await?;
                 Pipeline::of_kept(vec![groups], None)
             }
-            _ => return Err(Error::bug("an operator that does not run in columns")),
+            _ => return Err(Error::bug("vectorized execution does not support this operator")),
         };
         Ok(made.counted_as(node))
     })

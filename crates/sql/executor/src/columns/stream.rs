@@ -209,7 +209,9 @@ impl Stream {
                 }
                 None => {
                     self.check_workers().await;
-                    return Err(Error::bug("a worker left its morsel"));
+                    return Err(Error::bug(
+                        "a vectorized execution worker exited before finishing its morsel",
+                    ));
                 }
             }
         }
@@ -307,7 +309,7 @@ impl Work {
                 count(&self.pipeline.counted, kept.batches[at].rows, Instant::now());
                 self.pass(0, kept.batches[at].clone(), &mut out).await?;
             }
-            _ => return Err(Error::bug("a morsel of another source")),
+            _ => return Err(Error::bug("a morsel does not match its pipeline's source")),
         }
         match out.groups {
             Some(groups) => parts.give(Ok(Part::Groups(groups))).await,

@@ -56,7 +56,7 @@ fn steps<'p>(right: &'p Node, into: &mut Vec<Step<'p>>) -> Result<()> {
     };
     let ways = tables.iter().map(|table| match &table.kind {
         NodeKind::Table(scan) => Ok(TableAccess::new(scan)),
-        _ => Err(Error::bug("an index join of what is no table")),
+        _ => Err(Error::bug("the right side of an index join is not a table scan")),
     });
     into.push(Step {
         ways: ways.collect::<Result<_>>()?,
@@ -98,7 +98,7 @@ impl Step<'_> {
                 0 => self.inputs.pop(),
                 _ => self.inputs.last().cloned(),
             };
-            let row = row.ok_or_else(|| Error::bug("a lookup for no row"))?;
+            let row = row.ok_or_else(|| Error::bug("an index join lookup has no outer row"))?;
             let ranges = self.ways[way].ranges_for(&row, rt).await?;
             self.reading = Some((way, Position::new(&self.ways[way], ranges, Some(row))));
         }

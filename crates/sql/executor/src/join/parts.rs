@@ -81,7 +81,7 @@ impl Pair {
         while let Some((key, row, _)) = self.right.next()? {
             count += 1;
             rt.env.statement.turn_at(count).await?;
-            let key = key.ok_or_else(|| Error::bug("a right row without a key"))?;
+            let key = key.ok_or_else(|| Error::bug("a spilled build-side row of a hash join has no key"))?;
             if let Some(refused) = kept.add(key, row) {
                 return self.split(kept, refused, rt).await;
             }

@@ -205,7 +205,11 @@ impl AggregateState {
         match &mut state.plain {
             Plain::SumInt { sum: s, count: c } => (*s, *c) = (sum, count),
             Plain::SumDecimal { sum: s, count: c } => (*s, *c) = (Decimal::try_from((sum, scale))?, count),
-            _ => return Err(Error::bug("a sum of another aggregate")),
+            _ => {
+                return Err(Error::bug(
+                    "cannot create a SUM or AVG accumulator for a different aggregate function",
+                ));
+            }
         }
         Ok(state)
     }
@@ -333,7 +337,9 @@ impl Plain {
             }
             Plain::JsonObject { members, bytes } => {
                 let [key, value] = &input.args[..] else {
-                    return Err(Error::bug("json_objectagg without its two arguments"));
+                    return Err(Error::bug(
+                        "JSON_OBJECTAGG was evaluated without exactly two arguments",
+                    ));
                 };
                 if *key == Datum::Null {
                     return Err(Error::json_null_key());
@@ -346,7 +352,9 @@ impl Plain {
             }
             _ => match input.args.first() {
                 Some(value) => self.add_one(call, value, ctx),
-                None => Err(Error::bug("an aggregate without its argument")),
+                None => Err(Error::bug(
+                    "an aggregate function was evaluated without its argument",
+                )),
             },
         }
     }
@@ -431,7 +439,9 @@ impl Plain {
                 return self.add(call, &input, ctx);
             }
             Plain::JsonArray { .. } | Plain::JsonObject { .. } => {
-                return Err(Error::bug("a JSON aggregate reached the path of plain values"));
+                return Err(Error::bug(
+                    "a JSON aggregate was passed to the accumulator for scalar values",
+                ));
             }
         }
         Ok(())
@@ -485,7 +495,11 @@ impl Plain {
                 *bytes += b;
             }
             (Plain::Value(_), Plain::Value(None)) => {}
-            _ => return Err(Error::bug("states of two aggregates")),
+            _ => {
+                return Err(Error::bug(
+                    "cannot merge the accumulators of different aggregate functions",
+                ));
+            }
         }
         Ok(())
     }

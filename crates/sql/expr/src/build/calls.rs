@@ -161,9 +161,9 @@ impl ExprBuilder<'_> {
                 args.push(self.system_variable("block_encryption_mode", false)?);
                 self.call_built(name, args)
             }
-            ("AES_ENCRYPT" | "AES_DECRYPT", [_, _, _, _, ..]) => {
-                Err(Error::not_supported_yet("the derivation of keys for AES"))
-            }
+            ("AES_ENCRYPT" | "AES_DECRYPT", [_, _, _, _, ..]) => Err(Error::not_supported_yet(
+                "key derivation functions in AES_ENCRYPT and AES_DECRYPT",
+            )),
             ("NEXTVAL" | "LASTVAL", [Ast::Identifier(_) | Ast::CompoundIdentifier(_)])
             | ("SETVAL", [Ast::Identifier(_) | Ast::CompoundIdentifier(_), _]) => {
                 let mut named = self.sequence_name(args[0], name != "LASTVAL")?;

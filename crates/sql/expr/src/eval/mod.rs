@@ -73,12 +73,12 @@ impl Expr {
                 None => Datum::Null,
                 Some(b) => Datum::Int(i64::from(b)),
             }),
-            Op::Aggregate { name, .. } | Op::Window { name, .. } => {
-                Err(Error::bug(format!("{name} was not replaced by a slot")))
-            }
+            Op::Aggregate { name, .. } | Op::Window { name, .. } => Err(Error::bug(format!(
+                "the planner did not replace {name} with a column reference"
+            ))),
             Op::Grouping => {
                 let Some((keys, positions)) = self.args.split_first() else {
-                    return Err(Error::bug("GROUPING of nothing"));
+                    return Err(Error::bug("GROUPING was evaluated without arguments"));
                 };
                 let keys = value::to_i64(&keys.eval(row, ctx)?, ctx)?;
                 let mut bits = 0;
@@ -98,7 +98,9 @@ impl Expr {
             Op::Assign(name) => ctx.waits.once(self.place(), || {
                 let value = self.args[0].eval_exact(row, ctx)?;
                 let variables = ctx.variables.get();
-                let variables = variables.ok_or_else(|| Error::bug("no variables to assign to"))?;
+                let variables = variables.ok_or_else(|| {
+                    Error::bug("cannot assign to a user variable: the statement has no variable store")
+                })?;
                 variables.set_user_variable(name, UserVariable::new(value.clone(), &self.ty))?;
                 Ok(value)
             }),
@@ -203,7 +205,7 @@ impl Expr {
         let (body, operands) = self
             .args
             .split_last()
-            .ok_or_else(|| Error::bug("LET without a body"))?;
+            .ok_or_else(|| Error::bug("a Let expression has no body"))?;
         let mut extended = Vec::with_capacity(row.len() + operands.len());
         extended.extend_from_slice(row);
         for operand in operands {
@@ -278,7 +280,7 @@ impl Expr {
 fn slot_of<'a>(row: &'a [Datum], slot: usize, name: &str) -> Result<&'a Datum> {
     row.get(slot).ok_or_else(|| {
         Error::bug(format!(
-            "column {name} is read from slot {slot} of a row of {}",
+            "cannot read column {name} from slot {slot}: the row has only {} values",
             row.len()
         ))
     })

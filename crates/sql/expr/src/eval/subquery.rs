@@ -22,7 +22,7 @@ pub(super) fn eval(
     let runner = ctx
         .subqueries
         .get()
-        .ok_or_else(|| Error::bug("no executor for subqueries"))?;
+        .ok_or_else(|| Error::bug("cannot evaluate a subquery: the statement has no subquery executor"))?;
     let boolean = |value: Option<bool>| value.map_or(Datum::Null, |b| Datum::Int(b.into()));
     match usage {
         SubqueryUse::Scalar => {
@@ -32,7 +32,7 @@ pub(super) fn eval(
                 [only] => only
                     .first()
                     .cloned()
-                    .ok_or_else(|| Error::bug("a scalar subquery gave a row without columns")),
+                    .ok_or_else(|| Error::bug("a scalar subquery returned a row without columns")),
                 _ => Err(Error::subquery_more_than_one_row()),
             }
         }

@@ -170,7 +170,7 @@ fn lock_name(a: &Args<'_>) -> Result<String> {
 
 fn locks(a: &Args<'_>) -> Result<std::sync::Arc<dyn UserLocks>> {
     let locks = a.ctx.locks.clone();
-    locks.ok_or_else(|| Error::not_supported_yet("user-level locks here"))
+    locks.ok_or_else(|| Error::not_supported_yet("user-level locks in this context"))
 }
 
 /// Suspends the call until the lock operation `answer` completes. `show` converts the operation's result to

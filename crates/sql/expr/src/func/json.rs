@@ -91,7 +91,7 @@ pub(super) fn element(a: &Args<'_>, at: usize) -> Result<Json> {
         datum if a.expr.args[at].is_condition() => Ok(Json::bool(value::truth(datum, a.ctx)? == Some(true))),
         datum => match a.ctx.made(Datum::Json(json::of_type(datum, a.ty(at))?))? {
             Datum::Json(json) => Ok(json),
-            _ => Err(Error::bug("a document has become something else")),
+            _ => Err(Error::bug("memory tracking changed a JSON value to another type")),
         },
     }
 }

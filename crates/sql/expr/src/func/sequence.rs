@@ -19,7 +19,8 @@ type Found = (std::sync::Arc<dyn Sequences>, [String; 2]);
 
 fn sequence(a: &Args<'_>) -> Result<Found> {
     let sequences = a.ctx.sequences.clone();
-    let sequences = sequences.ok_or_else(|| Error::not_supported_yet("sequences here"))?;
+    let sequences =
+        sequences.ok_or_else(|| Error::not_supported_yet("sequence functions in this context"))?;
     let name = |at| Ok::<_, Error>(a.string(at)?.unwrap_or_default());
     Ok((sequences, [name(0)?, name(1)?]))
 }

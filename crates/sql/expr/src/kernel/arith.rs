@@ -232,7 +232,7 @@ fn real(to: Target<'_>, op: ArithOp, l: f64, r: f64, ctx: &EvalContext) -> Resul
         ArithOp::Mul => l * r,
         ArithOp::Div => l / r,
         ArithOp::Mod => l % r,
-        ArithOp::IntDiv => return Err(Error::bug("DIV of doubles")),
+        ArithOp::IntDiv => return Err(Error::bug("DIV was compiled as floating-point arithmetic")),
     };
     finite(to.shown, result)
 }

@@ -104,7 +104,10 @@ fn columns_of_every_type_in_expressions() {
         ("j->>'$.a.b'", "x"),
         ("j->>'$.none'", "NULL"),
         ("JSON_TYPE(j)", "OBJECT"),
-        ("MAX(i)", "ERROR 1105: max(i) was not replaced by a slot"),
+        (
+            "MAX(i)",
+            "ERROR 1105: the planner did not replace max(i) with a column reference",
+        ),
     ] {
         assert_eq!(value(text), expected, "{text}");
     }

@@ -41,7 +41,7 @@ fn bind_targets(
 fn make_target(binder: &mut Binder<'_>, level: usize, source: usize) -> Result<TargetTable> {
     let block = &mut binder.blocks[level];
     let table = block.sources[source].table().cloned();
-    let table = table.ok_or_else(|| Error::bug("a target that is no table"))?;
+    let table = table.ok_or_else(|| Error::bug("the target of an UPDATE or DELETE is not a base table"))?;
     Ok(TargetTable {
         partitions: ids_of(&table.info, &block.sources[source].hints.partitions),
         table,

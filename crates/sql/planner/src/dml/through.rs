@@ -227,7 +227,9 @@ fn checks_of_row(binder: &mut Binder<'_>, level: usize, base: usize) -> Result<V
             let Op::Column { slot, .. } = &expr.op else {
                 return Ok(None);
             };
-            let (_, column) = owners[*slot].ok_or_else(|| Error::bug("a slot of no column"))?;
+            let (_, column) = owners[*slot].ok_or_else(|| {
+                Error::bug("a WITH CHECK OPTION predicate reads a slot that is not assigned to a column")
+            })?;
             Ok(Some(Expr::column(column, expr.field_type().clone(), "")))
         })?;
         checks.push(RowCheck {

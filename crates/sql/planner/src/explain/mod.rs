@@ -341,14 +341,14 @@ impl Writer<'_> {
                 };
                 let (info, plan) = match subquery.wanted {
                     Wanted::OnDemand { whole, .. } => (
-                        format!("once, its last Selection {info}"),
+                        format!("once, with the top Selection evaluated {info}"),
                         &self.subqueries[whole].plan,
                     ),
                     _ => (info, &subquery.plan),
                 };
                 self.headed(format!("Subquery#{id}"), info, &plan.root);
                 if let Some(keyed) = &subquery.keyed {
-                    let info = format!("for all at once, after {} runs", keyed.worth_after);
+                    let info = format!("decorrelated, used after {} runs", keyed.worth_after);
                     self.headed(format!("Subquery#{id}"), info, &keyed.plan.root);
                 }
                 subqueries += 1;

@@ -100,7 +100,9 @@ fn semi_join(input: Node, condition: Expr) -> Result<Node> {
         ..
     } = condition.op
     else {
-        return Err(Error::bug("a semi join of what is none"));
+        return Err(Error::bug(
+            "cannot build a semi-join from a predicate that is not an IN subquery",
+        ));
     };
     let rows = input.rows * cost::OTHER;
 

@@ -25,7 +25,7 @@ impl Binder<'_> {
         names: &[String],
     ) -> Result<Option<Source>> {
         let bound = self.subquery(level, query, Wanted::All)?.id.0;
-        let unbound = || Error::bug("a lateral table that was not bound");
+        let unbound = || Error::bug("the subquery of a lateral table has no plan");
         let subquery = self.subqueries[bound].as_ref().ok_or_else(unbound)?;
         if subquery.outer.is_empty() {
             return Ok(None);
@@ -91,7 +91,7 @@ impl Binder<'_> {
         let joins = unit.is_outer_join().then(|| self.reads_before(level, &unit.tree));
         match joins.flatten() {
             Some(_) => Err(Error::not_supported_yet(
-                "LATERAL within a join that reads a table before that join",
+                "a LATERAL table inside a nested outer join that references a table outside that join",
             )),
             None => Ok(()),
         }
@@ -115,7 +115,7 @@ impl Binder<'_> {
         };
         let subquery = self
             .query_of(level, &unit)
-            .ok_or_else(|| Error::bug("a run of what is no query"))?;
+            .ok_or_else(|| Error::bug("the source being planned as a lateral table has no subquery"))?;
         Ok(self.by_run(level, sides, unit, subquery))
     }
 

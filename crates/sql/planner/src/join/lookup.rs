@@ -162,7 +162,7 @@ impl Binder<'_> {
                 }
             });
         }
-        let right = right.ok_or_else(|| Error::bug("an index join of no table"))?;
+        let right = right.ok_or_else(|| Error::bug("an index join has no inner table"))?;
         let joined = join(sides.kind, sides.left, right, slots, lookup.later);
         Ok(Node::new(sides.rows, NodeKind::Join(Box::new(joined))))
     }

@@ -115,7 +115,7 @@ impl Binder<'_> {
                 .join(", ")
         };
         match (by_index, right) {
-            (_, 0) => format!("a subquery for the rows of {}", names(left)),
+            (_, 0) => format!("subquery filter on the rows of {}", names(left)),
             (true, _) => format!("IndexJoin of {} with {}", names(left), names(right)),
             (false, _) => format!("HashJoin of {} with {}", names(left), names(right)),
         }

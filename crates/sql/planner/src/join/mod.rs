@@ -282,7 +282,9 @@ impl Binder<'_> {
         for condition in pending {
             let set = self.sources_of(level, &condition);
             if set & !here != 0 {
-                return Err(Error::bug("a condition on a table that is not joined yet"));
+                return Err(Error::bug(
+                    "a predicate references a table that has not been joined yet",
+                ));
             }
             let is_late = all_waits && self.is_late(&condition);
             if set == 0 && !self.is_semi_join(&condition) {
@@ -316,7 +318,9 @@ impl Binder<'_> {
             });
         }
         let mut joined = if units.len() == 1 {
-            let unit = units.pop().ok_or_else(|| Error::bug("FROM without tables"))?;
+            let unit = units
+                .pop()
+                .ok_or_else(|| Error::bug("the FROM clause has no tables to plan"))?;
             let limit = limit.filter(|_| constants.is_empty() && late.is_empty());
             let joined = self.plan_unit(level, unit, order, limit)?;
             let late = late.into_iter().map(|(condition, _)| condition).collect();
@@ -377,7 +381,9 @@ impl Binder<'_> {
             FromTree::Join {
                 kind: JoinKind::Inner,
                 ..
-            } => Err(Error::bug("inner joins that did not come apart")),
+            } => Err(Error::bug(
+                "an inner join was not flattened before join reordering",
+            )),
             FromTree::Join {
                 kind,
                 left,

@@ -194,10 +194,10 @@ impl Binder<'_> {
         let way = found
             .ways
             .get(&set)
-            .ok_or_else(|| Error::bug("no way to join tables"))?;
+            .ok_or_else(|| Error::bug("join reordering found no plan for a set of tables"))?;
         let mut take = |set: u64| {
             let side = sides[set.trailing_zeros() as usize].take();
-            side.ok_or_else(|| Error::bug("a side joined twice"))
+            side.ok_or_else(|| Error::bug("a join input appears twice in the chosen join order"))
         };
         if way.left == 0 {
             return match take(set)? {
@@ -206,7 +206,9 @@ impl Binder<'_> {
                     None => Ok(self.plan_unit(level, unit, &[], None)?.node),
                 },
                 Side::Rows(node, _) => Ok(*node),
-                Side::Condition(..) => Err(Error::bug("a condition without what it reads")),
+                Side::Condition(..) => Err(Error::bug(
+                    "a subquery predicate was placed before the tables that it references",
+                )),
             };
         }
         let right = set & !way.left;
@@ -246,7 +248,9 @@ impl Binder<'_> {
                 let mut node = self.by_index(
                     level,
                     sides,
-                    lookup.ok_or_else(|| Error::bug("no key to join by"))?,
+                    lookup.ok_or_else(|| {
+                        Error::bug("an index join was chosen, but the inner table has no usable key")
+                    })?,
                 )?;
                 // Mark the join to return its rows incrementally, because only the row-at-a-time index join
                 // preserves the order.

@@ -46,10 +46,14 @@ impl Binder<'_> {
             // queries.
             SourceKind::Lateral { .. } => self.by_one_run(level, source, conditions)?,
             SourceKind::View { .. } => {
-                return Err(Error::bug("a view is read by its tables"));
+                return Err(Error::bug(
+                    "a merged view cannot be scanned directly, only through its tables",
+                ));
             }
             SourceKind::NewRow { .. } => {
-                return Err(Error::bug("the row being inserted is no table to read"));
+                return Err(Error::bug(
+                    "the new row of an INSERT cannot be scanned as a table",
+                ));
             }
         };
         Ok(Joined {
@@ -124,11 +128,13 @@ impl Binder<'_> {
         let block = &mut self.blocks[level];
         let (width, columns) = (block.width, block.used_columns(source));
         let SourceKind::Derived { plan, .. } = &mut block.sources[source].kind else {
-            return Err(Error::bug("a derived table that is none"));
+            return Err(Error::bug(
+                "the source being planned as a derived table is not a derived table",
+            ));
         };
         let mut query = *plan
             .take()
-            .ok_or_else(|| Error::bug("a derived table planned twice"))?;
+            .ok_or_else(|| Error::bug("the plan of a derived table was used twice"))?;
         let mut rows = query.root.rows * cost::selectivity(&filter);
         if let Some(narrowed) = narrowed {
             if narrowed.root.rows < query.root.rows {

@@ -78,7 +78,7 @@ impl Binder<'_> {
             return Ok(());
         }
         // This error only abandons the decorrelation attempt, and is never shown to the user.
-        let cannot = || Error::not_supported_yet("a subquery by its key");
+        let cannot = || Error::not_supported_yet("decorrelation of this subquery");
         let plain = !clauses.grouped && !clauses.distinct && clauses.having.is_empty();
         let calls = self.blocks[level].aggregates.iter();
         let args = calls.flat_map(|call| call.args.iter().chain(call.order_by.iter().map(|(expr, _)| expr)));

@@ -189,7 +189,9 @@ fn in_two_steps(
     for _ in 0..depth {
         let Node { rows, kind, .. } = left;
         let NodeKind::Join(join) = kind else {
-            return Err(Error::bug("groups below what is no join"));
+            return Err(Error::bug(
+                "cannot push a partial aggregation below an operator that is not a join",
+            ));
         };
         joins.push(rows);
         left = &mut join.left;

@@ -59,7 +59,8 @@ fn leave_database(ctx: &mut SessionContext, table: &mut TableInfo, from: &Name, 
         .map(|view| view.select.to_lowercase().replace('`', ""));
     if text.is_some_and(|text| text.contains(&format!("{}.", from.lower))) {
         let said = format!(
-            "view {to}.{} is as it was written: where it names {from}, it reads that",
+            "view {to}.{} was restored with its original definition, so its references to database {from} \
+             still read from that database",
             table.name
         );
         ctx.warnings.push(WarningLevel::Warning, code::unknown, said);
@@ -91,7 +92,8 @@ pub(super) fn free_constraint_names(ctx: &mut SessionContext, manifest: &mut Man
             let keys = table.foreign_keys.own.iter_mut();
             for (key, name) in keys.filter(|key| taken.contains(&key.name.lower)).zip(free) {
                 let said = format!(
-                    "foreign key {} of {} is now {name}: another has its name",
+                    "foreign key {} of table {} was renamed to {name}, because its name is already used in \
+                     the database",
                     key.name, table.name
                 );
                 ctx.warnings.push(WarningLevel::Warning, code::unknown, said);

@@ -150,7 +150,7 @@ fn new_collation(
 }
 
 fn beside_others() -> Error {
-    Error::not_supported_yet("other partitions beside other changes of a table")
+    Error::not_supported_yet("partition changes combined with other ALTER TABLE clauses")
 }
 
 /// The state of translating one ALTER TABLE statement, clause by clause.

@@ -131,14 +131,14 @@ fn refuse_unsupported(create: &CreateTable) -> Result<()> {
             return Err(Error::partitioned_temporary());
         }
         if create.select.is_some() {
-            return Err(Error::not_supported_yet("partitions of CREATE TABLE … SELECT"));
+            return Err(Error::not_supported_yet("PARTITION BY in CREATE TABLE … SELECT"));
         }
     }
     if (create.temporary || create.global) && !create.foreign_keys.is_empty() {
         return Err(Error::cannot_add_foreign_key());
     }
     if create.select.is_some() && !create.foreign_keys.is_empty() {
-        return Err(Error::not_supported_yet("foreign keys of CREATE TABLE … SELECT"));
+        return Err(Error::not_supported_yet("foreign keys in CREATE TABLE … SELECT"));
     }
     Ok(())
 }

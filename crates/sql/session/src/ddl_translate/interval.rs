@@ -98,7 +98,8 @@ impl Intervals<'_> {
         let first = self.given(&by.first, "FIRST PARTITION")?;
         let last = self.given(&by.last, "LAST PARTITION")?;
         if by.unit.is_some() != matches!(first, End::Moment(_)) {
-            let what = "an INTERVAL of numbers with a unit, or of dates without one";
+            let what = "INTERVAL: numeric bounds cannot be used with a unit, and date bounds cannot be used \
+                 without one";
             return Err(Error::unsupported_ddl(what));
         }
         let mut made = Vec::new();
@@ -126,10 +127,10 @@ impl Intervals<'_> {
                 Ok(gone.map(|one| one.name.clone()).collect())
             }
             Some(_) => Err(Error::unsupported_ddl(format!(
-                "FIRST PARTITION LESS THAN ({end}): it is the first"
+                "FIRST PARTITION LESS THAN ({end}): that partition is already the first"
             ))),
             None => Err(Error::unsupported_ddl(format!(
-                "FIRST PARTITION LESS THAN ({end}): no partition ends there"
+                "FIRST PARTITION LESS THAN ({end}): no partition has that upper bound"
             ))),
         }
     }
@@ -139,7 +140,7 @@ impl Intervals<'_> {
         let last = self.given(end, "LAST PARTITION")?;
         let mut known = &partition.definitions[..];
         if known.last().is_some_and(|one| ends_at(one, "MAXVALUE")) {
-            let what = "LAST PARTITION where one takes all up to MAXVALUE";
+            let what = "LAST PARTITION on a table with a MAXVALUE partition";
             return Err(Error::unsupported_ddl(what));
         }
         if ends_at(&known[0], &self.least()) {
@@ -147,18 +148,19 @@ impl Intervals<'_> {
         }
         let known = known.iter().map(|one| self.end(&one.less_than[0]));
         let known: Vec<End> = known.collect::<Result<_>>()?;
-        let other_widths =
-            || Error::unsupported_ddl("LAST PARTITION of partitions that are not of one width");
+        let other_widths = || {
+            Error::unsupported_ddl("LAST PARTITION on a table whose partition bounds are not evenly spaced")
+        };
         let [first, second, ..] = known[..] else {
             return Err(Error::unsupported_ddl(
-                "LAST PARTITION of fewer than two partitions",
+                "LAST PARTITION on a table with fewer than two partitions",
             ));
         };
         let width = Width::between(first, second).ok_or_else(other_widths)?;
         let ends = self.ends(first, width, last)?;
         match ends.strip_prefix(&known[..]) {
             Some([]) => Err(Error::unsupported_ddl(format!(
-                "LAST PARTITION LESS THAN ({}): it is the last",
+                "LAST PARTITION LESS THAN ({}): that partition is already the last",
                 self.text(last)
             ))),
             Some(missing) => Ok(missing.iter().map(|end| self.definition(*end)).collect()),
@@ -181,7 +183,8 @@ impl Intervals<'_> {
         match reached == last {
             true => Ok(ends),
             false => Err(Error::unsupported_ddl(format!(
-                "LAST PARTITION LESS THAN ({}): no whole number of intervals ends there",
+                "LAST PARTITION LESS THAN ({}): the bound is not a whole number of intervals from the \
+                 first partition",
                 self.text(last)
             ))),
         }

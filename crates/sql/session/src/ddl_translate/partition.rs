@@ -45,7 +45,11 @@ pub(super) fn partition_info(
         Some(interval) => {
             let width = match values.evaluate(&interval.width)?.0 {
                 Datum::Int(width) if width > 0 => width,
-                _ => return Err(Error::unsupported_ddl("an INTERVAL that is no positive integer")),
+                _ => {
+                    return Err(Error::unsupported_ddl(
+                        "INTERVAL: the value must be a positive integer",
+                    ));
+                }
             };
             let value_of = |text: &str, of: &str| values.value(text, 0, of);
             let intervals = values.intervals(&expression, columns, &value_of)?;
@@ -302,7 +306,7 @@ impl Values<'_> {
         let ty = match self.types.as_deref() {
             _ if self.kind != PartitionKind::Range => {
                 return Err(Error::unsupported_ddl(
-                    "INTERVAL partitioning by other than RANGE",
+                    "INTERVAL partitioning with a method other than RANGE",
                 ));
             }
             None => {
@@ -313,7 +317,8 @@ impl Values<'_> {
                 ty.clone()
             }
             Some(_) => {
-                let what = "INTERVAL partitioning by other than one column of integers, DATE or DATETIME";
+                let what = "INTERVAL partitioning: RANGE COLUMNS must have exactly one column, of an integer, \
+                     DATE or DATETIME type";
                 return Err(Error::unsupported_ddl(what));
             }
         };

@@ -124,20 +124,24 @@ fn work(ctx: &SessionContext, preview: &Preview) -> Vec<PreviewRow> {
         ),
         Work::Schema if !preview.losses.is_empty() => ("instant", "no row is read or written"),
         Work::Schema => ("instant", "only the schema changes, no row is read or written"),
-        Work::Check => ("online", "every row is looked at, while statements go on"),
+        Work::Check => ("online", "every row is validated; reads and writes continue"),
         Work::Build => (
             "online",
-            "entries or rows are written for every row, while statements go on",
+            "every row is indexed or rewritten; reads and writes continue",
         ),
     };
-    let mut info = format!("{info}; schema versions: {} at least", preview.schema_versions);
+    let mut info = format!("{info}; schema versions: at least {}", preview.schema_versions);
     let Some(build) = &preview.build else {
         return vec![PreviewRow::new(preview.kind.as_str(), how, info)];
     };
     info += &match build.rows_known {
-        RowsKnown::Counted => "; rows as counted".into(),
-        RowsKnown::ByStatistics(error) => format!("; rows by statistics, {}", within(error)),
-        RowsKnown::ByStore => "; rows by the store, perhaps too many: ANALYZE TABLE would tell".into(),
+        RowsKnown::Counted => "; the row count is exact".into(),
+        RowsKnown::ByStatistics(error) => format!("; row count estimated from statistics, {}", within(error)),
+        RowsKnown::ByStore => {
+            "; row count estimated by the store and possibly too high, run ANALYZE TABLE for a better \
+             estimate"
+                .into()
+        }
     };
     let mut rows = vec![PreviewRow {
         rows: Some(build.cost.rows),
@@ -151,7 +155,7 @@ fn work(ctx: &SessionContext, preview: &Preview) -> Vec<PreviewRow> {
             Some(name) => (format!("index {name}"), "built"),
             None => ("rows".into(), "copied"),
         };
-        let info = format!("by a sample of the rows, {}", within(index.error));
+        let info = format!("estimated from a sample of rows, {}", within(index.error));
         PreviewRow {
             rows: Some(index.entries),
             bytes: Some(index.bytes),
@@ -169,7 +173,7 @@ fn within(error: f64) -> String {
 pub(crate) fn what_it_takes(build: &BuildEstimate, price: Option<f64>) -> Vec<PreviewRow> {
     let cost = &build.cost;
     let time = match build.builds {
-        0 => "not known yet: the first build here will tell".into(),
+        0 => "unknown until the first index build has been measured".into(),
         n => {
             let (threads, span, load) = (build.threads, span(cost.seconds), cost.load * 100.0);
             let threads = if threads == 1 {
@@ -178,11 +182,11 @@ pub(crate) fn what_it_takes(build: &BuildEstimate, price: Option<f64>) -> Vec<Pr
                 format!("{threads} threads")
             };
             let held = match cost.share < 1.0 {
-                true => format!(", held to {:.0} %", cost.share * 100.0),
+                true => format!(", throttled to {:.0} %", cost.share * 100.0),
                 false => String::new(),
             };
             format!(
-                "about {span} with {threads} at a load of {load:.0} %{held}, by the last builds here ({n})"
+                "about {span} with {threads} at a load of {load:.0} %{held}; based on recent builds ({n})"
             )
         }
     };
@@ -193,11 +197,11 @@ pub(crate) fn what_it_takes(build: &BuildEstimate, price: Option<f64>) -> Vec<Pr
         },
         PreviewRow {
             bytes: Some(build.memory_bytes),
-            ..PreviewRow::new("memory", "takes", "at most, on each node that works on it")
+            ..PreviewRow::new("memory", "takes", "maximum per participating node")
         },
         PreviewRow {
             bytes: Some(build.disk_bytes),
-            ..PreviewRow::new("disk", "needs", "free, at most")
+            ..PreviewRow::new("disk", "needs", "maximum free space required")
         },
     ];
     rows.extend(build.way.as_ref().map(|why| {
@@ -209,8 +213,12 @@ pub(crate) fn what_it_takes(build: &BuildEstimate, price: Option<f64>) -> Vec<Pr
         PreviewRow::new("sort", how, why.clone())
     }));
     if build.through_storage {
-        let mut info = format!("{} objects for a while, {} requests", cost.objects, cost.requests);
-        info.extend(price.map(|price| format!(", for {price:.4} by ilmenite_ddl_price_…")));
+        let mut info = format!("{} temporary objects, {} requests", cost.objects, cost.requests);
+        info.extend(
+            price.map(|price| {
+                format!(", costing {price:.4} at the rates in the ilmenite_ddl_price_* variables")
+            }),
+        );
         rows.push(PreviewRow {
             objects: Some(cost.objects),
             requests: Some(cost.requests),
@@ -325,7 +333,7 @@ pub(crate) async fn in_the_way(ctx: &SessionContext, tables: Vec<TableId>) -> Re
     {
         match users {
             Some(users) => open.extend(users),
-            None => rows.push(waits(format!("node {node}"), "it does not answer".into())),
+            None => rows.push(waits(format!("node {node}"), "the node did not respond".into())),
         }
     }
     // Skip this connection's own transaction, because DDL commits it implicitly.
@@ -340,7 +348,7 @@ pub(crate) async fn in_the_way(ctx: &SessionContext, tables: Vec<TableId>) -> Re
         let seconds = open.seconds;
         waits(
             who,
-            format!("a transaction that has used the table for {seconds} s"),
+            format!("an open transaction has been using the table for {seconds} s"),
         )
     }));
     Ok(rows)

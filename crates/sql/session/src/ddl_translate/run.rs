@@ -105,7 +105,9 @@ pub(crate) fn table_with(
     let statement = with_warnings(ctx, |ctx, warnings| create_table(create, selected, ctx, warnings))?;
     match statement {
         DdlStatement::CreateTable(new) => Ok(build_table(&new)?),
-        _ => Err(Error::bug("CREATE TABLE is something else")),
+        _ => Err(Error::bug(
+            "CREATE TABLE was translated to an unexpected statement type",
+        )),
     }
 }
 

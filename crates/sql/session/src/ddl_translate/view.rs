@@ -46,7 +46,7 @@ pub(super) async fn create_view(ctx: &mut SessionContext, create: &CreateView) -
         return Err(Error::no_such_table(&database, &create.view.name));
     }
     let PlannedKind::Query { plan, .. } = &planned.kind else {
-        return Err(Error::bug("a view of what is no query"));
+        return Err(Error::bug("the view definition is not a query"));
     };
     let names = column_names(create, &plan.columns)?;
     let mut algorithm = match create.algorithm {
@@ -192,7 +192,7 @@ fn lasting_text(
     let mut at = 0;
     for (place, new) in edits {
         let before = text.get(at..place.start);
-        out.push_str(before.ok_or_else(|| Error::bug("a view's text and its tree do not agree"))?);
+        out.push_str(before.ok_or_else(|| Error::bug("the view's SQL text does not match its syntax tree"))?);
         out.push_str(&new);
         at = place.end;
     }

@@ -38,18 +38,19 @@ pub(crate) fn explained(
         rows.push(PreviewRow {
             rows: Some(estimate.old_rows),
             bytes: Some(estimate.old_bytes),
-            ..PreviewRow::new("rows of the table", "copied", "with all their entries")
+            ..PreviewRow::new("rows of the table", "copied", "including index entries")
         });
     }
     if sampled == 0 {
-        let why = "the first file begins with none that can be made, or only with values of a sequence";
+        let why = "no rows could be sampled: the start of the first file has no valid rows, or its rows need \
+             sequence values";
         rows.push(PreviewRow::new("new rows", "not known", why));
         return rows;
     }
-    let mut info = format!("with all their entries, by the first {sampled}");
+    let mut info = format!("including index entries; estimated from the first {sampled} rows");
     if preview.unknown_files > 0 {
         info += &format!(
-            "; without files that are packed otherwise: {}",
+            "; files not counted because their compression differs: {}",
             preview.unknown_files
         );
     }
@@ -65,8 +66,10 @@ pub(crate) fn explained(
         OnDuplicate::Replace => "replaced",
         OnDuplicate::Capture => "captured",
     };
-    let info =
-        format!("of the first {sampled} rows, with the table: {with_table}, with earlier ones: {among}");
+    let info = format!(
+        "among the first {sampled} rows, {with_table} conflict with existing rows and {among} with \
+             earlier imported rows"
+    );
     rows.push(PreviewRow {
         rows: Some(with_table + among),
         ..PreviewRow::new("conflicts", fate, info)
@@ -77,7 +80,7 @@ pub(crate) fn explained(
     ));
     rows.extend(preview.free_bytes.map(|free| PreviewRow {
         bytes: Some(free),
-        ..PreviewRow::new("disk", "has", "free, where the store lies")
+        ..PreviewRow::new("disk", "has", "free space on the store's disk")
     }));
     rows
 }

@@ -99,7 +99,7 @@ pub(crate) async fn explain_import(ctx: &SessionContext, import: &ImportInto) ->
     if import.source != ImportSource::Uri {
         // An estimate would require running the whole query or receiving the whole upload.
         return Err(Error::not_supported_yet(
-            "EXPLAIN of an import of rows of a query or of the client",
+            "EXPLAIN IMPORT INTO from a query or a client-side file",
         ));
     }
     check_uri(ctx, &load.file)?;
@@ -109,8 +109,14 @@ pub(crate) async fn explain_import(ctx: &SessionContext, import: &ImportInto) ->
     ctx.table_locks.check_ddl(&request.statement)?;
     let preview = look(ctx, &request).await?;
     let why = match preview.in_place {
-        true => "rows are sorted and ingested in place; others read the table as it was, and go on to write",
-        false => "rows are sorted and ingested; others read the table as it was, and writers wait",
+        true => {
+            "rows are sorted and ingested in place; other sessions can read and write, and see the new \
+             rows when the import finishes"
+        }
+        false => {
+            "rows are sorted and ingested; until the import finishes, other sessions read the old data and \
+             their writes are blocked"
+        }
     };
     let mut rows = explained(
         ctx,
@@ -317,12 +323,18 @@ fn format_of(import: &ImportInto, files: &[SourceFile]) -> Result<DataFormat> {
         .ok_or_else(|| Error::import_precheck_failed("no file matches the URI"))?;
     let format = named(first);
     if let Some(other) = files.iter().find(|file| named(file) != format) {
-        let said = format!("'{}' and '{}' are of different formats", first.name, other.name);
+        let said = format!(
+            "files '{}' and '{}' have different formats",
+            first.name, other.name
+        );
         return Err(Error::import_precheck_failed(said));
     }
     let has_frame = |file: &SourceFile| format == DataFormat::Parquet || file.packing().1.is_some();
     if let Some(cut) = files.iter().find(|file| file.bytes == 0 && has_frame(file)) {
-        let said = format!("'{}' has no bytes, which no whole file of its kind has", cut.name);
+        let said = format!(
+            "file '{}' is empty, which is not valid for a Parquet or compressed file",
+            cut.name
+        );
         return Err(Error::import_precheck_failed(said));
     }
     match import.csv_option.as_ref().filter(|_| format != DataFormat::Csv) {
@@ -357,7 +369,7 @@ fn check_variables(load: &LoadData) -> Result<()> {
         });
         if let ControlFlow::Break(name) = other {
             return Err(Error::unsupported_ddl(format!(
-                "IMPORT INTO with {name}, which is none of its fields"
+                "variable {name} in IMPORT INTO: SET may use only variables from the column list"
             )));
         }
     }

@@ -288,7 +288,7 @@ fn jobs<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a,
                     .iter_mut()
                     .chain(job.retry.iter_mut().map(|r| &mut r.error.message));
                 errors.for_each(|error| {
-                    *error = "(shown with SELECT on the table: it may have values of rows)".into()
+                    *error = "(hidden because it may contain row values; requires SELECT on the table)".into()
                 });
             }
             let blocked_by = (!waits_for.is_empty()).then(|| waits_for.join("; "));

@@ -125,7 +125,11 @@ pub(super) fn temporary_table(
             }
             copy_table(found, &Name::new(&create.table.name))?
         }
-        _ => return Err(Error::bug("CREATE TABLE is something else")),
+        _ => {
+            return Err(Error::bug(
+                "CREATE TABLE was translated to an unexpected statement type",
+            ));
+        }
     };
     Ok(Some((database, info)))
 }
@@ -211,7 +215,9 @@ fn own_actions(statement: DdlStatement) -> Result<Vec<Action>> {
             ..
         } => Err(Error::partitioned_temporary()),
         DdlStatement::AlterPartitions { .. } => Err(Error::not_partitioned()),
-        _ => Err(Error::bug("ALTER TABLE is something else")),
+        _ => Err(Error::bug(
+            "ALTER TABLE was translated to an unexpected statement type",
+        )),
     }
 }
 

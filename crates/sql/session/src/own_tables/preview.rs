@@ -10,7 +10,8 @@ use super::select::{table_like, to_fill};
 use crate::context::SessionContext;
 use crate::ddl_translate::PreviewRow;
 
-const ONLY_HERE: &str = "only this session has the table: no job, no schema version, nobody to wait for";
+const ONLY_HERE: &str =
+    "the table is private to this session, so no DDL job, schema version or metadata lock is needed";
 
 /// Returns the EXPLAIN rows for the part of a statement that the session runs itself, and the remaining
 /// statement that needs a DDL job, if any.
@@ -41,7 +42,7 @@ pub(crate) async fn preview_own(
             match own(ctx, table)? {
                 Some((database, info)) => {
                     let lost = altered(ctx, ddl, &database, &table.name, info)?.discarded;
-                    let info = format!("the table is made anew with all its rows; {ONLY_HERE}");
+                    let info = format!("the table is rebuilt and all rows are copied; {ONLY_HERE}");
                     let mut rows = vec![PreviewRow::new("alter temporary table", "copied", info)];
                     rows.extend(lost.iter().map(|what| permanent_loss(what)));
                     return Ok((rows, None));
@@ -77,17 +78,19 @@ async fn of_new_table(ctx: &mut SessionContext, create: &CreateTable) -> Result<
         true => ("create temporary table", ONLY_HERE),
         false => (
             "create table",
-            "others see it when it is complete; schema versions: 1 at least",
+            "the table becomes visible to other sessions when it is complete; schema versions: at least 1",
         ),
     };
     let Some(new) = new else {
-        let info = "it is there already, nothing is done";
+        let info = "the table already exists, so nothing changes";
         return Ok(Some(PreviewRow::new(change, "instant", info)));
     };
     check_own(&new)?;
     Ok(Some(match create.select {
         Some(_) => {
-            let info = format!("the query's rows are written, EXPLAIN of it tells how many; {seen}");
+            let info = format!(
+                "the query's rows are inserted (run EXPLAIN on the query for a row estimate); {seen}"
+            );
             PreviewRow::new(change, "copied", info)
         }
         None => PreviewRow::new(change, "instant", seen),

@@ -170,7 +170,8 @@ pub(super) fn table_like(
 async fn publish(ctx: &mut SessionContext, database: &str) -> Result<()> {
     let catalog = ctx.engine.catalog.clone();
     let filled = ctx.own_tables.find(database, BEING_FILLED);
-    let mut table = (**filled.ok_or_else(|| Error::bug("the table that was filled is gone"))?).clone();
+    let mut table =
+        (**filled.ok_or_else(|| Error::bug("the newly filled table is missing from the session"))?).clone();
     let id = table.id;
     let (auto_id, row_ids) = catalog.private_counters(id);
     // Discard the private id counters before publishing. Other sessions can write to the table before this
@@ -228,7 +229,9 @@ fn insert_of(
     );
     let parsed = parse_single(text.as_bytes(), LexMode::default())?;
     let Parsed::Query(mut statement) = parsed.statement else {
-        return Err(Error::bug("INSERT is something else"));
+        return Err(Error::bug(
+            "the generated INSERT parsed as an unexpected statement type",
+        ));
     };
     if let Statement::Insert(insert) = &mut *statement {
         insert.source = Some(Box::new(query.clone()));
@@ -245,10 +248,14 @@ pub(super) async fn copy_rows(
 ) -> Result<StatementOutcome> {
     let parsed = parse_single(query.as_bytes(), LexMode::default())?;
     let Parsed::Query(statement) = parsed.statement else {
-        return Err(Error::bug("SELECT is something else"));
+        return Err(Error::bug(
+            "the generated SELECT parsed as an unexpected statement type",
+        ));
     };
     let Statement::Query(query) = &*statement else {
-        return Err(Error::bug("SELECT is something else"));
+        return Err(Error::bug(
+            "the generated SELECT parsed as an unexpected statement type",
+        ));
     };
     fill(ctx, database, columns, query, None).await
 }

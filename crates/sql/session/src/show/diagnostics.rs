@@ -58,8 +58,8 @@ pub(super) fn engine_status(ctx: &SessionContext) -> Result<RowSet> {
     working.retain(|process| process.statement.is_some());
     working.sort_by_key(|process| std::cmp::Reverse(process.seconds));
     let mut text = format!(
-        "Ilmenite is not InnoDB: it has no buffer pool and no such counters.\n\
-         Sessions on this node: {}, at work: {}\n",
+        "Ilmenite is not InnoDB: it has no InnoDB buffer pool or InnoDB counters.\nSessions on this node: \
+         {}, active: {}\n",
         sessions.len(),
         working.len()
     );

@@ -45,7 +45,7 @@ pub(crate) async fn binding(
         describe(ctx, &hinted).await?;
         if without_hints(original) != without_hints(hinted) {
             return Err(Error::wrong_arguments(
-                "CREATE BINDING: the statements differ in more than hints",
+                "CREATE BINDING: the two statements must be identical except for their hints",
             ));
         }
         let binding = Binding {

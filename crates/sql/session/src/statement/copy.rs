@@ -286,7 +286,9 @@ impl<'p> Copying<'p> {
             names.join(",")
         );
         let Statement::LoadData(load) = parse_single(text.as_bytes(), LexMode::default())?.statement else {
-            return Err(Error::bug("LOAD DATA is something else"));
+            return Err(Error::bug(
+                "the generated LOAD DATA text was parsed as a different kind of statement",
+            ));
         };
         let counts = |column: &usize| {
             table.columns[*column]
@@ -412,7 +414,9 @@ impl Dump {
     fn push(&mut self, row: &[Datum]) -> Result<()> {
         let mut values = row.iter().zip(&self.content.columns);
         if !values.all(|(value, column)| is_of_type(value, &column.field_type)) {
-            return Err(Error::export_failed("a value is not what its literal would be"));
+            return Err(Error::export_failed(
+                "a value cannot be represented exactly as an SQL literal",
+            ));
         }
         self.last_id = self.id_at.and_then(|at| match &row[at] {
             Datum::Int(id) => u64::try_from(*id).ok(),
@@ -467,10 +471,14 @@ impl ResultSink for Dump {
     }
 
     async fn request_file(&mut self, _: &str) -> Result<()> {
-        Err(Error::bug("a query asks for a file"))
+        Err(Error::bug(
+            "a query unexpectedly requested a file from the client",
+        ))
     }
 
     async fn read_file(&mut self) -> Result<Bytes> {
-        Err(Error::bug("a query asks for a file"))
+        Err(Error::bug(
+            "a query unexpectedly requested a file from the client",
+        ))
     }
 }

@@ -16,7 +16,9 @@ const INT_DIGITS: i32 = 10;
 /// column's attributes, except AUTO_INCREMENT. Other columns are derived from their type alone.
 pub(crate) fn column_definitions(planned: &Planned, tables: &StatementTables) -> Result<Vec<ColumnInfo>> {
     let PlannedKind::Query { plan, .. } = &planned.kind else {
-        return Err(Error::bug("columns of what is no query"));
+        return Err(Error::bug(
+            "cannot derive column definitions from a statement that is not a query",
+        ));
     };
     let columns = plan.columns.iter().enumerate();
     let made = columns.map(|(offset, column)| {

@@ -38,7 +38,11 @@ impl Variables for StatementVariables {
         self.system
             .get(&(name.to_owned(), global))
             .cloned()
-            .ok_or_else(|| Error::bug(format!("the value of {name} was not looked up")))
+            .ok_or_else(|| {
+                Error::bug(format!(
+                    "system variable {name} was not loaded before the statement started"
+                ))
+            })
     }
 }
 
@@ -170,7 +174,7 @@ pub(super) fn begin_run(
 ) -> Result<RunVariables> {
     eval.start_over();
     eval.ignore.store(ignore, Ordering::Relaxed);
-    let joined = || Error::bug("a statement begins to run twice");
+    let joined = || Error::bug("a statement's evaluation context was initialized twice");
     if let Some(subqueries) = subqueries {
         eval.subqueries.set(subqueries).map_err(|_| joined())?;
     }

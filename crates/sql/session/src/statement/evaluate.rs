@@ -52,6 +52,6 @@ async fn compute(ctx: &mut SessionContext, expr: &Expr, params: &[Datum]) -> Res
     let value = kept.rows.pop().and_then(|row| row.into_iter().next());
     match (value, &*kept.columns) {
         (Some(value), [column]) => Ok(UserVariable::new(value, &column.field_type)),
-        _ => Err(Error::bug("an expression gave no value")),
+        _ => Err(Error::bug("evaluating an expression returned no value")),
     }
 }

@@ -380,7 +380,8 @@ fn as_json(rows: &[ExplainRow], profile: Option<&(Arc<Profile>, u64)>) -> Result
     while !open.is_empty() {
         close(&mut open, &mut roots);
     }
-    serde_json::to_string_pretty(&roots).map_err(|e| Error::bug(format!("a plan that is no JSON: {e}")))
+    serde_json::to_string_pretty(&roots)
+        .map_err(|e| Error::bug(format!("cannot serialize the plan as JSON: {e}")))
 }
 
 fn text_datum(text: impl Into<String>) -> Datum {

@@ -189,8 +189,12 @@ pub(crate) async fn make_rows(
     wanted: Wanted<'_>,
 ) -> Result<Remarks> {
     let reading = Reading::deserialize(&import.reading);
-    let reading =
-        reading.map_err(|error| Error::other(ErrorClass::Permanent, format!("damaged import: {error}")))?;
+    let reading = reading.map_err(|error| {
+        Error::other(
+            ErrorClass::Permanent,
+            format!("the stored settings of the import job are corrupt: {error}"),
+        )
+    })?;
     let mut session = Own(SessionContext::internal(engine));
     let Own(ctx) = &mut session;
     for (name, value) in &reading.variables {
@@ -204,7 +208,10 @@ pub(crate) async fn make_rows(
     ctx.database = Some(import.table.schema.original.clone());
     let place = match text.part().start {
         0 => format!("file '{}'", text.file().name),
-        start => format!("the part of file '{}' from byte {start} on", text.file().name),
+        start => format!(
+            "the part of file '{}' that starts at byte {start}",
+            text.file().name
+        ),
     };
     let made = make(ctx, import, reading, text, wanted).await;
     ctx.release_user_locks().await;
@@ -234,11 +241,7 @@ fn heed(ctx: &mut SessionContext, load: &mut LoadData, records: &Records) -> Res
         load.columns = heading.columns.iter().cloned().map(LoadTarget::Column).collect();
     }
     if let Some(zone) = &heading.time_zone {
-        let unknown = || {
-            records
-                .text
-                .cannot_read(format!("no time zone is called '{zone}'"))
-        };
+        let unknown = || records.text.cannot_read(format!("unknown time zone '{zone}'"));
         ilmenite_types::time_zone(zone).ok_or_else(unknown)?;
         ctx.vars.set_by_name("time_zone", zone);
     }
@@ -303,22 +306,25 @@ async fn make(
         let end = records.text.part().end;
         if ends && end < records.text.file().bytes && !stored.ends_with_line() {
             let said = format!(
-                "what looks like a record at byte {end} lies within another; with thread = 1 it is not divided"
+                "the file was split at byte {end}, which is inside a record; use WITH thread = 1 to import \
+                 it without splitting"
             );
             return Err(records.text.cannot_read(said));
         }
         if stored.ends_in_quotes() {
-            return Err(records.text.cannot_read("it ends within the quotes of a field"));
+            return Err(records.text.cannot_read("the file ends inside a quoted field"));
         }
         taken?;
         let has_remarks = eval.warnings.count() > 0 || (gives_numbers && stored.first_auto_id().is_some());
         if import.load_into.is_some() && has_remarks {
-            let said = "it takes a transaction to load these rows as LOAD DATA does";
+            let said = "these rows cause warnings or mix explicit and generated AUTO_INCREMENT values, so LOAD \
+                 DATA must load them in a transaction";
             return Err(Error::import_precheck_failed(said));
         }
         match &mut wanted {
             Wanted::All(_) if stored.is_ahead => {
-                let said = "rows have AUTO_INCREMENT values that others may be given meanwhile";
+                let said = "some rows have explicit AUTO_INCREMENT values that concurrent inserts could also be \
+                     assigned";
                 return Err(Error::import_precheck_failed(said));
             }
             Wanted::All(_) if batch.is_empty() => {}

@@ -31,7 +31,7 @@ impl ResultSink for Kept {
     }
 
     async fn request_file(&mut self, _name: &str) -> Result<()> {
-        Err(Error::not_supported_yet("LOAD DATA here"))
+        Err(Error::not_supported_yet("LOAD DATA in this context"))
     }
 
     async fn read_file(&mut self) -> Result<Bytes> {

@@ -217,8 +217,11 @@ const LOCK_WAIT_SECONDS: u64 = 1;
 /// imports.
 pub(super) fn least_bytes(ctx: &SessionContext) -> Result<u64> {
     let text = ctx.variable("ilmenite_load_import_min_bytes", Scope::Session)?;
-    text.parse()
-        .map_err(|_| Error::bug(format!("'{text}' is no number of bytes")))
+    text.parse().map_err(|_| {
+        Error::bug(format!(
+            "ilmenite_load_import_min_bytes has the invalid value '{text}'"
+        ))
+    })
 }
 
 /// Returns whether the table has not been created yet, in which case it has no ID.
@@ -257,21 +260,21 @@ pub(super) async fn why_no_import(
         (least_bytes(ctx)? == 0, "ilmenite_load_import_min_bytes is 0"),
         (
             !ctx.txn.next_is_plain(&ctx.vars),
-            "the statement is no transaction by itself",
+            "the statement does not run in its own autocommit transaction",
         ),
         (ctx.table_locks.hold(), "the session has locked tables"),
         (
             table.columns.iter().any(|column| column.field_type.is_time())
                 && job_settings(ctx)?.time_zone == "SYSTEM",
-            "the table has times, and the system's time zone no name",
+            "the table has date or time columns, and the system time zone has no IANA name",
         ),
         (
             !is_plain,
-            "it has SET, variables, PARTITION, insert_id or a default that is an expression",
+            "the statement uses SET, user variables, PARTITION, insert_id or an expression default",
         ),
         (
             !is_replaceable,
-            "the table is temporary, has foreign keys to check, or a dropped index that is kept",
+            "the table is temporary, has foreign keys to check, or has a dropped index retained for undo",
         ),
     ];
     if let Some((_, reason)) = reasons.into_iter().find(|(holds, _)| *holds) {
@@ -290,7 +293,7 @@ pub(super) async fn why_no_import(
     let is_unused = gives_numbers(load, table).is_none()
         || ctx.engine.catalog.next_auto_id(table.id).await? <= (table.auto_inc_id as u64).max(1);
     if !is_unused {
-        return Ok(Some("the table has given out AUTO_INCREMENT values"));
+        return Ok(Some("the table has already allocated AUTO_INCREMENT values"));
     }
     let is_locked = written::of_table(store, table.id).await?.locked;
     Ok(is_locked.then_some("the table's statistics are locked"))
@@ -389,7 +392,7 @@ async fn as_import(
     job.creates = is_new(table).then(|| Box::new(table.clone()));
     match job.files.iter().any(|file| file.packing().1.is_some()) {
         true => Err(Error::import_precheck_failed(
-            "by its name the file would be unpacked",
+            "an import would decompress the file because of its extension, but LOAD DATA does not",
         )),
         false => Ok((import, job, settings)),
     }
@@ -466,7 +469,9 @@ pub(crate) async fn explain_load(
     let rows = match &explain.target {
         ExplainTarget::LoadData(statement) => way_of(ctx, statement).await,
         ExplainTarget::ImportInto(import) => explain_import(ctx, import).await,
-        _ => Err(Error::bug("a load that is none")),
+        _ => Err(Error::bug(
+            "the EXPLAIN target is neither LOAD DATA nor IMPORT INTO",
+        )),
     };
     ctx.txn.statement_done();
     let (columns, rows) = changes_shown(rows?, explain.format)?;
@@ -496,19 +501,22 @@ async fn way_of(ctx: &SessionContext, statement: &LoadData) -> Result<Vec<Previe
         return Ok(said("transaction", why.into()));
     }
     if !slots_are_free(ctx).await? {
-        return Ok(said("transaction", "another job is at work".into()));
+        return Ok(said("transaction", "another job is running".into()));
     }
     let least = least_bytes(ctx)?;
     if statement.local {
         let why = format!(
-            "if the client's file has {least} bytes or more, and nothing to remark; otherwise a transaction"
+            "used if the client's file has at least {least} bytes and causes no warnings, errors or \
+             duplicates; otherwise the load runs as a transaction"
         );
         return Ok(said("import", why));
     }
     let Some(uri) = uri_of(path, least) else {
         let why = match bytes.is_some_and(|bytes| bytes < least) {
-            true => format!("the file has less than the {least} bytes of ilmenite_load_import_min_bytes"),
-            false => "an import would not read the file as it stands there".into(),
+            true => format!("the file is smaller than ilmenite_load_import_min_bytes ({least} bytes)"),
+            false => "the file is not a regular file, starts with a byte order mark, or has a wildcard \
+                 character in its path"
+                .into(),
         };
         return Ok(said("transaction", why));
     };
@@ -517,7 +525,7 @@ async fn way_of(ctx: &SessionContext, statement: &LoadData) -> Result<Vec<Previe
             ctx.statement.check()?;
             Ok(said(
                 "transaction",
-                format!("an import would be given up: {}", error.message),
+                format!("a bulk import would fail: {}", error.message),
             ))
         }
         other => other,
@@ -537,7 +545,8 @@ async fn as_imported(
     if let Some(refusal) = preview.refusals.first() {
         return Err(refusal.clone().into());
     }
-    let why = "the table is empty and the file large; at the first warning, error or duplicate a transaction takes over";
+    let why = "the table is empty and the file is large; the load falls back to a transaction at the first \
+         warning, error or duplicate";
     Ok(explained(
         ctx,
         ("load data", why),

@@ -189,7 +189,8 @@ async fn run_inner(
         ctx.check_writable()?;
     }
     let named = tables.as_ref().or(kept.as_ref().map(|cached| &cached.tables));
-    let named = named.ok_or_else(|| Error::bug("a statement without its tables"))?;
+    let named = named
+        .ok_or_else(|| Error::bug("a prepared statement has neither resolved tables nor a cached plan"))?;
     let work = ctx
         .txn
         .statement(&ctx.vars, access(ctx, statement, named))

@@ -93,7 +93,10 @@ impl Records {
             },
             DataFormat::Sql => Reader::Dump(Box::default()),
             DataFormat::Parquet if text.file().packing().1.is_some() => {
-                return Err(text.cannot_read("Parquet is read in places, and must not be packed as a whole"));
+                return Err(text.cannot_read(
+                    "a Parquet file needs random access and cannot be compressed as a whole; decompress it \
+                     first",
+                ));
             }
             DataFormat::Parquet => read_parquet(&text, zone.clone())?,
         };
@@ -161,7 +164,7 @@ impl Records {
                 }
                 // A closed channel means that the reader thread panicked, which the Parquet library does on
                 // some corrupt files.
-                let batch = batch.ok_or_else(|| text.cannot_read("it is damaged"))?;
+                let batch = batch.ok_or_else(|| text.cannot_read("the Parquet file is corrupt"))?;
                 let batch = batch.map_err(|error| text.cannot_read(error))?;
                 (*share_read, self.lost_nanoseconds) = (batch.share_read, batch.lost_nanoseconds);
                 Ok(Piece::Fields(batch.rows))

@@ -32,7 +32,7 @@ fn statements(ctx: &SessionContext, view: &ViewInfo) -> Result<Arc<Statements>> 
 fn query_of(statements: &Statements) -> Result<&Statement> {
     match statements.first().map(|parsed| &parsed.statement) {
         Some(Parsed::Query(query)) => Ok(query),
-        _ => Err(Error::bug("a view of what is no query")),
+        _ => Err(Error::bug("the view's definition is not a query")),
     }
 }
 
@@ -91,7 +91,7 @@ impl SessionContext {
 fn described_view(ctx: &SessionContext, database: &str, table: &TableInfo) -> Result<TableRef> {
     let name = format!("{database}.{}", table.name);
     let Some(view) = &table.view else {
-        return Err(Error::bug(format!("{name} is no view")));
+        return Err(Error::bug(format!("{name} is not a view")));
     };
     let source = ViewSource { database, view };
     let (planned, tables) = describe(ctx, source).map_err(|error| match error.code {

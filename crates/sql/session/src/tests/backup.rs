@@ -170,7 +170,7 @@ async fn one_table_comes_back_under_another_name() {
         .map(|warning| warning.message.clone())
         .collect();
     assert!(
-        warnings[0].contains("foreign key of_client of test.lost is left out"),
+        warnings[0].contains("foreign key of_client of test.lost was not restored"),
         "{warnings:?}"
     );
     assert_eq!(
@@ -320,7 +320,10 @@ async fn a_restore_ends_with_the_node_that_has_its_files() {
     let never = tokio_util::sync::CancellationToken::new();
     let task = tasks.watch(id, &never, |_| {}).await.unwrap();
     assert_eq!(task.state, TaskState::Reverted);
-    assert_eq!(task.error.unwrap().message, "the node that has its files is gone");
+    assert_eq!(
+        task.error.unwrap().message,
+        "the node that holds the task's local files has left the cluster"
+    );
     node.stop().await;
 }
 

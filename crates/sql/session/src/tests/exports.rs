@@ -237,7 +237,7 @@ async fn a_server_takes_over_the_place_that_it_had_before_it_died() {
     for (others, said) in [
         (claim("elsewhere", "gone"), "another export has"),
         (claim(here, catalog.node_id()), "another export has"),
-        ("0a1b".to_owned(), "cannot be read"),
+        ("0a1b".to_owned(), "cannot read the export lock file"),
     ] {
         leave(others);
         let error = run(s, &export).await.map(drop).unwrap_err();

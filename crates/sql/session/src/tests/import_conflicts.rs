@@ -112,7 +112,7 @@ async fn what_is_left_out_is_counted_and_what_is_in_doubt_refused() {
     let told = &s.warnings.kept()[0].message;
     assert_eq!(
         told,
-        "2 rows were left out for earlier ones with the same unique key"
+        "2 rows were skipped in favor of earlier ones with the same unique key"
     );
     assert_eq!(rows(s, "SELECT * FROM t ORDER BY id").await, ["1|a", "2|b"]);
 

@@ -133,7 +133,7 @@ async fn explain_names_the_way_of_a_load_and_why() {
     );
     assert_eq!(fails(s, &format!("EXPLAIN {load}")).await, 13);
     for (before, text, way, why) in [
-        ("SELECT 1", "1\n2\n", "transaction", "has less than"),
+        ("SELECT 1", "1\n2\n", "transaction", "is smaller than"),
         (
             "SET ilmenite_load_import_min_bytes = 1",
             "1\n2\n",
@@ -141,7 +141,7 @@ async fn explain_names_the_way_of_a_load_and_why() {
             "is empty",
         ),
         ("SELECT 1", "1\n1\n", "transaction", "Duplicate entry '1'"),
-        ("BEGIN", "1\n2\n", "transaction", "by itself"),
+        ("BEGIN", "1\n2\n", "transaction", "its own autocommit transaction"),
         ("COMMIT", "1\n2\n", "import", "is empty"),
         ("INSERT INTO t VALUES (1)", "1\n2\n", "transaction", "has rows"),
     ] {

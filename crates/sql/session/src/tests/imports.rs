@@ -249,7 +249,7 @@ pub(super) fn draw_file(rng: &mut StdRng) -> (String, String, String) {
 const ENDS_IN_QUOTES: u16 = 0;
 
 async fn outcome(s: &mut SessionContext, statement: &str, table: &str) -> Result<Vec<String>, u16> {
-    let code = |error: ilmenite_error::Error| match error.message.contains("it ends within the quotes") {
+    let code = |error: ilmenite_error::Error| match error.message.contains("ends inside a quoted field") {
         true => ENDS_IN_QUOTES,
         false => error.code,
     };

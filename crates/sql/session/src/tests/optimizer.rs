@@ -359,7 +359,9 @@ async fn assert_reads_few(ctx: &mut SessionContext, sql: &str) {
     let reads_much =
         |row: &Vec<String>| large(&row[2]) || (row[0].contains("Scan") && large(&row[1]) && !is_limited(row));
     // Skip the batched alternative plan of a subquery, which is used only after many per-row executions.
-    let mut run = plan.iter().take_while(|row| !row[6].contains("for all at once"));
+    let mut run = plan
+        .iter()
+        .take_while(|row| !row[6].contains("decorrelated, used after"));
     assert!(!run.any(reads_much), "{sql}: {plan:?}");
 }
 
@@ -483,7 +485,7 @@ async fn explain_tells_what_was_weighed() {
     };
     assert_eq!(
         weighed("SELECT * FROM t WHERE a < 9 AND b = 1").await,
-        ["t by index a yes", "t, all of it", "t by index b"]
+        ["t by index a yes", "t, full scan", "t by index b"]
     );
     let join = "x.c, y.c FROM t x JOIN t y ON y.id = x.c WHERE x.a < 9";
     let shown = weighed(&format!("SELECT {join}")).await;

@@ -25,7 +25,7 @@ async fn explain_says_what_a_change_would_do() {
     near(of(2)[2], 500);
     assert_eq!(
         (of(3)[0], of(3)[4]),
-        ("time", "not known yet: the first build here will tell")
+        ("time", "unknown until the first index build has been measured")
     );
     assert_eq!((of(4)[0], of(5)[0]), ("memory", "disk"));
     // The sizes of the built indexes match the estimates.
@@ -241,8 +241,8 @@ async fn an_index_becomes_visible_when_that_is_said() {
     let again = rows(a, &format!("ADMIN COMPLETE DDL JOBS {job}")).await;
     assert!(again[0].contains("[ddl:8265]"), "{again:?}");
     for (command, said) in [
-        ("PAUSE", "paused: it has ended"),
-        ("RESUME", "resumed: it has ended"),
+        ("PAUSE", "paused: the job has already finished"),
+        ("RESUME", "resumed: the job has already finished"),
     ] {
         let late = rows(a, &format!("ADMIN {command} DDL JOBS {job}")).await;
         assert!(late[0].contains(said), "{late:?}");

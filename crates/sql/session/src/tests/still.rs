@@ -103,7 +103,7 @@ async fn a_job_that_is_completed_waits_for_locks_of_its_own_session() {
     ok(s, "LOCK TABLES t READ").await;
     assert_eq!(fails(s, &format!("ADMIN COMPLETE DDL JOBS {id}")).await, 1192);
     ok(other, "SET GLOBAL read_only = OFF").await;
-    until(other, "late", "has locked it").await;
+    until(other, "late", "holds a table lock").await;
     ok(s, "UNLOCK TABLES").await;
     until(other, "late", "synced").await;
     node.stop().await;
@@ -228,7 +228,7 @@ async fn a_backup_of_the_past_is_whole_or_refused() {
         refusal
             .unwrap()
             .message
-            .contains("a schema change has deleted them")
+            .contains("a schema change has deleted rows or index entries")
     );
     node.stop().await;
 }

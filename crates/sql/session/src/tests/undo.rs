@@ -52,7 +52,7 @@ async fn a_dropped_index_comes_back_with_what_was_written_since() {
     assert!(!rows(a, "SHOW CREATE TABLE t").await[0].contains("i_k"));
     let said = rows(a, "ADMIN SHOW DDL JOBS 1").await;
     assert!(
-        said[0].contains("can be undone for 24 h, index i_k is written on"),
+        said[0].contains("can be undone for 24 h, index i_k is maintained"),
         "{said:?}"
     );
     ok(a, "INSERT INTO t VALUES (4, 40, 'd')").await;
@@ -139,20 +139,20 @@ async fn what_is_undone_is_found_by_its_id() {
     assert_eq!(undo_of(a, &renamed).await, "successful");
     assert_eq!(indexes(a).await, "i_k,i_ks,u_s");
     let again = undo_of(a, &renamed).await;
-    assert!(again.contains("undone already"), "{again}");
+    assert!(again.contains("already been undone"), "{again}");
 
     ok(a, "ALTER TABLE t RENAME INDEX i_ks TO i_last").await;
     assert_eq!(undo_of(a, &added).await, "successful");
     assert_eq!(indexes(a).await, "i_k,u_s");
     ok(a, "CREATE INDEX i_ks ON t (s)").await;
     let gone = undo_of(a, &added).await;
-    assert!(gone.contains("undone already"), "{gone}");
+    assert!(gone.contains("already been undone"), "{gone}");
     ok(a, "CREATE INDEX brief ON t (k, s)").await;
     let brief = last_job(a).await;
     ok(a, "DROP INDEX brief ON t").await;
     ok(a, "CREATE INDEX brief ON t (s, k)").await;
     let gone = undo_of(a, &brief).await;
-    assert!(gone.contains("its index has gone since"), "{gone}");
+    assert!(gone.contains("its index no longer exists"), "{gone}");
     node.stop().await;
 }
 
@@ -164,7 +164,7 @@ async fn what_cannot_be_undone_says_why() {
     let refusals = [
         (
             "ALTER TABLE t ADD COLUMN c INT",
-            "there is no way back from 'add column'",
+            "this 'add column' change is not reversible",
         ),
         ("ALTER TABLE t ADD INDEX i_k (k)", "it changed nothing"),
     ];
@@ -196,7 +196,7 @@ async fn what_cannot_be_undone_says_why() {
     ok(a, "TRUNCATE TABLE t").await;
     let refused = undo_of(a, &dropped).await;
     assert!(
-        refused.contains("its table has gone, or was emptied, since"),
+        refused.contains("the table has since been dropped or truncated"),
         "{refused}"
     );
 
@@ -392,12 +392,12 @@ async fn an_undo_changes_nothing_but_what_its_job_did() {
         (
             "ALTER TABLE t ALTER a SET DEFAULT 1",
             vec!["undo", "ALTER TABLE t ALTER a SET DEFAULT 1"],
-            "undone already",
+            "already been undone",
         ),
         (
             "ALTER TABLE t DROP INDEX k",
             vec!["undo", "ALTER TABLE t RENAME INDEX k TO l"],
-            "undone already",
+            "already been undone",
         ),
         (
             "RENAME TABLE t TO u",
@@ -407,7 +407,7 @@ async fn an_undo_changes_nothing_but_what_its_job_did() {
         (
             "ALTER TABLE t DROP INDEX k",
             vec!["ALTER TABLE t DROP a", "ALTER TABLE t RENAME COLUMN b TO a"],
-            "has gone",
+            "no longer exists",
         ),
         (
             "ALTER TABLE t ALTER a SET DEFAULT 1",

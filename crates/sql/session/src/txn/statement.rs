@@ -106,7 +106,7 @@ impl StatementTxn {
     pub(crate) fn transaction(&mut self) -> Result<&mut Transaction> {
         self.txn
             .as_mut()
-            .ok_or_else(|| Error::bug("a writing statement without a transaction"))
+            .ok_or_else(|| Error::bug("a statement that writes has no transaction"))
     }
 
     /// Undoes the writes of a single-statement transaction but retains its locks. Returns `false` if that is
@@ -141,7 +141,7 @@ impl StatementTxn {
         if let Some(txn) = self.txn.take()
             && let Err(e) = txn.rollback().await
         {
-            tracing::warn!(error = %e, "rolling back a deadlock's victim failed");
+            tracing::warn!(error = %e, "cannot roll back the transaction of a deadlock victim");
         }
         session.open = None;
         session.release_pins();

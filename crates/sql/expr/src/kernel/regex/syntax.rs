@@ -187,7 +187,7 @@ impl<'a> Reader<'a> {
     /// Translates an escape sequence outside a character class. The backslash has already been consumed.
     fn escape(&mut self) -> Result<()> {
         let Some(next) = self.next() else {
-            return Err(Error::regexp_syntax("it ends with a backslash"));
+            return Err(Error::regexp_syntax("the pattern ends with a backslash"));
         };
         match next {
             'b' | 'B' | 'A' | 'z' => {
@@ -222,7 +222,11 @@ impl<'a> Reader<'a> {
                 let name = self.until("}");
                 self.property(negated, name);
             }
-            'p' | 'P' | 'N' => return Err(Error::regexp_syntax(format!("\\{first} is not understood"))),
+            'p' | 'P' | 'N' => {
+                return Err(Error::regexp_syntax(format!(
+                    "unsupported escape sequence \\{first}"
+                )));
+            }
             'Q' => {
                 self.until("\\E")
                     .chars()
@@ -232,7 +236,7 @@ impl<'a> Reader<'a> {
             other => {
                 let code = self
                     .code(other)
-                    .ok_or_else(|| Error::regexp_syntax(format!("\\{other} is no character")))?;
+                    .ok_or_else(|| Error::regexp_syntax(format!("invalid character escape \\{other}")))?;
                 self.put_literal(code);
                 return Ok(false);
             }
