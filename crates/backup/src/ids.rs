@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn new_ids_have_the_order_of_the_old_ones() {
+    fn new_ids_preserve_the_order_of_old_ids() {
         let ids = Ids::new(vec![3, 70, 71], 100);
         let new: Vec<_> = [3, 70, 71, 4].into_iter().map(|old| ids.of(old)).collect();
         assert_eq!(new, [Some(100), Some(101), Some(102), None]);

@@ -305,7 +305,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_byte_changed_anywhere_is_noticed() {
+    fn corrupt_or_truncated_manifest_is_rejected() {
         let manifest = Manifest {
             snapshot: Timestamp(7),
             databases: Vec::new(),
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_newer_program_wrote_is_told_by_its_number() {
+    fn newer_manifest_format_is_reported_with_its_version() {
         let text = format!("{BEGIN}3 0000000000000000\n{{}}");
         let error = Manifest::decode(text.as_bytes()).unwrap_err();
         assert!(matches!(error, Error::Newer { found: 3, known: 2 }), "{error}");

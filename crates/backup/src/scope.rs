@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_overlap_or_do_not() {
+    fn overlap_returns_the_intersection_of_two_ranges() {
         let range = |start: &'static str, end: &'static str| KeyRange::new(start, end);
         assert_eq!(overlap(&range("a", "c"), &range("b", "d")), Some(range("b", "c")));
         assert_eq!(overlap(&range("a", ""), &range("b", "d")), Some(range("b", "d")));
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_are_not_there_are_told() {
+    fn unknown_database_or_table_is_reported() {
         let known = [("a", None), ("a", Some("t")), ("b", None)];
         let check = |scope: Scope| {
             scope

@@ -270,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_threads_that_entered_take_turns() {
+    fn only_background_threads_have_time_slices() {
         let_others_run();
         assert!(!entered());
         std::thread::spawn(|| {
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_is_no_part_of_a_turn() {
+    fn waiting_does_not_count_towards_a_time_slice() {
         has_waited();
         assert!(!entered());
         enter();
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_turn_ends_in_a_rest_when_statements_came() {
+    fn a_time_slice_ends_with_a_sleep_if_statements_arrived() {
         let rested = || {
             let began = Instant::now();
             let turn = Turn {
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn work_is_held_to_its_share_of_the_time() {
+    fn throttled_work_sleeps_according_to_its_share() {
         let turn = Duration::from_micros(200);
         assert_eq!(held_for(turn, ALL, false), Duration::ZERO);
         assert_eq!(held_for(turn, 800, false), turn / 4);
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn patience_ends_and_comes_back_with_work() {
+    fn the_yield_budget_is_bounded_and_replenished_by_work() {
         let turn = |patience_micros| Turn {
             patience_micros,
             ..Turn::begin(PATIENCE)

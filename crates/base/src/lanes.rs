@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_goes_on_where_it_asks_to_be() {
+    fn a_task_moves_to_the_requested_lane() {
         let (short, long) = (named("short"), named("long"));
         let lanes = Lanes {
             short: short.handle().clone(),

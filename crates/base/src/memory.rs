@@ -308,7 +308,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_quota_is_kept_and_everything_is_given_back() {
+    fn the_quota_is_enforced_and_reservations_are_released() {
         let tracker = Arc::new(Tracker::new(7));
         tracker.set_quota(1000);
         let mut held = tracker.hold(600).unwrap();
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_value_is_counted_once_until_its_last_part_is_gone() {
+    fn a_large_value_is_counted_once_until_its_last_slice_is_dropped() {
         let tracker = Arc::new(Tracker::default());
         let small = tracker.counted(Bytes::from_static(b"x")).unwrap();
         assert_eq!((&small[..], tracker.used_bytes()), (&b"x"[..], 0));
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_resident_follows_what_is_taken() {
+    fn resident_size_grows_with_allocations() {
         let before = resident_bytes().expect("/proc");
         let taken = vec![1u8; 256 << 20];
         let after = resident_bytes().expect("/proc");
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_limit_of_all_groups_around_holds() {
+    fn the_lowest_limit_among_ancestor_cgroups_applies() {
         let dir = std::env::temp_dir().join(format!("ilmenite-groups-{}", std::process::id()));
         let write = |path: &str, text: &str| {
             let path = dir.join(path);

@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_ring_since_the_last_look_is_seen_once() {
+    async fn unseen_notifications_are_coalesced_into_one_wakeup() {
         let notifier = Notifier::new();
         notifier.notify();
         let (mut one, mut two) = (notifier.subscribe(), notifier.subscribe());

@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_known_to_a_sixteenth() {
+    fn the_latency_histogram_has_a_resolution_of_one_sixteenth() {
         for micros in [
             1,
             16,
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_borne_outlasts_a_gap_in_the_work() {
+    fn the_learned_share_survives_a_short_gap_in_background_work() {
         let target = Duration::from_millis(5);
         for (took, whiles, borne) in [(target * 9, 4, 30), (target / 9, 50, ALL)] {
             let mut governor = Governor::default();
@@ -328,7 +328,7 @@ mod tests {
     /// Simulates two workloads. The first takes 2 ms and slows down as background work increases. The second
     /// is slow regardless of background work, which must still make progress.
     #[test]
-    fn the_target_is_held_and_the_work_gets_on() {
+    fn the_latency_target_is_met_and_background_work_progresses() {
         let target = Duration::from_millis(5);
         let takes = |share: u32| Duration::from_micros(2_000 + 20 * u64::from(share));
         let mut governor = Governor::default();
@@ -364,7 +364,7 @@ mod tests {
 
     /// Simulates a workload with noisy latency that reaches the setpoint at a share of 40 %.
     #[test]
-    fn chance_and_a_stall_move_the_share_little_and_lasting_harm_much() {
+    fn the_share_ignores_noise_but_reacts_to_sustained_high_latency() {
         let target = Duration::from_millis(5);
         let mut governor = Governor::default();
         let mut judged = |times: f64| {
@@ -396,7 +396,7 @@ mod tests {
 
     /// Background work must not stay throttled to its minimum when something else makes statements slow.
     #[test]
-    fn work_does_not_rest_for_a_slowness_that_is_not_its_own() {
+    fn work_is_not_throttled_for_latency_that_it_does_not_cause() {
         let mut governor = Governor::default();
         let of_others = mean_share(&mut governor, 1000, here(true), |_| 3.0);
         assert!(of_others > 600, "{of_others}");
@@ -415,7 +415,7 @@ mod tests {
     /// Otherwise each node would treat the other's work as the baseline, and both would keep raising their
     /// shares.
     #[test]
-    fn what_another_node_does_is_no_slowness_of_statements_by_themselves() {
+    fn work_on_another_node_does_not_count_as_baseline_latency() {
         let mut governor = Governor::default();
         let beside_another = Work {
             is_here: true,

@@ -51,7 +51,7 @@ impl Ticks {
 
 #[cfg(test)]
 #[test]
-fn waiting_for_a_disk_is_no_work() {
+fn iowait_counts_as_idle_time() {
     let stat = "cpu  10 20 30 400 50 1 2 3 7 7\ncpu0 1 2 3 4 5 6 7 8 9 9\n";
     assert_eq!(Ticks::of(stat), Some(Ticks { all: 516, idle: 450 }));
     assert_eq!(Ticks::of("cpu  1 2"), None);

@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn redaction_works_on_anything() {
+    fn redaction_handles_well_formed_and_malformed_uris() {
         for (uri, redacted) in [
             ("", ""),
             ("?", "?"),

@@ -114,7 +114,7 @@ mod tests {
     };
 
     #[test]
-    fn bounded_in_count_and_in_time() {
+    fn retries_are_limited_by_attempts_and_time() {
         assert!(POLICY.allows(2, Duration::from_secs(9)));
         assert!(!POLICY.allows(3, Duration::ZERO));
         assert!(!POLICY.allows(1, Duration::from_secs(10)));
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn tries_are_counted_from_one_and_end_with_the_count() {
+    async fn attempts_are_numbered_from_one_and_stop_at_the_limit() {
         let mut attempts = POLICY.begin();
         assert_eq!(attempts.number(), 1);
         assert!(attempts.again().await);
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn no_try_begins_after_the_time_is_over() {
+    async fn no_attempt_starts_after_the_time_limit() {
         let patient = RetryPolicy {
             max_attempts: u32::MAX,
             ..POLICY

@@ -37,7 +37,7 @@ mod tests {
     use crate::{clock, rng};
 
     #[test]
-    fn a_thread_with_a_seed_repeats_itself() {
+    fn a_seeded_thread_is_deterministic() {
         let draw = || {
             simulate(Some(Simulated {
                 rng: StdRng::seed_from_u64(7),

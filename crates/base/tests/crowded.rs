@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ilmenite_base::memory::{SMALL_HOLDER_BYTES, Tracker, resident_bytes, set_limit};
 
 #[test]
-fn who_can_do_without_memory_is_refused_before_the_process_is_full() {
+fn spillable_reservations_are_refused_before_the_process_limit() {
     let uncounted = black_box(vec![1u8; 192 << 20]);
     let resident = resident_bytes().expect("/proc");
     let tracker = Arc::new(Tracker::default());

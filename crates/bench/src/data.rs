@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_look_like_sysbenchs_and_are_always_the_same() {
+    fn rows_match_sysbench_format_and_are_deterministic() {
         let mut text = Vec::new();
         line(7, 1000, &mut text);
         let text = String::from_utf8(text).unwrap();

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn facts_are_found() {
+    fn machine_information_is_read() {
         assert_eq!(field("a : 1\nmodel name\t: X Y\n", "model name"), Some("X Y"));
         assert_eq!(field("a : 1\n", "b"), None);
         let machine = Machine::this();

@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_sysbench_says_is_understood() {
+    fn sysbench_output_is_parsed() {
         let said = "SQL statistics:
     queries performed:
         read:                            8400

@@ -271,7 +271,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_kernel_tells_is_understood() {
+    fn proc_stat_and_status_are_parsed() {
         let stat = "42 (a) b (c) S 7 42 42 0 -1 4194560 100 0 0 0 250 50 0 0 20 0 9";
         assert_eq!(parse_stat(stat), Some((7, 300)));
         assert_eq!(parse_stat("nonsense"), None);
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn work_of_a_process_counts_with_its_parents() {
+    async fn cpu_ticks_include_descendant_processes() {
         let mut command = Command::new("sh");
         command.args(["-c", "sh -c 'while :; do :; done' & wait"]);
         let dir = tempfile::tempdir().unwrap();
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_that_ends_or_is_late_is_an_error_with_its_log() {
+    async fn server_exit_or_startup_timeout_is_reported_with_its_log() {
         let dir = tempfile::tempdir().unwrap();
         let mut command = Command::new("sh");
         command.args(["-c", "echo no such luck; exit 3"]);

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_has_ratios_to_whoever_took_part() {
+    fn comparison_has_ratios_to_the_baselines_that_ran() {
         let mut records = vec![
             record(ADD_INDEX, "k", "mariadb", 3_000_000, &[6.0, 5.0, 7.0]),
             record(ADD_INDEX, "k", "ilmenite-none-full", 3_000_000, &[3.0]),

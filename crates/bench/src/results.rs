@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_appended_is_read_again() {
+    fn appended_records_are_read_back() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("deep/results.jsonl");
         assert_eq!(read(&path), Ok(vec![]));
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn ratios_say_how_many_times_as_good() {
+    fn ratio_is_a_speedup_for_both_times_and_rates() {
         let slow = record(ADD_INDEX, "k", "a", 1000, &[6.0]);
         let fast = record(ADD_INDEX, "k", "b", 1000, &[2.0]);
         assert_eq!(fast.ratio_to(&slow), 3.0);

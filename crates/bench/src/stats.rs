@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn slots_hold_what_falls_into_them() {
+    fn histogram_buckets_are_ordered_and_bound_their_values() {
         let mut before = None;
         for us in (0..100_000).chain([u64::MAX / 2, u64::MAX]) {
             let slot = slot_of(us);
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn percentiles_are_near_and_the_longest_exact() {
+    fn percentiles_are_approximate_and_the_maximum_is_exact() {
         let (mut all, mut part) = (Histogram::default(), Histogram::default());
         for us in 1..=10_000 {
             if us % 2 == 0 {

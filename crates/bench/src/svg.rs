@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn bars_are_as_long_as_their_values() {
+    fn bar_lengths_are_proportional_to_values() {
         let groups = [BarGroup {
             title: "k <int>".into(),
             bars: vec![bar("a & b", 4.0), bar("c", 2.0)],
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_to_draw_is_still_a_picture() {
+    fn empty_data_produces_valid_svg() {
         for svg in [
             bars("T", &[]),
             bars(

@@ -298,7 +298,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn losses_are_in_percent_of_the_work_without_a_build() {
+    fn throughput_loss_is_relative_to_the_phase_without_a_build() {
         let phase = |transactions_per_s| Phase {
             transactions_per_s,
             ..Phase::default()

@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_read_as_written() {
+    fn workload_names_round_trip() {
         for (workload, _) in NAMES {
             assert_eq!(workload.to_string().parse(), Ok(workload));
         }
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn statements() {
+    fn index_ddl_is_generated_for_mysql_and_postgres() {
         assert_eq!(
             Index::Three.add_mysql("sbtest1", ", LOCK=NONE"),
             "ALTER TABLE sbtest1 ADD INDEX i_k (k), ADD INDEX i_u (u), ADD INDEX i_k_u (k, u), LOCK=NONE"

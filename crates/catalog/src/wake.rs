@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_slow_node_has_not_taken_is_merged() {
+    async fn pending_wakeups_for_a_slow_node_are_merged() {
         let transport = Arc::new(Slow {
             calls: Mutex::default(),
             started: AtomicUsize::new(0),

@@ -330,7 +330,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn golden() {
+    fn keys_match_golden_vectors() {
         let key = record_key(45, HandleRef::Int(1));
         assert_eq!(hex::encode(&key), "74800000000000002d5f728000000000000001");
         assert_eq!(key.len(), 19);
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions() {
+    fn prefix_length_is_found_only_for_row_and_index_keys() {
         assert_eq!(partition_prefix_len(&record_key(1, HandleRef::Int(7))), Some(11));
         assert_eq!(partition_prefix_len(&index_prefix(1, 2)), Some(19));
         assert_eq!(partition_prefix_len(&index_prefix(1, 2)[..18]), None);

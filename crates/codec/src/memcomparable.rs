@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn golden() {
+    fn encodings_match_golden_vectors() {
         assert_eq!(hex::encode(bytes(b"")), "0000000000000000f7");
         assert_eq!(hex::encode(bytes(&[1, 2, 3])), "0102030000000000fa");
         assert_eq!(hex::encode(bytes(&[1, 2, 3, 0])), "0102030000000000fb");
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn skipping() {
+    fn skip_one_returns_the_encoded_length() {
         assert_eq!(skip_one(&[NULL_FLAG, 9]).unwrap(), 1);
         assert_eq!(skip_one(&[INT_FLAG, 0, 0, 0, 0, 0, 0, 0, 1, 7]).unwrap(), 9);
         assert_eq!(skip_one(&[DECIMAL_FLAG, 5, 2, 0x80, 1, 2, 3]).unwrap(), 6);

@@ -319,7 +319,7 @@ fn worst(own: Load, others: Option<&[NodePace]>) -> Load {
 
 #[cfg(test)]
 #[test]
-fn the_load_is_that_of_statements_whatever_else_the_machine_did() {
+fn statement_load_excludes_unrelated_cpu_use() {
     let mut demand = Demand::default();
     let mut percent = |statements, busy| {
         demand.note(ROUND, statements, busy);

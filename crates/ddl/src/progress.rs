@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_to_go_follows_the_speed_of_late() {
+    fn eta_follows_the_recent_speed() {
         let at_half = |began: f64, changed: Option<Earlier>, earlier: &[Earlier]| {
             seconds_to_go(&planned(0), 50.0, lately(50.0, began, changed, earlier), 0.0).round()
         };
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_is_foreseen_and_holds_only_writing() {
+    fn eta_applies_the_write_speed_limit_only_to_ingestion() {
         let near = |told: f64, truth: f64| assert!((told / truth - 1.0).abs() < 0.05, "{told} for {truth}");
         // Under the limit, ingestion takes 100 seconds. The read-index step performs it.
         let limited = planned(10);
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn the_percentage_goes_on_while_lost_ranges_are_built() {
+    fn percentage_advances_while_lost_shuffle_ranges_are_rebuilt() {
         let phases = planned_phases(&BuildCost {
             is_shuffled: true,
             free_seconds: [4.0, 0.0, 4.0, 0.0, 2.0],
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn what_read_index_has_written_stays_done() {
+    fn percentage_never_decreases_after_read_index_ingests_entries() {
         let phases = planned(10);
         let (mut shown, written) = (vec![percent(&phases, READING, 1.0, 0.0)], 0.3);
         shown.push(percent(&phases, READING, 1.0, written));

@@ -197,7 +197,7 @@ impl Ddl {
 
 #[cfg(test)]
 #[test]
-fn a_day_of_samples_fits_and_keeps_its_sums_and_its_peak() {
+fn merging_bounds_the_sample_count_and_preserves_totals_and_peak_latency() {
     let mut all = JobSamples::default();
     for n in 0..43_200 {
         all.add(JobSample {
@@ -223,7 +223,7 @@ fn a_day_of_samples_fits_and_keeps_its_sums_and_its_peak() {
 
 #[cfg(test)]
 #[test]
-fn the_last_change_of_what_is_allowed_is_kept() {
+fn last_change_of_the_build_limits_is_recorded() {
     let (mut all, first) = (JobSamples::default(), Allowed::default());
     all.note(first, 2000, 10.0);
     assert_eq!(all.changed, None);

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn windows_open_when_clocks_there_say_so() {
+    fn window_opens_at_local_time_in_its_time_zone() {
         // 2026-12-24 is a Thursday.
         let cases = [
             ("01:00-05:00", "2026-12-24 02:30", "2026-12-24 02:30"),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_window_is_refused() {
+    fn invalid_windows_are_rejected() {
         let wrong = [
             "",
             "01:00",

@@ -85,7 +85,7 @@ async fn lift_the_limit(node: &Node, id: JobId) {
 /// A build that was paused midway can be cancelled even while the maximum number of concurrent builds are
 /// running and blocked.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_paused_build_is_cancelled_though_all_places_are_taken() {
+async fn paused_build_can_be_cancelled_at_the_concurrent_build_limit() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     fill(&node, "paused", 20_000).await;
@@ -125,7 +125,7 @@ async fn a_paused_build_is_cancelled_though_all_places_are_taken() {
 /// A build fails if a transaction blocks it for longer than `lock_wait_timeout`. The client gets the error
 /// immediately, and the index is rolled back after the transaction ends.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_build_that_a_transaction_outlasts_is_undone() {
+async fn build_rolls_back_after_lock_wait_timeout() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     fill(&node, "t", 20_000).await;
@@ -149,7 +149,7 @@ async fn a_build_that_a_transaction_outlasts_is_undone() {
 
 /// Cancelling a queued ADD INDEX whose name is already in use must not affect the existing index.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queued_duplicate_that_is_cancelled_leaves_the_index_alone() {
+async fn cancelling_a_queued_duplicate_add_index_keeps_the_existing_index() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     fill(&node, "t", 100).await;
@@ -189,7 +189,7 @@ async fn a_queued_duplicate_that_is_cancelled_leaves_the_index_alone() {
 /// A client that lost its connection sends its ALTER TABLE again. The second statement waits for the first,
 /// and reports a duplicate key name only after the index is public.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_statement_again_is_told_1061_when_the_index_is_there() {
+async fn repeated_add_index_fails_with_1061_only_after_the_first_finishes() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     fill(&node, "t", 20_000).await;
@@ -213,7 +213,7 @@ async fn the_same_statement_again_is_told_1061_when_the_index_is_there() {
 /// A job that is cancelled after its first schema state must still wait for transactions that use an older
 /// state, and it must report the blocking connection.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cancelled_job_still_names_who_it_waits_for() {
+async fn cancelling_job_still_reports_the_blocking_connection() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     fill(&node, "t", 10).await;
@@ -242,7 +242,7 @@ async fn a_cancelled_job_still_names_who_it_waits_for() {
 /// An insert duplicates a row that is not in the index yet. The build must fail once, with the duplicate
 /// value in readable form. The same applies if both rows existed before the build.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_duplicate_made_during_the_build_is_told_once_and_decoded() {
+async fn duplicate_inserted_during_the_build_is_reported_with_its_value() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     fill(&node, "t", 20_000).await;
@@ -302,7 +302,7 @@ fn timestamp(fields: [u16; 6]) -> Datum {
 /// test covers TIMESTAMP values written in different time zones and around daylight saving changes, and
 /// clustered key columns with a non-binary collation.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_added_index_has_the_entries_of_one_that_was_there_from_the_start() {
+async fn backfilled_index_is_identical_to_an_index_maintained_by_dml() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     let folded = |name: &str| {
@@ -421,7 +421,7 @@ async fn an_added_index_has_the_entries_of_one_that_was_there_from_the_start() {
 /// The index must contain the rows with the lowest and highest possible handles, and rows that are deleted
 /// and reinserted during the build.
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_at_the_ends_and_rows_that_come_again_are_in_the_index() {
+async fn extreme_handles_and_reinserted_rows_are_indexed() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     let bigint = |name: &str| column(name, FieldType::new(TypeCode::LongLong));
@@ -468,7 +468,7 @@ async fn rows_at_the_ends_and_rows_that_come_again_are_in_the_index() {
 /// One ALTER TABLE adds the maximum number of indexes with a memory budget that suffices for only a few. The
 /// build must scan the table several times instead of exceeding the budget.
 #[tokio::test(flavor = "multi_thread")]
-async fn sixty_four_indexes_in_one_alter_keep_to_the_budget() {
+async fn sixty_four_indexes_in_one_alter_stay_within_the_memory_budget() {
     let dir = TempDir::new().unwrap();
     let bucket = dir.path().join("bucket");
     std::fs::create_dir_all(&bucket).unwrap();
@@ -516,7 +516,7 @@ async fn sixty_four_indexes_in_one_alter_keep_to_the_budget() {
 /// The run metadata stored in an ingest subtask must not grow with the run's contents. Otherwise the plan of
 /// a large index would not fit in one transaction.
 #[tokio::test(flavor = "multi_thread")]
-async fn subtasks_are_told_little_of_each_run() {
+async fn run_metadata_in_ingest_subtasks_stays_small() {
     let dir = TempDir::new().unwrap();
     let bucket = dir.path().join("bucket");
     std::fs::create_dir_all(&bucket).unwrap();

@@ -38,7 +38,7 @@ async fn compare(node: &Node, case: &str, indexes: Vec<IndexSpec>, settings: Job
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_build_takes_what_was_expected_and_tells_how_long_the_next_one_will() {
+async fn estimates_match_measured_cost_and_earlier_builds_predict_duration() {
     let dir = TempDir::new().unwrap();
     let options = Options {
         memory_bytes: 12 << 20,

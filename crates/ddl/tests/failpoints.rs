@@ -16,7 +16,7 @@ static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 /// A step that keeps failing is reported in the job's status while it is retried. The job stops retrying
 /// after a bounded time and rolls back as soon as it can.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_step_that_fails_for_good_is_shown_and_given_up() {
+async fn persistently_failing_step_is_reported_and_fails_the_job() {
     let _turn = TURN.lock().await;
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
@@ -54,7 +54,7 @@ async fn a_step_that_fails_for_good_is_shown_and_given_up() {
 /// A job has been paused for so long that it must release its snapshot. An ADMIN RESUME that arrives during
 /// that step takes precedence, and the build is not restarted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_job_resumed_while_its_snapshot_is_given_up_goes_on() {
+async fn resume_during_snapshot_release_continues_without_a_restart() {
     let _turn = TURN.lock().await;
     let dir = TempDir::new().unwrap();
     let options = Options {
@@ -103,7 +103,7 @@ async fn a_job_resumed_while_its_snapshot_is_given_up_goes_on() {
 
 /// An ADMIN command whose commit is applied but reported as unknown must take effect and report success.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_command_of_unknown_outcome_that_took_effect_succeeds() {
+async fn admin_command_succeeds_if_its_commit_of_unknown_outcome_was_applied() {
     let _turn = TURN.lock().await;
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;

@@ -58,7 +58,7 @@ async fn pauses(node: &Node, id: JobId) -> String {
 /// A storage failure must not hang a build or let it continue without entries, and a full disk must pause the
 /// job rather than fail it.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_outage_of_the_object_store_passes_or_ends_the_job() {
+async fn object_storage_errors_retry_fail_or_pause_the_job() {
     let dir = TempDir::new().unwrap();
     let faults = Faults::new();
     let node = Node::open_with(dir.path(), small(&faults)).await;
@@ -109,7 +109,7 @@ async fn an_outage_of_the_object_store_passes_or_ends_the_job() {
 /// Lease renewal must keep working when the disk is full. Otherwise no DDL owner would be left to report why
 /// the build has stalled.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_pauses_a_build_and_is_named() {
+async fn full_disk_pauses_a_build_and_is_reported_as_the_reason() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
@@ -140,7 +140,7 @@ async fn a_full_disk_pauses_a_build_and_is_named() {
 
 /// A restarted node must resume the job from the correct checkpoint and find its storage URI in the store.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_stopped_at_any_moment_goes_on_after_restart() {
+async fn job_resumes_after_a_node_restart_at_any_moment() {
     let dir = TempDir::new().unwrap();
     {
         let node = Node::open(dir.path()).await;

@@ -60,7 +60,7 @@ async fn paused(node: &Node, id: JobId) -> JobRow {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_build_waits_for_its_window_and_goes_on_by_itself() {
+async fn build_waits_for_its_window_and_resumes_automatically() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     fill(&node, "t").await;
@@ -103,7 +103,7 @@ async fn behind_its_store(directory: &Path, hours: u64) -> Node {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn windows_pauses_and_the_time_for_an_undo_go_by_the_stores_clock() {
+async fn windows_pauses_and_undo_expiry_use_the_store_clock() {
     let dir = TempDir::new().unwrap();
     let node = behind_its_store(dir.path(), 12).await;
     node.create(plain("t")).await;
@@ -142,7 +142,7 @@ async fn windows_pauses_and_the_time_for_an_undo_go_by_the_stores_clock() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_build_held_back_shows_how_far_it_is_and_never_goes_back() {
+async fn throttled_build_reports_monotonic_progress() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     fill(&node, "t").await;

@@ -18,7 +18,7 @@ fn code(result: Result<JobOutcome>) -> u16 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn databases_and_tables_come_and_go() {
+async fn databases_and_tables_are_created_renamed_truncated_and_dropped() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     let database = |name: &str, if_not_exists| DdlStatement::CreateDatabase {
@@ -150,7 +150,7 @@ async fn an_index_on_an_empty_table_takes_milliseconds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_kind_of_index_on_every_kind_of_key() {
+async fn every_index_kind_builds_on_every_primary_key_kind() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     let columns = || vec![not_null(int("id")), int("a"), not_null(varchar("b", 20))];
@@ -209,7 +209,7 @@ async fn every_kind_of_index_on_every_kind_of_key() {
 /// Entries of new indexes (value version 1) store a string once. Indexes in the older format store it twice,
 /// and must keep that format.
 #[tokio::test(flavor = "multi_thread")]
-async fn indexes_made_before_keep_their_layout() {
+async fn indexes_from_older_releases_keep_their_value_format() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     let mut table = plain("t");
@@ -386,7 +386,7 @@ async fn columns_are_added_dropped_and_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bad_definitions_get_mysql_numbers() {
+async fn invalid_definitions_return_mysql_error_codes() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
@@ -478,7 +478,7 @@ async fn bad_definitions_get_mysql_numbers() {
 /// A duplicate key fails the build with MySQL's exact error text, is recorded as a conflict, and leaves no
 /// index entries behind.
 #[tokio::test(flavor = "multi_thread")]
-async fn duplicates_end_in_1062_and_leave_nothing() {
+async fn duplicate_keys_fail_with_1062_and_are_cleaned_up() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
@@ -524,7 +524,7 @@ async fn duplicates_end_in_1062_and_leave_nothing() {
 /// A job that waits for an open transaction must report that transaction, and cancelling the job must not
 /// wait for it.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_transaction_is_waited_for_and_named_and_cancel_does_not_wait() {
+async fn blocking_transaction_is_reported_and_does_not_delay_cancel() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
@@ -656,7 +656,7 @@ async fn a_build_is_cancelled_paused_resumed_and_altered_while_it_ingests() {
 /// A long pause must release the job's snapshot and restart the build, so that the job never uses a timestamp
 /// that garbage collection has passed.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pause_too_long_begins_the_build_anew() {
+async fn long_pause_releases_the_snapshot_and_restarts_the_build() {
     let dir = TempDir::new().unwrap();
     let options = Options {
         pause_hold: Duration::from_millis(50),
@@ -720,7 +720,7 @@ async fn a_pause_too_long_begins_the_build_anew() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn check_finds_what_is_missing_and_what_is_too_much() {
+async fn admin_check_detects_missing_and_extra_index_entries() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;

@@ -202,7 +202,7 @@ async fn indexes_on_expressions_are_built() {
 /// A multi-valued index has one entry per array element. A value repeated within one row is not a duplicate,
 /// but the same value in two rows is.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn indexes_over_arrays_are_exact_or_refused() {
+async fn multi_valued_indexes_are_consistent_or_fail_with_1062() {
     let array = "=cast(if(a is null, null, json_array(a * 2, a * 2 + 1, a * 2)) as unsigned array)";
     for seed in 50..52 {
         let actions = vec![add(key("k", &["b", array])), add(unique("u", &[array, "id"]))];
@@ -220,7 +220,7 @@ async fn indexes_over_arrays_are_exact_or_refused() {
 
 /// Guards against a tombstone hiding an existing entry from a uniqueness check during the build.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_unique_index_over_colliding_writes_is_exact_or_refused() {
+async fn unique_index_under_colliding_writes_is_consistent_or_fails_with_1062() {
     let mut built = 0;
     for seed in 20..32 {
         // With a wide range of values, there is often no duplicate when the build starts.
@@ -232,7 +232,7 @@ async fn a_unique_index_over_colliding_writes_is_exact_or_refused() {
 
 /// A build must finish even if one row is updated continuously throughout the build.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_hot_row_does_not_keep_a_build_from_ending() {
+async fn build_finishes_despite_a_hot_row() {
     let dir = TempDir::new().unwrap();
     let node = Arc::new(Node::open(dir.path()).await);
     node.create(plain("t")).await;

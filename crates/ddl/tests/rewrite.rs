@@ -90,7 +90,7 @@ async fn write_until(
 /// Rows inserted, updated or deleted during the conversion must not be lost or leave stale entries in the
 /// rebuilt indexes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn an_indexed_column_becomes_text_under_fire() {
+async fn indexed_column_converts_to_varchar_under_concurrent_dml() {
     for seed in 0..4 {
         let dir = TempDir::new().unwrap();
         let node = Arc::new(Node::open(dir.path()).await);
@@ -166,7 +166,7 @@ async fn an_indexed_column_becomes_text_under_fire() {
 
 /// The first row that cannot be converted fails the job and leaves the table unchanged.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_row_that_cannot_be_converted_ends_the_job() {
+async fn unconvertible_row_fails_the_job() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
@@ -200,7 +200,7 @@ async fn a_row_that_cannot_be_converted_ends_the_job() {
 
 /// A job that rewrites a column and rebuilds its index does both in a single scan.
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_are_read_once_for_new_values_and_their_index() {
+async fn column_rewrite_and_index_rebuild_share_one_scan() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
@@ -239,7 +239,7 @@ async fn rows_are_read_once_for_new_values_and_their_index() {
 /// The publish step schedules the new index's notes for deletion. That pending deletion must not be lost
 /// while the old index goes through its drop states.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_unique_index_in_place_of_another_leaves_no_notes() {
+async fn replacing_a_unique_index_cleans_up_its_reconciliation_notes() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;

@@ -36,7 +36,7 @@ async fn table(node: &Node, keys: &[&str]) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_index_is_kept_for_its_time_and_then_goes_by_itself() {
+async fn dropped_index_is_retained_until_the_undo_window_expires() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     let t = table(&node, &["k"]).await;
@@ -68,7 +68,7 @@ async fn an_index_is_kept_for_its_time_and_then_goes_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_that_begins_and_is_cancelled_leaves_nothing_of_what_it_forgot() {
+async fn failed_column_change_deletes_the_retained_index_it_discarded() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     let t = table(&node, &["k", "k2"]).await;
@@ -89,7 +89,7 @@ async fn a_job_that_begins_and_is_cancelled_leaves_nothing_of_what_it_forgot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_more_than_four_are_kept_for_one_table() {
+async fn at_most_four_dropped_indexes_are_retained_per_table() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     table(&node, &["k0", "k1", "k2", "k3", "k4"]).await;
@@ -111,7 +111,7 @@ async fn no_more_than_four_are_kept_for_one_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_undo_waits_for_the_jobs_before_it_and_sees_what_they_did() {
+async fn undo_waits_for_earlier_jobs_and_sees_their_changes() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     table(&node, &["k"]).await;
@@ -146,7 +146,7 @@ async fn an_undo_waits_for_the_jobs_before_it_and_sees_what_they_did() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_postponed_index_that_has_lost_an_entry_meanwhile_is_not_completed() {
+async fn postponed_index_with_a_missing_entry_fails_to_complete() {
     use ilmenite_store::{Check, KeyRange, Transaction, TxnMode};
 
     let dir = TempDir::new().unwrap();

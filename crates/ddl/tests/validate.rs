@@ -43,7 +43,7 @@ async fn write_nulls(node: Arc<Node>, writer: i64, stop: Arc<AtomicBool>, began:
 
 /// Changing a column to NOT NULL must scan for NULLs only after no transaction can write a NULL any longer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_column_loses_its_nulls_while_they_are_written() {
+async fn column_becomes_not_null_despite_concurrent_null_writes() {
     let mut refused = 0;
     for _ in 0..4 {
         let dir = TempDir::new().unwrap();
@@ -80,7 +80,7 @@ async fn a_column_loses_its_nulls_while_they_are_written() {
 /// A failed validation leaves the table unchanged, and the same statement succeeds once the violating rows
 /// are deleted.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_row_that_does_not_fit_is_named_and_nothing_is_left() {
+async fn violating_row_is_reported_and_the_change_is_rolled_back() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
@@ -121,7 +121,7 @@ async fn a_row_that_does_not_fit_is_named_and_nothing_is_left() {
 /// An UPDATE is not rejected for an existing value that violates the new type and that the UPDATE does not
 /// change. The ALTER TABLE fails instead.
 #[tokio::test(flavor = "multi_thread")]
-async fn other_columns_of_a_row_that_does_not_fit_can_be_written() {
+async fn other_columns_of_a_violating_row_can_be_updated_during_validation() {
     let dir = TempDir::new().unwrap();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;

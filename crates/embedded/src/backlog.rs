@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn the_engine_finds_no_more_to_do_than_it_can_queue() {
+    fn startup_tasks_are_reduced_to_the_queue_limit() {
         let dir = tempfile::tempdir().unwrap();
         let store = dir.path();
         let (db, keyspaces) = engine(store, 1);

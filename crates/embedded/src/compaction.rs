@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn compactions_keep_everything_and_let_others_run() {
+    fn compaction_filter_keeps_all_entries_and_enables_throttling() {
         let dir = tempfile::tempdir().unwrap();
         let db = fjall::Database::builder(dir.path())
             .with_compaction_filter_factories(Arc::new(|_| Some(filter_factory(&Turns::new()))))
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn compactions_take_turns_behind_ingests() {
+    fn compactions_wait_for_ingests_and_respect_the_concurrency_limit() {
         let turns = Turns::at_once(2);
         let ingest = turns.ingest();
         let start = || {

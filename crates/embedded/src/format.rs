@@ -141,7 +141,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn default_keys_keep_order_and_come_back(
+        fn default_key_encoding_preserves_order_and_round_trips(
             a in prop::collection::vec(prop::sample::select(vec![0u8, 1, 2, 254, 255]), 0..6),
             b in prop::collection::vec(prop::sample::select(vec![0u8, 1, 2, 254, 255]), 0..6),
         ) {

@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn memtables_that_are_not_full_are_bounded_together_and_go_at_rest() {
+    fn memtables_are_sealed_above_the_total_limit_and_when_idle() {
         let dir = tempfile::tempdir().unwrap();
         let keyspaces = open(dir.path(), 0);
         let began = Instant::now();
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_that_were_merged_are_not_deleted_under_the_lock_of_their_keyspace() {
+    fn compacted_ssts_are_not_deleted_under_the_keyspace_lock() {
         let dir = tempfile::tempdir().unwrap();
         let keyspaces = open(dir.path(), 0);
         let (began, shutdown) = (Instant::now(), Shutdown::default());
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn small_memtables_stay_at_rest() {
+    fn small_memtables_are_not_sealed_when_idle() {
         let dir = tempfile::tempdir().unwrap();
         let keyspaces = open(dir.path(), 0);
         let began = Instant::now();
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn all_is_sealed_once_when_the_journals_have_grown() {
+    fn journal_growth_seals_all_memtables_once() {
         let dir = tempfile::tempdir().unwrap();
         let keyspaces = open(dir.path(), 0);
         let began = Instant::now();
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_journal_goes_whose_last_entry_of_a_keyspace_was_compacted_away() {
+    fn journal_is_deleted_even_if_its_last_tombstone_was_compacted_away() {
         let dir = tempfile::tempdir().unwrap();
         let keyspaces = open(dir.path(), 0);
         filled(&keyspaces, 0, 0).remove("a").unwrap();
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn many_are_sealed_a_few_at_a_time_and_not_beyond_the_shutdown() {
+    fn sealing_limits_pending_flushes_and_stops_at_shutdown() {
         let dir = tempfile::tempdir().unwrap();
         let keyspaces = open(dir.path(), 0);
         let names = 0..=MAX_FLUSHES as u8;
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_memtable_that_is_written_goes_with_the_last_snapshot_from_before() {
+    fn flushed_memtable_is_freed_when_the_last_older_snapshot_closes() {
         let dir = tempfile::tempdir().unwrap();
         let keyspaces = open(dir.path(), 1);
         let all = [filled(&keyspaces, 0, 5)];

@@ -271,7 +271,7 @@ mod tests {
 
     /// Guards against a scan missing commits that were in progress when its snapshot timestamp was allocated.
     #[tokio::test]
-    async fn a_flight_stays_above_everything_handed_out_meanwhile() {
+    async fn timestamps_allocated_during_a_commit_are_below_its_timestamp() {
         let (o, _) = oracle(Timestamp::ZERO, wall_ms);
         let before = o.begin().await.unwrap();
         let flight = o.begin_flight(3).unwrap();
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_exhausted_gap_waits_for_the_flight() {
+    async fn begin_waits_for_the_commit_when_the_timestamp_gap_is_exhausted() {
         let (o, _) = oracle(Timestamp::ZERO, wall_ms);
         let o = Arc::new(o);
         let flight = o.begin_flight(1).unwrap();
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn time_goes_on_from_the_bound_when_the_clock_steps_back() {
+    async fn timestamps_resume_from_the_stored_bound_if_the_clock_moves_back() {
         let stored = Timestamp::from_millis(wall_ms() + 3_600_000);
         let (o, bound) = oracle(stored, wall_ms);
         let began = Instant::now();
@@ -326,7 +326,7 @@ mod tests {
     /// On a full disk, reads continue even though the timestamp bound cannot be persisted. The next
     /// successful write persists the bound.
     #[tokio::test]
-    async fn a_bound_that_cannot_be_stored_is_stored_with_the_next_write() {
+    async fn unpersisted_timestamp_bound_is_stored_with_the_next_write() {
         let o = Oracle::new(Timestamp::ZERO, wall_ms, Box::new(|_| Ok(false)));
         let read = o.begin().await.unwrap();
         for written in [false, true] {
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn many_at_once_are_of_one_millisecond_and_nobody_elses() {
+    async fn batched_timestamps_are_unique_and_within_one_millisecond() {
         let (o, _) = oracle(Timestamp::ZERO, wall_ms);
         let mut last = o.begin().await.unwrap();
         for count in [1, 1000, 200_000, 262_143, 5] {

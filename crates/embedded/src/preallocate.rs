@@ -99,7 +99,7 @@ mod tests {
     use super::allocate;
 
     #[test]
-    fn blocks_are_allocated_ahead_and_what_is_written_stays() {
+    fn preallocation_allocates_ahead_and_preserves_written_data() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("0.jnl");
         let mut file = std::fs::File::create(&path).unwrap();

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_latch_keeps_out_its_own_transaction_and_no_other() {
+    fn latch_blocks_only_requests_of_the_same_transaction() {
         let transactions = Transactions::new(LockTable::new(1 << 20, 1 << 20));
         let at_once = |start_ts| {
             let latch = std::pin::pin!(transactions.latch(Timestamp(start_ts)));

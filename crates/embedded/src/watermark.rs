@@ -391,7 +391,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_is_read_back_and_garbage_is_not() {
+    fn watermark_file_round_trips_and_corruption_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         write_file(dir.path(), 123_456).unwrap();
         assert_eq!(read_file(dir.path()).unwrap(), 123_456);

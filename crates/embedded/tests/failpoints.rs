@@ -34,7 +34,7 @@ async fn get(store: &StoreRef, key: &str) -> Option<String> {
 }
 
 #[tokio::test]
-async fn a_failed_commit_leaves_nothing_or_says_it_does_not_know() {
+async fn failed_commit_writes_nothing_or_reports_an_undetermined_outcome() {
     let scenario = FailScenario::setup();
     let dir = tempfile::tempdir().unwrap();
     let store = open(&dir);
@@ -61,7 +61,7 @@ async fn a_failed_commit_leaves_nothing_or_says_it_does_not_know() {
 }
 
 #[tokio::test]
-async fn an_ingest_that_failed_is_repeated() {
+async fn failed_ingest_can_be_retried() {
     let scenario = FailScenario::setup();
     let dir = tempfile::tempdir().unwrap();
     let store = open(&dir);
@@ -94,7 +94,7 @@ async fn an_ingest_that_failed_is_repeated() {
 }
 
 #[tokio::test]
-async fn a_delete_range_that_failed_is_repeated() {
+async fn failed_delete_range_can_be_retried() {
     let scenario = FailScenario::setup();
     let dir = tempfile::tempdir().unwrap();
     let store = open(&dir);
@@ -113,7 +113,7 @@ async fn a_delete_range_that_failed_is_repeated() {
 }
 
 #[tokio::test]
-async fn a_delete_range_that_was_interrupted_reaches_a_replica() {
+async fn interrupted_delete_range_is_replicated() {
     let scenario = FailScenario::setup();
     let plain = EmbeddedOptions {
         partition,

@@ -47,7 +47,7 @@ fn keys(rows: &[(String, String)]) -> String {
 }
 
 #[tokio::test]
-async fn reads_see_the_snapshot_and_the_own_writes() {
+async fn transaction_reads_its_snapshot_and_its_own_writes() {
     let dir = tempfile::tempdir().unwrap();
     let s = store(&dir);
     put(&s, &[("a", "1"), ("b", "2"), ("c", "3"), ("e", "5")]).await;
@@ -89,7 +89,7 @@ async fn reads_see_the_snapshot_and_the_own_writes() {
 }
 
 #[tokio::test]
-async fn savepoints_bring_back_buffer_and_bytes() {
+async fn rollback_to_savepoint_restores_the_write_buffer_and_its_size() {
     let dir = tempfile::tempdir().unwrap();
     let s = store(&dir);
     let mut txn = begin(&s, TxnMode::Optimistic).await;
@@ -125,7 +125,7 @@ async fn savepoints_bring_back_buffer_and_bytes() {
 }
 
 #[tokio::test]
-async fn forgetting_savepoints_frees_what_they_kept() {
+async fn discarding_savepoints_frees_their_memory() {
     let dir = tempfile::tempdir().unwrap();
     let s = store(&dir);
     let mut txn = begin(&s, TxnMode::Optimistic).await;
@@ -145,7 +145,7 @@ async fn forgetting_savepoints_frees_what_they_kept() {
 }
 
 #[tokio::test]
-async fn the_buffer_is_bounded() {
+async fn write_buffer_limit_is_enforced() {
     let dir = tempfile::tempdir().unwrap();
     let s = store(&dir);
     let mut txn = begin(&s, TxnMode::Optimistic).await;
@@ -157,7 +157,7 @@ async fn the_buffer_is_bounded() {
 }
 
 #[tokio::test]
-async fn pessimistic_locks_hold_until_the_end() {
+async fn pessimistic_locks_are_held_until_the_transaction_ends() {
     let dir = tempfile::tempdir().unwrap();
     let s = store(&dir);
     put(&s, &[("a", "1")]).await;
@@ -214,7 +214,7 @@ async fn pessimistic_locks_hold_until_the_end() {
 }
 
 #[tokio::test]
-async fn preconditions_fence() {
+async fn commit_fails_if_a_precondition_key_changed() {
     let dir = tempfile::tempdir().unwrap();
     let s = store(&dir);
     put(&s, &[("epoch", "1")]).await;
@@ -235,7 +235,7 @@ async fn preconditions_fence() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn run_txn_retries_conflicts_until_all_have_counted() {
+async fn run_txn_retries_conflicts_without_losing_increments() {
     let dir = tempfile::tempdir().unwrap();
     let s = store(&dir);
     let mut tasks = Vec::new();
@@ -263,7 +263,7 @@ async fn run_txn_retries_conflicts_until_all_have_counted() {
 }
 
 #[tokio::test]
-async fn a_queue_is_not_read_from_where_its_first_rows_were_removed() {
+async fn queue_scan_starts_after_the_deleted_head_rows() {
     let dir = tempfile::tempdir().unwrap();
     let s = store(&dir);
     let queue = rows::Queue::new(b"q/");

@@ -534,7 +534,7 @@ mod tests {
         DELIMITER ;\n/*!40103 SET TIME_ZONE=@OLD_TIME_ZONE */;\n-- the end";
 
     #[test]
-    fn rows_and_what_they_mean() {
+    fn parses_rows_and_session_settings() {
         let (heading, rows) = read(DUMP).unwrap();
         let expected = Heading {
             table: "t`".into(),
@@ -556,7 +556,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_understood_is_refused() {
+    fn truncated_or_unsupported_dumps_are_rejected() {
         for (dump, said) in [
             ("INSERT INTO t VALUES (1),(2)", "ends within"),
             ("INSERT INTO t VALUES (1),", "ends within"),

@@ -413,7 +413,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_given_is_known_with_its_source_and_without_secrets() {
+    fn explicit_settings_are_listed_with_their_source_and_secrets_redacted() {
         let command = ServerArgs::augment_args(Command::new("server"));
         let matches = command.get_matches_from(["server", "--port", "2"]);
         let file = "port = 1\nslots = 3\n[shipping]\nship-to = 's3://b/p?secret-access-key=hush'\n";
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_in_the_file_names_its_line_and_no_secret() {
+    fn config_file_error_reports_the_line_without_leaking_secrets() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("ilmenite.toml");
         for line in [
@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_one_long_word_and_no_error_shows_it() {
+    fn metrics_token_is_validated_and_never_appears_in_errors() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("token");
         let args = ServerArgs {

@@ -111,7 +111,7 @@ mod tests {
     use super::quoted;
 
     #[test]
-    fn quotes_where_the_format_asks_for_them() {
+    fn log_values_are_quoted_only_when_required() {
         assert_eq!(quoted("plain", false), "plain");
         assert_eq!(quoted("plain", true), "\"plain\"");
         assert_eq!(quoted("two words", false), "\"two words\"");

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rights_of_others_go_from_all_that_is_there() {
+    fn group_and_other_permissions_are_removed_recursively() {
         let dir = tempfile::tempdir().unwrap();
         let (data, file) = (dir.path().join("data"), dir.path().join("data/sub/rows"));
         let outside = dir.path().join("outside");

@@ -227,7 +227,7 @@ async fn rounds(name: String, seed: u64, kinds: Vec<Away>, lasts: Duration) {
 /// Without PD there are no timestamps, so nodes lose their leases and all writes fail. Running jobs must
 /// resume when PD returns.
 #[tokio::test(flavor = "multi_thread")]
-async fn jobs_go_on_when_pd_is_back() {
+async fn jobs_resume_after_a_pd_outage() {
     if !stores_are_ours() {
         return;
     }
@@ -239,7 +239,7 @@ async fn jobs_go_on_when_pd_is_back() {
 
 /// A build backs off from busy stores, and its job row shows why it is slow.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_build_says_that_stores_are_busy() {
+async fn index_build_reports_busy_stores() {
     if !stores_are_ours() {
         return;
     }
@@ -274,7 +274,7 @@ async fn a_build_says_that_stores_are_busy() {
 /// Runs on two clusters concurrently, because the rounds spend most of their time waiting.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long (an hour): cargo test --release --test outages -- --ignored --nocapture"]
-async fn jobs_outlive_twenty_absences_of_five_minutes() {
+async fn jobs_survive_twenty_outages_of_five_minutes() {
     let seed = seed("away, 20 rounds");
     let trials = [0, 1].map(|cluster| {
         let away = |round| match round % 4 {

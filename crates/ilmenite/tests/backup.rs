@@ -149,7 +149,7 @@ async fn rounds(count: usize, seed: u64) {
 /// All nodes take part in the backup and the restore. When the statement returns, its result is visible on
 /// the other nodes.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_backs_up_together() {
+async fn backup_and_restore_work_on_a_three_node_cluster() {
     let cluster = Cluster::start(3, &[], &["--slots", "2"]).await;
     let [one, two, three] = &cluster.nodes[..] else {
         panic!("three nodes");
@@ -165,14 +165,14 @@ async fn a_cluster_backs_up_together() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn backups_are_of_one_moment_and_whole() {
+async fn backups_are_consistent_and_complete_despite_writes_and_kills() {
     let given = std::env::var("ILMENITE_ROUNDS").ok();
     let count = given.map_or(3, |count| count.parse().expect("ILMENITE_ROUNDS is a number"));
     within(7200, "the rounds", rounds(count, seed("backup"))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_commands_do_what_their_statements_do() {
+async fn backup_restore_export_and_import_subcommands_work() {
     let server = Server::start().await;
     let (port, conn) = (server.address().port().to_string(), &mut server.connect().await);
     accounts(conn).await;

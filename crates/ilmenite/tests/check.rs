@@ -238,7 +238,7 @@ fn found(report: &Value) -> BTreeSet<[String; 4]> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_difference_is_found_on_a_cluster_of_tidbs_and_nothing_is_written() {
+async fn check_finds_every_inconsistency_in_tidb_data_and_writes_nothing() {
     within(170, "the check", async {
         let process = StoreProcess::start(&[]).await;
         let url = process.url();

@@ -377,7 +377,7 @@ async fn load_data_local_infile() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn several_statements_at_once() {
+async fn multi_statement_queries() {
     within(60, "the test", async {
         let server = Server::start().await;
         let mut conn = server.connect().await;

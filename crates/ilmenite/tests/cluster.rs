@@ -27,7 +27,7 @@ static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 /// Adds an index to an empty table through each of three nodes in turn. Guards against a hang with global
 /// sort when another node is the DDL owner (tidb#49770).
 #[tokio::test(flavor = "multi_thread")]
-async fn an_index_on_an_empty_table_is_there_at_once_on_three_nodes() {
+async fn add_index_on_an_empty_table_is_fast_on_three_nodes() {
     let _turn = TURN.lock().await;
     within(170, "the rounds", async {
         let cluster = Cluster::start(3, &[], &[]).await;
@@ -109,7 +109,7 @@ async fn cost(node: &Server, conn: &mut Conn, rounds: usize, texts: &[&str]) -> 
 
 /// Limits the number of requests per statement, because round trips dominate the cost of a remote store.
 #[tokio::test(flavor = "multi_thread")]
-async fn statements_ask_the_store_no_more_than_they_must() {
+async fn statements_stay_within_their_store_request_budget() {
     let _turn = TURN.lock().await;
     within(170, "the statements", async {
         let cluster = Cluster::start(1, &[], &[]).await;
@@ -158,7 +158,7 @@ async fn statements_ask_the_store_no_more_than_they_must() {
 
 /// While a job waits for a transaction on another node, every node reports that transaction as the blocker.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_on_another_node_is_named_everywhere() {
+async fn blocking_transaction_is_reported_on_every_node() {
     let _turn = TURN.lock().await;
     within(120, "the test", async {
         let cluster = Cluster::start(3, &[], &[]).await;
@@ -371,7 +371,7 @@ async fn rounds(
 
 /// Guards against a job that stalls or is rolled back after the DDL owner dies.
 #[tokio::test(flavor = "multi_thread")]
-async fn jobs_outlive_a_node_that_dies() {
+async fn jobs_survive_a_node_crash() {
     let _turn = TURN.lock().await;
     let seed = seed("cluster");
     within(
@@ -384,7 +384,7 @@ async fn jobs_outlive_a_node_that_dies() {
 
 /// Guards against a job that stalls or is rolled back after the store restarts.
 #[tokio::test(flavor = "multi_thread")]
-async fn jobs_outlive_a_restart_of_the_store() {
+async fn jobs_survive_a_store_restart() {
     let _turn = TURN.lock().await;
     let seed = seed("cluster, store");
     within(
@@ -398,7 +398,7 @@ async fn jobs_outlive_a_restart_of_the_store() {
 /// One of three stores stays down while indexes are built under load. The jobs finish without it, although
 /// regions with a peer on that store are slower, and the log reports the outage.
 #[tokio::test(flavor = "multi_thread")]
-async fn builds_end_while_a_store_is_away() {
+async fn index_builds_finish_while_a_store_is_down() {
     let _turn = TURN.lock().await;
     if !stores_are_ours() {
         return;
@@ -444,7 +444,7 @@ async fn builds_end_while_a_store_is_away() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long (half an hour): cargo test --release --test cluster -- --ignored --nocapture"]
-async fn jobs_outlive_fifty_blows() {
+async fn jobs_survive_fifty_process_failures() {
     let _turn = TURN.lock().await;
     let seed = seed("cluster, 50 rounds");
     let blows = [
@@ -466,7 +466,7 @@ async fn jobs_outlive_fifty_blows() {
 /// Without object storage, the sorted runs are on one node's local disk, so that node performs the whole
 /// build. If it dies during ingest, another node must restart the build from the beginning.
 #[tokio::test(flavor = "multi_thread")]
-async fn without_object_storage_one_node_sorts_and_another_begins_anew() {
+async fn local_sort_restarts_on_another_node_after_a_crash() {
     let _turn = TURN.lock().await;
     within(170, "the test", async {
         let mut cluster = Cluster::start(3, &[], &["--slots", "4"]).await;
@@ -531,7 +531,7 @@ async fn builds(cluster: &Cluster, count: usize) -> (Vec<Duration>, BTreeSet<Str
 /// Checks that a large build is faster on three single-slot nodes than on one.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long (some minutes): cargo test --release --test cluster -- --ignored --nocapture"]
-async fn three_nodes_of_one_slot_share_a_build() {
+async fn index_build_is_faster_on_three_nodes_than_on_one() {
     let _turn = TURN.lock().await;
     within(900, "the builds", async {
         let slot = ["--slots", "1"];

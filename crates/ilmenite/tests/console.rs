@@ -62,7 +62,7 @@ fn leads_to_login(answer: &Answer) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_is_planned_run_held_and_cancelled_on_the_pages() {
+async fn console_can_explain_run_pause_and_cancel_a_schema_change() {
     within(170, "the test", async {
         let server = Server::with_small_slots().await;
         let mut conn = server.connect().await;
@@ -172,7 +172,7 @@ async fn read_until(socket: &mut tokio::net::TcpStream, seen: &mut Vec<u8>, part
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_page_follows_and_ends_with_the_visit() {
+async fn live_page_streams_updates_until_logout() {
     within(120, "the test", async {
         let server = Server::with_small_slots().await;
         let mut conn = server.connect().await;
@@ -205,7 +205,7 @@ async fn an_open_page_follows_and_ends_with_the_visit() {
 /// Guards against cross-site request forgery, DNS rebinding to a console on localhost, and pages that respond
 /// without a session.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_sees_a_page_without_a_visit_of_their_own() {
+async fn console_rejects_requests_without_a_valid_session() {
     within(120, "the test", async {
         let server = Server::start().await;
         let to = server.status_address();
@@ -321,7 +321,7 @@ async fn nobody_sees_a_page_without_a_visit_of_their_own() {
 /// The console enforces REQUIRE SSL and the same privileges as SQL, including for job actions. A session ends
 /// when its account is locked or dropped, or its password changes.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_account_decides_what_is_seen_and_done() {
+async fn console_enforces_account_privileges() {
     within(120, "the test", async {
         let server = Server::start().await;
         let to = server.status_address();
@@ -391,7 +391,7 @@ async fn the_account_decides_what_is_seen_and_done() {
 
 /// Guards against cross-site scripting: object names, errors and EXPLAIN output must be HTML-escaped.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_database_says_is_text_and_no_more() {
+async fn console_prevents_html_and_sql_injection() {
     within(120, "the test", async {
         let server = Server::start().await;
         let mut conn = server.connect().await;
@@ -448,7 +448,7 @@ fn own_address() -> Option<std::net::IpAddr> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn from_elsewhere_nothing_is_seen_without_an_account() {
+async fn remote_requests_require_tls_and_authentication() {
     let Some(own) = own_address() else {
         println!("skipped: this machine has no address but its own loopback");
         return;
@@ -528,7 +528,7 @@ async fn from_elsewhere_nothing_is_seen_without_an_account() {
 }
 
 #[tokio::test]
-async fn a_shell_completes_flags() {
+async fn bash_completion_completes_flags() {
     let mut bash = std::process::Command::new("bash");
     let script = r#"eval "$("$0" completions bash)"; COMP_WORDS=(ilmenite jobs --wa); COMP_CWORD=2
         _ilmenite ilmenite --wa jobs; echo "${COMPREPLY[@]}""#;

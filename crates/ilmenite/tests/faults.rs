@@ -86,7 +86,7 @@ fn assert_no_secret(text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_duplicate_ends_a_unique_build_and_leaves_nothing() {
+async fn duplicate_key_rolls_back_a_unique_index_build_completely() {
     within(120, "the test", async {
         let server = Server::with_small_slots().await;
         let mut conn = server.connect().await;
@@ -168,7 +168,7 @@ async fn a_duplicate_ends_a_unique_build_and_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn statements_that_do_not_fit_get_mysqls_codes() {
+async fn invalid_statements_return_mysql_error_codes() {
     within(60, "the test", async {
         let server = Server::start().await;
         let mut conn = server.connect().await;

@@ -59,7 +59,7 @@ async fn check_all_there(conn: &mut Conn) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_import_goes_on_after_kill_9_at_any_moment() {
+async fn import_resumes_after_sigkill_at_any_moment() {
     let mut rng = StdRng::seed_from_u64(seed("import"));
     let mut server = Server::with_small_slots().await;
     let mut conn = server.connect().await;
@@ -115,7 +115,7 @@ async fn insert_until_lost(mut conn: Conn, from: usize) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_import_in_place_goes_on_after_kill_9_and_no_write_beside_it_is_lost() {
+async fn in_place_import_resumes_after_sigkill_without_losing_concurrent_writes() {
     let mut rng = StdRng::seed_from_u64(seed("in place"));
     let mut server = Server::with_small_slots().await;
     let mut conn = server.connect().await;
@@ -164,7 +164,7 @@ async fn wait_for_ingest(server: &Server, id: i64) {
 
 /// Guards against concurrent writes, such as deletes, that make an import's checksum verification fail.
 #[tokio::test(flavor = "multi_thread")]
-async fn others_read_an_empty_table_and_wait_to_write_until_the_import_is_over() {
+async fn import_into_an_empty_table_hides_its_rows_and_blocks_writers_until_done() {
     let server = Server::with_small_slots().await;
     let mut conn = server.connect().await;
     let import = prepare(&server, &mut conn).await;
@@ -245,7 +245,7 @@ async fn crash_in(server: &mut Server, statement: &str) -> Conn {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_statement_that_is_an_import_does_not_outlive_a_crash() {
+async fn statement_executed_as_an_import_is_rolled_back_after_a_crash() {
     let mut server = Server::with_small_slots().await;
     let file = server.dir().join("rows");
     let text: String = (0..5 * ROWS).map(|id| format!("{id}\t{id}\t1\tpad\n")).collect();
@@ -265,7 +265,7 @@ async fn a_statement_that_is_an_import_does_not_outlive_a_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn times_stay_what_they_are_in_any_zone_of_the_system() {
+async fn imports_preserve_timestamps_in_any_system_time_zone() {
     // An unnamed time zone with daylight saving time cannot be passed to other nodes, so TIMESTAMP values are
     // then copied by a transaction instead of an import job.
     for (zone, shown, nine_o_clock, imports) in [
@@ -300,7 +300,7 @@ async fn times_stay_what_they_are_in_any_zone_of_the_system() {
 /// Checks that an import finishes after the DDL owner dies and the store restarts. Retries during a store
 /// outage must not accumulate buffers until memory runs out.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_import_on_several_nodes_outlives_its_owner_and_a_restart_of_the_store() {
+async fn distributed_import_survives_an_owner_crash_and_a_store_restart() {
     let mut cluster = Cluster::start(2, &[], &[]).await;
     let owner = cluster.owner(&mut cluster.nodes[0].connect().await).await;
     let mut conn = cluster.nodes[1 - owner].connect().await;

@@ -431,7 +431,7 @@ struct Cancelled {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_stop_within_seconds_in_every_phase() {
+async fn pause_and_cancel_stop_a_build_within_seconds_in_every_phase() {
     within(300, "the phases", async {
         let mut lab = Lab::new().await;
         let mut table = Vec::new();

@@ -69,7 +69,7 @@ async fn command(conn: &mut Conn, what: &str, id: i64) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_leaves_does_not_take_its_job_along() {
+async fn job_continues_after_its_client_disconnects() {
     within(120, "the test", async {
         let (server, mut conn) = slow_builds().await;
         let wire = Wire::to(server.address()).await;
@@ -199,7 +199,7 @@ async fn assert_gone(server: &Server, conn: &mut Conn, id: i64) {
 
 /// Guards against a graceful shutdown that cancels running schema changes.
 #[tokio::test(flavor = "multi_thread")]
-async fn sigterm_in_the_middle_of_a_build_hands_it_over() {
+async fn build_resumes_after_sigterm_and_restart() {
     within(120, "the test", async {
         let (mut server, mut conn) = slow_builds().await;
         let (alter, job) = begin_slow(&server, &mut conn).await;

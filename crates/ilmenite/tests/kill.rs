@@ -136,14 +136,14 @@ async fn kill_at_random(rounds: usize, count: i64, seed: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_server_goes_on_with_its_jobs() {
+async fn jobs_resume_after_sigkill() {
     let seed = seed("kill");
     within(170, "the rounds", kill_at_random(6, 40_000, seed)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long (minutes): cargo test --release --test kill -- --ignored --nocapture"]
-async fn a_server_killed_a_hundred_times_goes_on_with_its_jobs() {
+async fn jobs_resume_after_each_of_a_hundred_sigkills() {
     let seed = seed("kill, 100 rounds");
     within(3600, "the rounds", kill_at_random(100, 200_000, seed)).await;
 }
@@ -151,7 +151,7 @@ async fn a_server_killed_a_hundred_times_goes_on_with_its_jobs() {
 /// A dropped index is still maintained during the undo window, so undo is instant. The index must match its
 /// table even if the server is killed at any moment.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dropped_index_comes_back_whenever_the_server_dies() {
+async fn undo_of_drop_index_is_crash_safe() {
     let seed = seed("undo");
     within(170, "the rounds", undo_at_random(5, 20_000, seed)).await;
 }

@@ -68,13 +68,13 @@ async fn assert_bounded(counts: &[i64]) {
 /// Guards against a build that runs out of memory while merging, or whose buffers are not counted against the
 /// memory limit.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_build_keeps_to_its_memory() {
+async fn index_build_stays_within_its_memory_budget() {
     within(170, "the builds", assert_bounded(&[50_000])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long (ten minutes): cargo test --release --test memory -- --ignored --nocapture"]
-async fn builds_over_ten_million_rows_keep_to_their_memory() {
+async fn builds_on_ten_million_rows_stay_within_their_memory_budget() {
     within(
         3600,
         "the builds",

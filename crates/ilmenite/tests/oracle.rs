@@ -10,7 +10,7 @@ const SEEDS: u64 = 20;
 const PATIENCE: Duration = Duration::from_secs(90);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_answer_is_the_same_in_every_way_it_is_asked_for() {
+async fn equivalent_queries_return_the_same_results() {
     let settings = Settings {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),
         family: Family::BesideItself,

@@ -88,7 +88,7 @@ async fn exit_codes() {
 type Damage<'a> = &'a dyn Fn(&Path);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_data_directory_is_refused_by_name() {
+async fn damaged_data_directory_is_refused_with_the_name_of_the_file() {
     within(120, "the test", async {
         let mut server = Server::start().await;
         let mut conn = server.connect().await;
@@ -162,7 +162,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_misbehaves_ends_its_own_connection_alone() {
+async fn misbehaving_client_affects_only_its_own_connection() {
     within(120, "the test", async {
         let server = Server::start().await;
         let mut witness = server.connect().await;
@@ -271,7 +271,7 @@ async fn a_client_that_misbehaves_ends_its_own_connection_alone() {
 
 /// Proxies and schema migration tools use these variables to identify a server.
 #[tokio::test(flavor = "multi_thread")]
-async fn variables_say_which_server_it_is() {
+async fn system_variables_identify_the_server() {
     let (mut server, other) = (Server::start().await, Server::start().await);
     let uuid = async |server: &Server| {
         let conn = &mut server.connect().await;

@@ -118,7 +118,7 @@ async fn wait_for_checkpoint(server: &Server) {
 /// The server discards the data that an import ingested before it was paused, but that data remains in the
 /// log. A restored store must still contain each row exactly once.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restored_store_has_the_rows_of_an_import_that_was_paused_once() {
+async fn restored_store_contains_the_rows_of_a_paused_and_resumed_import() {
     const ROWS: usize = 100_000;
     let log = tempfile::tempdir().unwrap();
     let uri = format!("file://{}", log.path().display());
@@ -222,7 +222,7 @@ async fn moments(count: u32, seed: u64) {
 /// Also guards against a concurrent schema change that corrupts the backup, and against the encryption key
 /// appearing in the server log.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restored_moment_is_a_prefix_of_what_was_acknowledged() {
+async fn point_in_time_restore_yields_a_prefix_of_the_acknowledged_commits() {
     within(7200, "the rounds", moments(rounds(), seed("moments"))).await;
 }
 
@@ -299,7 +299,7 @@ async fn take_overs(count: u32, mode: &str, seed: u64) {
 
 /// Also guards against split brain, in which a frozen leader resumes and keeps serving after the failover.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_standby_takes_over_and_lacks_no_more_than_was_shown() {
+async fn async_failover_loses_no_commit_before_the_reported_checkpoint() {
     within(
         7200,
         "the rounds",
@@ -309,7 +309,7 @@ async fn a_standby_takes_over_and_lacks_no_more_than_was_shown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_standby_lacks_nothing_that_was_shipped_in_sync() {
+async fn sync_failover_loses_no_acknowledged_commit() {
     within(
         7200,
         "the rounds",
@@ -319,7 +319,7 @@ async fn a_standby_lacks_nothing_that_was_shipped_in_sync() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restored_store_leaves_the_backup_alone_that_was_under_way() {
+async fn restored_store_does_not_resume_a_backup_that_was_in_progress() {
     let objects = tempfile::tempdir().unwrap();
     let [log, place] = ["log", "backup"].map(|name| format!("file://{}/{name}", objects.path().display()));
     let server = Server::with_args(&["--ship-to", &log]).await;

@@ -73,7 +73,7 @@ fn assert_quick(what: &str, mut times: Vec<Duration>) {
 /// Guards against a hang in which the task planner waits forever for subtask output that an empty table never
 /// produces.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_index_on_an_empty_table_is_there_at_once() {
+async fn add_index_on_an_empty_table_finishes_quickly() {
     within(170, "the starting case", async {
         let server = Server::start().await;
         let mut conn = server.connect().await;

@@ -73,7 +73,7 @@ fn terminate(child: &mut Child) -> Option<i32> {
 }
 
 #[test]
-fn is_ready_and_ends_when_told_to_though_clients_stay() {
+fn store_starts_and_exits_on_sigterm_despite_open_connections() {
     let temp = tempfile::tempdir().expect("a directory");
     let dir = temp.path().join("data");
     for _ in 0..2 {
@@ -91,7 +91,7 @@ fn is_ready_and_ends_when_told_to_though_clients_stay() {
 }
 
 #[test]
-fn bad_usage_is_told_apart_from_failure() {
+fn usage_errors_and_runtime_errors_have_different_exit_codes() {
     let bad = command().args(["--pretend-stores", "9"]).output().expect("runs");
     assert_eq!(bad.status.code(), Some(2));
     let temp = tempfile::tempdir().expect("a directory");

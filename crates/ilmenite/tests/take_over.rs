@@ -137,7 +137,7 @@ async fn succeeds(command: Command) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mariadb_is_taken_over_and_given_its_rows_back() {
+async fn data_round_trips_from_and_back_to_mariadb() {
     let of_debian = Path::new("/usr/sbin/mariadbd");
     let Some(program) = installed("mariadbd").or_else(|| of_debian.exists().then(|| of_debian.into())) else {
         return println!("skipped: mariadbd is not installed");

@@ -459,7 +459,7 @@ async fn rounds(nodes: &mut [Server], store: Option<&mut StoreProcess>, few: usi
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn partitions_and_their_twin_on_one_node() {
+async fn partitioned_table_matches_unpartitioned_on_one_node() {
     let seed = seed("twin");
     let mut node = Server::with_small_slots().await;
     within(
@@ -471,7 +471,7 @@ async fn partitions_and_their_twin_on_one_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn partitions_and_their_twin_on_three_nodes() {
+async fn partitioned_table_matches_unpartitioned_on_three_nodes() {
     let seed = seed("twin, three nodes");
     let Cluster { nodes, store, .. } = &mut Cluster::start(3, &[], &["--slots", "4"]).await;
     within(7200, "the rounds", rounds(nodes, Some(store), 3, seed)).await;

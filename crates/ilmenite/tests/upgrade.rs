@@ -38,7 +38,7 @@ async fn number(conn: &mut Conn, sql: &str) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_and_a_job_of_0_1_0_go_on() {
+async fn data_directory_of_0_1_0_opens_and_its_paused_job_resumes() {
     let mut server = Server::stopped(None, &[]);
     unpack(OF_0_1_0, server.dir());
     server.restart().await;

@@ -113,7 +113,7 @@ async fn optimistic_transactions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_way_to_commit() {
+async fn every_commit_protocol_succeeds() {
     let served = Served::new().await;
     split(&served).await;
     let client = connect(&served).await;

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_has_one_id_until_the_machine_starts_again() {
+    fn a_directory_keeps_its_local_id_until_reboot() {
         let dir = tempfile::tempdir().unwrap();
         let id = local_id(dir.path()).unwrap();
         assert_eq!(local_id(dir.path()).unwrap(), id);

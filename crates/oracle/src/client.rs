@@ -249,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_statement_hangs_only_if_another_server_answers_it_soon() {
+    fn timeout_is_a_hang_only_if_the_other_server_is_fast() {
         let after = |seconds| Client {
             waited: Duration::from_secs(seconds),
             ..Client::new(Place::Socket(PathBuf::new()))

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn order_and_the_form_of_strings_count_where_they_are_given() {
+    fn row_order_and_exact_strings_are_compared_only_when_requested() {
         let given = |order, strings| Given {
             order,
             strings,
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_counts_only_while_the_statement_has_one() {
+    fn row_order_is_compared_only_with_a_top_level_order_by() {
         let ordered = Given {
             order: true,
             ..Given::ROWS
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_of_a_value_may_be_met_or_not() {
+    fn data_dependent_errors_on_one_side_are_tolerated() {
         let given = Given::ROWS;
         let error = |code| Outcome::Error {
             code,

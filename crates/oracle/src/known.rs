@@ -44,7 +44,7 @@ impl Known {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_file_can_be_read() {
+    fn known_differences_file_parses() {
         super::Known::new().unwrap();
     }
 }

@@ -353,7 +353,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cuts_leave_out_what_may_go_and_put_parts_in_place_of_the_whole() {
+    fn reductions_drop_optional_parts_and_hoist_subexpressions() {
         let sum = Tree::value(
             "{} + {}",
             vec![Tree::value("a", vec![]), Tree::value("b", vec![])],
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_conditions_and_subqueries_are_hidden_from_a_planner() {
+    fn opaque_style_hides_predicates_and_subqueries_from_the_optimizer() {
         let equal = |a| {
             Tree::value(
                 "({} = {})",
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_column_goes_from_all_rows() {
+    fn removing_a_column_removes_it_from_all_rows() {
         let cell = |column: usize, text: &str| Tree::Column {
             of: (0, column),
             tree: Box::new(Tree::text(text)),

@@ -38,7 +38,7 @@ async fn serve() -> String {
 }
 
 #[tokio::test]
-async fn an_answer_comes_back() {
+async fn client_receives_the_server_response() {
     let mut ours = IlmeniteClient::connect(serve().await).await.expect("connects");
     let clear = Action::ClearFaults(ClearFaults { fault_id: 41 });
     let answer = ours.chaos(ChaosRequest { action: Some(clear) }).await;
@@ -46,7 +46,7 @@ async fn an_answer_comes_back() {
 }
 
 #[tokio::test]
-async fn refusals_keep_their_codes() {
+async fn errors_keep_their_grpc_status_codes() {
     let url = serve().await;
     let mut ours = IlmeniteClient::connect(url.clone()).await.expect("connects");
     let denied = ours.chaos(ChaosRequest::default()).await.expect_err("refused");

@@ -34,7 +34,7 @@ fn generate(proto: &Path, into: &Path) {
 }
 
 #[test]
-fn generated_code_is_that_of_the_protocol() {
+fn generated_code_matches_the_proto_files() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     let kept = here.join("generated");
     let update = std::env::var_os("UPDATE_PROTO").is_some();

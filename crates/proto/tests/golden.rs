@@ -43,7 +43,7 @@ fn context() -> kvrpcpb::Context {
 }
 
 #[test]
-fn prewrite_in_one_phase_with_a_limit() {
+fn one_phase_prewrite_with_max_commit_ts() {
     golden(
         kvrpcpb::PrewriteRequest {
             context: Some(context()),
@@ -104,7 +104,7 @@ fn prewrite_of_a_pessimistic_transaction() {
 }
 
 #[test]
-fn context_with_known_locks() {
+fn context_with_resolved_and_committed_locks() {
     golden(
         kvrpcpb::Context {
             priority: kvrpcpb::CommandPri::High.into(),
@@ -225,7 +225,7 @@ fn errors() {
 }
 
 #[test]
-fn commands_in_one_stream() {
+fn batch_commands_request_encoding() {
     use tikvpb::batch_commands_request::{Request, request::Cmd};
     golden(
         tikvpb::BatchCommandsRequest {
@@ -377,7 +377,7 @@ fn import() {
 }
 
 #[test]
-fn our_own_service_keeps_its_numbers() {
+fn ilmenite_service_field_numbers_are_stable() {
     use ilmenitepb::chaos_request::Action;
     golden(
         ilmenitepb::ChaosRequest {
@@ -398,7 +398,7 @@ fn our_own_service_keeps_its_numbers() {
 }
 
 #[test]
-fn services_have_the_names_of_the_protocol() {
+fn service_names_match_the_upstream_protocol() {
     fn name<S: NamedService>() -> &'static str {
         S::NAME
     }
@@ -416,7 +416,7 @@ fn services_have_the_names_of_the_protocol() {
 }
 
 #[test]
-fn fields_we_do_not_know_are_skipped() {
+fn unknown_fields_are_skipped() {
     // The message has a value, followed by two undeclared fields: 6 (non-empty execution details) and 7 (a
     // commit timestamp).
     let encoded = hex::decode("1a0176 320408011002 3805".replace(' ', "")).expect("hex");
@@ -453,7 +453,7 @@ fn values_are_not_copied() {
 /// A batch get can return tens of thousands of pairs, so each pair must take little more memory than its two
 /// byte strings.
 #[test]
-fn errors_cost_nothing_where_there_are_none() {
+fn boxed_errors_keep_messages_small() {
     let two = 2 * size_of::<Bytes>() + size_of::<usize>();
     assert_eq!(size_of::<kvrpcpb::KvPair>(), two);
     assert!(size_of::<kvrpcpb::GetResponse>() <= two);

@@ -67,7 +67,7 @@ fn assert_read_alike(first: &[u8], second: &[u8]) {
 }
 
 #[test]
-fn they_are_written_alike() {
+fn hand_written_and_derived_messages_encode_identically() {
     let lengths: Vec<usize> = (0..135).chain(16_370..16_390).chain([3 << 20]).collect();
     for odd in [0, 7, usize::MAX] {
         let (scan, write) = derived(&lengths, odd);
@@ -97,7 +97,7 @@ fn they_are_written_alike() {
 }
 
 #[test]
-fn they_are_read_alike_however_they_are_cut_or_changed() {
+fn split_truncated_or_corrupt_input_decodes_like_derived_messages() {
     let (mut scan, write) = derived(&[0, 1, 130, 2, 0, 3, 4], 5);
     let refused = scan.encode_to_vec();
     scan.region_error = None;
@@ -115,7 +115,7 @@ fn they_are_read_alike_however_they_are_cut_or_changed() {
 }
 
 #[test]
-fn what_is_received_or_sent_again_is_not_copied() {
+fn received_and_resent_pairs_are_not_copied() {
     let (mut scan, write) = derived(&[1, 200, 20_000], usize::MAX);
     scan.region_error = None;
     let received = Bytes::from(scan.encode_to_vec());
@@ -135,7 +135,7 @@ fn what_is_received_or_sent_again_is_not_copied() {
 }
 
 #[test]
-fn any_part_is_as_if_its_pairs_were_pushed() {
+fn any_slice_equals_the_same_pairs_pushed_individually() {
     let all = derived(&[0, 1, 130, 2, 20_000], usize::MAX).1.pairs;
     let of = |some: &[Pair]| Pairs::from(some.to_vec());
     for to in 0..=all.len() {

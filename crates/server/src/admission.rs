@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_handshake_makes_room_for_the_youngest() {
+    fn oldest_handshake_is_evicted_when_the_limit_is_reached() {
         let strangers = Strangers::at_most(10);
         let handshakes: Vec<_> = (0..10).map(|_| strangers.admit()).collect();
         assert!(handshakes.iter().all(|h| !h.displaced.is_cancelled()));
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn one_more_than_all_for_an_administrator() {
+    fn one_extra_connection_is_reserved_for_an_administrator() {
         let admission = Admission::default();
         let first = admission.enter(2).unwrap();
         let _second = admission.enter(3).unwrap();

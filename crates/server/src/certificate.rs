@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_written_as_openssl_writes_them() {
+    fn subject_and_issuer_use_the_openssl_format() {
         let mut params = CertificateParams::new(vec!["localhost".to_string()]).unwrap();
         let dn = &mut params.distinguished_name;
         *dn = rcgen::DistinguishedName::new();

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_written_is_read_however_it_compresses() {
+    async fn payloads_round_trip_with_zlib_and_zstd() {
         let noise: Vec<u8> = (0..100_000u64)
             .map(|i| (i.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40) as u8)
             .collect();
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn damage_is_an_error_and_takes_no_more_than_was_announced() {
+    async fn corrupt_or_truncated_frames_are_detected_with_bounded_memory() {
         let mut wire = Vec::new();
         write(&mut Compression::zlib(), &mut wire, &[b'a'; 10_000]).await;
         for at in 0..wire.len() {

@@ -382,7 +382,7 @@ mod tests {
 
     /// A truncated handshake response from an unauthenticated client must not crash the server.
     #[test]
-    fn truncated_hellos_are_malformed_and_never_panic() {
+    fn truncated_handshake_responses_never_panic() {
         let mut full = Vec::new();
         full.extend_from_slice(&capabilities(true).bits().to_le_bytes());
         full.extend_from_slice(&[0, 0, 0, 1, 46]);

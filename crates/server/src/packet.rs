@@ -522,7 +522,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn too_large_and_out_of_order_are_refused() {
+    async fn oversized_and_out_of_order_packets_are_rejected() {
         let (mut a, mut b) = pair().await;
         b.max_allowed_packet = 10;
         a.put(|out| out.extend_from_slice(&[0; 11]));

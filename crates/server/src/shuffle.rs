@@ -143,7 +143,7 @@ pub(crate) async fn receive(State(at): State<Arc<Receiver>>, request: Request) -
 
 #[cfg(test)]
 #[test]
-fn a_message_is_neither_read_nor_changed_on_its_way() {
+fn messages_are_encrypted_and_tampering_is_detected() {
     let (seal, message) = (Seal::new("secret"), b"values of rows".to_vec());
     let body = seal.close(message.clone()).unwrap();
     assert!(!body.starts_with(&message));

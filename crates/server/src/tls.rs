@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn suites_have_openssls_names() {
+    fn cipher_suites_use_openssl_names() {
         for (suite, name) in [
             ("TLS13_AES_256_GCM_SHA384", "TLS_AES_256_GCM_SHA384"),
             (

@@ -201,7 +201,7 @@ impl Resolve for PermittedAddresses {
 
 #[cfg(test)]
 #[tokio::test]
-async fn what_a_name_resolves_to_is_looked_at() {
+async fn resolver_rejects_forbidden_addresses() {
     let resolve = |name: &str| PermittedAddresses.resolve(name.parse().unwrap());
     assert!(resolve("localhost").await.is_ok());
     assert!(resolve("169.254.169.254").await.is_err());

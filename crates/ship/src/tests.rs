@@ -201,7 +201,7 @@ async fn change(store: &EmbeddedStore, rng: &mut StdRng) {
 /// Point-in-time recovery reproduces every recorded state, across leader restarts and lost responses. A
 /// standby takes over with the latest state and fences the old leader.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_moment_comes_back_and_a_standby_has_the_last() {
+async fn every_point_in_time_restores_and_standby_has_latest_state() {
     let (world, rng) = (World::new(), &mut StdRng::seed_from_u64(23));
     let before = EmbeddedStore::open(world.path("first"), options()).unwrap();
     for _ in 0..20 {
@@ -261,7 +261,7 @@ async fn every_moment_comes_back_and_a_standby_has_the_last() {
 /// An object store outage does not block commits. If the spool overflows, a new base backup is written and a
 /// restore into the gap is refused.
 #[tokio::test(flavor = "multi_thread")]
-async fn commits_go_on_while_the_object_store_is_away() {
+async fn commits_continue_during_an_object_store_outage() {
     let mut world = World::new();
     world.ship.spool_bytes = 64 << 10;
     let leader = world.lead().await;
@@ -301,7 +301,7 @@ async fn commits_go_on_while_the_object_store_is_away() {
 
 /// Changes made while log shipping was off reach the standby through a new base backup.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_was_changed_without_its_log_ships_a_new_base() {
+async fn unlogged_changes_trigger_a_new_base_backup() {
     let world = World::new();
     let leader = world.lead().await;
     shipped(&leader).await;
@@ -330,7 +330,7 @@ async fn a_store_that_was_changed_without_its_log_ships_a_new_base() {
 /// Guards against split brain: a leader that cannot reach the object store stops serving before the standby
 /// takes over.
 #[tokio::test(flavor = "multi_thread")]
-async fn one_that_is_cut_off_has_stopped_before_the_other_begins() {
+async fn partitioned_leader_stops_before_the_standby_takes_over() {
     for sync in [false, true] {
         let mut world = World::new();
         (world.ship.sync, world.ship.lease) = (sync, Some(Duration::from_secs(3)));
@@ -354,7 +354,7 @@ async fn one_that_is_cut_off_has_stopped_before_the_other_begins() {
 /// A missing, misplaced or corrupt segment or base backup part fails the restore with an error that names the
 /// object.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_missing_swapped_or_flipped_is_named() {
+async fn restore_error_names_the_missing_or_corrupt_object() {
     let world = World::new();
     let leader = world.lead().await;
     for at in 0..4 {
@@ -391,7 +391,7 @@ async fn what_is_missing_swapped_or_flipped_is_named() {
 /// Expired segments and base backups are deleted, and every point within the retention period can still be
 /// restored.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_too_old_goes_and_the_rest_is_enough() {
+async fn retention_deletes_old_data_and_keeps_recent_points_restorable() {
     let mut world = World::new();
     world.ship.retention = Duration::from_millis(600);
     let leader = world.lead().await;
@@ -422,7 +422,7 @@ async fn what_is_too_old_goes_and_the_rest_is_enough() {
 
 /// The retention policy must not delete a base backup or segments while a restore is reading them.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_being_restored_outlasts_the_retention() {
+async fn retention_keeps_data_that_a_restore_is_reading() {
     let mut world = World::new();
     let leader = world.lead().await;
     until("there is a base", || {
@@ -484,7 +484,7 @@ fn copy(from: &std::path::Path, to: &std::path::Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_older_copy_of_the_leaders_directory_does_not_lead() {
+async fn stale_copy_of_the_leader_directory_cannot_become_leader() {
     let world = World::new();
     for older in ["by a start", "by a commit"] {
         let leader = world.lead().await;
@@ -512,7 +512,7 @@ async fn an_older_copy_of_the_leaders_directory_does_not_lead() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_base_that_comes_after_a_take_over_hides_nothing() {
+async fn late_base_backup_from_old_leader_does_not_hide_new_commits() {
     let world = World::new();
     let leader = world.lead().await;
     shipped(&leader).await;
@@ -539,7 +539,7 @@ async fn a_base_that_comes_after_a_take_over_hides_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_base_that_vanishes_is_written_again() {
+async fn missing_base_backup_is_rewritten() {
     let mut world = World::new();
     world.ship.retention = Duration::from_secs(16);
     let leader = world.lead().await;

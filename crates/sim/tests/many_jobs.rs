@@ -62,7 +62,7 @@ async fn course(sim: Arc<Sim>) {
 }
 
 #[test]
-fn a_job_does_not_pass_what_those_before_it_have_left() {
+fn job_scans_do_not_slow_down_with_earlier_jobs_tombstones() {
     for nodes in [1, 3] {
         let report = run_course(Settings::still(nodes, 10), Trace::No, course);
         assert!(report.passed(), "{report}");
@@ -89,7 +89,7 @@ async fn two_at_once(sim: Arc<Sim>) {
 }
 
 #[test]
-fn a_submission_that_was_lost_does_not_take_the_job_that_got_its_id_for_its_own() {
+fn lost_submission_does_not_adopt_another_job_with_the_same_id() {
     let report = run_course(Settings::still(2, 10), Trace::No, two_at_once);
     assert!(report.passed(), "{report}");
 }

@@ -48,7 +48,7 @@ fn report(mutation: Option<Mutation>) -> Report {
 }
 
 #[test]
-fn nodes_that_go_on_writing_to_a_table_they_cannot_read_are_found() {
+fn writes_to_an_unreadable_table_are_detected() {
     let good = report(None);
     assert!(good.passed() && good.commits > 50, "{good}");
     let broken = report(Some(Mutation::GoesOnWriting));
@@ -63,7 +63,7 @@ fn nodes_that_go_on_writing_to_a_table_they_cannot_read_are_found() {
 /// Checks that nodes reject access to an unreadable table with a transient error that names the table.
 /// Clients and a running job must resume when the table becomes readable again.
 #[test]
-fn a_table_that_cannot_be_read_is_named_and_waited_for() {
+fn unreadable_table_is_reported_and_jobs_wait_for_it() {
     let mut settings = Settings::still(3, 300);
     settings.dml.clients = 4;
     let report = run_course(settings, Trace::Keep, |sim| async move {

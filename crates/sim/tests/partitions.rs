@@ -80,7 +80,7 @@ fn visited(mutation: Option<Mutation>) -> Report {
 
 /// Guards against a global index losing an entry when rows in two partitions temporarily have the same key.
 #[test]
-fn a_row_that_comes_from_another_partition_and_goes_is_reconciled() {
+fn row_moved_between_partitions_during_a_build_is_reconciled() {
     let report = visited(None);
     assert!(report.passed(), "{report}");
     let report = visited(Some(Mutation::MovesForgotten));

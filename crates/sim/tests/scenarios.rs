@@ -95,7 +95,7 @@ fn owner(sim: &Sim) -> Arc<Node> {
 
 /// Guards against a former owner's worker affecting a job during the new owner's term.
 #[test]
-fn an_owner_that_slept_does_not_stop_its_successors_build() {
+fn thawed_former_owner_does_not_stop_the_new_owners_build() {
     for clock_stands in [false, true] {
         course(Settings::still(3, 300), |sim| async move {
             let first = owner(&sim);
@@ -120,7 +120,7 @@ fn an_owner_that_slept_does_not_stop_its_successors_build() {
 /// Checks that a job completes when commits of any kind of DDL or task metadata are lost, delayed or
 /// unacknowledged. Guards against a lost schema version acknowledgement stalling the job.
 #[test]
-fn an_answer_that_is_lost_fails_no_job() {
+fn lost_or_delayed_commits_do_not_fail_a_job() {
     for prefix in [
         "i/mdl/",
         "i/sync/",
@@ -161,7 +161,7 @@ fn an_answer_that_is_lost_fails_no_job() {
 
 /// Guards against a pause or cancel waiting for a subtask that is assigned to a node which is not running it.
 #[test]
-fn a_claim_of_unknown_outcome_holds_up_no_pause_and_no_cancel() {
+fn unacknowledged_subtask_claim_does_not_block_pause_or_cancel() {
     for pauses in [true, false] {
         course(Settings::still(1, 300), |sim| async move {
             let node = owner(&sim);
@@ -193,7 +193,7 @@ fn a_claim_of_unknown_outcome_holds_up_no_pause_and_no_cancel() {
 }
 
 #[test]
-fn a_job_cancelled_at_once_is_waited_for_by_the_next() {
+fn next_job_waits_for_the_schema_version_of_a_job_cancelled_early() {
     course(Settings::still(3, 10), |sim| async move {
         let node = owner(&sim);
         let other = sim
@@ -227,7 +227,7 @@ fn a_job_cancelled_at_once_is_waited_for_by_the_next() {
 /// Checks that store errors during a cancellation are retried with backoff. The cancellation must not get
 /// stuck, and the job's final error must not change.
 #[test]
-fn errors_while_it_is_cancelled_are_waited_out_and_do_not_change_why_it_ended() {
+fn errors_during_cancel_are_retried_and_keep_the_cancel_reason() {
     let mut settings = Settings::still(2, 300);
     settings.rates.error = 0.15;
     course(settings, |sim| async move {
@@ -254,7 +254,7 @@ fn errors_while_it_is_cancelled_are_waited_out_and_do_not_change_why_it_ended() 
 
 /// Guards against leaking objects that were missing from the listing when the job cleaned up.
 #[test]
-fn objects_that_are_listed_late_are_swept() {
+fn objects_listed_late_are_cleaned_up() {
     course(Settings::still(2, 300), |sim| async move {
         let node = owner(&sim);
         sim.world.objects.lock().set_trouble(Trouble::ListingLag);
@@ -267,7 +267,7 @@ fn objects_that_are_listed_late_are_swept() {
 
 /// Guards against leaking objects that a frozen node uploads after the job has finished.
 #[test]
-fn objects_of_a_node_that_slept_are_swept() {
+fn objects_uploaded_by_a_thawed_node_are_cleaned_up() {
     let mut settings = Settings::still(3, 300);
     settings.rates.object_slow = 1.0;
     settings.rates.slow_max_ms = 400;
@@ -287,7 +287,7 @@ fn objects_of_a_node_that_slept_are_swept() {
 }
 
 #[test]
-fn a_hold_that_came_late_is_released() {
+fn gc_hold_registered_after_its_job_ended_is_released() {
     course(Settings::still(2, 10), |sim| async move {
         let hold = ilmenite_store::GcHold {
             id: "ddl/77/1".into(),
@@ -301,7 +301,7 @@ fn a_hold_that_came_late_is_released() {
 /// Guards against a job failing after a network partition because of its own node's stale lock or a cancelled
 /// request.
 #[test]
-fn a_second_failure_after_an_unreachable_store_fails_no_job() {
+fn repeated_store_partitions_do_not_fail_a_job() {
     course(Settings::still(1, 300), |sim| async move {
         let node = owner(&sim);
         let id = submit(&sim, &node, false, slow()).await;
@@ -326,7 +326,7 @@ fn node_works(sim: &Sim) -> bool {
 /// Checks that a new owner cleans up its predecessor's metadata lock requests, even if the reply to its
 /// election was lost.
 #[test]
-fn an_owner_that_does_not_know_that_it_is_clears_away_what_was_asked_before() {
+fn owner_with_a_lost_election_reply_cleans_up_stale_mdl_requests() {
     course(Settings::still(3, 10), |sim| async move {
         let first = owner(&sim);
         sim.world.plan_mishap(b"i/owner", 1, Mishap::ReplyLost);
@@ -376,7 +376,7 @@ fn a_job_that_fails_while_it_is_paused_ends_with_its_error() {
 }
 
 #[test]
-fn an_outage_without_end_ends_the_job_and_nothing_stays() {
+fn long_object_store_outage_rolls_back_the_job_and_leaks_nothing() {
     let mut settings = Settings::still(2, 300);
     settings.troubles.object_refusals = true;
     course(settings, |sim| async move {
@@ -432,7 +432,7 @@ fn a_job_that_is_paused_and_resumed_in_the_queue_keeps_its_place() {
 }
 
 #[test]
-fn a_commit_that_arrives_late_finds_its_tables_as_they_were() {
+fn schema_change_waits_for_a_delayed_commit() {
     course(Settings::still(2, 10), |sim| async move {
         let first = owner(&sim);
         let node = sim
@@ -476,7 +476,7 @@ fn a_commit_that_arrives_late_finds_its_tables_as_they_were() {
 /// Partitions the owner from the store in each job stage. The new owner must finish the job, and the former
 /// owner's late writes must be rejected.
 #[test]
-fn an_owner_that_is_cut_off_in_any_phase_is_followed() {
+fn owner_failover_completes_the_job_in_every_stage() {
     for stage in [
         Stage::DeleteOnly,
         Stage::WriteOnly,
@@ -503,7 +503,7 @@ fn an_owner_that_is_cut_off_in_any_phase_is_followed() {
 /// Freezes the first owner and then the second, so that the first node becomes the owner again. Only one
 /// worker may run the job at a time.
 #[test]
-fn an_owner_that_slept_and_is_owner_again_goes_on_once() {
+fn reelected_owner_runs_the_job_with_a_single_worker() {
     course(Settings::still(2, 300), |sim| async move {
         let first = owner(&sim);
         let second = sim
@@ -528,7 +528,7 @@ fn an_owner_that_slept_and_is_owner_again_goes_on_once() {
 /// Injects store errors while a build is being planned. A plan must cover the whole table or fail.
 /// Verification is off so that it cannot hide an incomplete plan.
 #[test]
-fn a_plan_that_fails_in_the_middle_is_never_a_smaller_one() {
+fn planning_errors_never_produce_an_incomplete_plan() {
     course(Settings::still(2, 300), |sim| async move {
         let node = owner(&sim);
         let settings = ilmenite_ddl::JobSettings {
@@ -597,7 +597,7 @@ fn a_duplicate_across_subtasks_is_found() {
 /// Kills nodes during ingestion and makes ingests fail partway. Entries that are ingested twice must not be
 /// reported as duplicates.
 #[test]
-fn what_another_node_ingests_again_is_no_duplicate() {
+fn reingested_entries_are_not_reported_as_duplicates() {
     let mut settings = Settings::still(3, 300);
     settings.rates.partial_ingest = 0.5;
     course(settings, |sim| async move {

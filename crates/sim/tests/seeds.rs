@@ -38,28 +38,28 @@ fn run(seeds: std::ops::Range<u64>, time: Duration) -> u64 {
 /// Runs enough seeds to cover every kind of fault. Regression tests for bugs that seeds exposed are in
 /// `scenarios.rs`.
 #[test]
-fn a_fixed_set_passes() {
+fn fixed_seeds_pass() {
     assert_eq!(run(0..40, Duration::from_secs(600)), 40);
 }
 
 /// Guards against a "snapshot too old" error rolling back a job instead of being retried. In this seed, a
 /// clock jump and a freeze delay the owner's scan until its snapshot has been garbage collected.
 #[test]
-fn a_seed_with_a_read_that_came_too_late_passes() {
+fn seed_with_a_snapshot_too_old_error_passes() {
     run(29_567..29_568, Duration::from_secs(600));
 }
 
 /// Guards against a node treating a table with an unparsable definition as having no indexes, which leaves a
 /// truncated partition's entries in a global index.
 #[test]
-fn a_seed_with_an_unreadable_table_in_partitions_passes() {
+fn seed_with_an_unreadable_partitioned_table_passes() {
     run(710_639..710_640, Duration::from_secs(600));
 }
 
 /// Guards against running the final checks before the only node has reloaded its table definitions. In this
 /// seed, no job remains to wait for when the faults end.
 #[test]
-fn a_seed_whose_troubles_end_with_an_unreadable_table_passes() {
+fn seed_whose_faults_end_with_an_unreadable_table_passes() {
     run(869..870, Duration::from_secs(600));
 }
 
@@ -79,7 +79,7 @@ fn new_seeds_pass() {
 }
 
 #[test]
-fn a_seed_repeats_itself() {
+fn same_seed_produces_the_same_events() {
     for seed in [3, 7, 11] {
         let (one, two) = (run_seed(seed, None, Trace::No), run_seed(seed, None, Trace::Keep));
         assert_eq!((one.hash, one.events), (two.hash, two.events), "seed {seed}");
@@ -92,7 +92,7 @@ fn a_seed_repeats_itself() {
 /// Checks that the simulation detects each deliberate bug. It first tries a seed that is known to expose the
 /// bug. If a change to the simulation has invalidated that seed, it searches the first 600 seeds.
 #[test]
-fn what_is_broken_on_purpose_is_found() {
+fn deliberate_bugs_are_detected() {
     for mutation in Mutation::ALL {
         let known = match mutation {
             Mutation::NoReconcile => 118,

@@ -90,12 +90,12 @@ fn nothing_was_lost(job: Job, steps: Steps) {
 }
 
 #[test]
-fn each_thread_of_each_node_ingests_a_range_and_no_object_is_asked_for() {
+fn shuffle_ingests_one_range_per_slot_without_object_requests() {
     build(|_| {}, |_, _, _| async {}, nothing_was_lost);
 }
 
 #[test]
-fn a_pause_keeps_the_entries() {
+fn pause_keeps_the_shuffled_entries() {
     let pause = |_, node: Arc<Node>, id| async move {
         node.ddl.pause(&[id]).await.remove(0).1.unwrap();
         tokio::time::sleep(Duration::from_secs(60)).await;
@@ -105,7 +105,7 @@ fn a_pause_keeps_the_entries() {
 }
 
 #[test]
-fn the_ranges_of_a_node_that_dies_are_built_through_runs_and_no_others() {
+fn only_a_dead_nodes_ranges_are_rebuilt_through_run_files() {
     let kill = |sim: Arc<Sim>, node: Arc<Node>, _| async move {
         sim.kill(
             sim.nodes()
@@ -129,7 +129,7 @@ fn the_ranges_of_a_node_that_dies_are_built_through_runs_and_no_others() {
 }
 
 #[test]
-fn so_are_those_of_a_node_that_is_not_reached() {
+fn unreachable_nodes_ranges_are_rebuilt_through_run_files() {
     let deafen = |sim: &Sim| drop(sim.world.listeners.lock().pop_last());
     build(
         deafen,

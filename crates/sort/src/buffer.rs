@@ -547,7 +547,7 @@ mod tests {
 
     /// Covers patterns that produce bad pivots, with enough slots to need several pieces.
     #[test]
-    fn words_in_any_pattern_are_sorted() {
+    fn sort_by_word_handles_adversarial_patterns() {
         let n = 5 * PIECE as u64 + 7;
         let patterns: [fn(u64, u64) -> u64; 7] = [
             |i, _| i.wrapping_mul(0x9e37_79b9_7f4a_7c15),

@@ -496,7 +496,7 @@ impl RunSetWriter {
 
 #[cfg(test)]
 #[test]
-fn a_part_is_moved_only_while_it_is_small() {
+fn part_buffer_is_reallocated_only_while_small() {
     let mut encoder = RunEncoder::new(4 << 20, None).unwrap();
     let mut capacities = Vec::new();
     for number in 0..10_000u64 {

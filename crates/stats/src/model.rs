@@ -363,7 +363,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_store_that_catches_up_with_its_count_makes_no_table_larger() {
+    fn lagging_store_count_does_not_inflate_the_row_estimate() {
         let rows_now = |stored_rows: u64, stored: f64| {
             let statistics = TableStatistics {
                 rows: 1000,

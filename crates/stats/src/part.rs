@@ -453,7 +453,7 @@ impl Reader {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn values_are_in_the_order_of_their_bytes_whatever_their_lengths() {
+    fn values_of_any_length_sort_in_byte_order() {
         let values: [&[u8]; 7] = [
             b"",
             b"\0",

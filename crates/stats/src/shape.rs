@@ -177,14 +177,14 @@ mod tests {
     }
 
     #[test]
-    fn few_values_are_all_kept_by_themselves() {
+    fn all_values_are_frequent_values_when_there_are_few() {
         let (frequent, buckets) = shaped(b"aabccc", 6, 3, detail(3, 2));
         assert_eq!(frequent, [(b'a', 2), (b'b', 1), (b'c', 3)]);
         assert!(buckets.is_empty());
     }
 
     #[test]
-    fn what_stands_out_is_kept_and_the_rest_is_in_even_buckets() {
+    fn common_values_go_to_topn_and_the_rest_to_equi_depth_buckets() {
         let (frequent, buckets) = shaped(b"abccccccccdefg", 14, 7, detail(2, 3));
         assert_eq!(frequent, [(b'c', 8)]);
         assert_eq!(
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_a_sample_has_once_stand_for_those_that_it_has_not() {
+    fn unseen_values_are_assigned_to_buckets_with_singletons() {
         // The sample is a tenth of the rows, and no value occurs often enough to be frequent.
         let (frequent, buckets) = shaped(b"aabbcdef", 80, 36, detail(2, 2));
         assert!(frequent.is_empty(), "{frequent:?}");
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_comes_of_nothing() {
+    fn empty_sample_or_zero_limits_give_empty_statistics() {
         assert_eq!(shaped(b"", 0, 0, detail(2, 2)), (vec![], vec![]));
         assert_eq!(shaped(b"abc", 3, 3, detail(0, 0)), (vec![], vec![]));
     }

@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_be_read_counts_as_not_there() {
+    fn undecodable_statistics_are_treated_as_missing() {
         let statistics = TableStatistics {
             rows: 7,
             ..TableStatistics::default()

@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_that_could_not_be_read_waits_until_more_is_written() {
+    fn failed_analysis_is_retried_only_after_more_writes() {
         let mut written = Written {
             rows: 5_000,
             ..Written::default()

@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_buffer_that_is_given_away_keeps_little_room() {
+    fn into_parts_frees_excess_capacity() {
         let mut batch = KvBatch::with_capacity(1, 1 << 20);
         batch.push(b"key", b"value");
         let (data, entries) = batch.into_parts();

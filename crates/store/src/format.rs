@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_format_is_read_as_it_was_written() {
+    fn format_row_round_trips() {
         let format = Format::of_this_program(7);
         assert_eq!(Format::decode("row", &format.encode()).unwrap(), format);
         let first = Format::decode("row", b"1").unwrap();
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_version_is_damage() {
+    fn invalid_version_is_reported_as_damaged() {
         for raw in ["", "0", "x 0.1.0", "-1", "4294967296"] {
             let error = Format::decode("row", raw.as_bytes()).unwrap_err();
             assert!(matches!(error, Error::Damaged { .. }), "{raw}: {error}");
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_one_names_the_program_to_use() {
+    fn newer_format_error_names_the_required_release() {
         let newer = Format {
             version: 3,
             program: "0.9.1".into(),

@@ -267,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn crc64_of_the_usual_check_string() {
+    fn crc64_matches_the_standard_check_value() {
         // This is the check value of CRC-64/XZ, which has the same polynomial, initial value and final
         // inversion.
         assert_eq!(!crc64(!0, b"123456789"), 0x995D_C9BB_DF19_39FA);

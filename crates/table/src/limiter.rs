@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lets_one_batch_through_and_forgives_debts_at_a_new_rate() {
+    fn admits_the_first_batch_and_resets_when_the_rate_changes() {
         let limiter = Limiter::default();
         assert_eq!(limiter.take(u64::MAX), None, "no limit");
         limiter.set_rate(1);

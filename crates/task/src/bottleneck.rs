@@ -84,7 +84,7 @@ impl Timesheet {
 
 #[cfg(test)]
 #[tokio::test(start_paused = true)]
-async fn a_wait_counts_while_it_lasts_and_is_forgotten_in_time() {
+async fn an_ongoing_wait_is_the_bottleneck_and_decays_after_it_ends() {
     let pass = |seconds| tokio::time::sleep(Duration::from_secs(seconds));
     let mut sheet = Timesheet::default();
     assert_eq!(sheet.bottleneck(), Bottleneck::Processor);

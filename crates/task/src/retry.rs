@@ -46,7 +46,7 @@ mod tests {
 
     /// Guards against a task that retries forever and so never ends.
     #[test]
-    fn bounded_in_count_and_time_and_only_for_transient_errors() {
+    fn only_transient_errors_are_retried_within_attempt_and_time_limits() {
         let policy = RetryPolicy {
             max_attempts: 3,
             ..DEFAULT_RETRY

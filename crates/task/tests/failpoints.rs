@@ -91,7 +91,7 @@ async fn counting(dir: &Path, kind: Counts, poll: Duration) -> (Arc<Catalog>, Ar
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn what_changes_during_a_decision_does_not_wait_for_the_poll() {
+async fn a_change_during_a_scheduler_decision_is_handled_without_polling() {
     let _alone = fail::FailScenario::setup();
     // The subtask ends during a scheduler decision that saw it still running.
     let slow = || tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(600)));

@@ -204,7 +204,7 @@ fn endless(context: &SubtaskContext) -> Result<Value, TaskError> {
 
 /// Guards against a task that hangs when a step has no subtasks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_to_do_in_any_step_succeeds_at_once() {
+async fn a_task_with_empty_steps_succeeds_without_polling() {
     for meta in [json!([0, 0]), json!([0, 1]), json!([1, 0])] {
         let world = world_with_poll(Toy::new(ok), Some(NO_POLL)).await;
         let id = world.submit("empty", meta.clone()).await;
@@ -229,7 +229,7 @@ async fn outputs_reach_the_next_steps_planner() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_same_key_is_the_same_task() {
+async fn submitting_the_same_key_twice_is_idempotent() {
     let world = world(Toy::new(ok)).await;
     let id = world.submit("once", json!([1, 0])).await;
     assert_eq!(world.submit("once", json!([5, 5])).await, id);
@@ -263,7 +263,7 @@ async fn a_planner_that_cannot_succeed_ends_the_task_with_its_error() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn planning_survives_what_passes() {
+async fn planning_retries_transient_errors() {
     let toy = Toy {
         gather_failures: AtomicU32::new(3),
         ..Toy::new(ok)
@@ -315,7 +315,7 @@ async fn transient_errors_are_retried_within_bounds_and_shown() {
 /// Non-transient errors, panics and unrequested cancellations revert the task without retries, and keep the
 /// error's message.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn other_errors_and_panics_revert_at_once() {
+async fn non_transient_errors_and_panics_revert_immediately() {
     let cases: [(Box<Run>, ErrorClass, &str); 4] = [
         (
             Box::new(|_| Err(TaskError::new(ErrorClass::User, "Duplicate entry"))),
@@ -351,7 +351,7 @@ async fn other_errors_and_panics_revert_at_once() {
 
 /// A resource error, such as a full disk, pauses the task with that reason until it is resumed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_ran_out_pauses_with_the_reason_and_goes_on_when_told() {
+async fn a_resource_error_pauses_the_task_until_it_is_resumed() {
     let full = Arc::new(AtomicU32::new(1));
     let seen = full.clone();
     let world = world(Toy::new(move |context| match seen.load(Ordering::SeqCst) {
@@ -373,7 +373,7 @@ async fn what_ran_out_pauses_with_the_reason_and_goes_on_when_told() {
 
 /// Cancellation ends both the running and the pending subtasks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cancel_stops_what_runs_and_what_waits() {
+async fn cancel_stops_running_and_pending_subtasks() {
     let world = world(Toy::new(endless)).await;
     let id = world.submit("long", json!([5, 1])).await;
     world
@@ -403,7 +403,7 @@ async fn cancel_stops_what_runs_and_what_waits() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn pause_keeps_checkpoints_and_resume_goes_on_from_them() {
+async fn resume_continues_from_the_checkpoints_kept_by_pause() {
     let mut toy = Toy::new(|context| {
         if context.subtask.checkpoint == Some(json!("half")) {
             return Ok(json!("from half"));
@@ -458,7 +458,7 @@ async fn many_tasks_share_few_slots_and_each_can_be_cancelled() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restarted_node_takes_back_what_it_was_doing() {
+async fn a_restarted_node_reclaims_its_interrupted_subtasks() {
     let world = world(Toy::new(endless)).await;
     let id = world.submit("interrupted", json!([2, 0])).await;
     world
@@ -529,7 +529,7 @@ async fn a_claim_that_was_lost_writes_nothing() {
 
 /// Checks fencing: after a failover, the former owner cannot cancel, pause or reconfigure a task.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_late_owners_commands_are_refused() {
+async fn a_former_owners_commands_are_refused() {
     let world = world(Toy::new(endless)).await;
     let (next, next_tasks, _) = node(&world.store, Toy::new(endless), 1, None).await;
     let id = world.submit("not his any more", json!([1, 0])).await;
@@ -558,7 +558,7 @@ async fn a_late_owners_commands_are_refused() {
 
 /// Succeeded subtasks are not rerun, whether a pause arrives just before or after the task ends.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_has_succeeded_is_neither_paused_nor_run_again() {
+async fn succeeded_subtasks_are_neither_paused_nor_rerun() {
     // The subtask succeeds just as it is asked to stop.
     let world = world(Toy::new(|context| {
         drop(endless(context));
@@ -590,7 +590,7 @@ async fn what_has_succeeded_is_neither_paused_nor_run_again() {
 
 /// Lowering the concurrency does not stop running subtasks, and their errors still fail the task.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fewer_threads_stop_nobody_and_lose_no_error() {
+async fn lowering_concurrency_stops_no_subtask_and_loses_no_error() {
     let fails = Arc::new(AtomicU32::new(0));
     let seen = fails.clone();
     let world = world(Toy::new(move |context| {
@@ -623,7 +623,7 @@ async fn fewer_threads_stop_nobody_and_lose_no_error() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_clean_up_that_hangs_holds_up_no_other_task() {
+async fn a_hanging_cleanup_does_not_block_other_tasks() {
     let toy = Toy {
         hangs: Some("hangs"),
         ..Toy::new(ok)
@@ -644,7 +644,7 @@ async fn a_clean_up_that_hangs_holds_up_no_other_task() {
 /// A plan too large for one transaction, or an output too large for one row, must fail the task. A retry
 /// would produce the same result.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_too_large_to_be_written_ends_the_task() {
+async fn an_oversized_plan_or_output_fails_the_task() {
     let world = world(Toy::new(|_| Ok(Value::String("x".repeat(101 << 20))))).await;
     let id = world.submit("large output", json!([1, 0])).await;
     let task = world.end(id).await;
@@ -662,7 +662,7 @@ async fn what_is_too_large_to_be_written_ends_the_task() {
 /// Reported progress does not decrease when a subtask restarts, and a step's progress is the sum over its
 /// subtasks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn progress_does_not_go_back_when_work_is_done_again() {
+async fn progress_does_not_decrease_when_a_subtask_restarts() {
     let world = world(Toy::new(|context| {
         let first = context.subtask.attempt == 1;
         context.progress(Progress {

@@ -70,7 +70,7 @@ async fn submit(store: &StoreRef, tasks: &Arc<Tasks>, kind: &str) -> TaskId {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_task_that_gives_way_leaves_the_only_slot_to_all_steps_of_a_later_one() {
+async fn a_low_priority_task_leaves_the_only_slot_to_a_later_normal_task() {
     let dir = tempfile::tempdir().unwrap();
     let options = EmbeddedOptions {
         partition: ilmenite_codec::key::partition_prefix_len,

@@ -85,7 +85,7 @@ fn licences_of_dependencies_are_permissive() {
 }
 
 #[test]
-fn nothing_heavy_is_in_the_build() {
+fn no_banned_crate_is_a_dependency() {
     let metadata = metadata();
     let nodes = metadata["resolve"]["nodes"].as_array().expect("nodes");
     let found: Vec<&str> = nodes
@@ -168,7 +168,7 @@ fn names(text: &str, name: &str) -> bool {
 }
 
 #[test]
-fn what_is_shipped_inherits_no_package_that_is_left_unoptimised() {
+fn dist_profile_fully_optimizes_every_package() {
     let manifest = read(&root().join("Cargo.toml"));
     let (others, dist) = manifest
         .split_once("[profile.dist.package]")

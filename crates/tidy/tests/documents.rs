@@ -34,7 +34,7 @@ fn anchor(heading: &str) -> String {
 }
 
 #[test]
-fn links_lead_somewhere() {
+fn relative_links_resolve() {
     let mut wrong = Vec::new();
     for document in documents() {
         let text = read(&document);
@@ -69,7 +69,7 @@ fn links_lead_somewhere() {
 /// Checks references of the form "`name` in `[file](path)`", including lists such as "`a`, `b` in
 /// `[file](path)`".
 #[test]
-fn names_are_in_the_files_they_are_said_to_be_in() {
+fn cited_names_exist_in_the_linked_files() {
     let mut wrong = Vec::new();
     let mut count = 0;
     for document in documents() {
@@ -122,7 +122,7 @@ const BY_CRATE: &[&str] = &["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/glossary
 /// Checks that each file cited as `crate/file.rs` exists, and that it contains the names in references such
 /// as "`name` in `crate/file.rs`".
 #[test]
-fn files_named_by_crate_are_there_with_what_is_in_them() {
+fn crate_relative_paths_exist_and_contain_the_cited_names() {
     let crates = crates();
     let source = |name: &str| -> Option<PathBuf> {
         let (of, file) = name.split_once('/')?;
@@ -174,7 +174,7 @@ fn is_named(content: &str, name: &str) -> bool {
 }
 
 #[test]
-fn the_map_fits_in_one_sitting() {
+fn architecture_overview_is_within_its_size_limit() {
     let bytes = read(&root().join("ARCHITECTURE.md")).len();
     assert!(bytes <= MAX_MAP_BYTES, "ARCHITECTURE.md has {bytes} bytes");
 }

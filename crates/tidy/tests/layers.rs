@@ -50,7 +50,7 @@ fn map() -> Vec<Row> {
 }
 
 #[test]
-fn the_map_is_what_the_manifests_say() {
+fn crate_table_matches_the_manifests() {
     let map = map();
     let crates = crates();
     assert!(crates.len() > 20, "only {} crates were found", crates.len());
@@ -94,7 +94,7 @@ fn the_map_is_what_the_manifests_say() {
 }
 
 #[test]
-fn no_crate_knows_one_above_it() {
+fn no_crate_depends_on_a_higher_layer() {
     let map = map();
     let floor = |name: &str| map.iter().position(|row| row.name == name);
     for (at, Row { name, knows, .. }) in map.iter().enumerate() {
@@ -109,7 +109,7 @@ fn no_crate_knows_one_above_it() {
 }
 
 #[test]
-fn no_circle_of_modules_is_large() {
+fn module_dependency_cycles_are_small() {
     let mut large = Vec::new();
     for of in crates() {
         for circle in circles(&of) {

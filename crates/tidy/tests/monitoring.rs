@@ -113,7 +113,7 @@ fn expressions(value: &Value, found: &mut Vec<String>) {
 }
 
 #[test]
-fn panels_and_rules_ask_for_metrics_that_there_are() {
+fn dashboard_and_alerts_use_existing_metrics() {
     let metrics = metrics();
     let dir = root().join("docs/monitoring");
     let dashboard: Value = serde_json::from_str(&read(&dir.join("grafana.json"))).expect("JSON");
@@ -132,7 +132,7 @@ fn panels_and_rules_ask_for_metrics_that_there_are() {
 }
 
 #[test]
-fn what_is_not_counted_is_found() {
+fn unknown_metrics_and_labels_are_detected() {
     let metrics = metrics();
     for wrong in [
         "rate(ilmenite_no_such_total[5m])",

@@ -156,7 +156,7 @@ impl TikvService {
 
 #[cfg(test)]
 #[test]
-fn builds_step_aside_only_for_who_waits_for_a_table() {
+fn only_foreground_table_requests_throttle_index_builds() {
     let scan = |start: &[u8]| ScanRequest {
         start_key: Bytes::copy_from_slice(start),
         ..Default::default()

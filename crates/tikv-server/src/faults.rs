@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn strikes_what_fits_as_often_as_asked() {
+    fn fault_applies_to_matching_requests_up_to_its_count() {
         let faults = Faults::default();
         assert!(faults.add(1, fault(FaultKind::Unavailable, 0)).is_err(), "no end");
         faults.add(1, fault(FaultKind::Unavailable, 2)).unwrap();
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn ends_in_time_and_when_cleared() {
+    fn fault_ends_on_expiry_or_when_cleared() {
         let faults = Faults::default();
         let timed = Fault {
             duration_ms: 30,

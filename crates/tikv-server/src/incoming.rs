@@ -166,7 +166,7 @@ impl AsyncWrite for Incoming {
 
 #[cfg(test)]
 #[tokio::test]
-async fn a_connection_is_known_by_its_settings_however_they_are_cut_and_nothing_is_lost() {
+async fn fragmented_http2_settings_are_classified_without_losing_bytes() {
     use tokio::io::AsyncWriteExt;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let with_window = |bytes: u32| {

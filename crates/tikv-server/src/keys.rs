@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whole_keys_come_back() {
+    fn keys_round_trip_and_malformed_keys_are_rejected() {
         for raw in [&b""[..], b"a", b"12345678", b"123456789", b"\0\xff"] {
             assert_eq!(decode(&encode(raw)).as_deref(), Some(raw));
         }

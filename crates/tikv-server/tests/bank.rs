@@ -598,7 +598,7 @@ impl Bank {
 
 /// Guards against a scan missing commits that were in progress at its snapshot.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_snapshot_adds_up_whatever_happens() {
+async fn every_snapshot_keeps_the_total_under_crashes_and_region_changes() {
     let seconds = std::env::var("BANK_SECONDS")
         .ok()
         .and_then(|s| s.parse().ok())

@@ -51,7 +51,7 @@ fn pair(key: &str, value: &str) -> (String, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_later_flush_writes_over_an_earlier_one() {
+async fn later_flush_overwrites_an_earlier_flush() {
     let served = Served::new().await;
     let c = served.client().await;
     c.write(&[("c", Some("old"))]).await;
@@ -116,7 +116,7 @@ async fn a_later_flush_writes_over_an_earlier_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn flushes_are_checked_as_prewrites_are() {
+async fn flushes_get_the_same_checks_as_prewrites() {
     let served = Served::new().await;
     let c = served.client().await;
     c.write(&[("b", Some("there"))]).await;
@@ -178,7 +178,7 @@ async fn flushes_are_checked_as_prewrites_are() {
 
 /// A scan applies the lock of every key that it passes, regardless of the number of locks.
 #[tokio::test(flavor = "multi_thread")]
-async fn scans_go_past_many_flushed_locks() {
+async fn scans_handle_many_flushed_locks() {
     const KEYS: usize = 3000;
     let served = Served::new().await;
     let c = served.client().await;

@@ -10,7 +10,7 @@ use support::*;
 
 /// Invalid files are rejected with a gRPC error status, as in TiKV.
 #[tokio::test(flavor = "multi_thread")]
-async fn files_that_could_not_be_taken_in_are_refused() {
+async fn invalid_import_files_are_rejected() {
     let served = Served::new().await;
     let c = served.client().await;
     let ts = c.ts().await;
@@ -47,7 +47,7 @@ async fn files_that_could_not_be_taken_in_are_refused() {
 /// Before an ingest, a client splits regions at raw keys, receives the resulting regions, and asks PD to
 /// scatter them.
 #[tokio::test(flavor = "multi_thread")]
-async fn regions_are_cut_and_spread_on_request() {
+async fn regions_are_split_and_scattered_on_request() {
     let served = Served::new().await;
     let c = served.client().await;
     let request = SplitRegionRequest {
@@ -81,7 +81,7 @@ async fn regions_are_cut_and_spread_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn imported_pairs_lie_under_newer_versions() {
+async fn imported_pairs_do_not_hide_newer_versions() {
     let served = Served::new().await;
     let c = served.client().await;
     let s = c.ts().await;

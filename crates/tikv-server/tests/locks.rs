@@ -84,7 +84,7 @@ async fn a_pessimistic_transaction_from_lock_to_commit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn waiters_wait_and_circles_are_found() {
+async fn lock_waits_time_out_and_deadlocks_are_detected() {
     let served = Served::new().await;
     let c = served.client().await;
     let (one, two) = (c.ts().await, c.ts().await);
@@ -150,7 +150,7 @@ fn status(primary: &str, start_ts: u64, now: u64) -> CheckTxnStatusRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_becomes_of_a_transaction() {
+async fn status_check_handles_live_committed_expired_and_unknown_txns() {
     let served = Served::new().await;
     let c = served.client().await;
     // A live transaction is pushed past the reader's timestamp, and the reader then ignores its locks.
@@ -382,7 +382,7 @@ async fn heartbeats_keep_a_transaction_alive() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_without_a_value_stands_in_the_way_of_older_writers() {
+async fn committed_lock_record_conflicts_with_older_writers() {
     let served = Served::new().await;
     let c = served.client().await;
     c.write(&[("a", Some("1"))]).await;
@@ -494,7 +494,7 @@ async fn locks_and_statuses_survive_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn opened_natively_what_was_left_is_settled() {
+async fn opening_in_embedded_mode_resolves_leftover_locks() {
     use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
     use ilmenite_store::Store;
     let temp = tempfile::tempdir().expect("a directory");
@@ -555,7 +555,7 @@ async fn opened_natively_what_was_left_is_settled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn faults_strike_and_end() {
+async fn injected_faults_trigger_and_expire() {
     let served = Served::new().await;
     let c = served.client().await;
     c.write(&[("a", Some("1"))]).await;

@@ -64,7 +64,7 @@ async fn commits_in_one_phase_and_in_two() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn conflicts_are_reported_as_they_are() {
+async fn each_kind_of_conflict_gets_its_own_error() {
     let served = Served::new().await;
     let c = served.client().await;
     let old = c.ts().await;
@@ -110,7 +110,7 @@ async fn conflicts_are_reported_as_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_phase_past_its_limit_leaves_locks() {
+async fn one_phase_commit_past_max_commit_ts_falls_back_to_locks() {
     let served = Served::new().await;
     let c = served.client().await;
     let start_ts = c.ts().await;

@@ -23,7 +23,7 @@ fn bounds(regions: &[pdpb::Region]) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_are_held_to_their_regions() {
+async fn requests_are_validated_against_their_regions() {
     let served = Served::new().await;
     let c = served.client().await;
     let old = c.context(b"m").await;
@@ -164,7 +164,7 @@ async fn requests_are_held_to_their_regions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pd_answers() {
+async fn pd_serves_stores_timestamps_regions_and_ids() {
     let served = Served::new().await;
     let c = served.client().await;
     let stranger = pdpb::GetStoreRequest {
@@ -230,7 +230,7 @@ async fn pd_answers() {
 
 /// While a fault makes PD unavailable, store calls still succeed. PD works again once the fault is cleared.
 #[tokio::test(flavor = "multi_thread")]
-async fn pd_is_away_on_demand() {
+async fn injected_fault_makes_only_pd_unavailable() {
     let served = Served::new().await;
     let c = served.client().await;
     let context = c.context(b"a").await;
@@ -280,7 +280,7 @@ async fn pd_is_away_on_demand() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn safe_points_hold_back_garbage_collection() {
+async fn service_safe_points_limit_garbage_collection() {
     let served = Served::new().await;
     let c = served.client().await;
     let hold = |id: &'static str, ttl: i64, ts: u64| {
@@ -416,7 +416,7 @@ async fn large_regions_are_split() {
 /// Data in the memtable must be attributed to regions proportionally. If each region counted all of it, every
 /// region would look too large and splitting would never end.
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_in_memory_do_not_split_regions_without_end() {
+async fn memtable_rows_do_not_cause_endless_splits() {
     let temp = tempfile::tempdir().expect("a directory");
     let served = Served::open(
         &temp.path().join("db"),

@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_are_puts_and_deletes() {
+    fn versions_include_only_puts_and_deletes() {
         let mut fenced = write(Op::Put, 1, 2, "overwritten and collected");
         fenced.gc_fence = 3;
         let info = MvccInfo {
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn only_locks_of_commits_are_waited_for() {
+    fn only_prewrite_locks_block_version_reads() {
         let key = Bytes::from("k");
         let mut info = MvccInfo::default();
         assert!(lock_in_the_way(&info, &key).is_none());

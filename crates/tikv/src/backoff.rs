@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn bounded_in_time_with_the_last_error_in_the_text() {
+    async fn time_limit_ends_retries_and_reports_the_last_error() {
         let mut backoff = Backoff::new("get", Duration::from_secs(2));
         backoff.wait(Pause::Network, "test", cause()).await.unwrap();
         tokio::time::advance(Duration::from_secs(2)).await;
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn bounded_in_count_and_keeping_the_class() {
+    async fn attempt_limit_ends_retries_and_keeps_the_error_class() {
         let mut backoff = Backoff::new("get", Duration::from_secs(3600));
         let full = || Error::DiskFull("store 1".into());
         let mut waits = 0;
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn waits_grow_and_honour_what_the_store_asked_for() {
+    async fn delays_grow_and_respect_the_requested_minimum() {
         let mut backoff = Backoff::new("get", Duration::from_secs(3600));
         let mut last = Duration::ZERO;
         for _ in 0..12 {

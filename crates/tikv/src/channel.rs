@@ -163,7 +163,7 @@ pub(crate) fn text(status: &Status) -> String {
 
 #[cfg(test)]
 #[test]
-fn no_connection_is_served_by_whoever_asked_for_it_first() {
+fn connections_do_not_run_on_the_first_callers_runtime() {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     builder.enable_all();
     let (own, other) = (builder.build().unwrap(), builder.build().unwrap());

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bounds_come_back_and_odd_ones_keep_their_order() {
+    fn bounds_round_trip_and_malformed_bounds_keep_their_order() {
         for raw in [&b""[..], b"a", b"12345678", b"t\x80\0\0\0\0\0\0\x01_r"] {
             assert_eq!(&decode_bound(&encode_start(raw))[..], raw);
         }

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_without_a_field_of_their_own() {
+    fn errors_without_a_protocol_field_are_parsed_from_text() {
         let abort = |text: &str| {
             let e = KeyError {
                 abort: text.into(),

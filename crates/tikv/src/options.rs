@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_name_endpoints() {
+    fn url_is_parsed_into_unique_endpoints() {
         assert_eq!(
             parse_url("tikv://a:1,b:2379,a:1").unwrap(),
             vec!["a:1".to_owned(), "b:2379".to_owned()]
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_urls_say_what_is_wrong() {
+    fn invalid_urls_give_specific_errors() {
         for (url, part) in [
             ("pd://a:1", "begin with tikv://"),
             ("tikv://", "no port"),

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn outcomes_are_remembered_within_bounds() {
+    fn cache_evicts_the_oldest_outcomes() {
         let outcomes = Outcomes::default();
         for ts in 0..MAX_OUTCOMES as u64 + 10 {
             outcomes.put(ts, Outcome::Committed(Timestamp(ts + 1)));

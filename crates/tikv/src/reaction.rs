@@ -294,7 +294,7 @@ mod tests {
 
     /// The error must name the unreachable follower's store, and that store's address must be fetched again.
     #[test]
-    fn what_fails_on_a_follower_is_not_said_of_the_leader() {
+    fn follower_failure_is_not_attributed_to_the_leader() {
         let away = Failure::Peer {
             store_id: 3,
             failure: Box::new(Failure::Call(Status::unavailable("connection refused"))),
@@ -322,7 +322,7 @@ mod tests {
     /// Each case lists a region error, the expected cache update, whether the store's address is fetched
     /// again, and the backoff kind (`None` if the request fails).
     #[test]
-    fn each_region_error_has_its_reaction() {
+    fn each_region_error_has_the_expected_retry_policy() {
         use Pause::*;
         let current = metapb::Region {
             id: 7,
@@ -518,7 +518,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_that_fail_keep_their_class() {
+    fn non_retryable_errors_keep_their_error_class() {
         use ilmenite_base::ErrorClass::*;
         let class = |fill: Fill| match planned(fill).next {
             Next::Fail(e) => e.class(),
@@ -533,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_store_is_left_alone_as_long_as_it_asks_within_reason() {
+    fn busy_backoff_follows_the_store_up_to_a_limit() {
         let least = |fill: Fill| match planned(fill).next {
             Next::Retry { least, .. } => least.as_millis(),
             next => panic!("{next:?}"),
@@ -555,7 +555,7 @@ mod tests {
     }
 
     #[test]
-    fn no_answer_is_not_the_same_as_a_refusal() {
+    fn lost_response_has_unknown_outcome_but_rejection_does_not() {
         let lost = Failure::Call(Status::unavailable("connection reset"));
         assert!(lost.outcome_unknown());
         let r = plan(&lost, 4);

@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn found_from_the_end_too() {
+    fn region_lookup_by_end_key() {
         let mut map = Map::default();
         map.insert(region(1, "", "g", 1));
         map.insert(region(2, "g", "p", 1));

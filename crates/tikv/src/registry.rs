@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_of_transactions_and_ingests() {
+    fn oldest_timestamp_covers_transactions_and_ingests() {
         let registry = Registry::new(1 << 20, 1 << 20);
         assert_eq!(registry.oldest(Duration::MAX), None);
         registry.begin(Timestamp(7));

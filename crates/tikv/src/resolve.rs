@@ -426,7 +426,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lock_has_time_left_from_its_own_start() {
+    fn lock_ttl_counts_from_the_start_timestamp() {
         let start = Timestamp::from_millis(1000).0 + 5;
         let at = |ms| time_left(start, 300, Timestamp::from_millis(ms));
         assert_eq!(at(1000), Duration::from_millis(300));
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_final_is_remembered() {
+    fn only_final_outcomes_are_cached() {
         let answer = |commit_version, action: Action| {
             ended(&CheckTxnStatusResponse {
                 commit_version,

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replaced_files_are_used_when_they_can_be() {
+    fn replaced_files_are_loaded_only_if_valid() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
         let write = |name: &str| {

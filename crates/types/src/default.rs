@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn the_implicit_default_of_every_type_comes_back_from_its_text() {
+    fn implicit_defaults_of_all_types_round_trip_through_text() {
         let mut columns: Vec<FieldType> = (0..=255u8)
             .filter_map(|code| TypeCode::try_from(code).ok())
             .filter(|tp| *tp != TypeCode::Null)
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_text_are_kept() {
+    fn defaults_preserve_bytes_that_are_not_utf8() {
         let bits = column(TypeCode::Bit, 64, 0);
         let bytes = FieldType {
             collation: Collation::BINARY,

@@ -405,7 +405,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_json_is_tidbs_and_comes_back_as_it_was() {
+    fn field_types_round_trip_through_tidb_json() {
         let text = r#"{"Tp":15,"Flag":1,"Flen":20,"Decimal":0,"Charset":"utf8mb4","Collate":"utf8mb4_general_ci","Elems":null}"#;
         let ty: FieldType = serde_json::from_str(text).unwrap();
         assert_eq!(ty.collation, Collation::UTF8MB4_GENERAL_CI);

@@ -42,7 +42,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn varints(n in any::<u64>()) {
+        fn varints_round_trip(n in any::<u64>()) {
             let mut out = Vec::new();
             write_uvarint(n, &mut out);
             prop_assert_eq!(read_uvarint(&out).unwrap(), (n, out.len()));

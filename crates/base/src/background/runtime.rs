@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn subtasks_and_what_they_start_yield_to_statements_and_nothing_else_does() {
+    async fn only_subtasks_and_their_spawned_threads_get_a_lower_priority() {
         let usual = niceness();
         let background = Background::new("subtask", 2).unwrap();
         for _ in 0..3 {

@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn who_starves_again_and_again_stays_longer_in_the_usual_class() {
+    fn repeated_starvation_extends_the_time_in_the_normal_class() {
         let mut hunger = Hunger::default();
         assert!((0..20).all(|look| hunger.look(look % 2 == 0)), "once is chance");
         assert_eq!(respites(&mut hunger, 8), [4, 8, 16, 32, 64, 128, 256, 256]);
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn threads_step_aside_for_many_statements_and_come_back() {
+    fn background_threads_leave_one_cpu_free_only_under_heavy_load() {
         std::thread::spawn(|| {
             let (mut steward, thread) = (Steward::new(), Arc::new(Thread::current()));
             steward.wards.push(Ward::new(Arc::downgrade(&thread)));
@@ -359,7 +359,7 @@ mod tests {
     /// This test passes trivially if the process may not use the idle class. The previous test covers that
     /// case.
     #[test]
-    fn a_thread_that_starves_is_taken_back() {
+    fn a_starving_thread_returns_to_the_normal_class() {
         let all = processors(false).unwrap();
         let (ends, (tell, told)) = (AtomicBool::new(false), mpsc::channel());
         let spin = || {

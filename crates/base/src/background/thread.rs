@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_that_waits_is_told_from_one_that_works() {
+    fn blocked_and_running_threads_are_distinguished() {
         let own = Thread::current();
         assert!(own.is_runnable());
         let (tell, told) = std::sync::mpsc::channel();
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn one_processor_is_left_unless_it_is_the_only_one() {
+    fn one_cpu_is_reserved_unless_it_is_the_only_one() {
         let (all, fewer) = (processors(false).unwrap(), processors(true).unwrap());
         assert_eq!(fewer.count(), (all.count() - 1).max(1));
     }

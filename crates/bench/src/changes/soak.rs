@@ -152,7 +152,7 @@ fn faults(minutes: &[Minute], longest_ms: f64) -> Vec<String> {
 
 #[cfg(test)]
 #[test]
-fn a_long_statement_and_a_build_that_stands_still_are_faults() {
+fn slow_statements_and_stalled_builds_are_reported() {
     let minute = |max_ms, builds| Minute {
         clients: Phase {
             max_ms,

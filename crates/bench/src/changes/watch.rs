@@ -84,7 +84,7 @@ impl Watched {
 
 #[cfg(test)]
 #[test]
-fn progress_is_held_against_what_came_of_it() {
+fn progress_samples_yield_monotonicity_stall_time_and_eta_accuracy() {
     let look = |at_seconds, percent| Look {
         at_seconds,
         percent,

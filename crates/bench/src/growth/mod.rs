@@ -308,7 +308,7 @@ mod tests {
     use crate::results::record;
 
     #[test]
-    fn the_newest_result_of_each_size_counts() {
+    fn newest_result_is_used_for_each_row_count() {
         let mut records = vec![
             record(ADD_INDEX, "k", SYSTEM, 3000, &[3.0]),
             record(ADD_INDEX, "k", SYSTEM, 1000, &[1.0]),

@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_small_build_by_hand() {
+    async fn small_build_matches_manual_calculation() {
         let machinery = machinery().await;
         let build = machinery.build(&SETUP);
         // 200 MB of rows on two slots with four subtasks each gives 25 MB per subtask. Each subtask writes
@@ -285,7 +285,7 @@ mod tests {
     /// Checks how the modelled costs grow with index size, and that `reach` finds the size at which each
     /// limit is first exceeded.
     #[tokio::test]
-    async fn what_grows_and_where_it_ends() {
+    async fn costs_grow_with_index_size_until_a_limit_is_reached() {
         let machinery = machinery().await;
         let at = |entries| machinery.build(&Setup { entries, ..SETUP });
         let (small, large) = (at(1_000_000_000), at(100_000_000_000));

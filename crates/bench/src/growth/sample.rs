@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_greatest_number_is_found() {
+    fn search_finds_the_largest_value_that_fits() {
         for wanted in [1, 2, 3, 7, 8, 9, 1000] {
             assert_eq!(most(|n| n <= wanted), wanted as u64);
         }
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_sample_tells_what_the_planner_decides_by() {
+    async fn sample_provides_entry_sizes_and_fan_in() {
         let sample = Sample::take().await.unwrap();
         assert_eq!(sample.entry_bytes(), 19.0);
         assert!(

@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_cover_every_run_once() {
+    fn key_ranges_cover_every_run_exactly_once() {
         let runs = [
             entries(&[b"xa1", b"xc1", b"xd1", b"xz1"]),
             entries(&[b"xb2", b"xy2"]),
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn merged_pieces_are_the_whole_in_order() {
+    fn merged_ranges_contain_all_keys_in_order() {
         let dir = tempfile::tempdir().unwrap();
         let db = Database::builder(dir.path()).open().unwrap();
         let index = db.keyspace(INDEX_NAME, || index_options(Column::K)).unwrap();

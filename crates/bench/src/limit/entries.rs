@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_sort_as_their_values_and_then_by_handle() {
+    fn entries_sort_by_value_then_by_handle() {
         let rows = [(7, "b"), (-1, "aaaaaaaaaab"), (7, "aaaaaaaaaaa"), (300, "a")];
         let order = |column| {
             let mut entries = Entries::default();
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn integers_of_all_lengths() {
+    fn integers_of_every_width_are_decoded() {
         assert_eq!(int(&[0xff]), Some(-1));
         assert_eq!(int(&300i16.to_le_bytes()), Some(300));
         assert_eq!(int(&(-70_000i32).to_le_bytes()), Some(-70_000));

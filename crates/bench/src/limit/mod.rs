@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_shares_only_what_never_changes() {
+    fn clone_hard_links_only_immutable_files() {
         let dir = tempfile::tempdir().unwrap();
         let (from, to) = (dir.path().join("a"), dir.path().join("b"));
         std::fs::create_dir_all(from.join("keyspaces/1/tables")).unwrap();

@@ -390,7 +390,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metrics_of_objects_are_found() {
+    fn object_storage_metrics_are_parsed() {
         let text = "# TYPE x counter\nilmenite_object_requests_total{op=\"put\"} 12\n\
                     ilmenite_object_bytes_total{direction=\"out\"} 3000\nilmenite_store_x 9\n";
         let found = object_metrics(text);

@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_of_statements_add_up() {
+    fn psql_timings_are_summed() {
         let (count, seconds) = times("Time: 12.5 ms\nx\nTime: 61000.0 ms (01:01.000)\n");
         assert_eq!(count, 2);
         assert!((seconds - 61.0125).abs() < 1e-9);

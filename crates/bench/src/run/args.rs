@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn systems_are_chosen_by_name_or_its_beginning() {
+    fn systems_are_selected_by_name_or_prefix() {
         let wanted = |filter: &str, system: &str| {
             let filter: Vec<String> = filter.split_terminator(',').map(str::to_owned).collect();
             is_wanted(&filter, system)

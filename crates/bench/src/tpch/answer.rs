@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_held_against_each_other_by_value() {
+    fn results_are_compared_by_value_with_numeric_tolerance() {
         let difference = |a, b| difference(&rows(a), &rows(b));
         assert_eq!(difference("a|1.5\nb|2", "b|2.0000\na|1.4999"), None);
         assert_eq!(difference("a|NULL", "a|NULL"), None);

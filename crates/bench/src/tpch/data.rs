@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_in_parts_has_each_row_once() {
+    fn splitting_a_table_into_files_preserves_its_rows() {
         let dir = tempfile::tempdir().unwrap();
         let rows = |parts| {
             let path = |part| dir.path().join(format!("{parts}-{part}"));

@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn the_share_of_query_11_goes_with_the_scale() {
+    fn query_11_fraction_depends_on_the_scale_factor() {
         assert!(query(11, 0.1).contains("* 0.0010000000\n"));
         assert_eq!(query(12, 0.1), QUERIES[11]);
     }

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn types_keep_their_weights_wherever_they_stand() {
+    fn nested_column_types_are_marked_to_keep_old_collation_weights() {
         let text =
             r#"{"Tp":15,"Flag":0,"Flen":1,"Decimal":0,"Charset":"utf8mb4","Collate":"utf8mb4_general_ci"}"#;
         let mut row = serde_json::json!({"charset": "utf8mb4", "cols": [{"type": serde_json::from_str::<Value>(text).unwrap()}]});

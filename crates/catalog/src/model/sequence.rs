@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn values_go_on_from_the_far_end() {
+    fn a_cycling_sequence_wraps_around_to_the_opposite_bound() {
         let up = sequence(5, 3, 1, 10);
         let values: Vec<i64> = (1..=8).map(|n| up.value(n)).collect();
         assert_eq!(values, [5, 8, 1, 4, 7, 10, 1, 4]);
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_is_set_is_found_in_its_cycle() {
+    fn setval_finds_the_ordinal_within_the_current_cycle() {
         let up = sequence(5, 3, 1, 10);
         assert_eq!(up.number_at(8, 1), Some(2));
         // A value between two steps rounds down, so the next value comes after it.

@@ -5,7 +5,7 @@ use crate::auto_id::{AUTO_ID_BATCH, Counter};
 use crate::meta::auto_id_key;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn never_the_same_id_twice() {
+async fn concurrent_nodes_never_allocate_the_same_id() {
     let t = TestStore::new();
     let nodes = [t.node("ids-a").await, t.node("ids-b").await];
     let (id, _) = create_table(&nodes[0], "t").await;
@@ -39,7 +39,7 @@ async fn never_the_same_id_twice() {
 }
 
 #[tokio::test]
-async fn and_not_after_a_restart_either() {
+async fn ids_are_not_reused_after_a_restart() {
     let t = TestStore::new();
     let node = t.only_node("restart-a").await;
     let (id, _) = create_table(&node, "t").await;
@@ -91,7 +91,7 @@ async fn increments_offsets_and_large_requests() {
 }
 
 #[tokio::test]
-async fn ids_chosen_by_others() {
+async fn explicit_ids_advance_the_counter() {
     let t = TestStore::new();
     let nodes = [t.node("chosen-a").await, t.node("chosen-b").await];
     let (id, _) = create_table(&nodes[0], "t").await;
@@ -122,7 +122,7 @@ async fn ids_chosen_by_others() {
 /// Two nodes alternate between generating ids and inserting explicit ids. Each generated id must exceed all
 /// earlier ids.
 #[tokio::test]
-async fn no_id_is_one_that_was_chosen_on_another_node() {
+async fn generated_ids_never_collide_with_explicit_ids_from_another_node() {
     let t = TestStore::new();
     let nodes = [t.node("central-a").await, t.node("central-b").await];
     let (id, _) = create_table(&nodes[0], "t").await;
@@ -150,7 +150,7 @@ async fn no_id_is_one_that_was_chosen_on_another_node() {
 
 /// Concurrent requests share one reservation, and ids reserved for a cancelled request are discarded.
 #[tokio::test(flavor = "multi_thread")]
-async fn many_that_wait_for_ids_are_served_at_once() {
+async fn concurrent_id_requests_share_one_reservation() {
     let t = TestStore::new();
     let nodes = [t.node("crowd-a").await, t.node("crowd-b").await];
     let (id, _) = create_table(&nodes[0], "t").await;
@@ -184,7 +184,7 @@ async fn many_that_wait_for_ids_are_served_at_once() {
 }
 
 #[tokio::test]
-async fn a_table_that_moves_takes_its_counter_along() {
+async fn a_table_moved_to_another_database_keeps_its_counter() {
     let t = TestStore::new();
     let node = t.node("moves").await;
     let (id, _) = create_table(&node, "t").await;
@@ -221,7 +221,7 @@ async fn a_table_that_moves_takes_its_counter_along() {
 }
 
 #[tokio::test]
-async fn tables_that_are_gone_leave_nothing() {
+async fn dropped_tables_leave_no_allocators_or_counters() {
     let t = TestStore::new();
     let node = t.node("gone").await;
     let schema = node.view().schema("test").unwrap().id;
@@ -252,7 +252,7 @@ async fn tables_that_are_gone_leave_nothing() {
 }
 
 #[tokio::test]
-async fn an_increment_of_the_counter_by_a_statement_is_seen() {
+async fn alter_table_auto_increment_takes_effect_on_all_nodes() {
     let t = TestStore::new();
     let nodes = [t.node("rebased-a").await, t.node("rebased-b").await];
     let (id, _) = create_table(&nodes[0], "t").await;
@@ -275,7 +275,7 @@ async fn an_increment_of_the_counter_by_a_statement_is_seen() {
 }
 
 #[tokio::test]
-async fn the_store_is_not_asked_about_ids_that_its_counter_is_known_to_have_passed() {
+async fn explicit_ids_below_the_known_counter_do_not_access_the_store() {
     let t = TestStore::new();
     let node = t.only_node("passed").await;
     let (id, _) = create_table(&node, "t").await;
@@ -367,7 +367,7 @@ async fn ids_fit_the_type_of_their_column() {
 }
 
 #[tokio::test]
-async fn row_ids_begin_behind_those_of_the_counter_they_once_shared() {
+async fn row_ids_continue_after_the_legacy_shared_counter() {
     let t = TestStore::new();
     let node = t.node("shared").await;
     let id = create_table_of(&node, "t", TypeCode::Long, false).await;
@@ -386,7 +386,7 @@ async fn row_ids_begin_behind_those_of_the_counter_they_once_shared() {
 }
 
 #[tokio::test]
-async fn a_node_takes_as_many_at_once_as_its_table_says() {
+async fn auto_id_cache_one_gives_consecutive_ids_across_nodes() {
     let t = TestStore::new();
     let nodes = [t.node("cache-a").await, t.node("cache-b").await];
     let (id, _) = create_table(&nodes[0], "t").await;

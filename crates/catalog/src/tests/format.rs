@@ -75,7 +75,7 @@ async fn an_older_store_is_upgraded_step_by_step_and_once() {
 }
 
 #[tokio::test]
-async fn nothing_is_upgraded_while_others_run() {
+async fn the_upgrade_is_refused_while_other_nodes_run() {
     let t = TestStore::new();
     bootstrap(&t.store).await.unwrap();
     put(&t.store, ROW, "1").await;
@@ -91,7 +91,7 @@ async fn nothing_is_upgraded_while_others_run() {
 
 /// A node must refuse to start on a store with a newer format, and must leave the store unchanged.
 #[tokio::test]
-async fn a_newer_store_is_refused_with_the_program_to_use() {
+async fn a_newer_store_is_refused_and_the_error_names_the_required_version() {
     let t = TestStore::new();
     bootstrap(&t.store).await.unwrap();
     put(&t.store, keys::BOOTSTRAP, "77 9.8.7").await;
@@ -109,7 +109,7 @@ async fn a_newer_store_is_refused_with_the_program_to_use() {
 }
 
 #[tokio::test]
-async fn a_node_does_not_come_back_to_a_store_that_has_become_newer() {
+async fn a_node_cannot_rejoin_a_store_upgraded_to_a_newer_format() {
     let t = TestStore::new();
     let node = t.node("slept").await;
     put(&t.store, keys::BOOTSTRAP, "77 9.8.7").await;
@@ -118,7 +118,7 @@ async fn a_node_does_not_come_back_to_a_store_that_has_become_newer() {
 }
 
 #[tokio::test]
-async fn locks_of_format_2_hold_and_its_questions_go() {
+async fn upgrade_from_format_2_keeps_locks_and_deletes_sync_requests() {
     let t = TestStore::new();
     bootstrap(&t.store).await.unwrap();
     let key = ilmenite_codec::key::meta::hash_key(b"IlmeniteLocks", b"Table:7");

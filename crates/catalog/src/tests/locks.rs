@@ -34,7 +34,7 @@ fn who_is_in_the_way(node: &Catalog, tables: &[TableId], version: SchemaVersion)
 }
 
 #[tokio::test]
-async fn who_comes_after_a_lock_waits_but_not_who_is_waited_for() {
+async fn a_lock_blocks_new_transactions_but_not_those_it_waits_for() {
     let t = TestStore::new();
     let node = t.node("locks").await;
     let (a, _) = create_table(&node, "a").await;
@@ -63,7 +63,7 @@ async fn who_comes_after_a_lock_waits_but_not_who_is_waited_for() {
 }
 
 #[tokio::test]
-async fn a_lock_to_read_is_in_the_way_of_writers_alone() {
+async fn a_read_lock_blocks_only_writers() {
     let t = TestStore::new();
     let node = t.node("read locks").await;
     let (a, _) = create_table(&node, "a").await;
@@ -89,7 +89,7 @@ async fn a_lock_to_read_is_in_the_way_of_writers_alone() {
 }
 
 #[tokio::test]
-async fn locks_that_fill_several_rows_are_all_kept_and_all_go() {
+async fn a_lock_list_spanning_several_rows_is_fully_stored_and_deleted() {
     let t = TestStore::new();
     let node = t.node("locks").await;
     let holder = |bytes: usize| {

@@ -4,7 +4,7 @@ use ilmenite_store::Error as StoreError;
 use super::*;
 
 #[tokio::test]
-async fn what_is_written_is_read_back() {
+async fn metadata_round_trips_through_the_store() {
     let t = TestStore::new();
     let schema = SchemaInfo {
         id: 10,
@@ -52,7 +52,7 @@ async fn what_is_written_is_read_back() {
 }
 
 #[tokio::test]
-async fn json_has_tidbs_names() {
+async fn json_uses_tidb_field_names() {
     let json = serde_json::to_value(table(11, "Orders")).unwrap();
     assert_eq!(json["name"], serde_json::json!({"O": "Orders", "L": "orders"}));
     assert_eq!(json["index_info"][0]["idx_name"]["L"], "i1");
@@ -169,7 +169,7 @@ async fn a_damaged_row_is_an_error_and_not_an_empty_result() {
 }
 
 #[tokio::test]
-async fn what_this_program_does_not_know_survives_a_rewrite() {
+async fn unknown_json_fields_survive_a_rewrite() {
     let t = TestStore::new();
     // Add unknown fields at every level, as TiDB or a newer version would.
     let mut json = serde_json::to_value(table(11, "Orders")).unwrap();
@@ -217,7 +217,7 @@ async fn what_this_program_does_not_know_survives_a_rewrite() {
 }
 
 #[test]
-fn a_list_that_is_null_is_empty_and_so_is_one_that_is_absent() {
+fn null_and_absent_lists_deserialize_as_empty() {
     let json = serde_json::to_value(table(11, "Orders")).unwrap();
     let null = serde_json::Value::Null;
     for absent in [false, true] {
@@ -244,7 +244,7 @@ fn a_list_that_is_null_is_empty_and_so_is_one_that_is_absent() {
 
 /// A copied or backed-up table definition must not include schema changes that are in progress.
 #[test]
-fn a_settled_table_has_nothing_under_way() {
+fn settled_strips_in_progress_schema_changes() {
     let before = table(7, "t");
     let mut changing = before.clone();
     changing.columns[1].changing_type = Some(FieldType::new(TypeCode::LongLong));

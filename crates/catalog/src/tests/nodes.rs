@@ -146,7 +146,7 @@ async fn an_owner_that_stayed_owner_keeps_its_transactions() {
 
 /// Checks fencing: after a failover, the former owner cannot commit a schema change from its old term.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_late_owners_commit_is_refused() {
+async fn a_former_owners_commit_is_refused() {
     let t = TestStore::new();
     let old = t.node_with("old-owner", Duration::from_millis(600)).await;
     let term = old.owner_term().unwrap();
@@ -181,7 +181,7 @@ async fn a_late_owners_commit_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_owner_that_closes_makes_room_at_once() {
+async fn a_clean_shutdown_hands_over_ownership_immediately() {
     let t = TestStore::new();
     let first = t.node_with("closes", Duration::from_secs(600)).await;
     let second = t.node_with("follows", Duration::from_secs(600)).await;
@@ -195,7 +195,7 @@ async fn an_owner_that_closes_makes_room_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_campaign_that_fails_is_made_again() {
+async fn a_failed_owner_election_is_retried() {
     let t = TestStore::new();
     let cut = CutOff::at("catalog::campaign::before", "campaigns");
     let node = t.node_with("campaigns", Duration::from_secs(3)).await;
@@ -234,7 +234,7 @@ async fn nodes_of_an_earlier_process_are_dead() {
 /// A node that cannot load a schema version must neither block the owner forever nor keep writing with the
 /// previous version.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_cannot_load_a_version_stops_writing_before_others_go_on() {
+async fn a_node_that_cannot_load_a_version_loses_its_lease_before_ddl_proceeds() {
     let t = TestStore::new();
     let lease = Duration::from_millis(900);
     let owner = t.node_with("behind-a", lease).await;
@@ -263,7 +263,7 @@ async fn a_node_that_cannot_load_a_version_stops_writing_before_others_go_on() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_silent_is_waited_for_as_long_as_its_caller_says() {
+async fn a_request_to_an_unresponsive_node_times_out() {
     let t = TestStore::new();
     let (asking, silent) = (t.node("asking").await, t.node("silent").await);
     let nodes = [silent.node_info()];
@@ -273,7 +273,7 @@ async fn a_node_that_is_silent_is_waited_for_as_long_as_its_caller_says() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_slow_is_waited_for_and_one_that_renews_no_more_is_not() {
+async fn a_request_waits_for_a_slow_node_but_not_for_a_dead_one() {
     let t = TestStore::new();
     let (asking, slow) = (t.node("asks-two").await, t.node("slow").await);
     let dead = t.node_with("dead", Duration::from_millis(900)).await;

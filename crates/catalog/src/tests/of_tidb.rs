@@ -78,7 +78,7 @@ async fn put_of_tidb(catalog: &Catalog, schema: SchemaId, id: TableId, row: &Val
 }
 
 #[tokio::test]
-async fn a_cluster_of_tidbs_is_left_as_it_is() {
+async fn a_tidb_cluster_is_refused_and_left_unchanged() {
     // Either key alone must be enough, because TiDB may have crashed during its bootstrap.
     for key in ["BootstrapKey", "SchemaVersionKey"] {
         let t = TestStore::new();
@@ -101,7 +101,7 @@ async fn a_cluster_of_tidbs_is_left_as_it_is() {
 }
 
 #[tokio::test]
-async fn a_table_of_tidbs_is_read_and_keeps_its_fields() {
+async fn a_tidb_table_is_readable_and_keeps_its_fields() {
     let t = TestStore::new();
     let node = t.node("of-tidb-a").await;
     let schema = node.view().schema("test").unwrap().id;
@@ -141,7 +141,7 @@ fn is_unset(value: &Value) -> bool {
 }
 
 #[tokio::test]
-async fn what_is_not_implemented_is_listed_and_refused_by_name() {
+async fn tables_with_unsupported_features_are_listed_but_refused() {
     let t = TestStore::new();
     let node = t.node("of-tidb-b").await;
     let schema = node.view().schema("test").unwrap().id;
@@ -224,7 +224,7 @@ async fn what_is_not_implemented_is_listed_and_refused_by_name() {
 }
 
 #[tokio::test]
-async fn a_table_that_a_foreign_key_of_tidbs_refers_to_is_refused_too() {
+async fn the_parent_table_of_a_tidb_foreign_key_is_refused() {
     let t = TestStore::new();
     let node = t.node("of-tidb-c").await;
     let (parent, _) = create_table(&node, "parent").await;
@@ -247,7 +247,7 @@ async fn a_table_that_a_foreign_key_of_tidbs_refers_to_is_refused_too() {
 }
 
 #[tokio::test]
-async fn a_row_that_cannot_be_read_keeps_nobody_from_the_others_and_is_tried_again() {
+async fn an_unreadable_definition_affects_only_its_table_and_is_reread() {
     let t = TestStore::new();
     let node = t.node_with("of-tidb-d", Duration::from_millis(1200)).await;
     let (id, _) = create_table(&node, "torn").await;

@@ -16,7 +16,7 @@ fn as_table(pinned: Pinned) -> TableRef {
 }
 
 #[tokio::test]
-async fn a_transaction_keeps_to_its_version() {
+async fn a_transaction_keeps_its_pinned_table_version() {
     let t = TestStore::new();
     let node = t.node("keeps").await;
     let (a, _) = create_table(&node, "a").await;
@@ -75,7 +75,7 @@ async fn a_transaction_keeps_to_its_version() {
 /// Checks the race between pinning and publishing a version. After a wait for a schema version has completed,
 /// no transaction may hold or take a pin on an older version.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn pins_racing_with_versions() {
+async fn no_pin_on_an_old_version_survives_a_completed_wait() {
     let t = TestStore::new();
     let node = t.node("racing").await;
     let (id, _) = create_table(&node, "t").await;

@@ -48,7 +48,7 @@ async fn write(node: &Catalog, id: TableId, change: impl FnOnce(&mut SequenceInf
 /// No sequence value is returned twice, by any node. After ALTER SEQUENCE, nodes discard the values that they
 /// had cached.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn values_of_a_sequence_come_once() {
+async fn sequence_values_are_unique_across_nodes() {
     let t = TestStore::new();
     let nodes = [t.node("sequence-a").await, t.node("sequence-b").await];
     let id = 4711;

@@ -6,7 +6,7 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 
 #[tokio::test]
-async fn alone_and_free_it_is_immediate_and_writes_nothing() {
+async fn an_unblocked_wait_on_a_single_node_is_immediate_and_writes_nothing() {
     let t = TestStore::new();
     let node = t.node("immediate").await;
     let (id, _) = create_table(&node, "t").await;
@@ -95,7 +95,7 @@ async fn nodes_are_woken_and_need_not_poll() {
 }
 
 #[tokio::test]
-async fn waits_for_an_old_transaction_and_says_for_whom() {
+async fn the_wait_blocks_on_an_old_transaction_and_reports_it() {
     let t = TestStore::new();
     let node = t.node("old-transaction").await;
     let (id, _) = create_table(&node, "Orders").await;
@@ -168,7 +168,7 @@ async fn the_wait_can_be_interrupted() {
 }
 
 #[tokio::test]
-async fn a_version_that_is_not_there_is_an_error() {
+async fn waiting_for_a_nonexistent_version_is_an_error() {
     let t = TestStore::new();
     let node = t.node("not-there").await;
     let outcome = node
@@ -178,7 +178,7 @@ async fn a_version_that_is_not_there_is_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_node_loads_the_version_and_its_transactions_count() {
+async fn transactions_on_another_node_block_the_wait() {
     let t = TestStore::new();
     let owner = t.node("two-owner").await;
     let (id, _) = create_table(&owner, "t").await;
@@ -228,7 +228,7 @@ async fn another_node_loads_the_version_and_its_transactions_count() {
 /// A cancelled wait must not leave its sync request in the store, and an identical later wait must still get
 /// reports.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wait_that_was_given_up_leaves_no_question_and_can_be_waited_again() {
+async fn a_cancelled_wait_leaves_no_sync_request_and_can_be_repeated() {
     let t = TestStore::new();
     let owner = t.node("gives-up").await;
     let (id, _) = create_table(&owner, "t").await;
@@ -264,7 +264,7 @@ async fn a_wait_that_was_given_up_leaves_no_question_and_can_be_waited_again() {
 
 /// Simulates a stale sync request from a commit of unknown outcome that lands after its wait has ended.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_question_that_was_left_in_another_slot_does_not_hide_the_next() {
+async fn a_stale_sync_request_in_another_slot_does_not_hide_the_current_one() {
     let t = TestStore::new();
     let owner = t.node("left-over").await;
     let (id, _) = create_table(&owner, "t").await;
@@ -301,7 +301,7 @@ async fn break_even(t: &TestStore) {
 
 /// A crashed node blocks a schema change until its lease expires, and no longer.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_nodes_lease_is_waited_out() {
+async fn a_dead_node_blocks_the_wait_until_its_lease_expires() {
     let t = TestStore::new();
     let lease = Duration::from_millis(1500);
     let owner = t.node_with("outlives", Duration::from_secs(30)).await;

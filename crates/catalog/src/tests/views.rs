@@ -83,7 +83,7 @@ async fn random_change(store: &StoreRef, rng: &mut StdRng) {
 }
 
 #[tokio::test]
-async fn diffs_lead_where_a_full_load_does() {
+async fn applying_diffs_matches_a_full_load() {
     let seed = u64::from_le_bytes(ilmenite_base::rng::bytes());
     println!("seed {seed}");
     let mut rng = StdRng::seed_from_u64(seed);
@@ -131,7 +131,7 @@ async fn unchanged_tables_stay_the_same_object() {
 }
 
 #[tokio::test]
-async fn lookups() {
+async fn lookups_ignore_case_and_hide_non_public_tables() {
     let t = TestStore::new();
     let node = t.node("lookups").await;
     let (id, _) = create_table(&node, "Zebra").await;

@@ -194,7 +194,7 @@ fn varchar_bin_keeps_trailing_spaces() {
 }
 
 #[test]
-fn version_1_with_integer_handles_restores_what_keys_lack() {
+fn version_1_with_integer_handles_stores_only_data_lost_in_keys() {
     let bin = string(TypeCode::Varchar, "utf8mb4_bin");
     let ci = string(TypeCode::Varchar, "utf8mb4_general_ci");
     let int = of(TypeCode::LongLong);
@@ -289,7 +289,7 @@ fn clustered_key_golden() {
 }
 
 #[test]
-fn the_old_layout_of_clustered_keys() {
+fn version_0_layout_with_clustered_keys() {
     let int = of(TypeCode::LongLong);
     let key = vec![HandleColumn {
         id: 1,
@@ -317,7 +317,7 @@ fn the_old_layout_of_clustered_keys() {
 }
 
 #[test]
-fn prefixes_are_cut_by_characters() {
+fn index_prefix_length_counts_characters() {
     let text = string(TypeCode::Varchar, "utf8mb4_general_ci");
     let mut column = index_column(2, text.clone());
     column.prefix_len = Some(2);
@@ -343,7 +343,7 @@ fn prefixes_are_cut_by_characters() {
 }
 
 #[test]
-fn rows_written_before_the_column_existed() {
+fn rows_older_than_a_column_are_indexed_with_its_default() {
     let text = string(TypeCode::Varchar, "utf8mb4_bin");
     let mut column = index_column(8, text);
     column.missing = Datum::text("new ");
@@ -354,7 +354,7 @@ fn rows_written_before_the_column_existed() {
 }
 
 #[test]
-fn the_primary_key_inside_an_index() {
+fn an_indexed_integer_primary_key_is_read_from_the_handle() {
     let l = layout(
         false,
         vec![index_column(1, unsigned(TypeCode::LongLong))],
@@ -372,7 +372,7 @@ fn the_primary_key_inside_an_index() {
 }
 
 #[test]
-fn misuse_is_an_error() {
+fn mismatched_handles_columns_and_indexes_are_rejected() {
     let int = of(TypeCode::LongLong);
     let l = layout(true, vec![index_column(3, int.clone())], HandleLayout::HIDDEN);
     let mut encoder = IndexEncoder::new(&l).unwrap();
@@ -530,7 +530,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1500))]
 
     #[test]
-    fn entries_give_back_values_and_handle(case in any_case()) {
+    fn entries_round_trip_values_and_handle(case in any_case()) {
         let e = case.entry(0);
         let decoder = IndexDecoder::for_index_columns(&case.layout).unwrap();
         let mut values = Vec::new();
@@ -573,7 +573,7 @@ proptest! {
     }
 
     #[test]
-    fn looking_up_and_building_agree(case in any_case()) {
+    fn lookup_keys_match_the_keys_built_from_rows(case in any_case()) {
         let encoder = IndexEncoder::new(&case.layout).unwrap();
         let values: Vec<_> = case.layout.columns.iter().map(|c| case.rows[0][c.id as usize - 1].clone()).collect();
         let mut key = Vec::new();
@@ -585,7 +585,7 @@ proptest! {
     }
 
     #[test]
-    fn damage_never_panics(case in any_case(), at in any::<prop::sample::Index>(), byte in any::<u8>(), what in 0u8..4) {
+    fn corrupt_entries_never_panic(case in any_case(), at in any::<prop::sample::Index>(), byte in any::<u8>(), what in 0u8..4) {
         let e = case.entry(0);
         let decoder = IndexDecoder::for_index_columns(&case.layout).unwrap();
         let (mut key, mut value) = (e.key.clone(), e.value.to_vec());

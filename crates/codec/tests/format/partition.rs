@@ -11,7 +11,7 @@ pub(crate) const PLACES: [PartitionIn; 3] =
 
 /// Global index entries record the partition id of their row, in the same format as TiDB.
 #[test]
-fn entries_of_all_partitions_say_which_one_it_is() {
+fn global_index_entries_record_their_partition_id() {
     let int = FieldType::new(TypeCode::LongLong);
     let stored = row(&[(3, int.clone(), Datum::Int(5))]);
     let of_partition = |unique: bool, partition: PartitionIn, handle: HandleLayout, id: HandleRef<'_>| {
@@ -66,7 +66,7 @@ fn entries_of_all_partitions_say_which_one_it_is() {
 
 /// Rewriting an entry's partition id gives the same bytes as encoding the entry for the new partition.
 #[test]
-fn entries_can_be_renumbered() {
+fn partition_ids_in_global_index_entries_can_be_rewritten() {
     let int = FieldType::new(TypeCode::LongLong);
     let clustered = || HandleLayout::Common {
         columns: vec![HandleColumn {

@@ -58,7 +58,7 @@ fn stored(rows: &[&Bytes]) -> StoredRows {
 }
 
 #[test]
-fn a_column_is_read_wherever_each_row_has_it() {
+fn vectorized_decoding_handles_varying_column_positions() {
     let columns = [1, 2, 3, 4].map(|id| column(id, of(TypeCode::LongLong)));
     let key = |id| HandleColumn {
         id,
@@ -100,7 +100,7 @@ fn a_column_is_read_wherever_each_row_has_it() {
 }
 
 #[test]
-fn integers_of_every_length_are_read_in_rows_of_changing_headers() {
+fn vectorized_decoding_handles_all_integer_widths_and_varying_headers() {
     let columns = [
         column(1, of(TypeCode::LongLong)),
         column(2, unsigned(TypeCode::LongLong)),
@@ -228,7 +228,7 @@ fn large_row_golden() {
 }
 
 #[test]
-fn a_checksum_after_the_data_does_no_harm() {
+fn a_trailing_row_checksum_is_ignored() {
     let columns = [column(1, of(TypeCode::Long))];
     let mut row = encode(&columns, &[Datum::Int(5)]).to_vec();
     row[1] |= 2;
@@ -237,7 +237,7 @@ fn a_checksum_after_the_data_does_no_harm() {
 }
 
 #[test]
-fn missing_columns_and_zones() {
+fn stored_and_default_timestamps_are_converted_to_the_time_zone() {
     let berlin = TimeZone::get("Europe/Berlin").unwrap();
     let utc = Time::parse(
         b"2024-07-01 10:00:00",
@@ -266,7 +266,7 @@ fn missing_columns_and_zones() {
 }
 
 #[test]
-fn columns_of_the_handle() {
+fn primary_key_columns_are_decoded_from_the_handle() {
     let int_pk = [
         column(3, unsigned(TypeCode::LongLong)),
         column(4, of(TypeCode::Long)),
@@ -410,7 +410,7 @@ proptest! {
     }
 
     #[test]
-    fn damage_never_panics((columns, values) in any_row(), at in any::<prop::sample::Index>(), byte in any::<u8>(), cut in any::<bool>()) {
+    fn corrupt_rows_never_panic((columns, values) in any_row(), at in any::<prop::sample::Index>(), byte in any::<u8>(), cut in any::<bool>()) {
         let mut row = encode(&columns, &values).to_vec();
         let at = at.index(row.len());
         if cut { row.truncate(at) } else { row[at] = byte }

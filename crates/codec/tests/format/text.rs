@@ -61,7 +61,7 @@ fn numbers_as_mysql_prints_them() {
 }
 
 #[test]
-fn members_and_bits() {
+fn enum_set_and_bit_values_convert_to_and_from_text() {
     let colour = members(TypeCode::Enum);
     assert_eq!(shown(&Datum::Enum(2), &colour), "green");
     assert_eq!(shown(&Datum::Enum(0), &colour), "");
@@ -84,7 +84,7 @@ fn members_and_bits() {
 }
 
 #[test]
-fn reading_is_strict() {
+fn parsing_rejects_invalid_and_out_of_range_values() {
     let tiny = of(TypeCode::Tiny);
     assert_eq!(read("127", &tiny).unwrap(), Datum::Int(127));
     assert_eq!(read(" -128 ", &tiny).unwrap(), Datum::Int(-128));
@@ -126,7 +126,7 @@ fn reading_is_strict() {
 }
 
 #[test]
-fn strings_and_their_lengths() {
+fn parsing_enforces_string_lengths_and_padding() {
     let mut varchar = string(TypeCode::Varchar, "utf8mb4_bin");
     varchar.flen = 3;
     assert_eq!(read("é€x", &varchar).unwrap(), Datum::text("é€x"));
@@ -170,7 +170,7 @@ fn numbers_of_different_types_compare_by_value() {
 
 proptest! {
     #[test]
-    fn what_is_printed_is_read_back(
+    fn values_round_trip_through_text(
         (field_type, value) in proptest::sample::select(indexable())
             .prop_flat_map(|ft| (Just(ft.clone()), value_of(&ft)))
     ) {
@@ -182,7 +182,7 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_read_or_refused(
+    fn parsing_arbitrary_text_never_panics(
         field_type in proptest::sample::select(indexable()),
         text in proptest::collection::vec(any::<u8>(), 0..30),
     ) {

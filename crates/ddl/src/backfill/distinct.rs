@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_counted_once_however_entries_are_divided() {
+    fn distinct_counts_do_not_depend_on_range_boundaries() {
         let columns = KeyColumns(vec![false, true, false]);
         let texts = ["", "a", "b", "12345678", "123456789", "12345678a"].map(text);
         let values = [&texts[..], &[vec![NULL_FLAG]]].concat();

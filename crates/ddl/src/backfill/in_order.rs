@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_never_overlap() {
+    fn claimed_ranges_never_overlap() {
         let apart = [("", "mn"), ("", "ab"), ("a", "cl"), ("m", "z")];
         assert_eq!(granted(&apart), [true; 4]);
         for wrong in [

@@ -316,7 +316,7 @@ mod tests {
 
     /// Planning must not require a gap-free list of regions, because a large, busy table never reports one.
     #[test]
-    fn cuts_cover_the_whole_whatever_the_regions_are() {
+    fn planned_ranges_cover_the_table_even_with_stale_regions() {
         let whole = range("b", "y");
         let cases: [&[Piece]; 4] = [
             &[],
@@ -342,7 +342,7 @@ mod tests {
     /// An incomplete or invalid set of ranges must fail as a bug. It must not be taken for the whole table or
     /// be replanned forever.
     #[test]
-    fn a_gap_or_an_overlap_is_a_bug() {
+    fn gap_or_overlap_in_planned_ranges_is_reported_as_a_bug() {
         let whole = range("b", "y");
         for bad in [
             vec![],

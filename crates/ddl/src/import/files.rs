@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_fit_into_patterns() {
+    fn glob_patterns_match_file_names() {
         for (pattern, name, expected) in [
             ("a.csv", "a.csv", true),
             ("a.csv", "b.csv", false),
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_uri_names_files_of_one_directory() {
+    async fn uri_matches_files_in_one_directory_only() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
         std::fs::create_dir(root.join("below")).unwrap();

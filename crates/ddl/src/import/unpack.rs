@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_of_snappy() {
+    fn snappy_decompresses_and_rejects_truncated_or_corrupt_input() {
         let text: Vec<u8> = (0..100_000u32).flat_map(|n| (n / 7).to_le_bytes()).collect();
         let mut packed = Vec::new();
         snap::write::FrameEncoder::new(&mut packed)
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_packed_comes_out_whole_or_not_at_all() {
+    fn gzip_and_zstd_decompress_and_reject_truncated_input() {
         let text: Vec<u8> = (0..300_000u32)
             .flat_map(|n| (n.wrapping_mul(n) / 7).to_le_bytes())
             .collect();

@@ -69,7 +69,7 @@ impl BuildCost {
 
 #[cfg(test)]
 #[test]
-fn a_limit_holds_only_writing_and_each_node_by_itself() {
+fn write_speed_limit_applies_per_node_and_only_to_ingestion() {
     let cost = BuildCost {
         bytes: 1000,
         free_seconds: [1.0, 0.0, 2.0, 0.0, 0.5],

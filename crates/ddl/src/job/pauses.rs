@@ -36,7 +36,7 @@ impl Pauses {
 
 #[cfg(test)]
 #[test]
-fn pauses_are_no_work() {
+fn running_time_excludes_pauses() {
     let mut pauses = Pauses::default();
     pauses.add(2_000..5_000);
     pauses.add(6_000..9_000);

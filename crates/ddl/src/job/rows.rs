@@ -266,7 +266,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sweep_looks_from_a_minute_to_a_day_and_ends() {
+    fn sweep_passes_back_off_and_end_after_a_day() {
         let mut now_ms = 0;
         let mut sweep = Sweep::new(7, "s3://bucket".into(), now_ms);
         let mut looked_at = Vec::new();

@@ -41,7 +41,7 @@ const UNIQUE: Model = Model {
 /// wrong, one change overwriting another, DML removing another row's entry, or a tombstone hiding an entry
 /// from a uniqueness check.
 #[test]
-fn a_unique_index_is_exact_in_every_interleaving() {
+fn unique_index_is_consistent_in_every_interleaving() {
     for composite in [false, true] {
         let stats = search(Model {
             composite,
@@ -55,7 +55,7 @@ fn a_unique_index_is_exact_in_every_interleaving() {
 
 /// Guards against races between DML and the build on a key of a non-unique index.
 #[test]
-fn a_non_unique_index_is_exact_in_every_interleaving() {
+fn non_unique_index_is_consistent_in_every_interleaving() {
     for composite in [false, true] {
         let stats = search(Model {
             unique: false,
@@ -69,7 +69,7 @@ fn a_non_unique_index_is_exact_in_every_interleaving() {
 }
 
 #[test]
-fn without_reconciling_the_hole_is_found() {
+fn checker_finds_a_violation_without_reconciliation() {
     let error = search(Model {
         reconcile: false,
         ..UNIQUE
@@ -80,7 +80,7 @@ fn without_reconciling_the_hole_is_found() {
 }
 
 #[test]
-fn without_the_barrier_the_hole_is_found() {
+fn checker_finds_a_violation_without_the_barrier() {
     let error = search(Model {
         barrier: false,
         ..UNIQUE
@@ -91,7 +91,7 @@ fn without_the_barrier_the_hole_is_found() {
 }
 
 #[test]
-fn rows_written_again_are_exact_in_every_interleaving() {
+fn rewritten_rows_are_consistent_in_every_interleaving() {
     for beside in [Beside::Modify, Beside::DropPrimaryKey] {
         for unique in [false, true] {
             let stats = search(Model {
@@ -107,7 +107,7 @@ fn rows_written_again_are_exact_in_every_interleaving() {
 }
 
 #[test]
-fn without_writing_rows_the_hole_is_found() {
+fn checker_finds_a_violation_without_the_row_rewrite() {
     for beside in [Beside::Modify, Beside::DropPrimaryKey] {
         let error = search(Model {
             rewrites: false,
@@ -121,7 +121,7 @@ fn without_writing_rows_the_hole_is_found() {
 }
 
 #[test]
-fn an_index_stays_exact_while_it_is_postponed_completed_dropped_and_brought_back() {
+fn index_stays_consistent_through_postpone_complete_drop_and_undo() {
     for unique in [false, true] {
         let model = Model { unique, ..UNIQUE };
         let committed = Search::new(model).afterwards(&versions(model)).unwrap();
@@ -130,7 +130,7 @@ fn an_index_stays_exact_while_it_is_postponed_completed_dropped_and_brought_back
 }
 
 #[test]
-fn without_writing_to_a_kept_index_the_hole_is_found() {
+fn checker_finds_a_violation_if_a_retained_index_is_not_maintained() {
     let model = Model {
         unique: false,
         ..UNIQUE

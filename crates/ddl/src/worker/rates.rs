@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn each_step_follows_from_that_step_of_the_last_builds_of_the_kind() {
+    fn each_step_is_predicted_from_the_same_step_of_comparable_builds() {
         let mut rates = Rates::default();
         assert_eq!(
             millis(&rates, false, cost(BY_RUNS, 1.0)),
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn waits_do_not_grow_with_the_table() {
+    fn predicted_overhead_does_not_grow_with_table_size() {
         assert_eq!(whole_millis(vec![waiting(10.0, 0.2)], 0.001), 404);
         assert_eq!(whole_millis(vec![waiting(10.0, 0.2)], 0.0), 200, "no rows");
         let after_a_tiny_one = whole_millis(vec![waiting(1e-6, 0.01)], 10.0);
@@ -365,14 +365,14 @@ mod tests {
     }
 
     #[test]
-    fn a_small_build_does_not_wait_behind_the_writes_of_large_ones() {
+    fn small_build_uses_the_lowest_overhead_of_much_larger_builds() {
         let large = [0.1, 0.02, 0.1, 0.1, 0.1].map(|beside_seconds| waiting(1.0, beside_seconds));
         assert_eq!(whole_millis(large.to_vec(), 0.001), 44);
         assert_eq!(whole_millis(large.to_vec(), 1.0), 4200);
     }
 
     #[test]
-    fn one_build_that_was_hindered_changes_nothing() {
+    fn one_slow_outlier_does_not_change_the_prediction() {
         let mut builds = vec![waiting(1.0, 0.05); 4];
         let mut hindered = waiting(1.0, 0.5);
         hindered.step_seconds = hindered.step_seconds.map(|seconds| seconds * 10.0);
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_alike_counts_more() {
+    fn similar_builds_have_more_weight() {
         let usual = cost(BY_RUNS, 1.0);
         for other in [
             cost(BY_RUNS, 1000.0),
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn builds_that_were_reckoned_by_other_costs_tell_nothing() {
+    fn builds_recorded_under_an_older_cost_model_are_ignored() {
         let row = r#"{"builds": [{"through_storage": false, "work_seconds": 1.0,
             "step_seconds": [1.0, 0.0, 0.0, 0.0, 1.0], "beside_seconds": 0.1,
             "reckoned": {"supposed_seconds": [1.0, 0.0, 0.0, 0.0, 1.0], "share": 1.0}}]}"#;

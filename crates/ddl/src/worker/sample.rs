@@ -296,7 +296,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_error_is_that_between_places() {
+    fn sampling_error_is_computed_from_the_variance_between_batches() {
         let error = |marks: &[(u64, u64)]| {
             let marks = marks.to_vec();
             Entries {
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn places_of_a_sample_are_spread_over_the_keys() {
+    fn sample_positions_are_evenly_spaced_over_the_key_range() {
         let key = |id: u64| [b"t1_r", &id.to_be_bytes()[..]].concat();
         let range = KeyRange::new(key(1_000), key(2_000));
         let places = spread(&range, 4);

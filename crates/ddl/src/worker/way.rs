@@ -168,7 +168,7 @@ impl Workers {
 
 #[cfg(test)]
 #[test]
-fn each_step_has_the_processors_that_it_can_keep_busy() {
+fn step_times_reflect_parallelism_load_and_throttling() {
     let workers = Workers {
         nodes: 1,
         slots: 2,

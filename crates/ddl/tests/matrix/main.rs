@@ -59,7 +59,7 @@ fn seed() -> u64 {
 /// Guards against retries that resume from the wrong position, workers that keep writing after a cancel, and
 /// a cancel succeeding together with the job that it cancels.
 #[tokio::test(flavor = "multi_thread", worker_threads = 6)]
-async fn a_sample_of_the_matrix() {
+async fn random_sample_of_the_failpoint_matrix_passes() {
     let _turn = TURN.lock().await;
     let mut rng = StdRng::seed_from_u64(seed());
     let named: Option<Vec<Cell>> = std::env::var("ILMENITE_TEST_CELLS").ok().map(|names| {
@@ -123,7 +123,7 @@ async fn a_process_that_is_to_die() {
 /// Every failpoint in this crate and in the crates that it builds on must be in the matrix or be explicitly
 /// omitted.
 #[test]
-fn the_matrix_has_every_point() {
+fn matrix_covers_every_failpoint() {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let mut found = Vec::new();
     for name in ["catalog", "ddl", "embedded", "sort", "store", "task"] {

@@ -171,7 +171,7 @@ impl Queue {
 
 #[cfg(test)]
 #[tokio::test]
-async fn a_background_thread_leaves_its_commit_to_the_committer() {
+async fn background_thread_queues_its_commit_instead_of_writing_it() {
     let queue = Queue::new();
     let request = || WriteRequest::of_rows(Vec::new(), false, Box::new(|_, _| {}));
     let pushed = queue.push(request(), queue.room(0).await.unwrap());

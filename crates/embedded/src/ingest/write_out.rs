@@ -132,7 +132,7 @@ impl<'a> WriteOut<'a> {
 
 #[cfg(test)]
 #[test]
-fn the_table_that_is_being_written_is_found_and_synced() {
+fn unfinished_sst_is_synced_before_the_ingest_ends() {
     let dir = tempfile::tempdir().unwrap();
     let db = fjall::Database::builder(dir.path()).open().unwrap();
     let keyspace = db.keyspace("a", fjall::KeyspaceCreateOptions::default).unwrap();
@@ -155,7 +155,7 @@ fn the_table_that_is_being_written_is_found_and_synced() {
 
 #[cfg(test)]
 #[test]
-fn a_large_memtable_is_not_left_to_the_end_of_the_ingestion() {
+fn large_memtable_is_flushed_before_the_ingest_ends() {
     let dir = tempfile::tempdir().unwrap();
     let db = fjall::Database::builder(dir.path()).open().unwrap();
     let keyspace = db.keyspace("a", fjall::KeyspaceCreateOptions::default).unwrap();

@@ -54,7 +54,7 @@ async fn waiters_are_served_in_order() {
 }
 
 #[tokio::test]
-async fn a_wait_ends_in_time_and_leaves_the_queue() {
+async fn timed_out_or_cancelled_waiter_leaves_the_queue() {
     let t = table();
     spawn_lock(&t, 1, "a", 0).await.unwrap().unwrap();
     let began = Instant::now();
@@ -95,7 +95,7 @@ async fn the_request_that_closes_a_cycle_is_refused() {
 }
 
 #[tokio::test]
-async fn all_keys_or_none() {
+async fn lock_request_acquires_all_keys_or_none() {
     let t = table();
     spawn_lock(&t, 1, "b", 0).await.unwrap().unwrap();
     let keys = [key("a"), key("b")];
@@ -137,7 +137,7 @@ async fn commits_conflict_with_transactions_and_wait_for_commits() {
 }
 
 #[tokio::test]
-async fn locks_are_bounded() {
+async fn lock_memory_limit_is_enforced() {
     let t = Arc::new(LockTable::new(2 * (1 + LOCK_OVERHEAD_BYTES), 1 << 20));
     let keys = [key("a"), key("b"), key("c")];
     let refused = t.lock(Timestamp(1), &keys, Duration::ZERO, false).await;
@@ -147,7 +147,7 @@ async fn locks_are_bounded() {
 }
 
 #[tokio::test]
-async fn a_lock_granted_after_its_transaction_ended_is_given_back() {
+async fn lock_granted_after_its_transaction_ended_is_released() {
     let t = table();
     spawn_lock(&t, 1, "a", 0).await.unwrap().unwrap();
     let waiting = tokio::spawn({
@@ -175,7 +175,7 @@ async fn a_lock_granted_after_its_transaction_ended_is_given_back() {
 }
 
 #[tokio::test]
-async fn a_second_request_for_what_the_first_waits_for_does_not_pass() {
+async fn duplicate_request_fails_while_the_first_is_waiting() {
     let t = table();
     spawn_lock(&t, 1, "a", 0).await.unwrap().unwrap();
     let waiting = spawn_lock(&t, 2, "a", 5000);
@@ -198,7 +198,7 @@ fn spawn_share(t: &Arc<LockTable>, ts: u64, k: &str, ms: u64) -> tokio::task::Jo
 }
 
 #[tokio::test]
-async fn several_share_a_key_and_a_writer_waits_for_all_of_them() {
+async fn exclusive_request_waits_for_all_shared_locks() {
     let t = table();
     for ts in 1..=3 {
         spawn_share(&t, ts, "a", 0).await.unwrap().unwrap();
@@ -225,7 +225,7 @@ async fn several_share_a_key_and_a_writer_waits_for_all_of_them() {
 }
 
 #[tokio::test]
-async fn a_shared_key_becomes_ones_own_when_the_others_are_gone() {
+async fn shared_lock_is_upgraded_after_other_holders_release_it() {
     let t = table();
     for ts in 1..=2 {
         spawn_share(&t, ts, "a", 0).await.unwrap().unwrap();
@@ -245,7 +245,7 @@ async fn a_shared_key_becomes_ones_own_when_the_others_are_gone() {
 }
 
 #[tokio::test]
-async fn two_that_share_a_key_and_both_want_it_are_a_deadlock() {
+async fn concurrent_upgrades_of_a_shared_lock_deadlock() {
     let t = table();
     for ts in 1..=2 {
         spawn_share(&t, ts, "a", 0).await.unwrap().unwrap();
@@ -261,7 +261,7 @@ async fn two_that_share_a_key_and_both_want_it_are_a_deadlock() {
 }
 
 #[tokio::test]
-async fn a_wait_that_ends_lets_those_behind_it_share() {
+async fn exclusive_waiter_timeout_unblocks_later_shared_requests() {
     let t = table();
     spawn_share(&t, 1, "a", 0).await.unwrap().unwrap();
     let writer = spawn_lock(&t, 2, "a", 60);
@@ -275,7 +275,7 @@ async fn a_wait_that_ends_lets_those_behind_it_share() {
 }
 
 #[tokio::test]
-async fn a_commit_is_refused_a_key_that_others_share() {
+async fn commit_conflicts_with_shared_locks_of_other_transactions() {
     let t = table();
     for ts in 1..=2 {
         spawn_share(&t, ts, "a", 0).await.unwrap().unwrap();
@@ -290,7 +290,7 @@ async fn a_commit_is_refused_a_key_that_others_share() {
 }
 
 #[test]
-fn the_room_of_many_locks_goes_with_them() {
+fn lock_table_shrinks_after_many_locks_are_released() {
     let t = LockTable::new(1 << 30, 1 << 30);
     let most_room = || t.shards.iter().map(|shard| shard.lock().capacity()).max();
     for n in 0..SHARDS * SHARD_KEPT_LOCKS * 4 {

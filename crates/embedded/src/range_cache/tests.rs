@@ -45,7 +45,7 @@ fn len(store: &EmbeddedStore) -> usize {
 }
 
 #[tokio::test]
-async fn a_range_of_old_versions_is_copied_and_kept_up_to_date() {
+async fn range_with_many_old_versions_is_cached_and_updated_by_commits() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     write_often(&s, 10, 8).await;
@@ -79,7 +79,7 @@ async fn a_range_of_old_versions_is_copied_and_kept_up_to_date() {
 }
 
 #[tokio::test]
-async fn ranges_that_nobody_reads_are_dropped_and_their_memory_is_given_back() {
+async fn unread_ranges_are_evicted_and_their_memory_is_released() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     write_often(&s, 10, 8).await;
@@ -97,7 +97,7 @@ async fn ranges_that_nobody_reads_are_dropped_and_their_memory_is_given_back() {
 }
 
 #[tokio::test]
-async fn without_room_readers_go_to_the_engine() {
+async fn reads_fall_back_to_storage_when_the_cache_is_full() {
     let dir = tempfile::tempdir().unwrap();
     let options = EmbeddedOptions {
         cache_bytes: 8 * RANGE_BYTES as u64,
@@ -115,7 +115,7 @@ async fn without_room_readers_go_to_the_engine() {
 /// A commit to a range that is being filled invalidates the range, because the fill's snapshot may lack the
 /// commit.
 #[tokio::test]
-async fn a_commit_during_the_filling_is_not_lost() {
+async fn commit_during_a_cache_fill_is_not_lost() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     write_often(&s, 2, 1).await;
@@ -140,7 +140,7 @@ async fn a_commit_during_the_filling_is_not_lost() {
 /// Two-phase commits can be applied out of timestamp order. The cache cannot reconstruct the intermediate
 /// states, so it must invalidate the range.
 #[tokio::test]
-async fn a_commit_older_than_the_newest_gives_the_range_up() {
+async fn out_of_order_commit_invalidates_the_cached_range() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     let old = s.timestamp().await.unwrap();
@@ -158,7 +158,7 @@ async fn a_commit_older_than_the_newest_gives_the_range_up() {
 /// A transaction that locks a key may read the row from the range cache as soon as no large transaction owns
 /// the key. A stale cached row would cause the large transaction's update to be lost.
 #[tokio::test]
-async fn nobody_sees_a_large_transaction_ended_while_copies_have_its_old_rows() {
+async fn cache_is_cleared_before_a_large_transaction_appears_committed() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     write_often(&s, 2, 1).await;
@@ -201,7 +201,7 @@ async fn commit_row(
 }
 
 #[tokio::test]
-async fn a_commit_goes_by_a_copy_only_where_nothing_was_written_since_it_began() {
+async fn conflict_check_uses_the_cache_only_if_the_range_is_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     let begin = async || s.begin_timestamp().await.unwrap();
@@ -230,7 +230,7 @@ async fn a_commit_goes_by_a_copy_only_where_nothing_was_written_since_it_began()
 }
 
 #[tokio::test]
-async fn a_commit_meets_the_piece_of_a_large_transaction_that_no_copy_has() {
+async fn commit_conflicts_with_a_staged_write_that_is_not_in_the_cache() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     write_often(&s, 2, 1).await;
@@ -245,7 +245,7 @@ async fn a_commit_meets_the_piece_of_a_large_transaction_that_no_copy_has() {
 }
 
 #[tokio::test]
-async fn checks_read_past_the_cache() {
+async fn scan_with_bypass_cache_ignores_cached_rows() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     write_often(&s, 2, 4).await;
@@ -266,7 +266,7 @@ async fn checks_read_past_the_cache() {
 }
 
 #[tokio::test]
-async fn rows_read_again_are_copied() {
+async fn repeated_nearby_point_reads_fill_the_cache() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     write_often(&s, 10, 1).await;
@@ -286,7 +286,7 @@ async fn rows_read_again_are_copied() {
 }
 
 #[tokio::test]
-async fn a_copy_takes_no_more_than_its_rows_and_a_scan_of_it_ends_where_it_should() {
+async fn cached_range_has_no_spare_capacity_and_scans_respect_the_end_bound() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     write_often(&s, 3, 1).await;

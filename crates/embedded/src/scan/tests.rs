@@ -83,7 +83,7 @@ fn read(
 }
 
 #[tokio::test]
-async fn a_scan_reads_the_tables_unless_they_are_newer_than_its_snapshot() {
+async fn scan_reads_ssts_directly_unless_they_are_newer_than_its_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let (s, expected) = filled(&dir).await;
     let ts = s.timestamp().await.unwrap();
@@ -107,7 +107,7 @@ async fn a_scan_reads_the_tables_unless_they_are_newer_than_its_snapshot() {
 /// Checks bulk row copying on blocks that contain every condition that must end a run: old versions, delete
 /// markers, range ends and limits.
 #[tokio::test]
-async fn versions_markers_ends_and_limits_within_a_block_are_heeded() {
+async fn bulk_copy_respects_versions_deletes_bounds_and_limits() {
     let dir = tempfile::tempdir().unwrap();
     let (s, mut expected) = filled(&dir).await;
     let gone: Vec<_> = expected.iter().step_by(11).map(|(key, _)| key.clone()).collect();
@@ -163,7 +163,7 @@ async fn versions_markers_ends_and_limits_within_a_block_are_heeded() {
 /// Renewing a scan's snapshot must not change its results. Renewal is needed because a fjall snapshot pins
 /// all later writes in memory.
 #[tokio::test]
-async fn a_scan_that_renews_its_snapshot_reads_the_same() {
+async fn snapshot_renewal_does_not_change_scan_results() {
     let dir = tempfile::tempdir().unwrap();
     let (s, expected) = filled(&dir).await;
     let ts = s.timestamp().await.unwrap();
@@ -205,7 +205,7 @@ async fn a_scan_that_renews_its_snapshot_reads_the_same() {
 }
 
 #[tokio::test]
-async fn a_scan_of_many_old_versions_goes_on_in_the_cache_and_says_the_same() {
+async fn scan_of_many_old_versions_switches_to_the_cache_with_the_same_results() {
     let dir = tempfile::tempdir().unwrap();
     let (s, expected) = filled(&dir).await;
     let ts = s.timestamp().await.unwrap();
@@ -230,7 +230,7 @@ async fn a_scan_of_many_old_versions_goes_on_in_the_cache_and_says_the_same() {
 }
 
 #[tokio::test]
-async fn the_batch_of_a_short_range_does_not_grow() {
+async fn short_scan_does_not_reallocate_its_batch() {
     let dir = tempfile::tempdir().unwrap();
     let (s, _) = filled(&dir).await;
     let ts = s.timestamp().await.unwrap();

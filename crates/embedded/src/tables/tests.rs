@@ -162,14 +162,14 @@ fn run(seed: u64) -> usize {
 }
 
 #[test]
-fn tables_tell_what_the_engine_tells() {
+fn direct_sst_iterator_matches_the_fjall_iterator() {
     let read: usize = (0..20).map(run).sum();
     assert!(read > 200, "{read} read");
 }
 
 /// The test writes enough data blocks to need several second-level index blocks.
 #[test]
-fn indexes_of_two_levels_are_read() {
+fn two_level_indexes_are_read_correctly() {
     for seed in [0, 1, 2, 3] {
         let dir = tempfile::tempdir().unwrap();
         let db = Database::builder(dir.path()).open().unwrap();
@@ -211,7 +211,7 @@ fn indexes_of_two_levels_are_read() {
 
 /// Restart offsets are four bytes wide in blocks larger than 64 KiB.
 #[test]
-fn long_blocks_are_read() {
+fn blocks_larger_than_64_kib_are_read_correctly() {
     let dir = tempfile::tempdir().unwrap();
     let db = Database::builder(dir.path()).open().unwrap();
     let options = || options(3).data_block_size_policy(BlockSizePolicy::all(1 << 20));
@@ -224,7 +224,7 @@ fn long_blocks_are_read() {
 }
 
 #[test]
-fn what_lies_behind_the_end_is_not_walked() {
+fn iterator_stops_at_tombstones_after_the_end_bound() {
     let dir = tempfile::tempdir().unwrap();
     let db = Database::builder(dir.path()).open().unwrap();
     let keyspace = db.keyspace("k", KeyspaceCreateOptions::default).unwrap();
@@ -253,7 +253,7 @@ fn what_lies_behind_the_end_is_not_walked() {
 }
 
 #[test]
-fn damage_is_an_error() {
+fn corrupt_block_returns_an_error() {
     let dir = tempfile::tempdir().unwrap();
     let db = Database::builder(dir.path()).open().unwrap();
     let keyspace = db.keyspace("k", KeyspaceCreateOptions::default).unwrap();

@@ -92,7 +92,7 @@ async fn regions_cover_the_range_in_similar_parts() {
 }
 
 #[tokio::test]
-async fn a_restart_keeps_everything() {
+async fn restart_preserves_data_gc_holds_and_timestamp_order() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     let t1 = write(&s, &[("a", Some("1")), ("pA1", Some("2"))]).await;
@@ -120,7 +120,7 @@ async fn a_restart_keeps_everything() {
 }
 
 #[tokio::test]
-async fn a_second_opening_is_refused() {
+async fn opening_a_locked_directory_fails() {
     let dir = tempfile::tempdir().unwrap();
     let first = open(&dir);
     let path = dir.path().join("db");
@@ -138,7 +138,7 @@ async fn a_second_opening_is_refused() {
 /// Batched reads and commits skip lookups in empty key ranges. Their results must match those of single-key
 /// requests.
 #[tokio::test]
-async fn many_keys_are_what_each_of_them_is() {
+async fn batched_requests_match_single_key_requests() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     let key = |partition: &str, n: u32| Bytes::from(format!("p{partition}{n:04}"));

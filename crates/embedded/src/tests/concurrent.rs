@@ -7,7 +7,7 @@ use crate::metrics::METRICS;
 
 /// Dropping a keyspace during concurrent writes causes no error or panic, and later writes are preserved.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn drops_race_with_writes_and_creations() {
+async fn dropping_a_keyspace_during_concurrent_writes_is_safe() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     let mut writers = Vec::new();
@@ -45,12 +45,12 @@ async fn drops_race_with_writes_and_creations() {
 /// Writers transfer money between a few hot rows, which are also deleted and recreated. Every read must see a
 /// consistent and repeatable snapshot, even though most rows come from the range cache.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn readers_of_hot_rows_see_one_state() {
+async fn hot_row_reads_are_consistent() {
     move_money(test_options()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn readers_of_hot_rows_see_one_state_at_production_thresholds() {
+async fn hot_row_reads_are_consistent_at_production_thresholds() {
     move_money(production_options()).await;
 }
 

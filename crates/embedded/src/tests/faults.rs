@@ -168,7 +168,7 @@ fn copy(from: &Path, to: &Path) {
 /// Each file in turn is removed, emptied, truncated or overwritten. The store must either report corruption,
 /// at the latest when the data is read, or return all the data. It must never lose data silently.
 #[tokio::test]
-async fn damage_never_passes_for_an_emptier_store() {
+async fn file_corruption_never_causes_silent_data_loss() {
     let dir = tempfile::tempdir().unwrap();
     let whole = filled(&dir).await;
     let expected = {
@@ -240,7 +240,7 @@ async fn damage_never_passes_for_an_emptier_store() {
 }
 
 #[tokio::test]
-async fn a_directory_of_something_else_is_left_alone() {
+async fn opening_an_unrelated_non_empty_directory_fails() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("photo.jpg"), b"x").unwrap();
     let refused = EmbeddedStore::open(dir.path(), test_options());
@@ -251,7 +251,7 @@ async fn a_directory_of_something_else_is_left_alone() {
 
 /// If the creation of a store is interrupted at any point, the next open restarts the creation.
 #[tokio::test]
-async fn an_interrupted_creation_is_begun_again() {
+async fn interrupted_store_creation_is_restarted() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     drop(s);
@@ -268,7 +268,7 @@ async fn an_interrupted_creation_is_begun_again() {
 /// For commits made after the last watermark update, the batch marks in the journal show which batches were
 /// synced.
 #[tokio::test]
-async fn a_hole_in_a_journal_is_told_from_a_torn_end() {
+async fn journal_corruption_is_distinguished_from_a_torn_last_write() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     let value = "v".repeat(100);
@@ -323,7 +323,7 @@ async fn a_hole_in_a_journal_is_told_from_a_torn_end() {
 /// With too little free space, writes are rejected before they start, so no write is partial. Writes succeed
 /// again once space is available.
 #[tokio::test]
-async fn a_full_disk_is_told_before_anything_is_written() {
+async fn full_disk_is_reported_before_anything_is_written() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("db");
     let s = open(&dir);
@@ -387,7 +387,7 @@ async fn a_full_disk_is_told_before_anything_is_written() {
 /// The journal has entries of both the dropped keyspace and unflushed live keyspaces, so the dropped files
 /// remain until `free_dropped` flushes the memtables.
 #[tokio::test]
-async fn what_was_dropped_gives_its_room_back() {
+async fn disk_space_of_a_dropped_keyspace_is_reclaimed() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     write(&s, &[("a", Some("1")), ("pB1", Some("1"))]).await;
@@ -422,7 +422,7 @@ async fn what_was_dropped_gives_its_room_back() {
 
 /// The failed open must not modify the directory, so that the release named in the error can still open it.
 #[tokio::test]
-async fn a_directory_of_a_newer_format_is_refused_with_the_program_to_use() {
+async fn newer_format_is_rejected_and_the_error_names_the_required_release() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("db");
     let store = EmbeddedStore::open(&path, test_options()).unwrap();
@@ -446,7 +446,7 @@ async fn a_directory_of_a_newer_format_is_refused_with_the_program_to_use() {
 }
 
 #[tokio::test]
-async fn keyspaces_that_come_and_go_leave_little_behind() {
+async fn keyspace_list_stays_small_after_many_creates_and_drops() {
     let dir = tempfile::tempdir().unwrap();
     let mut s = open(&dir);
     let tables = crate::registry::folder(&s.core.path).join("tables");

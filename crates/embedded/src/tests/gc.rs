@@ -28,7 +28,7 @@ pub(super) async fn settle() {
 }
 
 #[tokio::test]
-async fn a_scan_that_the_safe_point_has_passed_takes_no_later_copy() {
+async fn scan_below_the_safe_point_ignores_rows_cached_after_gc() {
     let dir = tempfile::tempdir().unwrap();
     let s = open_gc(&dir);
     let ts = write(&s, &[("pA1", Some("1")), ("pA2", Some("2"))]).await;
@@ -45,7 +45,7 @@ async fn a_scan_that_the_safe_point_has_passed_takes_no_later_copy() {
 }
 
 #[tokio::test]
-async fn versions_nobody_can_read_go() {
+async fn gc_removes_unreachable_versions() {
     let dir = tempfile::tempdir().unwrap();
     let s = open_gc(&dir);
     let first = write(&s, &[("a", Some("1")), ("pA1", Some("1")), ("pA2", Some("1"))]).await;
@@ -88,7 +88,7 @@ async fn versions_nobody_can_read_go() {
 /// Guards against garbage collection removing versions that a long-running job, transaction or ingest still
 /// needs at its old timestamp.
 #[tokio::test]
-async fn holds_transactions_and_ingests_keep_their_versions() {
+async fn gc_retains_versions_needed_by_holds_transactions_and_ingests() {
     let dir = tempfile::tempdir().unwrap();
     let s = open_gc(&dir);
     let held = write(&s, &[("a", Some("1"))]).await;
@@ -155,7 +155,7 @@ async fn holds_transactions_and_ingests_keep_their_versions() {
 
 /// The sweep takes several chunks, and the versions of some keys span chunk boundaries.
 #[tokio::test]
-async fn a_large_sweep_keeps_exactly_the_newest() {
+async fn multi_chunk_sweep_retains_only_the_newest_versions() {
     let dir = tempfile::tempdir().unwrap();
     let options = EmbeddedOptions {
         sync: false,
@@ -190,7 +190,7 @@ async fn a_large_sweep_keeps_exactly_the_newest() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_sees_a_sweep_at_work_finds_no_row_that_was_deleted() {
+async fn reverse_scan_during_a_sweep_does_not_return_deleted_rows() {
     let dir = tempfile::tempdir().unwrap();
     let s = open_gc(&dir);
     for _ in 0..9 {

@@ -83,7 +83,7 @@ async fn reopen(s: Arc<EmbeddedStore>, dir: &tempfile::TempDir) -> Arc<EmbeddedS
 }
 
 #[tokio::test]
-async fn what_is_pending_outlasts_restarts_and_refused_commits_and_appears_at_once() {
+async fn pending_ingest_survives_restarts_and_failed_commits_and_publishes_atomically() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     write(&s, &[("pA2", Some("old")), ("there", Some(""))]).await;
@@ -118,7 +118,7 @@ async fn what_is_pending_outlasts_restarts_and_refused_commits_and_appears_at_on
 }
 
 #[tokio::test]
-async fn what_is_abandoned_stays_so_and_is_removed() {
+async fn abandoned_ingest_cannot_be_reopened_and_is_garbage_collected() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     let ts = begin(&s).await;
@@ -159,7 +159,7 @@ async fn what_is_abandoned_stays_so_and_is_removed() {
 }
 
 #[tokio::test]
-async fn every_key_that_is_not_free_is_a_clash() {
+async fn read_back_reports_every_conflicting_key() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     let old = ["pA1", "pA2", "pA3", "pA4", "pAx"].map(|key| (key, Some("old")));
@@ -213,7 +213,7 @@ async fn every_key_that_is_not_free_is_a_clash() {
 /// A transaction that locked a key before the ingest has not seen the ingested version, and commits without
 /// checking again. The read-back must wait for it and report the conflict.
 #[tokio::test]
-async fn who_had_locked_a_key_before_is_waited_for() {
+async fn read_back_waits_for_locks_taken_before_the_ingest() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     let (writer, idler) = (
@@ -266,7 +266,7 @@ fn key_of(round: usize, at: usize) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
-async fn no_writer_gets_a_key_unnoticed() {
+async fn read_back_detects_all_concurrent_inserts() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     for round in 0..5 {

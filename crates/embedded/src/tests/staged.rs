@@ -58,7 +58,7 @@ pub(super) async fn until_garbage(s: &EmbeddedStore) {
 }
 
 #[tokio::test]
-async fn nothing_is_kept_of_the_memory_that_a_piece_came_in() {
+async fn staging_does_not_retain_the_input_buffer() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     let batch = Bytes::from(b"pA1value".to_vec());
@@ -75,7 +75,7 @@ async fn nothing_is_kept_of_the_memory_that_a_piece_came_in() {
 }
 
 #[tokio::test]
-async fn whoever_wants_a_staged_key_waits_for_the_end() {
+async fn lock_on_a_staged_key_waits_for_the_transaction_to_end() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     write(&s, &[("pA1", Some("old")), ("pA2", Some("old"))]).await;
@@ -125,7 +125,7 @@ async fn whoever_wants_a_staged_key_waits_for_the_end() {
 }
 
 #[tokio::test]
-async fn what_was_rolled_back_goes_with_a_sweep() {
+async fn gc_removes_rolled_back_staged_writes() {
     let dir = tempfile::tempdir().unwrap();
     let s = super::gc::open_gc(&dir);
     write(&s, &[("pA1", Some("old"))]).await;
@@ -153,7 +153,7 @@ async fn what_was_rolled_back_goes_with_a_sweep() {
 }
 
 #[tokio::test]
-async fn the_sweep_of_a_dropped_keyspace_says_nothing_of_the_next() {
+async fn sweep_of_a_dropped_keyspace_does_not_affect_its_replacement() {
     let dir = tempfile::tempdir().unwrap();
     let s = super::gc::open_gc(&dir);
     let (keyspaces, shutdown) = (&s.core.keyspaces, &s.core.shutdown);
@@ -175,7 +175,7 @@ async fn the_sweep_of_a_dropped_keyspace_says_nothing_of_the_next() {
 /// The commit must detach an undone piece even if it was already swept, because a replica may still have the
 /// piece's versions and relies on the metadata rows.
 #[tokio::test]
-async fn a_commit_disowns_an_undone_piece_that_was_swept_before() {
+async fn commit_detaches_an_undone_piece_that_was_already_swept() {
     let dir = tempfile::tempdir().unwrap();
     let s = super::gc::open_gc(&dir);
     let large = s.begin_timestamp().await.unwrap();
@@ -194,7 +194,7 @@ async fn a_commit_disowns_an_undone_piece_that_was_swept_before() {
 }
 
 #[tokio::test]
-async fn a_transaction_that_the_safe_point_has_passed_gets_no_pieces() {
+async fn transaction_below_the_safe_point_cannot_stage_writes() {
     let dir = tempfile::tempdir().unwrap();
     let options = EmbeddedOptions {
         gc_life_time: Duration::ZERO,
@@ -210,7 +210,7 @@ async fn a_transaction_that_the_safe_point_has_passed_gets_no_pieces() {
 }
 
 #[tokio::test]
-async fn what_a_piece_replaces_stays_for_readers_before_its_commit() {
+async fn gc_retains_old_versions_for_readers_older_than_a_staged_commit() {
     let dir = tempfile::tempdir().unwrap();
     let s = super::gc::open_gc(&dir);
     write(&s, &[("pA1", Some("older"))]).await;
@@ -230,7 +230,7 @@ async fn what_a_piece_replaces_stays_for_readers_before_its_commit() {
 }
 
 #[tokio::test]
-async fn a_key_that_changed_since_the_beginning_is_a_conflict() {
+async fn staging_a_key_modified_after_start_ts_is_a_write_conflict() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     let large = s.begin_timestamp().await.unwrap();
@@ -265,7 +265,7 @@ async fn child_stages_until_killed() {
 }
 
 #[tokio::test]
-async fn all_or_nothing_survives_kill_9() {
+async fn large_transactions_stay_atomic_after_kill_9() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("db");
     let mut acknowledged = Vec::new();

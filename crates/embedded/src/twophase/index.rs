@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_what_readers_can_meet() {
+    fn only_prewrite_locks_count_as_blocking_readers() {
         let index = LockIndex::default();
         index.put(key("a"), lock(1, LockKind::Pessimistic));
         assert!(index.is_clear());
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn scans_a_range_either_way() {
+    fn scans_a_range_forward_and_in_reverse() {
         let index = LockIndex::default();
         for (i, k) in ["a", "b", "c", "d"].into_iter().enumerate() {
             index.put(key(k), lock(i as u64, LockKind::Put));

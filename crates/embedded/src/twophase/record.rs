@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn comes_back_as_it_was_and_garbage_does_not() {
+    fn lock_encoding_round_trips_and_rejects_invalid_bytes() {
         for generation in [0, 6] {
             let lock = LockRecord {
                 kind: LockKind::Delete,
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn expires_by_the_store_s_time() {
+    fn lock_expires_after_its_ttl_in_store_time() {
         let mut lock = LockRecord {
             kind: LockKind::Put,
             start_ts: Timestamp::from_millis(1000),

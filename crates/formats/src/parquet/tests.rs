@@ -70,7 +70,7 @@ fn value<T: DataType>(column: &str, value: T::T) -> (Datum, bool) {
 /// Dates before 1582-10-15 in a file written with Spark's legacy hybrid calendar are rejected, because they
 /// would be imported as different days.
 #[test]
-fn days_of_an_old_calendar_are_refused_where_they_would_be_others() {
+fn ambiguous_legacy_calendar_dates_are_rejected() {
     let day = |days, footer| rows(file::<Int32Type>("INT32 c (DATE)", &[days], Some(footer))).next_batch();
     for old in [
         ("org.apache.spark.legacyDateTime", ""),
@@ -90,7 +90,7 @@ fn days_of_an_old_calendar_are_refused_where_they_would_be_others() {
 /// Time values follow the unit and UTC adjustment of their logical type. Truncated nanoseconds are reported,
 /// and an unsupported logical type is rejected.
 #[test]
-fn times_go_by_their_logical_types() {
+fn time_values_follow_their_logical_types() {
     for (logical, number, text, is_cut) in [
         ("TIMESTAMP(MILLIS,false)", 1, "1970-01-01 00:00:00.001000", false),
         ("TIMESTAMP(MILLIS,true)", 1, "1970-01-01 02:00:00.001000", false),
@@ -120,7 +120,7 @@ fn times_go_by_their_logical_types() {
 
 /// Unsigned integers with the high bit set must not be read as negative numbers.
 #[test]
-fn unsigned_numbers_have_no_sign() {
+fn unsigned_integers_are_not_read_as_negative() {
     for column in ["INT32 c (UINT_32)", "INT32 c (INTEGER(32,false))"] {
         assert_eq!(value::<Int32Type>(column, i32::MIN).0, Datum::UInt(1 << 31));
     }
@@ -133,7 +133,7 @@ fn unsigned_numbers_have_no_sign() {
 
 /// A large row group is fetched incrementally and is never loaded into memory as a whole.
 #[test]
-fn a_row_group_is_read_as_its_rows_are_wanted() {
+fn large_row_group_is_read_incrementally() {
     const ROW_BYTES: usize = 1000;
     let text = |n: usize| format!("{n:08}").repeat(ROW_BYTES / 8);
     let values: Vec<ByteArray> = (0..50_000).map(|n| text(n).into_bytes().into()).collect();

@@ -23,7 +23,7 @@ async fn outcome(conn: &mut Conn, sql: &str) -> String {
 /// Guards against a cached plan that is reused for a value of another type, contains literals or constants
 /// folded from its first execution, or writes to a dropped table.
 #[tokio::test]
-async fn a_text_means_the_same_by_a_kept_plan() {
+async fn cached_plans_give_the_same_results_as_fresh_plans() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     let forms = [
@@ -81,7 +81,7 @@ async fn a_text_means_the_same_by_a_kept_plan() {
 }
 
 #[tokio::test]
-async fn a_binding_steers_a_statement_until_it_or_its_index_is_dropped() {
+async fn plan_binding_applies_until_it_or_its_index_is_dropped() {
     let server = Server::start().await;
     let (mut admin, mut conn) = (server.connect().await, server.connect().await);
     run(&mut admin, TABLE).await;

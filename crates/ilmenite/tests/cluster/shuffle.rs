@@ -5,7 +5,7 @@ use super::*;
 /// Entries that fit in memory are shuffled between nodes. Object storage is used only to redo the ranges of a
 /// node that is killed.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_fits_in_memory_is_shuffled_and_the_ranges_of_a_killed_node_are_repeated() {
+async fn small_builds_shuffle_in_memory_and_redo_the_ranges_of_a_killed_node() {
     let _turn = TURN.lock().await;
     within(280, "the builds", async {
         let mut cluster = Cluster::start(3, &["--region-bytes", "4194304"], &[]).await;

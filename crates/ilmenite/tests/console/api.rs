@@ -34,7 +34,7 @@ async fn call(server: &Server, line: &str, body: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_api_does_what_the_pages_do() {
+async fn api_supports_the_same_actions_as_the_console() {
     let server = Server::with_small_slots().await;
     let mut conn = server.connect().await;
     let get = async |path: &str| call(&server, &format!("GET {path}"), "").await;
@@ -240,7 +240,7 @@ async fn hostile_requests_are_refused_and_change_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strangers_cost_little_and_a_visit_ends_with_what_let_it_in() {
+async fn oversized_credentials_are_bounded_and_sessions_end_with_their_account() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     let (before, long) = (server.log_bytes(), "a".repeat(50_000));
@@ -279,7 +279,7 @@ async fn strangers_cost_little_and_a_visit_ends_with_what_let_it_in() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_command_explain_runs_nothing() {
+async fn explain_subcommand_never_executes_statements() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     run(&mut conn, "CREATE TABLE t (a INT)").await;
@@ -298,7 +298,7 @@ async fn the_command_explain_runs_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dropped_table_comes_back_from_its_page() {
+async fn dropped_table_can_be_recovered_from_its_job_page() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     for sql in [
@@ -334,7 +334,7 @@ async fn a_dropped_table_comes_back_from_its_page() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dropped_database_comes_back_from_its_page_for_who_could_have_moved_its_tables() {
+async fn flashback_database_in_the_console_requires_privileges_on_its_tables() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     for sql in [
@@ -361,7 +361,7 @@ async fn a_dropped_database_comes_back_from_its_page_for_who_could_have_moved_it
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn privileges_on_a_new_database_do_not_reach_the_tables_of_a_dropped_one_of_its_name() {
+async fn privileges_on_a_recreated_database_do_not_cover_its_dropped_tables() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     for sql in [
@@ -387,7 +387,7 @@ async fn privileges_on_a_new_database_do_not_reach_the_tables_of_a_dropped_one_o
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_page_of_a_truncate_brings_back_its_own_rows_and_not_those_of_a_later_one() {
+async fn truncate_job_page_recovers_the_rows_of_that_job_only() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     for sql in ["CREATE TABLE t (a INT)", "INSERT INTO t VALUES (7)", "TRUNCATE t"] {
@@ -409,7 +409,7 @@ async fn the_page_of_a_truncate_brings_back_its_own_rows_and_not_those_of_a_late
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn conflicts_have_their_rows_for_whoever_may_select_them() {
+async fn conflicting_rows_are_shown_only_with_the_select_privilege() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     for sql in [
@@ -442,7 +442,7 @@ async fn conflicts_have_their_rows_for_whoever_may_select_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_row_that_breaks_a_check_shows_its_bits_and_bytes_and_is_not_called_a_duplicate() {
+async fn check_violation_shows_the_row_as_literals_and_not_as_a_duplicate() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     run(
@@ -475,7 +475,7 @@ async fn a_row_that_breaks_a_check_shows_its_bits_and_bytes_and_is_not_called_a_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_say_what_each_node_was_started_with_and_where_nodes_differ() {
+async fn settings_show_startup_flags_and_differences_between_nodes() {
     let mut cluster = Cluster::start(1, &[], &["--slots", "2"]).await;
     cluster
         .add_node(&["--slots", "2", "--service-scope", "far"])
@@ -503,14 +503,14 @@ async fn settings_say_what_each_node_was_started_with_and_where_nodes_differ() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_by_itself_has_a_lease_without_an_end() {
+async fn standalone_node_lease_never_expires() {
     let server = Server::start().await;
     let ends = "SELECT COUNT(*), COUNT(LEASE_END) FROM information_schema.cluster_info";
     assert_eq!(rows(&mut server.connect().await, ends).await, [["1", "0"]]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_command_jobs_lists_live_ones_first() {
+async fn jobs_subcommand_lists_unfinished_jobs_first() {
     let server = Server::with_small_slots().await;
     let mut conn = server.connect().await;
     let id = slow_build(&server, &mut conn).await;

@@ -280,7 +280,7 @@ async fn a_destructive_change_runs_only_after_it_is_confirmed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_browser_uses_every_page_and_asks_nobody_else() {
+async fn every_page_works_in_a_browser_without_third_party_requests() {
     let Some(mut browser) = Browser::start().await else {
         println!("skipped: chromium is not installed");
         return;

@@ -6,7 +6,7 @@ use crate::support::s3::S3;
 use crate::support::{Server, admin_check, job, rows, run, value};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_build_that_cannot_go_on_waits_for_a_decision() {
+async fn failing_build_pauses_when_manual_recovery_is_enabled() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     let s3 = S3::start(&[]).await;
@@ -53,7 +53,7 @@ async fn a_build_that_cannot_go_on_waits_for_a_decision() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dropped_index_comes_back_over_its_renamed_column() {
+async fn undo_restores_a_dropped_index_after_its_column_is_renamed() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     run(
@@ -77,7 +77,7 @@ async fn a_dropped_index_comes_back_over_its_renamed_column() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_waits_for_a_build_is_told_how_far_it_is() {
+async fn waiting_client_receives_build_progress_reports() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     create(&mut conn, 20_000).await;
@@ -137,7 +137,7 @@ async fn a_build_over_partitions_through_object_storage_is_estimated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_build_that_fits_in_memory_has_a_speed_while_it_writes() {
+async fn in_memory_build_reports_throughput_while_writing() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     create(&mut conn, 15_000).await;

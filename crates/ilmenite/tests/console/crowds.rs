@@ -10,7 +10,7 @@ use crate::support::http::Visitor;
 use crate::support::{Server, error, rows, run, value, within};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_that_is_found_by_its_number_is_as_the_list_has_it() {
+async fn job_lookup_by_id_matches_the_full_job_list() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     run(&mut conn, "CREATE TABLE t (id INT PRIMARY KEY, a INT)").await;
@@ -42,7 +42,7 @@ async fn follow(server: &Server, visitor: &Visitor, path: &str) -> TcpStream {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn viewers_of_one_page_share_its_drawing_and_neither_tokens_nor_rights() {
+async fn viewers_share_page_rendering_but_not_tokens_or_privileges() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     run(&mut conn, "CREATE TABLE t (id INT PRIMARY KEY, a INT)").await;
@@ -75,7 +75,7 @@ async fn viewers_of_one_page_share_its_drawing_and_neither_tokens_nor_rights() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_page_loses_what_is_revoked_and_ends_when_its_account_is_locked() {
+async fn live_page_honours_revoke_and_ends_when_the_account_is_locked() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     for sql in [
@@ -103,7 +103,7 @@ async fn an_open_page_loses_what_is_revoked_and_ends_when_its_account_is_locked(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn viewers_of_different_pages_take_turns_with_rests_between_them() {
+async fn rendering_of_different_live_pages_is_rate_limited() {
     let server = Server::start().await;
     let root = Visitor::login(server.status_address(), "root", "").await;
     let began = Instant::now();
@@ -120,7 +120,7 @@ async fn viewers_of_different_pages_take_turns_with_rests_between_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_many_tables_those_that_are_shown_have_their_indexes_and_the_others_are_found() {
+async fn truncated_table_list_shows_complete_indexes_and_supports_search() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     // In total, the tables have more index columns than the console's row limit for one query.

@@ -116,7 +116,7 @@ async fn a_change_of_plan_shows_in_the_summary_and_the_slow_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_is_shown_a_secret_or_the_values_of_others() {
+async fn summary_and_slow_log_hide_secrets_and_other_users_statements() {
     let (server, mut conn) = with_table().await;
     run(&mut conn, "SET ilmenite_slow_statement_ms = 1").await;
     run(&mut conn, "CREATE USER ann IDENTIFIED BY 'hunter2'").await;
@@ -189,7 +189,7 @@ async fn the_summary_is_bounded_and_loses_no_count() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_index_is_recommended_where_the_planner_would_gain_by_it() {
+async fn index_is_recommended_only_if_it_improves_the_plan() {
     let (server, mut conn) = with_table().await;
     let values: Vec<String> = (4..5000)
         .map(|a| format!("({a}, {}, {})", a % 31, a % 23))
@@ -228,7 +228,7 @@ async fn an_index_is_recommended_where_the_planner_would_gain_by_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn explain_names_statements_that_would_run_otherwise_and_indexes_that_are_too_many() {
+async fn explain_ddl_reports_plan_changes_and_redundant_indexes() {
     let (server, mut conn) = with_table().await;
     let more = "WITH RECURSIVE n (a) AS (SELECT 4 UNION ALL SELECT a + 1 FROM n WHERE a < 1000) SELECT a, a, a FROM n";
     run(&mut conn, &format!("INSERT INTO t {more}")).await;

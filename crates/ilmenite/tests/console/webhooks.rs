@@ -88,7 +88,7 @@ impl Receiver {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_webhook_hears_what_becomes_of_changes() {
+async fn webhook_receives_job_lifecycle_events() {
     let server = Server::with_small_slots().await;
     let (mut conn, mut other) = (server.connect().await, server.connect().await);
     let mut hook = Receiver::of(&server).await;
@@ -134,7 +134,7 @@ async fn a_webhook_hears_what_becomes_of_changes() {
 /// Guards against deliveries that are lost in a restart, and against one hanging call that blocks all later
 /// events.
 #[tokio::test(flavor = "multi_thread")]
-async fn events_outlast_a_receiver_that_hangs_and_a_server_that_dies() {
+async fn events_are_redelivered_after_a_receiver_hang_or_a_server_crash() {
     let mut server = Server::start().await;
     let mut conn = server.connect().await;
     let mut hook = Receiver::of(&server).await;
@@ -159,7 +159,7 @@ async fn events_outlast_a_receiver_that_hangs_and_a_server_that_dies() {
 /// Guards against server-side request forgery through link-local addresses or redirects, and against leaks of
 /// the URL's secrets.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_webhook_leads_nowhere_else_and_keeps_its_secrets() {
+async fn webhook_rejects_unsafe_targets_ignores_redirects_and_hides_secrets() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     for host in [

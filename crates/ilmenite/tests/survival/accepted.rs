@@ -8,7 +8,7 @@ use super::{connect_as, number, refused};
 /// Guards against FOR SHARE taking no lock, and against NOWAIT and SKIP LOCKED acting as plain reads in
 /// autocommit mode.
 #[tokio::test(flavor = "multi_thread")]
-async fn locking_reads_lock() {
+async fn locking_reads_take_row_locks() {
     let server = Server::start().await;
     let (mut holder, mut other) = (server.connect().await, server.connect().await);
     run(&mut holder, "CREATE TABLE parent (id INT PRIMARY KEY)").await;
@@ -44,7 +44,7 @@ async fn locking_reads_lock() {
 /// Guards against variables and SQL modes that are accepted but have no effect, UNLOCK TABLES committing when
 /// no table is locked, and DDL running in a read-only session.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_accepted_is_done_or_warned_of() {
+async fn read_only_modes_sql_modes_and_unlock_tables_take_effect() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(&mut root, "CREATE TABLE t (a INT)").await;
@@ -105,7 +105,7 @@ async fn what_is_accepted_is_done_or_warned_of() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_session_has_said_holds_for_what_it_was_said_of() {
+async fn insert_id_and_prepared_statements_keep_their_scope() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     for sql in [
@@ -144,7 +144,7 @@ async fn what_a_session_has_said_holds_for_what_it_was_said_of() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_parameter_is_of_the_time_that_it_meets() {
+async fn parameter_takes_the_temporal_type_it_is_compared_with() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     run(&mut conn, "CREATE TABLE times (d DATE, dt DATETIME, t TIME)").await;

@@ -88,7 +88,7 @@ fn readable_by_others(dir: &Path) -> Vec<String> {
 
 /// Guards against a data directory that other operating system users can read.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_server_writes_others_cannot_read() {
+async fn data_files_are_readable_only_by_their_owner() {
     let mut server = Server::start().await;
     run(
         &mut server.connect().await,
@@ -118,7 +118,7 @@ async fn what_the_server_writes_others_cannot_read() {
 /// Guards against a `file://` storage URI that creates directories in arbitrary locations, or without the
 /// FILE privilege.
 #[tokio::test(flavor = "multi_thread")]
-async fn files_need_the_right_and_lie_where_the_start_allows() {
+async fn file_uris_require_the_file_privilege_and_obey_secure_file_priv() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(&mut root, "CREATE USER operator").await;
@@ -144,7 +144,7 @@ async fn files_need_the_right_and_lie_where_the_start_allows() {
 /// Guards against secrets appearing in the slow log or in errors, and against huge statements being logged in
 /// full.
 #[tokio::test(flavor = "multi_thread")]
-async fn secrets_are_in_no_log_and_no_error_and_long_statements_are_cut() {
+async fn logs_and_errors_redact_secrets_and_truncate_long_statements() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(&mut root, "SET ilmenite_slow_statement_ms = 1").await;
@@ -174,7 +174,7 @@ async fn secrets_are_in_no_log_and_no_error_and_long_statements_are_cut() {
 
 /// The audit log records the user, host and outcome of every change to the schema, accounts or settings.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_changed_what_is_in_the_log() {
+async fn audit_log_records_user_statement_and_outcome() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(&mut root, "CREATE TABLE audited (a INT)").await;
@@ -249,7 +249,7 @@ async fn answers(server: &Server, user: &str) -> Vec<Vec<u8>> {
 /// Guards against account enumeration through differences in the handshake, and against password guessing
 /// without rate limiting.
 #[tokio::test(flavor = "multi_thread")]
-async fn names_cannot_be_probed_for_and_guessing_gets_slow() {
+async fn accounts_cannot_be_enumerated_and_failed_logins_are_delayed() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(
@@ -365,7 +365,7 @@ async fn is_let_in_by_chance(from: IpAddr, address: SocketAddr, user: &str, rng:
 
 /// Guards against crafted handshakes that log in without a password.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_handshake_at_random_passes_for_a_password() {
+async fn fuzzed_handshakes_never_authenticate() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     let mut clients = Vec::new();

@@ -115,7 +115,7 @@ const CASES: [Case; 9] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_statement_leads_around_a_missing_right() {
+async fn no_statement_bypasses_a_missing_privilege() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     for text in SCHEMA {
@@ -158,7 +158,7 @@ async fn no_statement_leads_around_a_missing_right() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn jobs_show_nobody_the_values_and_statements_of_others() {
+async fn job_list_hides_other_users_values_and_statements() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     for text in [
@@ -190,7 +190,7 @@ async fn jobs_show_nobody_the_values_and_statements_of_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn files_and_backups_give_no_other_rights() {
+async fn file_and_restore_privileges_do_not_allow_escalation() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     let backup = tempfile::tempdir().expect("a directory");
@@ -227,7 +227,7 @@ async fn files_and_backups_give_no_other_rights() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn accounts_are_read_by_a_views_rights_and_changed_one_after_another() {
+async fn account_tables_obey_view_privileges_and_changes_apply_in_order() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     for text in [

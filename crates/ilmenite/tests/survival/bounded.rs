@@ -67,7 +67,7 @@ async fn a_chain_of_ctes_is_planned_and_run_once_each() {
 /// Guards against hundreds of connections in SLEEP or GET_LOCK exhausting the thread pool, and against such
 /// waits ignoring KILL.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_waits_holds_no_thread() {
+async fn sleeping_and_lock_waiting_statements_hold_no_thread() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(&mut root, "SELECT GET_LOCK('l', 0)").await;
@@ -101,7 +101,7 @@ async fn who_waits_holds_no_thread() {
 
 /// Guards against string and JSON functions on long values that block logins or ignore KILL.
 #[tokio::test(flavor = "multi_thread")]
-async fn long_values_keep_nobody_waiting_and_can_be_left() {
+async fn functions_on_long_values_do_not_block_others_and_can_be_killed() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     // These must run in linear time. With a naive algorithm, each would take minutes.
@@ -157,7 +157,7 @@ fn nested(form: &str, count: usize, inner: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn trees_that_grow_out_of_their_texts_are_refused() {
+async fn statements_that_expand_into_huge_trees_are_rejected() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     run(&mut conn, "CREATE TABLE t (a INT, b INT)").await;

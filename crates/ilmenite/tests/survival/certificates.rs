@@ -151,7 +151,7 @@ fn write_members(dir: &Path, authority: &Authority) {
 /// A store with cluster TLS accepts only clients whose certificate is signed by its CA. After the files are
 /// replaced, both client and server use the new files for new connections.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_with_certificates_keeps_to_itself() {
+async fn cluster_tls_rejects_clients_without_a_trusted_certificate() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     write_members(dir.path(), &Authority::new("first"));
     let flag = |what| {

@@ -9,7 +9,7 @@ use super::{number, refused};
 
 /// Guards against quadratic parsing time, and against a stack overflow on long operator chains.
 #[tokio::test(flavor = "multi_thread")]
-async fn long_texts_are_read_in_linear_time_on_a_short_stack() {
+async fn long_sql_is_parsed_in_linear_time_without_stack_overflow() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     run(&mut conn, "CREATE TABLE t (id INT PRIMARY KEY, a INT)").await;
@@ -58,7 +58,7 @@ async fn long_texts_are_read_in_linear_time_on_a_short_stack() {
 
 /// Guards against an infinite loop in the lexer on input such as `SELECT 1..2`.
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_the_text_reading_it_comes_to_an_end() {
+async fn parsing_terminates_on_malformed_numbers() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     for text in [
@@ -76,7 +76,7 @@ async fn whatever_the_text_reading_it_comes_to_an_end() {
 /// Guards against CPU-intensive statements that delay logins, KILL, timeouts or the renewal of the node's
 /// lease.
 #[tokio::test(flavor = "multi_thread")]
-async fn statements_that_compute_keep_nobody_waiting() {
+async fn cpu_bound_statements_do_not_starve_other_clients() {
     const IN_TIME: Duration = Duration::from_millis(if cfg!(debug_assertions) { 3000 } else { 1000 });
     let server = Server::start().await;
     let mut root = server.connect().await;

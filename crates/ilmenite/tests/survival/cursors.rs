@@ -88,7 +88,7 @@ fn ints(values: &[i32]) -> Vec<Vec<u8>> {
 }
 
 #[tokio::test]
-async fn cursors_give_their_rows_part_by_part_whatever_happens_between() {
+async fn cursors_fetch_in_batches_despite_interleaved_statements() {
     for capabilities in [0, DEPRECATE_EOF] {
         let server = Server::start().await;
         let mut c = Client::new(&server, capabilities).await;
@@ -112,7 +112,7 @@ async fn cursors_give_their_rows_part_by_part_whatever_happens_between() {
 }
 
 #[tokio::test]
-async fn a_cursor_ends_with_what_ends_or_renews_its_statement() {
+async fn cursor_closes_when_its_statement_is_executed_reset_or_closed() {
     let server = Server::start().await;
     let mut c = Client::new(&server, 0).await;
     let id = c.prepare("SELECT a FROM t ORDER BY a").await;
@@ -142,7 +142,7 @@ async fn a_cursor_ends_with_what_ends_or_renews_its_statement() {
 }
 
 #[tokio::test]
-async fn large_results_of_cursors_are_in_a_bounded_number_of_files() {
+async fn number_of_spilled_cursors_is_limited() {
     let server = Server::start().await;
     let mut c = Client::new(&server, DEPRECATE_EOF).await;
     let mut ids = Vec::new();

@@ -82,7 +82,7 @@ const EFFECTS: &[(&str, &str, &str, &str)] = &[
 
 /// Guards against statements, clauses and hints that are accepted but silently ignored.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_statement_clause_and_hint_is_done_refused_or_warned_of() {
+async fn every_sql_feature_matches_its_declared_support_level() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     run(&mut conn, "CREATE TABLE t (id INT PRIMARY KEY, a INT, KEY a (a))").await;
@@ -206,7 +206,7 @@ fn another(name: &str, default: &str, low: &str, high: &str, possible: &str) -> 
 
 /// Guards against variables that are accepted but silently ignored.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_variable_is_done_refused_or_warned_of() {
+async fn every_variable_matches_its_declared_support_level() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     let variables = rows(
@@ -267,7 +267,7 @@ async fn every_variable_is_done_refused_or_warned_of() {
 /// Guards against session limits, such as `sql_safe_updates` and `max_join_size`, being accepted but not
 /// enforced.
 #[tokio::test(flavor = "multi_thread")]
-async fn limits_a_session_sets_itself_hold() {
+async fn session_limits_are_enforced() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     run(
@@ -347,7 +347,7 @@ async fn limits_a_session_sets_itself_hold() {
 
 /// Checks that `warning_count`, `error_count`, `max_error_count` and SHOW WARNINGS behave as in MySQL.
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_asks_for_warnings_is_told() {
+async fn warning_and_error_counts_are_reported() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     let three = "SELECT CAST('x' AS SIGNED), CAST('y' AS SIGNED), CAST('z' AS SIGNED)";
@@ -390,7 +390,7 @@ async fn login_error(server: &Server, user: &str) -> u16 {
 /// Checks that `max_prepared_stmt_count`, `max_user_connections` and `init_connect` are enforced across
 /// connections.
 #[tokio::test(flavor = "multi_thread")]
-async fn limits_of_the_server_hold_over_its_connections() {
+async fn global_limits_are_enforced_across_connections() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(&mut root, "CREATE USER plain").await;
@@ -431,7 +431,7 @@ async fn limits_of_the_server_hold_over_its_connections() {
 
 /// Checks that `connect_timeout`, `net_read_timeout`, `wait_timeout` and `net_write_timeout` are enforced.
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_that_stand_still_are_cut_off_when_they_were_told() {
+async fn stalled_clients_are_disconnected_after_their_timeouts() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     let ends = async |mut raw: Raw| {

@@ -59,7 +59,7 @@ fn with_header(sequence: u8, payload: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_command_is_understood_wherever_it_is_cut() {
+async fn commands_work_when_split_at_any_byte() {
     use Answer::*;
     let server = Server::start().await;
     let mut root = server.connect().await;
@@ -125,7 +125,7 @@ async fn every_command_is_understood_wherever_it_is_cut() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn packets_of_chance_end_no_more_than_their_connection() {
+async fn random_packets_affect_only_their_own_connection() {
     let server = Server::start().await;
     let mut rng = StdRng::seed_from_u64(seed("packets"));
     let until = Instant::now() + time();
@@ -418,7 +418,7 @@ async fn prepare_tables(conn: &mut Conn) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn statements_of_chance_end_in_an_answer() {
+async fn random_statements_never_cause_an_internal_error() {
     let server = Server::start().await;
     let mut author = Author {
         rng: StdRng::seed_from_u64(seed("statements")),

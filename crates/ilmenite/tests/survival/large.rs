@@ -40,12 +40,12 @@ async fn check(conn: &mut Conn, table: &str) {
 /// A large transaction is invisible until it commits, does not block readers or unrelated writers, and leaves
 /// nothing behind after a crash.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_transaction_is_all_or_nothing() {
+async fn large_transaction_is_atomic() {
     all_or_nothing(Server::start().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_transaction_over_the_protocol_of_tikv_is_all_or_nothing() {
+async fn large_transaction_is_atomic_on_a_tikv_store() {
     let store = StoreProcess::start(&[]).await;
     all_or_nothing(Server::on(Some(store.url()), &[]).await).await;
     wait_until(30, "no locks are left", async || {
@@ -57,7 +57,7 @@ async fn a_large_transaction_over_the_protocol_of_tikv_is_all_or_nothing() {
 /// A client sends its whole file even if the statement is killed, so the server must drain it to keep the
 /// connection usable.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_load_that_is_killed_leaves_a_connection_in_order() {
+async fn killed_load_data_leaves_the_connection_usable() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     run(&mut conn, "SET GLOBAL local_infile = ON").await;
@@ -164,7 +164,7 @@ async fn all_or_nothing(mut server: Server) {
 /// Checks that INSERT … SELECT, UPDATE and DELETE can write more than the 100 MiB in-memory transaction
 /// limit.
 #[tokio::test(flavor = "multi_thread")]
-async fn statements_write_as_much_as_there_is() {
+async fn dml_can_write_more_than_fits_in_memory() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     let insert = write_much(&mut conn).await;
@@ -193,7 +193,7 @@ async fn statements_write_as_much_as_there_is() {
 /// On a `tikv://` store, a multi-statement transaction must fit in memory. An oversized statement in it is
 /// rejected before it has written anything.
 #[tokio::test(flavor = "multi_thread")]
-async fn statements_write_as_much_over_the_protocol_of_tikv() {
+async fn dml_can_write_more_than_fits_in_memory_on_a_tikv_store() {
     let store = StoreProcess::start(&[]).await;
     let server = Server::on(Some(store.url()), &[]).await;
     let mut conn = server.connect().await;
@@ -249,7 +249,7 @@ fn many(verb: &str, first: u64, last: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_statement_that_fails_takes_nothing_of_those_before_it() {
+async fn failed_large_statement_preserves_earlier_writes_and_locks() {
     let server = Server::with_args(&["--memory-limit", "536870912"]).await;
     let (mut a, mut b) = (server.connect().await, server.connect().await);
     run(
@@ -291,7 +291,7 @@ async fn a_large_statement_that_fails_takes_nothing_of_those_before_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_in_pieces_are_read_like_those_in_memory() {
+async fn transaction_reads_its_own_flushed_writes() {
     let server = Server::with_args(&["--memory-limit", "536870912"]).await;
     let mut conn = server.connect().await;
     for statement in [
@@ -326,7 +326,7 @@ async fn writes_in_pieces_are_read_like_those_in_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_statement_on_tied_tables_keeps_its_locks_over_the_protocol_of_tikv() {
+async fn large_statement_with_foreign_keys_keeps_its_locks_on_a_tikv_store() {
     let store = StoreProcess::start(&[]).await;
     let server = Server::on(Some(store.url()), &["--memory-limit", "536870912"]).await;
     let mut conn = server.connect().await;
@@ -346,7 +346,7 @@ async fn a_large_statement_on_tied_tables_keeps_its_locks_over_the_protocol_of_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_has_read_a_table_writes_nothing_past_its_import() {
+async fn transaction_that_blocks_an_import_cannot_make_conflicting_writes() {
     let server = Server::start().await;
     let (mut a, mut b) = (server.connect().await, server.connect().await);
     for statement in [
@@ -399,7 +399,7 @@ async fn who_has_read_a_table_writes_nothing_past_its_import() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_of_a_load_that_cascades_can_be_tried_again() {
+async fn load_data_batch_with_cascading_deletes_can_be_retried() {
     let server = Server::start().await;
     let (mut a, mut b) = (server.connect().await, server.connect().await);
     for statement in [

@@ -144,7 +144,7 @@ fn assert_within_the_limit(server: &Server, what: &str) {
 
 /// Guards against expression values and transaction buffers that escape the server's memory limit.
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_takes_memory_ends_before_the_server() {
+async fn memory_hungry_statements_fail_before_the_server_runs_out() {
     let server = prepared(&[]).await;
     let stop = Arc::new(AtomicBool::new(false));
     let other = tokio::spawn(client(&server, stop.clone()).await);
@@ -186,7 +186,7 @@ async fn whatever_takes_memory_ends_before_the_server() {
 /// Guards against imports that escape the memory budget. Here, 30 KB of CSV expands to 180 MB of index
 /// entries, with a budget of 64 MiB.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_import_into_a_table_of_sixty_four_indexes_keeps_to_the_budget() {
+async fn import_into_a_table_with_64_indexes_stays_within_its_budget() {
     const ROWS: usize = 6000;
     let server = Server::with_args(&["--slots", "2", "--cache-bytes", "33554432"]).await;
     let mut conn = server.connect().await;
@@ -221,7 +221,7 @@ async fn an_import_into_a_table_of_sixty_four_indexes_keeps_to_the_budget() {
 
 /// Memory for user variables, incoming packets and long data parameters counts against the limit too.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_clients_keep_and_send_is_counted() {
+async fn user_variables_and_packets_count_against_the_memory_limit() {
     let server = prepared(&[]).await;
     let mut root = server.connect().await;
     // Set user variables until the limit is reached. Other sessions keep working, and clearing a variable
@@ -306,7 +306,7 @@ async fn what_clients_keep_and_send_is_counted() {
 
 /// Any user may lower `tidb_mem_quota_query`, but raising it requires the privilege to set global variables.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_limit_is_not_the_clients_to_lift() {
+async fn unprivileged_users_cannot_raise_their_memory_quota() {
     let server = prepared(&[]).await;
     let mut root = server.connect().await;
     run(&mut root, "CREATE USER u").await;

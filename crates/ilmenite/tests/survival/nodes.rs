@@ -35,7 +35,7 @@ async fn a_named_lock_has_one_holder_among_all_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn accounts_and_variables_are_in_force_everywhere_when_their_statement_ends() {
+async fn account_and_variable_changes_apply_on_all_nodes_immediately() {
     let cluster = Cluster::start(2, &[], &[]).await;
     let (mut a, mut b) = (cluster.nodes[0].connect().await, cluster.nodes[1].connect().await);
     run(&mut a, "CREATE TABLE t (a INT)").await;
@@ -53,7 +53,7 @@ async fn accounts_and_variables_are_in_force_everywhere_when_their_statement_end
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sessions_of_a_node_that_was_taken_for_dead_learn_what_they_have_lost() {
+async fn sessions_lose_named_locks_and_temporary_tables_with_their_lease() {
     let cluster = Cluster::start(2, &[], &[]).await;
     let owner = cluster.owner(&mut cluster.nodes[0].connect().await).await;
     let (stays, away) = (&cluster.nodes[owner], &cluster.nodes[1 - owner]);

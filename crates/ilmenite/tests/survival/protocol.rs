@@ -151,7 +151,7 @@ fn login_by_tls(server: &Server, cut: usize) {
 
 /// Guards against dropping a client whose SSL request and TLS ClientHello arrive in the same TCP segment.
 #[tokio::test(flavor = "multi_thread")]
-async fn tls_begins_with_whatever_was_read_before() {
+async fn tls_handshake_works_with_any_tcp_segmentation() {
     let server = Server::start().await;
     let cuts = (1..60).step_by(7).chain([36, 37, 41, 100, usize::MAX]);
     for cut in cuts {
@@ -161,7 +161,7 @@ async fn tls_begins_with_whatever_was_read_before() {
 
 /// Guards against a hang when a client uses protocol compression.
 #[tokio::test(flavor = "multi_thread")]
-async fn compression_is_spoken() {
+async fn protocol_compression_is_supported() {
     let server = Server::start().await;
     let answers = tokio::task::block_in_place(|| {
         let mut tcp = greeted(&server);
@@ -204,7 +204,7 @@ async fn compression_is_spoken() {
 
 /// Guards against sockets that never log in using up all connection slots.
 #[tokio::test(flavor = "multi_thread")]
-async fn handshakes_that_never_end_keep_nobody_out() {
+async fn stalled_handshakes_do_not_block_other_logins() {
     let server = Server::start().await;
     let mut silent = Vec::new();
     for _ in 0..1200 {
@@ -240,7 +240,7 @@ async fn handshakes_that_never_end_keep_nobody_out() {
 /// Every OK and EOF packet must carry the NO_BACKSLASH_ESCAPES status flag when that mode is on, because
 /// drivers use it to escape strings.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_answer_says_how_backslashes_are_read() {
+async fn status_flags_report_no_backslash_escapes() {
     let server = Server::start().await;
     let mut raw = Raw::logged_in(server.address()).await;
     const NO_BACKSLASH_ESCAPES: u16 = 0x200;
@@ -275,7 +275,7 @@ async fn every_answer_says_how_backslashes_are_read() {
 
 /// Guards against `require_secure_transport` being ignored.
 #[tokio::test(flavor = "multi_thread")]
-async fn tls_can_be_demanded() {
+async fn require_secure_transport_is_enforced() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(&mut root, "SET GLOBAL require_secure_transport = ON").await;
@@ -287,7 +287,7 @@ async fn tls_can_be_demanded() {
 
 /// Guards against silently dropping a chunk of COM_STMT_SEND_LONG_DATA.
 #[tokio::test(flavor = "multi_thread")]
-async fn long_data_is_whole_or_an_error() {
+async fn long_data_is_never_silently_truncated() {
     let server = Server::start().await;
     let mut raw = Raw::logged_in(server.address()).await;
     raw.send(0, b"\x16SELECT LENGTH(?)").await;
@@ -333,7 +333,7 @@ async fn long_data_is_whole_or_an_error() {
 /// If a statement is killed while sending a packet, the packet is still sent in full and the connection stays
 /// usable.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_statement_ended_while_it_sends_leaves_its_connection_in_order() {
+async fn killing_a_statement_while_it_sends_rows_keeps_the_connection_usable() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     let mut raw = Raw::logged_in(server.address()).await;
@@ -365,7 +365,7 @@ async fn a_statement_ended_while_it_sends_leaves_its_connection_in_order() {
 /// Guards against a connection that survives KILL while it sleeps or sends rows, and then commits or keeps
 /// its locks.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_connection_commits_nothing_and_holds_nothing() {
+async fn killed_connection_rolls_back_and_releases_its_locks() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(&mut root, "CREATE TABLE t (a INT PRIMARY KEY)").await;
@@ -390,7 +390,7 @@ async fn a_killed_connection_commits_nothing_and_holds_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_that_does_not_come_is_not_waited_for() {
+async fn load_data_local_times_out_if_the_client_sends_no_file() {
     const CLIENT_LOCAL_FILES: u32 = 0x80;
     let server = Server::start().await;
     let mut root = server.connect().await;
@@ -405,7 +405,7 @@ async fn a_file_that_does_not_come_is_not_waited_for() {
 
 /// Guards against a statement's kill flag staying set and interrupting later commands on the connection.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_statement_that_was_stopped_stops_no_command_behind_it() {
+async fn interrupted_statement_does_not_affect_later_commands() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     run(&mut conn, "CREATE TABLE t (a INT); INSERT INTO t VALUES (1), (2)").await;
@@ -420,7 +420,7 @@ async fn a_statement_that_was_stopped_stops_no_command_behind_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn statements_of_one_text_are_read_as_those_before_them_say() {
+async fn multi_statement_parsing_follows_earlier_charset_and_mode_changes() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     run(&mut conn, "CREATE TABLE t (id INT PRIMARY KEY, s VARCHAR(9))").await;
@@ -433,7 +433,7 @@ async fn statements_of_one_text_are_read_as_those_before_them_say() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn parameters_are_what_they_were_sent_as() {
+async fn parameters_keep_their_type_and_precision() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     run(
@@ -488,7 +488,7 @@ async fn parameters_are_what_they_were_sent_as() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_leaves_nothing_behind() {
+async fn failed_change_user_and_connection_reset_clear_session_state() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     let mut raw = Raw::logged_in(server.address()).await;
@@ -502,7 +502,7 @@ async fn a_connection_leaves_nothing_behind() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_without_an_end_do_not_use_up_the_descriptors() {
+async fn incomplete_http_requests_do_not_exhaust_file_descriptors() {
     let server = Server::start().await;
     let mut strangers = Vec::new();
     ilmenite_base::descriptors::raise_limit();

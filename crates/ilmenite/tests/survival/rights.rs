@@ -8,7 +8,7 @@ use super::{connect_as, number, refused};
 
 /// Guards against REVOKE, DROP USER and ACCOUNT LOCK having no effect on open connections.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_changes_of_an_account_holds_from_the_next_statement_on() {
+async fn account_changes_apply_to_open_connections() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(&mut root, "CREATE TABLE t (a INT)").await;
@@ -42,7 +42,7 @@ async fn what_changes_of_an_account_holds_from_the_next_statement_on() {
 
 /// Guards against using the CREATE USER privilege to take over or drop an administrator account.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_changes_an_account_that_may_do_more_and_one_administrator_stays() {
+async fn more_privileged_accounts_and_the_last_administrator_are_protected() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(&mut root, "CREATE USER clerk, other").await;
@@ -79,7 +79,7 @@ async fn nobody_changes_an_account_that_may_do_more_and_one_administrator_stays(
 /// Guards against `'a'@'b@%'` and `'a@b'@'%'` being stored as one account, and against wildcards in a grant's
 /// database name being taken literally.
 #[tokio::test(flavor = "multi_thread")]
-async fn names_of_accounts_and_databases_are_what_they_say() {
+async fn account_names_are_unambiguous_and_grants_support_wildcards() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(
@@ -114,7 +114,7 @@ async fn names_of_accounts_and_databases_are_what_they_say() {
 
 /// UPDATE and DELETE need the SELECT privilege only if they read columns.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_only_writes_need_not_be_allowed_to_read() {
+async fn unconditional_update_and_delete_need_no_select_privilege() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(&mut root, "CREATE TABLE t (a INT, b INT)").await;
@@ -136,7 +136,7 @@ async fn who_only_writes_need_not_be_allowed_to_read() {
 
 /// `--init-file` can create accounts even if root no longer exists.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_way_back_in_needs_no_account() {
+async fn init_file_works_without_an_existing_account() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let init = dir.path().join("init.sql");
     std::fs::write(&init, "DO 1").expect("written");
@@ -157,7 +157,7 @@ async fn the_way_back_in_needs_no_account() {
 
 /// Concurrent GRANTs on two nodes update the same account, and no update may be lost.
 #[tokio::test(flavor = "multi_thread")]
-async fn grants_at_the_same_time_are_all_kept() {
+async fn concurrent_grants_are_not_lost() {
     let store = StoreProcess::start(&[]).await;
     let nodes = [
         Server::on(Some(store.url()), &[]).await,

@@ -21,7 +21,7 @@ async fn grants(conn: &mut mysql_async::Conn, text: &str) -> Vec<String> {
 /// Changes to a session's roles, including nested roles, take effect at its next statement. Guards against a
 /// revoked role staying active.
 #[tokio::test(flavor = "multi_thread")]
-async fn roles_are_had_while_they_are_active_and_granted() {
+async fn roles_apply_only_while_active_and_granted() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     all(
@@ -137,7 +137,7 @@ async fn a_login_begins_with_default_and_mandatory_roles() {
 
 /// Role grants cannot form cycles or be used to escalate privileges.
 #[tokio::test(flavor = "multi_thread")]
-async fn roles_make_no_circle_and_no_administrator() {
+async fn roles_allow_neither_cycles_nor_privilege_escalation() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     all(
@@ -185,7 +185,7 @@ async fn roles_make_no_circle_and_no_administrator() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_role_that_is_taken_on_one_node_is_gone_on_the_others() {
+async fn revoking_a_role_takes_effect_on_all_nodes() {
     let store = StoreProcess::start(&[]).await;
     let (first, second) = (
         Server::on(Some(store.url()), &[]).await,
@@ -219,7 +219,7 @@ async fn a_role_that_is_taken_on_one_node_is_gone_on_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn privileges_on_columns_hold_for_those_columns() {
+async fn column_privileges_cover_only_their_columns() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     all(
@@ -301,7 +301,7 @@ async fn privileges_on_columns_hold_for_those_columns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn parts_of_super_are_granted_alone() {
+async fn dynamic_privileges_can_be_granted_individually() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     all(
@@ -353,7 +353,7 @@ async fn parts_of_super_are_granted_alone() {
 const CHANGES_EXPIRED_PASSWORD: u32 = 1 << 22;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_has_an_expired_password_changes_it_first() {
+async fn expired_password_must_be_changed_before_other_statements() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(
@@ -379,7 +379,7 @@ async fn who_has_an_expired_password_changes_it_first() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_account_whose_password_is_guessed_at_is_locked() {
+async fn account_is_locked_after_failed_login_attempts() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(
@@ -413,7 +413,7 @@ async fn an_account_whose_password_is_guessed_at_is_locked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_said_of_an_account_is_kept_and_shown() {
+async fn account_options_and_attributes_are_stored_and_shown() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(

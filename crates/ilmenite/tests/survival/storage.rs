@@ -19,7 +19,7 @@ use super::{number, refused};
 
 /// Guards against one flipped bit in a read from object storage failing an index build.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_came_wrong_from_object_storage_is_read_again() {
+async fn corrupted_object_storage_reads_are_retried() {
     within(170, "the build", async {
         let server = Server::with_small_slots().await;
         let s3 = S3::unreliable().await;
@@ -44,7 +44,7 @@ async fn what_came_wrong_from_object_storage_is_read_again() {
 
 /// Guards against rejecting S3 prefixes that contain `~ * % ? # { }` or non-ASCII characters.
 #[tokio::test(flavor = "multi_thread")]
-async fn any_prefix_is_a_place_for_sorting() {
+async fn storage_uri_prefix_may_contain_special_characters() {
     within(170, "the prefixes", async {
         let server = Server::start().await;
         let s3 = S3::start(&[]).await;
@@ -77,7 +77,7 @@ const STANDSTILL: Duration = Duration::from_secs(18);
 
 /// Guards against a standalone node losing its lease when it is starved of CPU time.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_alone_keeps_its_lease_while_it_stands_still() {
+async fn standalone_node_keeps_its_lease_while_frozen() {
     within(170, "the test", async {
         let server = Server::start().await;
         let mut conn = server.connect().await;
@@ -99,7 +99,7 @@ async fn a_node_that_is_alone_keeps_its_lease_while_it_stands_still() {
 /// A cluster node that is frozen for longer than its lease must fail its open transactions with an error that
 /// says so.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_that_is_lost_is_told_as_that() {
+async fn lost_lease_is_reported_to_open_transactions() {
     within(170, "the test", async {
         let cluster = Cluster::start(2, &[], &[]).await;
         let mut other = cluster.nodes[0].connect().await;
@@ -145,7 +145,7 @@ fn journal(server: &Server) -> (PathBuf, usize) {
 
 /// Guards against silently opening a store whose journal has lost acknowledged commits from its end.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_journal_without_its_newest_part_is_refused() {
+async fn truncated_journal_is_refused() {
     within(170, "the test", async {
         let mut server = Server::start().await;
         let mut conn = server.connect().await;
@@ -181,7 +181,7 @@ async fn a_journal_without_its_newest_part_is_refused() {
 
 /// When the disk is full, reads and deletes must still work so that space can be freed.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_store_is_read_and_emptied() {
+async fn full_store_allows_reads_and_deletes() {
     within(170, "the test", async {
         let mut server = Server::start().await;
         let mut conn = server.connect().await;
@@ -235,7 +235,7 @@ fn limit_files(server: &Server, bytes: &str) {
 /// Guards against a server that stays unusable after its disk was temporarily full.
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_write_that_failed_reads_go_on_and_the_server_recovers() {
+async fn reads_continue_and_the_server_recovers_after_a_failed_write() {
     within(170, "the test", async {
         let mut server = Server::start().await;
         let mut conn = server.connect().await;

@@ -85,7 +85,7 @@ async fn keeps_its_table(holder: &mut Conn, mut changer: Conn, mut late: Conn) {
 
 /// Guards against TRUNCATE, RENAME or DROP replacing a table in the middle of a transaction that uses it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_keeps_its_tables_to_its_end() {
+async fn schema_changes_wait_for_open_transactions() {
     within(300, "the test", async {
         let server = Server::start().await;
         let mut holder = server.connect().await;
@@ -103,7 +103,7 @@ async fn a_transaction_keeps_its_tables_to_its_end() {
 
 /// Guards against DDL that waits forever regardless of `lock_wait_timeout`.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_schema_change_waits_no_longer_than_it_may() {
+async fn schema_changes_obey_lock_wait_timeout() {
     within(300, "the test", async {
         let server = Server::start().await;
         let (mut holder, mut changer) = (server.connect().await, server.connect().await);
@@ -268,7 +268,7 @@ async fn a_global_read_lock_stops_writes_on_all_nodes() {
 
 /// Guards against `read_only` and `super_read_only` being accepted but not enforced on every node.
 #[tokio::test(flavor = "multi_thread")]
-async fn read_only_holds_on_all_nodes_at_once() {
+async fn read_only_applies_to_all_nodes_immediately() {
     within(300, "the test", async {
         let cluster = Cluster::start(2, &[], &[]).await;
         let mut root = cluster.nodes[0].connect().await;

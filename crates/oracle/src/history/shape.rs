@@ -102,7 +102,7 @@ impl Shape {
 
 #[cfg(test)]
 #[test]
-fn only_real_differences_remain() {
+fn normalization_keeps_only_semantic_differences() {
     let shape = |lines: &str| {
         Shape::parse(&format!(
             "CREATE TABLE `t` (\n  `a` int,\n{lines}\n) ENGINE=InnoDB"

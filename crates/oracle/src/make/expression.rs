@@ -308,7 +308,7 @@ mod tests {
     use crate::tree::Style;
 
     #[test]
-    fn a_choice_among_any_values_is_not_taken_for_one_whose_order_is_total() {
+    fn case_over_mixed_types_is_not_treated_as_totally_ordered() {
         let without = ["scalar subquery".to_owned(), "subquery".to_owned()];
         let mut choices = 0;
         for seed in 0..1000 {

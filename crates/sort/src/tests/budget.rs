@@ -3,7 +3,7 @@ use std::time::Duration;
 use super::*;
 
 #[tokio::test]
-async fn shares_and_limits() {
+async fn budget_tracks_shares_grants_and_limit() {
     let budget = MemoryBudget::new(1000);
     assert_eq!(budget.share(4), 250);
     assert_eq!(budget.share(0), 1000);
@@ -28,7 +28,7 @@ async fn until_waiting(budget: &MemoryBudget, count: usize) {
 }
 
 #[tokio::test]
-async fn first_come_first_served_even_if_a_later_one_would_fit() {
+async fn requests_are_granted_in_fifo_order_even_if_a_later_one_fits() {
     let budget = MemoryBudget::new(100);
     let held = budget.acquire(60, &token()).await.unwrap();
     let order = std::sync::Arc::new(parking_lot::Mutex::new(Vec::new()));
@@ -82,7 +82,7 @@ async fn a_wait_ends_on_cancel_drop_and_a_lower_limit() {
 /// Under concurrent acquisition and cancellation, the limit is never exceeded, no request starves and no
 /// memory leaks.
 #[tokio::test(flavor = "multi_thread")]
-async fn never_more_than_the_limit_and_nobody_starves() {
+async fn concurrent_requests_never_exceed_the_limit_or_starve() {
     let budget = MemoryBudget::new(1000);
     let tasks: Vec<_> = (0..40u64)
         .map(|number| {

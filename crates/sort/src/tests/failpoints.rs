@@ -4,7 +4,7 @@
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_operation_can_be_failed_before_and_after() {
+async fn each_operation_has_failpoints_before_and_after_the_request() {
     let scenario = fail::FailScenario::setup();
     for op in Op::ALL {
         for point in [op.failpoint_before(), op.failpoint_after()] {

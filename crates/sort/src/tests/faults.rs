@@ -73,7 +73,7 @@ async fn assert_nothing_left(storage: &ObjectStorage, faults: &Faults) {
 /// Transient failures are retried until the sort succeeds, and every retry is counted and reported to the
 /// observer.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_outage_passes_and_is_seen() {
+async fn transient_failures_are_retried_and_reported() {
     let (_dir, storage, faults) = faulty();
     let seen = Arc::new(Mutex::new(Vec::new()));
     let log = seen.clone();
@@ -111,7 +111,7 @@ async fn an_outage_passes_and_is_seen() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_outage_without_end_is_a_bounded_error() {
+async fn persistent_outage_fails_after_bounded_retries() {
     for op in [Op::Put, Op::Get] {
         let (_dir, storage, faults) = faulty();
         faults.add(Rule::always(op, Fault::Fail(StorageErrorKind::Transient)));
@@ -173,7 +173,7 @@ async fn permanent_and_resource_errors_are_not_retried() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flipped_bit_on_the_way_is_read_again() {
+async fn data_corrupted_in_transit_is_read_again() {
     let (_dir, storage, faults) = faulty();
     let storage = storage.with_retry(quick(), PATIENT);
     for nth in 1..4 {
@@ -210,7 +210,7 @@ async fn denied_deletes_are_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_probe_names_what_fails() {
+async fn probe_reports_the_failing_operation() {
     for op in Op::ALL {
         let (_dir, storage, faults) = faulty();
         faults.add(Rule::nth(op, 1, Fault::Fail(StorageErrorKind::Permission)));

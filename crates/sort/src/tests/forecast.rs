@@ -72,7 +72,7 @@ async fn compare(entries: u64, sorters: u64, sorter_bytes: usize, reader_bytes: 
 }
 
 #[tokio::test]
-async fn objects_and_requests_are_known_before_to_a_fifth() {
+async fn object_and_request_estimates_are_within_20_percent() {
     // The cases are: a single-object run, multi-object runs, many small runs, and more runs than can be read
     // concurrently.
     compare(20_000, 1, 64 << 20, 64 << 20).await;
@@ -82,7 +82,7 @@ async fn objects_and_requests_are_known_before_to_a_fifth() {
 }
 
 #[test]
-fn what_a_buffer_takes_is_known_before() {
+fn buffer_capacity_estimate_is_exact() {
     for limit in [300_000, 1 << 20, 6_000_000] {
         for bytes in [19, 28, 146, 5000] {
             let (mut buffer, key) = (SortBuffer::new(limit), vec![7; bytes]);
@@ -93,7 +93,7 @@ fn what_a_buffer_takes_is_known_before() {
 }
 
 #[test]
-fn what_fits_in_memory_is_not_written() {
+fn in_memory_sort_is_estimated_to_use_no_storage() {
     let (_dir, storage) = directory();
     let unsorted = Unsorted {
         entries: 1000,

@@ -118,7 +118,7 @@ async fn expect_found(storage: &ObjectStorage, file: &Path, meta: &RunMeta, byte
 /// Every modified byte, truncation or extension of a run file is reported as corruption, and the reader never
 /// loops forever.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_changed_byte_is_found() {
+async fn every_corrupted_byte_is_detected() {
     let (dir, storage) = directory();
     let mut compressible: Vec<Entry> = (0..400u32)
         .map(|i| (i.to_be_bytes().to_vec(), b"the same again".to_vec()))
@@ -168,7 +168,7 @@ async fn every_changed_byte_is_found() {
 /// A footer with valid checksums but wrong contents, as an attacker or a writer bug could produce, is
 /// reported as corruption and causes no panic.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consistent_lie_is_no_panic() {
+async fn invalid_footer_with_valid_checksums_is_rejected_without_panic() {
     let (dir, storage) = directory();
     let (good, meta) = encode(&tiny(), "lie.run");
     let footer_at = good.len() - meta.footer_bytes as usize;
@@ -198,7 +198,7 @@ async fn a_consistent_lie_is_no_panic() {
 }
 
 #[test]
-fn the_encoder_stays_within_what_the_writer_counts() {
+fn encoder_memory_stays_within_the_writer_estimate() {
     let writing = WriterOptions {
         part_bytes: 1 << 20,
         max_in_flight: 2,
@@ -220,7 +220,7 @@ fn the_encoder_stays_within_what_the_writer_counts() {
 }
 
 #[test]
-fn digests_are_free_of_order_and_tell_cuts_apart() {
+fn digest_ignores_order_but_depends_on_key_value_boundary() {
     let entries = wild_entries(&mut rng(6), 1000);
     let mut reversed = entries.clone();
     reversed.reverse();

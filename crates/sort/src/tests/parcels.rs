@@ -32,7 +32,7 @@ fn shuffled(entries: &[Entry], policy: DuplicatePolicy) -> (Vec<Entry>, Duplicat
 }
 
 #[test]
-fn ranges_one_after_the_other_are_all_entries_in_order() {
+fn concatenated_ranges_contain_all_entries_in_order() {
     for seed in 0..40 {
         let (mut rng, count) = (rng(seed), [0, 1, 100, 20_000][seed as usize / 4 % 4]);
         let mut entries = match seed % 4 {
@@ -53,7 +53,7 @@ fn ranges_one_after_the_other_are_all_entries_in_order() {
 }
 
 #[test]
-fn bytes_that_end_within_an_entry_are_no_parcel() {
+fn truncated_shuffle_batch_is_rejected() {
     let mut parcel = Parcel::default();
     parcel.push(b"key", b"value");
     parcel.push(b"", b"");
@@ -69,7 +69,7 @@ fn bytes_that_end_within_an_entry_are_no_parcel() {
 /// The sort skips a group's common prefix. It must stay correct when the first or last key of the group ends
 /// or differs at any offset within that prefix.
 #[test]
-fn long_values_of_many_rows_are_sorted_with_one_that_is_nearly_the_same() {
+fn keys_with_a_long_common_prefix_and_one_outlier_are_sorted() {
     let value = |first: u8| [[first; 8], [0; 8], [7; 8], [0; 8], [7; 8]].concat();
     for at in 0..40 {
         for (end, place) in [(&[][..], 0), (&[], 200), (&[1], 0), (&[9], 200)] {

@@ -59,7 +59,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
-    fn overlap_is_that_of_the_fullest_point(runs in runs()) {
+    fn overlap_matches_the_brute_force_maximum(runs in runs()) {
         prop_assert_eq!(overlap(&runs), overlap_reference(&runs));
     }
 
@@ -95,7 +95,7 @@ proptest! {
     }
 
     #[test]
-    fn groups_hold_every_run_once_and_fit(runs in runs(), budget_mib in 16..200usize) {
+    fn merge_groups_contain_every_run_once_and_fit_the_budget(runs in runs(), budget_mib in 16..200usize) {
         let budget = budget_mib << 20;
         let groups = merge_groups(&runs, budget);
         let decided = needs_merge(&runs, budget);
@@ -145,7 +145,7 @@ fn fan_in_grows_with_the_budget() {
 }
 
 #[test]
-fn cuts_fall_on_region_boundaries_where_they_can() {
+fn ranges_split_at_region_boundaries_when_possible() {
     let runs: Vec<RunMeta> = (0..4).map(|i| run(i, 0, 6399, 64, 100)).collect();
     let boundary = |number: u16| Bytes::copy_from_slice(&number.to_be_bytes());
     let regions = vec![boundary(1000), boundary(2150), boundary(3333)];
@@ -158,7 +158,7 @@ fn cuts_fall_on_region_boundaries_where_they_can() {
 
 /// Runs that share a boundary key overlap, but adjacent runs do not, so sorted input needs no merge.
 #[test]
-fn touching_runs_overlap_and_neighbours_do_not() {
+fn runs_sharing_a_key_overlap_but_adjacent_runs_do_not() {
     assert_eq!(overlap(&[run(0, 0, 10, 2, 1), run(1, 10, 20, 2, 1)]), 2);
     assert_eq!(overlap(&[run(0, 0, 10, 2, 1), run(1, 11, 20, 2, 1)]), 1);
 }

@@ -178,7 +178,7 @@ async fn sort_merge_and_clean_up_over_s3() {
 /// A crash while writing a run leaves only objects that a listing shows, so cleanup removes everything from
 /// the bucket.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_run_given_up_leaves_nothing_that_no_list_shows() {
+async fn abandoned_run_leaves_no_unlisted_upload_parts() {
     let server = Server::start(&[]).await;
     let storage = server.storage();
     let options = WriterOptions::for_budget(64 << 20, &storage);
@@ -202,7 +202,7 @@ async fn a_run_given_up_leaves_nothing_that_no_list_shows() {
 /// The probe reports a missing bucket, wrong credentials or a missing permission promptly, with the object
 /// store's message and without secrets.
 #[tokio::test(flavor = "multi_thread")]
-async fn bad_uris_and_rights_are_told_in_the_stores_words() {
+async fn bad_bucket_or_credentials_report_the_s3_error_message() {
     let server = Server::start(&[]).await;
     for (bucket, key_id, secret, words, kind) in [
         (
@@ -274,7 +274,7 @@ async fn bad_uris_and_rights_are_told_in_the_stores_words() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_listens() {
+async fn refused_connection_is_a_prompt_transient_error() {
     let uri =
         format!("s3://bucket?endpoint=http://127.0.0.1:1&access-key={KEY_ID}&secret-access-key=wrongsecret");
     let storage = ObjectStorage::from_uri(&uri).unwrap();

@@ -10,7 +10,7 @@ use crate::writer::WriterOptions as Writing;
 const MIB: usize = 1 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_pushed() {
+async fn empty_input_produces_no_entries_or_runs() {
     let (_dir, storage) = directory();
     let output = sort_all(&storage, options(4 * MIB, DETECT, true), vec![])
         .await
@@ -30,7 +30,7 @@ async fn nothing_pushed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_fits_never_touches_storage() {
+async fn input_that_fits_in_memory_never_touches_storage() {
     let (_dir, storage) = directory();
     let mut entries = wild_entries(&mut rng(1), 20_000);
     let output = sort_all(
@@ -57,7 +57,7 @@ async fn what_fits_never_touches_storage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_are_handed_out_with_a_prefix_that_is_not_sorted() {
+async fn key_prefix_is_added_to_output_but_not_to_digests_or_duplicates() {
     let (_dir, storage) = directory();
     // Each key occurs three times, with equal and different values, so that duplicates also span batch
     // boundaries.
@@ -94,7 +94,7 @@ async fn keys_are_handed_out_with_a_prefix_that_is_not_sorted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn runs_are_compressed_unless_they_lie_on_a_disk_of_our_own() {
+async fn runs_are_compressed_except_in_the_scratch_directory() {
     let dir = tempfile::tempdir().unwrap();
     let near = ObjectStorage::local(&dir.path().join("near")).unwrap();
     let far = ObjectStorage::from_uri(&format!("file://{}", dir.path().join("far").display())).unwrap();
@@ -347,7 +347,7 @@ async fn duplicates_in_memory_and_across_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_small_budget_refuses_and_groups_fit_it() {
+async fn too_many_runs_for_the_budget_are_merged_in_groups() {
     let (_dir, storage) = directory();
     let mut rng = rng(9);
     let mut entries = Vec::new();
@@ -452,7 +452,7 @@ async fn merging_stays_within_its_budget() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_settled_sorter_goes_on() {
+async fn sorter_accepts_more_entries_after_a_checkpoint() {
     let (_dir, storage) = directory();
     let mut entries = index_entries(&mut rng(12), 30_000, u64::MAX);
     let mut sorter = RunSorter::new(&storage, options(16 * MIB, DETECT, true), &token()).unwrap();
@@ -475,7 +475,7 @@ async fn a_settled_sorter_goes_on() {
 /// A long stream is split into run files near the target size, each stored as several objects, so S3's limit
 /// on multipart upload parts never applies.
 #[tokio::test(flavor = "multi_thread")]
-async fn long_sets_roll_over_to_more_files_of_several_objects() {
+async fn long_streams_roll_over_to_several_multi_object_runs() {
     let (_dir, storage) = directory();
     let writing = Writing {
         part_bytes: 64 << 10,
@@ -586,7 +586,7 @@ async fn a_cancel_ends_sorting_and_merging() {
 
 /// An oversized entry or an insufficient budget returns an error and does not crash the process.
 #[tokio::test(flavor = "multi_thread")]
-async fn limits_are_errors() {
+async fn exceeding_size_or_budget_limits_returns_an_error() {
     let (_dir, storage) = directory();
     let too_small = RunSorter::new(&storage, options(1000, DETECT, true), &token());
     assert!(matches!(too_small.err(), Some(Error::BudgetTooSmall { .. })));

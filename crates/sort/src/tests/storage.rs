@@ -107,14 +107,14 @@ fn unusable_uris_are_refused_without_their_secrets() {
 }
 
 #[test]
-fn secrets_are_scrubbed_from_texts_in_every_form() {
+fn secrets_are_redacted_in_every_encoding() {
     let storage = ObjectStorage::from_uri("s3://b?access-key=KEYID&secret-access-key=s%2Fe+c%26r").unwrap();
     let text = storage.scrub("<Id>KEYID</Id> s/e c&r s%2Fe+c%26r s%2Fe%20c%26r s/e c&amp;r");
     assert_eq!(text, "<Id>xxxxxx</Id> xxxxxx xxxxxx xxxxxx xxxxxx");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_is_a_store() {
+async fn local_directory_works_as_an_object_store() {
     let dir = tempfile::tempdir().unwrap();
     let uri = format!("file://{}/made/when/missing", dir.path().display());
     let storage = ObjectStorage::from_uri(&uri).unwrap();

@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_is_sorted_and_a_number_has_one_state_and_class() {
+    fn table_is_sorted_and_each_code_has_one_sqlstate_and_class() {
         for pair in CODES.windows(2) {
             assert!(
                 pair[0].code <= pair[1].code,
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn store_errors_keep_their_meaning() {
+    fn store_errors_map_to_matching_codes_and_classes() {
         let e: Error = ilmenite_store::Error::Cancelled.into();
         assert_eq!((e.code, e.class()), (1317, ErrorClass::Cancelled));
         let e: Error = ilmenite_store::Error::DiskFull("no space".into()).into();

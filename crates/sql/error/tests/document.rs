@@ -10,7 +10,7 @@ const TABLE: &str = "| Code | SQLSTATE | Class | Text | Way out |\n|---:|---|---
 /// Compares the table that follows the document's introduction with `CODES`. Set `UPDATE_ERRORS=1` to
 /// regenerate the table.
 #[test]
-fn the_document_is_the_table_of_errors() {
+fn error_reference_matches_the_error_table() {
     let mut table = TABLE.to_owned();
     for info in CODES {
         let state = String::from_utf8_lossy(&info.sqlstate);

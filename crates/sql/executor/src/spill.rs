@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn files_share_the_quota_for_as_long_as_they_are_there() {
+    fn spill_files_count_against_a_shared_quota_until_dropped() {
         let dir = SpillDir::new(std::env::temp_dir(), Some(17 * 50_000), None);
         let first = spilled(&dir, 30_000).unwrap();
         for rows in [20_001, 100_000] {
@@ -406,14 +406,14 @@ mod tests {
     }
 
     #[test]
-    fn what_the_store_needs_of_the_disk_is_left_to_it() {
+    fn spilling_does_not_use_the_disk_reserve_of_the_store() {
         let dir = SpillDir::new(std::env::temp_dir(), None, Some(u64::MAX));
         assert_eq!(spilled(&dir, 1).err().map(|refused| refused.code), Some(1021));
         assert_eq!(dir.used_bytes.load(Ordering::Relaxed), 0);
     }
 
     #[test]
-    fn rows_come_back_as_they_were() {
+    fn spilled_rows_round_trip() {
         let rows = vec![
             vec![
                 Datum::Null,

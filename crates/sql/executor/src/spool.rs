@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_come_back_in_order_and_few_are_in_memory() {
+    fn spool_preserves_row_order_and_bounds_memory() {
         for (count, is_in_file) in [(0u32, false), (100, false), (100_000, true)] {
             let memory = Arc::new(Tracker::default());
             let dir = SpillDir::new(std::env::temp_dir(), None, None);

@@ -516,7 +516,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_variable_does_not_keep_what_its_string_is_a_part_of() {
+    fn user_variable_does_not_retain_the_buffer_of_a_string_slice() {
         let whole = Bytes::from(vec![b'x'; LARGE_VALUE_BYTES]);
         let part = Datum::Bytes(whole.slice(..3));
         let variable = UserVariable::new(part, &FieldType::new(TypeCode::VarString));

@@ -161,7 +161,7 @@ mod tests {
     const SCRIPT: &str = "# A heading.\n\n# Of one.\none\n----\n1\n\nnothing\n\ntwo\nlines\n----\n2\n3\n";
 
     #[test]
-    fn a_script_is_written_as_it_was_read() {
+    fn golden_file_round_trips() {
         let blocks = parse(SCRIPT);
         let inputs: Vec<&str> = blocks.iter().map(|block| block.input.as_str()).collect();
         assert_eq!(inputs, ["", "one", "nothing", "two\nlines"]);

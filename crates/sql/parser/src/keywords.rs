@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_the_keywords_that_sqlparser_finds() {
+    fn keyword_lookup_matches_sqlparser() {
         let others = [
             "",
             "sbtest1",

@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn literals_are_values_and_nothing_else_is() {
+    fn only_literals_have_a_literal_value() {
         assert_eq!(value("5"), Some(Datum::Int(5)));
         assert_eq!(value("-5"), Some(Datum::Int(-5)));
         assert_eq!(value("18446744073709551615"), Some(Datum::UInt(u64::MAX)));

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_plain_values_in_plain_places_are_taken_out() {
+    fn only_simple_literals_in_safe_positions_are_parameterized() {
         let of = |text: &str| {
             Template::of(text.as_bytes()).map(|template| String::from_utf8(template.text).unwrap())
         };

@@ -13,7 +13,7 @@ fn one(text: &str) -> Statement {
 }
 
 #[test]
-fn a_text_without_statements_and_one_too_deep() {
+fn empty_comment_only_and_deeply_nested_texts() {
     let empty = parse(b" ; \n", LexMode::default()).map_err(|e| e.code);
     assert_eq!(empty.err(), Some(1065));
     let comments = |text: &[u8]| parse(text, LexMode::default()).map(|found| found.len());
@@ -25,7 +25,7 @@ fn a_text_without_statements_and_one_too_deep() {
 }
 
 #[test]
-fn several_statements_and_their_texts() {
+fn multi_statement_text_is_split_at_semicolons() {
     let found = parse(
         b"SELECT ';' ; ; UPDATE t SET a = ? ;\n/*!40101 SET NAMES utf8 */;",
         LexMode::default(),
@@ -87,7 +87,7 @@ fn operators_bind_as_in_mysql() {
 }
 
 #[test]
-fn rows_of_literals_are_read_like_others() {
+fn literal_rows_parse_consistently_with_and_without_the_fast_path() {
     let rows = |text: &str| -> Vec<String> {
         let Statement::Query(query) = one(text) else {
             panic!("no query")
@@ -201,7 +201,7 @@ fn columns_are_named_as_written() {
 }
 
 #[test]
-fn a_cached_text_is_read_once() {
+fn parse_cache_reuses_results_per_text_and_mode() {
     let (cache, memory) = (ParseCache::default(), Default::default());
     let first = cache.parse(b"SELECT 1", LexMode::default(), &memory).unwrap();
     let again = cache.parse(b"SELECT 1", LexMode::default(), &memory).unwrap();
@@ -220,7 +220,7 @@ fn a_cached_text_is_read_once() {
 }
 
 #[test]
-fn secrets_are_not_in_the_text_that_is_shown() {
+fn secrets_are_masked_in_the_displayed_text() {
     let text = |sql: &str| {
         parse_single(sql.as_bytes(), LexMode::default())
             .unwrap()
@@ -264,7 +264,7 @@ fn secrets_are_not_in_the_text_that_is_shown() {
 }
 
 #[test]
-fn heads_that_are_known_change_nothing() {
+fn insert_prefix_cache_does_not_change_parse_results() {
     let (cache, memory) = (ParseCache::default(), Arc::default());
     for text in [
         "INSERT INTO t (a, b) VALUES (1, 'x')",

@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn native_scramble_is_mysqls() {
+    fn native_password_scramble_matches_mysql() {
         let credential = Credential::new(NATIVE, "secret").unwrap();
         // The expected value is the result of `SELECT PASSWORD('secret')` in MySQL 5.7.
         assert_eq!(credential.text(), "*14E65567ABDB5135D0CFD9A70B3032C179A49EE7");
@@ -499,7 +499,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_fast_way_opens_with_a_full_login_and_closes_with_a_new_password() {
+    async fn fast_auth_needs_a_full_login_and_is_reset_by_a_password_change() {
         let mut login = login(Credential::new(CACHING_SHA2, "secret").unwrap());
         let nonce = [9u8; 20];
         let single = Sha256::digest(b"secret");
@@ -519,7 +519,7 @@ mod tests {
     }
 
     #[test]
-    fn s16_names_with_an_at_sign_have_rows_of_their_own() {
+    fn user_names_with_an_at_sign_get_distinct_row_keys() {
         assert_ne!(Account::row_name("a", "b@%"), Account::row_name("a@b", "%"));
         assert_ne!(Account::row_name("a%40b", "%"), Account::row_name("a@b", "%"));
         assert_eq!(Account::row_name("root", "%"), "root@%");

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_name_their_node_and_come_again_only_when_free() {
+    fn ids_encode_the_node_and_are_reused_only_when_free() {
         let ids = ConnectionIds::new(7);
         let first = ids.next(|_| false);
         assert_eq!((first, ConnectionIds::node_of(first)), (7 << 21 | 1, Some(7)));

@@ -49,7 +49,7 @@ mod tests {
     use crate::account::{CACHING_SHA2, NATIVE};
 
     #[test]
-    fn a_decoy_is_like_the_accounts_there_are() {
+    fn decoy_is_deterministic_and_uses_a_plugin_of_real_accounts() {
         let account = |plugin| Account {
             credential: Credential::new(plugin, "x").unwrap(),
             ..Account::root()

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn guesses_at_once_come_one_after_the_other() {
+    async fn concurrent_password_guesses_are_serialized() {
         let guesses = Guesses::default();
         (0..14).for_each(|_| guesses.failed(HERE, "ann"));
         let began = Instant::now();
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn waits_grow_for_who_fails_and_for_nobody_else() {
+    async fn delay_grows_only_for_the_failing_user_and_address() {
         let guesses = Guesses::default();
         let mut waits = Vec::new();
         for _ in 0..14 {
@@ -203,7 +203,7 @@ mod tests {
     /// Trying many user names from one address is throttled and uses bounded memory, and a user with a
     /// successful login from there is not delayed.
     #[tokio::test(start_paused = true)]
-    async fn trying_many_names_is_slow_and_those_who_belong_there_come_in() {
+    async fn trying_many_user_names_is_throttled_but_known_users_are_not() {
         let guesses = Guesses::default();
         guesses.succeeded(HERE, "ann");
         for i in 0..20_000 {

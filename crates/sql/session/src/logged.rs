@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_statements_are_cut_between_characters() {
+    fn long_statements_are_truncated_at_a_character_boundary() {
         assert_eq!(shortened("SELECT 1"), "SELECT 1");
         let long = "ü".repeat(LOGGED_BYTES);
         let cut = shortened(&long);

@@ -175,7 +175,7 @@ mod tests {
     /// A session that does not release its memory must not keep the watchdog from stopping the next largest
     /// session.
     #[test]
-    fn who_does_not_end_is_waited_for_only_so_long() {
+    fn next_largest_session_is_stopped_if_the_largest_keeps_its_memory() {
         let (mut sessions, mut held) = (Vec::new(), Vec::new());
         for (id, more) in [(1, 1), (2, 0), (3, 3), (4, 2)] {
             let memory = Arc::new(Tracker::new(id));

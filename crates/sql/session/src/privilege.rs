@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_add_up_and_names_are_case_insensitive() {
+    fn grant_levels_combine_and_names_are_case_insensitive() {
         let mut grants = Grants::default();
         grants
             .databases
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn grants_read_as_the_statements_that_made_them() {
+    fn grants_are_formatted_as_grant_statements() {
         let mut grants = Grants::default();
         assert_eq!(grants.statements("u", "%"), ["GRANT USAGE ON *.* TO `u`@`%`"]);
         grants.databases.insert("d".into(), PrivilegeSet::all_database());
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_contains_all() {
+    fn full_grants_include_every_privilege() {
         let all = Grants::everything();
         for p in Privilege::ALL {
             assert!(all.has(*p, "", ""), "{}", p.as_str());

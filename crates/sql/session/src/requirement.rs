@@ -122,7 +122,7 @@ mod tests {
     use crate::tls::ClientCertificate;
 
     #[test]
-    fn each_requirement_is_met_by_what_it_says() {
+    fn each_require_clause_accepts_only_matching_connections() {
         let plain = TlsClient {
             version: "TLSv1.3",
             cipher: "C".into(),

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wildcards_match_what_like_matches() {
+    fn wildcards_follow_sql_like_semantics() {
         for (pattern, text, expected) in [
             ("shop", "shop", true),
             ("sh%", "shop", true),

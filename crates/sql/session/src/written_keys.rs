@@ -85,7 +85,7 @@ impl State {
 
 #[cfg(test)]
 #[test]
-fn shares_are_kept_of_keys_that_come_in_turn() {
+fn sampling_preserves_the_proportions_of_interleaved_keys() {
     let written = WrittenKeys::default();
     for minute in 0..2 * MINUTES {
         for _ in 0..4_000 {

@@ -85,7 +85,7 @@ pub async fn rows_of_many_versions_are_read_at_every_snapshot(s: &StoreRef) {
     }
 }
 
-pub async fn many_ranges_are_read_as_one_by_one(s: &StoreRef) {
+pub async fn multi_range_read_matches_individual_scans(s: &StoreRef) {
     let key = |n: usize| format!("pA{n:03}");
     let rows: Vec<_> = (0..200).map(|n| (key(n), n.to_string())).collect();
     let written: Vec<_> = rows.iter().map(|(k, v)| (&k[..], Some(&v[..]))).collect();
@@ -195,7 +195,7 @@ pub async fn scans_cross_keyspaces_both_ways(s: &StoreRef) {
 
 /// A scan bound is often a key followed by a zero byte. Such a bound must work even though it can sort among
 /// that key's encoded versions.
-pub async fn bounds_right_behind_a_key(s: &StoreRef) {
+pub async fn scan_bounds_immediately_after_a_key_are_respected(s: &StoreRef) {
     write(
         &**s,
         &[("pA1", Some("1")), ("pA2", Some("2")), ("pA3", Some("3"))],
@@ -221,7 +221,7 @@ pub async fn bounds_right_behind_a_key(s: &StoreRef) {
     }
 }
 
-pub async fn ingest_lies_under_newer_versions(s: &StoreRef) {
+pub async fn ingest_does_not_override_newer_versions(s: &StoreRef) {
     write(&**s, &[("pA0", Some("before"))]).await;
     let at = s.timestamp().await.unwrap();
     write(&**s, &[("pA1", Some("newer")), ("pA2", Some("gone"))]).await;
@@ -251,7 +251,7 @@ pub async fn ingest_lies_under_newer_versions(s: &StoreRef) {
     assert_eq!(s.get(b"pA4", ts).await.unwrap(), Some(b("on top")));
 }
 
-pub async fn ingest_refuses_what_the_engine_would_panic_on(s: &StoreRef) {
+pub async fn ingest_rejects_unordered_or_out_of_range_keys(s: &StoreRef) {
     let at = s.timestamp().await.unwrap();
     for rows in [["pA2", "pA1"], ["pA1", "pA1"], ["pA1", "pB1"], ["pA1", "pA8"]] {
         let mut ingest = s.ingest(KeyRange::new("pA0", "pA5"), at).await.unwrap();

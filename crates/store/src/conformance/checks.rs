@@ -107,7 +107,7 @@ pub async fn preconditions_hold_at_the_commit(s: &StoreRef) {
     write(&**s, &[("z", Some("free"))]).await;
 }
 
-pub async fn a_key_that_was_inserted_and_taken_away(s: &StoreRef) {
+pub async fn insert_then_delete_still_checks_that_the_key_is_absent(s: &StoreRef) {
     let both = async |key: &str| {
         let start_ts = s.begin_timestamp().await.unwrap();
         s.commit(CommitRequest {
@@ -126,7 +126,7 @@ pub async fn a_key_that_was_inserted_and_taken_away(s: &StoreRef) {
     assert_eq!(value(s, "there").await, Some(b("1")));
 }
 
-pub async fn bounds_of_a_commit(s: &StoreRef) {
+pub async fn commit_validates_keys_and_accepts_empty_and_large_values(s: &StoreRef) {
     let start = s.begin_timestamp().await.unwrap();
     let twice = s
         .commit(CommitRequest {
@@ -192,7 +192,7 @@ pub async fn commits_without_writes(s: &StoreRef) {
     other.rollback().await.unwrap();
 }
 
-pub async fn rows_are_changed_as_they_were_read_or_not_at_all(s: &StoreRef) {
+pub async fn conditional_write_applies_only_if_rows_are_unchanged(s: &StoreRef) {
     let options = CommitOptions::default();
     let mut change = Change::default();
     for (key, value) in [("rows/1", "1"), ("rows/2", "2"), ("rows/3", "x"), ("term", "7")] {

@@ -154,7 +154,7 @@ pub async fn acknowledged_writes_are_visible(s: &StoreRef) {
 
 /// Repeatedly races guarded commits against a write that invalidates their precondition. No guarded commit
 /// may succeed after that write.
-pub async fn a_fenced_write_never_follows_the_change_of_its_fence(s: &StoreRef) {
+pub async fn guarded_write_never_commits_after_its_guard_changes(s: &StoreRef) {
     for round in 0..30 {
         let epoch = format!("epoch{round}");
         write(&**s, &[(&epoch, Some("old"))]).await;
@@ -186,7 +186,7 @@ pub async fn a_fenced_write_never_follows_the_change_of_its_fence(s: &StoreRef) 
 }
 
 /// Concurrent commits with the same precondition do not conflict with each other.
-pub async fn guards_are_shared(s: &StoreRef) {
+pub async fn commits_with_the_same_precondition_do_not_conflict(s: &StoreRef) {
     write(&**s, &[("owner", Some("me"))]).await;
     let mut workers = Vec::new();
     for w in 0..8 {

@@ -66,7 +66,7 @@ pub async fn locks_return_the_newest_values(s: &StoreRef) {
     s.unlock(two, None).await.unwrap();
 }
 
-pub async fn all_keys_or_none(s: &StoreRef) {
+pub async fn lock_acquires_all_keys_or_none(s: &StoreRef) {
     let (one, two, three) = (begin(s).await, begin(s).await, begin(s).await);
     lock(s, one, &["m"], Duration::ZERO).await.unwrap();
     let refused = lock(s, two, &["a", "m", "z"], Duration::ZERO).await;
@@ -80,7 +80,7 @@ pub async fn all_keys_or_none(s: &StoreRef) {
     }
 }
 
-pub async fn waits_end_in_time(s: &StoreRef) {
+pub async fn lock_wait_times_out_on_schedule(s: &StoreRef) {
     let (one, two) = (begin(s).await, begin(s).await);
     lock(s, one, &["a"], Duration::ZERO).await.unwrap();
     let began = Instant::now();
@@ -147,7 +147,7 @@ pub async fn a_waiter_gets_the_lock(s: &StoreRef) {
     }
 }
 
-pub async fn a_dropped_wait_leaves_nothing(s: &StoreRef) {
+pub async fn cancelled_lock_wait_leaves_no_locks(s: &StoreRef) {
     let (one, two, three) = (begin(s).await, begin(s).await, begin(s).await);
     lock(s, one, &["m"], Duration::ZERO).await.unwrap();
     let waiting = {
@@ -219,7 +219,7 @@ pub async fn commits_conflict_with_locks(s: &StoreRef) {
 
 /// A key that the transaction has locked passes the conflict check, even if the locked version is newer than
 /// the start timestamp.
-pub async fn a_locked_key_is_written_whatever_happened_before(s: &StoreRef) {
+pub async fn locked_key_commits_despite_versions_newer_than_start_ts(s: &StoreRef) {
     let one = begin(s).await;
     write(&**s, &[("a", Some("newer")), ("pA1", Some("newer"))]).await;
     let values = lock(s, one, &["a", "pA1", "b", "unwritten"], Duration::ZERO)
@@ -259,7 +259,7 @@ pub async fn a_locked_key_is_written_whatever_happened_before(s: &StoreRef) {
     s.unlock(two, None).await.unwrap();
 }
 
-pub async fn giving_back_some_of_the_locks(s: &StoreRef) {
+pub async fn unlock_releases_only_the_given_keys(s: &StoreRef) {
     let (one, two) = (begin(s).await, begin(s).await);
     lock(s, one, &["a", "b"], Duration::ZERO).await.unwrap();
     lock(s, one, &["c"], Duration::ZERO).await.unwrap();
@@ -304,7 +304,7 @@ async fn commit_without_writing_locked_keys(s: &StoreRef, start_ts: Timestamp) {
 }
 
 /// The expected values were observed on TiKV 8.5.8. An engine without Lock records always reads the ingested value.
-pub async fn lock_records_hide_ingests_only_where_the_engine_says_so(s: &StoreRef) {
+pub async fn lock_records_hide_ingests_only_if_the_engine_reports_them(s: &StoreRef) {
     // Each case has the initial value; the numbers of Lock records committed before the snapshot, between the
     // snapshot and the ingest, and after the ingest; and the value that TiKV then reads.
     let histories = [

@@ -27,18 +27,18 @@ macro_rules! conformance_tests {
         $crate::conformance_tests!(@each $fixture;
             basic: versions_are_read_at_their_timestamps the_newest_value_is_the_last_acknowledged
                 rows_of_many_versions_are_read_at_every_snapshot scans_cross_keyspaces_both_ways
-                bounds_right_behind_a_key many_ranges_are_read_as_one_by_one ingest_lies_under_newer_versions
-                ingest_refuses_what_the_engine_would_panic_on parallel_ingests_of_one_keyspace
+                scan_bounds_immediately_after_a_key_are_respected multi_range_read_matches_individual_scans ingest_does_not_override_newer_versions
+                ingest_rejects_unordered_or_out_of_range_keys parallel_ingests_of_one_keyspace
                 a_deleted_range_is_gone,
             checks: checks_refuse_conflicting_commits preconditions_hold_at_the_commit
-                a_key_that_was_inserted_and_taken_away bounds_of_a_commit commits_without_writes
-                rows_are_changed_as_they_were_read_or_not_at_all,
+                insert_then_delete_still_checks_that_the_key_is_absent commit_validates_keys_and_accepts_empty_and_large_values commits_without_writes
+                conditional_write_applies_only_if_rows_are_unchanged,
             concurrent: transfers_keep_the_total_in_every_snapshot acknowledged_writes_are_visible
-                a_fenced_write_never_follows_the_change_of_its_fence guards_are_shared,
-            locks: locks_return_the_newest_values all_keys_or_none waits_end_in_time a_waiter_gets_the_lock
-                a_dropped_wait_leaves_nothing deadlocks_are_found commits_conflict_with_locks
-                a_locked_key_is_written_whatever_happened_before giving_back_some_of_the_locks
-                lock_records_hide_ingests_only_where_the_engine_says_so,
+                guarded_write_never_commits_after_its_guard_changes commits_with_the_same_precondition_do_not_conflict,
+            locks: locks_return_the_newest_values all_keys_or_none lock_wait_times_out_on_schedule a_waiter_gets_the_lock
+                cancelled_lock_wait_leaves_no_locks deadlocks_are_found commits_conflict_with_locks
+                locked_key_commits_despite_versions_newer_than_start_ts unlock_releases_only_the_given_keys
+                lock_records_hide_ingests_only_if_the_engine_reports_them,
         );
     };
     (@each $fixture:expr; $($module:ident: $($name:ident)+,)+) => {

@@ -70,7 +70,7 @@ fn stored(table: &TableInfo, datums: &[Datum]) -> bytes::Bytes {
 /// Guards against stale or NULL values in a generated column that depends on another generated column, or
 /// that precedes its inputs in the table.
 #[test]
-fn values_follow_what_they_read_wherever_that_stands() {
+fn generated_columns_are_computed_in_dependency_order() {
     let table = table(&["id", "v2 = v1 * 10", "v1 = a + id", "a", "s = v2 + 1"]);
     let derived = Derived::new(&table).unwrap().unwrap();
     let mut row = ints(&[Some(1), None, None, Some(2), None]);
@@ -103,7 +103,7 @@ fn rows_lack_virtual_columns_until_they_are_extended() {
 }
 
 #[test]
-fn a_computed_column_stands_for_what_the_row_has_of_it() {
+fn a_recomputed_column_replaces_the_stored_value() {
     let before = table(&["id", "a", "s = a"]);
     let after = table(&["id", "a", "s = nullif(a + 1, 8)"]);
     let mut extension = Extension::new(&after, ColumnInfo::is_generated).unwrap();
@@ -118,7 +118,7 @@ fn a_computed_column_stands_for_what_the_row_has_of_it() {
 /// An index on a virtual column must contain the value that a query reads, including the conversion to the
 /// column's type, regardless of session settings.
 #[test]
-fn index_entries_have_the_value_a_reader_gets() {
+fn virtual_column_index_entries_match_the_queried_value() {
     let mut table = table(&["id", "a", "v = a * 2"]);
     table.indexes.push(IndexInfo {
         id: 1,
@@ -161,7 +161,7 @@ fn index_entries_have_the_value_a_reader_gets() {
 }
 
 #[test]
-fn what_does_not_fit_is_an_error_of_a_strict_statement_only() {
+fn an_out_of_range_generated_value_fails_only_in_strict_mode() {
     let table = table(&["id", "a", "v = a + 1"]);
     let derived = Derived::new(&table).unwrap().unwrap();
     let mut row = ints(&[Some(1), Some(i32::MAX.into()), None]);
@@ -177,7 +177,7 @@ fn what_does_not_fit_is_an_error_of_a_strict_statement_only() {
 }
 
 #[test]
-fn a_column_that_reads_itself_is_refused() {
+fn circular_generated_columns_are_rejected() {
     let table = table(&["id", "v = w", "w = v"]);
     assert!(matches!(Derived::new(&table), Err(Error::Damaged(_))));
 }

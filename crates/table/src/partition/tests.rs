@@ -51,7 +51,7 @@ fn places(table: &TableInfo, values: &[Option<i64>]) -> Vec<Option<usize>> {
 }
 
 #[test]
-fn rows_belong_where_their_values_say() {
+fn rows_map_to_range_list_and_hash_partitions() {
     let some = [None, Some(-1), Some(9), Some(10), Some(19), Some(20)];
     let range = partitioned(PartitionKind::Range, "`a`", &[&["10"], &["20"]]);
     assert_eq!(
@@ -77,7 +77,7 @@ fn rows_belong_where_their_values_say() {
 }
 
 #[test]
-fn ranges_of_keys_are_ranges_of_partitions() {
+fn key_ranges_map_to_range_columns_partitions() {
     let ends: [&[&str]; 3] = [&["1", "5"], &["1", "MAXVALUE"], &["MAXVALUE", "MAXVALUE"]];
     let partitioner = partitioned(PartitionKind::Range, "columns id a", &ends);
     let partitioner = Partitioner::of(&partitioner).unwrap().unwrap();
@@ -96,14 +96,14 @@ fn ranges_of_keys_are_ranges_of_partitions() {
 
 /// KEY partitioning must use the same hash as TiDB, so that TiDB looks for rows in the same partitions.
 #[test]
-fn key_is_a_checksum_of_the_values_as_text() {
+fn key_partitioning_uses_the_crc32_of_the_values_as_text() {
     let key = partitioned(PartitionKind::Key, "columns a", &[&[] as &[&str]; 17]);
     let sum = |text: &[u8]| Some(crc32fast::hash(text) as usize % 17);
     assert_eq!(places(&key, &[None, Some(-12)]), [sum(&[0]), sum(b"-12")]);
 }
 
 #[test]
-fn seconds_are_the_same_in_every_zone() {
+fn unix_timestamp_partitioning_converts_values_to_utc() {
     let mut table = partitioned(
         PartitionKind::Range,
         "unix_timestamp(`a`)",
@@ -121,7 +121,7 @@ fn seconds_are_the_same_in_every_zone() {
 }
 
 #[test]
-fn keys_speak_of_partitions() {
+fn partition_ids_are_the_physical_table_ids() {
     let table = partitioned(PartitionKind::Hash, "`a`", &[&[], &[]]);
     let ids: Vec<i64> = table.physical_ids().collect();
     assert_eq!(ids, [100, 101]);

@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn conditions_on_keys_that_are_not_written() {
+    fn preconditions_and_locks_alone_produce_no_writes() {
         let mut request = request(&[("gone", None, Check::MustNotExist)]);
         request.preconditions.push(Precondition {
             key: "owner".into(),
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn conditions_on_written_keys_become_checks() {
+    fn preconditions_on_written_keys_become_prewrite_checks() {
         let guard = |key: &'static str| Precondition {
             key: key.into(),
             value: None,
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_bounded() {
+    fn oversized_requests_and_duplicate_keys_are_rejected() {
         let twice = request(&[("a", None, Check::None), ("a", None, Check::None)]);
         assert!(matches!(check(&twice, 1 << 20), Err(Error::Bug(_))));
         let large = request(&[("a", Some("0123456789"), Check::None)]);

@@ -8,7 +8,7 @@ use ilmenite_store::conformance::{b, write};
 use crate::fake::{Fake, Trouble, options};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_to_a_frozen_leader_moves_on_once_another_is_elected() {
+async fn request_to_a_frozen_leader_fails_over_after_an_election() {
     let fake = Fake::start(3).await;
     let mut patient = options();
     (patient.call_timeout, patient.retry_time) = (Duration::from_secs(60), Duration::from_secs(60));

@@ -33,7 +33,7 @@ async fn until(what: &str, done: impl Fn() -> bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hold_is_a_service_and_a_row() {
+async fn gc_hold_sets_a_service_safe_point_and_a_row() {
     let fake = Fake::start(1).await;
     let s = fake.connect_with(eager()).await;
     let ts = write(&*s, &[("a", Some("1"))]).await;
@@ -61,7 +61,7 @@ async fn a_hold_is_a_service_and_a_row() {
 
 /// The hold's row alone limits garbage collection if PD has lost the service safe point.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_row_without_a_service_holds() {
+async fn hold_row_limits_gc_without_its_service_safe_point() {
     let fake = Fake::start(1).await;
     let s = fake.connect_with(eager()).await;
     let ts = s.timestamp().await.unwrap();
@@ -74,7 +74,7 @@ async fn a_row_without_a_service_holds() {
 /// A crash can leave a hold's service safe point without its row. The orphan is honoured for one round and
 /// then removed.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_without_a_row_is_found() {
+async fn orphaned_service_safe_point_is_removed() {
     let fake = Fake::start(1).await;
     let s = fake.connect_with(eager()).await;
     let ts = s.timestamp().await.unwrap();
@@ -93,7 +93,7 @@ async fn a_service_without_a_row_is_found() {
 
 /// Locks of dead transactions are resolved before the safe point advances past them.
 #[tokio::test(flavor = "multi_thread")]
-async fn old_locks_are_resolved_first() {
+async fn old_locks_are_resolved_before_the_safe_point_advances() {
     let fake = Fake::start(2).await;
     fake.world.lock().split(b"m");
     let s = fake.connect_with(eager()).await;
@@ -147,7 +147,7 @@ async fn nodes_register_their_oldest_transaction() {
 /// A transaction that exceeded the maximum age must not commit, because another transaction may have written
 /// the keys that it had locked.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_that_was_given_up_does_not_commit() {
+async fn transaction_past_the_maximum_age_cannot_commit() {
     let fake = Fake::start(1).await;
     let mut quick = eager();
     quick.gc_interval = Duration::from_millis(50);
@@ -178,7 +178,7 @@ async fn a_transaction_that_was_given_up_does_not_commit() {
 /// Only one node runs a GC round per interval, and rounds continue after another client advances the safe
 /// point.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn rounds_are_shared_and_survive_another_collector() {
+async fn nodes_share_gc_rounds_and_tolerate_an_external_gc_worker() {
     let fake = Fake::start(1).await;
     let mut quick = eager();
     quick.gc = true;
@@ -205,7 +205,7 @@ async fn rounds_are_shared_and_survive_another_collector() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_round_leaves_the_oldest_transaction_alive() {
+async fn gc_round_does_not_roll_back_the_oldest_transaction() {
     let fake = Fake::start(1).await;
     let s = fake.connect_with(eager()).await;
     let start_ts = s.begin_timestamp().await.unwrap();
@@ -232,7 +232,7 @@ async fn a_round_leaves_the_oldest_transaction_alive() {
 
 /// A GC round that fails midway does not stop later rounds.
 #[tokio::test(flavor = "multi_thread")]
-async fn rounds_go_on_after_one_that_broke_off() {
+async fn gc_rounds_continue_after_a_failed_round() {
     let fake = Fake::start(1).await;
     let mut quick = eager();
     quick.retry_time = Duration::from_secs(2);

@@ -66,7 +66,7 @@ async fn check(s: &TikvStore, ts: Timestamp, rows: &[(String, String)]) {
 /// Each ingest step is retried after a region error, and the entries still get the ingest's commit timestamp
 /// instead of 0.
 #[tokio::test(flavor = "multi_thread")]
-async fn each_step_refused_and_done_again() {
+async fn each_ingest_step_is_retried_after_a_region_error() {
     type Fill = fn(&mut errorpb::Error);
     let refusals: Vec<(&str, Fill)> = vec![
         ("MultiIngest", |e| e.server_is_busy = Some(Default::default())),
@@ -96,7 +96,7 @@ async fn each_step_refused_and_done_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_that_fail_and_replies_that_are_lost() {
+async fn ingest_survives_failed_calls_and_lost_responses() {
     let rows = rows(300);
     for (method, trouble) in [
         ("Write", Trouble::Fail),
@@ -114,7 +114,7 @@ async fn calls_that_fail_and_replies_that_are_lost() {
 
 /// A region must not ingest an SST file that one of its peers did not receive.
 #[tokio::test(flavor = "multi_thread")]
-async fn it_goes_on_while_a_store_is_away() {
+async fn ingest_uses_the_raft_log_while_a_store_is_down() {
     // The 1 ms case covers a backoff between attempts that is longer than `store_patience`.
     for patience_ms in [300, 1] {
         past_a_store_that_is_away(Duration::from_millis(patience_ms)).await;
@@ -187,7 +187,7 @@ pub(crate) async fn until_called(fake: &Fake, method: &'static str, before: usiz
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_goes_through_the_log_is_not_kept_locked_for_the_rest() {
+async fn raft_log_ingest_commits_each_batch_separately() {
     let (fake, s) = without_a_store().await;
     let (rows, ts) = (rows(20_000), s.ingest_timestamp().await.unwrap());
     fake.plan("KvPrewrite", 1, Trouble::Delay(Duration::from_millis(1500)));
@@ -207,7 +207,7 @@ async fn what_goes_through_the_log_is_not_kept_locked_for_the_rest() {
 /// A pessimistic transaction locks its row but not the row's index entries. Its commit must wait instead of
 /// aborting when an older ingest transaction holds a lock on one of those entries.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_commit_with_locks_waits_for_what_goes_through_the_log() {
+async fn pessimistic_commit_waits_for_a_raft_log_ingest() {
     let (fake, s) = without_a_store().await;
     fake.world.lock().split(b"r");
     let (rows, ts) = (rows(10), s.ingest_timestamp().await.unwrap());
@@ -237,7 +237,7 @@ async fn a_commit_with_locks_waits_for_what_goes_through_the_log() {
 /// Index build requests carry the build's request source and resource group, which stores use to throttle
 /// them in favour of statements.
 #[tokio::test(flavor = "multi_thread")]
-async fn builds_say_that_they_are() {
+async fn build_requests_carry_their_source_and_resource_group() {
     let fake = Fake::start(1).await;
     let mut options = crate::fake::options();
     options.build_resource_group = "night".into();
@@ -269,7 +269,7 @@ async fn builds_say_that_they_are() {
 /// When the leader is busy, the ingest call is retried without writing the SST files again and without
 /// failing the job.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_busy_leader_is_only_asked_again() {
+async fn busy_leader_is_retried_without_rewriting_files() {
     let fake = Fake::start(2).await;
     let s = fake.connect().await;
     let ts = s.ingest_timestamp().await.unwrap();
@@ -284,7 +284,7 @@ async fn a_busy_leader_is_only_asked_again() {
 
 /// A full disk ends the ingest with `DiskFull`, so that the caller can distinguish it from other failures.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_ends_it() {
+async fn full_disk_fails_the_ingest() {
     let fake = Fake::start(1).await;
     let s = fake.connect().await;
     let ts = s.ingest_timestamp().await.unwrap();
@@ -293,7 +293,7 @@ async fn a_full_disk_ends_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn regions_that_move_under_it() {
+async fn ingest_survives_concurrent_region_changes() {
     let fake = Fake::start(3).await;
     let s = fake.connect_with(small()).await;
     let ts = s.ingest_timestamp().await.unwrap();
@@ -324,7 +324,7 @@ async fn regions_that_move_under_it() {
 /// Region boundaries can fall anywhere within a job's write messages, both with SST files and through the
 /// Raft log. Each message holds three pairs, and one pair exceeds the message size.
 #[tokio::test(flavor = "multi_thread")]
-async fn regions_end_anywhere_in_a_message() {
+async fn region_boundaries_can_fall_inside_a_write_message() {
     let mut rows = rows(13);
     for (at, (_, value)) in rows.iter_mut().enumerate() {
         value.push_str(&"w".repeat(if at == 6 { 200_000 } else { 40_000 }));
@@ -348,7 +348,7 @@ async fn regions_end_anywhere_in_a_message() {
 
 /// An ingest splits regions so that its data does not accumulate in one region.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_region_that_got_much_is_split() {
+async fn ingest_splits_a_region_that_received_too_much_data() {
     let fake = Fake::start(1).await;
     let mut options = small();
     options.ingest_region_bytes = 16 << 10;
@@ -367,7 +367,7 @@ async fn a_region_that_got_much_is_split() {
 /// While a job is being retried, writes block once the next job's buffer is full. This bounds memory use when
 /// a store is unavailable.
 #[tokio::test(flavor = "multi_thread")]
-async fn while_a_job_is_tried_again_no_third_is_taken() {
+async fn writes_block_while_an_ingest_job_is_retried() {
     let fake = Fake::start(1).await;
     let s = fake.connect_with(small()).await;
     let ts = s.ingest_timestamp().await.unwrap();
@@ -384,7 +384,7 @@ async fn while_a_job_is_tried_again_no_third_is_taken() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_that_is_dropped_stops() {
+async fn dropped_ingest_stops_retrying() {
     let fake = Fake::start(1).await;
     let s = fake.connect_with(small()).await;
     let ts = s.ingest_timestamp().await.unwrap();
@@ -429,7 +429,7 @@ async fn ranges_are_deleted_on_every_store() {
 
 /// TiKV reports these import errors as the gRPC status UNKNOWN instead of in the response.
 #[tokio::test(flavor = "multi_thread")]
-async fn import_errors_in_the_status_keep_their_meaning() {
+async fn import_errors_in_the_grpc_status_are_classified() {
     let fake = Fake::start(3).await;
     let mut impatient = small();
     impatient.store_patience = Duration::ZERO;

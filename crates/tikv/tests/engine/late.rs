@@ -10,7 +10,7 @@ use crate::fake::{Fake, Trouble, options};
 /// A node blocks schema changes until `unlock` succeeds, so no commit may take effect after that. A row
 /// committed later would be missing from a new index.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_commit_of_unknown_outcome_does_not_come_after_its_transaction_has_ended() {
+async fn undetermined_commit_cannot_take_effect_after_unlock() {
     let fake = Fake::start(1).await;
     let mut options = options();
     options.retry_time = Duration::from_millis(400);

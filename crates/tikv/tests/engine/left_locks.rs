@@ -57,7 +57,7 @@ async fn assert_committed(s: &TikvStore) {
 /// Deleting the range that contains a transaction's primary key must not lose the commit. This happens when
 /// the primary is an entry of a dropped index or a record of a finished index build.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_commit_outlives_the_range_of_its_primary() {
+async fn commit_survives_range_deletion_of_its_primary_key() {
     let fake = Fake::start(2).await;
     fake.world.lock().split(b"m");
     let s = fake.connect().await;
@@ -73,7 +73,7 @@ async fn a_commit_outlives_the_range_of_its_primary() {
 /// A failed statement left a pessimistic lock that names a former primary key. That key must not determine
 /// the outcome of the transaction's other locks.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_former_primary_does_not_decide() {
+async fn former_primary_key_does_not_determine_the_outcome() {
     let fake = Fake::start(1).await;
     let s = fake.connect_with(eager()).await;
     let start_ts = half_committed(&fake, &s).await;
@@ -84,7 +84,7 @@ async fn a_former_primary_does_not_decide() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_region_that_tells_no_locks_is_not_asked_for_ever() {
+async fn failing_lock_scan_ends_the_gc_round_in_time() {
     let fake = Fake::start(1).await;
     let impatient = TikvOptions {
         retry_time: Duration::from_secs(1),
@@ -100,7 +100,7 @@ async fn a_region_that_tells_no_locks_is_not_asked_for_ever() {
 /// A reader that reads through a committed lock treats it as the key's newest version. Such locks must be
 /// resolved before an ingest, or index verification would miss the ingested entry.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_older_commit_is_left_as_a_lock_over_what_is_ingested() {
+async fn older_committed_locks_are_resolved_before_an_ingest() {
     for op in [Op::Del, Op::Put] {
         let fake = Fake::start(1).await;
         let s = fake.connect().await;
@@ -137,7 +137,7 @@ async fn no_older_commit_is_left_as_a_lock_over_what_is_ingested() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_of_an_ingest_through_the_log_hides_no_newer_version() {
+async fn raft_log_ingest_lock_does_not_hide_a_newer_version() {
     let fake = Fake::start(1).await;
     let s = fake.connect().await;
     let ts = s.ingest_timestamp().await.unwrap();

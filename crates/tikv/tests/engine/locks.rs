@@ -16,7 +16,7 @@ async fn lock(s: &TikvStore, start_ts: Timestamp, request: LockRequest) -> Resul
 /// With `keep_on_conflict`, a multi-row statement keeps its locks after a write conflict, so that single-row
 /// writers cannot starve it.
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_conflict_the_locks_are_kept_where_that_is_asked_for() {
+async fn keep_on_conflict_retains_locks_after_a_write_conflict() {
     for keep_on_conflict in [true, false] {
         let fake = Fake::start(2).await;
         {

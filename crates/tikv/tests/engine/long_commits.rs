@@ -47,7 +47,7 @@ async fn commit_after_waiting(keys: &[&str], renewed: Option<Timestamp>) -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_commit_follows_the_renewals_of_its_lease() {
+async fn commit_deadline_extends_when_the_lease_is_renewed() {
     for keys in [&["a"][..], &["a", "z"]] {
         commit_after_waiting(keys, Some(Timestamp::MAX)).await.unwrap();
     }

@@ -105,7 +105,7 @@ async fn untold((what, method): (&str, &'static str), trouble: &str) -> Option<S
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whatever_fails_names_the_store_and_the_region() {
+async fn errors_name_the_store_and_the_region() {
     let mut cases = Vec::new();
     for wanted in WANTED {
         cases.extend(TROUBLES.iter().map(|trouble| untold(wanted, trouble)));

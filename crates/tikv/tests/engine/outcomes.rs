@@ -61,7 +61,7 @@ async fn no_locks(fake: &Fake) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_reply_of_any_phase_changes_nothing() {
+async fn commit_survives_a_lost_response_in_any_phase() {
     for method in ["KvPrewrite", "KvCommit"] {
         for trouble in [Trouble::LoseReply, Trouble::Fail] {
             for rows in [&[("a", "1"), ("b", "2")][..], &[("a", "1"), ("z", "2")][..]] {
@@ -81,7 +81,7 @@ async fn a_lost_reply_of_any_phase_changes_nothing() {
 /// If the response to a one-phase commit is lost and the region then splits, the writes must not be retried
 /// as separate requests before the outcome is known.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_reply_and_a_split_region() {
+async fn one_phase_commit_is_atomic_after_a_lost_response_and_a_split() {
     for done in [true, false] {
         let fake = Fake::start(1).await;
         let s = fake.connect().await;
@@ -116,7 +116,7 @@ async fn a_lost_reply_and_a_split_region() {
 /// A disconnected client may check whether its write took effect. A write that is absent at that point must
 /// not appear later.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_commit_that_nobody_waits_for_is_not_tried_again() {
+async fn abandoned_commit_is_not_retried() {
     let fake = Fake::start(1).await;
     let s = fake.connect().await;
     write(&*s, &[("a", Some("0"))]).await;
@@ -131,7 +131,7 @@ async fn a_commit_that_nobody_waits_for_is_not_tried_again() {
 
 /// The outcome is undetermined only if the primary key's status cannot be checked either.
 #[tokio::test(flavor = "multi_thread")]
-async fn undetermined_when_nobody_can_be_asked() {
+async fn outcome_is_undetermined_if_the_status_check_fails() {
     let fake = Fake::start(1).await;
     let mut options = options();
     options.retry_time = Duration::from_millis(400);
@@ -146,7 +146,7 @@ async fn undetermined_when_nobody_can_be_asked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn asked_for_the_outcome_the_primary_tells() {
+async fn primary_key_status_resolves_an_unknown_outcome() {
     for (lost, written) in [(Trouble::LoseReply, true), (Trouble::Fail, false)] {
         let fake = Fake::start(1).await;
         let mut options = options();
@@ -168,7 +168,7 @@ async fn asked_for_the_outcome_the_primary_tells() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_lease_is_compared_before_the_primary_is_committed() {
+async fn lease_is_checked_before_the_primary_is_committed() {
     let fake = cut().await;
     let s = fake.connect().await;
     let start_ts = s.begin_timestamp().await.unwrap();
@@ -224,7 +224,7 @@ fn leave_lock(fake: &Fake, key: &str, primary: &str, start_ts: Timestamp, ttl: D
 
 /// Simulates a client that crashed before or after committing the primary key of a two-phase commit.
 #[tokio::test(flavor = "multi_thread")]
-async fn locks_of_the_dead_are_resolved_by_readers_and_writers() {
+async fn readers_and_writers_resolve_locks_of_crashed_clients() {
     for committed in [true, false] {
         for reading in ["get", "batch", "scan", "back", "versions", "write", "lock"] {
             let fake = cut().await;
@@ -311,7 +311,7 @@ async fn locks_of_the_dead_are_resolved_by_readers_and_writers() {
 /// A reader does not wait for a live transaction. It pushes that transaction's commit timestamp past its own
 /// snapshot, so the snapshot cannot miss a commit that was in progress.
 #[tokio::test(flavor = "multi_thread")]
-async fn readers_push_commits_away() {
+async fn readers_push_the_commit_timestamp_instead_of_waiting() {
     let fake = cut().await;
     let s = fake.connect().await;
     write(&*s, &[("a", Some("old")), ("z", Some("old"))]).await;
@@ -335,7 +335,7 @@ async fn readers_push_commits_away() {
 
 /// A precondition's key changes between the prewrite and the commit.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_guard_that_changes_in_the_middle_is_noticed() {
+async fn precondition_change_during_commit_is_detected() {
     let fake = cut().await;
     let s = fake.connect().await;
     write(&*s, &[("owner", Some("me"))]).await;
@@ -390,7 +390,7 @@ fn short_lived() -> ilmenite_tikv::TikvOptions {
 
 /// A node that sends no heartbeats loses its locks, and its transaction can no longer commit.
 #[tokio::test(flavor = "multi_thread")]
-async fn locks_run_out_and_the_loser_is_told() {
+async fn commit_fails_after_its_locks_expire() {
     let fake = cut().await;
     let silent = fake.connect_with(short_lived()).await;
     let s = fake.connect().await;
@@ -416,7 +416,7 @@ async fn locks_run_out_and_the_loser_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_has_only_locked_is_told_at_the_commit() {
+async fn commit_without_writes_reports_lost_locks() {
     let fake = cut().await;
     let s = fake.connect().await;
     let start_ts = s.begin_timestamp().await.unwrap();
@@ -434,7 +434,7 @@ async fn who_has_only_locked_is_told_at_the_commit() {
 
 /// The heartbeat detects the lost lock before the transaction writes anything.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_heartbeat_tells_that_locks_are_gone() {
+async fn heartbeat_detects_lost_locks() {
     let fake = cut().await;
     let s = fake.connect().await;
     let one = s.begin_timestamp().await.unwrap();
@@ -446,7 +446,7 @@ async fn the_heartbeat_tells_that_locks_are_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn signs_of_life_keep_locks_and_end_with_the_transaction() {
+async fn heartbeats_keep_locks_alive_until_the_transaction_ends() {
     let fake = cut().await;
     let mut fast = options();
     fast.lock_ttl = Duration::from_millis(1000);
@@ -481,7 +481,7 @@ async fn signs_of_life_keep_locks_and_end_with_the_transaction() {
 
 /// Cancelling the caller does not leave a commit half done.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dropped_commit_goes_on() {
+async fn commit_completes_after_its_future_is_dropped() {
     let fake = cut().await;
     let s = fake.connect().await;
     // Keep the delay well below `call_timeout`, because a dropped commit is rolled back if its call fails.
@@ -501,7 +501,7 @@ async fn a_dropped_commit_goes_on() {
 /// When two commits each hold a lock that the other needs, one aborts instead of waiting for a lock to
 /// expire.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn commits_that_cross_do_not_stand_still() {
+async fn mutually_blocking_commits_do_not_deadlock() {
     let fake = cut().await;
     let mut patient = options();
     patient.lock_ttl = Duration::from_secs(30);
@@ -538,7 +538,7 @@ const CALLS_BETWEEN_CHANGES: usize = 10;
 /// Runs bank transfers under continuous faults and region changes. No write may be lost, and no partial
 /// transaction may be visible.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn trouble_without_end_loses_nothing() {
+async fn transfers_stay_consistent_under_continuous_faults() {
     let fake = Arc::new(cut().await);
     let mut patient = options();
     patient.retry_time = Duration::from_secs(20);

@@ -16,7 +16,7 @@ async fn refused(url: &str) -> Error {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connecting_says_what_is_wrong_within_its_time() {
+async fn connect_fails_within_its_timeout_and_names_each_endpoint() {
     assert!(matches!(refused("tikv://").await, Error::Invalid(_)));
     let began = Instant::now();
     // One endpoint refuses the connection, and the other never responds.
@@ -34,7 +34,7 @@ async fn connecting_says_what_is_wrong_within_its_time() {
 
 /// A stale address in the PD list must not prevent connecting.
 #[tokio::test(flavor = "multi_thread")]
-async fn one_of_several_endpoints_is_enough() {
+async fn connect_needs_only_one_reachable_endpoint() {
     let fake = Fake::start(1).await;
     let url = fake.url().replace("tikv://", "tikv://127.0.0.1:1,");
     let s = TikvStore::connect(&url, options()).await.unwrap();
@@ -43,7 +43,7 @@ async fn one_of_several_endpoints_is_enough() {
 
 /// Calls keep succeeding after the PD leader changes or becomes unreachable.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_leader_is_followed() {
+async fn client_follows_pd_leader_changes() {
     let fake = Fake::start_with(1, 3).await;
     let s = fake.connect().await;
     let before = s.timestamp().await.unwrap();
@@ -60,7 +60,7 @@ async fn the_leader_is_followed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_call_is_made_again() {
+async fn failed_pd_calls_are_retried() {
     let fake = Fake::start(1).await;
     let s = fake.connect().await;
     for method in ["GetRegion", "GetStore", "ScanRegions", "TsoStream"] {
@@ -71,7 +71,7 @@ async fn a_failed_call_is_made_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn timestamps_are_unique_and_asked_for_in_batches() {
+async fn timestamps_are_unique_and_requested_in_batches() {
     let fake = Fake::start(1).await;
     let s = fake.connect().await;
     s.timestamp().await.unwrap();
@@ -96,7 +96,7 @@ async fn timestamps_are_unique_and_asked_for_in_batches() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_pd_a_timestamp_fails_in_time() {
+async fn timestamp_request_times_out_when_pd_is_down() {
     let fake = Fake::start(1).await;
     let mut options = options();
     options.retry_time = Duration::from_millis(500);
@@ -112,7 +112,7 @@ async fn without_a_pd_a_timestamp_fails_in_time() {
 /// A gap in PD's region list, which is common for a large busy table, causes a retry instead of a planning
 /// failure.
 #[tokio::test(flavor = "multi_thread")]
-async fn holes_between_regions_are_asked_for_again() {
+async fn region_scan_is_retried_after_a_gap() {
     let fake = Fake::start(1).await;
     let s = fake.connect().await;
     {
@@ -134,7 +134,7 @@ async fn holes_between_regions_are_asked_for_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_closed_store_says_so() {
+async fn calls_on_a_closed_store_fail() {
     let fake = Fake::start(1).await;
     let s = fake.connect().await;
     s.close().await.unwrap();
@@ -147,7 +147,7 @@ async fn a_closed_store_says_so() {
 /// An ingest reserves two timestamps, because a commit or rollback record at the same timestamp would replace
 /// an ingested entry.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_else_has_the_timestamps_of_an_ingest() {
+async fn ingest_reserves_its_start_and_commit_timestamps() {
     let fake = Fake::start(1).await;
     let s = fake.connect().await;
     for _ in 0..100 {

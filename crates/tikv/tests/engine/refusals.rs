@@ -53,7 +53,7 @@ async fn not_leader_without_a_leader_asks_pd() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn not_leader_with_a_leader_goes_there() {
+async fn not_leader_with_a_hint_retries_on_the_new_leader() {
     let fake = Fake::start(2).await;
     let s = warm(&fake).await;
     let lookups = fake.calls("GetRegion");
@@ -95,7 +95,7 @@ async fn epoch_not_match_without_regions_asks_pd() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn epoch_not_match_goes_by_the_regions_it_carries() {
+async fn epoch_not_match_caches_the_reported_regions() {
     let fake = Fake::start(2).await;
     let s = warm(&fake).await;
     let lookups = fake.calls("GetRegion");
@@ -108,7 +108,7 @@ async fn epoch_not_match_goes_by_the_regions_it_carries() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_busy_store_is_left_alone_as_long_as_it_asks() {
+async fn server_is_busy_waits_for_the_requested_backoff() {
     let began = Instant::now();
     let busy = |e: &mut errorpb::Error| {
         e.server_is_busy = Some(ServerIsBusy {
@@ -134,7 +134,7 @@ async fn store_not_match_asks_for_the_stores_address() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_settles_by_itself_is_waited_for() {
+async fn transient_region_errors_are_retried() {
     assert_eq!(
         asked(|e| e.max_timestamp_not_synced = Some(Default::default())).await,
         AGAIN
@@ -163,7 +163,7 @@ async fn what_settles_by_itself_is_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_is_an_error_of_its_own_at_once() {
+async fn disk_full_fails_immediately_as_a_resource_error() {
     let fake = Fake::start(1).await;
     let s = warm(&fake).await;
     fake.refuse("KvPrewrite", 1000, |e| {
@@ -180,7 +180,7 @@ async fn a_full_disk_is_an_error_of_its_own_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flashback_is_not_waited_for() {
+async fn flashback_in_progress_is_not_retried() {
     let fake = Fake::start(1).await;
     let s = warm(&fake).await;
     fake.refuse("KvGet", 1, |e| e.flashback_in_progress = Some(Default::default()));
@@ -207,7 +207,7 @@ async fn put(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_too_large_for_one_entry_goes_in_pieces() {
+async fn prewrite_too_large_for_a_raft_entry_is_split() {
     let fake = Fake::start(1).await;
     let s = warm(&fake).await;
     fake.refuse("KvPrewrite", 1, |e| {
@@ -265,7 +265,7 @@ async fn a_dropped_request_is_cancelled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_comes_back_elsewhere_is_found() {
+async fn store_restarted_at_a_new_address_is_found() {
     let mut fake = Fake::start(1).await;
     let s = warm(&fake).await;
     fake.kill_store(1);
@@ -280,7 +280,7 @@ async fn a_store_that_comes_back_elsewhere_is_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_says_nothing_is_given_up_in_time() {
+async fn unanswered_request_times_out_and_is_retried() {
     let fake = Fake::start(1).await;
     let mut options = crate::fake::options();
     options.call_timeout = Duration::from_millis(200);

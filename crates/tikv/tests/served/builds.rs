@@ -112,7 +112,7 @@ async fn differences(nodes: &[StoreRef], index: &str, ts: Timestamp) -> [Vec<Str
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn what_is_ingested_beside_writers_equals_the_rows_in_every_snapshot() {
+async fn index_ingested_during_writes_matches_the_rows_in_every_snapshot() {
     let rounds = std::env::var("ILMENITE_ROUNDS").map_or(20, |rounds| rounds.parse().unwrap());
     let served = Served::start().await;
     let nodes = [
@@ -174,7 +174,7 @@ async fn what_is_ingested_beside_writers_equals_the_rows_in_every_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_build_asks_for_several_batches_at_once_and_gets_them_one_by_one() {
+async fn background_scan_fetches_several_batches_per_request() {
     const BATCH_BYTES: usize = 16 << 10;
     let served = Served::start().await;
     let (store, mut chaos) = (served.connect().await, served.chaos().await);

@@ -94,7 +94,7 @@ async fn write_rows(s: &StoreRef, rows: usize) -> Transaction {
 
 /// The transaction writes far more than its buffer or a single commit can hold.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_transaction_above_the_limit_is_all_or_nothing() {
+async fn transaction_above_the_size_limit_is_atomic() {
     const ROWS: usize = 200;
     let served = served().await;
     let s: StoreRef = served.connect().await;
@@ -132,7 +132,7 @@ async fn a_transaction_above_the_limit_is_all_or_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_whole_transactions_are_flushed() {
+async fn only_transactions_without_partial_rollback_can_flush() {
     let served = Served::start().await;
     let s = served.connect().await;
     let start_ts = s.begin_timestamp().await.unwrap();
@@ -141,7 +141,7 @@ async fn only_whole_transactions_are_flushed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn readers_and_writers_meet_flushed_locks() {
+async fn flushed_locks_block_writers_but_not_readers() {
     let served = served().await;
     let s = served.connect().await;
     let other = served.connect().await;
@@ -192,7 +192,7 @@ async fn readers_and_writers_meet_flushed_locks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_others_wrote_since_the_beginning_is_a_conflict() {
+async fn flush_conflicts_with_newer_writes_and_other_locks() {
     let served = served().await;
     let s = served.connect().await;
     let large = s.begin_timestamp().await.unwrap();
@@ -223,7 +223,7 @@ async fn what_others_wrote_since_the_beginning_is_a_conflict() {
 
 /// Each reader that encounters a lock pushes the commit timestamp. Many readers must not starve the commit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_crowd_of_readers_does_not_keep_it_from_its_commit() {
+async fn many_readers_do_not_starve_the_commit() {
     let served = served().await;
     let s = served.connect().await;
     write(&*s, &[("pA1", Some("old"))]).await;
@@ -258,7 +258,7 @@ async fn a_crowd_of_readers_does_not_keep_it_from_its_commit() {
 /// After a dead client's locks expire, a transaction that encounters them rolls the client's transaction
 /// back.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_dies_leaves_nothing() {
+async fn flushed_writes_of_a_dead_client_are_rolled_back() {
     let served = served().await;
     let mut mortal = options();
     mortal.lock_ttl = Duration::from_millis(600);
@@ -291,7 +291,7 @@ async fn a_client_that_dies_leaves_nothing() {
 
 /// A transaction reads its own writes from every flush, through point reads and every kind of scan.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_reads_what_it_has_flushed() {
+async fn transaction_reads_its_own_flushed_writes() {
     let served = served().await;
     let s = served.connect().await;
     let mut expected: BTreeMap<String, String> = BTreeMap::new();
@@ -382,7 +382,7 @@ async fn a_transaction_reads_what_it_has_flushed() {
 
 /// Pipelined transactions stay atomic while requests fail, responses are lost and regions move.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn flushes_go_on_through_trouble() {
+async fn flushes_survive_injected_faults() {
     const METHODS: &[&str] = &["", "KvFlush", "KvResolveLock", "KvCommit", "KvBufferBatchGet"];
     let served = served().await;
     let s = served.connect().await;
@@ -422,7 +422,7 @@ async fn flushes_go_on_through_trouble() {
 /// A scan that runs while a commit's locks are being resolved sees the committed values and never the
 /// previous ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_scan_behind_a_commit_sees_all_of_it() {
+async fn scan_right_after_a_commit_sees_all_of_its_writes() {
     let served = served().await;
     let s = served.connect().await;
     let keys: Vec<String> = (0..300).map(|i| format!("pA{i:06}")).collect();

@@ -57,7 +57,7 @@ async fn increments_survive_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn scans_ingests_and_locks_over_a_restart() {
+async fn scans_ingests_and_locks_handle_a_server_restart() {
     let mut served = Served::start().await;
     let mut small = options();
     small.ingest_job_bytes = 20 << 10;

@@ -89,7 +89,7 @@ const TRANSACTIONS: &[&str] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn transfers_go_on() {
+async fn transfers_survive_injected_faults() {
     let served = Served::start().await;
     let store = served.connect().await;
     let stop = CancellationToken::new();
@@ -101,20 +101,20 @@ async fn transfers_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn guarded_commits_go_on() {
+async fn commits_with_preconditions_survive_injected_faults() {
     let served = Served::start().await;
     let store = served.connect().await;
     let stop = CancellationToken::new();
     let other = served.connect().await;
     let running = nuisance(served.chaos().await, other, TRANSACTIONS, stop.clone());
-    ilmenite_store::conformance::concurrent::guards_are_shared(&store).await;
+    ilmenite_store::conformance::concurrent::commits_with_the_same_precondition_do_not_conflict(&store).await;
     stop.cancel();
     running.await.unwrap();
 }
 
 /// Every acknowledged increment is applied exactly once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn no_increment_is_lost_or_made_twice() {
+async fn increments_are_applied_exactly_once() {
     let served = Served::start().await;
     let stop = CancellationToken::new();
     let other = served.connect().await;
@@ -155,7 +155,7 @@ async fn no_increment_is_lost_or_made_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn scans_and_ingests_go_on() {
+async fn scans_and_ingests_survive_injected_faults() {
     let served = Served::start().await;
     let mut small = options();
     // Use small limits to force many ingest jobs and region splits.
@@ -219,7 +219,7 @@ async fn scans_and_ingests_go_on() {
 
 /// Two nodes that share a store see each other's writes and GC holds.
 #[tokio::test(flavor = "multi_thread")]
-async fn two_nodes() {
+async fn two_nodes_share_writes_and_gc_holds() {
     let served = Served::start().await;
     let one = served.connect_with(options()).await;
     let two = served.connect_with(options()).await;
@@ -239,7 +239,7 @@ async fn two_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn garbage_is_collected_behind_holds() {
+async fn gc_respects_holds_and_old_transactions() {
     let served = Served::start().await;
     let mut eager = options();
     eager.gc_life_time = Duration::ZERO;
@@ -284,7 +284,7 @@ async fn garbage_is_collected_behind_holds() {
 
 /// With an empty region cache, the last region is located through a key that sorts after all others.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_scan_back_from_the_end_by_a_new_node() {
+async fn unbounded_reverse_scan_works_with_an_empty_region_cache() {
     let served = Served::start().await;
     write(&*served.connect().await, &[("a", Some("1")), ("z", Some("2"))]).await;
     served.split("m").await;

@@ -37,7 +37,7 @@ fn names_ids_and_constants() {
 }
 
 #[test]
-fn constants_are_what_they_say_and_every_set_has_one_default() {
+fn collations_are_sorted_and_each_charset_has_one_default() {
     for charset in Charset::all() {
         let own = || Collation::all().filter(|c| c.charset() == charset);
         assert_eq!(own().filter(|c| c.is_default()).count(), 1, "{}", charset.name);
@@ -48,7 +48,7 @@ fn constants_are_what_they_say_and_every_set_has_one_default() {
 }
 
 #[test]
-fn what_a_schema_names_is_kept_though_it_is_not_known() {
+fn unknown_collations_in_stored_schemas_are_preserved() {
     let stored = Collation::stored("gbk", "gbk_chinese_ci");
     assert_eq!((stored.charset().name, stored.name()), ("gbk", "gbk_chinese_ci"));
     assert!(!stored.is_known());
@@ -58,7 +58,7 @@ fn what_a_schema_names_is_kept_though_it_is_not_known() {
 }
 
 #[test]
-fn padding() {
+fn only_pad_space_collations_ignore_trailing_spaces() {
     assert!(equal("utf8mb4_bin", "a", "a  "));
     assert!(!equal("binary", "a", "a "));
     assert!(!equal("utf8mb4_0900_bin", "a", "a "));
@@ -67,7 +67,7 @@ fn padding() {
 }
 
 #[test]
-fn letters_that_count_as_the_same() {
+fn case_and_accent_equivalence_depends_on_the_collation() {
     // Each y/n flag says whether the pair is equal in general_ci, unicode_ci, unicode_520_ci, 0900_ai_ci,
     // 0900_as_ci and 0900_as_cs, in that order.
     let cases = [
@@ -115,7 +115,7 @@ fn letters_that_count_as_the_same() {
 }
 
 #[test]
-fn letters_of_languages() {
+fn language_collations_follow_their_alphabets() {
     let less = |name: &str, a: &str, b: &str| c(name).compare(a.as_bytes(), b.as_bytes()) == Ordering::Less;
     assert!(less("utf8mb4_0900_ai_ci", "ä", "z"));
     for (name, words) in [
@@ -170,7 +170,7 @@ proptest! {
     }
 
     #[test]
-    fn leading_numbers_never_contradict_the_order(a in "[ \\x00\\taä]{0,10}", b in "[ \\x00\\taä]{0,10}") {
+    fn abbreviated_keys_are_consistent_with_comparison(a in "[ \\x00\\taä]{0,10}", b in "[ \\x00\\taä]{0,10}") {
         for collation in Collation::all() {
             let order = collation.leading(a.as_bytes()).cmp(&collation.leading(b.as_bytes()));
             prop_assert!(order.is_eq() || order == collation.compare(a.as_bytes(), b.as_bytes()), "{}", collation);
@@ -178,7 +178,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes(a in proptest::collection::vec(any::<u8>(), 0..20)) {
+    fn collations_accept_arbitrary_bytes(a in proptest::collection::vec(any::<u8>(), 0..20)) {
         for collation in Collation::all() {
             let mut key = Vec::new();
             collation.sort_key(&a, &mut key);
@@ -290,7 +290,7 @@ fn weights_are_frozen() {
 }
 
 #[test]
-fn texts_come_back_from_every_character_set() {
+fn text_round_trips_through_every_character_set() {
     for charset in Charset::all().filter(|charset| !charset.is_kept()) {
         // Skip the private use area, where `gb18030` has duplicate codes for some other characters.
         let held = |c: &char| charset.holds(*c) && !matches!(c, '\u{e000}'..='\u{f8ff}');
@@ -316,7 +316,7 @@ fn texts_come_back_from_every_character_set() {
 }
 
 #[test]
-fn what_a_character_set_has_not() {
+fn unsupported_characters_are_replaced_and_invalid_bytes_preserved() {
     let set = |name: &str| Charset::by_name(name).unwrap();
     assert_eq!(&*set("gbk").encode("a€ж中😀".as_bytes()), b"a?\xa7\xd8\xd6\xd0?");
     assert_eq!(&*set("ascii").encode("aé".as_bytes()), b"a?");

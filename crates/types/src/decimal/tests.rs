@@ -162,7 +162,7 @@ proptest! {
     }
 
     #[test]
-    fn order_is_numeric_and_kept_by_the_binary_form(a in any_decimal(), b in any_decimal()) {
+    fn binary_format_preserves_numeric_order(a in any_decimal(), b in any_decimal()) {
         let (mut x, mut y) = (Vec::new(), Vec::new());
         a.encode(65, 30, &mut x).unwrap();
         b.encode(65, 30, &mut y).unwrap();
@@ -203,7 +203,7 @@ proptest! {
     }
 
     #[test]
-    fn cells_of_one_column_are_read_alike(unscaled in any::<i64>(), precision in 1u8..39, scale in 0u8..31) {
+    fn the_128_bit_decoder_reads_encoded_decimals(unscaled in any::<i64>(), precision in 1u8..39, scale in 0u8..31) {
         let scale = scale.min(precision);
         let decimals = SmallDecimals::new(precision, scale).unwrap();
         let number = Decimal::try_from((i128::from(unscaled), scale)).unwrap();
@@ -216,7 +216,7 @@ proptest! {
     }
 
     #[test]
-    fn short_cells_of_every_shape_are_read_alike(digits in any::<i128>(), before in any::<[u8; 5]>(), damage in any::<(usize, u8)>()) {
+    fn the_64_bit_decoder_handles_every_precision_and_scale(digits in any::<i128>(), before in any::<[u8; 5]>(), damage in any::<(usize, u8)>()) {
         for precision in 1u8..=19 {
             let unscaled = digits % 10i128.pow(precision.into());
             for scale in 0..=precision {

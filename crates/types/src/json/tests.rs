@@ -58,7 +58,7 @@ fn text_as_mysql_prints_it() {
 }
 
 #[test]
-fn other_types() {
+fn temporal_and_opaque_values_are_formatted_and_valid() {
     let date = crate::Time::from_date(2024, 1, 2, crate::DateFlags::STRICT).unwrap();
     assert_eq!(Json::time(&date).to_string(), "\"2024-01-02\"");
     assert_eq!(Json::time(&date).root().type_name(), "DATE");
@@ -73,7 +73,7 @@ fn other_types() {
 }
 
 #[test]
-fn paths() {
+fn paths_are_parsed_and_extract_matching_values() {
     let doc = j(r#"{"a": [1, {"b": 2}, [3, 4]], "b": "x", "c d": {"b": null}}"#);
     let get = |path: &str| -> Vec<String> {
         let path = JsonPath::parse(path).unwrap();
@@ -134,7 +134,7 @@ fn order_by_type_then_value() {
 }
 
 #[test]
-fn built_as_parsed() {
+fn constructed_documents_match_parsed_documents() {
     let one = Json::int(1);
     let name = Json::string("x");
     let array = Json::array(&[one.root(), name.root(), Json::null().root()]).unwrap();
@@ -147,7 +147,7 @@ fn built_as_parsed() {
 }
 
 #[test]
-fn shared_bytes_are_refused() {
+fn overlapping_values_are_rejected() {
     // Build an array whose two elements point to the same bytes. Nesting such arrays would make validation
     // take exponential time.
     let mut doc = j("[[1], [1]]").as_slice().to_vec();
@@ -212,7 +212,7 @@ proptest! {
     }
 
     #[test]
-    fn damage_never_panics(value in any_value(), at in any::<prop::sample::Index>(), byte in any::<u8>()) {
+    fn corrupt_documents_never_panic(value in any_value(), at in any::<prop::sample::Index>(), byte in any::<u8>()) {
         let mut bytes = Json::from_value(&value).unwrap().as_slice().to_vec();
         let at = at.index(bytes.len());
         bytes[at] = byte;

@@ -10,7 +10,7 @@ fn dt(text: &str) -> Time {
 }
 
 #[test]
-fn reads_the_forms_of_literals() {
+fn parses_all_datetime_literal_formats() {
     for (text, fsp, shown) in [
         ("2024-01-02 03:04:05.678", 3, "2024-01-02 03:04:05.678"),
         ("2024-01-02 03:04:05.6785", 3, "2024-01-02 03:04:05.679"),
@@ -70,7 +70,7 @@ fn reads_the_forms_of_literals() {
 }
 
 #[test]
-fn numbers() {
+fn datetimes_convert_to_and_from_numbers() {
     let read = |n| Time::from_number(n, TimeKind::DateTime, 0, DateFlags::STRICT).map(|t| t.to_string());
     assert_eq!(read(20240102).unwrap(), "2024-01-02 00:00:00");
     assert_eq!(read(240102).unwrap(), "2024-01-02 00:00:00");
@@ -95,7 +95,7 @@ fn numbers() {
 }
 
 #[test]
-fn intervals() {
+fn interval_arithmetic_follows_the_calendar() {
     assert_eq!(dt("2024-01-31").add_months(1).unwrap(), dt("2024-02-29"));
     assert_eq!(dt("2024-02-29").add_years(1).unwrap(), dt("2025-02-28"));
     assert_eq!(dt("2024-03-01").add_days(-1).unwrap(), dt("2024-02-29"));
@@ -126,7 +126,7 @@ fn intervals() {
 }
 
 #[test]
-fn calendar() {
+fn day_and_week_numbers_match_mysql() {
     assert_eq!(day_number(1970, 1, 1), 719_528);
     assert_eq!(day_number(0, 1, 1), 1);
     assert_eq!(day_number(9999, 12, 31), 3_652_424);
@@ -143,7 +143,7 @@ fn calendar() {
 }
 
 #[test]
-fn zones() {
+fn time_zone_conversion_handles_dst_and_timestamp_limits() {
     let berlin = TimeZone::get("Europe/Berlin").unwrap();
     let noon = dt("2024-07-01 12:00:00").with_kind(TimeKind::Timestamp);
     assert_eq!(
@@ -192,7 +192,7 @@ fn packed_golden() {
 }
 
 #[test]
-fn durations() {
+fn durations_are_parsed_rounded_and_clamped() {
     let read = |text: &str, fsp| Duration::parse(text.as_bytes(), fsp);
     for (text, fsp, shown) in [
         ("-12:34:56.789", 3, "-12:34:56.789"),
@@ -266,13 +266,13 @@ proptest! {
     }
 
     #[test]
-    fn order_is_of_the_line_of_time(a in any_time(), b in any_time()) {
+    fn ordering_is_chronological(a in any_time(), b in any_time()) {
         prop_assert_eq!(a.cmp(&b), a.micros_since(&b).unwrap().cmp(&0));
         prop_assert_eq!(b.add_micros(a.micros_since(&b).unwrap()).unwrap(), a);
     }
 
     #[test]
-    fn day_numbers_are_dense(n in 1i64..=3_652_424) {
+    fn every_day_number_round_trips_through_a_date(n in 1i64..=3_652_424) {
         let (y, m, d) = date_of_day_number(n).unwrap();
         prop_assert_eq!(day_number(y, m, d), n);
     }

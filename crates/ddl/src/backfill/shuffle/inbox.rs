@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_latest_attempt_counts_and_no_parcel_twice() {
+    fn inbox_accepts_only_in_sequence_batches_of_the_latest_attempt() {
         let inboxes = Inboxes::new(MemoryBudget::new(1000));
         let is_kept = |attempt, number| inboxes.receive("here", message(0, attempt, number)).is_ok();
         let sent = [(1, 0), (1, 1), (1, 2), (2, 0), (1, 3), (2, 0), (2, 2), (2, 1)];
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_whole_or_not_for_this_node_is_not_taken() {
+    fn inbox_rejects_truncated_misaddressed_and_over_budget_messages() {
         let inboxes = Inboxes::new(MemoryBudget::new(150));
         let whole = message(0, 1, 0);
         for at in 0..whole.len() {
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn inboxes_go_for_who_would_wait_for_ever_and_in_a_pause() {
+    fn inboxes_release_memory_to_avoid_deadlock_or_when_paused() {
         for (others_bytes, paused, left) in [(0, 0, 2), (10, 0, 3), (10, 1, 2)] {
             let inboxes = Inboxes::new(MemoryBudget::new(400));
             for range in 0..3 {

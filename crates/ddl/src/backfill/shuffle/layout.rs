@@ -181,14 +181,14 @@ mod tests {
     }
 
     #[test]
-    fn each_thread_gets_a_range_of_each_index_and_more_of_a_large_one() {
+    fn ranges_are_spread_over_threads_and_large_indexes_get_more() {
         assert_eq!(owners(layout(30, &[2, 1], 1000, 99)), [0, 1, 0, 0, 1, 0]);
         assert_eq!(owners(layout(30, &[4, 4, 4], 1000, 2)), [0, 1, 2, 0]);
         assert_eq!(owners(layout(1100, &[1, 1], 9000, 99)), [0, 1, 0, 1, 0, 1, 0, 1]);
     }
 
     #[test]
-    fn what_does_not_fit_is_not_shuffled() {
+    fn index_that_exceeds_the_memory_budget_is_not_shuffled() {
         assert!(layout(100, &[1, 1], 216, 9).is_ok());
         let why = layout(101, &[1, 1], 216, 9).unwrap_err();
         assert!(why.contains("101 MiB") && why.contains("200 MiB"), "{why}");
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn each_key_has_one_range_of_its_index() {
+    fn each_key_maps_to_one_range_of_its_index() {
         let layout = layout(30, &[4], 1000, 9).unwrap();
         assert_eq!((layout.of_index(7), layout.of_index(3)), (0..4, 4..8));
         let keys: [&[u8]; 5] = [b"", &[7, 255, 255], &[8], &[16, 0], &[255]];

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn many_small_parts_wait_and_few_large_ones() {
+    fn queue_is_bounded_by_bytes_not_by_item_count() {
         let (giver, mut taker) = queue();
         assert!((0..200).all(|_| gives(&giver, 20) == Some(true)));
         assert_eq!(gives(&giver, WAITING_BYTES / 8), None);

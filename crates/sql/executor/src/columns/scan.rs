@@ -462,7 +462,7 @@ mod tests {
     use super::cuts;
 
     #[test]
-    fn cuts_lie_evenly_and_in_order() {
+    fn split_keys_are_evenly_spaced_and_ordered() {
         let key = |n: u64| [b"t1_r".as_slice(), &n.to_be_bytes()].concat();
         // A split key has trailing bytes, so it sorts between two record keys. Compare only the record key
         // prefix.

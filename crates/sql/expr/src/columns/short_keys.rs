@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_are_alike_only_if_all_their_values_are() {
+    fn rows_share_a_key_only_if_all_columns_are_equal() {
         let first = texts(&["a", "ab", "a", "a\0", "", "a", "1234567", "a"]);
         let second = texts(&["bc", "c", "bc", "bc", "abc", "bc\0", "1234567", "bc"]);
         let keys = ShortKeys::of(&[&first, &second], 8).unwrap();
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_not_cut() {
+    fn long_or_null_keys_are_not_packed() {
         let ints = Column::of_datums(vec![Datum::Int(-1)]);
         assert!(ShortKeys::of(&[&texts(&["123456789012345"])], 1).is_some());
         assert!(ShortKeys::of(&[&texts(&["1234567890123456"])], 1).is_none());

@@ -219,7 +219,7 @@ mod tests {
 
     /// Uses the test vectors from NIST SP 800-38A.
     #[test]
-    fn each_mode_encrypts_as_the_standard_says_and_decrypts_again() {
+    fn aes_modes_match_nist_vectors_and_round_trip() {
         let bytes = |digits: &str| hex::decode(digits).unwrap();
         let key = bytes("2b7e151628aed2a6abf7158809cf4f3c");
         let first: [u8; 16] = std::array::from_fn(|at| at as u8);

@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_tell_of_a_plain_pattern_what_characters_do() {
+    fn byte_fast_path_agrees_with_character_matching() {
         let values = texts(&['a', 'ä'], 5);
         for collation in [Collation::BINARY, Collation::UTF8MB4_BIN] {
             for pattern in texts(&['a', 'ä', '%'], 5) {

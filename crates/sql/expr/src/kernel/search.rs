@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn characters_are_found_as_by_trying_each_place() {
+    fn find_chars_agrees_with_naive_search() {
         let collation = Collation::UTF8MB4_GENERAL_CI;
         for text in ["", "a", "aabaab", "AabAabaé", "abcABCabd", "aaaaaaab", "éEèx"] {
             let chars: Vec<char> = text.chars().collect();

@@ -86,7 +86,7 @@ fn aggregates_over_rows() {
 }
 
 #[test]
-fn aggregates_of_nothing() {
+fn aggregates_over_empty_input() {
     for (text, expected) in [
         ("COUNT(*)", "0"),
         ("COUNT(DISTINCT i)", "0"),
@@ -120,7 +120,7 @@ fn types_of_aggregates() {
 }
 
 #[test]
-fn group_concat_is_cut_with_a_warning() {
+fn group_concat_is_truncated_with_a_warning() {
     let ctx = EvalContext::new(StatementFacts {
         group_concat_max_len: 4,
         ..facts()

@@ -122,7 +122,7 @@ const EXPRESSIONS: &[&str] = &[
 ];
 
 #[test]
-fn columns_give_what_rows_give() {
+fn vectorized_evaluation_matches_row_evaluation() {
     let rows = rows();
     let batch = Batch::of_rows(rows.clone());
     // Test with all rows selected, and with every third row.
@@ -153,7 +153,7 @@ fn columns_give_what_rows_give() {
 }
 
 #[test]
-fn groups_give_what_states_give_in_whatever_parts() {
+fn merged_vectorized_aggregates_match_row_aggregates() {
     let rows = rows();
     let ctx = context();
     let mut of_table = table();
@@ -201,7 +201,7 @@ fn groups_give_what_states_give_in_whatever_parts() {
 }
 
 #[test]
-fn integers_keep_their_numbers_however_close_together_they_lie() {
+fn integer_key_numbers_are_stable_for_dense_and_sparse_keys() {
     let ctx = context();
     // The batches cover ascending keys, descending keys, a distant outlier and the keys in the gap. A final
     // batch has a range too wide for any array.
@@ -246,7 +246,7 @@ fn integers_keep_their_numbers_however_close_together_they_lie() {
 }
 
 #[test]
-fn equal_values_have_one_key_of_whatever_kind_they_are() {
+fn equal_values_of_different_types_share_a_key() {
     let ctx = context();
     let column = |datums: Vec<Datum>| Column::of_datums(datums);
     let decimal = |text: &str| Datum::Decimal(Decimal::parse(text).unwrap());

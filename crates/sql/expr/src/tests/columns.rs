@@ -182,7 +182,7 @@ fn equal_computations_are_equal_expressions() {
 }
 
 #[test]
-fn constants_are_computed_when_compiled_and_only_if_they_stay() {
+fn only_deterministic_error_free_constants_are_folded() {
     let built = |text: &str| build_in(&mut table(), text).expect(text);
     assert_eq!(built("1 + 2 * 3").const_value(), Some(&Datum::Int(7)));
     assert_eq!(built("NOW()").const_value(), None);
@@ -201,7 +201,7 @@ fn parameters_are_numbered_as_written_and_bound_later() {
 }
 
 #[test]
-fn a_parameter_without_a_value_takes_any_collation() {
+fn unbound_parameter_accepts_any_collation() {
     let to_come = Expr::param(0, ty(TypeCode::Null));
     assert!(crate::typing::cast::collate(to_come, "utf8mb4_general_ci").is_ok());
 }
@@ -233,7 +233,7 @@ impl Scope for WithSubquery {
 }
 
 #[test]
-fn subqueries_are_asked_of_the_executor() {
+fn subquery_expressions_use_rows_from_the_executor() {
     let run = |text: &str, rows: &[Option<i64>]| {
         let rows = rows
             .iter()

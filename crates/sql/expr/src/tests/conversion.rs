@@ -26,7 +26,7 @@ fn store(text: &str, target: &FieldType, ctx: &EvalContext) -> (String, u16) {
 }
 
 #[test]
-fn values_are_fitted_or_refused() {
+fn assignment_converts_or_rejects_values_according_to_sql_mode() {
     let tiny = ty(TypeCode::Tiny);
     let utiny = unsigned(TypeCode::Tiny);
     let vc = varchar(3, "utf8mb4_bin");
@@ -216,7 +216,7 @@ fn values_are_fitted_or_refused() {
 }
 
 #[test]
-fn bad_json_names_the_place() {
+fn invalid_json_error_names_the_column() {
     let json = ty(TypeCode::Json);
     let (message, code) = store("'{\"a\": }'", &json, &writing(STRICT));
     assert_eq!(code, 3140);
@@ -224,7 +224,7 @@ fn bad_json_names_the_place() {
 }
 
 #[test]
-fn members_meet_texts_by_name_and_numbers_by_number() {
+fn enum_converts_to_strings_by_name_and_to_integers_by_index() {
     let color = members(TypeCode::Enum, &["red", "green"]);
     let ctx = writing(STRICT);
     let as_text = convert_for_column(Datum::Enum(2), &color, &varchar(10, "utf8mb4_bin"), "c", &ctx);

@@ -11,7 +11,7 @@ fn error(text: &str) -> (u16, String) {
 }
 
 #[test]
-fn errors_have_their_numbers_and_texts() {
+fn errors_have_the_expected_codes_and_messages() {
     for (text, code, message) in [
         ("nosuch", 1054, "Unknown column 'nosuch' in 'field list'"),
         ("t.nosuch", 1054, "Unknown column 't.nosuch' in 'field list'"),
@@ -127,7 +127,7 @@ fn lossy_conversions_warn() {
 }
 
 #[test]
-fn modes_decide_about_division_by_zero() {
+fn sql_mode_controls_division_by_zero() {
     let with = |mode: &str, writes: bool| {
         EvalContext::new(StatementFacts {
             sql_mode: SqlMode::parse(mode).expect("a mode"),
@@ -189,7 +189,7 @@ fn deep_nesting_is_refused_and_long_chains_are_not() {
 }
 
 #[test]
-fn modes_are_read_and_shown() {
+fn sql_mode_is_parsed_and_displayed() {
     let mode = SqlMode::parse("ansi_quotes, STRICT_TRANS_TABLES").expect("modes");
     assert_eq!(mode.to_string(), "ANSI_QUOTES,STRICT_TRANS_TABLES");
     assert!(SqlMode::parse("TRADITIONAL").expect("a mode").is_strict());

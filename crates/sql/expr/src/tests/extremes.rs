@@ -95,7 +95,7 @@ fn calls(
 }
 
 #[test]
-fn functions_take_anything() {
+fn functions_do_not_panic_on_extreme_arguments() {
     let (pool, ctx) = (pool(), small());
     for def in func::all() {
         if matches!(def.name, "SLEEP" | "BENCHMARK") {
@@ -111,7 +111,7 @@ fn functions_take_anything() {
 }
 
 #[test]
-fn operators_take_anything() {
+fn operators_do_not_panic_on_extreme_operands() {
     let (pool, ctx) = (pool(), small());
     let mut values = 0;
     for l in &pool {
@@ -146,7 +146,7 @@ fn operators_take_anything() {
 }
 
 #[test]
-fn columns_take_anything() {
+fn column_assignment_does_not_panic_on_extreme_values() {
     let targets = [
         ty(TypeCode::Tiny),
         unsigned(TypeCode::LongLong),

@@ -4,7 +4,7 @@ use super::*;
 use ilmenite_types::time_zone;
 
 #[test]
-fn a_sleep_ends_when_the_statement_does() {
+fn cancellation_interrupts_sleep_and_benchmark() {
     let ctx = context();
     ctx.cancel.cancel();
     let started = std::time::Instant::now();
@@ -14,7 +14,7 @@ fn a_sleep_ends_when_the_statement_does() {
 }
 
 #[test]
-fn the_session_time_zone_decides() {
+fn time_functions_use_the_session_time_zone() {
     let zone = time_zone("+02:00").expect("a zone");
     let ctx = EvalContext::new(StatementFacts {
         time_zone: zone,
@@ -44,7 +44,7 @@ fn random_numbers_are_between_zero_and_one_and_differ() {
 }
 
 #[test]
-fn backtracking_ends_when_the_statement_does() {
+fn cancellation_interrupts_a_backtracking_regex() {
     let ctx = context();
     ctx.cancel.cancel();
     // The lookahead scans the rest of the string at every character. This is slow without any backtracking,

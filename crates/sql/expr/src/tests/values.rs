@@ -274,7 +274,7 @@ fn check_file(name: &str, content: &str, failures: &mut Vec<String>) -> usize {
 }
 
 #[test]
-fn expressions_give_the_values_of_the_tables() {
+fn expressions_match_the_expected_results_in_the_value_files() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/tests/values");
     let mut files: Vec<_> = fs::read_dir(&folder)
         .expect("the tables")
@@ -303,7 +303,7 @@ fn expressions_give_the_values_of_the_tables() {
 }
 
 #[test]
-fn a_line_that_does_not_hold_fails_and_so_does_a_known_wrong_one_that_does() {
+fn checker_reports_mismatches_and_known_wrong_lines_that_pass() {
     let failing = |content: &str| {
         let mut failures = Vec::new();
         check_file("t", content, &mut failures);

@@ -5,7 +5,7 @@ use crate::parse_expression;
 const FORMS: &str = include_str!("forms.txt");
 
 #[test]
-fn expressions_are_kept_as_mysql_keeps_them_and_read_back_as_the_same() {
+fn canonical_text_matches_mysql_and_round_trips() {
     let lines: Vec<&str> = FORMS.lines().filter(|line| !line.starts_with('#')).collect();
     assert!(lines.len() > 300);
     let mut wrong = String::new();

@@ -67,7 +67,7 @@ fn numbers_and_names_that_begin_with_digits() {
 }
 
 #[test]
-fn comments_by_version() {
+fn versioned_comments_execute_up_to_the_server_version() {
     assert_eq!(tokens("a /* b */ c -- d\n# e\nf"), ["a", "c", "f"]);
     assert_eq!(tokens("/*!40101 SET */ x"), ["SET", "x"]);
     assert_eq!(tokens("/*!99999 SET */ x"), ["x"]);
@@ -105,7 +105,7 @@ fn operators_and_variables() {
 }
 
 #[test]
-fn places_are_byte_offsets() {
+fn token_columns_are_byte_offsets() {
     let found = tokenize("a\n 'ü' b".as_bytes(), LexMode::default(), &mut || true).unwrap();
     let places: Vec<_> = found
         .iter()
@@ -115,7 +115,7 @@ fn places_are_byte_offsets() {
 }
 
 #[test]
-fn literals_in_gbk_are_texts_or_the_bytes_that_were_sent() {
+fn gbk_literals_are_decoded_or_keep_their_original_bytes() {
     let gbk = Charset::by_name("gbk").unwrap();
     let read = |sent: &[u8], no_backslash_escapes: bool| {
         let mode = LexMode {

@@ -20,7 +20,7 @@ fn golden() -> PathBuf {
 }
 
 #[test]
-fn statements_are_read_as_written() {
+fn parse_results_match_the_golden_files() {
     let statements = ilmenite_golden::check(&golden(), "parse", take);
     assert!(statements >= 850, "only {statements} statements");
 }

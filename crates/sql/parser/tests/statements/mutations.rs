@@ -116,7 +116,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(4000))]
 
     #[test]
-    fn any_mutation_of_a_statement_is_read_or_refused(
+    fn mutated_statements_parse_or_fail_without_panic_or_hang(
         statement in any::<prop::sample::Index>(),
         changes in prop::collection::vec(change(), 1..12),
         bits in 0..16u8,
@@ -146,7 +146,7 @@ proptest! {
 
 /// Deep nesting must be rejected at some depth, and must not cause exponential parse time before that.
 #[test]
-fn deep_texts_are_refused_in_good_time() {
+fn deeply_nested_input_is_parsed_or_rejected_quickly() {
     let worker = Worker::start();
     for (open, inner, close) in [
         ("(", "1", ")"),

@@ -18,7 +18,7 @@ use std::path::Path;
 use world::World;
 
 #[test]
-fn plans_are_as_written() {
+fn plans_match_the_golden_scripts() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
     let plans = ilmenite_golden::check(&dir, "plan", World::take);
     assert!(plans >= 800, "only {plans} plans");

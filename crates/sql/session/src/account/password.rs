@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_holds_as_long_as_its_rules_say() {
+    fn password_expires_after_its_configured_lifetime() {
         let day = DAY.as_millis() as u64;
         let mut rules = PasswordRules::default();
         assert!(!rules.is_over(1, 9 * day), "of a time when it was not kept");
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn so_many_failures_in_a_row_lock_until_it_is_unlocked() {
+    fn consecutive_failed_logins_lock_the_account_until_unlocked() {
         let logins = FailedLogins::default();
         let mut account = Account::root();
         let code = |account: &Account, proved| {

@@ -18,7 +18,7 @@ async fn code(ctx: &mut crate::context::SessionContext, text: &str) -> u16 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_empty_table_takes_an_index_and_the_job_says_so() {
+async fn add_index_on_an_empty_table_appears_in_admin_show_ddl() {
     let node = Node::open().await;
     let mut ctx = node.session();
     run(
@@ -136,7 +136,7 @@ async fn an_empty_table_takes_an_index_and_the_job_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_wrong_has_its_number() {
+async fn invalid_ddl_and_admin_statements_return_mysql_error_codes() {
     let node = Node::open().await;
     let mut ctx = node.session();
     run(&mut ctx, "CREATE TABLE t (a INT PRIMARY KEY, b TEXT)")
@@ -187,7 +187,7 @@ async fn what_is_wrong_has_its_number() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rights_are_asked_for() {
+async fn ddl_and_admin_statements_require_privileges() {
     let node = Node::open().await;
     run(&mut node.session(), "CREATE TABLE t (a INT)").await.unwrap();
     let mut ctx = node.session_of(Grants::default());
@@ -213,7 +213,7 @@ async fn rights_are_asked_for() {
 
 /// KILL must cancel the schema change job. A client disconnect ends only the wait, and the job continues.
 #[tokio::test(flavor = "multi_thread")]
-async fn kill_cancels_the_job_and_a_client_that_left_does_not() {
+async fn kill_cancels_the_job_but_a_client_disconnect_does_not() {
     let node = Node::open().await;
     let mut ctx = node.session();
     run(&mut ctx, "CREATE TABLE t (a INT)").await.unwrap();
@@ -285,7 +285,7 @@ async fn kill_cancels_the_job_and_a_client_that_left_does_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn maintenance_statements_answer_with_rows() {
+async fn maintenance_statements_return_status_rows() {
     let node = Node::open().await;
     let mut ctx = node.session();
     run(&mut ctx, "CREATE TABLE t (a INT, KEY (a))").await.unwrap();

@@ -36,7 +36,7 @@ fn code(text: &str) -> u16 {
 
 /// Invalid column, index and ALTER TABLE definitions must be rejected with MySQL's error codes.
 #[test]
-fn what_a_definition_may_not_say() {
+fn invalid_definitions_return_mysql_error_codes() {
     for (text, expected) in [
         ("CREATE TABLE t (a INT DEFAULT 'x')", 1067),
         ("CREATE TABLE t (a INT NOT NULL DEFAULT NULL)", 1067),
@@ -89,7 +89,7 @@ fn what_a_definition_may_not_say() {
 }
 
 #[test]
-fn types_have_tidbs_lengths() {
+fn column_type_lengths_match_tidb() {
     let (statement, _) = run(
         "CREATE TABLE t (a INT, b BIGINT UNSIGNED, c DECIMAL(10,2), d VARCHAR(20), e TEXT(100), f FLOAT(30), g SERIAL, \
          h TIMESTAMP(3) DEFAULT CURRENT_TIMESTAMP(3) ON UPDATE CURRENT_TIMESTAMP(3), i BOOL, j BINARY(4), k DOUBLE(8,3), \
@@ -142,7 +142,7 @@ fn types_have_tidbs_lengths() {
 }
 
 #[test]
-fn alter_table_says_all_its_actions() {
+fn alter_table_translates_every_clause_in_order() {
     let (statement, warnings) = run(
         "ALTER TABLE t ADD COLUMN a TIMESTAMP DEFAULT '2020-01-01 00:00:00' AFTER b, ADD UNIQUE KEY u (c(5)) INVISIBLE, DROP KEY x, \
          RENAME TO e.v, COMMENT='z', AUTO_INCREMENT=7, ENGINE=MyISAM, DISABLE KEYS, ALGORITHM=INPLACE, LOCK=NONE",

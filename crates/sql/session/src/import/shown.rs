@@ -268,7 +268,7 @@ fn size(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn sizes_are_short() {
+    fn sizes_are_formatted_in_binary_units() {
         let sizes = [0, 1023, 1536, 300 << 20, 5 << 40].map(super::size);
         assert_eq!(sizes, ["0B", "1023B", "1.5KiB", "300MiB", "5.0TiB"]);
     }

@@ -60,7 +60,7 @@ fn every_table_is_found_by_its_name() {
 
 /// Every line in the column lists must parse to a known type.
 #[test]
-fn every_type_in_the_lists_is_understood() {
+fn every_virtual_column_has_a_known_type() {
     for table in tables() {
         let mut seen = std::collections::HashSet::new();
         for column in table.columns() {
@@ -79,7 +79,7 @@ fn names(schema: &str, table: &str) -> Vec<&'static str> {
 }
 
 #[test]
-fn columns_are_mysqls() {
+fn column_names_match_mysql() {
     assert_eq!(
         names("information_schema", "tables").join(" "),
         "TABLE_CATALOG TABLE_SCHEMA TABLE_NAME TABLE_TYPE ENGINE VERSION ROW_FORMAT TABLE_ROWS AVG_ROW_LENGTH \
@@ -156,7 +156,7 @@ fn types_are_printed_as_mysql_prints_them() {
 }
 
 #[test]
-fn a_filter_with_one_text_names_it() {
+fn equality_filter_matches_one_name_ignoring_case() {
     let filter = VirtualFilter::equal("TABLE_NAME", "T");
     assert_eq!(filter.only("table_name").as_deref(), Some("T"));
     assert!(filter.admits("TABLE_NAME", "t"));
@@ -166,7 +166,7 @@ fn a_filter_with_one_text_names_it() {
 
 /// Runs the introspection queries that common tools send after connecting.
 #[tokio::test(flavor = "multi_thread")]
-async fn queries_of_tools() {
+async fn introspection_queries_of_common_tools_work() {
     let node = crate::testing::Node::open().await;
     let mut session = crate::Session::internal(&node.engine);
     let mut ask = async |text: &str| {

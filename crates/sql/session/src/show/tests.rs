@@ -94,7 +94,7 @@ fn create_table_is_written_as_mysql_writes_it() {
 }
 
 #[test]
-fn keys_that_are_not_the_handle() {
+fn show_create_table_round_trips_composite_and_missing_primary_keys() {
     let text = "CREATE TABLE `t``x` (
   `a` varchar(10) COLLATE utf8mb4_general_ci NOT NULL,
   `b` varbinary(5) NOT NULL,
@@ -121,7 +121,7 @@ fn keys_that_are_not_the_handle() {
 }
 
 #[test]
-fn foreign_keys_are_written_with_the_keys_they_need() {
+fn show_create_table_lists_foreign_keys_and_their_implicit_indexes() {
     let made = table(
         "create table f (id int primary key, a int, b int, constraint `a b` foreign key (a) references other.p (id),
          foreign key k1 (b) references p (id) on update restrict on delete no action, index k3 (a, b),
@@ -150,7 +150,7 @@ fn foreign_keys_are_written_with_the_keys_they_need() {
 }
 
 #[test]
-fn character_sets_are_said_where_mysql_says_them() {
+fn show_create_table_prints_character_sets_where_mysql_does() {
     let text = "CREATE TABLE `t` (
   `a` varchar(3) DEFAULT NULL,
   `b` char(3) COLLATE utf8mb4_bin DEFAULT NULL,
@@ -168,7 +168,7 @@ fn character_sets_are_said_where_mysql_says_them() {
 }
 
 #[test]
-fn grants_are_statements() {
+fn grants_are_formatted_as_grant_statements() {
     let mut account = Account::root();
     assert_eq!(
         account.grants.statements(&account.user, &account.host),
@@ -194,7 +194,7 @@ fn grants_are_statements() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_table_as_every_show_sees_it() {
+async fn show_statements_describe_a_table() {
     let node = Node::open().await;
     let mut ctx = node.session();
     testing::run(&mut ctx, ORDERS).await.unwrap();
@@ -273,7 +273,7 @@ async fn a_table_as_every_show_sees_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_seen_without_a_grant() {
+async fn show_hides_objects_without_a_grant() {
     let node = Node::open().await;
     let mut root = node.session();
     for name in ["seen", "hidden"] {
@@ -305,7 +305,7 @@ async fn nothing_is_seen_without_a_grant() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_that_can_be_shown_has_its_columns() {
+async fn every_show_statement_returns_the_expected_columns() {
     let node = Node::open().await;
     let mut ctx = node.session();
     for (text, first) in [
@@ -355,7 +355,7 @@ async fn everything_that_can_be_shown_has_its_columns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn warnings_are_shown_and_stay() {
+async fn show_warnings_does_not_clear_warnings() {
     let node = Node::open().await;
     let mut ctx = node.session();
     ctx.warnings.push(WarningLevel::Note, 1050, "first");
@@ -378,7 +378,7 @@ async fn warnings_are_shown_and_stay() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_virtual_table_gives_rows_of_its_columns() {
+async fn virtual_table_rows_match_their_column_definitions() {
     let node = Node::open().await;
     let mut ctx = node.session();
     testing::run(&mut ctx, "CREATE TABLE t (a INT PRIMARY KEY, b INT UNIQUE)")

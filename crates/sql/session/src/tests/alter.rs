@@ -87,7 +87,7 @@ async fn change(table: &str, changes: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn an_integer_key_goes_while_rows_are_written() {
+async fn integer_primary_key_is_replaced_during_concurrent_writes() {
     change(
         "CREATE TABLE t (id INT PRIMARY KEY, a INT, KEY a (a), KEY ia (id, a), UNIQUE u (a, id))",
         &[
@@ -101,7 +101,7 @@ async fn an_integer_key_goes_while_rows_are_written() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_key_of_columns_goes_while_rows_are_written() {
+async fn composite_primary_key_is_changed_during_concurrent_writes() {
     change(
         "CREATE TABLE t (id INT, k VARCHAR(5) DEFAULT 'x', a INT, PRIMARY KEY (k, id), KEY a (a), UNIQUE u (id))",
         &["MODIFY k VARCHAR(5) COLLATE utf8mb4_0900_ai_ci DEFAULT 'x'", "DROP COLUMN k", "MODIFY id BIGINT UNSIGNED"],
@@ -112,7 +112,7 @@ async fn a_key_of_columns_goes_while_rows_are_written() {
 /// After a column's type changes, the generated columns, expression indexes, partial indexes and CHECK
 /// constraints that depend on the column must behave as if it had always had the new type.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn readers_of_a_column_follow_it_while_rows_are_written() {
+async fn modify_column_updates_dependent_columns_and_indexes_during_writes() {
     change(
         "CREATE TABLE t (id INT PRIMARY KEY, a INT, s INT AS (a + 1) STORED, v INT AS (s * 2), KEY v (v), \
          KEY e ((a + 10)), KEY p (s) WHERE a > 30, CHECK (a < 100))",
@@ -127,7 +127,7 @@ async fn readers_of_a_column_follow_it_while_rows_are_written() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_index_on_a_cast_serves_sessions_of_its_collation() {
+async fn index_on_a_cast_is_used_only_by_sessions_with_the_same_collation() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "SET NAMES utf8mb4 COLLATE utf8mb4_general_ci").await;
@@ -149,7 +149,7 @@ async fn an_index_on_a_cast_serves_sessions_of_its_collation() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_that_is_not_public_costs_no_row_and_no_value() {
+async fn unpublished_schema_change_never_silently_discards_rows_or_values() {
     let node = Node::open().await;
     let s = &mut node.session();
     for statement in [
@@ -193,7 +193,7 @@ async fn a_change_that_is_not_public_costs_no_row_and_no_value() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_member_is_not_lost_by_a_transaction_that_began_before_it() {
+async fn new_set_member_is_not_lost_by_an_older_transaction() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY, s SET('a', 'b'))").await;

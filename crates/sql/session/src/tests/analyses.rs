@@ -242,7 +242,7 @@ fn assert_alike(found: &TableStatistics, expected: &TableStatistics) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_nodes_read_and_find_what_one_does_though_one_leaves() {
+async fn distributed_analyze_matches_single_node_even_if_a_node_stops() {
     let mut cluster = Cluster::of_one_node().await;
     let whole = "ANALYZE TABLE t";
     let sampled = "ANALYZE TABLE t INDEX a WITH 8 BUCKETS, 0 TOPN, 0.5 SAMPLERATE";
@@ -273,7 +273,7 @@ async fn all_nodes_read_and_find_what_one_does_though_one_leaves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_analysis_that_nobody_waits_for_stops_and_leaves_nothing() {
+async fn abandoned_analyze_stops_and_cleans_up() {
     let mut cluster = Cluster::of_one_node().await;
     cluster.grow_to(NODES).await;
     let analyze = "ANALYZE TABLE t";
@@ -315,7 +315,7 @@ async fn an_analysis_that_nobody_waits_for_stops_and_leaves_nothing() {
 }
 
 #[test]
-fn an_analysis_that_nobody_has_asked_for_takes_what_memory_there_is() {
+fn auto_analyze_adapts_to_the_available_memory() {
     let tracker = Arc::new(Tracker::default());
     for (quota_mib, taken_mib) in [(20, 16), (3, 2)] {
         tracker.set_quota(quota_mib << 20);
@@ -325,7 +325,7 @@ fn an_analysis_that_nobody_has_asked_for_takes_what_memory_there_is() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_little_memory_all_rows_are_counted_and_the_sample_is_smaller() {
+async fn low_memory_shrinks_the_sample_but_counts_all_rows() {
     let mut cluster = Cluster::of_one_node().await;
     cluster.grow_to(NODES).await;
     let engine = &cluster.nodes[0].engine;
@@ -353,7 +353,7 @@ async fn with_little_memory_all_rows_are_counted_and_the_sample_is_smaller() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tables_are_measured_only_for_who_asks_how_large_they_are() {
+async fn table_sizes_are_computed_only_if_the_query_reads_size_columns() {
     let cluster = Cluster::of_one_node().await;
     let s = &mut cluster.nodes[0].session();
     for (asked, is_measured) in [

@@ -73,7 +73,7 @@ fn place(directory: &tempfile::TempDir, name: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_database_comes_back_as_it_was() {
+async fn restored_database_matches_the_original() {
     let node = Node::open().await;
     let a = &mut node.session();
     let directory = tempfile::tempdir().unwrap();
@@ -149,7 +149,7 @@ async fn a_database_comes_back_as_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_table_comes_back_under_another_name() {
+async fn single_table_is_restored_under_another_name() {
     let node = Node::open().await;
     let a = &mut node.session();
     let directory = tempfile::tempdir().unwrap();
@@ -208,7 +208,7 @@ fn an_object(directory: &Path) -> std::path::PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_backup_is_named_and_restores_nothing() {
+async fn corrupt_backup_object_is_reported_and_nothing_is_restored() {
     let node = Node::open().await;
     let a = &mut node.session();
     let directory = tempfile::tempdir().unwrap();
@@ -247,7 +247,7 @@ async fn a_damaged_backup_is_named_and_restores_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_does_not_lean_on_its_original() {
+async fn restored_copy_is_independent_of_the_original() {
     let node = Node::open().await;
     let a = &mut node.session();
     let directory = tempfile::tempdir().unwrap();
@@ -276,7 +276,7 @@ async fn a_copy_does_not_lean_on_its_original() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_row_longer_than_a_packet_and_than_the_budget_comes_back() {
+async fn row_larger_than_packet_limit_and_memory_budget_is_restored() {
     let node = Node::open().await;
     let a = &mut node.session();
     let directory = tempfile::tempdir().unwrap();
@@ -301,7 +301,7 @@ async fn a_row_longer_than_a_packet_and_than_the_budget_comes_back() {
 /// A restore task is reverted if the node that holds its files no longer exists. This happens when the task
 /// is recovered from the log after a machine restart or on a standby.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restore_ends_with_the_node_that_has_its_files() {
+async fn restore_is_reverted_if_the_node_with_its_files_is_gone() {
     let node = Node::open().await;
     let tasks = &node.engine.node.tasks;
     let spec = TaskSpec {
@@ -330,7 +330,7 @@ async fn a_restore_ends_with_the_node_that_has_its_files() {
 /// SHOW RESTORES must not report a restore as finished if its data was loaded but its tables were never
 /// published.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restore_is_finished_only_once_its_tables_are_there() {
+async fn restore_is_reported_finished_only_after_its_tables_are_published() {
     let node = Node::open().await;
     let a = &mut node.session();
     let directory = tempfile::tempdir().unwrap();

@@ -63,7 +63,7 @@ async fn p95(ctx: &mut SessionContext, forms: &[&str]) -> (f64, String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn estimates_of_rows_are_near_the_truth() {
+async fn p95_q_error_of_cardinality_estimates_is_bounded() {
     let node = Node::open().await;
     let ctx = &mut node.session();
     numbers(ctx).await;

@@ -54,7 +54,7 @@ async fn rows_older_than_a_column_have_its_implicit_default() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_default_that_is_an_expression_becomes_the_columns_type() {
+async fn expression_default_is_converted_to_the_column_type() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(
@@ -92,7 +92,7 @@ async fn a_primary_key_stays_not_null() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn numbers_follow_what_is_there() {
+async fn auto_increment_continues_after_the_largest_existing_id() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(
@@ -141,7 +141,7 @@ async fn numbers_follow_what_is_there() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn numbers_come_to_an_end() {
+async fn exhausted_auto_increment_range_is_an_error() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(
@@ -167,7 +167,7 @@ async fn numbers_come_to_an_end() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_column_becomes_auto_increment_behind_its_rows() {
+async fn adding_auto_increment_starts_after_existing_values() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (id INT NOT NULL PRIMARY KEY, v INT)").await;

@@ -24,7 +24,7 @@ async fn losses(ctx: &mut SessionContext, statement: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn explain_names_the_loss_the_rows_and_the_way_back() {
+async fn explain_reports_lost_data_affected_rows_and_how_to_undo() {
     let node = Node::open().await;
     let a = &mut node.session();
     table(a).await;
@@ -80,7 +80,7 @@ async fn explain_names_the_loss_the_rows_and_the_way_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dropped_column_comes_back_with_its_values_index_and_check() {
+async fn undo_restores_a_dropped_column_with_its_values_index_and_check() {
     let node = Node::open().await;
     let a = &mut node.session();
     table(a).await;
@@ -103,7 +103,7 @@ async fn a_dropped_column_comes_back_with_its_values_index_and_check() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_unique_index_that_new_rows_violate_does_not_keep_the_column_from_coming_back() {
+async fn undo_restores_a_column_even_if_new_rows_violate_its_unique_index() {
     let node = Node::open().await;
     let a = &mut node.session();
     ok(

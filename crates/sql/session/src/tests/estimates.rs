@@ -88,7 +88,7 @@ fn condition(rng: &mut StdRng, row: &[String]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn estimates_are_near_what_there_is() {
+async fn estimates_are_close_to_actual_row_counts() {
     let node = Node::open().await;
     let s = &mut node.session();
     fill(s).await;
@@ -127,7 +127,7 @@ async fn estimates_are_near_what_there_is() {
 /// Rows inserted after ANALYZE with values beyond the histogram's upper bound must be included in estimates,
 /// and must not be counted twice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn new_rows_behind_all_others_are_reckoned_with() {
+async fn estimates_include_new_rows_beyond_the_histogram() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY, n INT, KEY (n))").await;
@@ -159,7 +159,7 @@ async fn new_rows_behind_all_others_are_reckoned_with() {
 
 /// ANALYZE TABLE must respond to KILL in every phase and must leave the previous statistics in place.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn analyze_that_is_killed_leaves_what_was_known() {
+async fn killed_analyze_keeps_the_previous_statistics() {
     let node = Node::open().await;
     let s = &mut node.session();
     // Disable auto-analyze, which would soon run because the table grows by half.
@@ -179,7 +179,7 @@ async fn analyze_that_is_killed_leaves_what_was_known() {
 /// Auto-analyze picks a table once enough of its rows have been modified. Even small modification counts must
 /// be recorded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tables_are_analysed_by_themselves_when_much_was_written() {
+async fn auto_analyze_picks_tables_with_many_modified_rows() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "SET GLOBAL tidb_enable_auto_analyze = OFF").await;
@@ -222,7 +222,7 @@ async fn tables_are_analysed_by_themselves_when_much_was_written() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn counts_of_written_rows_are_stored_on_request() {
+async fn flush_stats_delta_persists_modified_row_counts() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY)").await;
@@ -237,7 +237,7 @@ async fn counts_of_written_rows_are_stored_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_count_also_where_their_transaction_is_put_down_in_pieces() {
+async fn modified_rows_are_counted_when_a_large_transaction_spills() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(
@@ -261,7 +261,7 @@ async fn rows_count_also_where_their_transaction_is_put_down_in_pieces() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_asked_stores_its_counts_once_whatever_becomes_of_its_answer() {
+async fn repeated_flush_request_persists_modified_row_counts_once() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY)").await;
@@ -277,7 +277,7 @@ async fn a_node_that_is_asked_stores_its_counts_once_whatever_becomes_of_its_ans
 }
 
 #[test]
-fn times_of_day_are_in_their_zone() {
+fn time_of_day_is_converted_from_its_offset_to_utc() {
     assert_eq!(minute_of_day("00:00 +0000"), Some(0));
     assert_eq!(minute_of_day("23:59 +0000"), Some(1439));
     assert_eq!(minute_of_day("01:30 +0200"), Some(1410));

@@ -84,7 +84,7 @@ fn check_sums(dir: &Path) {
 /// Every column type must survive an export and import in every format. This guards against unreadable
 /// decimals and dates in Parquet, and against confusing NULL with the empty string in CSV.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_type_comes_back_from_every_format() {
+async fn every_type_round_trips_through_every_export_format() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "SET time_zone = 'Europe/Berlin'").await;
@@ -131,7 +131,7 @@ async fn every_type_comes_back_from_every_format() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_export_is_whole_or_not_there() {
+async fn export_writes_all_files_or_none() {
     let node = Node::open().await;
     let (s, dir) = (&mut node.session(), tempfile::tempdir().unwrap());
     ok(
@@ -197,7 +197,7 @@ async fn an_export_is_whole_or_not_there() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_place_is_taken_before_there_is_a_row() {
+async fn export_locks_its_destination_before_the_first_row() {
     let node = Node::open().await;
     let (first, second) = (&mut node.session(), &mut node.session());
     let dir = tempfile::tempdir().unwrap();
@@ -225,7 +225,7 @@ async fn a_place_is_taken_before_there_is_a_row() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_takes_over_the_place_that_it_had_before_it_died() {
+async fn server_reclaims_its_own_stale_export_lock_after_a_crash() {
     let node = Node::open().await;
     let (s, dir) = (&mut node.session(), tempfile::tempdir().unwrap());
     let export = format!("EXPORT QUERY 'SELECT 1' TO {}", uri(dir.path(), ""));
@@ -261,7 +261,7 @@ async fn a_server_takes_over_the_place_that_it_had_before_it_died() {
 /// Importing a truncated or corrupted Parquet file must not crash or hang the server. Parquet has no
 /// whole-file checksum, so undetected corruption may produce a different value.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn parquet_that_is_cut_or_flipped() {
+async fn truncated_or_corrupt_parquet_fails_cleanly() {
     let node = Node::open().await;
     let (s, dir) = (&mut node.session(), tempfile::tempdir().unwrap());
     zoo(s).await;
@@ -305,7 +305,7 @@ fn stored_bytes(dir: &Path) -> u64 {
 /// An incremental backup stores only changed data, yet restores index builds, row deletions and TRUNCATE
 /// correctly. Retention must keep the newest backups.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_that_follows_another_has_what_has_changed() {
+async fn incremental_backup_stores_only_changed_data() {
     let node = Node::open().await;
     let (s, dir) = (&mut node.session(), tempfile::tempdir().unwrap());
     let place = uri(dir.path(), &format!("?encryption-key={}", "0f".repeat(32)));
@@ -377,7 +377,7 @@ async fn a_backup_that_follows_another_has_what_has_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn settings_come_along_where_they_are_asked_for() {
+async fn global_variables_are_backed_up_and_restored_only_with_sys_table() {
     let (first, second, dir) = (
         Node::open().await,
         Node::open().await,
@@ -412,7 +412,7 @@ async fn settings_come_along_where_they_are_asked_for() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_shares_no_object_that_is_gone_or_damaged() {
+async fn incremental_backup_does_not_reuse_missing_or_corrupt_objects() {
     let node = Node::open().await;
     let (s, dir) = (&mut node.session(), tempfile::tempdir().unwrap());
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY, pad BLOB)").await;
@@ -446,7 +446,7 @@ async fn a_backup_shares_no_object_that_is_gone_or_damaged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn definitions_go_on_counting_and_keep_their_moments() {
+async fn exported_schema_preserves_counters_and_timestamp_defaults() {
     let node = Node::open().await;
     let s = &mut node.session();
     let dir = tempfile::tempdir().unwrap();

@@ -44,7 +44,7 @@ async fn tables(ctx: &mut SessionContext) {
 /// When two transactions change a parent row and its child rows concurrently, the second waits, and its
 /// result depends on whether the first commits. No orphaned child row may be committed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_comes_second_waits_and_goes_by_what_the_first_did() {
+async fn conflicting_parent_and_child_writes_wait_for_the_first_transaction() {
     let node = Node::open().await;
     let s = &mut node.session();
     tables(s).await;
@@ -132,7 +132,7 @@ async fn who_comes_second_waits_and_goes_by_what_the_first_did() {
 /// Foreign key checks read the latest committed data, not the transaction's snapshot, at every isolation
 /// level.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_referred_to_is_looked_up_as_it_is_now() {
+async fn foreign_key_checks_read_the_latest_committed_data() {
     let node = Node::open().await;
     let (a, b) = (&mut node.session(), &mut node.session());
     tables(a).await;
@@ -170,7 +170,7 @@ async fn what_is_referred_to_is_looked_up_as_it_is_now() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_refer_to_one_row_at_once() {
+async fn concurrent_transactions_reference_one_parent_without_blocking() {
     let node = Node::open().await;
     let s = &mut node.session();
     tables(s).await;
@@ -193,7 +193,7 @@ async fn many_refer_to_one_row_at_once() {
 /// Modifies parent and child rows concurrently, with every referential action and with statement retries, and
 /// checks that no orphaned child row remains.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_is_left_behind() {
+async fn concurrent_writes_leave_no_orphaned_child_rows() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE p (id INT PRIMARY KEY, u INT, UNIQUE u (u))").await;
@@ -239,7 +239,7 @@ async fn nobody_is_left_behind() {
 
 /// LOAD DATA must check foreign keys on both the child side and the parent side.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn files_are_held_against_them() {
+async fn load_data_checks_foreign_keys() {
     let node = Node::open().await;
     let s = &mut node.session();
     tables(s).await;
@@ -262,7 +262,7 @@ async fn files_are_held_against_them() {
 /// Adds a foreign key during concurrent writes to both tables. Either the constraint holds for all rows or
 /// the ALTER TABLE fails.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_is_added_while_rows_come_and_go() {
+async fn foreign_key_added_during_concurrent_writes_holds_or_is_rejected() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE p (id INT PRIMARY KEY)").await;

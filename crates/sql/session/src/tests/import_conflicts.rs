@@ -23,7 +23,7 @@ const KEYS: [&str; 6] = [
 /// Importing into a non-empty table with `replace` or `ignore` keeps the same rows as running LOAD DATA on
 /// each file in turn.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_are_replaced_and_ignored_as_load_data_does_it() {
+async fn import_replaces_and_ignores_the_same_rows_as_load_data() {
     let mut rng = chance();
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
@@ -85,7 +85,7 @@ async fn rows_are_replaced_and_ignored_as_load_data_does_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_left_out_is_counted_and_what_is_in_doubt_refused() {
+async fn ignored_rows_are_counted_and_ambiguous_conflicts_are_rejected() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     ok(
@@ -203,7 +203,7 @@ async fn all_rows_of_a_conflict_are_captured() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn numbers_of_any_size_are_not_given_out_again() {
+async fn failed_import_does_not_reset_a_large_auto_increment_counter() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     write(files.path(), "twice", "1\n1\n");
@@ -247,7 +247,7 @@ async fn rounds(node: &Node, s: &mut SessionContext) -> u32 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_is_not_there_twice_unnoticed_where_rows_go_past_the_sort() {
+async fn duplicates_are_detected_when_presorted_rows_bypass_the_sort() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     let records = |ids: std::ops::Range<u32>| ids.map(|id| format!("{id},{id:0>500}\n")).collect::<String>();
@@ -282,7 +282,7 @@ async fn a_key_is_not_there_twice_unnoticed_where_rows_go_past_the_sort() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_row_is_lost_for_a_number_that_it_was_given_out_of_turn() {
+async fn parallel_import_loses_no_row_to_auto_increment_collisions() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     ok(

@@ -6,7 +6,7 @@ use crate::testing::{Node, run};
 
 /// In a binary column, `\N` must be imported as NULL and not as a backslash followed by `N`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn null_is_told_before_a_field_becomes_bytes() {
+async fn null_marker_is_recognized_in_binary_columns() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     write(files.path(), "f.csv", "1,\\N,\\N\n2,\\\\N,XE4=\n3,,\n");
@@ -24,7 +24,7 @@ async fn null_is_told_before_a_field_becomes_bytes() {
 
 /// Very long rows and very wide records must import without crashing the server.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_of_32_mib_and_of_4000_fields() {
+async fn imports_rows_of_32_mib_and_records_of_4000_fields() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     // The rows are out of key order so that the long row goes through the sort.
@@ -64,7 +64,7 @@ async fn rows_of_32_mib_and_of_4000_fields() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_file_that_has_changed_or_vanished_is_named_and_nothing_is_imported() {
+async fn changed_or_deleted_file_is_reported_and_nothing_is_imported() {
     let node = Node::open().await;
     let (s, writer) = (&mut node.session(), &mut node.session());
     let files = tempfile::tempdir().unwrap();
@@ -95,7 +95,7 @@ async fn a_file_that_has_changed_or_vanished_is_named_and_nothing_is_imported() 
 /// Conflict resolution must remove the correct entries from an expression index after DROP COLUMN has shifted
 /// the column offsets.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn conflicts_in_an_index_of_an_expression_are_cleared_after_columns_have_moved() {
+async fn expression_index_conflicts_are_resolved_after_column_offsets_change() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     write(files.path(), "f.csv", "1,a,10\n2,A,20\n3,b,30\n");

@@ -58,7 +58,7 @@ async fn source(s: &mut SessionContext, ty: &str, values: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn values_errors_and_warnings_are_those_of_a_transaction() {
+async fn values_errors_and_warnings_match_the_transactional_path() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "SET time_zone = '+02:00'").await;
@@ -111,7 +111,7 @@ async fn values_errors_and_warnings_are_those_of_a_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ids_and_effects_are_those_of_a_transaction() {
+async fn ids_and_side_effects_match_the_transactional_path() {
     let node = Node::open().await;
     let s = &mut node.session();
     source(s, "INT", &["3", "0", "5"]).await;
@@ -137,7 +137,7 @@ async fn ids_and_effects_are_those_of_a_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn joins_and_expressions_are_those_of_a_transaction() {
+async fn joins_and_expressions_match_the_transactional_path() {
     let node = Node::open().await;
     let s = &mut node.session();
     source(s, "INT", &["3", "0", "5"]).await;
@@ -197,7 +197,7 @@ async fn joins_and_expressions_are_those_of_a_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_neither_commits_nor_loses_what_others_write() {
+async fn insert_select_neither_commits_implicitly_nor_loses_concurrent_writes() {
     let node = Node::open().await;
     let (s, writer) = (&mut node.session(), &mut node.session());
     source(s, "INT", &["1"]).await;
@@ -255,7 +255,7 @@ fn has_hidden_table(s: &SessionContext) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_table_of_a_query_is_that_of_a_transaction() {
+async fn create_table_select_matches_the_transactional_path() {
     let node = Node::open().await;
     let s = &mut node.session();
     source(s, "INT", &["3", "3", "300"]).await;
@@ -295,7 +295,7 @@ async fn a_table_of_a_query_is_that_of_a_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_table_that_is_imported_is_there_whole_or_not_at_all() {
+async fn create_table_select_as_an_import_is_atomic() {
     const CREATE: &str = "CREATE TABLE t SELECT id, v FROM s";
     let node = Node::open().await;
     let (s, other) = (&mut node.session(), &mut node.session());

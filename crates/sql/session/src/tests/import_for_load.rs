@@ -37,7 +37,7 @@ async fn imports(s: &mut SessionContext, status: &str) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_can_tell_which_way_a_file_has_gone() {
+async fn load_data_gives_the_same_result_as_an_import_or_a_transaction() {
     let mut rng = chance();
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
@@ -96,7 +96,7 @@ async fn nobody_can_tell_which_way_a_file_has_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_neither_commits_nor_waits_for_who_reads() {
+async fn load_data_neither_commits_implicitly_nor_waits_for_readers() {
     let node = Node::open().await;
     let (s, reader, files) = (
         &mut node.session(),
@@ -132,7 +132,7 @@ async fn it_neither_commits_nor_waits_for_who_reads() {
 /// LOAD DATA must not run as an import if the table has state that a replacement table would lack, or if the
 /// statement has effects besides writing rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_an_import_would_do_otherwise_is_none() {
+async fn load_data_uses_a_transaction_if_an_import_would_behave_differently() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     write(files.path(), "f", "1\n2\n");

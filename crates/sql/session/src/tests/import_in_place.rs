@@ -77,7 +77,7 @@ async fn table_id(s: &mut SessionContext) -> String {
 /// During an in-place import, concurrent inserts, updates and deletes succeed and do not break the import's
 /// checksum. Only writes to the imported keys block.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn others_go_on_to_write_but_for_the_keys_that_are_imported() {
+async fn concurrent_writes_block_only_on_imported_keys() {
     let (import, mut s) = Import::held("").await;
     let (s, reader) = (&mut s, &mut import.node.session());
     let before = table_id(s).await;
@@ -97,7 +97,7 @@ async fn others_go_on_to_write_but_for_the_keys_that_are_imported() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_row_that_was_faster_keeps_its_key() {
+async fn concurrently_inserted_row_keeps_its_key_and_fails_the_import() {
     let (import, mut s) = Import::held("").await;
     let s = &mut s;
     ok(s, "INSERT INTO t VALUES (900, -1, 'xxx')").await;
@@ -121,7 +121,7 @@ async fn a_row_that_was_faster_keeps_its_key() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn where_writers_were_at_its_keys_it_begins_anew_and_keeps_to_its_rule() {
+async fn import_restarts_after_writes_to_its_keys_and_applies_its_conflict_rule() {
     for (with, deleted, pad) in [("", 900, "1000"), (", on_duplicate_key = 'ignore'", 901, "0")] {
         let (import, mut s) = Import::held(with).await;
         let s = &mut s;
@@ -137,7 +137,7 @@ async fn where_writers_were_at_its_keys_it_begins_anew_and_keeps_to_its_rule() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_waits_for_a_key_has_it_when_the_import_is_cancelled() {
+async fn blocked_writer_proceeds_when_the_import_is_cancelled() {
     let (import, mut s) = Import::held("").await;
     let (s, writer) = (&mut s, &mut import.node.session());
     let cancel = format!("CANCEL IMPORT JOB {}", import.id);
@@ -149,7 +149,7 @@ async fn who_waits_for_a_key_has_it_when_the_import_is_cancelled() {
 
 /// An in-place import must maintain a dropped index during its undo window, as any other write does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_index_that_was_dropped_comes_back_with_the_imported_rows() {
+async fn index_restored_by_undo_contains_the_imported_rows() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(
@@ -172,7 +172,7 @@ async fn an_index_that_was_dropped_comes_back_with_the_imported_rows() {
 /// A file with ids beyond the AUTO_INCREMENT counter is not imported in place, so concurrent writers wait.
 /// Otherwise an INSERT could be allocated an id that the file also contains.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writers_wait_for_rows_that_are_ahead_of_the_counter() {
+async fn ids_beyond_the_auto_increment_counter_disable_in_place_import() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     ok(

@@ -8,7 +8,7 @@ use crate::context::SessionContext;
 use crate::testing::{Node, run};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn first_rows_that_conflict_are_refused_without_a_job() {
+async fn precheck_rejects_duplicates_in_the_first_rows_without_a_job() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     let import = format!("IMPORT INTO t FROM {}", uri(files.path(), "f.csv"));
@@ -43,7 +43,7 @@ async fn first_rows_that_conflict_are_refused_without_a_job() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_there_is_no_room_for_is_refused_without_a_job() {
+async fn precheck_rejects_an_import_larger_than_the_free_disk_space() {
     let mut rng = chance();
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
@@ -77,7 +77,7 @@ async fn told(s: &mut SessionContext, statement: &str, begin: &str) -> Vec<Strin
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn explain_says_what_an_import_would_do_and_does_nothing() {
+async fn explain_describes_an_import_without_side_effects() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     ok(
@@ -123,7 +123,7 @@ async fn explain_says_what_an_import_would_do_and_does_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn explain_names_the_way_of_a_load_and_why() {
+async fn explain_load_data_reports_the_chosen_method_and_the_reason() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY)").await;
@@ -156,7 +156,7 @@ async fn explain_names_the_way_of_a_load_and_why() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn explain_is_refused_to_whom_the_statement_is() {
+async fn explain_applies_the_same_access_checks_as_the_statement() {
     use ilmenite_planner::Privilege::{Alter, Delete, Insert, Select, Update};
     let node = Node::open().await;
     let (root, files) = (&mut node.session(), tempfile::tempdir().unwrap());

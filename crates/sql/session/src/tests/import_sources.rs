@@ -8,7 +8,7 @@ use crate::testing::{Node, run, run_with_file};
 /// A file may be split only at record boundaries, never inside quotes or at an escaped newline. This must
 /// also hold with mixed line endings and no declared line terminator.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_file_is_divided_where_records_begin_or_not_at_all() {
+async fn file_is_split_only_at_record_boundaries() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     let record = |id: usize| match id % 3 {
@@ -59,7 +59,7 @@ async fn a_file_is_divided_where_records_begin_or_not_at_all() {
 
 /// Importing into a non-empty table is allowed and keeps the existing rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_that_are_there_stay() {
+async fn import_keeps_existing_rows() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     write(files.path(), "new.csv", "c\nd\n");
@@ -98,7 +98,7 @@ async fn rows_that_are_there_stay() {
 /// This import copies the table's existing rows, so all changes to them must block until it ends, including
 /// foreign key cascades from another table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_cascades_into_a_table_that_is_being_filled() {
+async fn cascades_into_a_table_block_while_an_import_copies_it() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     ok(s, "CREATE TABLE parent (id INT PRIMARY KEY)").await;
@@ -142,7 +142,7 @@ async fn nothing_cascades_into_a_table_that_is_being_filled() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn so_many_wrong_records_are_left_out_as_were_allowed() {
+async fn record_errors_limits_the_number_of_skipped_records() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     write(files.path(), "a.csv", "1,1\n2,x\n3,-3\n");
@@ -170,7 +170,7 @@ async fn so_many_wrong_records_are_left_out_as_were_allowed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_of_a_dump_a_query_and_the_client() {
+async fn imports_from_sql_dumps_queries_and_client_files() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "SET time_zone = '+02:00', sql_select_limit = 100").await;
@@ -223,7 +223,7 @@ async fn rows_of_a_dump_a_query_and_the_client() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_newcomer_brings() {
+async fn malformed_files_are_rejected_and_a_byte_order_mark_is_accepted() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     ok(s, "CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, a TEXT CHECK (JSON_VALID(a))) AUTO_INCREMENT = 1000").await;
@@ -253,7 +253,7 @@ async fn what_a_newcomer_brings() {
 /// Importing from a URI requires the FILE privilege, because the server would access any address with its own
 /// credentials. SET expressions are evaluated as the user who runs the import.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_uri_takes_the_privilege_file_and_rows_are_made_in_the_name_of_who_asks() {
+async fn uri_requires_file_privilege_and_expressions_run_as_the_calling_user() {
     use ilmenite_planner::Privilege::{Alter, Delete, Insert, Select, Update};
     let node = Node::open().await;
     ok(&mut node.session(), "CREATE TABLE t (id INT, who TEXT)").await;
@@ -276,7 +276,7 @@ async fn a_uri_takes_the_privilege_file_and_rows_are_made_in_the_name_of_who_ask
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_table_is_made_like_one_that_is_locked_to_be_read() {
+async fn create_table_like_waits_for_a_write_lock_but_not_a_read_lock() {
     let node = Node::open().await;
     let (s, locker) = (&mut node.session(), &mut node.session());
     ok(s, "CREATE TABLE t (id INT)").await;

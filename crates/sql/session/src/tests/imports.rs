@@ -32,7 +32,7 @@ pub(super) fn chance() -> StdRng {
 /// Imports plain and gzipped CSV files into an empty table, and checks the rows, the indexes and the reported
 /// `Imported_Rows`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn files_become_the_rows_of_an_empty_table() {
+async fn imports_csv_files_into_an_empty_table() {
     let node = Node::open().await;
     let s = &mut node.session();
     let files = tempfile::tempdir().unwrap();
@@ -79,7 +79,7 @@ async fn files_become_the_rows_of_an_empty_table() {
 
 /// After any kind of import failure, the table is unchanged and writable.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_import_that_fails_leaves_nothing() {
+async fn failed_import_leaves_the_table_unchanged() {
     let node = Node::open().await;
     let s = &mut node.session();
     let files = tempfile::tempdir().unwrap();
@@ -261,7 +261,7 @@ async fn outcome(s: &mut SessionContext, statement: &str, table: &str) -> Result
 /// For random files and formats, IMPORT INTO and LOAD DATA produce the same rows or fail with the same error.
 /// The formats include terminators that share a prefix and files without a final terminator.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn imported_and_loaded_files_are_the_same_tables() {
+async fn import_into_and_load_data_agree_on_random_files() {
     let mut rng = chance();
     let node = Node::open().await;
     let s = &mut node.session();
@@ -313,7 +313,7 @@ async fn imported_and_loaded_files_are_the_same_tables() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_table_whose_rows_end_with_their_transaction_gets_none() {
+async fn import_into_a_global_temporary_table_is_rejected() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     write(files.path(), "f.csv", "1\n");
@@ -335,7 +335,7 @@ async fn statistics(s: &mut SessionContext) -> Vec<Vec<String>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_import_leaves_the_statistics_that_analyze_would() {
+async fn import_collects_the_same_statistics_as_analyze() {
     let node = Node::open().await;
     let (s, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     let text: String = (1..=600).map(|n| format!("{n},{},x{}\n", n % 7, n % 3)).collect();

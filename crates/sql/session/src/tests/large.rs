@@ -10,7 +10,7 @@ use crate::testing::{Node, run};
 /// any memory quota. This guards against a window function returning no rows when its partition reaches 1/8
 /// of the quota or 16 MiB.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_quota_changes_no_answer() {
+async fn results_do_not_depend_on_the_memory_quota() {
     let node = Node::open().await;
     let ctx = &mut node.session();
     numbers(ctx).await;
@@ -88,7 +88,7 @@ async fn the_quota_changes_no_answer() {
 /// Exhausts the memory quota at different times during a query. The query must finish or fail without
 /// hanging, whether the allocation fails in a parallel worker or in the consumer of the workers' rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn memory_that_ends_at_any_moment_leaves_nobody_waiting() {
+async fn running_out_of_memory_at_any_point_does_not_hang_the_query() {
     const MOMENTS: u32 = 10;
     let node = Node::open().await;
     let ctx = &mut node.session();
@@ -138,7 +138,7 @@ async fn memory_that_ends_at_any_moment_leaves_nobody_waiting() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_subquery_of_in_that_does_not_fit_is_run_once() {
+async fn in_subquery_larger_than_the_memory_quota_runs_once() {
     let node = Node::open().await;
     let ctx = &mut node.session();
     numbers(ctx).await;
@@ -156,7 +156,7 @@ async fn a_subquery_of_in_that_does_not_fit_is_run_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_operator_that_spills_says_so() {
+async fn explain_analyze_reports_operators_that_spill() {
     let node = Node::open().await;
     let ctx = &mut node.session();
     numbers(ctx).await;
@@ -174,7 +174,7 @@ async fn an_operator_that_spills_says_so() {
 
 /// DISTINCT aggregates spill their sets of values to disk when they exceed the memory quota.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn different_values_of_aggregates_go_on_on_disk() {
+async fn distinct_aggregates_spill_to_disk() {
     let node = Node::open().await;
     let ctx = &mut node.session();
     numbers(ctx).await;
@@ -211,7 +211,7 @@ async fn different_values_of_aggregates_go_on_on_disk() {
 /// Guards against a key prefix being looked up as a complete key when a condition expands to more than 8,192
 /// ranges.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn long_lists_find_their_rows_by_unique_keys() {
+async fn long_in_lists_on_unique_keys_find_all_rows() {
     let node = Node::open().await;
     let ctx = &mut node.session();
     ok(
@@ -238,7 +238,7 @@ async fn long_lists_find_their_rows_by_unique_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_that_spill_and_rows_in_columns_are_those_of_memory() {
+async fn spilled_and_vectorized_results_match_in_memory_row_execution() {
     let node = Node::open().await;
     let s = &mut node.session();
     for statement in [

@@ -57,7 +57,7 @@ const PLACES: &[(&str, &str, &str)] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn they_read_the_newest_and_lock_it() {
+async fn locking_reads_return_and_lock_the_latest_rows() {
     let node = Node::open().await;
     let (a, b) = (&mut node.session(), &mut node.session());
     tables(a).await;
@@ -75,7 +75,7 @@ async fn they_read_the_newest_and_lock_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn within_a_statement_they_skip_and_refuse_as_by_themselves() {
+async fn skip_locked_and_nowait_work_in_subqueries_and_aggregates() {
     let node = Node::open().await;
     let (a, b) = (&mut node.session(), &mut node.session());
     tables(a).await;
@@ -105,7 +105,7 @@ async fn within_a_statement_they_skip_and_refuse_as_by_themselves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_next_number_is_given_once() {
+async fn max_plus_one_for_update_never_returns_a_duplicate() {
     let node = Node::open().await;
     tables(&mut node.session()).await;
     // The workers lock an existing row but never modify it. They only insert new rows.

@@ -24,7 +24,7 @@ const VALUES: [&str; 14] = [
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn packed_rows_are_stored_as_others_are() {
+async fn compact_literal_rows_are_stored_like_expression_rows() {
     let node = Node::open().await;
     let s = &mut node.session();
     let types = [
@@ -89,7 +89,7 @@ async fn packed_rows_are_stored_as_others_are() {
 /// The AUTO_INCREMENT ids of one statement must be consecutive, because drivers compute the ids of a batch
 /// from the first id.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_ids_of_one_statement_follow_each_other() {
+async fn auto_increment_ids_of_one_statement_are_consecutive() {
     let node = Node::open().await;
     let (s, other) = (&mut node.session(), &mut node.session());
     let insert = |from: u32| {
@@ -123,7 +123,7 @@ async fn the_ids_of_one_statement_follow_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ids_go_on_right_behind_one_that_a_row_brings() {
+async fn auto_increment_continues_directly_after_an_explicit_id() {
     let node = Node::open().await;
     let s = &mut node.session();
     let nulls = ["(NULL)"; 1500].join(",");
@@ -134,7 +134,7 @@ async fn ids_go_on_right_behind_one_that_a_row_brings() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_that_bring_their_ids_need_none_to_be_left() {
+async fn rows_with_explicit_ids_consume_no_auto_increment_values() {
     let node = Node::open().await;
     let s = &mut node.session();
     let own = Vec::from_iter((1..=100).map(|id| format!("({id})"))).join(",");

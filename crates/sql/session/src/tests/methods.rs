@@ -25,7 +25,7 @@ async fn with_tables(node: &Node) -> SessionContext {
 /// A merge join gives the same result as a hash join. It must sort any input that is not already in join key
 /// order.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn merged_sides_give_what_a_hash_table_does() {
+async fn merge_join_matches_hash_join() {
     let node = Node::open().await;
     let s = &mut with_tables(&node).await;
     // Each case lists the join and the number of its inputs that need a sort.
@@ -70,7 +70,7 @@ async fn merged_sides_give_what_a_hash_table_does() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_that_another_index_lacks_are_not_fetched() {
+async fn index_intersection_fetches_only_rows_found_in_all_indexes() {
     let node = Node::open().await;
     let s = &mut with_tables(&node).await;
     // Fetching a row that does not match raises a division-by-zero warning, which lets the test detect
@@ -114,7 +114,7 @@ async fn rows_that_another_index_lacks_are_not_fetched() {
 /// Runtime filters skip rows that cannot match a join, but must not drop rows from the preserved side of an
 /// outer join.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scans_leave_out_rows_that_will_find_no_match() {
+async fn runtime_filters_skip_rows_without_a_join_match() {
     let node = Node::open().await;
     let s = &mut with_tables(&node).await;
     ok(s, "SET optimizer_switch = 'index_join=off'").await;
@@ -145,7 +145,7 @@ async fn scans_leave_out_rows_that_will_find_no_match() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_join_by_a_key_reads_the_whole_table_for_many_rows() {
+async fn index_join_switches_to_a_full_scan_for_many_outer_rows() {
     let node = Node::open().await;
     let s = &mut with_tables(&node).await;
     for sql in [
@@ -208,7 +208,7 @@ async fn with_long_rows(node: &Node) -> SessionContext {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn long_rows_that_do_not_fit_are_looked_up_a_few_at_a_time() {
+async fn index_join_uses_small_batches_when_wide_rows_exceed_the_quota() {
     let node = Node::open().await;
     let s = &mut with_long_rows(&node).await;
     ok(s, "SET tidb_mem_quota_query = 1048576").await;
@@ -223,7 +223,7 @@ async fn long_rows_that_do_not_fit_are_looked_up_a_few_at_a_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_table_of_long_rows_is_not_read_whole_for_some_of_them() {
+async fn index_join_does_not_scan_a_table_of_wide_rows_for_few_lookups() {
     let node = Node::open().await;
     let s = &mut with_long_rows(&node).await;
     let query = "EXPLAIN ANALYZE SELECT SUM(r.v) FROM numbers LEFT JOIN notes r ON r.id = n WHERE n < 80";
@@ -234,7 +234,7 @@ async fn a_table_of_long_rows_is_not_read_whole_for_some_of_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn hints_forbid_methods_and_count_in_update_and_delete() {
+async fn hints_disable_plan_choices_also_in_update_and_delete() {
     let node = Node::open().await;
     let s = &mut with_tables(&node).await;
     let or = "SELECT /*+ ? */ name FROM t WHERE id = 1 OR a = 100";
@@ -286,7 +286,7 @@ async fn hints_forbid_methods_and_count_in_update_and_delete() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_that_are_grouped_before_a_join_give_the_same_groups() {
+async fn partial_aggregation_below_a_join_gives_the_same_groups() {
     let node = Node::open().await;
     let s = &mut with_tables(&node).await;
     for sql in [
@@ -352,7 +352,7 @@ async fn rows_that_are_grouped_before_a_join_give_the_same_groups() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_subquery_that_leaves_fewer_rows_is_asked_first() {
+async fn more_selective_subquery_is_evaluated_first() {
     let node = Node::open().await;
     let s = &mut with_tables(&node).await;
     let some = "EXISTS (SELECT * FROM pair q WHERE q.x = p.x AND q.y <> p.y)";
@@ -373,7 +373,7 @@ async fn the_subquery_that_leaves_fewer_rows_is_asked_first() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn groups_are_the_same_where_their_keys_ascend_or_cease_to() {
+async fn vectorized_grouping_handles_sorted_and_partly_sorted_keys() {
     let node = Node::open().await;
     let s = &mut node.session();
     numbers(s).await;
@@ -395,7 +395,7 @@ async fn groups_are_the_same_where_their_keys_ascend_or_cease_to() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_that_are_read_again_warn_once() {
+async fn rereading_rows_does_not_duplicate_warnings() {
     let node = Node::open().await;
     let s = &mut with_tables(&node).await;
     ok(
@@ -425,7 +425,7 @@ async fn rows_that_are_read_again_warn_once() {
 /// Partial aggregates are stored in row slots after the tables' columns. A join that spills must save and
 /// restore these slots too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_that_are_grouped_first_go_through_a_join_that_spills() {
+async fn partial_aggregates_survive_a_join_that_spills() {
     let node = Node::open().await;
     let s = &mut with_tables(&node).await;
     for sql in [
@@ -448,7 +448,7 @@ async fn rows_that_are_grouped_first_go_through_a_join_that_spills() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn short_keys_make_the_groups_in_columns_that_they_do_by_row() {
+async fn vectorized_grouping_by_short_keys_matches_row_execution() {
     let node = Node::open().await;
     let s = &mut node.session();
     numbers(s).await;

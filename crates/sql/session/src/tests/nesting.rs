@@ -4,7 +4,7 @@ use super::{fails, rows};
 use crate::testing::Node;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn queries_nest_as_deep_and_unions_are_as_long_as_in_mysql() {
+async fn nesting_depth_and_union_length_limits_match_mysql() {
     let node = Node::open().await;
     let s = &mut node.session();
     let branches = |count: usize| {

@@ -43,7 +43,7 @@ pub(super) fn session_of(node: &Node, user: &str, granted: &[(&str, &[Privilege]
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_view_is_used_with_the_rights_that_it_says() {
+async fn view_uses_definer_or_invoker_privileges() {
     use Privilege::{Insert, Select, Update};
     let node = Node::open().await;
     let root = &mut node.session();
@@ -92,7 +92,7 @@ async fn a_view_is_used_with_the_rights_that_it_says() {
 /// prevent dropping its base table. A view that reads itself after a rename fails without overflowing the
 /// stack.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_view_keeps_its_columns_and_stands_in_nobodys_way() {
+async fn view_keeps_its_columns_and_does_not_block_changes_to_its_table() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY, a INT)").await;
@@ -133,7 +133,7 @@ async fn prepared(
 /// A temporary table hides the base table of the same name in every kind of statement. DROP TEMPORARY TABLE
 /// never drops a base table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_name_means_the_sessions_own_table_in_every_statement() {
+async fn temporary_table_hides_the_base_table_in_every_statement() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY)").await;
@@ -217,7 +217,7 @@ async fn temporary_tables_of_a_session_that_is_gone_are_removed() {
 /// CREATE TABLE … SELECT is atomic. A failed attempt leaves no table behind, and its rows do not appear in a
 /// later attempt.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_table_made_of_a_query_is_there_whole_or_not_at_all() {
+async fn create_table_select_is_atomic() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY, a INT)").await;
@@ -243,7 +243,7 @@ async fn a_table_made_of_a_query_is_there_whole_or_not_at_all() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_stay_that_others_write_before_the_maker_of_a_table_has_its_answer() {
+async fn rows_written_before_create_table_select_returns_are_kept() {
     let node = Node::open().await;
     let (s, other) = (&mut node.session(), &mut node.session());
     let mut making = Box::pin(maybe_done(ok(s, "CREATE TABLE c SELECT 1 AS a")));

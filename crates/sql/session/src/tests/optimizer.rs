@@ -366,7 +366,7 @@ async fn assert_reads_few(ctx: &mut SessionContext, sql: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn few_rows_are_read_for_few() {
+async fn selective_queries_read_few_rows() {
     let node = Node::open().await;
     let ctx = &mut with_tables(&node).await;
     for (sql, _) in READ_FEW {
@@ -416,7 +416,7 @@ async fn few_rows_are_read_for_few() {
 /// - index merge, and LIMIT with DISTINCT
 /// - a recursive CTE that reads itself in a subquery, which must be rejected
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_optimisation_changes_an_answer() {
+async fn optimizations_do_not_change_results() {
     let node = Node::open().await;
     let on = &mut with_tables(&node).await;
     let off = &mut node.session();
@@ -445,7 +445,7 @@ async fn no_optimisation_changes_an_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn switches_are_set_one_by_one() {
+async fn optimizer_switch_flags_are_set_individually() {
     let node = Node::open().await;
     let ctx = &mut node.session();
     let all = Switches::default().to_string();
@@ -460,7 +460,7 @@ async fn switches_are_set_one_by_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn explain_tells_what_was_weighed() {
+async fn explain_candidates_lists_the_plans_that_were_considered() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(
@@ -505,7 +505,7 @@ async fn explain_tells_what_was_weighed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_page_begins_where_the_last_one_ended() {
+async fn keyset_pagination_seeks_to_the_start_of_the_page() {
     let node = Node::open().await;
     let s = &mut with_tables(&node).await;
     // Reading an index entry from before the page's start raises a division-by-zero warning, which lets the
@@ -526,7 +526,7 @@ async fn a_page_begins_where_the_last_one_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_value_that_equals_several_gives_no_order() {
+async fn equality_that_matches_several_index_values_does_not_imply_order() {
     let node = Node::open().await;
     let s = &mut node.session();
     let script = "CREATE TABLE t (id INT PRIMARY KEY, a BIGINT, at TIMESTAMP NULL, KEY (a), KEY (at))
@@ -544,7 +544,7 @@ async fn a_value_that_equals_several_gives_no_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ctes_that_name_each_other_twice_are_planned_once() {
+async fn chained_ctes_with_two_references_are_planned_once() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE c0 (id INT, x INT)").await;

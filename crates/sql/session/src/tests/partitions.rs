@@ -26,7 +26,7 @@ async fn read(s: &mut SessionContext, query: &str) -> String {
 /// Pruning must keep every partition that can hold a matching row. Range bounds may be mapped through a
 /// partitioning function only if the function is monotonic.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_partitions_that_may_have_rows_are_read() {
+async fn pruning_reads_only_partitions_that_can_match() {
     let node = Node::open().await;
     let s = &mut node.session();
     for table in [
@@ -101,7 +101,7 @@ async fn only_partitions_that_may_have_rows_are_read() {
 /// Row estimates exclude pruned partitions. Otherwise an index scan that covers a whole partition would
 /// wrongly appear cheaper than a table scan.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn partitions_that_are_left_out_cost_nothing() {
+async fn row_estimates_exclude_pruned_partitions() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (a INT, b INT, c INT, KEY (b)) PARTITION BY RANGE (a) (PARTITION p0 VALUES LESS THAN (1), PARTITION p1 VALUES LESS THAN (2), PARTITION p2 VALUES LESS THAN MAXVALUE)").await;
@@ -192,7 +192,7 @@ fn query(rng: &mut StdRng) -> String {
 /// the results. This covers global indexes, rows that move between partitions, reads of uncommitted writes,
 /// ordering across partitions and pruning in joins.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_table_in_partitions_answers_like_its_twin() {
+async fn partitioned_table_matches_an_unpartitioned_copy() {
     for columns in COLUMNS {
         answers_like_its_twin(columns).await;
     }
@@ -252,7 +252,7 @@ async fn answers_like_its_twin(columns: &str) {
 
 /// The data of dropped and truncated partitions must eventually be deleted from the store.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn partitions_that_go_leave_nothing() {
+async fn data_of_dropped_and_truncated_partitions_is_deleted() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY, v INT, KEY (v)) PARTITION BY RANGE (id) (PARTITION p0 VALUES LESS THAN (10), PARTITION p1 VALUES LESS THAN (20), PARTITION p2 VALUES LESS THAN (30))").await;
@@ -307,7 +307,7 @@ async fn take_keys_until(done: &AtomicBool, mut s: SessionContext, seed: u64) ->
 /// After DROP PARTITION or TRUNCATE PARTITION, the partition's values in a global unique index are
 /// immediately reusable. The index cleanup must neither block writers nor delete the entries of new rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn keys_of_partitions_that_go_are_free_at_once() {
+async fn global_unique_keys_of_dropped_partitions_are_reusable_immediately() {
     let node = Node::open().await;
     let s = &mut node.session();
     let p1 = "PARTITION p1 VALUES LESS THAN (20)";
@@ -348,7 +348,7 @@ async fn keys_of_partitions_that_go_are_free_at_once() {
 
 /// FOR UPDATE must lock the row's key in its partition, whichever index is used to find the row.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_row_is_locked_where_it_is() {
+async fn for_update_locks_the_row_in_its_partition() {
     let node = Node::open().await;
     let (a, b) = (&mut node.session(), &mut node.session());
     ok(
@@ -397,7 +397,7 @@ async fn write_until(done: &AtomicBool, mut s: SessionContext, seed: u64) -> u32
 /// Builds local and global indexes while rows move between partitions. Every index entry must refer to the
 /// partition that holds its row.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn indexes_are_built_while_rows_move() {
+async fn indexes_are_built_while_rows_move_between_partitions() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (id INT, a INT, u INT, PRIMARY KEY (id, a)) PARTITION BY RANGE (a) (PARTITION p0 VALUES LESS THAN (3), PARTITION p1 VALUES LESS THAN (6), PARTITION p2 VALUES LESS THAN MAXVALUE)").await;
@@ -457,7 +457,7 @@ fn divisions(indexes: [&str; 3]) -> Vec<String> {
 /// Repartitioning during concurrent writes must not lose, duplicate or overwrite rows. The indexes must stay
 /// consistent, and the old partitions' data must be deleted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_get_other_places_while_they_are_written() {
+async fn repartitioning_is_consistent_during_concurrent_writes() {
     rows_get_other_places("UNIQUE KEY u_2 (u, a), KEY u (u)", [""; 3]).await;
     let indexes = [
         "UPDATE INDEXES (g GLOBAL, u GLOBAL)",
@@ -522,7 +522,7 @@ async fn rows_get_other_places(keys: &str, indexes: [&str; 3]) {
 /// Runs the same random statements on a table that is repartitioned periodically and on an unpartitioned
 /// copy, and compares the results.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_table_answers_like_its_twin_however_it_is_divided() {
+async fn repartitioned_table_matches_an_unpartitioned_copy() {
     answers_like_its_twin_however_divided(COLUMNS[0], [""; 3]).await;
     let columns = "(id INT, a INT, b INT, c VARCHAR(9), PRIMARY KEY (id) NONCLUSTERED, UNIQUE KEY ca (c, a), KEY bc (b, c), KEY (a))";
     let indexes = [

@@ -36,7 +36,7 @@ async fn again(
 
 /// A cached plan is reused with new parameters, but must be rebuilt after a schema change.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn plans_are_kept_and_made_anew_when_the_table_changes() {
+async fn cached_plan_is_reused_and_rebuilt_after_a_schema_change() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY, k INT, KEY (k))").await;
@@ -80,7 +80,7 @@ async fn plans_are_kept_and_made_anew_when_the_table_changes() {
 /// A statement that runs from a cached plan takes metadata locks like any other statement. A schema change
 /// waits for its transaction, and the next execution uses the new schema.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_kept_plan_holds_its_tables() {
+async fn cached_plan_takes_metadata_locks() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY, k INT)").await;
@@ -117,7 +117,7 @@ async fn a_kept_plan_holds_its_tables() {
 /// Under a small memory quota, sorts, aggregations, joins and DISTINCT spill to disk and give the same
 /// results. A nested loop join cannot spill and fails with an out-of-memory error.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn memory_is_kept_within_its_quota() {
+async fn operators_spill_or_fail_to_stay_within_the_memory_quota() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY, g INT, c VARCHAR(100))").await;
@@ -184,7 +184,7 @@ fn keys_read(s: &SessionContext) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_kept_plan_that_would_read_much_gives_way_to_one_for_the_values() {
+async fn expensive_cached_plan_is_replanned_for_the_parameter_values() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(

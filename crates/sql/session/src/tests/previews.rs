@@ -5,7 +5,7 @@ use crate::context::SessionContext;
 use crate::testing::Node;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn explain_says_what_a_change_would_do() {
+async fn explain_describes_and_estimates_a_schema_change() {
     let node = Node::open().await;
     let a = &mut node.session();
     fill(a, 5000).await;
@@ -84,7 +84,7 @@ async fn fill(a: &mut SessionContext, count: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_change_is_explained_and_none_is_made() {
+async fn explain_supports_every_schema_change_without_applying_it() {
     let node = Node::open().await;
     let a = &mut node.session();
     fill(a, 10).await;
@@ -144,7 +144,7 @@ async fn every_change_is_explained_and_none_is_made() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_build_has_a_price_and_tells_what_it_verified() {
+async fn index_build_reports_its_price_and_verification_result() {
     let (node, bucket) = (Node::open().await, tempfile::tempdir().unwrap());
     let a = &mut node.session();
     fill(a, 1000).await;
@@ -176,7 +176,7 @@ async fn a_build_has_a_price_and_tells_what_it_verified() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ranges_that_are_written_to_are_hot() {
+async fn hot_ranges_lists_ranges_with_recent_writes() {
     let node = Node::open().await;
     let a = &mut node.session();
     fill(a, 100).await;
@@ -187,7 +187,7 @@ async fn ranges_that_are_written_to_are_hot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changes_go_on_by_themselves_when_that_is_wanted() {
+async fn async_ddl_returns_a_job_id_and_runs_in_the_background() {
     let node = Node::open().await;
     let a = &mut node.session();
     ok(a, "CREATE TABLE t (id INT PRIMARY KEY, k INT)").await;
@@ -207,7 +207,7 @@ async fn changes_go_on_by_themselves_when_that_is_wanted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_index_becomes_visible_when_that_is_said() {
+async fn postponed_index_is_published_by_admin_complete() {
     let node = Node::open().await;
     let a = &mut node.session();
     ok(a, "CREATE TABLE t (id INT PRIMARY KEY, k INT, KEY i_id (id))").await;

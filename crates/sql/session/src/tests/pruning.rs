@@ -79,7 +79,7 @@ fn condition(rng: &mut StdRng) -> String {
 /// Compares partitioned tables with an unpartitioned copy under random conditions. This guards against
 /// incorrect pruning with collations, multi-column keys and non-monotonic partitioning functions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_row_is_found_however_its_table_is_divided() {
+async fn pruning_loses_no_rows_under_any_partitioning_scheme() {
     let seed = u64::from_le_bytes(ilmenite_base::rng::bytes());
     println!("seed {seed}");
     let mut rng = StdRng::seed_from_u64(seed);

@@ -31,7 +31,7 @@ fn condition(rng: &mut StdRng, table: &str) -> String {
 
 /// Every access path returns the same rows, and index joins and hash joins agree with a nested loop join.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_path_gives_the_same_rows() {
+async fn all_access_paths_and_join_methods_return_the_same_rows() {
     // To reproduce a failure, set `ILMENITE_SEED` to the printed seed.
     let given = std::env::var("ILMENITE_SEED")
         .ok()

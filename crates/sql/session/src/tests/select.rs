@@ -4,7 +4,7 @@ use super::{affected, fails, ok, plan, rows};
 use crate::testing::{Node, run};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn points_ranges_indexes_and_their_plans() {
+async fn point_range_and_index_reads_return_correct_rows_and_plans() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY, k INT NOT NULL, c VARCHAR(20), d DECIMAL(8,2), KEY k_1 (k), UNIQUE KEY u (c))").await;
@@ -264,7 +264,7 @@ async fn rows_are_compared_with_the_one_row_of_a_subquery() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn variables_are_assigned_to_in_expressions() {
+async fn user_variables_can_be_assigned_in_expressions() {
     let node = Node::open().await;
     let s = &mut node.session();
     assert_eq!(rows(s, "SELECT @x := 5, @x + 1").await, ["5|6"]);
@@ -369,7 +369,7 @@ async fn explain_analyze_counts_the_rows_of_each_operator() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn results_are_marked_not_null_where_no_row_can_have_one() {
+async fn result_columns_are_marked_not_null_only_if_never_null() {
     let node = Node::open().await;
     let s = &mut node.session();
     for statement in [
@@ -424,7 +424,7 @@ async fn results_are_marked_not_null_where_no_row_can_have_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_subquery_warns_only_where_its_rows_are_asked_for() {
+async fn subquery_warns_only_if_it_is_evaluated() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (a INT PRIMARY KEY)").await;
@@ -441,7 +441,7 @@ async fn a_subquery_warns_only_where_its_rows_are_asked_for() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn columns_are_picked_in_any_order_and_more_than_once() {
+async fn projection_can_reorder_and_repeat_columns() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (a INT PRIMARY KEY, b INT, c CHAR(1), d INT)").await;

@@ -80,7 +80,7 @@ const QUERIES: &[(&str, usize, &str)] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn groups_are_skipped_where_their_ends_will_do() {
+async fn skip_scan_is_used_when_only_group_boundaries_are_needed() {
     let node = Node::open().await;
     let s = &mut node.session();
     numbers(s).await;

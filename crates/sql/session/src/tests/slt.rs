@@ -41,13 +41,13 @@ impl AsyncDB for Connection {
 /// Runs all scripts with the vectorization threshold at 10,000 rows. The scripts include regression cases for
 /// foreign keys, CHECK constraints, column changes, partitions and multi-valued indexes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn files_of_statements() {
+async fn slt_scripts_pass() {
     run_files("10000").await;
 }
 
 /// Runs all scripts with vectorized execution wherever it is supported, regardless of the number of rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn files_of_statements_in_columns() {
+async fn slt_scripts_pass_with_vectorized_execution() {
     run_files("0").await;
 }
 

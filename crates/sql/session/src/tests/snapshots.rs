@@ -15,7 +15,7 @@ async fn pair(node: &Node) -> (SessionContext, SessionContext) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_snapshot_is_that_of_the_first_plain_read_of_a_table() {
+async fn snapshot_is_taken_at_the_first_non_locking_table_read() {
     let node = Node::open().await;
     let (a, b) = &mut pair(&node).await;
     let value = "SELECT v FROM t WHERE id = 2";
@@ -42,7 +42,7 @@ async fn the_snapshot_is_that_of_the_first_plain_read_of_a_table() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_names_no_table_begins_no_transaction() {
+async fn statement_without_tables_does_not_begin_a_transaction() {
     let node = Node::open().await;
     let (a, b) = &mut pair(&node).await;
     ok(a, "SET TRANSACTION READ ONLY").await;
@@ -97,7 +97,7 @@ async fn indexes_agree_with_rows(a: &mut SessionContext, story: &[String]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_row_written_over_a_newer_one_is_the_same_through_every_index() {
+async fn indexes_agree_after_overwriting_a_row_newer_than_the_snapshot() {
     let node = Node::open().await;
     let (a, b) = &mut (node.session(), node.session());
     let mut random = StdRng::seed_from_u64(1);

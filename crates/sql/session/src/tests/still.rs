@@ -43,7 +43,7 @@ async fn until(s: &mut SessionContext, like: &str, shown: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn under_a_sessions_locks_rows_are_looked_at_and_jobs_are_waited_for() {
+async fn ddl_under_lock_tables_validates_rows_and_runs_synchronously() {
     let node = Node::open().await;
     let s = &mut node.session();
     let script = "CREATE TABLE p (id INT PRIMARY KEY) PARTITION BY RANGE (id) (PARTITION a VALUES LESS THAN (10), PARTITION b VALUES LESS THAN MAXVALUE);
@@ -60,7 +60,7 @@ async fn under_a_sessions_locks_rows_are_looked_at_and_jobs_are_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_postponed_index_keeps_no_dump_waiting_and_waits_for_it() {
+async fn postponed_index_does_not_block_dump_locks_and_waits_for_read_only_mode() {
     let node = Node::open().await;
     let (s, dump) = (&mut node.session(), &mut node.session());
     let script = "CREATE TABLE t (id INT PRIMARY KEY, a INT); INSERT INTO t VALUES (1, 1);
@@ -92,7 +92,7 @@ async fn a_postponed_index_keeps_no_dump_waiting_and_waits_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_that_is_completed_waits_for_locks_of_its_own_session() {
+async fn completing_a_job_waits_for_table_locks_of_its_own_session() {
     let node = Node::open().await;
     let (s, other) = (&mut node.session(), &mut node.session());
     let script = "CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, a INT); INSERT INTO t VALUES ();
@@ -110,7 +110,7 @@ async fn a_job_that_is_completed_waits_for_locks_of_its_own_session() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_counter_that_is_lowered_waits_for_rows_on_their_way() {
+async fn lowering_auto_increment_waits_for_uncommitted_inserts() {
     let node = Node::open().await;
     let (s, writer) = (&mut node.session(), &mut node.session());
     let script = "CREATE TABLE t (id INT AUTO_INCREMENT, KEY (id DESC)); INSERT INTO t VALUES (), (); SET ilmenite_ddl_async = ON";
@@ -135,7 +135,7 @@ const KEPT: &str = "SET GLOBAL ilmenite_ddl_undo_hours = 0; CREATE DATABASE d;
     INSERT INTO d.p VALUES (1), (20)";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_dropped_while_a_backup_runs_is_in_it() {
+async fn backup_includes_data_dropped_while_it_runs() {
     let node = Node::open().await;
     let (s, mut other) = (&mut node.session(), node.session());
     numbers(s).await;
@@ -169,7 +169,7 @@ async fn what_is_dropped_while_a_backup_runs_is_in_it() {
 
 /// Backup retention must not delete a backup that another cluster is restoring.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_that_another_cluster_restores_is_kept_until_that_is_over() {
+async fn retention_keeps_a_backup_while_another_cluster_restores_it() {
     let (node, other) = (Node::open().await, Node::open().await);
     let (s, elsewhere) = (&mut node.session(), &mut other.session());
     numbers(s).await;
@@ -202,7 +202,7 @@ async fn a_backup_that_another_cluster_restores_is_kept_until_that_is_over() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_of_the_past_is_whole_or_refused() {
+async fn backup_of_an_old_snapshot_is_complete_or_rejected() {
     let node = Node::open().await;
     let s = &mut node.session();
     numbers(s).await;
@@ -234,7 +234,7 @@ async fn a_backup_of_the_past_is_whole_or_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_has_nothing_of_a_foreign_key_on_its_way_and_its_views_mean_the_same() {
+async fn restore_omits_an_unfinished_foreign_key_and_preserves_view_semantics() {
     let node = Node::open().await;
     let s = &mut node.session();
     let script = "CREATE TABLE p (id INT PRIMARY KEY, z INT); INSERT INTO p VALUES (1, 1);
@@ -266,7 +266,7 @@ async fn a_copy_has_nothing_of_a_foreign_key_on_its_way_and_its_views_mean_the_s
 /// Table locks extend to tables reached by foreign key cascades, read locks can be shared, and a lock follows
 /// its table through a rename.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn locks_cover_cascades_are_shared_by_table_and_follow_renames() {
+async fn table_locks_cover_cascades_allow_shared_reads_and_follow_renames() {
     let node = Node::open().await;
     let (a, b) = (&mut node.session(), &mut node.session());
     let script = "CREATE TABLE p (id INT PRIMARY KEY); CREATE TABLE c (p INT, FOREIGN KEY (p) REFERENCES p (id) ON DELETE CASCADE);
@@ -298,7 +298,7 @@ async fn locks_cover_cascades_are_shared_by_table_and_follow_renames() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dump_is_told_of_a_partition_that_went_and_a_backup_does_without_its_entries() {
+async fn drop_partition_fails_old_snapshots_and_backup_omits_its_index_entries() {
     let node = Node::open().await;
     let (s, dump, changer) = (&mut node.session(), &mut node.session(), &mut node.session());
     numbers(s).await;

@@ -8,7 +8,7 @@ use super::{affected, fails, ok, rows};
 use crate::testing::Node;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn snapshots_savepoints_and_statements_that_fail() {
+async fn repeatable_read_savepoints_and_statement_rollback() {
     let node = Node::open().await;
     let a = &mut node.session();
     let b = &mut node.session();
@@ -94,7 +94,7 @@ async fn a_table_newer_than_the_snapshot_is_refused() {
 /// SET TRANSACTION without SESSION or GLOBAL applies only to the next transaction, whether that is an
 /// autocommit statement or an explicit transaction.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_the_next_transaction_is_to_be() {
+async fn set_transaction_applies_only_to_the_next_transaction() {
     let node = Node::open().await;
     let a = &mut node.session();
     let b = &mut node.session();
@@ -122,7 +122,7 @@ async fn what_the_next_transaction_is_to_be() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn locks_are_waited_for_refused_or_skipped() {
+async fn row_locks_support_waiting_nowait_skip_locked_and_deadlock_detection() {
     let node = Node::open().await;
     let a = &mut node.session();
     let b = &mut node.session();
@@ -178,7 +178,7 @@ async fn locks_are_waited_for_refused_or_skipped() {
 
 /// Concurrent transfers between accounts, in both directions, must preserve the total balance.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_bank_loses_nothing() {
+async fn concurrent_transfers_preserve_the_total_balance() {
     const ACCOUNTS: u64 = 10;
     let node = Arc::new(Node::open().await);
     let s = &mut node.session();
@@ -252,7 +252,7 @@ async fn a_bank_loses_nothing() {
 
 /// Concurrent autocommit increments lose no update, because each statement reads the row under its lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_update_is_lost() {
+async fn concurrent_autocommit_increments_lose_no_update() {
     let node = Arc::new(Node::open().await);
     let s = &mut node.session();
     ok(s, "CREATE TABLE n (id INT PRIMARY KEY, v INT)").await;
@@ -276,7 +276,7 @@ async fn no_update_is_lost() {
 /// As in MySQL, REPEATABLE READ allows write skew, in which each transaction reads a row that the other then
 /// changes. Reading with FOR UPDATE prevents write skew.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn write_skew_needs_locking_reads() {
+async fn only_locking_reads_prevent_write_skew() {
     let node = Node::open().await;
     let a = &mut node.session();
     let b = &mut node.session();
@@ -304,7 +304,7 @@ async fn write_skew_needs_locking_reads() {
 /// A statement that retries after a write conflict keeps the locks it has acquired, so short statements
 /// cannot starve it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_long_statement_gets_through_beside_short_ones() {
+async fn long_update_is_not_starved_by_short_updates() {
     let node = Node::open().await;
     let a = &mut node.session();
     ok(a, "CREATE TABLE t (id INT PRIMARY KEY, v INT NOT NULL)").await;
@@ -337,7 +337,7 @@ async fn a_long_statement_gets_through_beside_short_ones() {
 /// Under REPEATABLE READ, a write that looks up a row by key locks that key, even if the row is missing or
 /// does not match the filter. READ COMMITTED does not keep such locks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_looked_at_stays_locked() {
+async fn repeatable_read_keeps_locks_on_missing_and_non_matching_rows() {
     let node = Node::open().await;
     let a = &mut node.session();
     let b = &mut node.session();
@@ -387,7 +387,7 @@ async fn what_was_looked_at_stays_locked() {
 /// A statement that waits for a row lock holds no lock on the row's unique keys, so the lock holder can
 /// update the row without a deadlock. ORMs use this lock-then-update pattern to save an object.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_waits_for_a_row_holds_none_of_its_unique_keys() {
+async fn statement_waiting_for_a_row_holds_no_locks_on_its_unique_keys() {
     let node = Node::open().await;
     let a = &mut node.session();
     let b = &mut node.session();

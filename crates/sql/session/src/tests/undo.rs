@@ -41,7 +41,7 @@ async fn table(ctx: &mut SessionContext) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dropped_index_comes_back_with_what_was_written_since() {
+async fn undo_restores_a_dropped_index_including_later_writes() {
     let node = Node::open().await;
     let a = &mut node.session();
     table(a).await;
@@ -72,7 +72,7 @@ async fn a_dropped_index_comes_back_with_what_was_written_since() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_unique_index_forbids_nothing_once_dropped_and_is_built_anew() {
+async fn dropped_unique_index_is_not_enforced_and_undo_rebuilds_it() {
     let node = Node::open().await;
     let a = &mut node.session();
     table(a).await;
@@ -101,7 +101,7 @@ async fn a_unique_index_forbids_nothing_once_dropped_and_is_built_anew() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_default_that_no_longer_fits_does_not_come_back() {
+async fn undo_of_a_default_is_rejected_after_a_type_change() {
     let node = Node::open().await;
     let a = &mut node.session();
     ok(a, "CREATE TABLE t (k INT DEFAULT 1000)").await;
@@ -116,7 +116,7 @@ async fn a_default_that_no_longer_fits_does_not_come_back() {
 /// Undo identifies objects by id. It follows renames and never affects a different index that has the same
 /// name.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_undone_is_found_by_its_id() {
+async fn undo_identifies_objects_by_id_not_by_name() {
     let node = Node::open().await;
     let a = &mut node.session();
     table(a).await;
@@ -157,7 +157,7 @@ async fn what_is_undone_is_found_by_its_id() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_undone_says_why() {
+async fn rejected_undo_reports_the_reason() {
     let node = Node::open().await;
     let a = &mut node.session();
     table(a).await;
@@ -208,7 +208,7 @@ async fn what_cannot_be_undone_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_index_of_the_same_name_is_dropped_with_the_undo_or_in_its_way() {
+async fn undo_replaces_a_same_named_index_only_if_the_same_job_added_it() {
     let node = Node::open().await;
     let a = &mut node.session();
     table(a).await;
@@ -232,7 +232,7 @@ async fn a_new_index_of_the_same_name_is_dropped_with_the_undo_or_in_its_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dropped_database_comes_back_with_the_tables_that_went_with_it() {
+async fn flashback_database_restores_the_tables_dropped_with_it() {
     let node = Node::open().await;
     let a = &mut node.session();
     for sql in [
@@ -278,7 +278,7 @@ async fn a_dropped_database_comes_back_with_the_tables_that_went_with_it() {
 /// Dropped and truncated tables can be recovered. A previously queued deletion must not remove the recovered
 /// data, and AUTO_INCREMENT must not reuse ids.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn dropped_and_emptied_tables_come_back() {
+async fn dropped_and_truncated_tables_can_be_recovered() {
     let node = Node::open().await;
     let a = &mut node.session();
     ok(
@@ -323,7 +323,7 @@ async fn dropped_and_emptied_tables_come_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_table_comes_back_with_its_partitions_and_without_its_foreign_keys() {
+async fn recovered_table_keeps_its_partitions_but_not_its_foreign_keys() {
     let node = Node::open().await;
     let a = &mut node.session();
     ok(
@@ -360,7 +360,7 @@ async fn a_table_comes_back_with_its_partitions_and_without_its_foreign_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_table_that_comes_back_knows_who_refers_to_it() {
+async fn foreign_keys_that_reference_a_recovered_table_are_enforced() {
     let node = Node::open().await;
     let a = &mut node.session();
     for statement in [
@@ -383,7 +383,7 @@ async fn a_table_that_comes_back_knows_who_refers_to_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_undo_changes_nothing_but_what_its_job_did() {
+async fn undo_is_rejected_if_it_would_revert_later_changes() {
     let node = Node::open().await;
     let a = &mut node.session();
     ok(a, "CREATE DATABASE other").await;
@@ -437,7 +437,7 @@ async fn an_undo_changes_nothing_but_what_its_job_did() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_undo_finds_a_column_of_another_type_and_name_and_a_view() {
+async fn undo_follows_modified_or_renamed_columns_and_reverts_view_renames() {
     let node = Node::open().await;
     let a = &mut node.session();
     ok(

@@ -8,7 +8,7 @@ use ilmenite_store::{Check, CommitOptions, Transaction, TxnMode};
 use crate::testing::{Node, run};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_table_with_what_this_server_lacks_is_listed_and_refused() {
+async fn table_with_an_unsupported_feature_is_listed_but_cannot_be_used() {
     let node = Node::open().await;
     let mut ctx = node.session();
     for statement in [

@@ -13,7 +13,7 @@ async fn timed(s: &mut SessionContext, text: &str) -> (Vec<String>, Duration) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_that_waits_does_so_once_for_each_row_that_asks_for_it() {
+async fn sleep_runs_for_each_row_that_evaluates_it() {
     const STEP: Duration = Duration::from_millis(50);
     let node = Node::open().await;
     let s = &mut node.session();
@@ -71,7 +71,7 @@ async fn a_call_that_waits_does_so_once_for_each_row_that_asks_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_has_an_effect_has_it_once_though_something_waits_after_it() {
+async fn side_effects_are_not_repeated_when_evaluation_resumes_after_a_wait() {
     let node = Node::open().await;
     let s = &mut node.session();
     let text = "SELECT GET_LOCK('l', 1) + SLEEP(0.01) + SLEEP(0.01) + 1/0 IS NULL";

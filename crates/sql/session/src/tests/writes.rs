@@ -151,7 +151,7 @@ async fn update_and_delete() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn keys_of_every_kind() {
+async fn dml_works_with_composite_unsigned_prefix_and_missing_keys() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(s, "CREATE TABLE c (a VARCHAR(10), b BIGINT UNSIGNED, t TIMESTAMP NULL, x INT, PRIMARY KEY (a, b), KEY (t), KEY p (a(2)))").await;
@@ -252,7 +252,7 @@ async fn load_data_from_the_client() {
 }
 
 #[test]
-fn bytes_are_not_lost_in_a_query_that_is_kept_as_text() {
+fn invalid_utf8_is_rejected_in_queries_stored_as_text() {
     for head in ["CREATE TABLE t AS", "CREATE VIEW v AS", "IMPORT INTO t FROM"] {
         let text = [head.as_bytes(), b" SELECT _binary'\xff'"].concat();
         let parsed = ilmenite_parser::parse_single(&text, Default::default());
@@ -262,7 +262,7 @@ fn bytes_are_not_lost_in_a_query_that_is_kept_as_text() {
 
 /// Checks both the value of LAST_INSERT_ID() and the insert id that is reported to the client.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ids_of_inserted_rows_are_told() {
+async fn last_insert_id_is_reported_for_every_kind_of_write() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(
@@ -320,7 +320,7 @@ async fn ids_of_inserted_rows_are_told() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn duplicates_are_updated_from_the_rows_of_the_query() {
+async fn on_duplicate_key_update_can_read_source_columns_and_row_aliases() {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn the_table_is_sorted_and_its_defaults_are_values_it_takes() {
+fn variables_are_sorted_and_have_valid_defaults() {
     for pair in VARIABLES.windows(2) {
         assert!(
             pair[0].name < pair[1].name,
@@ -57,7 +57,7 @@ fn sources() -> String {
 /// A settable variable that no code reads must be marked as such. Otherwise it would mislead the user who
 /// sets it.
 #[test]
-fn what_can_be_set_is_read_or_says_that_it_is_not() {
+fn settable_variables_are_read_by_code_or_marked_as_ignored() {
     let sources = sources();
     for def in VARIABLES
         .iter()
@@ -69,7 +69,7 @@ fn what_can_be_set_is_read_or_says_that_it_is_not() {
 }
 
 #[test]
-fn what_clients_ask_for_is_there() {
+fn variables_that_clients_query_exist() {
     for name in [
         "auto_increment_increment",
         "auto_increment_offset",
@@ -149,7 +149,7 @@ fn what_clients_ask_for_is_there() {
 }
 
 #[test]
-fn sessions_keep_what_they_began_with() {
+fn global_changes_do_not_affect_existing_sessions() {
     let globals = Globals::new(&[("version", "8.0.36-x".into())]);
     let mut session = SessionVars::new(&globals);
     let (at, def) = find("TX_ISOLATION").unwrap();
@@ -179,7 +179,7 @@ fn sessions_keep_what_they_began_with() {
 }
 
 #[test]
-fn values_are_checked_and_cut() {
+fn values_are_validated_and_clamped() {
     let normalize = |name: &str, value: SetValue| find(name).unwrap().1.normalize(&value);
     assert_eq!(normalize("autocommit", SetValue::Int(1)).unwrap().text, "ON");
     assert_eq!(

@@ -47,7 +47,7 @@ fn records(format: &Format, fields: usize, text: &str) -> Vec<String> {
 }
 
 #[test]
-fn quotes() {
+fn quoted_fields_escapes_and_nulls_are_parsed() {
     let csv = format(",", "\"", "\r\n");
     let text = "1,\"a, \"\"b\"\"\",\\N\r\n2,x\\,y,\"\"\r\n3,NULL,\"NULL\"\r\n4,\"a\"b,\",c\r\n";
     assert_eq!(
@@ -74,7 +74,7 @@ fn separators_that_overlap_or_are_equal() {
 }
 
 #[test]
-fn lines_that_end_anyhow() {
+fn any_common_line_ending_is_accepted() {
     let any = Format {
         line_ends: COMMON_LINE_ENDS.map(<[u8]>::to_vec).into(),
         ..format(",", "\"", "\n")
@@ -85,7 +85,7 @@ fn lines_that_end_anyhow() {
 }
 
 #[test]
-fn what_null_is_can_be_said() {
+fn null_marker_is_configurable() {
     let said = |null: &str| Format {
         null: Some(null.into()),
         ..format(",", "\"", "\n")
@@ -97,7 +97,7 @@ fn what_null_is_can_be_said() {
 }
 
 #[test]
-fn too_many_and_too_few() {
+fn records_with_extra_or_missing_fields() {
     let tsv = format("\t", "", "\n");
     assert_eq!(records(&tsv, 2, "a\\tb\tc\\\\d\n\t\\N\n"), ["a\tb|c\\d", "|-"]);
     assert_eq!(
@@ -124,7 +124,7 @@ fn fields_of_fixed_width() {
 }
 
 #[test]
-fn lines_with_a_beginning() {
+fn lines_starting_by_skips_text_before_the_prefix() {
     let begun = Format {
         line_start: b"xxx".to_vec(),
         ..format(",", "", "\n")

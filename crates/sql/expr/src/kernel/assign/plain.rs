@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_converted_in_place_is_what_any_mode_makes_of_it_without_a_remark() {
+    fn fast_path_matches_general_conversion_without_warnings() {
         use TypeCode::*;
         let from = FieldType::new(VarString);
         let modes = [

@@ -26,7 +26,7 @@ fn grants(ctx: &SessionContext, user: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn accounts_come_change_and_go() {
+async fn accounts_can_be_created_altered_renamed_and_dropped() {
     let node = Node::open().await;
     let mut ctx = node.session();
     run(
@@ -90,7 +90,7 @@ async fn accounts_come_change_and_go() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rights_are_granted_and_taken_back_by_level() {
+async fn privileges_are_granted_and_revoked_at_each_level() {
     let node = Node::open().await;
     let mut ctx = node.session();
     run(&mut ctx, "CREATE USER u").await.unwrap();

@@ -26,7 +26,7 @@ fn value(ctx: &SessionContext, name: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_sets_its_own() {
+async fn set_changes_session_variables() {
     let node = Node::open().await;
     let mut ctx = node.session();
     set(
@@ -74,7 +74,7 @@ async fn a_session_sets_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_may_not_be_set_has_its_number_and_nothing_is_set_with_it() {
+async fn invalid_set_returns_mysql_error_codes_and_changes_nothing() {
     let node = Node::open().await;
     let mut ctx = node.session();
     for (text, expected) in [
@@ -135,7 +135,7 @@ async fn global_values_are_stored_and_seen_by_sessions_that_begin_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_storage_uri_is_tried_first_and_its_secrets_stay_hidden() {
+async fn storage_uri_is_validated_and_its_secrets_are_masked() {
     let node = Node::open().await;
     let mut ctx = node.session();
     let directory = tempfile::tempdir().unwrap();
