@@ -21,16 +21,16 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, Result};
-use crate::jobs::{Backups, Pace, failed};
+use crate::jobs::{Backups, SubtaskThrottle, failed};
 use crate::manifest::Manifest;
 use crate::restore::RunEntries;
-use crate::scope::Scope;
-use crate::snapshot::{self, Pairs};
+use crate::scope::BackupScope;
+use crate::snapshot::{self, MultiRangeScan};
 
 /// The parameters of a backup.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct BackupSpec {
-    pub scope: Scope,
+    pub scope: BackupScope,
     /// The timestamp to back up. `None` means the time at which the task starts.
     #[serde(default)]
     pub snapshot: Option<Timestamp>,
@@ -85,9 +85,9 @@ pub(crate) fn parse<T: DeserializeOwned>(value: &Value) -> Result<T, TaskError> 
 }
 
 /// The state of a running copy subtask.
-struct Copying<'a> {
+struct CopySubtask<'a> {
     context: &'a SubtaskContext,
-    pace: Pace<'a>,
+    pace: SubtaskThrottle<'a>,
     storage: ObjectStorage,
     ts: Timestamp,
     ranges: Vec<KeyRange>,
@@ -98,7 +98,7 @@ struct Copying<'a> {
     batch: KvBatch,
 }
 
-impl Copying<'_> {
+impl CopySubtask<'_> {
     /// Reports progress, applies the rate limit and checks for cancellation. Called before each batch is
     /// processed.
     async fn go_on(&mut self) -> Result<()> {
@@ -121,7 +121,7 @@ impl Copying<'_> {
             if section.start != range.start && self.run_bytes >= SHARED_BYTES {
                 self.end_run().await?;
             }
-            let mut pairs = Pairs::new(backups.store(), self.ts, &[section], range);
+            let mut pairs = MultiRangeScan::new(backups.store(), self.ts, &[section], range);
             while pairs.next(&mut self.batch).await? {
                 self.go_on().await?;
                 self.run_bytes += self.batch.bytes() as u64;
@@ -138,7 +138,7 @@ impl Copying<'_> {
 
     async fn digest(&mut self, backups: &Backups, range: &KeyRange) -> Result<EntryDigest> {
         let mut digest = EntryDigest::default();
-        let mut pairs = Pairs::new(backups.store(), self.ts, &self.ranges, range);
+        let mut pairs = MultiRangeScan::new(backups.store(), self.ts, &self.ranges, range);
         while pairs.next(&mut self.batch).await? {
             self.go_on().await?;
             self.batch.iter().for_each(|(key, value)| digest.add(key, value));
@@ -152,7 +152,7 @@ async fn read_again(
     storage: &ObjectStorage,
     run: &RunMeta,
     budget_bytes: u64,
-    pace: &mut Pace<'_>,
+    pace: &mut SubtaskThrottle<'_>,
     cancel: &CancellationToken,
 ) -> Result<()> {
     let (mut entries, mut batch) = (
@@ -220,7 +220,7 @@ impl CopyKind {
 
     async fn copy(&self, context: &SubtaskContext, meta: &CopyMeta, part: CopyPart) -> Result<Vec<RunMeta>> {
         let (backups, id, cancel) = (&*self.0, context.task.id, &context.cancel);
-        let mut pace = Pace::new(backups, id, cancel, None);
+        let mut pace = SubtaskThrottle::new(backups, id, cancel, None);
         pace.look().await?;
         let (ts, storage) = (
             snapshot::held(backups.store(), id).await?,
@@ -241,7 +241,7 @@ impl CopyKind {
             target_run_bytes: part.object_bytes.clamp(LEAST_OBJECT_BYTES, TARGET_RUN_BYTES),
             ..WriterOptions::for_budget(budget as usize, &storage)
         };
-        let mut copying = Copying {
+        let mut copying = CopySubtask {
             context,
             pace,
             ts,

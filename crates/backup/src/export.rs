@@ -9,10 +9,10 @@ use ilmenite_base::background;
 use ilmenite_catalog::{ColumnInfo, TableInfo};
 use ilmenite_codec::RowDecoder;
 use ilmenite_codec::key::{decode_record_handle, record_range};
-use ilmenite_formats::{Column, Content, FileFormat};
+use ilmenite_formats::{Column, FileFormat, FileSchema};
 use ilmenite_sort::PlannedRange;
 use ilmenite_store::{KeyRange, KvBatch, Timestamp};
-use ilmenite_table::{Extension, handle_layout, row_column};
+use ilmenite_table::{RowExtender, handle_layout, row_column};
 use ilmenite_task::{Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind, TaskState};
 use ilmenite_types::Datum;
 use serde::{Deserialize, Serialize};
@@ -20,10 +20,10 @@ use serde_json::{Value, json};
 
 use crate::copy::{one_timestamp, outputs, parse};
 use crate::error::{Error, Result};
-use crate::files::{ExportedFile, Files, Layout, delete_files, file_stem, write_sums};
-use crate::jobs::{Backups, Pace, failed};
-use crate::scope::Scope;
-use crate::snapshot::{self, Pairs};
+use crate::files::{ExportFileSetWriter, ExportLayout, ExportedFile, delete_files, file_stem, write_sums};
+use crate::jobs::{Backups, SubtaskThrottle, failed};
+use crate::scope::BackupScope;
+use crate::snapshot::{self, MultiRangeScan};
 
 const SNAPSHOT_STEP: usize = 0;
 const WRITE_STEP: usize = 1;
@@ -33,9 +33,9 @@ const SUMS_STEP: usize = 2;
 /// to the `*-schema*.sql` files.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ExportSpec {
-    pub scope: Scope,
+    pub scope: BackupScope,
     pub snapshot: Timestamp,
-    pub layout: Layout,
+    pub layout: ExportLayout,
     /// The time zone in which TIMESTAMP values are written.
     pub time_zone: String,
     /// The file name prefixes of this export, one per database.
@@ -44,15 +44,15 @@ pub struct ExportSpec {
 
 /// The totals of a finished export.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub struct Exported {
+pub struct ExportTotals {
     pub files: u64,
     pub rows: u64,
     pub bytes: u64,
 }
 
-impl Exported {
-    pub fn of(files: &[ExportedFile]) -> Exported {
-        Exported {
+impl ExportTotals {
+    pub fn of(files: &[ExportedFile]) -> ExportTotals {
+        ExportTotals {
             files: files.len() as u64,
             rows: files.iter().map(|file| file.rows).sum(),
             bytes: files.iter().map(|file| file.bytes).sum(),
@@ -79,20 +79,20 @@ fn rows_of(table: &TableInfo) -> Vec<KeyRange> {
 }
 
 /// Decodes selected columns from stored rows, computing virtual columns as needed.
-struct Values {
+struct ExportRowDecoder {
     decoder: RowDecoder,
-    extension: Extension,
+    extension: RowExtender,
     row: Vec<Datum>,
 }
 
-impl Values {
-    fn of(table: &TableInfo, columns: &[&ColumnInfo]) -> ilmenite_table::Result<Values> {
+impl ExportRowDecoder {
+    fn of(table: &TableInfo, columns: &[&ColumnInfo]) -> ilmenite_table::Result<ExportRowDecoder> {
         let read = columns.iter().map(|column| row_column(column));
         let is_computed =
             |column: &ColumnInfo| column.is_virtual() && columns.iter().any(|of| of.id == column.id);
-        Ok(Values {
+        Ok(ExportRowDecoder {
             decoder: RowDecoder::new(&read.collect::<Result<Vec<_>, _>>()?, &handle_layout(table)?)?,
-            extension: Extension::new(table, is_computed)?,
+            extension: RowExtender::new(table, is_computed)?,
             row: Vec::new(),
         })
     }
@@ -133,7 +133,7 @@ impl ExportKind {
         part: &ExportPart,
     ) -> Result<Vec<ExportedFile>> {
         let (id, cancel, table) = (context.task.id, &context.cancel, &part.table);
-        let mut pace = Pace::new(&self.0, id, cancel, None);
+        let mut pace = SubtaskThrottle::new(&self.0, id, cancel, None);
         pace.look().await?;
         let (storage, budget) = (self.0.storage(id).await?, self.0.slot_budget_bytes());
         // Reserve twice the file size, because the output vector grows by doubling.
@@ -153,7 +153,7 @@ impl ExportKind {
             name: column.name.original.clone(),
             field_type: column.field_type.clone(),
         };
-        let content = Content {
+        let content = FileSchema {
             table: table.name.original.clone(),
             names_columns: true,
             columns: columns.iter().map(column).collect(),
@@ -165,9 +165,9 @@ impl ExportKind {
             file_stem(&table.name.original),
             part.number
         );
-        let mut files = Files::new(&storage, &spec.layout, content, begin, cancel)?;
-        let mut values = Values::of(table, &columns)?;
-        let mut pairs = Pairs::new(
+        let mut files = ExportFileSetWriter::new(&storage, &spec.layout, content, begin, cancel)?;
+        let mut values = ExportRowDecoder::of(table, &columns)?;
+        let mut pairs = MultiRangeScan::new(
             self.0.store(),
             spec.snapshot,
             &rows_of(table),
@@ -198,7 +198,11 @@ impl ExportKind {
         files.finish(part.number == 0).await
     }
 
-    async fn write_sums(&self, context: &SubtaskContext, mut files: Vec<ExportedFile>) -> Result<Exported> {
+    async fn write_sums(
+        &self,
+        context: &SubtaskContext,
+        mut files: Vec<ExportedFile>,
+    ) -> Result<ExportTotals> {
         let (storage, cancel) = (self.0.storage(context.task.id).await?, &context.cancel);
         let there = storage.list("", cancel).await?.into_iter();
         for object in there.filter(|object| object.path.contains("-schema") && object.path.ends_with(".sql"))
@@ -210,7 +214,7 @@ impl ExportKind {
         }
         files.sort_by(|a, b| a.name.cmp(&b.name));
         write_sums(&storage, &files, cancel).await?;
-        Ok(Exported::of(&files))
+        Ok(ExportTotals::of(&files))
     }
 }
 
@@ -299,7 +303,7 @@ impl TaskKind for ExportKind {
 
 impl Backups {
     /// Returns the file, row and byte totals of an export task that has succeeded.
-    pub async fn exported(tasks: &ilmenite_task::Tasks, task: &Task) -> Result<Exported> {
+    pub async fn exported(tasks: &ilmenite_task::Tasks, task: &Task) -> Result<ExportTotals> {
         let subtasks = tasks.subtasks(task.id).await?;
         let last = subtasks.into_iter().find(|subtask| subtask.step == SUMS_STEP);
         parse(&last.and_then(|subtask| subtask.output).unwrap_or_default()).map_err(Error::Failed)

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use ilmenite_base::off_the_runtime;
-use ilmenite_formats::{Compression, Content, FileFormat, FileWriter};
+use ilmenite_formats::{Compression, FileFormat, FileSchema, FileWriter};
 use ilmenite_sort::ObjectStorage;
 use ilmenite_types::Datum;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ const SUMS: &str = "SHA256SUMS";
 
 /// The format, compression and size of an export's files.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Layout {
+pub struct ExportLayout {
     pub format: FileFormat,
     pub compression: Option<Compression>,
     /// The size at which a file is closed, measured before compression for text formats. The file is buffered
@@ -25,7 +25,7 @@ pub struct Layout {
     pub file_bytes: u64,
 }
 
-impl Layout {
+impl ExportLayout {
     pub const FILE_BYTES: u64 = 64 << 20;
 }
 
@@ -60,25 +60,25 @@ pub fn file_stem(name: &str) -> String {
 
 /// Writes rows to the numbered files `{begin}0000.csv`, `{begin}0001.csv` and so on. The output is
 /// deterministic: the same rows produce the same files.
-pub struct Files<'a> {
+pub struct ExportFileSetWriter<'a> {
     storage: &'a ObjectStorage,
     cancel: &'a CancellationToken,
-    layout: &'a Layout,
-    content: Content,
+    layout: &'a ExportLayout,
+    content: FileSchema,
     begin: String,
     writer: FileWriter,
     written: Vec<ExportedFile>,
 }
 
-impl<'a> Files<'a> {
+impl<'a> ExportFileSetWriter<'a> {
     pub fn new(
         storage: &'a ObjectStorage,
-        layout: &'a Layout,
-        content: Content,
+        layout: &'a ExportLayout,
+        content: FileSchema,
         begin: String,
         cancel: &'a CancellationToken,
-    ) -> Result<Files<'a>> {
-        Ok(Files {
+    ) -> Result<ExportFileSetWriter<'a>> {
+        Ok(ExportFileSetWriter {
             writer: FileWriter::new(&layout.format, layout.compression, &content)?,
             storage,
             cancel,
@@ -98,7 +98,7 @@ impl<'a> Files<'a> {
     }
 
     async fn end_file(&mut self) -> Result<()> {
-        let Layout {
+        let ExportLayout {
             format, compression, ..
         } = self.layout;
         let next = FileWriter::new(format, *compression, &self.content)?;

@@ -1,19 +1,19 @@
 //! Maps the table ids in a backup to the new ids of the restored tables.
 
-use ilmenite_catalog::{KeyOf, TableId, TableInfo};
+use ilmenite_catalog::{ForeignKeyTarget, TableId, TableInfo};
 use serde::{Deserialize, Serialize};
 
 /// The mapping from old to new table and partition ids. It preserves the order of the ids, so sorted keys
 /// stay sorted after they are rewritten.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ids {
+pub struct TableIdMapping {
     /// The ids in the backup, in ascending order.
     old: Vec<TableId>,
     /// The new id for the first old id. The remaining new ids are consecutive.
     first: TableId,
 }
 
-impl Ids {
+impl TableIdMapping {
     /// Returns all table and partition ids that occur in the keys of these tables, in ascending order.
     pub fn in_keys_of<'a>(tables: impl Iterator<Item = &'a TableInfo>) -> Vec<TableId> {
         let mut ids: Vec<TableId> = tables
@@ -27,9 +27,9 @@ impl Ids {
 
     /// Creates the mapping. `old` comes from `in_keys_of`, and `first` starts a consecutive range of equally
     /// many new ids.
-    pub fn new(old: Vec<TableId>, first: TableId) -> Ids {
+    pub fn new(old: Vec<TableId>, first: TableId) -> TableIdMapping {
         debug_assert!(old.is_sorted());
-        Ids { old, first }
+        TableIdMapping { old, first }
     }
 
     pub fn of(&self, old: TableId) -> Option<TableId> {
@@ -57,8 +57,8 @@ impl Ids {
             index.readable_since = 0;
             index.building_job = None;
         }
-        let moved = |at: KeyOf| {
-            Some(KeyOf {
+        let moved = |at: ForeignKeyTarget| {
+            Some(ForeignKeyTarget {
                 table: self.of(at.table)?,
                 ..at
             })
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn new_ids_preserve_the_order_of_old_ids() {
-        let ids = Ids::new(vec![3, 70, 71], 100);
+        let ids = TableIdMapping::new(vec![3, 70, 71], 100);
         let new: Vec<_> = [3, 70, 71, 4].into_iter().map(|old| ids.of(old)).collect();
         assert_eq!(new, [Some(100), Some(101), Some(102), None]);
         assert_eq!(ids.all_new().collect::<Vec<_>>(), [100, 101, 102]);

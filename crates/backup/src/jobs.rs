@@ -11,9 +11,9 @@ use futures::FutureExt;
 use ilmenite_base::{ErrorClass, rng};
 use ilmenite_catalog::{Catalog, TableId};
 use ilmenite_sort::{MemoryBudget, ObjectStorage};
-use ilmenite_store::rows::{self, Stored, encode};
+use ilmenite_store::rows::{self, StoredMetadataRow, encode};
 use ilmenite_store::{Check, CommitOptions, KeyRange, ScanOptions, StoreRef, run_txn};
-use ilmenite_table::Limiter;
+use ilmenite_table::ByteRateLimiter;
 use ilmenite_task::{Task, TaskError, TaskId, TaskKind, TaskSpec, TaskState, Tasks};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -24,7 +24,7 @@ use crate::copy::{BackupSpec, CopyKind, CopyMeta};
 use crate::error::{Error, Result};
 use crate::export::{ExportKind, ExportSpec};
 use crate::restore::{RestoreKind, RestoreMeta};
-use crate::{Ids, Manifest};
+use crate::{Manifest, TableIdMapping};
 
 const PREFIX: &[u8] = b"i/backup/";
 /// A key that every starting backup writes. Two concurrent submissions conflict on it, so one retries and
@@ -50,12 +50,12 @@ pub struct Backups {
 }
 
 /// The operation that a job performs.
-pub enum Work {
+pub enum BackupOperation {
     Backup(BackupSpec),
     /// Restores the tables of the backup that the id mapping covers.
     Restore {
         manifest: Manifest,
-        ids: Ids,
+        ids: TableIdMapping,
         /// Whether the source is a local directory that only this node can read.
         is_local: bool,
         /// Whether to verify the restored data by reading it back from the store.
@@ -64,8 +64,8 @@ pub enum Work {
     Export(ExportSpec),
 }
 
-pub struct Request {
-    pub work: Work,
+pub struct BackupJobRequest {
+    pub work: BackupOperation,
     pub uri: String,
     /// The rate limit per node in bytes per second. 0 means unlimited.
     pub bytes_per_second: u64,
@@ -75,7 +75,7 @@ pub struct Request {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Job {
+struct BackupJobRecord {
     /// The storage URI including credentials. It is erased once the task no longer needs it.
     uri: Option<String>,
     /// The storage URI without credentials, for display.
@@ -109,9 +109,10 @@ fn path_in(place: &str) -> &str {
 /// Erases the storage URIs of all jobs in a cloned store. Jobs that were running belong to the original
 /// store, so they must fail in the clone.
 pub async fn forget_places(store: &StoreRef) -> Result<()> {
-    let jobs: Vec<Stored<Job>> = rows::scan(store, KeyRange::prefix(PREFIX), ScanOptions::default()).await?;
+    let jobs: Vec<StoredMetadataRow<BackupJobRecord>> =
+        rows::scan(store, KeyRange::prefix(PREFIX), ScanOptions::default()).await?;
     for job in jobs {
-        let value = encode(&Job {
+        let value = encode(&BackupJobRecord {
             uri: None,
             ..job.value
         })?;
@@ -170,17 +171,17 @@ impl Backups {
     }
 
     /// Submits the job as a distributed task and returns the task's id.
-    pub async fn submit(self: &Arc<Self>, tasks: &Arc<Tasks>, request: Request) -> Result<TaskId> {
+    pub async fn submit(self: &Arc<Self>, tasks: &Arc<Tasks>, request: BackupJobRequest) -> Result<TaskId> {
         self.forget_old(tasks).await?;
         let name = rng::hex_id();
         let place = ObjectStorage::from_uri(&request.uri)?.redacted_uri().to_owned();
         let (mut only_at, mut awaited) = (None, None);
         let (kind, meta) = match request.work {
-            Work::Backup(spec) => {
+            BackupOperation::Backup(spec) => {
                 let directory = format!("data-{name}");
                 (CopyKind::NAME, json!(CopyMeta { spec, directory }))
             }
-            Work::Restore {
+            BackupOperation::Restore {
                 manifest,
                 ids,
                 is_local,
@@ -193,7 +194,7 @@ impl Backups {
                     json!(RestoreMeta::new(&manifest, ids, is_local, checksum)),
                 )
             }
-            Work::Export(spec) => (ExportKind::NAME, json!(spec)),
+            BackupOperation::Export(spec) => (ExportKind::NAME, json!(spec)),
         };
         let spec = TaskSpec {
             key: format!("backup/{name}"),
@@ -204,7 +205,7 @@ impl Backups {
             only_at: only_at.filter(|id| !id.is_empty()),
             manual_recovery: false,
         };
-        let job = Job {
+        let job = BackupJobRecord {
             place,
             uri: Some(request.uri),
             connection: request.connection,
@@ -313,10 +314,10 @@ impl Backups {
         self.change(task, |job| job.awaited = None).await
     }
 
-    async fn jobs(&self) -> Result<Vec<(TaskId, Stored<Job>)>> {
-        let jobs: Vec<Stored<Job>> =
+    async fn jobs(&self) -> Result<Vec<(TaskId, StoredMetadataRow<BackupJobRecord>)>> {
+        let jobs: Vec<StoredMetadataRow<BackupJobRecord>> =
             rows::scan(self.store(), KeyRange::prefix(PREFIX), ScanOptions::default()).await?;
-        let id_of = |job: &Stored<Job>| {
+        let id_of = |job: &StoredMetadataRow<BackupJobRecord>| {
             job.key
                 .get(PREFIX.len()..)?
                 .try_into()
@@ -352,12 +353,12 @@ impl Backups {
         Ok(())
     }
 
-    async fn change(&self, task: TaskId, edit: fn(&mut Job)) -> Result<()> {
+    async fn change(&self, task: TaskId, edit: fn(&mut BackupJobRecord)) -> Result<()> {
         run_txn(self.store(), CommitOptions::default(), |txn| {
             async move {
                 let key = job_key(task);
                 if let Some(raw) = txn.get(&key).await? {
-                    let mut job: Job = rows::decode(&key, &raw)?;
+                    let mut job: BackupJobRecord = rows::decode(&key, &raw)?;
                     edit(&mut job);
                     txn.put(key, encode(&job)?, Check::Unchanged)?;
                 }
@@ -378,8 +379,8 @@ impl Backups {
         self.change(task, |job| job.uri = None).await
     }
 
-    async fn job(&self, task: TaskId) -> Result<Job> {
-        let job = rows::read::<Job>(self.store(), job_key(task)).await?;
+    async fn job(&self, task: TaskId) -> Result<BackupJobRecord> {
+        let job = rows::read::<BackupJobRecord>(self.store(), job_key(task)).await?;
         match job {
             Some(job) if !job.value.cancelled => Ok(job.value),
             _ => Err(Error::Cancelled),
@@ -400,7 +401,7 @@ impl Backups {
     /// Opens the job's object storage for cleanup, even if the job was cancelled. Returns `None` if an
     /// earlier cleanup already erased the URI.
     pub(crate) async fn storage_to_clear(&self, task: TaskId) -> Result<Option<ObjectStorage>> {
-        let job = rows::read::<Job>(self.store(), job_key(task)).await?;
+        let job = rows::read::<BackupJobRecord>(self.store(), job_key(task)).await?;
         let uri = job.and_then(|job| job.value.uri);
         Ok(uri.map(|uri| ObjectStorage::from_uri(&uri)).transpose()?)
     }
@@ -412,30 +413,30 @@ impl Backups {
 }
 
 /// Applies the job's rate limit to a subtask and periodically checks for cancellation.
-pub(crate) struct Pace<'a> {
+pub(crate) struct SubtaskThrottle<'a> {
     backups: &'a Backups,
     task: TaskId,
     cancel: &'a CancellationToken,
     /// For a restore, a table that must still be private to the submitting session. Otherwise the subtask is
     /// cancelled.
     needs: Option<TableId>,
-    limiter: Limiter,
+    limiter: ByteRateLimiter,
     looked_at: Option<Instant>,
 }
 
-impl<'a> Pace<'a> {
+impl<'a> SubtaskThrottle<'a> {
     pub(crate) fn new(
         backups: &'a Backups,
         task: TaskId,
         cancel: &'a CancellationToken,
         needs: Option<TableId>,
-    ) -> Pace<'a> {
-        Pace {
+    ) -> SubtaskThrottle<'a> {
+        SubtaskThrottle {
             backups,
             task,
             cancel,
             needs,
-            limiter: Limiter::default(),
+            limiter: ByteRateLimiter::default(),
             looked_at: None,
         }
     }

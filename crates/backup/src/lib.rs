@@ -35,11 +35,11 @@ mod snapshot;
 
 pub use copy::BackupSpec;
 pub use error::{Error, Result};
-pub use export::{ExportSpec, Exported};
-pub use files::{ExportedFile, Files, Layout, delete_files, file_stem, write_sums};
-pub use ids::Ids;
+pub use export::{ExportSpec, ExportTotals};
+pub use files::{ExportFileSetWriter, ExportLayout, ExportedFile, delete_files, file_stem, write_sums};
+pub use ids::TableIdMapping;
 pub use ilmenite_ship::pinned;
-pub use jobs::{Backups, BackupsConfig, JobStatus, Request, Work, forget_places};
+pub use jobs::{BackupJobRequest, BackupOperation, Backups, BackupsConfig, JobStatus, forget_places};
 pub use log::back_up_log;
 pub use manifest::{DatabaseBackup, Manifest, TableBackup};
-pub use scope::Scope;
+pub use scope::BackupScope;

@@ -15,8 +15,8 @@ use tokio_util::sync::CancellationToken;
 use crate::copy::{finish_runs, write_batch};
 use crate::error::{Error, Result};
 use crate::manifest::Manifest;
-use crate::scope::{Scope, key_ranges};
-use crate::snapshot::Pairs;
+use crate::scope::{BackupScope, key_ranges};
+use crate::snapshot::MultiRangeScan;
 
 /// The size of the temporary store's cache and memtable, and the run writer's memory budget.
 const MEMORY_BYTES: u64 = 16 << 20;
@@ -26,7 +26,7 @@ const MEMORY_BYTES: u64 = 16 << 20;
 pub async fn back_up_log(
     log: &ObjectStorage,
     until: Option<Timestamp>,
-    scope: &Scope,
+    scope: &BackupScope,
     directory: &Path,
     cancel: &CancellationToken,
 ) -> Result<Manifest> {
@@ -53,7 +53,7 @@ pub async fn back_up_log(
 
 async fn copy(
     store: &StoreRef,
-    scope: &Scope,
+    scope: &BackupScope,
     directory: &Path,
     cancel: &CancellationToken,
 ) -> Result<Manifest> {
@@ -62,7 +62,7 @@ async fn copy(
     let options = WriterOptions::for_budget(MEMORY_BYTES as usize, &storage);
     let mut writer = RunSetWriter::new(&storage, "data".into(), 0, options, cancel);
     let ranges = key_ranges(manifest.tables().map(|table| &table.info));
-    let mut pairs = Pairs::new(store, manifest.snapshot, &ranges, &KeyRange::default());
+    let mut pairs = MultiRangeScan::new(store, manifest.snapshot, &ranges, &KeyRange::default());
     let mut batch = KvBatch::new();
     while pairs.next(&mut batch).await? {
         write_batch(&mut writer, &batch).await?;

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::error::{Error, Result};
-use crate::scope::Scope;
+use crate::scope::BackupScope;
 
 pub(crate) const MANIFEST: &str = "backup.manifest";
 const FOLLOWING: &str = "manifests";
@@ -61,7 +61,7 @@ impl Manifest {
     pub(crate) async fn of(
         store: &StoreRef,
         snapshot: Timestamp,
-        scope: &Scope,
+        scope: &BackupScope,
         with_settings: bool,
         runs: Vec<RunMeta>,
     ) -> Result<Manifest> {

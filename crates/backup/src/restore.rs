@@ -23,9 +23,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::copy::parse;
 use crate::error::{Error, Result};
-use crate::jobs::{Backups, Pace, failed};
-use crate::snapshot::Pairs;
-use crate::{Ids, Manifest};
+use crate::jobs::{Backups, SubtaskThrottle, failed};
+use crate::snapshot::MultiRangeScan;
+use crate::{Manifest, TableIdMapping};
 
 /// A global index of a partitioned table. Its entries contain partition ids, which the restore must rewrite.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -39,7 +39,7 @@ struct GlobalIndex {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct RestoreMeta {
-    ids: Ids,
+    ids: TableIdMapping,
     global: Vec<GlobalIndex>,
     /// The snapshot timestamp that identifies the backup among those at the source.
     #[serde(default)]
@@ -92,7 +92,12 @@ impl<'a> RunEntries<'a> {
 }
 
 impl RestoreMeta {
-    pub(crate) fn new(manifest: &Manifest, ids: Ids, is_local: bool, checksum: bool) -> RestoreMeta {
+    pub(crate) fn new(
+        manifest: &Manifest,
+        ids: TableIdMapping,
+        is_local: bool,
+        checksum: bool,
+    ) -> RestoreMeta {
         let tables = manifest
             .tables()
             .map(|table| &table.info)
@@ -124,12 +129,12 @@ impl RestoreKind {
 
     async fn ingest_run(&self, context: &SubtaskContext, meta: &RestoreMeta, run: &RunMeta) -> Result<u64> {
         let (id, cancel) = (context.task.id, &context.cancel);
-        let mut pace = Pace::new(&self.0, id, cancel, meta.ids.all_new().next());
+        let mut pace = SubtaskThrottle::new(&self.0, id, cancel, meta.ids.all_new().next());
         pace.look().await?;
         let (storage, budget) = (self.0.storage(id).await?, self.0.slot_budget_bytes());
         let _memory = self.0.config.memory.acquire(budget, cancel).await?;
         let mut entries = RunEntries::new(&storage, run, budget, cancel)?;
-        let mut sections = Sections {
+        let mut sections = RunIngester {
             backups: &self.0,
             meta,
             run,
@@ -155,7 +160,8 @@ impl RestoreKind {
         sections.close().await?;
         let store = self.0.store();
         for (range, written) in sections.written.into_iter().filter(|_| meta.checksum) {
-            let mut pairs = Pairs::new(store, store.timestamp().await?, &[range], &KeyRange::default());
+            let mut pairs =
+                MultiRangeScan::new(store, store.timestamp().await?, &[range], &KeyRange::default());
             let mut found = EntryDigest::default();
             while pairs.next(&mut batch).await? {
                 pace.go_on(0).await?;
@@ -187,19 +193,19 @@ impl RestoreKind {
 }
 
 /// Splits a run's entries into sections, one per table's rows or index, and ingests each section separately.
-struct Sections<'a> {
+struct RunIngester<'a> {
     backups: &'a Backups,
     meta: &'a RestoreMeta,
     run: &'a RunMeta,
     /// The ingest state of the current section. `None` if the section's table is not being restored.
-    open: Option<Section<'a>>,
+    open: Option<SectionIngest<'a>>,
     /// The key prefix of the current section in the run, with the old table id.
     prefix: Vec<u8>,
     /// The ingested key ranges that no other run overlaps, each with the digest to verify it against.
     written: Vec<(KeyRange, EntryDigest)>,
 }
 
-struct Section<'a> {
+struct SectionIngest<'a> {
     ingest: Box<dyn Ingest>,
     prefix: Vec<u8>,
     global: Option<&'a GlobalIndex>,
@@ -208,7 +214,7 @@ struct Section<'a> {
     digest: EntryDigest,
 }
 
-impl<'a> Sections<'a> {
+impl<'a> RunIngester<'a> {
     async fn write(&mut self, batch: &KvBatch) -> Result<()> {
         for (at, (key, value)) in batch.iter().enumerate() {
             background::at(at);
@@ -277,7 +283,7 @@ impl<'a> Sections<'a> {
         let ts = store.ingest_timestamp().await?;
         let range = KeyRange::new(start, end);
         let ingest = store.ingest(range.clone(), ts).await?;
-        self.open = Some(Section {
+        self.open = Some(SectionIngest {
             ingest,
             prefix,
             global,

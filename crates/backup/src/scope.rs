@@ -10,25 +10,25 @@ use crate::error::{Error, Result};
 /// The databases or tables that a statement selects. All names are lower case.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Scope {
+pub enum BackupScope {
     Everything,
     Databases(Vec<String>),
     /// Pairs of database name and table name.
     Tables(Vec<(String, String)>),
 }
 
-impl Scope {
+impl BackupScope {
     pub fn has_database(&self, name: &str) -> bool {
         match self {
-            Scope::Everything => true,
-            Scope::Databases(names) => names.iter().any(|known| known == name),
-            Scope::Tables(tables) => tables.iter().any(|(database, _)| database == name),
+            BackupScope::Everything => true,
+            BackupScope::Databases(names) => names.iter().any(|known| known == name),
+            BackupScope::Tables(tables) => tables.iter().any(|(database, _)| database == name),
         }
     }
 
     pub fn has_table(&self, database: &str, name: &str) -> bool {
         match self {
-            Scope::Tables(tables) => tables.iter().any(|(d, t)| d == database && t == name),
+            BackupScope::Tables(tables) => tables.iter().any(|(d, t)| d == database && t == name),
             _ => self.has_database(database),
         }
     }
@@ -62,14 +62,14 @@ impl Scope {
     /// optional table name.
     fn check_names<'a>(&self, known: impl Iterator<Item = (&'a str, Option<&'a str>)> + Clone) -> Result<()> {
         let missing = match self {
-            Scope::Everything => None,
-            Scope::Databases(names) => {
+            BackupScope::Everything => None,
+            BackupScope::Databases(names) => {
                 let missing = names
                     .iter()
                     .find(|name| !known.clone().any(|(d, _)| d == name.as_str()));
                 missing.map(|name| format!("database '{name}'"))
             }
-            Scope::Tables(tables) => {
+            BackupScope::Tables(tables) => {
                 let has = |of: &&(String, String)| {
                     known.clone().any(|(d, t)| d == of.0 && t == Some(of.1.as_str()))
                 };
@@ -157,16 +157,19 @@ mod tests {
     #[test]
     fn unknown_database_or_table_is_reported() {
         let known = [("a", None), ("a", Some("t")), ("b", None)];
-        let check = |scope: Scope| {
+        let check = |scope: BackupScope| {
             scope
                 .check_names(known.iter().copied())
                 .map_err(|e| e.to_string())
         };
-        let table = |d: &str, t: &str| Scope::Tables(vec![(d.into(), t.into())]);
-        assert_eq!(check(Scope::Everything), Ok(()));
-        assert_eq!(check(Scope::Databases(vec!["a".into(), "b".into()])), Ok(()));
+        let table = |d: &str, t: &str| BackupScope::Tables(vec![(d.into(), t.into())]);
+        assert_eq!(check(BackupScope::Everything), Ok(()));
         assert_eq!(
-            check(Scope::Databases(vec!["a".into(), "c".into()])),
+            check(BackupScope::Databases(vec!["a".into(), "b".into()])),
+            Ok(())
+        );
+        assert_eq!(
+            check(BackupScope::Databases(vec!["a".into(), "c".into()])),
             Err("there is no database 'c'".into())
         );
         assert_eq!(check(table("a", "t")), Ok(()));

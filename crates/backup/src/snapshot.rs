@@ -9,7 +9,7 @@ use ilmenite_store::{GcHold, KeyRange, KvBatch, Scan, ScanOptions, StoreRef, Tim
 use ilmenite_task::TaskId;
 
 use crate::error::{Error, Result};
-use crate::scope::{Scope, key_ranges, overlap};
+use crate::scope::{BackupScope, key_ranges, overlap};
 
 /// The bounds on the bytes that one subtask reads. A smaller subtask would produce needlessly small objects,
 /// and a larger one would take too long to retry.
@@ -24,7 +24,12 @@ fn hold_id(task: TaskId) -> String {
 
 /// Protects the MVCC versions at `at`, and the key ranges of the tables at that time, from garbage
 /// collection. `None` means the current time. Fails if some of the data is already gone.
-pub(crate) async fn hold(store: &StoreRef, task: TaskId, scope: &Scope, at: Option<Timestamp>) -> Result<()> {
+pub(crate) async fn hold(
+    store: &StoreRef,
+    task: TaskId,
+    scope: &BackupScope,
+    at: Option<Timestamp>,
+) -> Result<()> {
     let ts = at.unwrap_or(store.timestamp().await?);
     let held = store
         .set_gc_hold(GcHold {
@@ -61,7 +66,7 @@ pub(crate) async fn hold(store: &StoreRef, task: TaskId, scope: &Scope, at: Opti
 }
 
 /// Returns the sorted key ranges of the rows and index entries of the selected tables as of `ts`.
-pub(crate) async fn ranges(store: &StoreRef, scope: &Scope, ts: Timestamp) -> Result<Vec<KeyRange>> {
+pub(crate) async fn ranges(store: &StoreRef, scope: &BackupScope, ts: Timestamp) -> Result<Vec<KeyRange>> {
     let databases = scope.read(store, ts).await?;
     Ok(key_ranges(databases.iter().flat_map(|(_, tables)| tables)))
 }
@@ -123,22 +128,22 @@ pub(crate) fn join(regions: Vec<PlannedRange>, piece_bytes: u64) -> Vec<PlannedR
 
 /// Scans the key-value pairs of several ranges at one timestamp, in key order. A batch never spans two
 /// ranges.
-pub(crate) struct Pairs<'a> {
+pub(crate) struct MultiRangeScan<'a> {
     store: &'a StoreRef,
     ts: Timestamp,
     ranges: VecDeque<KeyRange>,
     scan: Option<Box<dyn Scan>>,
 }
 
-impl<'a> Pairs<'a> {
+impl<'a> MultiRangeScan<'a> {
     /// Creates a scan of the parts of `ranges` that fall inside `within`.
     pub(crate) fn new(
         store: &'a StoreRef,
         ts: Timestamp,
         ranges: &[KeyRange],
         within: &KeyRange,
-    ) -> Pairs<'a> {
-        Pairs {
+    ) -> MultiRangeScan<'a> {
+        MultiRangeScan {
             store,
             ts,
             ranges: ranges.iter().filter_map(|range| overlap(range, within)).collect(),

@@ -30,7 +30,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::pacing::ALL;
-pub use runtime::Background;
+pub use runtime::BackgroundRuntime;
 pub use steward::{leaves_a_processor, start_steward};
 
 /// The time slice: how long a background thread works before it yields.
@@ -60,7 +60,7 @@ const MAX_HELD_TURN: Duration = Duration::from_millis(100);
 const MAX_HELD: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy)]
-struct Turn {
+struct TimeSlice {
     since: Instant,
     /// The microseconds of yield budget earned per microsecond of work.
     patience: i64,
@@ -125,8 +125,8 @@ impl Priority {
 
 thread_local! {
     /// The current time slice, or `None` if this is not a background thread.
-    static TURNS: Cell<Option<Turn>> = const { Cell::new(None) };
-    /// The number of live `Urgent` guards on this thread. It is positive while another thread waits for this
+    static TURNS: Cell<Option<TimeSlice>> = const { Cell::new(None) };
+    /// The number of live `ThrottleExemption` guards on this thread. It is positive while another thread waits for this
     /// thread's work.
     static URGENT: Cell<u32> = const { Cell::new(0) };
 }
@@ -134,14 +134,14 @@ thread_local! {
 /// A guard that exempts its thread from throttling, for use while the thread holds a resource that other
 /// threads need.
 #[must_use]
-pub struct Urgent(());
+pub struct ThrottleExemption(());
 
-pub fn urgent() -> Urgent {
+pub fn urgent() -> ThrottleExemption {
     URGENT.set(URGENT.get() + 1);
-    Urgent(())
+    ThrottleExemption(())
 }
 
-impl Drop for Urgent {
+impl Drop for ThrottleExemption {
     fn drop(&mut self) {
         URGENT.set(URGENT.get().saturating_sub(1));
     }
@@ -149,7 +149,7 @@ impl Drop for Urgent {
 
 /// Marks the calling thread as a background thread. Threads that it spawns do not inherit the mark.
 pub fn enter() {
-    TURNS.set(Some(Turn::begin(PATIENCE)));
+    TURNS.set(Some(TimeSlice::begin(PATIENCE)));
     steward::enrol();
 }
 
@@ -157,13 +157,13 @@ pub fn enter() {
 /// throttled.
 pub fn enter_engine() {
     if !entered() {
-        TURNS.set(Some(Turn::begin(ENGINE_PATIENCE)));
+        TURNS.set(Some(TimeSlice::begin(ENGINE_PATIENCE)));
     }
 }
 
-impl Turn {
+impl TimeSlice {
     fn begin(patience: i64) -> Self {
-        Turn {
+        TimeSlice {
             since: Instant::now(),
             patience,
             patience_micros: 0,
@@ -211,7 +211,7 @@ pub fn at(piece: usize) {
 /// longer each time.
 pub fn has_waited() {
     if let Some(turn) = TURNS.get() {
-        TURNS.set(Some(Turn {
+        TURNS.set(Some(TimeSlice {
             since: Instant::now(),
             ..turn
         }));
@@ -226,7 +226,7 @@ fn held_for(worked: Duration, share: u32, is_in_the_way: bool) -> Duration {
 }
 
 #[cold]
-fn end_turn(turn: Turn, worked: Duration) {
+fn end_turn(turn: TimeSlice, worked: Duration) {
     let share = SHARE.load(Ordering::Relaxed);
     let may_be_held = turn.patience == PATIENCE && URGENT.get() == 0;
     if may_be_held {
@@ -238,7 +238,7 @@ fn end_turn(turn: Turn, worked: Duration) {
     let is_in_the_way = statements() != turn.statements && !is_of_idle_class;
     if may_be_held && share < ALL {
         std::thread::sleep(held_for(worked, share, is_in_the_way));
-        TURNS.set(Some(Turn {
+        TURNS.set(Some(TimeSlice {
             since: Instant::now(),
             statements: statements(),
             ..turn
@@ -257,7 +257,7 @@ fn end_turn(turn: Turn, worked: Duration) {
         let began = std::mem::replace(&mut since, Instant::now());
         patience_micros = (patience_micros - micros(since - began)).max(-MAX_OWED_MICROS);
     }
-    TURNS.set(Some(Turn {
+    TURNS.set(Some(TimeSlice {
         since,
         patience_micros,
         statements: statements(),
@@ -302,9 +302,9 @@ mod tests {
     fn a_time_slice_ends_with_a_sleep_if_statements_arrived() {
         let rested = || {
             let began = Instant::now();
-            let turn = Turn {
+            let turn = TimeSlice {
                 patience_micros: MAX_PATIENCE_MICROS,
-                ..Turn::begin(PATIENCE)
+                ..TimeSlice::begin(PATIENCE)
             };
             note_statement();
             end_turn(turn, TURN);
@@ -313,9 +313,9 @@ mod tests {
         };
         assert!((0..10).all(|_| rested()));
         // A thread with no yield budget keeps working.
-        let turn = Turn {
+        let turn = TimeSlice {
             patience_micros: -MAX_OWED_MICROS,
-            ..Turn::begin(PATIENCE)
+            ..TimeSlice::begin(PATIENCE)
         };
         note_statement();
         end_turn(turn, TURN);
@@ -344,9 +344,9 @@ mod tests {
 
     #[test]
     fn the_yield_budget_is_bounded_and_replenished_by_work() {
-        let turn = |patience_micros| Turn {
+        let turn = |patience_micros| TimeSlice {
             patience_micros,
-            ..Turn::begin(PATIENCE)
+            ..TimeSlice::begin(PATIENCE)
         };
         let after = |before: i64, worked_ms: u64| {
             end_turn(turn(before), Duration::from_millis(worked_ms));

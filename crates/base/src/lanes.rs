@@ -40,13 +40,13 @@ impl Lanes {
     pub async fn run<T: Send + 'static>(self, work: impl Future<Output = T> + Send + 'static) -> T {
         let mut work: Work<T> = Box::pin(work);
         loop {
-            work = match InLane(Some(work), Lane::Short).await {
-                Step::Done(value) => return value,
-                Step::Leaves(work) => work,
+            work = match LaneFuture(Some(work), Lane::Short).await {
+                LanePollResult::Done(value) => return value,
+                LanePollResult::Leaves(work) => work,
             };
-            work = match self.long.spawn(InLane(Some(work), Lane::Long)).await {
-                Ok(Step::Done(value)) => return value,
-                Ok(Step::Leaves(work)) => work,
+            work = match self.long.spawn(LaneFuture(Some(work), Lane::Long)).await {
+                Ok(LanePollResult::Done(value)) => return value,
+                Ok(LanePollResult::Leaves(work)) => work,
                 Err(e) if e.is_panic() => resume_unwind(e.into_panic()),
                 // The runtime is shutting down, which also drops this waiting task.
                 Err(_) => std::future::pending().await,
@@ -57,32 +57,32 @@ impl Lanes {
 
 type Work<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-enum Step<T> {
+enum LanePollResult<T> {
     Done(T),
     /// The future has yielded and must continue in the other lane.
     Leaves(Work<T>),
 }
 
 /// A future that polls the work until it completes or asks to leave the given lane.
-struct InLane<T>(Option<Work<T>>, Lane);
+struct LaneFuture<T>(Option<Work<T>>, Lane);
 
-impl<T> Future for InLane<T> {
-    type Output = Step<T>;
+impl<T> Future for LaneFuture<T> {
+    type Output = LanePollResult<T>;
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Step<T>> {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<LanePollResult<T>> {
         let lane = self.1;
         let Some(work) = &mut self.0 else {
             return Poll::Pending;
         };
         WANTED.set(None);
         match work.as_mut().poll(cx) {
-            Poll::Ready(value) => Poll::Ready(Step::Done(value)),
+            Poll::Ready(value) => Poll::Ready(LanePollResult::Done(value)),
             Poll::Pending if WANTED.take().is_some_and(|wanted| wanted != lane) => {
                 // The waker that the future registered becomes stale. That is safe, because the other lane
                 // polls the future immediately.
                 self.0
                     .take()
-                    .map_or(Poll::Pending, |work| Poll::Ready(Step::Leaves(work)))
+                    .map_or(Poll::Pending, |work| Poll::Ready(LanePollResult::Leaves(work)))
             }
             Poll::Pending => Poll::Pending,
         }

@@ -30,5 +30,5 @@ mod simulated;
 pub use aside::off_the_runtime;
 pub use error_class::ErrorClass;
 pub use notifier::{Notifier, Subscription};
-pub use retry::{Attempts, RetryPolicy};
-pub use simulated::{Simulated, simulate};
+pub use retry::{RetryPolicy, RetryState};
+pub use simulated::{SimulatedEnvironment, simulate};

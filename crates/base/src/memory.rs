@@ -1,8 +1,8 @@
 //! Accounts for memory across the whole process. It provides the process limit ([`set_limit`]), the resident
-//! size ([`resident_bytes`]), and one [`Tracker`] per client.
+//! size ([`resident_bytes`]), and one [`MemoryTracker`] per client.
 //!
-//! Code that allocates a lot first reserves the amount as a [`Held`] on its client's tracker. A large value
-//! that is passed around carries its own reservation ([`Held::with`]) until its last reference is dropped.
+//! Code that allocates a lot first reserves the amount as a [`MemoryReservation`] on its client's tracker. A large value
+//! that is passed around carries its own reservation ([`MemoryReservation::with`]) until its last reference is dropped.
 //! Small values are counted by the code that accumulates many of them.
 
 use std::fs::File;
@@ -100,37 +100,37 @@ fn group_limit(root: &Path, groups: &str) -> Option<u64> {
 
 /// The error returned when a memory reservation is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Exhausted {
+pub struct MemoryExhausted {
     pub owner: u64,
-    pub what: Room,
+    pub what: MemoryLimitKind,
 }
 
 /// The memory limit that a reservation exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Room {
+pub enum MemoryLimitKind {
     Quota,
     Process,
 }
 
 /// Counts the bytes that one client holds, and enforces the client's quota and the process limit.
 #[derive(Debug)]
-pub struct Tracker {
+pub struct MemoryTracker {
     /// The client's connection id.
     owner: u64,
     used: AtomicU64,
     quota: AtomicU64,
 }
 
-impl Default for Tracker {
+impl Default for MemoryTracker {
     /// Returns a tracker with no quota and no owning connection.
     fn default() -> Self {
-        Tracker::new(0)
+        MemoryTracker::new(0)
     }
 }
 
-impl Tracker {
+impl MemoryTracker {
     pub fn new(owner: u64) -> Self {
-        Tracker {
+        MemoryTracker {
             owner,
             used: AtomicU64::new(0),
             quota: AtomicU64::new(u64::MAX),
@@ -162,14 +162,14 @@ impl Tracker {
     }
 
     /// Returns an empty reservation that can grow later.
-    pub fn holder(self: &Arc<Self>) -> Held {
-        Held {
+    pub fn holder(self: &Arc<Self>) -> MemoryReservation {
+        MemoryReservation {
             tracker: self.clone(),
             bytes: 0,
         }
     }
 
-    pub fn hold(self: &Arc<Self>, bytes: u64) -> Result<Held, Exhausted> {
+    pub fn hold(self: &Arc<Self>, bytes: u64) -> Result<MemoryReservation, MemoryExhausted> {
         let mut held = self.holder();
         held.grow(bytes)?;
         Ok(held)
@@ -177,14 +177,14 @@ impl Tracker {
 
     /// Attaches a memory reservation to `value` if it is large. The reservation lasts until every clone and
     /// slice of the value is dropped.
-    pub fn counted(self: &Arc<Self>, value: Bytes) -> Result<Bytes, Exhausted> {
+    pub fn counted(self: &Arc<Self>, value: Bytes) -> Result<Bytes, MemoryExhausted> {
         if value.len() < LARGE_VALUE_BYTES {
             return Ok(value);
         }
         Ok(self.hold(value.len() as u64)?.with(value))
     }
 
-    fn take(&self, bytes: u64) -> Result<(), Exhausted> {
+    fn take(&self, bytes: u64) -> Result<(), MemoryExhausted> {
         let before = self.used.fetch_add(bytes, Ordering::Relaxed);
         let used = before + bytes;
         let looks = used / LOOK_BYTES - before / LOOK_BYTES;
@@ -193,14 +193,18 @@ impl Tracker {
         }
         let quota = self.quota_bytes();
         let what = if used > quota {
-            if quota == 0 { Room::Process } else { Room::Quota }
+            if quota == 0 {
+                MemoryLimitKind::Process
+            } else {
+                MemoryLimitKind::Quota
+            }
         } else if looks > 0 && (used > SMALL_HOLDER_BYTES || bytes >= LOOK_BYTES) && is_full(bytes) {
-            Room::Process
+            MemoryLimitKind::Process
         } else {
             return Ok(());
         };
         self.give_back(bytes);
-        Err(Exhausted {
+        Err(MemoryExhausted {
             owner: self.owner,
             what,
         })
@@ -243,14 +247,14 @@ fn is_crowded(held: u64) -> bool {
 
 /// A memory reservation against a client's quota. Dropping it releases the reservation.
 #[derive(Debug)]
-pub struct Held {
-    tracker: Arc<Tracker>,
+pub struct MemoryReservation {
+    tracker: Arc<MemoryTracker>,
     bytes: u64,
 }
 
-impl Held {
+impl MemoryReservation {
     /// Reserves `bytes` more. On error, the reservation is unchanged.
-    pub fn grow(&mut self, bytes: u64) -> Result<(), Exhausted> {
+    pub fn grow(&mut self, bytes: u64) -> Result<(), MemoryExhausted> {
         self.tracker.take(bytes)?;
         self.bytes += bytes;
         Ok(())
@@ -287,7 +291,7 @@ impl Held {
     /// Attaches this reservation to `value`. The reservation is released when the last clone or slice of the
     /// value is dropped.
     pub fn with(self, value: Bytes) -> Bytes {
-        struct Counted(Bytes, #[allow(dead_code)] Held);
+        struct Counted(Bytes, #[allow(dead_code)] MemoryReservation);
         impl AsRef<[u8]> for Counted {
             fn as_ref(&self) -> &[u8] {
                 &self.0
@@ -297,7 +301,7 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for MemoryReservation {
     fn drop(&mut self) {
         self.reset();
     }
@@ -309,13 +313,13 @@ mod tests {
 
     #[test]
     fn the_quota_is_enforced_and_reservations_are_released() {
-        let tracker = Arc::new(Tracker::new(7));
+        let tracker = Arc::new(MemoryTracker::new(7));
         tracker.set_quota(1000);
         let mut held = tracker.hold(600).unwrap();
         assert!(!held.try_grow(151) && held.try_grow(150));
         assert!(held.grow(251).is_err() && held.grow(250).is_ok());
         let refused = tracker.hold(1).unwrap_err();
-        assert_eq!((refused.owner, refused.what), (7, Room::Quota));
+        assert_eq!((refused.owner, refused.what), (7, MemoryLimitKind::Quota));
         assert_eq!(tracker.used_bytes(), 1000);
         held.reset();
         assert_eq!(tracker.used_bytes(), 0);
@@ -325,7 +329,7 @@ mod tests {
 
     #[test]
     fn a_large_value_is_counted_once_until_its_last_slice_is_dropped() {
-        let tracker = Arc::new(Tracker::default());
+        let tracker = Arc::new(MemoryTracker::default());
         let small = tracker.counted(Bytes::from_static(b"x")).unwrap();
         assert_eq!((&small[..], tracker.used_bytes()), (&b"x"[..], 0));
         let value = tracker.counted(vec![1; LARGE_VALUE_BYTES].into()).unwrap();

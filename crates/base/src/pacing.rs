@@ -73,15 +73,15 @@ fn bound_of(class: usize) -> Duration {
 
 /// A histogram of this process's statement latencies over an interval.
 #[derive(Debug, Clone)]
-pub struct Latencies([u64; CLASSES]);
+pub struct LatencyHistogram([u64; CLASSES]);
 
-impl Default for Latencies {
+impl Default for LatencyHistogram {
     fn default() -> Self {
-        Latencies([0; CLASSES])
+        LatencyHistogram([0; CLASSES])
     }
 }
 
-impl Latencies {
+impl LatencyHistogram {
     /// Adds the latencies recorded since the previous call. The call drains the global histogram, so there
     /// must be only one caller.
     pub fn gather(&mut self) {
@@ -109,7 +109,7 @@ impl Latencies {
 
 /// The statement load observed in one interval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Load {
+pub enum StatementLoad {
     /// Almost no statements are arriving.
     Idle,
     P99(Duration),
@@ -119,7 +119,7 @@ pub enum Load {
 
 /// The background work that ran concurrently with statements during one interval.
 #[derive(Debug, Clone, Copy)]
-pub struct Work {
+pub struct BackgroundActivity {
     /// Whether this node did any background work. If it did none, the interval does not show which share
     /// statements tolerate.
     pub is_here: bool,
@@ -129,13 +129,13 @@ pub struct Work {
 
 /// Estimates the baseline p99 latency, which statements have when no background work interferes.
 #[derive(Debug, Clone, Default)]
-struct Unhindered {
+struct BaselineLatency {
     /// The p99 latencies of recent intervals without interference, newest first.
     p99s: VecDeque<Duration>,
     whiles_ago: u32,
 }
 
-impl Unhindered {
+impl BaselineLatency {
     /// Records one interval. `p99` is `None` if background work interfered with statements during the
     /// interval.
     fn note(&mut self, p99: Option<Duration>) {
@@ -159,7 +159,7 @@ impl Unhindered {
 
 /// A feedback controller that computes the share of time that background work may use.
 #[derive(Debug, Clone)]
-pub struct Governor {
+pub struct ThrottleController {
     share: f64,
     /// The fraction of a full adjustment step that is applied.
     gain: f64,
@@ -167,43 +167,43 @@ pub struct Governor {
     had_room: Option<bool>,
     /// The number of further intervals without background work for which the share is retained.
     remembered: u32,
-    unhindered: Unhindered,
+    unhindered: BaselineLatency,
     /// The baseline p99 latency, if it exceeds the target.
     anyway: Option<Duration>,
     /// The share that was in effect when the baseline latency last exceeded the target.
     borne_anyway: f64,
 }
 
-impl Default for Governor {
+impl Default for ThrottleController {
     fn default() -> Self {
-        Governor {
+        ThrottleController {
             share: CAREFUL,
             gain: 1.0,
             had_room: None,
             remembered: 0,
-            unhindered: Unhindered::default(),
+            unhindered: BaselineLatency::default(),
             anyway: None,
             borne_anyway: CAREFUL,
         }
     }
 }
 
-impl Governor {
+impl ThrottleController {
     /// Updates the share from one interval's measurements.
-    pub fn judge(&mut self, load: Load, target: Duration, work: Work) {
+    pub fn judge(&mut self, load: StatementLoad, target: Duration, work: BackgroundActivity) {
         match load {
-            Load::Idle => {
-                *self = Governor {
+            StatementLoad::Idle => {
+                *self = ThrottleController {
                     share: 1.0,
-                    ..Governor::default()
+                    ..ThrottleController::default()
                 }
             }
-            Load::P99(took) => self.learn(took, target, work),
-            Load::Unknown => self.share = self.share.min(CAREFUL),
+            StatementLoad::P99(took) => self.learn(took, target, work),
+            StatementLoad::Unknown => self.share = self.share.min(CAREFUL),
         }
     }
 
-    fn learn(&mut self, took: Duration, target: Duration, work: Work) {
+    fn learn(&mut self, took: Duration, target: Duration, work: BackgroundActivity) {
         let is_hindered = work.hinders_elsewhere || (work.is_here && self.hinders());
         self.unhindered.note((!is_hindered).then_some(took));
         let before = std::mem::replace(
@@ -270,8 +270,8 @@ impl Governor {
 mod tests {
     use super::*;
 
-    fn here(is_here: bool) -> Work {
-        Work {
+    fn here(is_here: bool) -> BackgroundActivity {
+        BackgroundActivity {
             is_here,
             hinders_elsewhere: false,
         }
@@ -299,7 +299,7 @@ mod tests {
                 "{time:?}, {bound:?}"
             );
         }
-        let mut of = Latencies::default();
+        let mut of = LatencyHistogram::default();
         assert_eq!(of.p99(), Duration::ZERO);
         of.0[class_of(Duration::from_millis(1))] = 980;
         of.0[class_of(Duration::from_millis(50))] = 20;
@@ -312,15 +312,15 @@ mod tests {
     fn the_learned_share_survives_a_short_gap_in_background_work() {
         let target = Duration::from_millis(5);
         for (took, whiles, borne) in [(target * 9, 4, 30), (target / 9, 50, ALL)] {
-            let mut governor = Governor::default();
+            let mut governor = ThrottleController::default();
             for _ in 0..whiles {
-                governor.judge(Load::P99(took), target, here(true));
+                governor.judge(StatementLoad::P99(took), target, here(true));
             }
             for _ in 0..REMEMBERED_WHILES {
-                governor.judge(Load::P99(target / 2), target, here(false));
+                governor.judge(StatementLoad::P99(target / 2), target, here(false));
                 assert_eq!(governor.share(), borne);
             }
-            governor.judge(Load::P99(target / 2), target, here(false));
+            governor.judge(StatementLoad::P99(target / 2), target, here(false));
             assert_eq!(governor.share(), ALL / 4, "the next build begins with care");
         }
     }
@@ -331,14 +331,14 @@ mod tests {
     fn the_latency_target_is_met_and_background_work_progresses() {
         let target = Duration::from_millis(5);
         let takes = |share: u32| Duration::from_micros(2_000 + 20 * u64::from(share));
-        let mut governor = Governor::default();
+        let mut governor = ThrottleController::default();
         let mut judged = |load, has_worked| {
             governor.judge(load, target, here(has_worked));
             governor.share()
         };
         let (mut share, mut shares, mut missed) = (0, 0, 0);
         for second in 0..200 {
-            share = judged(Load::P99(takes(share)), true);
+            share = judged(StatementLoad::P99(takes(share)), true);
             if second >= 20 {
                 shares += share;
                 missed += u32::from(takes(share) > target);
@@ -348,16 +348,20 @@ mod tests {
         assert!((110..=150).contains(&(shares / 180)), "{}", shares / 180);
         assert_eq!(missed, 0);
 
-        assert_eq!(judged(Load::Idle, true), ALL, "nobody is in need of the time");
-        assert_eq!(judged(Load::Unknown, true), ALL / 4, "no word, no haste");
-        judged(Load::Idle, false);
         assert_eq!(
-            judged(Load::P99(target / 9), false),
+            judged(StatementLoad::Idle, true),
+            ALL,
+            "nobody is in need of the time"
+        );
+        assert_eq!(judged(StatementLoad::Unknown, true), ALL / 4, "no word, no haste");
+        judged(StatementLoad::Idle, false);
+        assert_eq!(
+            judged(StatementLoad::P99(target / 9), false),
             ALL / 4,
             "it begins with care"
         );
         for _ in 0..100 {
-            share = judged(Load::P99(Duration::from_secs(9)), true);
+            share = judged(StatementLoad::P99(Duration::from_secs(9)), true);
         }
         assert!(share >= 30, "it gets on, whatever there is");
     }
@@ -366,10 +370,10 @@ mod tests {
     #[test]
     fn the_share_ignores_noise_but_reacts_to_sustained_high_latency() {
         let target = Duration::from_millis(5);
-        let mut governor = Governor::default();
+        let mut governor = ThrottleController::default();
         let mut judged = |times: f64| {
             let took = AIM * (0.8 + 0.5 * governor.share) * times;
-            governor.judge(Load::P99(target.mul_f64(took)), target, here(true));
+            governor.judge(StatementLoad::P99(target.mul_f64(took)), target, here(true));
             governor.share()
         };
         let chance = [0.7, 1.4, 0.9, 1.1, 1.0 / 1.1, 9.0, 0.75, 1.2];
@@ -383,12 +387,17 @@ mod tests {
 
     /// Returns the mean share over `whiles` intervals with a target of 1 ms. `ms` maps a share to the
     /// statement latency in milliseconds.
-    fn mean_share(governor: &mut Governor, whiles: u32, work: Work, ms: impl Fn(f64) -> f64) -> u32 {
+    fn mean_share(
+        governor: &mut ThrottleController,
+        whiles: u32,
+        work: BackgroundActivity,
+        ms: impl Fn(f64) -> f64,
+    ) -> u32 {
         let chance = [0.7, 1.4, 0.9, 1.1, 1.0 / 1.1, 3.0, 0.75, 1.2, 0.8];
         let judged = |at: u32| {
             let took = ms(governor.share) * chance[at as usize % chance.len()];
             let target = Duration::from_millis(1);
-            governor.judge(Load::P99(target.mul_f64(took)), target, work);
+            governor.judge(StatementLoad::P99(target.mul_f64(took)), target, work);
             governor.share()
         };
         (0..whiles).map(judged).sum::<u32>() / whiles
@@ -397,7 +406,7 @@ mod tests {
     /// Background work must not stay throttled to its minimum when something else makes statements slow.
     #[test]
     fn work_is_not_throttled_for_latency_that_it_does_not_cause() {
-        let mut governor = Governor::default();
+        let mut governor = ThrottleController::default();
         let of_others = mean_share(&mut governor, 1000, here(true), |_| 3.0);
         assert!(of_others > 600, "{of_others}");
         // The latency that background work adds is still bounded: it reaches the tolerated fifth at a share
@@ -416,8 +425,8 @@ mod tests {
     /// shares.
     #[test]
     fn work_on_another_node_does_not_count_as_baseline_latency() {
-        let mut governor = Governor::default();
-        let beside_another = Work {
+        let mut governor = ThrottleController::default();
+        let beside_another = BackgroundActivity {
             is_here: true,
             hinders_elsewhere: true,
         };

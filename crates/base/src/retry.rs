@@ -44,8 +44,8 @@ impl RetryPolicy {
     }
 
     /// Starts tracking the attempts of one operation.
-    pub fn begin(self) -> Attempts {
-        Attempts {
+    pub fn begin(self) -> RetryState {
+        RetryState {
             policy: self,
             began: Instant::now(),
             failed: 0,
@@ -55,13 +55,13 @@ impl RetryPolicy {
 
 /// The retry state of one operation under a `RetryPolicy`.
 #[derive(Debug)]
-pub struct Attempts {
+pub struct RetryState {
     policy: RetryPolicy,
     began: Instant,
     failed: u32,
 }
 
-impl Attempts {
+impl RetryState {
     /// Returns the number of the current attempt, counted from 1.
     pub fn number(&self) -> u32 {
         self.failed + 1

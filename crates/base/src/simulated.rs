@@ -6,23 +6,23 @@ use std::cell::RefCell;
 use rand::rngs::StdRng;
 
 /// A simulated clock and random number generator.
-pub struct Simulated {
+pub struct SimulatedEnvironment {
     pub rng: StdRng,
     /// The simulated clock, in milliseconds since the Unix epoch.
     pub wall_ms: Box<dyn Fn() -> u64>,
 }
 
 thread_local! {
-    static REPLACED: RefCell<Option<Simulated>> = const { RefCell::new(None) };
+    static REPLACED: RefCell<Option<SimulatedEnvironment>> = const { RefCell::new(None) };
 }
 
 /// Installs a simulated clock and random number generator for the calling thread. `None` restores the real
 /// ones.
-pub fn simulate(simulated: Option<Simulated>) {
+pub fn simulate(simulated: Option<SimulatedEnvironment>) {
     REPLACED.with(|replaced| *replaced.borrow_mut() = simulated);
 }
 
-pub(crate) fn with<T>(simulated: impl FnOnce(&mut Simulated) -> T, real: impl FnOnce() -> T) -> T {
+pub(crate) fn with<T>(simulated: impl FnOnce(&mut SimulatedEnvironment) -> T, real: impl FnOnce() -> T) -> T {
     REPLACED.with(|replaced| match &mut *replaced.borrow_mut() {
         Some(replacement) => simulated(replacement),
         None => real(),
@@ -39,7 +39,7 @@ mod tests {
     #[test]
     fn a_seeded_thread_is_deterministic() {
         let draw = || {
-            simulate(Some(Simulated {
+            simulate(Some(SimulatedEnvironment {
                 rng: StdRng::seed_from_u64(7),
                 wall_ms: Box::new(|| 42),
             }));

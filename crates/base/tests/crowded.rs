@@ -4,13 +4,13 @@
 use std::hint::black_box;
 use std::sync::Arc;
 
-use ilmenite_base::memory::{SMALL_HOLDER_BYTES, Tracker, resident_bytes, set_limit};
+use ilmenite_base::memory::{MemoryTracker, SMALL_HOLDER_BYTES, resident_bytes, set_limit};
 
 #[test]
 fn spillable_reservations_are_refused_before_the_process_limit() {
     let uncounted = black_box(vec![1u8; 192 << 20]);
     let resident = resident_bytes().expect("/proc");
-    let tracker = Arc::new(Tracker::default());
+    let tracker = Arc::new(MemoryTracker::default());
     let mut held = tracker.holder();
     set_limit(resident / 3 * 4, || {});
     assert!(held.try_grow(SMALL_HOLDER_BYTES / 2), "who holds little goes on");

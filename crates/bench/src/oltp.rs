@@ -28,7 +28,7 @@ pub(crate) struct OltpOptions {
 
 /// The results of one sysbench run.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct Figures {
+pub(crate) struct SysbenchResult {
     pub transactions_per_s: f64,
     pub queries_per_s: f64,
     pub p99_ms: f64,
@@ -57,7 +57,11 @@ async fn prepare_inserts(address: Address) -> Result<(), String> {
     mysql::run(&mut conn, &format!("ALTER TABLE {table} ADD INDEX k_1 (k)")).await
 }
 
-pub(crate) async fn run(address: Address, mix: Oltp, options: &OltpOptions) -> Result<Figures, String> {
+pub(crate) async fn run(
+    address: Address,
+    mix: Oltp,
+    options: &OltpOptions,
+) -> Result<SysbenchResult, String> {
     let database = match mix {
         Oltp::Insert => {
             prepare_inserts(address).await?;
@@ -75,7 +79,7 @@ async fn sysbench(
     mix: Oltp,
     options: &OltpOptions,
     seconds: u64,
-) -> Result<Figures, String> {
+) -> Result<SysbenchResult, String> {
     let mut command = Command::new(&options.sysbench);
     command.arg(mix.script()).args([
         "--db-driver=mysql".to_owned(),
@@ -96,7 +100,7 @@ async fn sysbench(
     parse(&said, seconds).ok_or_else(|| format!("cannot parse the output of sysbench:\n{said}"))
 }
 
-fn parse(said: &str, seconds: u64) -> Option<Figures> {
+fn parse(said: &str, seconds: u64) -> Option<SysbenchResult> {
     let after = |name: &str| {
         let rest = said.split_once(name)?.1;
         rest.split_whitespace().next()?.parse::<f64>().ok()
@@ -106,7 +110,7 @@ fn parse(said: &str, seconds: u64) -> Option<Figures> {
         let rest = said.split_once(name)?.1.split_once('(')?.1;
         rest.split_whitespace().next()?.parse::<f64>().ok()
     };
-    Some(Figures {
+    Some(SysbenchResult {
         transactions_per_s: rate("transactions:")?,
         queries_per_s: rate("queries:")?,
         p99_ms: after("99th percentile:")?,
@@ -141,7 +145,7 @@ Latency (ms):
          99th percentile:                      153.02
          sum:                                48106.81
 ";
-        let expected = Figures {
+        let expected = SysbenchResult {
             transactions_per_s: 199.26,
             queries_per_s: 3985.19,
             p99_ms: 153.02,

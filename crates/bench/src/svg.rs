@@ -35,14 +35,14 @@ fn escape(text: &str) -> String {
         .replace('>', "&gt;")
 }
 
-struct Picture {
+struct SvgCanvas {
     body: String,
     width: u32,
 }
 
-impl Picture {
-    fn new(width: u32) -> Picture {
-        Picture {
+impl SvgCanvas {
+    fn new(width: u32) -> SvgCanvas {
+        SvgCanvas {
             body: String::new(),
             width,
         }
@@ -80,7 +80,7 @@ pub(crate) fn bars(title: &str, groups: &[BarGroup]) -> String {
     const LEFT: f64 = 190.0;
     const SPACE: f64 = WIDTH as f64 - LEFT - 90.0;
     const STEP: f64 = 20.0;
-    let mut picture = Picture::new(WIDTH);
+    let mut picture = SvgCanvas::new(WIDTH);
     let mut y = 20.0;
     picture.text(10.0, y, "start", title);
     for group in groups {
@@ -121,7 +121,7 @@ pub(crate) fn lines(title: &str, x_unit: &str, y_unit: &str, lines: &[Line]) -> 
     const RIGHT: f64 = 540.0;
     const TOP: f64 = 50.0;
     const BOTTOM: f64 = HEIGHT - 40.0;
-    let mut picture = Picture::new(WIDTH);
+    let mut picture = SvgCanvas::new(WIDTH);
     picture.text(10.0, 20.0, "start", title);
     picture.text(10.0, 38.0, "start", y_unit);
     picture.text(RIGHT, HEIGHT - 8.0, "end", x_unit);

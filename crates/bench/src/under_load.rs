@@ -41,22 +41,22 @@ pub(crate) struct LoadOptions {
 
 /// The build time and the client measurements of all three phases.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct Figures {
+pub(crate) struct UnderLoadResult {
     pub build_seconds: f64,
     pub full_per_s: f64,
-    pub without: Phase,
-    pub with: Phase,
+    pub without: ClientPhaseStats,
+    pub with: ClientPhaseStats,
 }
 
 /// Client throughput and statement latency during one phase.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub(crate) struct Phase {
+pub(crate) struct ClientPhaseStats {
     pub transactions_per_s: f64,
     pub p99_ms: f64,
     pub max_ms: f64,
 }
 
-impl Figures {
+impl UnderLoadResult {
     /// Returns the throughput lost during the build, as a percentage of the throughput without a build.
     pub(crate) fn loss_percent(&self) -> f64 {
         if self.without.transactions_per_s == 0.0 {
@@ -85,7 +85,7 @@ pub(crate) async fn run(
     variant: &str,
     index: Index,
     options: &LoadOptions,
-) -> Result<Option<Figures>, String> {
+) -> Result<Option<UnderLoadResult>, String> {
     let Some(address) = peer.mysql() else {
         return Ok(None);
     };
@@ -102,7 +102,7 @@ pub(crate) async fn run(
     let clients = start(Some(rate)).await?;
     let built = peer.build(variant, index).await;
     let with = clients.stop().await?;
-    Ok(Some(Figures {
+    Ok(Some(UnderLoadResult {
         build_seconds: built?.seconds,
         full_per_s: full.transactions_per_s,
         without,
@@ -145,7 +145,7 @@ impl Clients {
         Ok(Clients { began, stop, running })
     }
 
-    pub(crate) async fn stop(mut self) -> Result<Phase, String> {
+    pub(crate) async fn stop(mut self) -> Result<ClientPhaseStats, String> {
         let seconds = self.began.elapsed().as_secs_f64();
         self.stop.store(true, Ordering::Relaxed);
         let (mut transactions, mut all) = (0, Histogram::default());
@@ -154,7 +154,7 @@ impl Clients {
             transactions += count;
             all.add(&latencies);
         }
-        Ok(Phase {
+        Ok(ClientPhaseStats {
             transactions_per_s: transactions as f64 / seconds.max(1e-9),
             p99_ms: all.percentile_ms(0.99),
             max_ms: all.max_ms(),
@@ -299,18 +299,18 @@ mod tests {
 
     #[test]
     fn throughput_loss_is_relative_to_the_phase_without_a_build() {
-        let phase = |transactions_per_s| Phase {
+        let phase = |transactions_per_s| ClientPhaseStats {
             transactions_per_s,
-            ..Phase::default()
+            ..ClientPhaseStats::default()
         };
-        let figures = Figures {
+        let figures = UnderLoadResult {
             build_seconds: 1.0,
             full_per_s: 300.0,
             without: phase(200.0),
             with: phase(190.0),
         };
         assert!((figures.loss_percent() - 5.0).abs() < 1e-9);
-        let none = Figures {
+        let none = UnderLoadResult {
             without: phase(0.0),
             ..figures
         };

@@ -74,15 +74,20 @@ impl FromStr for Workload {
 /// The definition of one index in a build: its name, its uniqueness, and its column list in MySQL and
 /// PostgreSQL syntax.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Part {
+pub(crate) struct BenchIndexDefinition {
     pub name: &'static str,
     pub unique: bool,
     pub mysql: &'static str,
     pub postgres: &'static str,
 }
 
-const fn part(name: &'static str, unique: bool, mysql: &'static str, postgres: &'static str) -> Part {
-    Part {
+const fn part(
+    name: &'static str,
+    unique: bool,
+    mysql: &'static str,
+    postgres: &'static str,
+) -> BenchIndexDefinition {
+    BenchIndexDefinition {
         name,
         unique,
         mysql,
@@ -90,16 +95,16 @@ const fn part(name: &'static str, unique: bool, mysql: &'static str, postgres: &
     }
 }
 
-const BY_K: Part = part("i_k", false, "k", "k");
-const BY_C: Part = part("i_c", false, "c", "c");
+const BY_K: BenchIndexDefinition = part("i_k", false, "k", "k");
+const BY_C: BenchIndexDefinition = part("i_c", false, "c", "c");
 /// PostgreSQL has no prefix indexes, so it uses the equivalent expression index.
-const BY_K_C20: Part = part("i_k_c", false, "k, c(20)", "k, left(c, 20)");
-const BY_UNIQUE_U: Part = part("u_u", true, "u", "u");
-const BY_U: Part = part("i_u", false, "u", "u");
-const BY_K_U: Part = part("i_k_u", false, "k, u", "k, u");
+const BY_K_C20: BenchIndexDefinition = part("i_k_c", false, "k, c(20)", "k, left(c, 20)");
+const BY_UNIQUE_U: BenchIndexDefinition = part("u_u", true, "u", "u");
+const BY_U: BenchIndexDefinition = part("i_u", false, "u", "u");
+const BY_K_U: BenchIndexDefinition = part("i_k_u", false, "k, u", "k, u");
 
 impl Index {
-    pub(crate) fn parts(self) -> &'static [Part] {
+    pub(crate) fn parts(self) -> &'static [BenchIndexDefinition] {
         match self {
             Index::K => &[BY_K],
             Index::C => &[BY_C],
@@ -112,7 +117,7 @@ impl Index {
     }
 
     pub(crate) fn add_mysql(self, table: &str, clauses: &str) -> String {
-        let add = |part: &Part| {
+        let add = |part: &BenchIndexDefinition| {
             let unique = if part.unique { "UNIQUE " } else { "" };
             format!("ADD {unique}INDEX {} ({})", part.name, part.mysql)
         };
@@ -131,7 +136,7 @@ impl Index {
 
     pub(crate) fn create_postgres(self, table: &str, concurrently: bool) -> Vec<String> {
         let how = if concurrently { "CONCURRENTLY " } else { "" };
-        let create = |part: &Part| {
+        let create = |part: &BenchIndexDefinition| {
             let unique = if part.unique { "UNIQUE " } else { "" };
             format!(
                 "CREATE {unique}INDEX {how}{} ON {table} ({})",

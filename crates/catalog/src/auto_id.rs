@@ -63,18 +63,18 @@ impl Counter {
 /// The reserved ids from `next` to `end`, both inclusive. The batch is empty if `next > end`. Zero is not a
 /// valid id.
 #[derive(Debug, Clone, Copy)]
-struct Batch {
+struct IdBatch {
     next: u64,
     end: u64,
 }
 
-const NONE: Batch = Batch { next: 1, end: 0 };
+const NONE: IdBatch = IdBatch { next: 1, end: 0 };
 
 /// The allocator state for one counter of one table.
 pub(crate) struct AutoId {
     table_id: TableId,
     counter: Counter,
-    batch: Mutex<Batch>,
+    batch: Mutex<IdBatch>,
     /// The lock that serializes reservations in the store.
     turn: tokio::sync::Mutex<()>,
     /// The total number of ids that pending requests are waiting for.
@@ -88,16 +88,16 @@ pub(crate) struct AutoId {
 
 /// A guard for a request that waits for ids from the store. If ids must not be cached, the last guard to be
 /// dropped discards the leftover ids.
-struct Waiting<'a> {
+struct PendingAllocation<'a> {
     ids: &'a AutoId,
     size: u64,
     keeps_rest: bool,
 }
 
-impl<'a> Waiting<'a> {
+impl<'a> PendingAllocation<'a> {
     fn new(ids: &'a AutoId, size: u64, keeps_rest: bool) -> Self {
         ids.wanted.fetch_add(size, Ordering::SeqCst);
-        Waiting {
+        PendingAllocation {
             ids,
             size,
             keeps_rest,
@@ -110,7 +110,7 @@ impl<'a> Waiting<'a> {
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for PendingAllocation<'_> {
     fn drop(&mut self) {
         self.ids.wanted.fetch_sub(self.size, Ordering::SeqCst);
         let mut batch = self.ids.batch.lock();
@@ -136,7 +136,7 @@ fn greatest_of(table: &TableInfo) -> u64 {
 
 /// The id allocation limits that follow from a table's definition.
 #[derive(Clone, Copy)]
-struct Bounds {
+struct AllocationLimits {
     /// The largest id allowed.
     limit: u64,
     /// The batch size, if the table or sequence specifies one.
@@ -145,7 +145,7 @@ struct Bounds {
     in_store: bool,
 }
 
-impl Bounds {
+impl AllocationLimits {
     /// Returns the size of the next batch, given the last reserved id.
     fn batch_after(self, last: u64) -> u64 {
         let left = self.limit.saturating_sub(last);
@@ -182,7 +182,7 @@ pub(crate) struct AutoIds<'a> {
 }
 
 impl AutoIds<'_> {
-    fn bounds(&self) -> Bounds {
+    fn bounds(&self) -> AllocationLimits {
         let view = self.catalog.view();
         let table = view.table_by_id(self.ids.table_id);
         let sequence = table.and_then(|table| table.sequence.as_deref());
@@ -193,7 +193,7 @@ impl AutoIds<'_> {
         };
         let batch = cached.filter(|size| *size > 0);
         let may_keep = self.ids.private || self.catalog.config.alone;
-        Bounds {
+        AllocationLimits {
             in_store: match self.ids.counter {
                 Counter::AutoIncrement => batch == Some(1) || (batch.is_none() && !may_keep),
                 _ => false,
@@ -218,7 +218,7 @@ impl AutoIds<'_> {
             return Ok(first);
         }
         let size = n.checked_mul(increment).ok_or(Error::Exhausted)?;
-        let waiting = Waiting::new(&self.ids, size, !self.bounds().in_store);
+        let waiting = PendingAllocation::new(&self.ids, size, !self.bounds().in_store);
         let _turn = self.ids.turn.lock().await;
         for _ in 0..MAX_ATTEMPTS {
             if let Some(first) = self.ids.take(n, increment, offset) {
@@ -300,7 +300,7 @@ impl AutoIds<'_> {
             // The store's counter is already past `at_least`, so the next batch will be too.
             NONE
         } else {
-            Batch {
+            IdBatch {
                 next: at_least.saturating_add(1),
                 end: end.min(limit),
             }
@@ -456,7 +456,7 @@ impl AutoIdTable {
             let counted = AutoId {
                 table_id: table.id,
                 counter,
-                batch: Mutex::new(Batch { next, end }),
+                batch: Mutex::new(IdBatch { next, end }),
                 turn: tokio::sync::Mutex::new(()),
                 wanted: AtomicU64::new(0),
                 reached: AtomicU64::new(0),

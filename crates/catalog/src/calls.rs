@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use ilmenite_base::rng;
 use ilmenite_store::ScanOptions;
-use ilmenite_store::rows::{self, Change, Stored, encode};
+use ilmenite_store::rows::{self, ConditionalWrite, StoredMetadataRow, encode};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -31,8 +31,8 @@ const FORGOTTEN_MS: u64 = 60_000;
 
 /// A handler for requests from other nodes. It must return quickly, because requests are handled one at a
 /// time.
-pub type Answerer = Arc<dyn Fn(String) -> Answer + Send + Sync>;
-pub type Answer = Pin<Box<dyn Future<Output = String> + Send>>;
+pub type CallHandler = Arc<dyn Fn(String) -> CallResponse + Send + Sync>;
+pub type CallResponse = Pin<Box<dyn Future<Output = String> + Send>>;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct CallRow {
@@ -46,7 +46,7 @@ struct CallRow {
 impl Catalog {
     /// Starts a background task that answers other nodes' requests with `answerer`. Call this method only
     /// once.
-    pub fn answer_calls(self: &Arc<Self>, answerer: Answerer) {
+    pub fn answer_calls(self: &Arc<Self>, answerer: CallHandler) {
         let mailbox = self.waking.look_at_mailbox_now.clone();
         self.spawn(mailbox, Duration::ZERO, move |catalog| {
             let answerer = answerer.clone();
@@ -79,7 +79,7 @@ impl Catalog {
             question: question.into(),
             answer: None,
         };
-        let mut change = Change::default();
+        let mut change = ConditionalWrite::default();
         for key in asked.values() {
             change.put(key.clone(), encode(&row)?);
         }
@@ -97,7 +97,7 @@ impl Catalog {
             pause = (began.elapsed() / 4).clamp(LOOK, LOOK_MAX);
             let ts = self.store.timestamp().await?;
             for (node, key) in open.clone() {
-                let row: Option<Stored<CallRow>> = rows::read_at(&self.store, key, ts).await?;
+                let row: Option<StoredMetadataRow<CallRow>> = rows::read_at(&self.store, key, ts).await?;
                 if let Some(answer) = row.and_then(|row| row.value.answer) {
                     open.remove(&node);
                     answers.insert(node, answer);
@@ -111,16 +111,16 @@ impl Catalog {
                 open.retain(|id, _| known.iter().any(|node| node.id == *id && node.is_live_at(ahead)));
             }
         }
-        let mut change = Change::default();
+        let mut change = ConditionalWrite::default();
         asked.into_values().for_each(|key| change.delete(key));
         let _ = self.commit_relaxed(change).await?;
         Ok(answers)
     }
 
-    async fn empty_mailbox(&self, answerer: &Answerer) -> Result<()> {
+    async fn empty_mailbox(&self, answerer: &CallHandler) -> Result<()> {
         let ts = self.store.timestamp().await?;
         let calls = keys::calls_of(&self.local.node_id);
-        let calls: Vec<Stored<CallRow>> =
+        let calls: Vec<StoredMetadataRow<CallRow>> =
             rows::scan_at(&self.store, calls, ts, ScanOptions::default()).await?;
         for call in calls {
             if call.value.answer.is_some() || call.value.asked_ms + FORGOTTEN_MS < ts.millis() {
@@ -131,7 +131,7 @@ impl Catalog {
                 answer: Some(answer),
                 ..call.value.clone()
             };
-            let mut change = Change::default();
+            let mut change = ConditionalWrite::default();
             change.replace(&call, &answered)?;
             // The commit may be refused because the caller has timed out and deleted the request.
             let _ = self.commit_relaxed(change).await?;
@@ -142,10 +142,10 @@ impl Catalog {
     /// Deletes requests that their callers abandoned. The DDL owner runs this periodically.
     pub(crate) async fn remove_forgotten_calls(&self) -> Result<()> {
         let ts = self.store.timestamp().await?;
-        let calls: Vec<Stored<CallRow>> =
+        let calls: Vec<StoredMetadataRow<CallRow>> =
             rows::scan_at(&self.store, keys::calls(), ts, ScanOptions::default()).await?;
-        let mut change = Change::default();
-        let forgotten = |call: &&Stored<CallRow>| call.value.asked_ms + FORGOTTEN_MS < ts.millis();
+        let mut change = ConditionalWrite::default();
+        let forgotten = |call: &&StoredMetadataRow<CallRow>| call.value.asked_ms + FORGOTTEN_MS < ts.millis();
         let forgotten: Vec<_> = calls.iter().filter(forgotten).collect();
         if forgotten.is_empty() {
             return Ok(());

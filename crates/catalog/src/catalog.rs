@@ -21,15 +21,15 @@ use crate::bootstrap::bootstrap;
 use crate::clock::{Clock, SystemClock};
 use crate::error::{Error, Result};
 use crate::format;
-use crate::local::Local;
+use crate::local::LocalNodeState;
 use crate::mdl::TransactionPins;
 use crate::meta::MetaReader;
 use crate::metrics::METRICS;
-use crate::node::{Addresses, NodeHealth, NodePace, node_number, running_nodes};
+use crate::node::{Addresses, NodeHealth, NodeThrottling, node_number, running_nodes};
 use crate::owner::Ownership;
-use crate::pins::{Blocker, OpenTransaction, Watch};
-use crate::sync::{Asked, Follower};
-use crate::wake::{TOPICS, Topic, WakeTransport, Waking};
+use crate::pins::{Blocker, OpenTransaction, PinReleaseWatch};
+use crate::sync::{SchemaFollowerState, SyncRequests};
+use crate::wake::{TOPICS, Topic, WakeTransport, WakeupState};
 use crate::{SchemaVersion, SchemaView, keys};
 
 /// The intervals at which a node polls for new schema versions, on an exclusive store and on a shared store.
@@ -100,19 +100,19 @@ pub struct Catalog {
     pub(crate) start_ms: u64,
     pub(crate) addresses: Mutex<Addresses>,
     pub(crate) service_scope: Mutex<String>,
-    pub(crate) pace: Mutex<NodePace>,
+    pub(crate) pace: Mutex<NodeThrottling>,
     pub(crate) health: Mutex<NodeHealth>,
-    pub(crate) local: Arc<Local>,
+    pub(crate) local: Arc<LocalNodeState>,
     pub(crate) owner: Ownership,
     pub(crate) auto_ids: AutoIdTable,
     /// The blockers of each schema version wait in progress, by job id.
     pub(crate) blockers: Mutex<BTreeMap<i64, Vec<Blocker>>>,
-    pub(crate) asked: Mutex<Asked>,
+    pub(crate) asked: Mutex<SyncRequests>,
     /// Whether the current loss of the lease has already been logged.
     pub(crate) lost_told: AtomicBool,
     pub(crate) renew_now: Arc<Notify>,
     pub(crate) campaign_now: Arc<Notify>,
-    pub(crate) waking: Waking,
+    pub(crate) waking: WakeupState,
     follow_now: Arc<Notify>,
     changed: watch::Sender<SchemaVersion>,
     settings: Mutex<Option<bytes::Bytes>>,
@@ -127,7 +127,7 @@ pub struct Catalog {
     tasks: Mutex<Vec<JoinHandle<()>>>,
 }
 
-pub(crate) type Round<'a> = Pin<Box<dyn Future<Output = Pause> + Send + 'a>>;
+pub(crate) type BackgroundRound<'a> = Pin<Box<dyn Future<Output = Pause> + Send + 'a>>;
 
 /// The pause between two rounds of a background task.
 pub(crate) struct Pause {
@@ -169,7 +169,7 @@ impl Catalog {
             service_scope: Mutex::new(config.service_scope.clone()),
             pace: Mutex::default(),
             health: Mutex::default(),
-            local: Arc::new(Local::new(node_id, config.clock.clone(), config.alone)),
+            local: Arc::new(LocalNodeState::new(node_id, config.clock.clone(), config.alone)),
             owner: Ownership::new(),
             auto_ids: AutoIdTable::default(),
             blockers: Mutex::default(),
@@ -177,7 +177,7 @@ impl Catalog {
             lost_told: AtomicBool::new(false),
             renew_now: Arc::default(),
             campaign_now: Arc::default(),
-            waking: Waking::default(),
+            waking: WakeupState::default(),
             follow_now: Arc::default(),
             changed: watch::Sender::new(0),
             settings: Mutex::default(),
@@ -215,7 +215,7 @@ impl Catalog {
         self.spawn(self.waking.look_at_peers_now.clone(), Duration::ZERO, |c| {
             Box::pin(c.peers_round())
         });
-        let follower = Arc::new(tokio::sync::Mutex::new(Follower::default()));
+        let follower = Arc::new(tokio::sync::Mutex::new(SchemaFollowerState::default()));
         self.spawn(self.follow_now.clone(), Duration::ZERO, move |c| {
             let follower = follower.clone();
             Box::pin(async move { c.follow_round(&mut *follower.lock().await).await })
@@ -226,7 +226,7 @@ impl Catalog {
     /// `first` is the initial delay, and `wake` ends a pause early.
     pub(crate) fn spawn<F>(self: &Arc<Self>, wake: Arc<Notify>, first: Duration, round: F)
     where
-        F: for<'a> Fn(&'a Catalog) -> Round<'a> + Send + Sync + 'static,
+        F: for<'a> Fn(&'a Catalog) -> BackgroundRound<'a> + Send + Sync + 'static,
     {
         let weak: Weak<Catalog> = Arc::downgrade(self);
         let stop = self.stop.clone();
@@ -238,7 +238,7 @@ impl Catalog {
                 _ = tokio::time::sleep(first) => {}
                 _ = wake.notified() => {}
             }
-            let mut watch: Option<Watch<'_>> = None;
+            let mut watch: Option<PinReleaseWatch<'_>> = None;
             loop {
                 // Subscribe before the round, so that a transaction that ends just after the round's check is
                 // not missed.
@@ -304,7 +304,7 @@ impl Catalog {
         Pause::of(self.config.lease / 3)
     }
 
-    async fn follow_round(&self, follower: &mut Follower) -> Pause {
+    async fn follow_round(&self, follower: &mut SchemaFollowerState) -> Pause {
         let suits = if self.store.exclusive() {
             POLL_ALONE
         } else {

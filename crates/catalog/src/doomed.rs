@@ -9,7 +9,7 @@
 //! the deletion waits or the snapshot is refused.
 
 use bytes::Bytes;
-use ilmenite_store::rows::{self, Change, RowError, Stored, encode};
+use ilmenite_store::rows::{self, ConditionalWrite, RowError, StoredMetadataRow, encode};
 use ilmenite_store::{CommitOptions, KeyRange, ScanOptions, StoreRef, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +20,7 @@ pub const HOLD_PREFIX: &str = "backup/";
 const AT_ONCE: usize = 1000;
 
 #[derive(Serialize, Deserialize)]
-struct Doomed {
+struct PendingDeletion {
     range: KeyRange,
     /// The time at which the deletion was recorded. In later snapshots, no table uses the range.
     since: Timestamp,
@@ -30,12 +30,12 @@ struct Doomed {
 /// now. `id` identifies the deletion and must be the same on every retry.
 pub async fn may_delete(store: &StoreRef, id: &[u8], range: &KeyRange) -> Result<bool, RowError> {
     let key = Bytes::from([PREFIX, id].concat());
-    let since = match rows::read::<Doomed>(store, key.clone()).await? {
+    let since = match rows::read::<PendingDeletion>(store, key.clone()).await? {
         Some(said) => said.value.since,
         None => {
             let (range, since) = (range.clone(), store.timestamp().await?);
-            let mut change = Change::default();
-            change.put(key, encode(&Doomed { range, since })?);
+            let mut change = ConditionalWrite::default();
+            change.put(key, encode(&PendingDeletion { range, since })?);
             let _ = change.commit(store, CommitOptions::default()).await?;
             since
         }
@@ -52,7 +52,7 @@ pub async fn oldest_reader(store: &StoreRef) -> Result<Option<Timestamp>, RowErr
         .min())
 }
 
-async fn all(store: &StoreRef) -> Result<Vec<Stored<Doomed>>, RowError> {
+async fn all(store: &StoreRef) -> Result<Vec<StoredMetadataRow<PendingDeletion>>, RowError> {
     rows::scan(store, KeyRange::prefix(PREFIX), ScanOptions::default()).await
 }
 
@@ -75,7 +75,7 @@ pub async fn forget_old(store: &StoreRef) -> Result<(), RowError> {
     let safe_point = store.gc_safe_point().await?;
     old.retain(|stored| stored.value.since < safe_point);
     for some in old.chunks(AT_ONCE) {
-        let mut change = Change::default();
+        let mut change = ConditionalWrite::default();
         some.iter().for_each(|stored| change.remove(stored));
         let _ = change.commit(store, CommitOptions::default()).await?;
     }

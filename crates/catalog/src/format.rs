@@ -13,7 +13,7 @@ mod weights;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_store::format::Format;
-use ilmenite_store::rows::Change;
+use ilmenite_store::rows::ConditionalWrite;
 use ilmenite_store::{CommitOptions, Precondition, StoreRef, Timestamp};
 
 use crate::error::{Error, Result};
@@ -73,7 +73,7 @@ pub(crate) async fn upgrade(store: &StoreRef, upgrades: &[Upgrade], running: &[S
             "upgrading the store's metadata format"
         );
         step(store).await?;
-        let mut change = Change::default();
+        let mut change = ConditionalWrite::default();
         change.require(Precondition {
             key: keys::BOOTSTRAP.into(),
             value: Some(raw),

@@ -13,16 +13,16 @@ use crate::clock::Clock;
 use crate::pins::PinTable;
 
 #[derive(Debug)]
-pub(crate) struct Local {
+pub(crate) struct LocalNodeState {
     pub node_id: String,
     pub view: ArcSwap<SchemaView>,
     pub pins: PinTable,
     pub lease: Lease,
 }
 
-impl Local {
+impl LocalNodeState {
     pub(crate) fn new(node_id: String, clock: Arc<dyn Clock>, alone: bool) -> Self {
-        Local {
+        LocalNodeState {
             node_id,
             view: ArcSwap::from_pointee(SchemaView::empty()),
             pins: PinTable::new(),

@@ -3,8 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::mdl::Pinned;
-use crate::pins::{Holding, Pin};
+use crate::mdl::PinOutcome;
+use crate::pins::{HeldPins, Pin};
 use crate::{SchemaVersion, SchemaView, TableId};
 
 /// The table id that stands for all tables, including those created later.
@@ -38,7 +38,7 @@ pub struct SessionId {
 
 /// The ownership record of a session temporary table, which is not part of any schema.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PrivateTable {
+pub struct TemporaryTableRecord {
     pub id: TableId,
     pub session: SessionId,
     /// Whether the table's rows are being deleted. The table can then no longer be converted into a regular
@@ -88,20 +88,20 @@ impl TableLock {
 /// Returns `Locked` or `Deadlocked` if a lock blocks the use.
 pub(crate) fn admitted(
     session: &SessionId,
-    holding: &Holding,
+    holding: &HeldPins,
     view: &SchemaView,
     table: TableId,
     writes: bool,
-) -> Result<SchemaVersion, Pinned> {
+) -> Result<SchemaVersion, PinOutcome> {
     let mut version = view.version();
     if view.locks().next().is_none() {
         return Ok(version);
     }
     for lock in of_table(view, table) {
         if lock.excludes(writes) && !lock.is_held_by_session(session) {
-            version = version.min(before(lock, holding, view).ok_or(Pinned::Locked)?);
+            version = version.min(before(lock, holding, view).ok_or(PinOutcome::Locked)?);
             if writes && lock.writers_gone {
-                return Err(Pinned::Deadlocked);
+                return Err(PinOutcome::Deadlocked);
             }
         }
     }
@@ -115,7 +115,7 @@ fn of_table(view: &SchemaView, table: TableId) -> impl Iterator<Item = &TableLoc
 /// Decides whether a pending lock lets a transaction through to avoid a deadlock. This applies if the lock's
 /// holder already waits for the transaction because of another table that it locks. Returns the oldest schema
 /// version at which the transaction pinned such a table, or `None` if the transaction must wait.
-fn before(lock: &TableLock, holding: &Holding, view: &SchemaView) -> Option<SchemaVersion> {
+fn before(lock: &TableLock, holding: &HeldPins, view: &SchemaView) -> Option<SchemaVersion> {
     let same_holder = |other: &TableLock| other.holders.iter().any(|h| lock.holders.contains(h));
     let waited_for = |pin: &&Pin| {
         of_table(view, pin.table.id).any(|other| other.excludes(pin.written.is_some()) && same_holder(other))

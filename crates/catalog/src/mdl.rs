@@ -17,9 +17,9 @@ use ilmenite_store::{CommitOptions, LeaseEnd, StoreRef, Timestamp};
 use tokio::time::Instant;
 
 use crate::error::{Error, Result};
-use crate::local::Local;
+use crate::local::LocalNodeState;
 use crate::locks::admitted;
-use crate::pins::{Cell, Holding, Pin};
+use crate::pins::{HeldPins, Pin, TransactionEntry};
 use crate::{SchemaView, SessionId, TableId, TableRef};
 
 /// The delay between attempts to resolve a transaction whose commit outcome is unknown.
@@ -27,7 +27,7 @@ const LINGER_PAUSE: Duration = Duration::from_millis(100);
 
 /// The result of `TransactionPins::pin`.
 #[derive(Debug, Clone)]
-pub enum Pinned {
+pub enum PinOutcome {
     /// The table is pinned. Use this definition until the transaction ends.
     As(TableRef),
     /// The table was changed or dropped after the caller's schema snapshot, and was not pinned. Resolve its
@@ -43,13 +43,13 @@ pub enum Pinned {
 
 /// The metadata locks of a connection's open transaction. Dropping the value releases them all.
 pub struct TransactionPins {
-    local: Arc<Local>,
+    local: Arc<LocalNodeState>,
     session: SessionId,
-    cell: Arc<Cell>,
+    cell: Arc<TransactionEntry>,
 }
 
 impl TransactionPins {
-    pub(crate) fn new(local: Arc<Local>, connection_id: u64, user: Arc<str>) -> Self {
+    pub(crate) fn new(local: Arc<LocalNodeState>, connection_id: u64, user: Arc<str>) -> Self {
         let cell = local.pins.begin(connection_id, user);
         let session = SessionId {
             node: local.node_id.clone(),
@@ -70,14 +70,14 @@ impl TransactionPins {
     /// Takes a metadata lock on `table`, which the caller resolved in `view`, until `clear` is called.
     /// `writes` requests write access. A table that is already pinned keeps its pinned definition, regardless
     /// of `view`.
-    pub fn pin(&mut self, view: &SchemaView, table: TableId, writes: bool) -> Pinned {
+    pub fn pin(&mut self, view: &SchemaView, table: TableId, writes: bool) -> PinOutcome {
         let mut guard = self.cell.holding.lock();
         let holding = &mut *guard;
         let known = holding.pins.iter().position(|pin| pin.table.id == table);
         if let Some(at) = known
             && (!writes || holding.pins[at].written.is_some())
         {
-            return Pinned::As(holding.pins[at].table.clone());
+            return PinOutcome::As(holding.pins[at].table.clone());
         }
         // Read the incarnation before the schema snapshot. If the node rejoins in between, the snapshot is
         // then newer than the incarnation, which is safe.
@@ -87,17 +87,17 @@ impl TransactionPins {
             return match admitted(&self.session, holding, &newest, table, writes) {
                 Ok(version) => {
                     holding.pins[at].written = Some(version);
-                    Pinned::As(holding.pins[at].table.clone())
+                    PinOutcome::As(holding.pins[at].table.clone())
                 }
                 Err(kept_out) => kept_out,
             };
         }
         let Some(now) = newest.table_by_id(table) else {
-            return Pinned::Changed;
+            return PinOutcome::Changed;
         };
         let same = |seen: &TableRef| Arc::ptr_eq(seen, now) || seen == now;
         if newest.version() != view.version() && !view.table_by_id(table).is_some_and(same) {
-            return Pinned::Changed;
+            return PinOutcome::Changed;
         }
         let version = match admitted(&self.session, holding, &newest, table, writes) {
             Ok(version) => version,
@@ -112,7 +112,7 @@ impl TransactionPins {
             version,
             written: writes.then_some(version),
         });
-        Pinned::As(now.clone())
+        PinOutcome::As(now.clone())
     }
 
     /// Returns the id under which this connection holds table locks.
@@ -132,7 +132,7 @@ impl TransactionPins {
         self.outlived(&holding)
     }
 
-    fn outlived(&self, holding: &Holding) -> bool {
+    fn outlived(&self, holding: &HeldPins) -> bool {
         !holding.pins.is_empty() && holding.incarnation != self.local.lease.incarnation()
     }
 

@@ -21,7 +21,9 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::error::{Error, Result};
 use crate::model::null_as_empty;
-use crate::{Name, Obstacle, ReadOnly, SchemaId, SchemaInfo, SchemaVersion, TableId, TableInfo, TableLock};
+use crate::{
+    Name, ReadOnly, SchemaId, SchemaInfo, SchemaVersion, TableId, TableInfo, TableLock, UnusableReason,
+};
 
 const DBS: &[u8] = b"DBs";
 const SEQUENCES: &[u8] = b"IlmeniteSequences";
@@ -175,7 +177,7 @@ pub(crate) fn parse_decimal(raw: Option<Bytes>) -> Result<i64> {
 fn read_table(id: TableId, key: &[u8], raw: &[u8]) -> TableInfo {
     /// The table's name alone, for a definition that does not parse in full.
     #[derive(Deserialize)]
-    struct Named {
+    struct TableNameOnly {
         name: Name,
     }
     let table: std::result::Result<TableInfo, _> = decode(key, raw);
@@ -183,13 +185,13 @@ fn read_table(id: TableId, key: &[u8], raw: &[u8]) -> TableInfo {
         Ok(mut table) => {
             let mut found = table.obstacles();
             if !table.foreign_keys.own.is_empty() && !is_our_own(raw) {
-                found.push(Obstacle::foreign_keys_of_tidb());
+                found.push(UnusableReason::foreign_keys_of_tidb());
             }
             table.obstacle = found.into_iter().max_by_key(|obstacle| obstacle.reach);
             table
         }
         Err(error) => {
-            let named = serde_json::from_slice::<Named>(raw).ok();
+            let named = serde_json::from_slice::<TableNameOnly>(raw).ok();
             TableInfo::unreadable(id, named.map(|named| named.name), &error)
         }
     }
@@ -490,7 +492,7 @@ impl<'a> Meta<'a> {
     /// deleted.
     pub(crate) async fn take_private(&mut self, table: TableId) -> Result<()> {
         let key = crate::keys::private(table);
-        let noted: Option<crate::PrivateTable> = self.read().row(&key).await?;
+        let noted: Option<crate::TemporaryTableRecord> = self.read().row(&key).await?;
         match noted {
             Some(noted) if !noted.dropped => Ok(self.txn.delete(key, Check::Unchanged)?),
             _ => Err(Error::NotFound(format!("table {table}"))),

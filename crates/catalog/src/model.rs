@@ -19,12 +19,14 @@ use ilmenite_types::FieldType;
 use serde::{Deserialize, Deserializer, Serialize};
 
 pub use check::{CheckInfo, Checks};
-pub use division::NewDivision;
-pub use foreign_key::{ForeignKey, ForeignKeys, KeyOf, KeyPath, ReferentialAction, Referral};
-pub use generated::{Generated, Present};
-pub use global::Global;
-pub use kept::{KeptColumn, KeptIndex, Undone};
-pub use obstacle::{Obstacle, Reach};
+pub use division::RepartitionTarget;
+pub use foreign_key::{
+    ForeignKey, ForeignKeyBackReference, ForeignKeyTarget, ForeignKeys, KeyPath, ReferentialAction,
+};
+pub use generated::{GeneratedColumnInfo, GoSetMember};
+pub use global::GlobalIndexInfo;
+pub use kept::{NonUndoableJobs, RetainedColumn, RetainedIndex};
+pub use obstacle::{UnsupportedScope, UnusableReason};
 pub use partition::{PartitionDefinition, PartitionInfo, PartitionKind};
 pub use sequence::SequenceInfo;
 pub use view::{Definer, ViewAlgorithm, ViewCheck, ViewInfo, ViewSecurity};
@@ -197,7 +199,7 @@ pub struct ColumnInfo {
     )]
     pub first_id: Option<ColumnId>,
     #[serde(flatten)]
-    pub generated: Generated,
+    pub generated: GeneratedColumnInfo,
     #[serde(flatten)]
     pub unknown: UnknownFields,
 }
@@ -223,7 +225,7 @@ impl ColumnInfo {
             changing_type: None,
             changing_name: None,
             first_id: None,
-            generated: Generated::default(),
+            generated: GeneratedColumnInfo::default(),
             unknown: UnknownFields::default(),
         }
     }
@@ -296,7 +298,7 @@ pub struct IndexInfo {
     )]
     pub implicit: bool,
     #[serde(flatten)]
-    pub global: Global,
+    pub global: GlobalIndexInfo,
     #[serde(flatten)]
     pub unknown: UnknownFields,
 }
@@ -341,16 +343,20 @@ pub struct TableInfo {
         default,
         skip_serializing_if = "Vec::is_empty"
     )]
-    pub kept_indexes: Vec<KeptIndex>,
+    pub kept_indexes: Vec<RetainedIndex>,
     /// Dropped columns whose values rows still carry, so that the drop can be undone.
     #[serde(
         rename = "ilmenite_kept_columns",
         default,
         skip_serializing_if = "Vec::is_empty"
     )]
-    pub kept_columns: Vec<KeptColumn>,
-    #[serde(rename = "ilmenite_undone", default, skip_serializing_if = "Undone::is_empty")]
-    pub undone: Undone,
+    pub kept_columns: Vec<RetainedColumn>,
+    #[serde(
+        rename = "ilmenite_undone",
+        default,
+        skip_serializing_if = "NonUndoableJobs::is_empty"
+    )]
+    pub undone: NonUndoableJobs,
     pub state: SchemaState,
     /// Whether the primary key is a single integer column whose value is the row handle.
     pub pk_is_handle: bool,
@@ -410,7 +416,7 @@ pub struct TableInfo {
         default,
         skip_serializing_if = "Option::is_none"
     )]
-    pub new_division: Option<Box<NewDivision>>,
+    pub new_division: Option<Box<RepartitionTarget>>,
     /// Whether this is a global temporary table (CREATE GLOBAL TEMPORARY TABLE). Its rows are private to each
     /// transaction and vanish when that transaction ends.
     #[serde(
@@ -428,7 +434,7 @@ pub struct TableInfo {
     pub unknown: UnknownFields,
     /// The reason why statements cannot use this table, if any.
     #[serde(skip)]
-    pub obstacle: Option<Obstacle>,
+    pub obstacle: Option<UnusableReason>,
 }
 
 /// The column id of `_tidb_rowid`, the hidden handle of tables without a clustered primary key.
@@ -479,7 +485,7 @@ impl TableInfo {
         self.foreign_keys.own.retain(|key| is_public(key.state));
         self.kept_indexes.clear();
         self.kept_columns.clear();
-        self.undone = Undone::default();
+        self.undone = NonUndoableJobs::default();
         self.new_division = None;
         self
     }

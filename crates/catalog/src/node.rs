@@ -16,8 +16,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use ilmenite_store::rows::{self, encode};
 use ilmenite_store::{
-    Check, CommitOptions, Durability, Error as StoreError, ScanOptions, StoreRef, Timestamp, Transaction,
-    TxnMode, Usage, run_txn,
+    Check, CommitOptions, Durability, Error as StoreError, ScanOptions, StoreRef, StoreResourceUsage,
+    Timestamp, Transaction, TxnMode, run_txn,
 };
 use serde::{Deserialize, Serialize};
 
@@ -104,7 +104,7 @@ pub struct NodeInfo {
     process: String,
     /// The node's latency and throttling figures at its last lease renewal.
     #[serde(default)]
-    pub pace: NodePace,
+    pub pace: NodeThrottling,
     #[serde(default)]
     pub health: NodeHealth,
 }
@@ -122,7 +122,7 @@ pub struct NodeHealth {
     pub build_bytes: u64,
     pub build_budget_bytes: u64,
     /// The store's resource usage, if the store is embedded in this node's process.
-    pub store: Option<Usage>,
+    pub store: Option<StoreResourceUsage>,
     /// The duration of the last lease renewal, which is one read and one commit, in microseconds.
     pub store_micros: Option<u64>,
     /// The number of object storage requests that were retried since the node started.
@@ -131,7 +131,7 @@ pub struct NodeHealth {
 
 /// A node's statement latency, and the resulting throttling of index builds while a latency target is set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct NodePace {
+pub struct NodeThrottling {
     /// The p99 statement latency in microseconds, or 0 if there are almost no statements.
     pub p99_micros: u64,
     /// The share of time that builds may use, in thousandths, or 0 if no share is reported.
@@ -191,7 +191,7 @@ impl Catalog {
 
     /// Sets the latency and throttling figures that the next lease renewal publishes. `at_once` triggers that
     /// renewal immediately.
-    pub fn show_pace(&self, pace: NodePace, at_once: bool) {
+    pub fn show_pace(&self, pace: NodeThrottling, at_once: bool) {
         *self.pace.lock() = pace;
         if at_once {
             self.renew_now.notify_one();

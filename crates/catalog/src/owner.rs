@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ilmenite_base::{Notifier, Subscription};
-use ilmenite_store::rows::{self, Stored, decode, encode};
+use ilmenite_store::rows::{self, StoredMetadataRow, decode, encode};
 use ilmenite_store::{Check, Error as StoreError, Precondition, Transaction, TxnMode};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -45,13 +45,13 @@ impl OwnerTerm {
 
 /// This node's local record of whether it is the DDL owner.
 pub(crate) struct Ownership {
-    terms: Mutex<Terms>,
+    terms: Mutex<OwnerTermState>,
     /// The notifier that fires when the announced term changes.
     changed: Notifier,
 }
 
 #[derive(Default)]
-struct Terms {
+struct OwnerTermState {
     /// The term that this node believes it holds, even while its lease is expired.
     held: Option<OwnerTerm>,
     /// The term reported to the rest of the node. It equals `held`, but is `None` while the lease is expired.
@@ -70,7 +70,7 @@ impl Ownership {
         self.terms.lock().held.clone()
     }
 
-    fn change(&self, change: impl FnOnce(&mut Terms)) {
+    fn change(&self, change: impl FnOnce(&mut OwnerTermState)) {
         let mut terms = self.terms.lock();
         let before = terms.announced.clone();
         change(&mut terms);
@@ -116,7 +116,7 @@ impl Catalog {
     /// Reads the current DDL owner from the store. Returns `None` if there has never been an owner or the
     /// last one resigned.
     pub async fn owner(&self) -> Result<Option<OwnerInfo>> {
-        let row: Option<Stored<OwnerInfo>> = rows::read(&self.store, keys::OWNER.into()).await?;
+        let row: Option<StoredMetadataRow<OwnerInfo>> = rows::read(&self.store, keys::OWNER.into()).await?;
         Ok(row.map(|row| row.value).filter(|info| !info.node_id.is_empty()))
     }
 
@@ -131,7 +131,8 @@ impl Catalog {
             return Ok(());
         }
         let ts = self.store.timestamp().await?;
-        let row: Option<Stored<OwnerInfo>> = rows::read_at(&self.store, keys::OWNER.into(), ts).await?;
+        let row: Option<StoredMetadataRow<OwnerInfo>> =
+            rows::read_at(&self.store, keys::OWNER.into(), ts).await?;
         if let Some(row) = &row {
             let info = &row.value;
             if info.node_id == self.local.node_id {
@@ -150,7 +151,7 @@ impl Catalog {
             // with that term's waits.
             self.owner.set(None);
             self.asked.lock().forget();
-            let node: Option<Stored<NodeInfo>> =
+            let node: Option<StoredMetadataRow<NodeInfo>> =
                 rows::read_at(&self.store, keys::node(&info.node_id), ts).await?;
             if node.is_some_and(|node| node.value.is_live_at(ts)) {
                 return Ok(());

@@ -47,7 +47,7 @@ pub(crate) struct Pin {
 
 /// A transaction's metadata locks, with the details that are reported when it blocks a schema change.
 #[derive(Debug)]
-pub(crate) struct Holding {
+pub(crate) struct HeldPins {
     pub user: Arc<str>,
     pub statement: Arc<str>,
     /// The time at which the first metadata lock was taken.
@@ -59,15 +59,15 @@ pub(crate) struct Holding {
 
 /// An open transaction's entry in the `PinTable`.
 #[derive(Debug)]
-pub(crate) struct Cell {
+pub(crate) struct TransactionEntry {
     id: u64,
     pub connection_id: u64,
-    pub holding: Mutex<Holding>,
+    pub holding: Mutex<HeldPins>,
 }
 
 /// A transaction that holds a metadata lock on an old version of a table.
 #[derive(Debug, Clone)]
-pub(crate) struct Holder {
+pub(crate) struct PinHolder {
     pub connection_id: u64,
     pub user: Arc<str>,
     /// The transaction's current or most recent statement.
@@ -98,7 +98,7 @@ pub struct UsedTable {
 /// The registry of all open transactions on the node and their metadata locks.
 #[derive(Debug)]
 pub(crate) struct PinTable {
-    shards: Vec<Mutex<BTreeMap<u64, Arc<Cell>>>>,
+    shards: Vec<Mutex<BTreeMap<u64, Arc<TransactionEntry>>>>,
     next_id: AtomicU64,
     /// The number of tasks that want a notification when metadata locks are released.
     waiters: AtomicUsize,
@@ -115,17 +115,17 @@ impl PinTable {
         }
     }
 
-    fn shard(&self, id: u64) -> &Mutex<BTreeMap<u64, Arc<Cell>>> {
+    fn shard(&self, id: u64) -> &Mutex<BTreeMap<u64, Arc<TransactionEntry>>> {
         &self.shards[id as usize % SHARDS]
     }
 
     /// Registers a new transaction that holds no metadata locks yet.
-    pub(crate) fn begin(&self, connection_id: u64, user: Arc<str>) -> Arc<Cell> {
+    pub(crate) fn begin(&self, connection_id: u64, user: Arc<str>) -> Arc<TransactionEntry> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let cell = Arc::new(Cell {
+        let cell = Arc::new(TransactionEntry {
             id,
             connection_id,
-            holding: Mutex::new(Holding {
+            holding: Mutex::new(HeldPins {
                 user,
                 statement: "".into(),
                 since: None,
@@ -138,7 +138,7 @@ impl PinTable {
     }
 
     /// Unregisters a transaction that has ended.
-    pub(crate) fn end(&self, cell: &Cell) {
+    pub(crate) fn end(&self, cell: &TransactionEntry) {
         let removed = self.shard(cell.id).lock().remove(&cell.id);
         drop(removed);
         self.tell();
@@ -151,7 +151,7 @@ impl PinTable {
         view: &SchemaView,
         tables: &[TableId],
         version: SchemaVersion,
-    ) -> Vec<Holder> {
+    ) -> Vec<PinHolder> {
         if tables.is_empty() {
             return Vec::new();
         }
@@ -163,7 +163,7 @@ impl PinTable {
                     .pins
                     .iter()
                     .filter(|pin| is_in_the_way(pin, view, tables, version));
-                holders.extend(old.map(|pin| Holder {
+                holders.extend(old.map(|pin| PinHolder {
                     connection_id: cell.connection_id,
                     user: holding.user.clone(),
                     statement: holding.statement.clone(),
@@ -213,9 +213,9 @@ impl PinTable {
     }
 
     /// Enables lock release notifications for as long as the returned guard lives.
-    pub(crate) fn watch(&self) -> Watch<'_> {
+    pub(crate) fn watch(&self) -> PinReleaseWatch<'_> {
         self.waiters.fetch_add(1, Ordering::SeqCst);
-        Watch { table: self }
+        PinReleaseWatch { table: self }
     }
 
     /// Returns a future that completes when any transaction releases its locks after this call. Call it while
@@ -233,11 +233,11 @@ impl PinTable {
     }
 }
 
-pub(crate) struct Watch<'a> {
+pub(crate) struct PinReleaseWatch<'a> {
     table: &'a PinTable,
 }
 
-impl Drop for Watch<'_> {
+impl Drop for PinReleaseWatch<'_> {
     fn drop(&mut self) {
         self.table.waiters.fetch_sub(1, Ordering::SeqCst);
     }

@@ -9,7 +9,7 @@ use ilmenite_store::{Check, CommitOptions, KeyRange, KvBatch, ScanOptions, Trans
 
 use crate::error::{Error, Result};
 use crate::meta::Meta;
-use crate::{Catalog, PrivateTable, SessionId, TableId, TableInfo, keys};
+use crate::{Catalog, SessionId, TableId, TableInfo, TemporaryTableRecord, keys};
 
 impl Catalog {
     /// Allocates `count` consecutive ids for a session's temporary tables and their partitions, and returns
@@ -24,7 +24,8 @@ impl Catalog {
 
     /// Returns whether `table` is still a session temporary table.
     pub async fn is_private(&self, table: TableId) -> Result<bool> {
-        let noted = ilmenite_store::rows::read::<PrivateTable>(&self.store, keys::private(table)).await?;
+        let noted =
+            ilmenite_store::rows::read::<TemporaryTableRecord>(&self.store, keys::private(table)).await?;
         Ok(noted.is_some_and(|noted| !noted.value.dropped))
     }
 
@@ -67,7 +68,7 @@ impl Catalog {
     }
 
     /// Returns the ownership records of all temporary tables on all nodes.
-    pub async fn private_tables(&self) -> Result<Vec<PrivateTable>> {
+    pub async fn private_tables(&self) -> Result<Vec<TemporaryTableRecord>> {
         let ts = self.store.timestamp().await?;
         let mut scan = self.store.scan(keys::all_private(), ts, ScanOptions::default())?;
         let (mut batch, mut found) = (KvBatch::new(), Vec::new());
@@ -83,7 +84,7 @@ impl Catalog {
 async fn note(txn: &mut Transaction, session: SessionId, count: i64) -> Result<TableId> {
     let first = Meta::new(txn).alloc_global_ids(count).await?;
     for id in first..first + count {
-        let table = PrivateTable {
+        let table = TemporaryTableRecord {
             id,
             session: session.clone(),
             dropped: false,
@@ -99,7 +100,7 @@ async fn condemn(txn: &mut Transaction, table: TableId) -> Result<bool> {
     let Some(stored) = txn.get(&key).await? else {
         return Ok(false);
     };
-    let mut table: PrivateTable = decode(&key, &stored)?;
+    let mut table: TemporaryTableRecord = decode(&key, &stored)?;
     table.dropped = true;
     txn.put(key, encode(&table)?, Check::Unchanged)?;
     Ok(true)

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ilmenite_base::ErrorClass;
-use ilmenite_store::rows::{self, Change, Outcome, Stored, encode};
+use ilmenite_store::rows::{self, ConditionalWrite, ConditionalWriteOutcome, StoredMetadataRow, encode};
 use ilmenite_store::{CommitOptions, Durability, KeyRange, Precondition, ScanOptions, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -20,7 +20,7 @@ use crate::error::{Error, Result};
 use crate::metrics::METRICS;
 use crate::node::nodes_at;
 use crate::owner::OwnerTerm;
-use crate::pins::Holder;
+use crate::pins::PinHolder;
 use crate::wake::Topic;
 use crate::{Blocker, Catalog, SchemaVersion, TableId, keys};
 
@@ -68,25 +68,25 @@ struct ReportRow {
 }
 
 /// A sync request from the DDL owner, with the blockers that this node last reported for it.
-struct Answered {
+struct SentSyncReport {
     question: Bytes,
     blockers: Vec<Blocker>,
 }
 
 /// The state that the schema polling task keeps between rounds.
 #[derive(Default)]
-pub(crate) struct Follower {
-    answered: BTreeMap<i64, Answered>,
+pub(crate) struct SchemaFollowerState {
+    answered: BTreeMap<i64, SentSyncReport>,
     incarnation: u64,
 }
 
 /// A guard for a schema version wait in progress. The job's blockers are listed until the guard is dropped.
-struct Waiting<'a> {
+struct SyncWaitGuard<'a> {
     catalog: &'a Catalog,
     job_id: i64,
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for SyncWaitGuard<'_> {
     fn drop(&mut self) {
         self.catalog.blockers.lock().remove(&self.job_id);
         self.catalog.asked.lock().over(self.job_id);
@@ -95,21 +95,21 @@ impl Drop for Waiting<'_> {
 
 /// The sync requests that this node, as DDL owner, may have in the store.
 #[derive(Default)]
-pub(crate) struct Asked {
-    jobs: BTreeMap<i64, Question>,
+pub(crate) struct SyncRequests {
+    jobs: BTreeMap<i64, SyncRequestSlot>,
     /// Whether requests from earlier owner terms may also be in the store.
     of_others: bool,
 }
 
 #[derive(Clone, Copy)]
-struct Question {
+struct SyncRequestSlot {
     /// The request's key slot. No other job uses the slot until the request is deleted.
     slot: usize,
     /// Whether the job is still waiting for reports.
     waits: bool,
 }
 
-impl Asked {
+impl SyncRequests {
     /// Marks the job as waiting, and returns the key slot for its sync request.
     fn ask(&mut self, job_id: i64) -> usize {
         let mut free = 0;
@@ -117,7 +117,7 @@ impl Asked {
             free += 1;
         }
         let slot = self.jobs.get(&job_id).map_or(free, |question| question.slot);
-        self.jobs.insert(job_id, Question { slot, waits: true });
+        self.jobs.insert(job_id, SyncRequestSlot { slot, waits: true });
         slot
     }
 
@@ -129,7 +129,7 @@ impl Asked {
 
     /// Forgets all requests after another node has become the owner. The new owner deletes their rows.
     pub(crate) fn forget(&mut self) {
-        *self = Asked::default();
+        *self = SyncRequests::default();
     }
 
     pub(crate) fn of_others(&mut self) {
@@ -159,7 +159,7 @@ impl Catalog {
                 "schema version {version} is not in the store"
             )));
         }
-        let shown = Waiting {
+        let shown = SyncWaitGuard {
             catalog: self,
             job_id,
         };
@@ -239,7 +239,7 @@ impl Catalog {
         table_ids: &[TableId],
         own: &[Blocker],
     ) -> Result<()> {
-        let Some(Question { slot, waits: true }) = self.asked.lock().jobs.get(&job_id).copied() else {
+        let Some(SyncRequestSlot { slot, waits: true }) = self.asked.lock().jobs.get(&job_id).copied() else {
             return Ok(());
         };
         let term = self.owner_term().ok_or(Error::NotOwner)?;
@@ -247,7 +247,7 @@ impl Catalog {
             version,
             blockers: own.to_vec(),
         };
-        let mut change = Change::guarded(term.guard());
+        let mut change = ConditionalWrite::guarded(term.guard());
         change.put(keys::report(job_id, &self.local.node_id), encode(&report)?);
         // Write the report only while the request exists, because reports are cleaned up together with their
         // request.
@@ -264,7 +264,7 @@ impl Catalog {
         let ts = self.store.timestamp().await?;
         let range = keys::all_reports();
         let mut blockers = Vec::new();
-        let reports: Vec<Stored<ReportRow>> =
+        let reports: Vec<StoredMetadataRow<ReportRow>> =
             rows::scan_at(&self.store, range.clone(), ts, ScanOptions::default()).await?;
         for report in reports {
             let job = keys::suffix(&range, &report.key).split('/').next();
@@ -288,15 +288,15 @@ impl Catalog {
         blockers.iter().flat_map(of_job).collect()
     }
 
-    fn own_holders(&self, table_ids: &[TableId], version: SchemaVersion) -> Vec<Holder> {
+    fn own_holders(&self, table_ids: &[TableId], version: SchemaVersion) -> Vec<PinHolder> {
         self.local
             .pins
             .holders_older_than(&self.view(), table_ids, version)
     }
 
-    fn blockers_of(&self, holders: Vec<Holder>) -> Vec<Blocker> {
+    fn blockers_of(&self, holders: Vec<PinHolder>) -> Vec<Blocker> {
         let view = self.view();
-        let blocker = |h: Holder| Blocker {
+        let blocker = |h: PinHolder| Blocker {
             node: self.local.node_id.clone(),
             connection_id: h.connection_id,
             user: h.user.to_string(),
@@ -383,25 +383,25 @@ impl Catalog {
         if self.store.get(&key, ts).await?.as_ref() == Some(&row) {
             return Ok(());
         }
-        let mut change = Change::guarded(term.guard());
+        let mut change = ConditionalWrite::guarded(term.guard());
         change.put(key, row);
         self.commit_as_owner(change).await?;
         self.wake_others(Topic::Schema);
         Ok(())
     }
 
-    async fn commit_as_owner(&self, change: Change) -> Result<()> {
+    async fn commit_as_owner(&self, change: ConditionalWrite) -> Result<()> {
         match self.commit_relaxed(change).await? {
             // `Changed` means that the sync request is gone or was replaced, so the write is no longer
             // needed.
-            Outcome::Written | Outcome::Changed => Ok(()),
-            Outcome::Fenced => Err(Error::NotOwner),
+            ConditionalWriteOutcome::Written | ConditionalWriteOutcome::Changed => Ok(()),
+            ConditionalWriteOutcome::Fenced => Err(Error::NotOwner),
         }
     }
 
     /// Commits without waiting for a disk sync. Use this for rows that are meaningless after a crash or that
     /// will be rewritten.
-    pub(crate) async fn commit_relaxed(&self, change: Change) -> Result<Outcome> {
+    pub(crate) async fn commit_relaxed(&self, change: ConditionalWrite) -> Result<ConditionalWriteOutcome> {
         let options = CommitOptions {
             durability: Durability::Relaxed,
             ..self.commit_options()?
@@ -412,8 +412,9 @@ impl Catalog {
     async fn reports_at(&self, job_id: i64, ts: Timestamp) -> Result<HashMap<String, ReportRow>> {
         let range = keys::reports(job_id);
         let reports = rows::scan_at(&self.store, range.clone(), ts, ScanOptions::default()).await?;
-        let by_node =
-            |report: Stored<ReportRow>| (keys::suffix(&range, &report.key).to_owned(), report.value);
+        let by_node = |report: StoredMetadataRow<ReportRow>| {
+            (keys::suffix(&range, &report.key).to_owned(), report.value)
+        };
         Ok(reports.into_iter().map(by_node).collect())
     }
 
@@ -435,7 +436,7 @@ impl Catalog {
         for (job_id, slot) in over {
             self.forget_wait(job_id, slot, term).await?;
             let mut asked = self.asked.lock();
-            let is_cleared = |question: &Question| !question.waits && question.slot == slot;
+            let is_cleared = |question: &SyncRequestSlot| !question.waits && question.slot == slot;
             if asked.jobs.get(&job_id).is_some_and(is_cleared) {
                 asked.jobs.remove(&job_id);
             }
@@ -445,10 +446,10 @@ impl Catalog {
 
     async fn forget_wait(&self, job_id: i64, slot: usize, term: &OwnerTerm) -> Result<()> {
         // Delete the request first. No report can be written without it, so the cleanup misses none.
-        let question: Option<Stored<WaitRow>> = rows::read(&self.store, keys::wait(slot)).await?;
+        let question: Option<StoredMetadataRow<WaitRow>> = rows::read(&self.store, keys::wait(slot)).await?;
         // A concurrent cleanup may have deleted the request, and another job may now use the slot.
         if let Some(question) = question.filter(|question| question.value.job_id == job_id) {
-            let mut change = Change::guarded(term.guard());
+            let mut change = ConditionalWrite::guarded(term.guard());
             change.remove(&question);
             self.commit_as_owner(change).await?;
         }
@@ -461,7 +462,7 @@ impl Catalog {
         if found.is_empty() {
             return Ok(());
         }
-        let mut change = Change::guarded(term.guard());
+        let mut change = ConditionalWrite::guarded(term.guard());
         for (key, _) in found {
             // Delete unconditionally, even if a node rewrites its report concurrently.
             change.delete(key);
@@ -471,7 +472,7 @@ impl Catalog {
 
     /// Runs one round of the schema polling task, which loads any new version and answers the DDL owner's
     /// sync requests. Returns whether local transactions still block a request.
-    pub(crate) async fn follow(&self, follower: &mut Follower) -> Result<bool> {
+    pub(crate) async fn follow(&self, follower: &mut SchemaFollowerState) -> Result<bool> {
         if !self.is_live() {
             return Ok(false);
         }
@@ -481,13 +482,13 @@ impl Catalog {
             follower.incarnation = incarnation;
         }
         let ts = self.store.timestamp().await?;
-        let mut waits: Vec<Stored<WaitRow>> =
+        let mut waits: Vec<StoredMetadataRow<WaitRow>> =
             rows::scan_at(&self.store, keys::waits(), ts, ScanOptions::default()).await?;
         waits.retain(|wait| wait.value.owner != self.local.node_id);
         // An older request for the same job may remain in another slot, from an earlier owner or a delayed
         // commit. The newest request takes precedence.
         waits.sort_by_key(|wait| (wait.value.epoch, wait.value.version));
-        let questions: BTreeMap<i64, Stored<WaitRow>> =
+        let questions: BTreeMap<i64, StoredMetadataRow<WaitRow>> =
             waits.into_iter().map(|wait| (wait.value.job_id, wait)).collect();
         follower
             .answered
@@ -524,7 +525,7 @@ impl Catalog {
             };
             if self.answer(&question, &report).await? {
                 let blockers = report.blockers;
-                let answered = Answered {
+                let answered = SentSyncReport {
                     question: question.raw,
                     blockers,
                 };
@@ -535,12 +536,12 @@ impl Catalog {
     }
 
     /// Writes this node's report. Returns `false` if the sync request has since been deleted or replaced.
-    async fn answer(&self, question: &Stored<WaitRow>, report: &ReportRow) -> Result<bool> {
+    async fn answer(&self, question: &StoredMetadataRow<WaitRow>, report: &ReportRow) -> Result<bool> {
         let job_id = question.value.job_id;
-        let mut change = Change::default();
+        let mut change = ConditionalWrite::default();
         change.put(keys::report(job_id, &self.local.node_id), encode(report)?);
         change.expect(question);
-        let answered = self.commit_relaxed(change).await? == Outcome::Written;
+        let answered = self.commit_relaxed(change).await? == ConditionalWriteOutcome::Written;
         if answered {
             self.wake_others(Topic::Answers);
         }

@@ -1,7 +1,7 @@
 //! Implements cluster-wide named locks for `GET_LOCK`. Each lock is a row that is valid as long as the lease
 //! of its holder's node. Each node arbitrates among its own connections separately.
 
-use ilmenite_store::rows::{self, Change, Outcome, encode};
+use ilmenite_store::rows::{self, ConditionalWrite, ConditionalWriteOutcome, encode};
 use ilmenite_store::{Precondition, ScanOptions};
 use serde::{Deserialize, Serialize};
 
@@ -38,21 +38,21 @@ impl Catalog {
         {
             return Ok(false);
         }
-        let mut change = Change::default();
+        let mut change = ConditionalWrite::default();
         let value = row.map(|row| row.raw);
         change.require(Precondition {
             key: key.clone(),
             value,
         });
         change.put(key, encode(lock)?);
-        Ok(change.commit(&self.store, self.commit_options()?).await? == Outcome::Written)
+        Ok(change.commit(&self.store, self.commit_options()?).await? == ConditionalWriteOutcome::Written)
     }
 
     /// Deletes the lock's row, unless the lock has been acquired again since.
     pub async fn give_back_user_lock(&self, lock: &UserLock) -> Result<()> {
         let row = rows::read::<UserLock>(&self.store, keys::user_lock(&lock.name)).await?;
         if let Some(row) = row.filter(|row| row.value == *lock) {
-            let mut change = Change::default();
+            let mut change = ConditionalWrite::default();
             change.remove(&row);
             let _ = self.commit_relaxed(change).await?;
         }

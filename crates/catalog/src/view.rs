@@ -26,7 +26,7 @@ const REBASE_AUTO_ID: u8 = 13;
 type Bucket = AHashMap<TableId, (SchemaId, TableRef)>;
 
 /// The result of applying schema diffs to an older snapshot.
-pub(crate) struct Advanced {
+pub(crate) struct AdvancedView {
     pub view: SchemaView,
     /// The tables whose id counters were reset, so that the node's cached id batches are stale.
     pub rebased: Vec<TableId>,
@@ -49,7 +49,7 @@ pub struct SchemaView {
     /// The table locks by table id. The map is almost always empty.
     locks: BTreeMap<TableId, TableLock>,
     read_only: ReadOnly,
-    /// The ids of unusable tables (see `Obstacle`), mapped to their databases. The map is almost always
+    /// The ids of unusable tables (see `UnusableReason`), mapped to their databases. The map is almost always
     /// empty.
     obstructed: BTreeMap<TableId, SchemaId>,
 }
@@ -328,7 +328,7 @@ impl SchemaView {
         store: &StoreRef,
         ts: Timestamp,
         version: SchemaVersion,
-    ) -> Result<Option<Advanced>> {
+    ) -> Result<Option<AdvancedView>> {
         if self.version == 0 || version - self.version > MAX_DIFFS {
             return Ok(None);
         }
@@ -383,7 +383,7 @@ impl SchemaView {
             next.load_locks(&meta).await?;
         }
         next.version = version;
-        Ok(Some(Advanced { view: next, rebased }))
+        Ok(Some(AdvancedView { view: next, rebased }))
     }
 }
 

@@ -62,7 +62,7 @@ struct Peer {
 
 /// This node's state for sending and receiving wakeups.
 #[derive(Default)]
-pub(crate) struct Waking {
+pub(crate) struct WakeupState {
     transport: Mutex<Option<Arc<dyn WakeTransport>>>,
     /// The other nodes, by node id.
     peers: Mutex<BTreeMap<String, Arc<Peer>>>,
@@ -80,7 +80,7 @@ pub(crate) struct Waking {
     tasks: Notifier,
 }
 
-impl Waking {
+impl WakeupState {
     /// Sets the transport for sending wakeups. Without a transport, other nodes notice this node's changes
     /// only when they poll.
     pub(crate) fn set_transport(&self, transport: Arc<dyn WakeTransport>) {
@@ -206,14 +206,14 @@ mod tests {
 
     use super::*;
 
-    struct Slow {
+    struct BlockingTransport {
         calls: Mutex<Vec<u8>>,
         started: AtomicUsize,
         go: Semaphore,
     }
 
     #[async_trait]
-    impl WakeTransport for Slow {
+    impl WakeTransport for BlockingTransport {
         async fn wake(&self, _: &str, topics: u8) -> Result<(), String> {
             self.started.fetch_add(1, Ordering::SeqCst);
             let permit = self.go.acquire().await.map_err(|e| e.to_string())?;
@@ -223,7 +223,7 @@ mod tests {
         }
     }
 
-    fn notify(peer: &Arc<Peer>, transport: &Arc<Slow>, topic: Topic) {
+    fn notify(peer: &Arc<Peer>, transport: &Arc<BlockingTransport>, topic: Topic) {
         if peer.pending.fetch_or(topic as u8 | BUSY, Ordering::AcqRel) & BUSY == 0 {
             tokio::spawn(peer.clone().tell(transport.clone()));
         }
@@ -231,7 +231,7 @@ mod tests {
 
     #[tokio::test]
     async fn pending_wakeups_for_a_slow_node_are_merged() {
-        let transport = Arc::new(Slow {
+        let transport = Arc::new(BlockingTransport {
             calls: Mutex::default(),
             started: AtomicUsize::new(0),
             go: Semaphore::new(0),

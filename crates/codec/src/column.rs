@@ -18,7 +18,7 @@ pub type ColumnId = i64;
 
 /// The class of column types that share an encoding, with the type parameters that affect the encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Shape {
+pub(crate) enum ValueEncoding {
     Int,
     UInt,
     Float,
@@ -37,7 +37,7 @@ pub(crate) enum Shape {
 /// length.
 #[derive(Debug, Clone)]
 pub struct ColumnCodec {
-    pub(crate) shape: Shape,
+    pub(crate) shape: ValueEncoding,
     pub(crate) collation: Collation,
     /// The index prefix length: in bytes if `prefix_in_bytes` is set, otherwise in characters.
     prefix_len: Option<usize>,
@@ -59,34 +59,34 @@ impl ColumnCodec {
     pub fn with_prefix(field_type: &FieldType, prefix_len: Option<usize>) -> Result<ColumnCodec> {
         let fsp = field_type.decimal.clamp(0, 6) as u8;
         let shape = match field_type.tp {
-            _ if field_type.is_integer() && field_type.is_unsigned() => Shape::UInt,
-            _ if field_type.is_integer() => Shape::Int,
-            TypeCode::Year => Shape::Int,
-            TypeCode::Float => Shape::Float,
-            TypeCode::Double => Shape::Double,
+            _ if field_type.is_integer() && field_type.is_unsigned() => ValueEncoding::UInt,
+            _ if field_type.is_integer() => ValueEncoding::Int,
+            TypeCode::Year => ValueEncoding::Int,
+            TypeCode::Float => ValueEncoding::Float,
+            TypeCode::Double => ValueEncoding::Double,
             TypeCode::NewDecimal => {
                 let (precision, scale) = field_type.decimal_shape();
                 ilmenite_types::decimal::bin_size(precision, scale)?;
-                Shape::Decimal { precision, scale }
+                ValueEncoding::Decimal { precision, scale }
             }
-            TypeCode::Date => Shape::Time {
+            TypeCode::Date => ValueEncoding::Time {
                 kind: TimeKind::Date,
                 fsp: 0,
             },
-            TypeCode::DateTime => Shape::Time {
+            TypeCode::DateTime => ValueEncoding::Time {
                 kind: TimeKind::DateTime,
                 fsp,
             },
-            TypeCode::Timestamp => Shape::Time {
+            TypeCode::Timestamp => ValueEncoding::Time {
                 kind: TimeKind::Timestamp,
                 fsp,
             },
-            TypeCode::Duration => Shape::Duration { fsp },
-            TypeCode::Enum => Shape::Enum,
-            TypeCode::Set => Shape::Set,
-            TypeCode::Bit => Shape::Bit,
-            TypeCode::Json => Shape::Json,
-            _ if field_type.is_string() => Shape::Str,
+            TypeCode::Duration => ValueEncoding::Duration { fsp },
+            TypeCode::Enum => ValueEncoding::Enum,
+            TypeCode::Set => ValueEncoding::Set,
+            TypeCode::Bit => ValueEncoding::Bit,
+            TypeCode::Json => ValueEncoding::Json,
+            _ if field_type.is_string() => ValueEncoding::Str,
             other => {
                 return Err(Error::Invalid {
                     what: "column type",
@@ -94,7 +94,7 @@ impl ColumnCodec {
                 });
             }
         };
-        let collation = if shape == Shape::Str && !field_type.is_binary_string() {
+        let collation = if shape == ValueEncoding::Str && !field_type.is_binary_string() {
             field_type.collation
         } else {
             Collation::BINARY
@@ -105,13 +105,13 @@ impl ColumnCodec {
                 value: collation.name().into(),
             });
         }
-        let is_text = shape == Shape::Str && collation != Collation::BINARY;
+        let is_text = shape == ValueEncoding::Str && collation != Collation::BINARY;
         let is_varchar = matches!(field_type.tp, TypeCode::Varchar | TypeCode::VarString);
         Ok(ColumnCodec {
             is_array: field_type.array,
             shape,
             collation,
-            prefix_len: prefix_len.filter(|_| shape == Shape::Str),
+            prefix_len: prefix_len.filter(|_| shape == ValueEncoding::Str),
             prefix_in_bytes: !is_text || field_type.charset().name == "ascii",
             needs_restoring: is_text
                 && (is_varchar || !collation.has_text_as_key())
@@ -124,8 +124,10 @@ impl ColumnCodec {
         let is_text = |codec: &ColumnCodec| codec.collation != Collation::BINARY;
         match (self.shape, other.shape) {
             // A decimal cell stores its own precision, so only the scales must match.
-            (Shape::Decimal { scale, .. }, Shape::Decimal { scale: others, .. }) => scale == others,
-            (Shape::Str, Shape::Str) => is_text(self) == is_text(other),
+            (ValueEncoding::Decimal { scale, .. }, ValueEncoding::Decimal { scale: others, .. }) => {
+                scale == others
+            }
+            (ValueEncoding::Str, ValueEncoding::Str) => is_text(self) == is_text(other),
             (own, others) => own == others,
         }
     }
@@ -170,27 +172,33 @@ impl ColumnCodec {
     /// cell.
     pub fn encode_cell(&self, value: &Datum, zone: Option<&TimeZone>, out: &mut Vec<u8>) -> Result<()> {
         match (self.shape, value) {
-            (Shape::Int, Datum::Int(n)) => put_int(*n, out),
-            (Shape::Int, Datum::UInt(n)) => {
+            (ValueEncoding::Int, Datum::Int(n)) => put_int(*n, out),
+            (ValueEncoding::Int, Datum::UInt(n)) => {
                 put_int(i64::try_from(*n).map_err(|_| self.mismatch(value))?, out)
             }
-            (Shape::UInt, Datum::UInt(n)) => put_uint(*n, out),
-            (Shape::UInt, Datum::Int(n)) => {
+            (ValueEncoding::UInt, Datum::UInt(n)) => put_uint(*n, out),
+            (ValueEncoding::UInt, Datum::Int(n)) => {
                 put_uint(u64::try_from(*n).map_err(|_| self.mismatch(value))?, out)
             }
-            (Shape::Float | Shape::Double, Datum::Float(f)) => {
+            (ValueEncoding::Float | ValueEncoding::Double, Datum::Float(f)) => {
                 out.extend_from_slice(&f64_bytes(f64::from(*f)));
             }
-            (Shape::Float, Datum::Double(f)) => out.extend_from_slice(&f64_bytes(f64::from(*f as f32))),
-            (Shape::Double, Datum::Double(f)) => out.extend_from_slice(&f64_bytes(*f)),
-            (Shape::Decimal { precision, scale }, Datum::Decimal(d)) => d.encode(precision, scale, out)?,
-            (Shape::Time { kind, .. }, Datum::Time(t)) => put_uint(stored_time(t, kind, zone)?, out),
-            (Shape::Duration { .. }, Datum::Duration(d)) => put_int(d.nanos(), out),
-            (Shape::Enum, Datum::Enum(n)) | (Shape::Set, Datum::Set(n)) | (Shape::Bit, Datum::Bit(n)) => {
+            (ValueEncoding::Float, Datum::Double(f)) => {
+                out.extend_from_slice(&f64_bytes(f64::from(*f as f32)))
+            }
+            (ValueEncoding::Double, Datum::Double(f)) => out.extend_from_slice(&f64_bytes(*f)),
+            (ValueEncoding::Decimal { precision, scale }, Datum::Decimal(d)) => {
+                d.encode(precision, scale, out)?
+            }
+            (ValueEncoding::Time { kind, .. }, Datum::Time(t)) => put_uint(stored_time(t, kind, zone)?, out),
+            (ValueEncoding::Duration { .. }, Datum::Duration(d)) => put_int(d.nanos(), out),
+            (ValueEncoding::Enum, Datum::Enum(n))
+            | (ValueEncoding::Set, Datum::Set(n))
+            | (ValueEncoding::Bit, Datum::Bit(n)) => {
                 put_uint(*n, out);
             }
-            (Shape::Str, Datum::Bytes(b)) => out.extend_from_slice(b),
-            (Shape::Json, Datum::Json(j)) => out.extend_from_slice(j.as_slice()),
+            (ValueEncoding::Str, Datum::Bytes(b)) => out.extend_from_slice(b),
+            (ValueEncoding::Json, Datum::Json(j)) => out.extend_from_slice(j.as_slice()),
             _ => return Err(self.mismatch(value)),
         }
         Ok(())
@@ -201,18 +209,18 @@ impl ColumnCodec {
     pub fn decode_cell(&self, cell: &[u8], row: &Bytes, zone: Option<&TimeZone>) -> Result<Datum> {
         let bad_float = || corrupt("truncated floating-point value");
         Ok(match self.shape {
-            Shape::Int => Datum::Int(get_int(cell)?),
-            Shape::UInt => Datum::UInt(get_uint(cell)?),
-            Shape::Float => Datum::Float(read_f64(cell).ok_or_else(bad_float)? as f32),
-            Shape::Double => Datum::Double(read_f64(cell).ok_or_else(bad_float)?),
-            Shape::Decimal { .. } => Datum::Decimal(Decimal::decode(cell)?.0),
-            Shape::Time { kind, fsp } => Datum::Time(shown_time(get_uint(cell)?, kind, fsp, zone)?),
-            Shape::Duration { fsp } => Datum::Duration(Duration::from_nanos(get_int(cell)?, fsp)?),
-            Shape::Enum => Datum::Enum(get_uint(cell)?),
-            Shape::Set => Datum::Set(get_uint(cell)?),
-            Shape::Bit => Datum::Bit(get_uint(cell)?),
-            Shape::Str => Datum::Bytes(row.slice_ref(cell)),
-            Shape::Json => Datum::Json(Json::from_bytes(row.slice_ref(cell))?),
+            ValueEncoding::Int => Datum::Int(get_int(cell)?),
+            ValueEncoding::UInt => Datum::UInt(get_uint(cell)?),
+            ValueEncoding::Float => Datum::Float(read_f64(cell).ok_or_else(bad_float)? as f32),
+            ValueEncoding::Double => Datum::Double(read_f64(cell).ok_or_else(bad_float)?),
+            ValueEncoding::Decimal { .. } => Datum::Decimal(Decimal::decode(cell)?.0),
+            ValueEncoding::Time { kind, fsp } => Datum::Time(shown_time(get_uint(cell)?, kind, fsp, zone)?),
+            ValueEncoding::Duration { fsp } => Datum::Duration(Duration::from_nanos(get_int(cell)?, fsp)?),
+            ValueEncoding::Enum => Datum::Enum(get_uint(cell)?),
+            ValueEncoding::Set => Datum::Set(get_uint(cell)?),
+            ValueEncoding::Bit => Datum::Bit(get_uint(cell)?),
+            ValueEncoding::Str => Datum::Bytes(row.slice_ref(cell)),
+            ValueEncoding::Json => Datum::Json(Json::from_bytes(row.slice_ref(cell))?),
         })
     }
 
@@ -220,17 +228,21 @@ impl ColumnCodec {
     /// collation sort keys.
     pub(crate) fn cell_to_key(&self, cell: &[u8], scratch: &mut Vec<u8>, out: &mut Vec<u8>) -> Result<()> {
         match self.shape {
-            Shape::Int => put_flagged(INT_FLAG, i64_bytes(get_int(cell)?), out),
-            Shape::UInt | Shape::Time { .. } | Shape::Enum | Shape::Set | Shape::Bit => {
+            ValueEncoding::Int => put_flagged(INT_FLAG, i64_bytes(get_int(cell)?), out),
+            ValueEncoding::UInt
+            | ValueEncoding::Time { .. }
+            | ValueEncoding::Enum
+            | ValueEncoding::Set
+            | ValueEncoding::Bit => {
                 put_flagged(UINT_FLAG, get_uint(cell)?.to_be_bytes(), out);
             }
-            Shape::Float | Shape::Double => {
+            ValueEncoding::Float | ValueEncoding::Double => {
                 let bytes = cell
                     .first_chunk::<8>()
                     .ok_or_else(|| corrupt("truncated floating-point value"))?;
                 put_flagged(FLOAT_FLAG, *bytes, out);
             }
-            Shape::Decimal { precision, scale } => match cell {
+            ValueEncoding::Decimal { precision, scale } => match cell {
                 [p, s, ..] if (*p, *s) == (precision, scale) => {
                     let len = 2 + ilmenite_types::decimal::bin_size(precision, scale)?;
                     let bytes = cell
@@ -247,9 +259,9 @@ impl ColumnCodec {
                     value.encode(precision, scale, out)?;
                 }
             },
-            Shape::Duration { .. } => put_flagged(DURATION_FLAG, i64_bytes(get_int(cell)?), out),
-            Shape::Str => self.string_to_key(cell, scratch, out),
-            Shape::Json => {
+            ValueEncoding::Duration { .. } => put_flagged(DURATION_FLAG, i64_bytes(get_int(cell)?), out),
+            ValueEncoding::Str => self.string_to_key(cell, scratch, out),
+            ValueEncoding::Json => {
                 out.push(JSON_FLAG);
                 out.extend_from_slice(cell);
             }
@@ -275,8 +287,8 @@ impl ColumnCodec {
     pub fn encode_key(&self, value: &Datum, zone: Option<&TimeZone>, out: &mut Vec<u8>) -> Result<()> {
         match (self.shape, value) {
             (_, Datum::Null) => out.push(NULL_FLAG),
-            (Shape::Int, Datum::Int(n)) => put_flagged(INT_FLAG, i64_bytes(*n), out),
-            (Shape::Str, Datum::Bytes(b)) => self.string_to_key(b, &mut Vec::new(), out),
+            (ValueEncoding::Int, Datum::Int(n)) => put_flagged(INT_FLAG, i64_bytes(*n), out),
+            (ValueEncoding::Str, Datum::Bytes(b)) => self.string_to_key(b, &mut Vec::new(), out),
             _ => {
                 let mut cell = Vec::new();
                 self.encode_cell(value, zone, &mut cell)?;
@@ -292,7 +304,7 @@ impl ColumnCodec {
     /// The matching upper bound is the key of the whole value, because a prefix never sorts after the full
     /// string.
     pub fn encode_least_key(&self, value: &Datum, or_after: bool, out: &mut Vec<u8>) -> Result<()> {
-        let (Shape::Str, Datum::Bytes(text), Some(len)) = (self.shape, value, self.prefix_len) else {
+        let (ValueEncoding::Str, Datum::Bytes(text), Some(len)) = (self.shape, value, self.prefix_len) else {
             return self.encode_key(value, None, out);
         };
         let mut least = Vec::new();
@@ -332,22 +344,26 @@ impl ColumnCodec {
         let float = || read_f64(body).ok_or_else(|| corrupt("truncated value"));
         let value = match (self.shape, flag) {
             (_, NULL_FLAG) => Datum::Null,
-            (Shape::Int, INT_FLAG) => Datum::Int(int()?),
-            (Shape::UInt, UINT_FLAG) => Datum::UInt(uint()?),
-            (Shape::Float, FLOAT_FLAG) => Datum::Float(float()? as f32),
-            (Shape::Double, FLOAT_FLAG) => Datum::Double(float()?),
-            (Shape::Decimal { .. }, DECIMAL_FLAG) => Datum::Decimal(Decimal::decode(body)?.0),
-            (Shape::Time { kind, fsp }, UINT_FLAG) => Datum::Time(shown_time(uint()?, kind, fsp, zone)?),
-            (Shape::Duration { fsp }, DURATION_FLAG) => Datum::Duration(Duration::from_nanos(int()?, fsp)?),
-            (Shape::Enum, UINT_FLAG) => Datum::Enum(uint()?),
-            (Shape::Set, UINT_FLAG) => Datum::Set(uint()?),
-            (Shape::Bit, UINT_FLAG) => Datum::Bit(uint()?),
-            (Shape::Str, BYTES_FLAG) => {
+            (ValueEncoding::Int, INT_FLAG) => Datum::Int(int()?),
+            (ValueEncoding::UInt, UINT_FLAG) => Datum::UInt(uint()?),
+            (ValueEncoding::Float, FLOAT_FLAG) => Datum::Float(float()? as f32),
+            (ValueEncoding::Double, FLOAT_FLAG) => Datum::Double(float()?),
+            (ValueEncoding::Decimal { .. }, DECIMAL_FLAG) => Datum::Decimal(Decimal::decode(body)?.0),
+            (ValueEncoding::Time { kind, fsp }, UINT_FLAG) => {
+                Datum::Time(shown_time(uint()?, kind, fsp, zone)?)
+            }
+            (ValueEncoding::Duration { fsp }, DURATION_FLAG) => {
+                Datum::Duration(Duration::from_nanos(int()?, fsp)?)
+            }
+            (ValueEncoding::Enum, UINT_FLAG) => Datum::Enum(uint()?),
+            (ValueEncoding::Set, UINT_FLAG) => Datum::Set(uint()?),
+            (ValueEncoding::Bit, UINT_FLAG) => Datum::Bit(uint()?),
+            (ValueEncoding::Str, BYTES_FLAG) => {
                 let mut text = Vec::with_capacity(body.len());
                 decode_bytes(body, &mut text)?;
                 Datum::Bytes(text.into())
             }
-            (Shape::Json, JSON_FLAG) => Datum::Json(Json::from_bytes(Bytes::copy_from_slice(body))?),
+            (ValueEncoding::Json, JSON_FLAG) => Datum::Json(Json::from_bytes(Bytes::copy_from_slice(body))?),
             _ => return Err(corrupt("the value's type does not match the column's type")),
         };
         Ok((value, len))
@@ -357,7 +373,7 @@ impl ColumnCodec {
     pub(crate) fn localized(&self, value: &Datum, zone: Option<&TimeZone>) -> Result<Datum> {
         match (self.shape, value, zone) {
             (
-                Shape::Time {
+                ValueEncoding::Time {
                     kind: TimeKind::Timestamp,
                     ..
                 },

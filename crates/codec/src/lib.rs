@@ -19,7 +19,8 @@ pub mod row;
 
 pub use column::{ColumnCodec, ColumnId};
 pub use index::{
-    HandleEncoder, IndexColumn, IndexDecoder, IndexEncoder, IndexLayout, KeyParts, PartitionIn, RowEntries,
+    HandleEncoder, IndexColumn, IndexDecoder, IndexEncoder, IndexLayout, KeyPartEncoder, PartitionIdLocation,
+    RowEntries,
 };
 pub use key::{
     Handle, HandleRef, encode_record_key, index_prefix, index_range, partition_prefix_len, prefix_next,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ilmenite_base::lanes::Lanes;
 use ilmenite_error::{Error, Result};
 use ilmenite_planner::Privilege;
-use ilmenite_session::{ConnectionInfo, Engine, Login, Session, TlsClient};
+use ilmenite_session::{ConnectionInfo, Login, NodeServices, Session, TlsClient};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -66,7 +66,7 @@ pub(crate) struct Answers {
 }
 
 pub(crate) struct Client {
-    pub engine: Arc<Engine>,
+    pub engine: Arc<NodeServices>,
     lanes: Lanes,
     turns: Arc<Semaphore>,
     /// Of users who ask just now.
@@ -74,7 +74,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn new(engine: Arc<Engine>, lanes: Lanes) -> Client {
+    pub(crate) fn new(engine: Arc<NodeServices>, lanes: Lanes) -> Client {
         Client {
             engine,
             lanes,
@@ -117,7 +117,7 @@ impl Client {
     }
 }
 
-async fn run(engine: &Arc<Engine>, account: Account, question: Question) -> Result<Answers> {
+async fn run(engine: &Arc<NodeServices>, account: Account, question: Question) -> Result<Answers> {
     let info = ConnectionInfo {
         id: engine.next_connection_id(),
         user: account.user,
@@ -138,7 +138,7 @@ async fn run(engine: &Arc<Engine>, account: Account, question: Question) -> Resu
     result
 }
 
-async fn ask_all(engine: &Engine, session: &mut Session, question: Question) -> Result<Answers> {
+async fn ask_all(engine: &NodeServices, session: &mut Session, question: Question) -> Result<Answers> {
     let settings = question
         .settings
         .map_or(SETTINGS.to_owned(), |more| format!("{SETTINGS}, {more}"));
@@ -160,7 +160,7 @@ async fn ask_all(engine: &Engine, session: &mut Session, question: Question) -> 
 }
 
 /// Runs one statement, as its client would who leaves when it takes too long.
-async fn within_time(engine: &Engine, session: &mut Session, statement: &str) -> Result<Answer> {
+async fn within_time(engine: &NodeServices, session: &mut Session, statement: &str) -> Result<Answer> {
     let id = session.id();
     let mut run = std::pin::pin!(async {
         let mut answer = Answer::default();

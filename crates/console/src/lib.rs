@@ -31,7 +31,7 @@ use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn_with_state, map_response};
 use ilmenite_base::lanes::Lanes;
-use ilmenite_session::Engine;
+use ilmenite_session::NodeServices;
 use tokio_util::sync::CancellationToken;
 
 pub use visit::Peer;
@@ -42,7 +42,7 @@ use visit::Console;
 use visitors::Visitors;
 
 pub struct ConsoleConfig {
-    pub engine: Arc<Engine>,
+    pub engine: Arc<NodeServices>,
     /// Where the statements of the pages run.
     pub statements: Lanes,
     /// By which others reach this server.

@@ -13,14 +13,14 @@ use crate::backfill::shuffle::{ShuffleKind, ShuffleTransport};
 use crate::backfill::{Backfill, BackfillKind, FinishKind};
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
-use crate::import::{FirstRows, MakeRows};
-use crate::job::{Job, JobState, JobType, Rows, Stage};
-use crate::pacer::{Pace, Pacer};
+use crate::import::{ImportRowParser, ImportRowSample};
+use crate::job::{Job, JobStage, JobState, JobStore, JobType};
+use crate::pacer::{BuildThrottler, ThrottleLimits};
 use crate::statement::{
-    AlterAction, DdlStatement, JobChange, JobOutcome, JobRequest, Reversible, TableName, Undo,
+    AlterAction, DdlStatement, JobChange, JobOutcome, JobRequest, ReversibleChange, TableName, UndoRequest,
 };
 use crate::validate::ValidateKind;
-use crate::worker::{ImportPreview, Preview, Worker};
+use crate::worker::{DdlPreview, ImportPreview, Worker};
 
 /// The retry policy for an ADMIN command whose update of a job row conflicts with a concurrent write.
 const CHANGE: RetryPolicy = RetryPolicy {
@@ -75,11 +75,11 @@ pub struct Ddl {
 impl Ddl {
     pub fn start(config: DdlConfig) -> Arc<Ddl> {
         let worker = Arc::new(Worker {
-            pacer: Pacer::new(config.catalog.clone(), config.backfill.config.memory.clone()),
+            pacer: BuildThrottler::new(config.catalog.clone(), config.backfill.config.memory.clone()),
             changed: config.catalog.notifier(Topic::Jobs),
             ended: Default::default(),
             to_reap: Default::default(),
-            rows: Rows::new(config.store.clone()),
+            rows: JobStore::new(config.store.clone()),
             store: config.store,
             catalog: config.catalog,
             tasks: config.tasks,
@@ -107,7 +107,7 @@ impl Ddl {
     }
 
     /// Sets the throttling limits for this node's builds. They take effect within a second.
-    pub fn set_pace(&self, pace: Pace) {
+    pub fn set_pace(&self, pace: ThrottleLimits) {
         self.worker.pacer.set(pace);
     }
 
@@ -125,7 +125,7 @@ impl Ddl {
     }
 
     /// Registers the converter from file contents to rows, which enables imports on this node.
-    pub fn make_rows_by(&self, maker: Arc<dyn MakeRows>) {
+    pub fn make_rows_by(&self, maker: Arc<dyn ImportRowParser>) {
         self.worker.backfill.make_rows_by(maker);
     }
 
@@ -150,12 +150,16 @@ impl Ddl {
 
     /// Performs a dry run of a schema change, and returns its expected work or the error that it would fail
     /// with.
-    pub async fn preview(&self, request: &JobRequest) -> Result<Preview> {
+    pub async fn preview(&self, request: &JobRequest) -> Result<DdlPreview> {
         self.worker.preview(request).await
     }
 
     /// Performs a dry run of an import, based on the first rows of its files.
-    pub async fn preview_import(&self, request: &JobRequest, first: &FirstRows) -> Result<ImportPreview> {
+    pub async fn preview_import(
+        &self,
+        request: &JobRequest,
+        first: &ImportRowSample,
+    ) -> Result<ImportPreview> {
         self.worker.preview_import(request, first).await
     }
 
@@ -217,7 +221,11 @@ impl Ddl {
         let too_late = |id| DdlError::CancelFinished { id };
         self.each(ids, too_late, shows, |job| match job.state {
             JobState::Cancelling | JobState::RollingBack => Err(DdlError::CannotCancel { id: job.id }),
-            _ if matches!(job.stage, Stage::Dropping | Stage::RollingBack | Stage::Finish) => {
+            _ if matches!(
+                job.stage,
+                JobStage::Dropping | JobStage::RollingBack | JobStage::Finish
+            ) =>
+            {
                 Err(DdlError::CannotCancel { id: job.id })
             }
             _ => {
@@ -245,12 +253,15 @@ impl Ddl {
                 Ok(())
             }
             JobState::Paused | JobState::Pausing => Err(DdlError::AlreadyPaused { id: job.id }),
-            _ if job.stage == Stage::Postponed => Err(DdlError::CannotPause {
+            _ if job.stage == JobStage::Postponed => Err(DdlError::CannotPause {
                 id: job.id,
                 reason: "the build has finished and the job is waiting for ADMIN COMPLETE DDL JOBS".into(),
             }),
             JobState::Queueing | JobState::Running
-                if !matches!(job.stage, Stage::Dropping | Stage::RollingBack | Stage::Finish) =>
+                if !matches!(
+                    job.stage,
+                    JobStage::Dropping | JobStage::RollingBack | JobStage::Finish
+                ) =>
             {
                 job.state = JobState::Pausing;
                 job.pause_reason = BY_WORD.into();
@@ -309,7 +320,7 @@ impl Ddl {
                     job.state = JobState::Queueing;
                     job.told = false;
                     job.reorg.round += 1;
-                    job.stage = Stage::Reconcile;
+                    job.stage = JobStage::Reconcile;
                 }
                 Ok(())
             },
@@ -326,7 +337,7 @@ impl Ddl {
                 too_late_to_alter,
                 |_| false,
                 |job| {
-                    if !job.is_reorg() || job.stage == Stage::Finish {
+                    if !job.is_reorg() || job.stage == JobStage::Finish {
                         let reason =
                             "only a running job that builds an index, or validates, copies or imports \
                              rows, can be altered"
@@ -388,7 +399,7 @@ impl Ddl {
         };
         let mut actions = Vec::new();
         for change in undo.changes.into_iter().rev() {
-            if let Reversible::RenameTable { from, to } = &change {
+            if let ReversibleChange::RenameTable { from, to } = &change {
                 if *to != name {
                     return refuse(format!("table '{to}' has been renamed since the job ran"));
                 }
@@ -399,7 +410,7 @@ impl Ddl {
                 }
             }
             let (job, table) = (id, table.id);
-            actions.push(AlterAction::Undo(Box::new(Undo { job, table, change })));
+            actions.push(AlterAction::Undo(Box::new(UndoRequest { job, table, change })));
         }
         Ok(DdlStatement::AlterTable { table: name, actions })
     }

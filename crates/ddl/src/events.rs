@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ilmenite_store::rows::{self, Change};
+use ilmenite_store::rows::{self, ConditionalWrite};
 use ilmenite_store::{KeyRange, ScanOptions, Transaction, TxnMode};
 
 use crate::ddl::Ddl;
@@ -17,7 +17,7 @@ const BATCH: usize = 64;
 /// The blocked and throttled jobs that the owner saw in its previous poll, and the delays that it has already
 /// reported.
 #[derive(Default)]
-pub struct Delays {
+pub struct DelayTracker {
     seen: BTreeSet<(JobId, EventKind)>,
     announced: BTreeSet<(JobId, EventKind)>,
 }
@@ -35,7 +35,7 @@ impl Ddl {
 
     /// Deletes an event after its delivery has succeeded or has been abandoned.
     pub async fn remove_event(&self, event: &JobEvent) -> Result<()> {
-        let mut change = Change::default();
+        let mut change = ConditionalWrite::default();
         change.delete(event.key());
         // The delete has no precondition, so its outcome need not be checked.
         let _ = change
@@ -46,7 +46,7 @@ impl Ddl {
 
     /// Writes one event for each job that is blocked or throttled in both this poll and the previous one. Two
     /// polls are required because every step waits briefly.
-    pub async fn announce_delays(&self, delays: &mut Delays) -> Result<()> {
+    pub async fn announce_delays(&self, delays: &mut DelayTracker) -> Result<()> {
         let jobs = self.worker.rows.jobs().await?;
         let job = |id: JobId| {
             jobs.iter()

@@ -39,28 +39,28 @@ mod window;
 mod worker;
 
 pub use backfill::shuffle::ShuffleTransport;
-pub use backfill::{Backfill, BackfillConfig, OpenStorage, StorageAt, sizing};
+pub use backfill::{Backfill, BackfillConfig, OpenStorage, StorageLocation, sizing};
 pub use ddl::{Ddl, DdlConfig, task_kinds};
 pub use error::{CommentedObject, DdlError, Result};
-pub use events::Delays;
+pub use events::DelayTracker;
 pub use ids::JobId;
 pub use import::{
-    FileText, FirstRows, Found, ImportInto, MakeRows, OnDuplicate, Remarks, SourceFile, TakeRows, find_files,
-    local_path,
+    ImportDiagnostics, ImportFileReader, ImportInto, ImportJobState, ImportRowParser, ImportRowSample,
+    ImportRowSink, OnDuplicate, SourceFile, find_files, local_path,
 };
 pub use job::{
-    BuildCost, Conflict, DeleteRange, EventKind, Involved, Job, JobEvent, JobState, JobType, ReorgMeta,
-    Stage, VerifiedIndex,
+    BuildCost, Conflict, DeleteRange, EventKind, InvolvedObject, Job, JobEvent, JobStage, JobState, JobType,
+    ReorgMeta, VerifiedIndex,
 };
-pub use pacer::Pace;
+pub use pacer::ThrottleLimits;
 pub use progress::JobProgress;
 pub use samples::{JobSample, JobSamples};
 pub use statement::*;
 pub use view::{BlockerRow, ConflictRow, JobRow, SubtaskRow};
-pub use window::Window;
+pub use window::BuildWindow;
 pub use worker::{
-    BuildEstimate, DataLoss, EstimatedIndex, ImportEstimate, ImportPreview, Preview, RowsKnown, Work,
-    discarded_by_alter,
+    BuildEstimate, ChangeWorkKind, DataLoss, DdlPreview, EstimatedIndex, ImportEstimate, ImportPreview,
+    RowCountSource, discarded_by_alter,
 };
 
 /// Declares a failpoint. The action `return` injects a transient error, like that of an unreachable store,

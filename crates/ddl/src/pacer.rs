@@ -6,10 +6,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_base::pacing::{ALL, Governor, Latencies, Load, Work};
-use ilmenite_base::processors::{self, Busy};
+use ilmenite_base::pacing::{ALL, BackgroundActivity, LatencyHistogram, StatementLoad, ThrottleController};
+use ilmenite_base::processors::{self, CpuUsage};
 use ilmenite_base::{background, memory};
-use ilmenite_catalog::{Catalog, NodeHealth, NodePace};
+use ilmenite_catalog::{Catalog, NodeHealth, NodeThrottling};
 use ilmenite_sort::MemoryBudget;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -39,7 +39,7 @@ const TOO_FEW: f64 = 20.0;
 
 /// The throttling limits for a node's builds.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Pace {
+pub struct ThrottleLimits {
     /// The target for the p99 statement latency. With `None`, builds use all the capacity that statements
     /// leave idle.
     pub target_p99: Option<Duration>,
@@ -47,20 +47,20 @@ pub struct Pace {
     pub max_percent: u32,
 }
 
-pub(crate) struct Pacer {
+pub(crate) struct BuildThrottler {
     catalog: Arc<Catalog>,
     memory: MemoryBudget,
-    pace: Mutex<Pace>,
-    demand: Mutex<Demand>,
+    pace: Mutex<ThrottleLimits>,
+    demand: Mutex<CpuDemandEstimator>,
 }
 
-impl Pacer {
-    pub(crate) fn new(catalog: Arc<Catalog>, memory: MemoryBudget) -> Arc<Pacer> {
-        let pace = Pace {
+impl BuildThrottler {
+    pub(crate) fn new(catalog: Arc<Catalog>, memory: MemoryBudget) -> Arc<BuildThrottler> {
+        let pace = ThrottleLimits {
             target_p99: None,
             max_percent: 100,
         };
-        Arc::new(Pacer {
+        Arc::new(BuildThrottler {
             catalog,
             memory,
             pace: Mutex::new(pace),
@@ -68,11 +68,11 @@ impl Pacer {
         })
     }
 
-    pub(crate) fn set(&self, pace: Pace) {
+    pub(crate) fn set(&self, pace: ThrottleLimits) {
         *self.pace.lock() = pace;
     }
 
-    pub(crate) fn pace(&self) -> Pace {
+    pub(crate) fn pace(&self) -> ThrottleLimits {
         *self.pace.lock()
     }
 
@@ -103,8 +103,12 @@ impl Pacer {
     /// Runs the throttling control loop until `stop` fires. Statement latency is measured even without a
     /// target, because a build's history shows the latency during the build.
     pub(crate) async fn run(&self, stop: CancellationToken) {
-        let (mut meter, mut governor, mut busy) = (Meter::default(), Governor::default(), Busy::from_now());
-        let (mut own, mut has_worked, mut hinders, mut held_to) = (Load::Idle, false, false, ALL);
+        let (mut meter, mut governor, mut busy) = (
+            LatencyMeter::default(),
+            ThrottleController::default(),
+            CpuUsage::from_now(),
+        );
+        let (mut own, mut has_worked, mut hinders, mut held_to) = (StatementLoad::Idle, false, false, ALL);
         loop {
             let round = self.pace.lock().target_p99.map_or(ROUND, |_| HOLDING_ROUND);
             tokio::select! {
@@ -124,13 +128,13 @@ impl Pacer {
                 match pace.target_p99 {
                     Some(target) => {
                         let others = self.of_others().await;
-                        let work = Work {
+                        let work = BackgroundActivity {
                             is_here: has_worked,
                             hinders_elsewhere: others.iter().flatten().any(|pace| pace.hinders),
                         };
                         governor.judge(worst(own, others.as_deref()), target, work);
                     }
-                    None => governor = Governor::default(),
+                    None => governor = ThrottleController::default(),
                 }
                 hinders = has_worked && governor.hinders() && pace.target_p99.is_some();
                 has_worked = false;
@@ -141,9 +145,9 @@ impl Pacer {
                 background::hold_to(share);
             }
             let micros = |time: Duration| time.as_micros() as u64;
-            let shown = NodePace {
+            let shown = NodeThrottling {
                 p99_micros: match own {
-                    Load::P99(p99) => micros(p99),
+                    StatementLoad::P99(p99) => micros(p99),
                     _ => 0,
                 },
                 share,
@@ -155,7 +159,7 @@ impl Pacer {
     }
 
     /// Returns the other nodes' latencies and time shares, or `None` if they cannot be read in time.
-    async fn of_others(&self) -> Option<Vec<NodePace>> {
+    async fn of_others(&self) -> Option<Vec<NodeThrottling>> {
         let catalog = &self.catalog;
         // No other node runs statements on a store that this node uses exclusively.
         if catalog.is_alone() {
@@ -169,9 +173,10 @@ impl Pacer {
         Some(others.map(|node| node.pace).collect())
     }
 
-    fn show(&self, pace: NodePace, target: Option<Duration>) {
+    fn show(&self, pace: NodeThrottling, target: Option<Duration>) {
         let shown = self.catalog.node_info().pace;
-        let is_over = |pace: NodePace| target.is_some_and(|of| u128::from(pace.p99_micros) > of.as_micros());
+        let is_over =
+            |pace: NodeThrottling| target.is_some_and(|of| u128::from(pace.p99_micros) > of.as_micros());
         let has_changed = shown.share > 0 && pace.share.abs_diff(shown.share) > NEWS;
         let is_news = has_changed || is_over(pace) != is_over(shown) || pace.hinders != shown.hinders;
         self.catalog.show_pace(pace, is_news);
@@ -192,7 +197,7 @@ impl Pacer {
 
     /// Returns the latencies and time shares of all nodes. This node's values are current, and the other
     /// nodes' values date from their last lease renewal.
-    pub(crate) async fn paces(&self) -> Result<Vec<NodePace>> {
+    pub(crate) async fn paces(&self) -> Result<Vec<NodeThrottling>> {
         let mut nodes = self.catalog.live_nodes().await?;
         nodes.retain(|node| node.id != self.catalog.node_id());
         nodes.push(self.catalog.node_info());
@@ -234,15 +239,15 @@ impl Pacer {
 
 /// A collector of this node's statement latencies.
 #[derive(Default)]
-struct Meter {
-    latencies: Latencies,
+struct LatencyMeter {
+    latencies: LatencyHistogram,
     gathered_for: Duration,
 }
 
-impl Meter {
+impl LatencyMeter {
     /// Returns the number of statements that finished in a measurement round, and their latency. The latency
     /// is `None` until enough statements have been collected.
-    fn round(&mut self, round: Duration) -> (u64, Option<Load>) {
+    fn round(&mut self, round: Duration) -> (u64, Option<StatementLoad>) {
         let before = self.latencies.statements();
         self.latencies.gather();
         self.gathered_for += round;
@@ -250,8 +255,8 @@ impl Meter {
         let load = (statements >= MIN_STATEMENTS || self.gathered_for >= MAX_WHILE).then(|| {
             let p99 = std::mem::take(self).latencies.p99();
             match statements < FEW_STATEMENTS {
-                true => Load::Idle,
-                false => Load::P99(p99),
+                true => StatementLoad::Idle,
+                false => StatementLoad::P99(p99),
             }
         });
         (statements - before, load)
@@ -262,7 +267,7 @@ impl Meter {
 /// round would mislead: a compaction, or the row count for an estimate, ends before the build starts, and the
 /// statements' part cannot be measured while background work runs.
 #[derive(Default)]
-struct Demand {
+struct CpuDemandEstimator {
     /// The statement rate per second and the CPU cost per statement (in seconds of the whole machine), for
     /// each recent usable round.
     costs: VecDeque<(f64, f64)>,
@@ -271,7 +276,7 @@ struct Demand {
     busy: Option<f64>,
 }
 
-impl Demand {
+impl CpuDemandEstimator {
     /// Records a measurement round in which `statements` statements finished. `busy` is the total CPU
     /// utilization, or `None` if it is unknown or includes background work.
     fn note(&mut self, round: Duration, statements: u64, busy: Option<f64>) {
@@ -304,23 +309,23 @@ impl Demand {
 
 /// Returns the worst statement latency of all nodes, because a build on this node can delay other nodes'
 /// statements through the shared store.
-fn worst(own: Load, others: Option<&[NodePace]>) -> Load {
+fn worst(own: StatementLoad, others: Option<&[NodeThrottling]>) -> StatementLoad {
     let Some(others) = others else {
-        return Load::Unknown;
+        return StatementLoad::Unknown;
     };
     let slowest = others.iter().map(|pace| pace.p99_micros).max().unwrap_or(0);
     let slowest = Duration::from_micros(slowest);
     match own {
-        Load::P99(own) => Load::P99(own.max(slowest)),
+        StatementLoad::P99(own) => StatementLoad::P99(own.max(slowest)),
         own if slowest.is_zero() => own,
-        _ => Load::P99(slowest),
+        _ => StatementLoad::P99(slowest),
     }
 }
 
 #[cfg(test)]
 #[test]
 fn statement_load_excludes_unrelated_cpu_use() {
-    let mut demand = Demand::default();
+    let mut demand = CpuDemandEstimator::default();
     let mut percent = |statements, busy| {
         demand.note(ROUND, statements, busy);
         (demand.load() * 100.0).round() as u32

@@ -11,7 +11,7 @@ use ilmenite_task::{Progress, StepProgress, TaskState, TaskStatus};
 use crate::backfill::meta::{INGEST_STEP, MERGE_STEP, READ_STEP, RESOLVING_STEPS};
 use crate::backfill::shuffle::LOST_STEPS;
 use crate::import::ImportInto;
-use crate::job::{BUILD_STEPS, BuildCost, Job, JobState, Stage};
+use crate::job::{BUILD_STEPS, BuildCost, Job, JobStage, JobState};
 
 /// The progress of a build.
 #[derive(Debug, Clone, PartialEq)]
@@ -57,10 +57,10 @@ const READING: &str = BUILD_STEPS[READ_STEP];
 const WRITING: &str = BUILD_STEPS[INGEST_STEP];
 
 /// A past progress point: its age in seconds of running time, and the percentage at that time.
-type Earlier = (f64, f64);
+type ProgressPoint = (f64, f64);
 
 /// One step of a job, with its weight in the progress calculation.
-struct Phase {
+struct ProgressPhase {
     name: &'static str,
     /// The phase's percentage of the whole job.
     share: f64,
@@ -72,9 +72,14 @@ struct Phase {
 /// Returns the progress point from which the recent speed is measured. The interval is the latter half of the
 /// time since the build `began` or since its limits `changed`, because the load and the throttling may have
 /// differed at first. `earlier` is sorted oldest first.
-fn lately(percent: f64, began: f64, changed: Option<Earlier>, earlier: &[Earlier]) -> Earlier {
+fn lately(
+    percent: f64,
+    began: f64,
+    changed: Option<ProgressPoint>,
+    earlier: &[ProgressPoint],
+) -> ProgressPoint {
     // Points older than `began` date from before the build restarted.
-    let is_within = |&(ago, then): &Earlier, least: f64, most: f64| {
+    let is_within = |&(ago, then): &ProgressPoint, least: f64, most: f64| {
         (least..most).contains(&ago) && 0.0 < then && then < percent
     };
     let changed = changed.filter(|at| is_within(at, MIN_CHANGED_SECONDS, began));
@@ -86,16 +91,16 @@ fn lately(percent: f64, began: f64, changed: Option<Earlier>, earlier: &[Earlier
 
 /// The estimated work between two progress percentages.
 #[derive(Default)]
-struct Work {
+struct WorkInterval {
     writing_seconds: f64,
     other_seconds: f64,
     /// The fraction of the build's total ingestion in this interval, from 0 to 1.
     written: f64,
 }
 
-impl Work {
-    fn between(phases: &[Phase], from: f64, to: f64) -> Work {
-        let (mut work, mut before) = (Work::default(), 0.0_f64);
+impl WorkInterval {
+    fn between(phases: &[ProgressPhase], from: f64, to: f64) -> WorkInterval {
+        let (mut work, mut before) = (WorkInterval::default(), 0.0_f64);
         for phase in phases {
             let part = ((before + phase.share).min(to) - before.max(from)).max(0.0) / phase.share;
             if phase.name == WRITING {
@@ -112,15 +117,20 @@ impl Work {
 /// Returns the ETA in seconds. `limit_seconds` is the minimum time for all ingestion under the write speed
 /// limit. The limit slows only ingestion, so time spent waiting for it is not used to predict the speed of
 /// other work.
-fn seconds_to_go(phases: &[Phase], percent: f64, (ago, then): Earlier, limit_seconds: f64) -> f64 {
-    let done = Work::between(phases, then, percent);
+fn seconds_to_go(
+    phases: &[ProgressPhase],
+    percent: f64,
+    (ago, then): ProgressPoint,
+    limit_seconds: f64,
+) -> f64 {
+    let done = WorkInterval::between(phases, then, percent);
     let mut slowness = ago / (done.writing_seconds + done.other_seconds);
     let held = done.written * limit_seconds;
     if held > 0.0 {
         let doubt = LIMIT_DOUBT * held;
         slowness = slowness.min(((ago - held).max(0.0) + doubt) / (done.other_seconds + doubt));
     }
-    let left = Work::between(phases, percent, 100.0);
+    let left = WorkInterval::between(phases, percent, 100.0);
     slowness * left.other_seconds + (slowness * left.writing_seconds).max(left.written * limit_seconds)
 }
 
@@ -132,8 +142,8 @@ fn reckoned(job: &Job) -> Option<BuildCost> {
 }
 
 /// Returns a job's phases in execution order. `step` is the name of any one of them.
-fn phases(job: &Job, step: &'static str) -> Vec<Phase> {
-    let by_share = |(name, share): (&'static str, f64)| Phase {
+fn phases(job: &Job, step: &'static str) -> Vec<ProgressPhase> {
+    let by_share = |(name, share): (&'static str, f64)| ProgressPhase {
         name,
         share,
         seconds: share,
@@ -153,18 +163,18 @@ fn phases(job: &Job, step: &'static str) -> Vec<Phase> {
     }
 }
 
-fn planned_phases(cost: &BuildCost) -> Vec<Phase> {
+fn planned_phases(cost: &BuildCost) -> Vec<ProgressPhase> {
     let [planned, free] = [cost.planned_seconds(), cost.free_seconds].map(|steps| {
         let least = LEAST_SHARE * steps.iter().sum::<f64>();
         steps.map(|seconds| seconds.max(least))
     });
     let all: f64 = planned.iter().sum();
-    let phase = |at: usize| Phase {
+    let phase = |at: usize| ProgressPhase {
         name: BUILD_STEPS[at],
         share: 100.0 * planned[at] / all,
         seconds: free[at],
     };
-    let mut phases: Vec<Phase> = (0..BUILD_STEPS.len()).map(phase).collect();
+    let mut phases: Vec<ProgressPhase> = (0..BUILD_STEPS.len()).map(phase).collect();
     if cost.is_shuffled {
         // A shuffled build has no runs to merge. The steps that rebuild lost ranges get twice the merge
         // step's share.
@@ -172,7 +182,7 @@ fn planned_phases(cost: &BuildCost) -> Vec<Phase> {
         phases
             .iter_mut()
             .for_each(|phase| phase.share *= 1.0 - merging.share / (100.0 - merging.share));
-        let lost = LOST_STEPS.map(|name| Phase {
+        let lost = LOST_STEPS.map(|name| ProgressPhase {
             name,
             share: 2.0 * merging.share / LOST_STEPS.len() as f64,
             ..merging
@@ -184,7 +194,7 @@ fn planned_phases(cost: &BuildCost) -> Vec<Phase> {
 
 /// Returns the overall percentage. `done` is the completed fraction of `step`, and `written` is the fraction
 /// of all entries that read-index has ingested directly. Both range from 0 to 1.
-fn percent(phases: &[Phase], step: &str, done: f64, written: f64) -> f64 {
+fn percent(phases: &[ProgressPhase], step: &str, done: f64, written: f64) -> f64 {
     let now = phases.iter().take_while(|phase| phase.name != step).count();
     let shares = phases.iter().enumerate().map(|(at, phase)| {
         let by_its_step = if at == now { done } else { f64::from(at < now) };
@@ -232,22 +242,24 @@ impl JobProgress {
         let phases = phases(job, step.name);
         let percent = percent(&phases, step.name, done, written);
         let (phase, percent) = match job.stage {
-            Stage::RollingBack => ("rollback", 0.0),
-            Stage::Barrier | Stage::Reconcile => ("reconcile", percent),
-            Stage::Postponed | Stage::Publish | Stage::Dropping | Stage::Finish => ("publish", 100.0),
+            JobStage::RollingBack => ("rollback", 0.0),
+            JobStage::Barrier | JobStage::Reconcile => ("reconcile", percent),
+            JobStage::Postponed | JobStage::Publish | JobStage::Dropping | JobStage::Finish => {
+                ("publish", 100.0)
+            }
             _ => (step.name, percent.min(100.0)),
         };
         let mut sum = Progress::default();
         steps().for_each(|step| sum += step.progress);
         let reading = steps().filter(|step| matches!(step.name, "read-keys" | "read-index" | "validate"));
         let since = |ms: u64| job.pauses.worked_seconds(ms..now.millis());
-        let is_at_work = job.state != JobState::Paused && job.stage != Stage::Postponed;
+        let is_at_work = job.state != JobState::Paused && job.stage != JobStage::Postponed;
         let step_seconds = step
             .start_time_ms
             .map(since)
             .filter(|seconds| is_at_work && *seconds > 0.0);
         let before_now = |(ms, then): (u64, f64)| (since(ms), then);
-        let earlier: Vec<Earlier> = earlier.iter().copied().map(before_now).collect();
+        let earlier: Vec<ProgressPoint> = earlier.iter().copied().map(before_now).collect();
         let began = since(first.task.create_time_ms);
         let from = lately(percent, began, changed.map(before_now), &earlier);
         Some(JobProgress {
@@ -271,7 +283,7 @@ mod tests {
     use super::*;
 
     /// Returns the phases of a build that ingests 1000 bytes and has 10 seconds of work.
-    fn planned(write_speed: u64) -> Vec<Phase> {
+    fn planned(write_speed: u64) -> Vec<ProgressPhase> {
         planned_phases(&BuildCost {
             bytes: 1000,
             free_seconds: [4.0, 0.0, 4.0, 0.0, 2.0],
@@ -282,7 +294,7 @@ mod tests {
 
     #[test]
     fn eta_follows_the_recent_speed() {
-        let at_half = |began: f64, changed: Option<Earlier>, earlier: &[Earlier]| {
+        let at_half = |began: f64, changed: Option<ProgressPoint>, earlier: &[ProgressPoint]| {
             seconds_to_go(&planned(0), 50.0, lately(50.0, began, changed, earlier), 0.0).round()
         };
         assert_eq!(at_half(100.0, None, &[]), 100.0);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_store::rows::{self, Change, encode};
+use ilmenite_store::rows::{self, ConditionalWrite, encode};
 use ilmenite_store::{CommitOptions, Durability, KeyRange, ScanOptions};
 use serde::{Deserialize, Serialize};
 
@@ -62,7 +62,7 @@ pub struct JobSamples {
     halvings: u32,
     /// The build's limits at the last sample.
     #[serde(default)]
-    allowed: Option<Allowed>,
+    allowed: Option<BuildLimits>,
     /// The time and the percentage at which the limits last changed. The speed before that point does not
     /// predict the ETA.
     #[serde(default)]
@@ -71,7 +71,7 @@ pub struct JobSamples {
 
 /// The operator-controlled limits that determine a build's speed.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
-struct Allowed {
+struct BuildLimits {
     threads: u32,
     write_speed: u64,
     time_percent: u32,
@@ -80,7 +80,7 @@ struct Allowed {
 }
 
 impl JobSamples {
-    fn note(&mut self, allowed: Allowed, at_ms: u64, percent: f64) {
+    fn note(&mut self, allowed: BuildLimits, at_ms: u64, percent: f64) {
         let before = self.allowed.replace(allowed);
         if before.is_some_and(|before| before != allowed) {
             self.changed = Some((at_ms, percent));
@@ -107,7 +107,7 @@ impl JobSamples {
 }
 
 /// The time and the progress of each build at one sampling pass.
-type Look = BTreeMap<JobId, (u64, JobProgress)>;
+type ProgressSnapshot = BTreeMap<JobId, (u64, JobProgress)>;
 
 impl Ddl {
     /// Returns a job's samples, or `None` if the job had no build or the build was too short to be sampled.
@@ -130,19 +130,19 @@ impl Ddl {
 
     /// Samples the builds that this node drives, until the future is dropped.
     pub async fn keep_samples(self: Arc<Self>) {
-        let mut last = Look::new();
+        let mut last = ProgressSnapshot::new();
         loop {
             tokio::time::sleep(LOOK).await;
             last = self.sample(&last).await.unwrap_or_else(|error| {
                 tracing::debug!(%error, "failed to sample build progress; the throughput history will have a gap");
-                Look::new()
+                ProgressSnapshot::new()
             });
         }
     }
 
-    async fn sample(&self, last: &Look) -> Result<Look> {
+    async fn sample(&self, last: &ProgressSnapshot) -> Result<ProgressSnapshot> {
         let ids: Vec<JobId> = self.worker.live.lock().keys().copied().collect();
-        let mut look = Look::new();
+        let mut look = ProgressSnapshot::new();
         for job_id in ids {
             let Some((Some(now), retry)) = self.job(job_id).await?.map(|job| (job.progress, job.retry))
             else {
@@ -157,7 +157,7 @@ impl Ddl {
                 });
                 if let Some(job) = self.job_details(job_id).await? {
                     let pace = self.worker.pacer.pace();
-                    let allowed = Allowed {
+                    let allowed = BuildLimits {
                         threads: job.reorg.concurrency,
                         write_speed: job.reorg.max_write_speed,
                         time_percent: pace.max_percent,
@@ -179,7 +179,7 @@ impl Ddl {
                         message[..message.floor_char_boundary(ERROR_BYTES_MAX)].to_owned()
                     }),
                 });
-                let mut change = Change::default();
+                let mut change = ConditionalWrite::default();
                 change.put(samples_key(job_id), encode(&samples)?);
                 // Samples are only informational, so losing them in a crash or to another owner's write is
                 // harmless.
@@ -224,10 +224,10 @@ fn merging_bounds_the_sample_count_and_preserves_totals_and_peak_latency() {
 #[cfg(test)]
 #[test]
 fn last_change_of_the_build_limits_is_recorded() {
-    let (mut all, first) = (JobSamples::default(), Allowed::default());
+    let (mut all, first) = (JobSamples::default(), BuildLimits::default());
     all.note(first, 2000, 10.0);
     assert_eq!(all.changed, None);
-    all.note(Allowed { nodes: 2, ..first }, 4000, 20.0);
-    all.note(Allowed { nodes: 2, ..first }, 6000, 40.0);
+    all.note(BuildLimits { nodes: 2, ..first }, 4000, 20.0);
+    all.note(BuildLimits { nodes: 2, ..first }, 6000, 40.0);
     assert_eq!(all.changed, Some((4000, 20.0)));
 }

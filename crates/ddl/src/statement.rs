@@ -359,7 +359,7 @@ pub enum AlterAction {
     },
     /// ADD COLUMN. `column.origin_default` is the value that existing rows get: the default as evaluated for
     /// this statement, as text. For a NOT NULL column without a default it may be `None`, and the type's zero
-    /// value is used. A column that has the id of a `KeptColumn` restores that dropped column with its
+    /// value is used. A column that has the id of a `RetainedColumn` restores that dropped column with its
     /// values.
     AddColumn {
         column: Box<ColumnInfo>,
@@ -412,7 +412,7 @@ pub enum AlterAction {
     },
     /// Undoes one change, for ADMIN UNDO DDL JOBS. It is resolved to a concrete action against the table's
     /// current definition.
-    Undo(Box<Undo>),
+    Undo(Box<UndoRequest>),
     /// Restores a dropped index that was retained for an undo.
     RestoreIndex {
         id: IndexId,
@@ -428,7 +428,7 @@ pub enum AlterAction {
 
 impl AlterAction {
     /// Returns the change that this action undoes.
-    pub(crate) fn undone(&self) -> Option<&Reversible> {
+    pub(crate) fn undone(&self) -> Option<&ReversibleChange> {
         match self {
             AlterAction::Undo(undo) => Some(&undo.change),
             _ => None,
@@ -440,7 +440,7 @@ impl AlterAction {
         match self {
             AlterAction::RenameTable(to) => Some(to),
             AlterAction::Undo(undo) => match &undo.change {
-                Reversible::RenameTable { from, .. } => Some(from),
+                ReversibleChange::RenameTable { from, .. } => Some(from),
                 _ => None,
             },
             _ => None,
@@ -451,7 +451,7 @@ impl AlterAction {
 /// One change that a job made to a table and that can be undone.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Reversible {
+pub enum ReversibleChange {
     AddIndex(IndexId),
     /// A dropped index, with the definition needed to rebuild it if it was not retained.
     DropIndex(IndexId, Box<IndexSpec>),
@@ -496,16 +496,16 @@ pub struct ColumnDefault {
 
 /// A request to undo one change that a job made to a table.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Undo {
+pub struct UndoRequest {
     pub job: JobId,
     pub table: TableId,
-    pub change: Reversible,
+    pub change: ReversibleChange,
 }
 
 /// The level of verification before an index becomes public.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Verify {
+pub enum VerifyLevel {
     /// Checks that the scanned and the ingested entries have the same count and checksum, and compares the
     /// table with the index at a fresh snapshot.
     #[default]
@@ -531,7 +531,7 @@ pub struct JobSettings {
     /// row. If it is empty, the sort uses a local directory.
     #[serde(skip_serializing)]
     pub cloud_storage_uri: String,
-    pub verify: Verify,
+    pub verify: VerifyLevel,
     /// `tidb_service_scope` of the session's node at submission.
     pub service_scope: String,
     /// The time limit for each wait for transactions (`lock_wait_timeout`). `None` means no limit.
@@ -549,7 +549,7 @@ pub struct JobSettings {
     pub postpones: bool,
     /// Whether the job records events for the webhook, that is, whether `ilmenite_ddl_webhook_url` is set.
     pub announces: bool,
-    /// The time window in which the job may build (`ilmenite_ddl_window`), in the syntax of `Window`. Empty
+    /// The time window in which the job may build (`ilmenite_ddl_window`), in the syntax of `BuildWindow`. Empty
     /// means any time.
     pub window: String,
     /// Whether a build that cannot continue pauses and keeps its progress, instead of rolling back
@@ -569,7 +569,7 @@ impl Default for JobSettings {
             batch_size: 256,
             max_write_speed_bytes: 0,
             cloud_storage_uri: String::new(),
-            verify: Verify::Full,
+            verify: VerifyLevel::Full,
             service_scope: String::new(),
             lock_wait_seconds: None,
             session: None,

@@ -8,7 +8,7 @@ const DAY_MS: u64 = 86_400_000;
 
 /// A recurring time window in which builds may run.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Window {
+pub struct BuildWindow {
     /// The weekdays on which the window opens, starting with Monday.
     days: [bool; 7],
     /// The opening time, in seconds since midnight. If `closes` is earlier, the window closes on the next
@@ -18,10 +18,10 @@ pub struct Window {
     zone: String,
 }
 
-impl Window {
+impl BuildWindow {
     /// Parses a window. `zone` is the time zone to use if the text names none. Returns `None` if the text is
     /// invalid or the window would never be open.
-    pub fn parse(text: &str, zone: &str) -> Option<Window> {
+    pub fn parse(text: &str, zone: &str) -> Option<BuildWindow> {
         let mut words: Vec<&str> = text.split_whitespace().collect();
         let at = words
             .iter()
@@ -39,7 +39,7 @@ impl Window {
             _ => return None,
         };
         time_zone(zone)?;
-        (opens != closes).then(|| Window {
+        (opens != closes).then(|| BuildWindow {
             days,
             opens,
             closes,
@@ -182,14 +182,14 @@ mod tests {
         ];
         for (window, now, opens) in cases {
             let zone = "Europe/Berlin";
-            let window = Window::parse(window, zone).unwrap();
+            let window = BuildWindow::parse(window, zone).unwrap();
             assert_eq!(
                 window.opens_at(at(now, zone)),
                 at(opens, zone),
                 "{window:?} at {now}"
             );
         }
-        let elsewhere = Window::parse("01:00-05:00 +09:00", "Europe/Berlin").unwrap();
+        let elsewhere = BuildWindow::parse("01:00-05:00 +09:00", "Europe/Berlin").unwrap();
         let now = at("2026-12-24 18:00", "+00:00");
         assert_eq!(elsewhere.opens_at(now), now);
         assert_eq!(elsewhere.local(now), "2026-12-25 03:00:00 (+09:00)");
@@ -211,7 +211,7 @@ mod tests {
             "01:00-05:00 UTC now",
         ];
         for text in wrong {
-            assert_eq!(Window::parse(text, "+00:00"), None, "{text}");
+            assert_eq!(BuildWindow::parse(text, "+00:00"), None, "{text}");
         }
     }
 }

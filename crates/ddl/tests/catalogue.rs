@@ -92,7 +92,7 @@ async fn paused_build_can_be_cancelled_at_the_concurrent_build_limit() {
     let paused = node
         .submit(alter("paused", vec![add(unique("u", &["a"]))]), slow())
         .await;
-    until(&node, paused, "a build", |job| job.stage == Stage::Backfill).await;
+    until(&node, paused, "a build", |job| job.stage == JobStage::Backfill).await;
     assert!(node.ddl.pause(&[paused]).await[0].1.is_ok());
     until(&node, paused, "paused", |job| job.state == JobState::Paused).await;
 
@@ -136,7 +136,7 @@ async fn build_rolls_back_after_lock_wait_timeout() {
     let id = node
         .submit(alter("t", vec![add(unique("u", &["a"]))]), settings)
         .await;
-    until(&node, id, "a build", |job| job.stage == Stage::Backfill).await;
+    until(&node, id, "a build", |job| job.stage == JobStage::Backfill).await;
     let mut blocker = pin(&node, 7, &["t"]);
     lift_the_limit(&node, id).await;
     assert_eq!(node.wait(id).await.unwrap_err().code(), 1205);
@@ -194,7 +194,7 @@ async fn repeated_add_index_fails_with_1061_only_after_the_first_finishes() {
     let node = Node::open(dir.path()).await;
     fill(&node, "t", 20_000).await;
     let first = node.submit(alter("t", vec![add(key("k", &["a"]))]), slow()).await;
-    until(&node, first, "a build", |job| job.stage == Stage::Backfill).await;
+    until(&node, first, "a build", |job| job.stage == JobStage::Backfill).await;
     let second = node
         .submit(alter("t", vec![add(key("k", &["a"]))]), JobSettings::default())
         .await;
@@ -254,7 +254,7 @@ async fn duplicate_inserted_during_the_build_is_reported_with_its_value() {
         let actions = vec![add(key("ok", &["b"])), add(unique("u", &["a", "b"]))];
         let id = node.submit(alter("t", actions), slow()).await;
         until(&node, id, "a build", |job| {
-            job.stage == Stage::Backfill || job.state.is_finished()
+            job.stage == JobStage::Backfill || job.state.is_finished()
         })
         .await;
         let insert = Op::Insert(row(
@@ -437,7 +437,7 @@ async fn extreme_handles_and_reinserted_rows_are_indexed() {
     node.insert("t", &rows).await;
     let actions = vec![add(unique("u", &["a"])), add(key("k", &["b", "a"]))];
     let id = node.submit(alter("t", actions), slow()).await;
-    until(&node, id, "a build", |job| job.stage == Stage::Backfill).await;
+    until(&node, id, "a build", |job| job.stage == JobStage::Backfill).await;
     for n in [i64::MIN, 100, 10_000, i64::MAX] {
         node.write("t", vec![Op::Delete(Handle::Int(n))]).await.unwrap();
         node.write("t", vec![Op::Insert(row(n, Some(n), "again"))])

@@ -27,7 +27,9 @@ fn small(faults: &Faults) -> Options {
     let faults = faults.clone();
     Options {
         memory_bytes: 12 << 20,
-        open_storage: Some(Arc::new(move |at: StorageAt<'_>| Ok(faults.wrap(&at.open()?)))),
+        open_storage: Some(Arc::new(move |at: StorageLocation<'_>| {
+            Ok(faults.wrap(&at.open()?))
+        })),
         ..Default::default()
     }
 }

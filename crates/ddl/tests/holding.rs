@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use common::*;
 use ilmenite_base::clock::wall_ms;
 use ilmenite_base::pacing::ALL;
-use ilmenite_base::{Simulated, background, simulate};
+use ilmenite_base::{SimulatedEnvironment, background, simulate};
 use ilmenite_ddl::*;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -92,7 +92,7 @@ async fn build_waits_for_its_window_and_resumes_automatically() {
 /// that is ahead, and its timestamps never go backwards.
 async fn behind_its_store(directory: &Path, hours: u64) -> Node {
     let ahead_ms = wall_ms() + hours * 3_600_000;
-    simulate(Some(Simulated {
+    simulate(Some(SimulatedEnvironment {
         rng: StdRng::seed_from_u64(hours),
         wall_ms: Box::new(move || ahead_ms),
     }));

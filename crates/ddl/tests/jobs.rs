@@ -588,7 +588,7 @@ async fn a_build_is_cancelled_paused_resumed_and_altered_while_it_ingests() {
     };
     let ingesting = async |id| loop {
         let job = node.ddl.job_details(id).await.unwrap().unwrap();
-        if job.stage == Stage::Backfill {
+        if job.stage == JobStage::Backfill {
             tokio::time::sleep(Duration::from_millis(200)).await;
             return;
         }
@@ -673,7 +673,7 @@ async fn long_pause_releases_the_snapshot_and_restarts_the_build() {
     let id = node
         .submit(alter("t", vec![add(unique("u", &["a"]))]), slow)
         .await;
-    while node.ddl.job_details(id).await.unwrap().unwrap().stage != Stage::Backfill {
+    while node.ddl.job_details(id).await.unwrap().unwrap().stage != JobStage::Backfill {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let holds = node.store.gc_holds().await.unwrap();

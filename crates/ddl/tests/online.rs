@@ -21,7 +21,7 @@ use tempfile::TempDir;
 
 /// The last committed state of each row that one writer changed, by handle. `None` means that the row was
 /// deleted.
-type Acknowledged = HashMap<i64, Option<Vec<Datum>>>;
+type AcknowledgedRows = HashMap<i64, Option<Vec<Datum>>>;
 
 /// Runs random multi-statement transactions of inserts, updates and deletes until stopped, and rolls some of
 /// them back. Each writer uses only handles with `handle % writers == writer`. Values are drawn from
@@ -33,15 +33,15 @@ async fn write_until(
     (writer, writers): (i64, i64),
     seed: u64,
     values: i64,
-) -> Acknowledged {
+) -> AcknowledgedRows {
     let mut rng = StdRng::seed_from_u64(seed + writer as u64);
-    let mut acknowledged = Acknowledged::new();
+    let mut acknowledged = AcknowledgedRows::new();
     while !stop.load(Ordering::Relaxed) {
         let mut pins = node.catalog.pins(writer as u64, "root");
         let mut txn = Transaction::begin(&node.store, TxnMode::Pessimistic)
             .await
             .unwrap();
-        let mut mine = Acknowledged::new();
+        let mut mine = AcknowledgedRows::new();
         let mut failed = false;
         for _ in 0..rng.random_range(1..4) {
             let handle = rng.random_range(0..60) * writers + writer;
@@ -79,7 +79,7 @@ async fn write_until(
     acknowledged
 }
 
-async fn check_acknowledged(node: &Node, acknowledged: Vec<Acknowledged>) {
+async fn check_acknowledged(node: &Node, acknowledged: Vec<AcknowledgedRows>) {
     let rows: HashMap<Handle, Vec<Datum>> = node.rows("t").await.into_iter().collect();
     for (handle, expected) in acknowledged.into_iter().flatten() {
         assert_eq!(rows.get(&Handle::Int(handle)), expected.as_ref(), "row {handle}");

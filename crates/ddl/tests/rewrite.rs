@@ -22,7 +22,7 @@ use tempfile::TempDir;
 
 /// The last committed value of column `a` in each row, by handle. The outer `None` means that the row was
 /// deleted, and the inner `None` means NULL.
-type Acknowledged = HashMap<i64, Option<Option<i64>>>;
+type AcknowledgedValues = HashMap<i64, Option<Option<i64>>>;
 
 /// Builds a row `id, a, b` in which `a` has the column's current type.
 fn typed(node: &Node, id: i64, a: Option<i64>) -> Vec<Datum> {
@@ -39,15 +39,15 @@ async fn write_until(
     commits: Arc<AtomicU64>,
     writer: i64,
     seed: u64,
-) -> Acknowledged {
+) -> AcknowledgedValues {
     let mut rng = StdRng::seed_from_u64(seed + writer as u64);
-    let mut acknowledged = Acknowledged::new();
+    let mut acknowledged = AcknowledgedValues::new();
     while !stop.load(Ordering::Relaxed) {
         let mut pins = node.catalog.pins(writer as u64, "root");
         let mut txn = Transaction::begin(&node.store, TxnMode::Pessimistic)
             .await
             .unwrap();
-        let mut mine = Acknowledged::new();
+        let mut mine = AcknowledgedValues::new();
         let mut failed = false;
         for _ in 0..rng.random_range(1..4) {
             let handle = rng.random_range(0..60) * 4 + writer;
@@ -125,7 +125,7 @@ async fn indexed_column_converts_to_varchar_under_concurrent_dml() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         stop.store(true, Ordering::Relaxed);
-        let mut acknowledged = Acknowledged::new();
+        let mut acknowledged = AcknowledgedValues::new();
         for writer in writers {
             acknowledged.extend(writer.await.unwrap());
         }

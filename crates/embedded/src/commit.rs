@@ -19,13 +19,13 @@ use ilmenite_base::off_the_runtime;
 
 use crate::core::Core;
 use crate::format;
-use crate::gap::Gap;
+use crate::gap::KeyGapCache;
 use crate::locks::CommitLocks;
 use crate::metrics::count_conflict;
 use crate::staged::{StagedCommit, View};
 use crate::{memtables, read};
 use ilmenite_store::{Check, CommitRequest, Durability, Error, Mutation, Precondition, Result, Timestamp};
-use queue::{Pushed, Room};
+use queue::{PushOutcome, QueueReservation};
 use write::{CommitAt, VersionWrite, WRITE_OVERHEAD_BYTES, WriteRequest};
 
 /// Implements `Store::commit`.
@@ -66,7 +66,7 @@ pub(crate) async fn commit(core: &Core, request: CommitRequest) -> Result<Timest
 
     let view = core.keyspaces.view_of(start_ts);
     let mut versions = Vec::with_capacity(mutations.len());
-    let mut gap = Gap::for_keys(mutations.len());
+    let mut gap = KeyGapCache::for_keys(mutations.len());
     for m in mutations {
         let hides = check(core, start_ts, &m, &view, &mut gap).inspect_err(count_conflict)?;
         let raw = format::encode_value(m.value.as_deref());
@@ -135,7 +135,7 @@ pub(crate) fn check(
     start_ts: Timestamp,
     m: &Mutation,
     view: &View,
-    gap: &mut Gap,
+    gap: &mut KeyGapCache,
 ) -> Result<bool> {
     let existed = core.transactions.locks.existed(start_ts, &m.key);
     if m.check == Check::None {
@@ -186,12 +186,12 @@ pub(crate) async fn submit(core: &Core, request: WriteRequest) -> Result<Timesta
     queue(core, request, room).await
 }
 
-async fn queue(core: &Core, mut request: WriteRequest, room: Room) -> Result<Timestamp> {
+async fn queue(core: &Core, mut request: WriteRequest, room: QueueReservation) -> Result<Timestamp> {
     let log = core.log.as_ref().filter(|_| request.sync);
     request.sync &= core.options.sync;
     let outcome = match core.queue.push(request, room)? {
-        Pushed::Queued(outcome) => outcome,
-        Pushed::Yours(queued, outcome) => {
+        PushOutcome::Queued(outcome) => outcome,
+        PushOutcome::Yours(queued, outcome) => {
             off_the_runtime(|| committer::write(core, vec![queued]));
             outcome
         }

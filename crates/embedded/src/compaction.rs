@@ -34,13 +34,13 @@ const MAX_MERGING: usize = 3;
 const INGESTS_FIRST: Duration = Duration::from_secs(10);
 
 /// Returns the factory for the throttling compaction filter. All keyspaces share the factory.
-pub(crate) fn filter_factory(turns: &Arc<Turns>) -> Arc<dyn Factory> {
-    Arc::new(LetOthersRun(AssertUnwindSafe(turns.clone())))
+pub(crate) fn filter_factory(turns: &Arc<CompactionScheduler>) -> Arc<dyn Factory> {
+    Arc::new(ThrottlingFilterFactory(AssertUnwindSafe(turns.clone())))
 }
 
-struct LetOthersRun(AssertUnwindSafe<Arc<Turns>>);
+struct ThrottlingFilterFactory(AssertUnwindSafe<Arc<CompactionScheduler>>);
 
-impl Factory for LetOthersRun {
+impl Factory for ThrottlingFilterFactory {
     fn name(&self) -> &str {
         "let-others-run"
     }
@@ -49,7 +49,7 @@ impl Factory for LetOthersRun {
     /// during the call.
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
         background::enter_engine();
-        Box::new(Entries {
+        Box::new(ThrottlingFilter {
             seen: 0,
             turns: self.0.clone(),
             turn: None,
@@ -58,13 +58,13 @@ impl Factory for LetOthersRun {
 }
 
 /// The throttling filter of one compaction. It waits for a permit at the first entry and keeps all entries.
-struct Entries {
+struct ThrottlingFilter {
     seen: usize,
-    turns: Arc<Turns>,
-    turn: Option<Turn>,
+    turns: Arc<CompactionScheduler>,
+    turn: Option<CompactionPermit>,
 }
 
-impl CompactionFilter for Entries {
+impl CompactionFilter for ThrottlingFilter {
     fn filter_item(&mut self, _: ItemAccessor<'_>, _: &Context) -> CompactionFilterResult {
         if self.turn.is_none() {
             self.turn = Some(self.turns.wait());
@@ -76,7 +76,7 @@ impl CompactionFilter for Entries {
 }
 
 /// The scheduler that decides when compactions may run.
-pub(crate) struct Turns {
+pub(crate) struct CompactionScheduler {
     state: Mutex<State>,
     wake: Condvar,
 }
@@ -90,14 +90,14 @@ struct State {
     waiting: usize,
 }
 
-impl Turns {
+impl CompactionScheduler {
     pub(crate) fn new() -> Arc<Self> {
         let others = ilmenite_base::processors::count() - 1;
-        Turns::at_once(others.clamp(1, MAX_MERGING))
+        CompactionScheduler::at_once(others.clamp(1, MAX_MERGING))
     }
 
     fn at_once(left: usize) -> Arc<Self> {
-        Arc::new(Turns {
+        Arc::new(CompactionScheduler {
             state: Mutex::new(State {
                 left,
                 ingests: 0,
@@ -107,7 +107,7 @@ impl Turns {
         })
     }
 
-    fn wait(self: &Arc<Self>) -> Turn {
+    fn wait(self: &Arc<Self>) -> CompactionPermit {
         let mut state = self.state.lock();
         self.wake.wait_while_for(
             &mut state,
@@ -116,44 +116,44 @@ impl Turns {
         );
         self.wake.wait_while(&mut state, |state| state.left == 0);
         state.left -= 1;
-        Turn(self.clone())
+        CompactionPermit(self.clone())
     }
 
     /// Registers a running ingest, which delays new compactions until the returned guard is dropped.
-    pub(crate) fn ingest(self: &Arc<Self>) -> IngestFirst {
+    pub(crate) fn ingest(self: &Arc<Self>) -> IngestPriorityGuard {
         self.state.lock().ingests += 1;
-        IngestFirst(self.clone())
+        IngestPriorityGuard(self.clone())
     }
 
     /// Lets compactions start despite running ingests, until the returned guard is dropped.
-    pub(crate) fn hurry(self: &Arc<Self>) -> Hurry {
+    pub(crate) fn hurry(self: &Arc<Self>) -> CompactionPriorityGuard {
         self.state.lock().waiting += 1;
         self.wake.notify_all();
-        Hurry(self.clone())
+        CompactionPriorityGuard(self.clone())
     }
 }
 
 /// The permit that a running compaction holds.
-struct Turn(Arc<Turns>);
+struct CompactionPermit(Arc<CompactionScheduler>);
 
-impl Drop for Turn {
+impl Drop for CompactionPermit {
     fn drop(&mut self) {
         self.0.state.lock().left += 1;
         self.0.wake.notify_all();
     }
 }
 
-pub(crate) struct Hurry(Arc<Turns>);
+pub(crate) struct CompactionPriorityGuard(Arc<CompactionScheduler>);
 
-impl Drop for Hurry {
+impl Drop for CompactionPriorityGuard {
     fn drop(&mut self) {
         self.0.state.lock().waiting -= 1;
     }
 }
 
-pub(crate) struct IngestFirst(Arc<Turns>);
+pub(crate) struct IngestPriorityGuard(Arc<CompactionScheduler>);
 
-impl Drop for IngestFirst {
+impl Drop for IngestPriorityGuard {
     fn drop(&mut self) {
         self.0.state.lock().ingests -= 1;
         self.0.wake.notify_all();
@@ -170,7 +170,7 @@ mod tests {
     fn compaction_filter_keeps_all_entries_and_enables_throttling() {
         let dir = tempfile::tempdir().unwrap();
         let db = fjall::Database::builder(dir.path())
-            .with_compaction_filter_factories(Arc::new(|_| Some(filter_factory(&Turns::new()))))
+            .with_compaction_filter_factories(Arc::new(|_| Some(filter_factory(&CompactionScheduler::new()))))
             .open()
             .unwrap();
         let keyspace = db.keyspace("a", fjall::KeyspaceCreateOptions::default).unwrap();
@@ -194,13 +194,13 @@ mod tests {
 
     #[test]
     fn compactions_wait_for_ingests_and_respect_the_concurrency_limit() {
-        let turns = Turns::at_once(2);
+        let turns = CompactionScheduler::at_once(2);
         let ingest = turns.ingest();
         let start = || {
             let turns = turns.clone();
             std::thread::spawn(move || turns.wait())
         };
-        let waits = |compaction: &JoinHandle<Turn>| {
+        let waits = |compaction: &JoinHandle<CompactionPermit>| {
             std::thread::sleep(Duration::from_millis(20));
             !compaction.is_finished()
         };

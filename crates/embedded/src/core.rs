@@ -6,18 +6,18 @@ use std::sync::Arc;
 
 use crate::commit::queue::Queue;
 use crate::error;
-use crate::failure::Failure;
+use crate::failure::WriteFailureMonitor;
 use crate::gc::Gc;
 use crate::keyspaces::Keyspaces;
-use crate::log::{Log, NewRecord};
+use crate::log::{Log, LogRecordBuilder};
 use crate::options::EmbeddedOptions;
 use crate::oracle::Oracle;
 use crate::preallocate::Preallocation;
 use crate::shutdown::Shutdown;
-use crate::space::{self, Purpose};
-use crate::staged::Pending;
+use crate::space::{self, WritePurpose};
+use crate::staged::PendingIngestTable;
 use crate::transactions::Transactions;
-use crate::watermark::Batches;
+use crate::watermark::BatchCounters;
 use ilmenite_store::{Result, Timestamp};
 
 pub(crate) struct Core {
@@ -26,13 +26,13 @@ pub(crate) struct Core {
     pub keyspaces: Arc<Keyspaces>,
     pub oracle: Oracle,
     pub transactions: Transactions,
-    pub pending: Pending,
+    pub pending: PendingIngestTable,
     pub gc: Gc,
     pub queue: Queue,
-    pub batches: Batches,
+    pub batches: BatchCounters,
     pub preallocation: Preallocation,
     pub log: Option<Arc<Log>>,
-    pub failure: Failure,
+    pub failure: WriteFailureMonitor,
     pub shutdown: Shutdown,
     /// The directory lock. It is the last field, so that it is released only after fjall has closed its
     /// files.
@@ -48,15 +48,17 @@ impl Core {
     }
 
     /// Starts the replication log record for a new batch. Returns `None` if the log is disabled.
-    pub(crate) fn batch_record(&self) -> Option<NewRecord> {
-        self.log.as_ref().map(|_| NewRecord::batch(self.oracle.last()))
+    pub(crate) fn batch_record(&self) -> Option<LogRecordBuilder> {
+        self.log
+            .as_ref()
+            .map(|_| LogRecordBuilder::batch(self.oracle.last()))
     }
 
     /// Applies the batch through `apply`, and appends its record to the replication log if the log is
     /// enabled.
     pub(crate) fn commit_batch(
         &self,
-        record: Option<NewRecord>,
+        record: Option<LogRecordBuilder>,
         batch: fjall::OwnedWriteBatch,
         apply: impl FnOnce(fjall::OwnedWriteBatch) -> Result<()>,
     ) -> Result<()> {
@@ -75,7 +77,7 @@ impl Core {
     }
 
     /// Returns `DiskFull` if there is too little free disk space for a write with this purpose.
-    pub(crate) fn check_space(&self, purpose: Purpose) -> Result<()> {
+    pub(crate) fn check_space(&self, purpose: WritePurpose) -> Result<()> {
         space::check(&self.path, self.options.reserve_disk_bytes, purpose)
     }
 }

@@ -12,10 +12,10 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::core::Core;
 use crate::format;
 use crate::keyspaces::Keyspaces;
-use crate::log::{NewRecord, Record};
+use crate::log::{LogRecordBuilder, Record};
 use crate::meta;
 use crate::segment::{Segment, segments};
-use crate::space::Purpose;
+use crate::space::WritePurpose;
 use ilmenite_store::{Error, KeyRange, Result, prefix_end};
 
 /// The maximum number of entries, and of key bytes, that one batch removes.
@@ -26,11 +26,11 @@ const DELETE_BATCH_BYTES: usize = 1 << 20;
 /// and removes all other entries in batches. Each step is either durable or repeated when the call is
 /// retried.
 pub(crate) fn delete_range(core: &Core, range: &KeyRange) -> Result<()> {
-    core.check_space(Purpose::Upkeep)?;
+    core.check_space(WritePurpose::Upkeep)?;
     if core.log.is_none() {
         return remove(core, range);
     }
-    let record = NewRecord::delete_range(range).finish();
+    let record = LogRecordBuilder::delete_range(range).finish();
     // The row's key is a hash of the range, so retrying a deletion does not leave a second row.
     let key = [meta::DELETING, &xxh3_128(&record).to_be_bytes()[..]].concat();
     let noted = core.keyspaces.meta.insert(&key[..], record);
@@ -63,7 +63,7 @@ pub(crate) fn resume(core: &Core) -> Result<()> {
 fn complete(core: &Core, key: &[u8], range: &KeyRange) -> Result<()> {
     let removed = remove(core, range);
     if let Some(log) = &core.log {
-        log.append(NewRecord::delete_range(range));
+        log.append(LogRecordBuilder::delete_range(range));
     }
     let forgotten = core.keyspaces.meta.remove(key);
     removed?;

@@ -9,15 +9,15 @@ use fjall::{Keyspace, Readable, Snapshot, UserKey, UserValue};
 
 use crate::format::SUFFIX_LEN;
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
-use crate::tables::{Reach, RowsWanted, TableIter};
+use crate::tables::{ReadBounds, RowCopyOptions, SstIter};
 use ilmenite_store::{KvBatch, Timestamp};
 
-pub(crate) enum Entries {
-    Tables(TableIter),
-    Engine(Box<InEngine>),
+pub(crate) enum EntryIter {
+    Tables(SstIter),
+    Engine(Box<FjallEntryIter>),
 }
 
-pub(crate) struct InEngine {
+pub(crate) struct FjallEntryIter {
     snapshot: Snapshot,
     keyspace: Keyspace,
     last: Bound<Vec<u8>>,
@@ -27,29 +27,29 @@ pub(crate) struct InEngine {
     given: bool,
 }
 
-impl InEngine {
+impl FjallEntryIter {
     fn step(&mut self) -> fjall::Result<()> {
         self.at = self.iter.next().map(fjall::Guard::into_inner).transpose()?;
         Ok(())
     }
 }
 
-impl Entries {
+impl EntryIter {
     /// Opens an iterator over the range in `reach`. The iterator may return entries after the end of the
     /// range, so the caller must check the end bound.
     pub(crate) fn open(
         keyspaces: &Keyspaces,
         snapshot: &Snapshot,
         keyspace: &VersionedKeyspace,
-        reach: Reach<'_>,
-    ) -> fjall::Result<Entries> {
+        reach: ReadBounds<'_>,
+    ) -> fjall::Result<EntryIter> {
         // In a partition's keyspace, the entries of a key below the end bound can sort after that bound, so
         // the bound cannot be passed to fjall. See `Cursor`.
         let last = || match reach.end {
             Some(end) if keyspace.is_default() && reach.from < end => Bound::Excluded(end.to_vec()),
             _ => Bound::Unbounded,
         };
-        Entries::up_to(keyspaces, snapshot, keyspace, reach, last)
+        EntryIter::up_to(keyspaces, snapshot, keyspace, reach, last)
     }
 
     /// Opens an iterator over the versions of one key, starting at the entry `newest`. Entries of other keys
@@ -59,30 +59,29 @@ impl Entries {
         snapshot: &Snapshot,
         keyspace: &VersionedKeyspace,
         newest: &[u8],
-    ) -> fjall::Result<Entries> {
+    ) -> fjall::Result<EntryIter> {
         let key = &newest[..newest.len() - SUFFIX_LEN];
-        let reach = Reach {
+        let reach = ReadBounds {
             end: Some(&[key, &[0]].concat()),
-            ..Reach::onward(newest)
+            ..ReadBounds::onward(newest)
         };
         let oldest = || Bound::Included([key, &[0xff; SUFFIX_LEN]].concat());
-        Entries::up_to(keyspaces, snapshot, keyspace, reach, oldest)
+        EntryIter::up_to(keyspaces, snapshot, keyspace, reach, oldest)
     }
 
     fn up_to(
         keyspaces: &Keyspaces,
         snapshot: &Snapshot,
         keyspace: &VersionedKeyspace,
-        reach: Reach<'_>,
+        reach: ReadBounds<'_>,
         last: impl FnOnce() -> Bound<Vec<u8>>,
-    ) -> fjall::Result<Entries> {
-        if let Some(iter) = TableIter::open(&keyspaces.db, &keyspace.inner, &keyspace.seen, snapshot, reach)?
-        {
-            return Ok(Entries::Tables(iter));
+    ) -> fjall::Result<EntryIter> {
+        if let Some(iter) = SstIter::open(&keyspaces.db, &keyspace.inner, &keyspace.seen, snapshot, reach)? {
+            return Ok(EntryIter::Tables(iter));
         }
         let last = last();
         let range = (Bound::Included(reach.from.to_vec()), last.clone());
-        let mut engine = InEngine {
+        let mut engine = FjallEntryIter {
             iter: snapshot.range(&keyspace.inner, range),
             snapshot: snapshot.clone(),
             keyspace: keyspace.inner.clone(),
@@ -91,15 +90,15 @@ impl Entries {
             given: false,
         };
         engine.step()?;
-        Ok(Entries::Engine(Box::new(engine)))
+        Ok(EntryIter::Engine(Box::new(engine)))
     }
 
     /// Moves to the next entry. Returns `false` at the end.
     #[inline]
     pub(crate) fn advance(&mut self) -> fjall::Result<bool> {
         match self {
-            Entries::Tables(iter) => iter.advance(),
-            Entries::Engine(engine) => {
+            EntryIter::Tables(iter) => iter.advance(),
+            EntryIter::Engine(engine) => {
                 if std::mem::replace(&mut engine.given, true) && engine.at.is_some() {
                     engine.step()?;
                 }
@@ -112,8 +111,8 @@ impl Entries {
     /// iterator has moved past must be less than `to`.
     pub(crate) fn seek(&mut self, to: &[u8]) -> fjall::Result<()> {
         match self {
-            Entries::Tables(iter) => iter.seek(to),
-            Entries::Engine(engine) => {
+            EntryIter::Tables(iter) => iter.seek(to),
+            EntryIter::Engine(engine) => {
                 engine.given = false;
                 // If the current entry is already at or after the target, keep it, to avoid scanning the
                 // tombstones before it again.
@@ -127,17 +126,17 @@ impl Entries {
         }
     }
 
-    /// Copies consecutive rows in bulk, see [`TableIter::copy_rows`]. Copies nothing when fjall's iterator is
+    /// Copies consecutive rows in bulk, see [`SstIter::copy_rows`]. Copies nothing when fjall's iterator is
     /// in use, because it returns entries only one at a time.
     pub(crate) fn copy_rows(
         &mut self,
-        wanted: &RowsWanted<'_>,
+        wanted: &RowCopyOptions<'_>,
         sees: impl Fn(Timestamp) -> bool,
         batch: &mut KvBatch,
     ) -> usize {
         match self {
-            Entries::Tables(iter) => iter.copy_rows(wanted, sees, batch),
-            Entries::Engine(_) => 0,
+            EntryIter::Tables(iter) => iter.copy_rows(wanted, sees, batch),
+            EntryIter::Engine(_) => 0,
         }
     }
 
@@ -145,8 +144,8 @@ impl Entries {
     #[inline]
     pub(crate) fn entry(&self) -> Option<(&[u8], &[u8])> {
         match self {
-            Entries::Tables(iter) => iter.entry(),
-            Entries::Engine(engine) => engine.at.as_ref().map(|(entry, raw)| (&entry[..], &raw[..])),
+            EntryIter::Tables(iter) => iter.entry(),
+            EntryIter::Engine(engine) => engine.at.as_ref().map(|(entry, raw)| (&entry[..], &raw[..])),
         }
     }
 

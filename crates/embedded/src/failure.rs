@@ -21,15 +21,15 @@ const REST: Duration = Duration::from_secs(20);
 /// The size of the test write that must succeed before the disk is considered writable again.
 const TRIAL_BYTES: usize = 1 << 20;
 
-pub(crate) struct Failure {
+pub(crate) struct WriteFailureMonitor {
     opened: Instant,
     told: AtomicBool,
     passed: watch::Sender<bool>,
 }
 
-impl Failure {
+impl WriteFailureMonitor {
     pub(crate) fn new() -> Self {
-        Failure {
+        WriteFailureMonitor {
             opened: Instant::now(),
             told: AtomicBool::new(false),
             passed: watch::Sender::new(false),

@@ -1,10 +1,10 @@
 //! Finds empty key ranges in a partition, so that a request for many sorted and mostly absent keys can skip
 //! most point lookups.
 
-use crate::entries::Entries;
+use crate::entries::EntryIter;
 use crate::keyspaces::Keyspaces;
 use crate::staged::View;
-use crate::tables::Reach;
+use crate::tables::ReadBounds;
 use ilmenite_store::Result;
 
 /// The minimum number of remaining keys for which searching for a gap is worthwhile. Fewer keys are looked up
@@ -13,17 +13,17 @@ const MIN_KEYS: usize = 4;
 
 /// A cache of one empty key range (a gap) in a snapshot. A key outside the cached gap triggers a search for a
 /// new gap, with exponential backoff.
-pub(crate) struct Gap {
+pub(crate) struct KeyGapCache {
     /// The number of keys that remain to be checked.
     left: usize,
-    known: Option<Known>,
+    known: Option<KeyGapBounds>,
     /// The number of keys to skip before the next gap search (`wait`), and the backoff to use after that
     /// search (`patience`).
     wait: usize,
     patience: usize,
 }
 
-struct Known {
+struct KeyGapBounds {
     partition: Vec<u8>,
     /// The bounds of the gap, in stored form. No entry exists from `from` (inclusive) to `to` (exclusive). If
     /// `to` is `None`, the gap extends to the end of the partition.
@@ -31,11 +31,11 @@ struct Known {
     to: Option<Vec<u8>>,
 }
 
-impl Gap {
+impl KeyGapCache {
     /// Creates a gap cache for checking `count` keys. Ascending keys benefit most. In any other order, the
     /// backoff limits the number of extra seeks.
-    pub(crate) fn for_keys(count: usize) -> Gap {
-        Gap {
+    pub(crate) fn for_keys(count: usize) -> KeyGapCache {
+        KeyGapCache {
             left: count,
             known: None,
             wait: 0,
@@ -69,9 +69,9 @@ impl Gap {
         let Some(keyspace) = keyspaces.lookup(partition) else {
             return Ok(false);
         };
-        let next = Entries::open(keyspaces, view, &keyspace, Reach::onward(stored))
+        let next = EntryIter::open(keyspaces, view, &keyspace, ReadBounds::onward(stored))
             .and_then(|mut entries| Ok(entries.next()?.map(|(entry, _)| entry.to_vec())));
-        let known = self.known.insert(Known {
+        let known = self.known.insert(KeyGapBounds {
             partition: partition.to_vec(),
             from: stored.to_vec(),
             to: next.map_err(|e| keyspaces.map_error(e))?,
@@ -80,7 +80,7 @@ impl Gap {
     }
 }
 
-impl Known {
+impl KeyGapBounds {
     /// Returns whether every possible entry of the key, with any timestamp suffix, sorts before the end of
     /// the gap.
     fn is_before_end(&self, stored: &[u8]) -> bool {

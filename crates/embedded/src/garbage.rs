@@ -14,7 +14,7 @@ const GARBAGE_ENTRIES: u64 = 10_000;
 const STALE_ROUNDS: u64 = 60;
 
 /// An estimate of how many versions in a keyspace are superseded by newer versions or are delete markers.
-pub(crate) struct Garbage {
+pub(crate) struct GarbageCounter {
     entries: AtomicU64,
     /// The timestamp of the oldest commit that created garbage. A sweep at an earlier safe point would find
     /// nothing.
@@ -22,9 +22,9 @@ pub(crate) struct Garbage {
     rounds: AtomicU64,
 }
 
-impl Garbage {
+impl GarbageCounter {
     pub(crate) fn none() -> Self {
-        Garbage {
+        GarbageCounter {
             entries: AtomicU64::new(0),
             since: AtomicU64::new(u64::MAX),
             rounds: AtomicU64::new(0),
@@ -33,7 +33,7 @@ impl Garbage {
 
     /// Creates the counter for a keyspace after a restart, when the amount of garbage is unknown.
     pub(crate) fn unknown() -> Self {
-        Garbage {
+        GarbageCounter {
             entries: AtomicU64::new(1),
             since: AtomicU64::new(0),
             rounds: AtomicU64::new(0),

@@ -15,17 +15,17 @@ use fjall::{AbstractTree, PersistMode, UserKey, UserValue};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::compaction::IngestFirst;
+use crate::compaction::IngestPriorityGuard;
 use crate::core::Core;
 use crate::error::map_io;
 use crate::format;
 use crate::keyspaces::VersionedKeyspace;
 use crate::metrics::METRICS;
-use crate::space::Purpose;
+use crate::space::WritePurpose;
 use crate::staged::pending;
 use ilmenite_base::background;
 use ilmenite_store::{Error, Ingest, IngestSummary, KeyRange, KvBatch, Result, Timestamp};
-use write_out::{MANY_RUNS, WriteOut};
+use write_out::{IncrementalSstSync, MANY_RUNS};
 
 /// The maximum number of batches queued for the writer thread, excluding the batch being written.
 const QUEUED_BATCHES: usize = 2;
@@ -57,9 +57,9 @@ pub(crate) struct EmbeddedIngest {
     last_key: Vec<u8>,
     /// Whether the values are already in their stored encoding, with a kind byte.
     encoded: bool,
-    purpose: Purpose,
+    purpose: WritePurpose,
     /// A token that the writer thread holds until it exits, which shows that the ingest may still add
-    /// versions. See `Piece::writing`.
+    /// versions. See `StagedPiece::writing`.
     keeps: Option<Arc<()>>,
     /// Whether this is a pending ingest, whose versions stay invisible until they are published.
     is_pending: bool,
@@ -73,7 +73,7 @@ pub(crate) struct EmbeddedIngest {
 struct GcHoldGuard {
     core: Arc<Core>,
     id: u64,
-    _compactions_wait: IngestFirst,
+    _compactions_wait: IngestPriorityGuard,
 }
 
 impl Drop for GcHoldGuard {
@@ -100,7 +100,7 @@ impl EmbeddedIngest {
             writer: None,
             last_key: Vec::new(),
             encoded: false,
-            purpose: Purpose::Data,
+            purpose: WritePurpose::Data,
             keeps: None,
             is_pending: false,
             summary: IngestSummary::default(),
@@ -114,7 +114,7 @@ impl EmbeddedIngest {
         core: Arc<Core>,
         range: KeyRange,
         ts: Timestamp,
-        purpose: Purpose,
+        purpose: WritePurpose,
         writing: Arc<()>,
     ) -> Result<Self> {
         Ok(EmbeddedIngest {
@@ -125,7 +125,7 @@ impl EmbeddedIngest {
         })
     }
 
-    /// Marks the ingest as pending if `writing` is `Some`. `writing` is the token that `Pending::join`
+    /// Marks the ingest as pending if `writing` is `Some`. `writing` is the token that `PendingIngestTable::join`
     /// returned.
     pub(crate) fn pending(self, writing: Option<Arc<()>>) -> Self {
         EmbeddedIngest {
@@ -327,7 +327,7 @@ fn write_all(
     let map_err = |e| core.keyspaces.map_error(e);
     let suffix = format::suffix(ts);
     let not_written = |e: std::io::Error| map_io(&core.keyspaces.path, &e);
-    let mut out = WriteOut::new(&keyspace.inner);
+    let mut out = IncrementalSstSync::new(&keyspace.inner);
     let mut ingestion = keyspace.inner.start_ingestion().map_err(map_err)?;
     let mut entry = Vec::new();
     let mut raw = Vec::new();

@@ -21,18 +21,18 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use ilmenite_store::{Error, KeyRange, Result, Timestamp, prefix_end};
 
-use crate::compaction::Turns;
+use crate::compaction::CompactionScheduler;
 use crate::error::map_error;
 use crate::format;
-use crate::garbage::Garbage;
+use crate::garbage::GarbageCounter;
 use crate::meta;
 use crate::metrics::METRICS;
 use crate::options::{EmbeddedOptions, PartitionFn, ReadThresholds};
 use crate::range_cache::{RangeCache, RangeCaches};
 use crate::registry;
 use crate::shutdown::Shutdown;
-use crate::staged::{Staged, View};
-use crate::tables::Seen;
+use crate::staged::{PieceRegistry, View};
+use crate::tables::SstVersionTracker;
 
 const DEFAULT_NAME: &str = "default";
 const META_NAME: &str = "meta";
@@ -51,19 +51,24 @@ pub(crate) struct VersionedKeyspace {
     pub prefix: Bytes,
     /// The underlying fjall keyspace.
     pub inner: Keyspace,
-    pub garbage: Garbage,
+    pub garbage: GarbageCounter,
     pub cache: RangeCache,
-    pub seen: Seen,
+    pub seen: SstVersionTracker,
 }
 
 impl VersionedKeyspace {
-    fn new(prefix: Bytes, inner: Keyspace, garbage: Garbage, range_cache: &Arc<RangeCaches>) -> Arc<Self> {
+    fn new(
+        prefix: Bytes,
+        inner: Keyspace,
+        garbage: GarbageCounter,
+        range_cache: &Arc<RangeCaches>,
+    ) -> Arc<Self> {
         Arc::new(VersionedKeyspace {
             prefix,
             inner,
             garbage,
             cache: RangeCache::new(range_cache.clone()),
-            seen: Seen::default(),
+            seen: SstVersionTracker::default(),
         })
     }
 
@@ -109,11 +114,11 @@ pub(crate) struct Keyspaces {
     /// The keyspaces for two-phase commit. They exist if the store has ever been opened with that option.
     pub two_phase: Option<TwoPhaseKeyspaces>,
     /// The scheduler that decides when fjall's compactions may run.
-    pub compactions: Arc<Turns>,
+    pub compactions: Arc<CompactionScheduler>,
     /// The memory budget and read history that the range caches of all keyspaces share.
     pub range_cache: Arc<RangeCaches>,
     /// The registry of writes that large transactions have staged before committing.
-    pub staged: Staged,
+    pub staged: PieceRegistry,
     structure: RwLock<()>,
     creating: Mutex<()>,
     /// Whether a keyspace was dropped since `free_dropped` last flushed the memtables.
@@ -188,7 +193,7 @@ fn open_partitions(
             db.delete_keyspace(inner).map_err(map_err)?;
             continue;
         }
-        let keyspace = VersionedKeyspace::new(prefix.clone(), inner, Garbage::unknown(), range_cache);
+        let keyspace = VersionedKeyspace::new(prefix.clone(), inner, GarbageCounter::unknown(), range_cache);
         map.insert(prefix, keyspace);
     }
     match registered.first() {
@@ -237,7 +242,7 @@ impl Keyspaces {
         db: Database,
         path: Arc<Path>,
         options: &EmbeddedOptions,
-        compactions: Arc<Turns>,
+        compactions: Arc<CompactionScheduler>,
         range_cache_bytes: usize,
     ) -> Result<Self> {
         let (thresholds, memtable_bytes) = (options.read_thresholds, options.memtable_bytes);
@@ -262,12 +267,12 @@ impl Keyspaces {
             partition: options.partition,
             memtable_bytes,
             thresholds,
-            default: VersionedKeyspace::new(Bytes::new(), default, Garbage::unknown(), &range_cache),
+            default: VersionedKeyspace::new(Bytes::new(), default, GarbageCounter::unknown(), &range_cache),
             range_cache,
             meta,
             two_phase,
             compactions,
-            staged: Staged::default(),
+            staged: PieceRegistry::default(),
             structure: RwLock::new(()),
             creating: Mutex::new(()),
             any_dropped: AtomicBool::new(false),
@@ -358,7 +363,8 @@ impl Keyspaces {
         registry::sweep(&self.path);
         METRICS.keyspaces_created.inc();
         let prefix = Bytes::copy_from_slice(prefix);
-        let keyspace = VersionedKeyspace::new(prefix.clone(), inner, Garbage::none(), &self.range_cache);
+        let keyspace =
+            VersionedKeyspace::new(prefix.clone(), inner, GarbageCounter::none(), &self.range_cache);
         self.map.write().insert(prefix, keyspace.clone());
         Ok(keyspace)
     }

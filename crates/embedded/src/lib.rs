@@ -106,12 +106,12 @@ mod tables;
 mod transactions;
 mod watermark;
 
-pub use log::{Base, Position, Records, Replica, StoreLog, log_directory};
+pub use log::{BaseBackupReader, LogPosition, LogRecords, Replica, StoreLog, log_directory};
 pub use options::{EmbeddedOptions, LogOptions, PartitionFn, ReadThresholds};
 pub use server::ServiceSafePoint;
 pub use store::EmbeddedStore;
 #[cfg(any(test, feature = "testing"))]
-pub use store::Unfinished;
+pub use store::OpenResourceCounts;
 
 #[cfg(test)]
 mod tests;

@@ -24,11 +24,11 @@ use tokio::sync::oneshot;
 use crate::metrics::METRICS;
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
-use guards::Reserved;
-use stamps::Stamps;
+use guards::LockReservation;
+use stamps::LockHistory;
 use waits::WaitGraph;
 
-pub(crate) use guards::{CommitLocks, HeldKeys, Taken};
+pub(crate) use guards::{AcquiredLocks, CommitLocks, HeldKeys};
 pub use waits::LockWait;
 
 const SHARDS: usize = 64;
@@ -122,7 +122,7 @@ pub(crate) enum TryLock {
 /// The locks of one transaction: each key, and whether the key had a value when it was locked (`false` until
 /// the key has been read).
 #[derive(Default)]
-struct Held {
+struct TransactionLocks {
     keys: Map<Bytes, bool>,
     bytes: usize,
 }
@@ -130,9 +130,9 @@ struct Held {
 pub(crate) struct LockTable {
     hasher: RandomState,
     shards: Vec<Mutex<Map<Bytes, Lock>>>,
-    held: Vec<Mutex<Map<Timestamp, Held>>>,
+    held: Vec<Mutex<Map<Timestamp, TransactionLocks>>>,
     waits: WaitGraph,
-    stamps: Stamps,
+    stamps: LockHistory,
     next_id: AtomicU64,
     bytes: AtomicUsize,
     bytes_per_txn: usize,
@@ -146,7 +146,7 @@ impl LockTable {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             held: (0..SHARDS).map(|_| Mutex::default()).collect(),
             waits: WaitGraph::default(),
-            stamps: Stamps::new(),
+            stamps: LockHistory::new(),
             next_id: AtomicU64::new(1),
             bytes: AtomicUsize::new(0),
             bytes_per_txn,
@@ -164,7 +164,7 @@ impl LockTable {
         &self.shards[self.hasher.hash_one(key) as usize % SHARDS]
     }
 
-    fn held(&self, start_ts: Timestamp) -> &Mutex<Map<Timestamp, Held>> {
+    fn held(&self, start_ts: Timestamp) -> &Mutex<Map<Timestamp, TransactionLocks>> {
         &self.held[self.hasher.hash_one(start_ts) as usize % SHARDS]
     }
 
@@ -177,8 +177,8 @@ impl LockTable {
         keys: &[Bytes],
         wait: Duration,
         shared: bool,
-    ) -> Result<Taken<'t>> {
-        let mut taken = Taken {
+    ) -> Result<AcquiredLocks<'t>> {
+        let mut taken = AcquiredLocks {
             table: self,
             start_ts,
             keys: Vec::new(),
@@ -223,7 +223,7 @@ impl LockTable {
                 }
             }
         }
-        let mut reserved = Reserved {
+        let mut reserved = LockReservation {
             table: self,
             start_ts,
             new,

@@ -7,18 +7,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::core::Core;
-use crate::entries::Entries;
+use crate::entries::EntryIter;
 use crate::format;
 use crate::keyspaces::VersionedKeyspace;
 use crate::staged::View;
-use crate::tables::{Reach, RowsWanted};
+use crate::tables::{ReadBounds, RowCopyOptions};
 use ilmenite_store::{KeyRange, KvBatch, Result, Timestamp, prefix_end};
 
 /// A forward-only reader of one partition's rows at a timestamp.
 pub(crate) struct Lookup {
     keyspace: Arc<VersionedKeyspace>,
     view: View,
-    iter: Entries,
+    iter: EntryIter,
     ts: Timestamp,
     seek_after_entries: u32,
     /// Reusable buffers for the seek target (`place`) and for the last key that was read (`last`).
@@ -28,7 +28,7 @@ pub(crate) struct Lookup {
 
 /// The reason why reading a range stopped.
 #[derive(PartialEq, Eq)]
-enum End {
+enum RangeReadEnd {
     OfRange,
     /// The batch is full. Reading must resume after `Lookup::last`.
     OfBatch,
@@ -36,7 +36,7 @@ enum End {
 
 impl Lookup {
     /// Opens a reader for keys from `first` onwards. Returns `None` if `first` is not in an existing
-    /// partition. See `Reach` for `is_long`.
+    /// partition. See `ReadBounds` for `is_long`.
     pub(crate) fn open(core: &Core, first: &[u8], ts: Timestamp, is_long: bool) -> Result<Option<Lookup>> {
         let keyspaces = &core.keyspaces;
         let prefix = keyspaces.partition_of(first);
@@ -47,11 +47,11 @@ impl Lookup {
         // Check the safe point after taking the snapshot, because garbage collection cannot remove versions
         // from an open snapshot.
         core.gc.check_readable(ts)?;
-        let reach = Reach {
+        let reach = ReadBounds {
             is_long,
-            ..Reach::onward(&first[prefix.len()..])
+            ..ReadBounds::onward(&first[prefix.len()..])
         };
-        let iter = Entries::open(keyspaces, &view, &keyspace, reach).map_err(|e| keyspaces.map_error(e))?;
+        let iter = EntryIter::open(keyspaces, &view, &keyspace, reach).map_err(|e| keyspaces.map_error(e))?;
         Ok(Some(Lookup {
             keyspace,
             view,
@@ -102,7 +102,7 @@ impl Lookup {
         batch: &mut KvBatch,
         batch_bytes: usize,
         first_only: bool,
-    ) -> Result<End> {
+    ) -> Result<RangeReadEnd> {
         let map_error = |e| core.keyspaces.map_error(e);
         self.iter.seek(start).map_err(map_error)?;
         let (mut decided, mut passed) = (false, 0);
@@ -147,17 +147,17 @@ impl Lookup {
                 }
                 self.copy_rows(end, batch, batch_bytes);
                 if batch.bytes() >= batch_bytes {
-                    return Ok(End::OfBatch);
+                    return Ok(RangeReadEnd::OfBatch);
                 }
             }
         }
-        Ok(End::OfRange)
+        Ok(RangeReadEnd::OfRange)
     }
 
     /// Copies the rows that follow the current row in bulk, until `end` or the first entry that needs full
     /// MVCC resolution.
     fn copy_rows(&mut self, end: Option<&[u8]>, batch: &mut KvBatch, batch_bytes: usize) {
-        let wanted = RowsWanted {
+        let wanted = RowCopyOptions {
             prefix: &self.keyspace.prefix,
             end,
             key_only: false,
@@ -206,7 +206,7 @@ pub(crate) fn read_ranges(
             }
         } else {
             let bounds = (&range.start[prefix.len()..], range.end.strip_prefix(&prefix[..]));
-            if lookup.read(core, bounds, batch, batch_bytes, first_only)? == End::OfBatch {
+            if lookup.read(core, bounds, batch, batch_bytes, first_only)? == RangeReadEnd::OfBatch {
                 range.start = Bytes::from([&prefix[..], &lookup.last, &[0]].concat());
                 return Ok(true);
             }

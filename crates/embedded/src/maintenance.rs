@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use crate::core::Core;
-use crate::log::NewRecord;
-use crate::space::{self, Purpose};
+use crate::log::LogRecordBuilder;
+use crate::space::{self, WritePurpose};
 use crate::staged;
 use crate::twophase;
 use ilmenite_store::{Result, Timestamp};
@@ -24,15 +24,15 @@ pub(crate) fn run(core: &Core) {
         for keyspace in core.keyspaces.all() {
             keyspace.cache.tick();
         }
-        let room = || core.check_space(Purpose::System);
+        let room = || core.check_space(WritePurpose::System);
         core.failure.look(&core.keyspaces.db, &core.path, room);
-        if core.check_space(Purpose::Data).is_err()
+        if core.check_space(WritePurpose::Data).is_err()
             && let Err(e) = free_dropped(core)
         {
             tracing::warn!(error = %e, "cannot reclaim the disk space of dropped tables and indexes");
         }
         let due = last_gc.elapsed() >= core.options.gc_interval;
-        if due && core.check_space(Purpose::Upkeep).is_ok() {
+        if due && core.check_space(WritePurpose::Upkeep).is_ok() {
             match collect_garbage(core, false) {
                 Ok(0) => {}
                 Ok(removed) => tracing::debug!(removed, "garbage collection removed old versions"),
@@ -64,7 +64,7 @@ pub(crate) fn collect_garbage(core: &Core, any: bool) -> Result<u64> {
     let safe_point = core.gc.safe_point();
     twophase::forget(core, safe_point.min(oldest))?;
     if let Some(log) = &core.log {
-        log.append(NewRecord::safe_point(safe_point, safe_point.min(oldest)));
+        log.append(LogRecordBuilder::safe_point(safe_point, safe_point.min(oldest)));
     }
     Ok(removed)
 }

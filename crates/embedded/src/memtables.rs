@@ -22,7 +22,7 @@ use crate::shutdown::Shutdown;
 use crate::space;
 use ilmenite_base::off_the_runtime;
 use ilmenite_store::{Mutation, Result, Timestamp};
-use retired::Retired;
+use retired::ObsoleteSsts;
 
 const LARGE_COMMIT_BYTES: usize = 256 << 10;
 /// The maximum number of unflushed sealed memtables that a keyspace may have before a large commit waits.
@@ -83,7 +83,7 @@ pub(crate) async fn make_room(
 
 /// Runs the thread that monitors memtable and journal sizes.
 pub(crate) fn run(keyspaces: &Keyspaces, shutdown: &Shutdown) {
-    let mut watch = Watch::new(Instant::now(), shutdown);
+    let mut watch = MemtableMonitor::new(Instant::now(), shutdown);
     while !shutdown.sleep(BUSY_PAUSE) {
         if let Err(error) = watch.look(keyspaces, Instant::now()) {
             tracing::warn!(%error, "cannot flush or free memtables");
@@ -91,7 +91,7 @@ pub(crate) fn run(keyspaces: &Keyspaces, shutdown: &Shutdown) {
     }
 }
 
-struct Watch<'s> {
+struct MemtableMonitor<'s> {
     shutdown: &'s Shutdown,
     looked: Instant,
     /// fjall's total memtable size at its last significant change. It is used only to detect activity,
@@ -105,19 +105,19 @@ struct Watch<'s> {
     least_journal_bytes: u64,
     /// The total journal size when all memtables were sealed. It is cleared when the flushes have finished.
     journal_bytes_at_sealing: Option<u64>,
-    retired: Retired,
+    retired: ObsoleteSsts,
 }
 
-impl<'s> Watch<'s> {
+impl<'s> MemtableMonitor<'s> {
     fn new(now: Instant, shutdown: &'s Shutdown) -> Self {
-        Watch {
+        MemtableMonitor {
             shutdown,
             looked: now,
             counted_bytes: 0,
             changed: Some(now),
             least_journal_bytes: 0,
             journal_bytes_at_sealing: None,
-            retired: Retired::default(),
+            retired: ObsoleteSsts::default(),
         }
     }
 
@@ -256,7 +256,7 @@ mod tests {
     use fjall::{Database, Readable};
 
     use super::*;
-    use crate::compaction::Turns;
+    use crate::compaction::CompactionScheduler;
     use crate::keyspaces::MAX_FLUSHES;
     use crate::options::EmbeddedOptions;
 
@@ -270,7 +270,14 @@ mod tests {
             ..EmbeddedOptions::default()
         };
         let db = Database::builder(store).worker_threads_unchecked(threads);
-        Keyspaces::open(db.open().unwrap(), store.into(), &options, Turns::new(), 1 << 20).unwrap()
+        Keyspaces::open(
+            db.open().unwrap(),
+            store.into(),
+            &options,
+            CompactionScheduler::new(),
+            1 << 20,
+        )
+        .unwrap()
     }
 
     /// Returns a keyspace after writing `tenths` tenths of a full memtable to it.
@@ -294,7 +301,7 @@ mod tests {
         let keyspaces = open(dir.path(), 0);
         let began = Instant::now();
         let shutdown = Shutdown::default();
-        let mut watch = Watch::new(began, &shutdown);
+        let mut watch = MemtableMonitor::new(began, &shutdown);
         let mut all: Vec<Keyspace> = (0..5).map(|name| filled(&keyspaces, name, 5)).collect();
         watch.look(&keyspaces, began).unwrap();
         assert_eq!(sealed(&all), [0; 5]);
@@ -312,7 +319,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let keyspaces = open(dir.path(), 0);
         let (began, shutdown) = (Instant::now(), Shutdown::default());
-        let mut watch = Watch::new(began, &shutdown);
+        let mut watch = MemtableMonitor::new(began, &shutdown);
         let keyspace = filled(&keyspaces, 0, 1);
         let tree = &keyspace.tree;
         tree.flush_active_memtable(0).unwrap();
@@ -334,7 +341,7 @@ mod tests {
         let keyspaces = open(dir.path(), 0);
         let began = Instant::now();
         let shutdown = Shutdown::default();
-        let mut watch = Watch::new(began, &shutdown);
+        let mut watch = MemtableMonitor::new(began, &shutdown);
         let all = [(0, 0), (1, 7), (2, 0)].map(|(name, tenths)| filled(&keyspaces, name, tenths));
         watch.look(&keyspaces, began + REST).unwrap();
         assert_eq!(sealed(&all), [0, 1, 0]);
@@ -346,7 +353,7 @@ mod tests {
         let keyspaces = open(dir.path(), 0);
         let began = Instant::now();
         let shutdown = Shutdown::default();
-        let mut watch = Watch::new(began, &shutdown);
+        let mut watch = MemtableMonitor::new(began, &shutdown);
         let journal = std::fs::File::options()
             .write(true)
             .open(dir.path().join("0.jnl"));
@@ -386,7 +393,7 @@ mod tests {
         emptied.inner.tree.major_compact(1 << 20, u64::MAX).unwrap();
         let began = Instant::now();
         let shutdown = Shutdown::default();
-        let mut watch = Watch::new(began, &shutdown);
+        let mut watch = MemtableMonitor::new(began, &shutdown);
         for (after, expected) in [(REST, 2), (REST + QUIET_PAUSE, 1)] {
             watch.look(&keyspaces, began + after).unwrap();
             assert_eq!(journals(), expected);

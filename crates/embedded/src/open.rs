@@ -8,10 +8,10 @@ use fjall::PersistMode;
 use crate::backlog;
 use crate::commit::committer;
 use crate::commit::queue::Queue;
-use crate::compaction::{self, Turns};
+use crate::compaction::{self, CompactionScheduler};
 use crate::core::Core;
 use crate::delete_range;
-use crate::failure::Failure;
+use crate::failure::WriteFailureMonitor;
 use crate::gc::Gc;
 use crate::gc_holds;
 use crate::journal::BatchMark;
@@ -26,11 +26,11 @@ use crate::oracle::{Clock, Oracle, PersistBound};
 use crate::preallocate::Preallocation;
 use crate::registry;
 use crate::shutdown::Shutdown;
-use crate::space::{self, Purpose};
+use crate::space::{self, WritePurpose};
 use crate::staged;
 use crate::transactions::Transactions;
 use crate::twophase;
-use crate::watermark::{self, Batches, Opened};
+use crate::watermark::{self, BatchCounters, LockedDirectory};
 use ilmenite_store::format::Format;
 use ilmenite_store::{Result, Timestamp};
 
@@ -88,7 +88,7 @@ fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
         batches,
         preallocation: Preallocation::default(),
         log: None,
-        failure: Failure::new(),
+        failure: WriteFailureMonitor::new(),
         shutdown: Shutdown::default(),
         _lock: opened.lock,
         options,
@@ -116,7 +116,7 @@ fn start(core: Core) -> Result<Arc<Core>> {
 
 fn open_engine(path: &Arc<Path>, options: &EmbeddedOptions) -> Result<Arc<Keyspaces>> {
     let range_cache_bytes = options.cache_bytes / RANGE_CACHE_SHARE;
-    let turns = Turns::new();
+    let turns = CompactionScheduler::new();
     let filters = compaction::filter_factory(&turns);
     let db = watermark::guarded(path, || {
         registry::compact(path)?;
@@ -158,7 +158,7 @@ fn check_format(path: &Path, keyspaces: &Keyspaces) -> Result<bool> {
 
 /// Verifies that all commit batches that are known to be synced were recovered, and returns the batch
 /// counters.
-fn check_batches(path: &Path, keyspaces: &Keyspaces, opened: &Opened) -> Result<Batches> {
+fn check_batches(path: &Path, keyspaces: &Keyspaces, opened: &LockedDirectory) -> Result<BatchCounters> {
     if opened.is_new() {
         // Write a first batch mark, so that a later startup that finds no mark can report data loss.
         keyspaces
@@ -181,7 +181,7 @@ fn check_batches(path: &Path, keyspaces: &Keyspaces, opened: &Opened) -> Result<
 fn persist_bound(keyspaces: Arc<Keyspaces>, options: &EmbeddedOptions, sync: bool) -> PersistBound {
     let (reserve_bytes, two_phase) = (options.reserve_disk_bytes, options.two_phase);
     let store = move |bound: Timestamp| {
-        space::check(&keyspaces.path, reserve_bytes, Purpose::Upkeep)?;
+        space::check(&keyspaces.path, reserve_bytes, WritePurpose::Upkeep)?;
         keyspaces
             .meta
             .insert(meta::TIMESTAMP_BOUND, bound.0.to_be_bytes())

@@ -79,7 +79,7 @@ pub struct LogOptions {
     pub spool_bytes: u64,
     /// The end of the log that has already been shipped. Opening fails with `Invalid` if the store is at an
     /// earlier position on the same timeline.
-    pub shipped: Option<crate::log::Position>,
+    pub shipped: Option<crate::log::LogPosition>,
 }
 
 /// The thresholds at which reads switch strategy. They affect only performance, never results. The defaults

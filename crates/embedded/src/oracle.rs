@@ -44,21 +44,21 @@ struct State {
     bound: u64,
     /// Whether persisting the current bound failed. If so, the next commit batch persists a bound.
     is_owed: bool,
-    flight: Option<Flight>,
+    flight: Option<InFlightBatch>,
     /// The highest clock reading in milliseconds, and the instant at which it was observed. While the system
     /// clock is earlier than this reading, time advances from this anchor.
     anchor_ms: u64,
     anchor: Instant,
 }
 
-struct Flight {
+struct InFlightBatch {
     /// The newest timestamp allocated from the gap below the batch's commit timestamps.
     given: u64,
     end: u64,
 }
 
 /// The commit timestamps reserved for a batch: `first`, `first + 1`, and so on.
-pub(crate) struct FlightStart {
+pub(crate) struct ReservedTimestamps {
     pub first: Timestamp,
     /// A new timestamp bound that the batch must persist. Pass it to `end_flight` once the batch is written.
     pub new_bound: Option<Timestamp>,
@@ -164,18 +164,18 @@ impl Oracle {
 
     /// Reserves commit timestamps for a batch of `count` transactions. Only one batch can be in flight at a
     /// time, because there is only one writer.
-    pub(crate) fn begin_flight(&self, count: usize) -> Result<FlightStart> {
+    pub(crate) fn begin_flight(&self, count: usize) -> Result<ReservedTimestamps> {
         let mut state = self.state.lock();
         self.advance(&mut state, GAP + count as u64)?;
         let max = state.last;
         let base = max - GAP - count as u64;
         debug_assert!(state.flight.is_none(), "one committer, one flight");
-        state.flight = Some(Flight {
+        state.flight = Some(InFlightBatch {
             given: base,
             end: base + GAP,
         });
         let low = state.is_owed || Timestamp(max).plus(BOUND_LOW).0 > state.bound;
-        Ok(FlightStart {
+        Ok(ReservedTimestamps {
             first: Timestamp(base + GAP + 1),
             new_bound: low.then(|| Timestamp(max).plus(BOUND_AHEAD)),
         })

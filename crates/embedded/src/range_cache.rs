@@ -92,7 +92,7 @@ impl RangeCaches {
 
 /// One state of a cached range: the rows from the range's start up to `end` that are visible from timestamp
 /// `since` onwards.
-pub(crate) struct Rows {
+pub(crate) struct CachedRows {
     since: Timestamp,
     /// The rows, sorted by stored key.
     pub pairs: KvBatch,
@@ -102,7 +102,7 @@ pub(crate) struct Rows {
     bytes: usize,
 }
 
-impl Rows {
+impl CachedRows {
     fn new(since: Timestamp, pairs: KvBatch, end: Option<Arc<[u8]>>, caches: Arc<RangeCaches>) -> Arc<Self> {
         debug_assert!(
             (1..pairs.len()).all(|i| pairs.key(i - 1) < pairs.key(i)),
@@ -112,9 +112,9 @@ impl Rows {
             pairs.is_empty() || end.as_ref().is_none_or(|end| *pairs.key(pairs.len() - 1) < **end),
             "a row behind the range's end belongs to the next one"
         );
-        let bytes = pairs.capacity_bytes() + size_of::<Rows>();
+        let bytes = pairs.capacity_bytes() + size_of::<CachedRows>();
         caches.used_bytes.fetch_add(bytes, Ordering::Relaxed);
-        Arc::new(Rows {
+        Arc::new(CachedRows {
             since,
             pairs,
             end,
@@ -143,7 +143,7 @@ impl Rows {
     }
 
     /// Returns a copy of this state with one write applied at timestamp `ts`.
-    fn with(&self, stored_key: &[u8], value: Option<&[u8]>, ts: Timestamp) -> Arc<Rows> {
+    fn with(&self, stored_key: &[u8], value: Option<&[u8]>, ts: Timestamp) -> Arc<CachedRows> {
         let at = self.position(stored_key);
         let replaces = at < self.pairs.len() && self.pairs.key(at) == stored_key;
         let room = self.pairs.bytes() + stored_key.len() + value.map_or(0, <[u8]>::len);
@@ -153,11 +153,11 @@ impl Rows {
             pairs.push(stored_key, value);
         }
         pairs.extend_from(&self.pairs, at + usize::from(replaces)..self.pairs.len());
-        Rows::new(ts, pairs, self.end.clone(), self.caches.clone())
+        CachedRows::new(ts, pairs, self.end.clone(), self.caches.clone())
     }
 }
 
-impl Drop for Rows {
+impl Drop for CachedRows {
     fn drop(&mut self) {
         let used = self.caches.used_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
         debug_assert!(used >= self.bytes, "more is given back than was taken");
@@ -167,21 +167,21 @@ impl Drop for Rows {
 enum State {
     Filling,
     /// The range's states, newest first. The list is never empty.
-    Filled(VecDeque<Arc<Rows>>),
+    Filled(VecDeque<Arc<CachedRows>>),
     /// The range no longer matches the stored data and is waiting for eviction.
     Stale,
 }
 
-struct Range {
+struct CachedRange {
     state: Mutex<State>,
     /// The number of `tick` calls that remain until the range is evicted. A read resets it.
     left: AtomicU8,
 }
 
-impl Range {
+impl CachedRange {
     /// Returns the state that is visible at `at`, if it is still retained. If `newest` is set, it returns a
     /// state only if the range has not been written since `at`.
-    fn rows(&self, at: Timestamp, newest: bool) -> Option<Arc<Rows>> {
+    fn rows(&self, at: Timestamp, newest: bool) -> Option<Arc<CachedRows>> {
         let State::Filled(states) = &*self.state.lock() else {
             return None;
         };
@@ -210,7 +210,7 @@ impl Range {
 
     /// Completes the fill with the loaded rows. The range becomes stale instead if `rows` is `None` or a
     /// commit wrote to the range during the fill. Returns whether the range is usable.
-    fn fill(&self, rows: Option<Arc<Rows>>) -> bool {
+    fn fill(&self, rows: Option<Arc<CachedRows>>) -> bool {
         let mut state = self.state.lock();
         *state = match (rows, &*state) {
             (Some(rows), State::Filling) => State::Filled(VecDeque::from([rows])),
@@ -256,20 +256,20 @@ impl Range {
 /// The start key of a cached range, preceded by its first 16 bytes as an integer. The integer is stored
 /// inline in the map and decides almost every comparison.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Start(u128, UserKey);
+struct RangeStartKey(u128, UserKey);
 
-impl Start {
-    fn at(stored_key: &[u8]) -> Start {
+impl RangeStartKey {
+    fn at(stored_key: &[u8]) -> RangeStartKey {
         let (mut first, len) = ([0; 16], stored_key.len().min(16));
         first[..len].copy_from_slice(&stored_key[..len]);
-        Start(u128::from_be_bytes(first), stored_key.into())
+        RangeStartKey(u128::from_be_bytes(first), stored_key.into())
     }
 }
 
 /// The cached ranges of one keyspace.
 pub(crate) struct RangeCache {
     /// The cached ranges, by their first stored key. Ranges never overlap.
-    ranges: RwLock<BTreeMap<Start, Arc<Range>>>,
+    ranges: RwLock<BTreeMap<RangeStartKey, Arc<CachedRange>>>,
     /// The number of cached ranges, which lets readers skip the lock when the cache is empty. Writers must
     /// always take the lock (see `write`).
     len: AtomicUsize,
@@ -287,16 +287,16 @@ impl RangeCache {
 
     /// Returns the rows visible at `at` in the cached range that contains `stored_key`, or `None` on a cache
     /// miss.
-    pub(crate) fn lookup(&self, stored_key: &[u8], at: Timestamp) -> Option<Arc<Rows>> {
+    pub(crate) fn lookup(&self, stored_key: &[u8], at: Timestamp) -> Option<Arc<CachedRows>> {
         self.find_rows(stored_key, at, false)
     }
 
     /// Works like `lookup`, but returns `None` if the cached range has been written since `at`.
-    pub(crate) fn lookup_newest(&self, stored_key: &[u8], at: Timestamp) -> Option<Arc<Rows>> {
+    pub(crate) fn lookup_newest(&self, stored_key: &[u8], at: Timestamp) -> Option<Arc<CachedRows>> {
         self.find_rows(stored_key, at, true)
     }
 
-    fn find_rows(&self, stored_key: &[u8], at: Timestamp, newest: bool) -> Option<Arc<Rows>> {
+    fn find_rows(&self, stored_key: &[u8], at: Timestamp, newest: bool) -> Option<Arc<CachedRows>> {
         if self.len.load(Ordering::Relaxed) == 0 {
             return None;
         }
@@ -372,16 +372,16 @@ impl RangeCache {
         }
     }
 
-    /// Creates a state for a cached range and charges it to the memory budget. See `Rows`.
-    fn rows(&self, since: Timestamp, pairs: KvBatch, end: Option<Arc<[u8]>>) -> Arc<Rows> {
-        Rows::new(since, pairs, end, self.caches.clone())
+    /// Creates a state for a cached range and charges it to the memory budget. See `CachedRows`.
+    fn rows(&self, since: Timestamp, pairs: KvBatch, end: Option<Arc<[u8]>>) -> Arc<CachedRows> {
+        CachedRows::new(since, pairs, end, self.caches.clone())
     }
 
     /// Registers a range to be filled from `stored_key`. Returns the range and the start of the next cached
     /// range, or `None` if an existing range may already cover the key.
-    fn announce(&self, stored_key: &[u8]) -> Option<(Arc<Range>, Option<Vec<u8>>)> {
+    fn announce(&self, stored_key: &[u8]) -> Option<(Arc<CachedRange>, Option<Vec<u8>>)> {
         let mut ranges = self.ranges.write();
-        let start = Start::at(stored_key);
+        let start = RangeStartKey::at(stored_key);
         if let Some((_, range)) = ranges.range(..=&start).next_back() {
             let covers = match &*range.state.lock() {
                 State::Filling => true,
@@ -394,7 +394,7 @@ impl RangeCache {
         }
         let next = ranges.range((Bound::Excluded(&start), Bound::Unbounded)).next();
         let limit = next.map(|(start, _)| start.1.to_vec());
-        let range = Arc::new(Range {
+        let range = Arc::new(CachedRange {
             state: Mutex::new(State::Filling),
             left: AtomicU8::new(IDLE_TICKS),
         });
@@ -405,8 +405,11 @@ impl RangeCache {
 }
 
 /// Returns the last cached range that starts at or before `stored_key`. That range may end before the key.
-fn find<'r>(ranges: &'r BTreeMap<Start, Arc<Range>>, stored_key: &[u8]) -> Option<&'r Range> {
-    let before = ranges.range(..=Start::at(stored_key)).next_back();
+fn find<'r>(
+    ranges: &'r BTreeMap<RangeStartKey, Arc<CachedRange>>,
+    stored_key: &[u8],
+) -> Option<&'r CachedRange> {
+    let before = ranges.range(..=RangeStartKey::at(stored_key)).next_back();
     before.map(|(_, range)| &**range)
 }
 

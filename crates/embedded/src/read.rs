@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fjall::Readable;
 
-use crate::entries::Entries;
+use crate::entries::EntryIter;
 use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use crate::range_cache::fill::fill;
@@ -38,7 +38,7 @@ fn versions_between(
     keyspace.encode_key(key, &mut bound);
     let key_len = bound.len();
     bound.extend_from_slice(&format::suffix(view.times.newest_place(at)));
-    let mut entries = Entries::of_key(keyspaces, view, &keyspace, &bound).map_err(map_error)?;
+    let mut entries = EntryIter::of_key(keyspaces, view, &keyspace, &bound).map_err(map_error)?;
     bound[key_len..].copy_from_slice(&format::suffix(since));
     while let Some((entry, raw)) = entries.next().map_err(map_error)?
         && *entry <= *bound

@@ -33,7 +33,7 @@ pub(crate) fn pieces(
     let snapshot = keyspaces.db.snapshot();
     let mut out: Vec<Region> = Vec::new();
     for segment in segments(keyspaces, range) {
-        let Some(extent) = Extent::of(keyspaces, &snapshot, &segment)? else {
+        let Some(extent) = SegmentEstimate::of(keyspaces, &snapshot, &segment)? else {
             continue;
         };
         let cuts = extent.cuts(keyspaces, &snapshot, &segment, max_bytes, max_entries)?;
@@ -85,7 +85,7 @@ fn region_id(start: &[u8]) -> u64 {
 }
 
 /// The estimated size and key distribution of a segment, derived from SST metadata.
-struct Extent {
+struct SegmentEstimate {
     /// The common prefix of all entries. A key's position is the 16 bytes after this prefix, read as an
     /// integer.
     common: Vec<u8>,
@@ -103,9 +103,9 @@ fn position(common: usize, key: &[u8]) -> u128 {
     u128::from_be_bytes(bytes)
 }
 
-impl Extent {
+impl SegmentEstimate {
     /// Estimates the segment's size and key distribution. Returns `None` if the segment is empty.
-    fn of(keyspaces: &Keyspaces, snapshot: &Snapshot, segment: &Segment) -> Result<Option<Extent>> {
+    fn of(keyspaces: &Keyspaces, snapshot: &Snapshot, segment: &Segment) -> Result<Option<SegmentEstimate>> {
         let keyspace = &segment.keyspace.inner;
         let end = match &segment.end {
             Some(end) => Bound::Excluded(&end[..]),
@@ -127,7 +127,7 @@ impl Extent {
         drop(entries);
         let common = first.iter().zip(last.iter()).take_while(|(a, b)| a == b).count();
         let (low, high) = (position(common, &first), position(common, &last));
-        let mut extent = Extent {
+        let mut extent = SegmentEstimate {
             common: first[..common].to_vec(),
             pieces: Vec::new(),
             entries: 0.0,

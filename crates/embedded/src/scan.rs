@@ -9,14 +9,14 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use fjall::{UserKey, UserValue};
 
-use crate::entries::Entries;
+use crate::entries::EntryIter;
 use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::Keyspaces;
 use crate::options::ReadThresholds;
 use crate::range_cache::fill::fill;
 use crate::segment::{Segment, segments};
 use crate::staged::View;
-use crate::tables::RowsWanted;
+use crate::tables::RowCopyOptions;
 use cursor::Cursor;
 use ilmenite_base::background;
 use ilmenite_store::{KeyRange, KvBatch, Result, Scan, ScanOptions, Timestamp};
@@ -216,7 +216,7 @@ impl EmbeddedScan {
             }
             background::at(walked);
             walked += 1;
-            let next = cursor.iter.as_mut().map_or(Ok(None), Entries::next);
+            let next = cursor.iter.as_mut().map_or(Ok(None), EntryIter::next);
             let Some((entry, raw)) = next.map_err(|e| self.keyspaces.map_error(e))? else {
                 self.cursor = None;
                 continue;
@@ -293,7 +293,7 @@ impl EmbeddedScan {
         else {
             return 0;
         };
-        let wanted = RowsWanted {
+        let wanted = RowCopyOptions {
             prefix: &segment.keyspace.prefix,
             end: segment.end.as_deref(),
             key_only: self.options.key_only,
@@ -318,7 +318,7 @@ impl EmbeddedScan {
         let Some(cursor) = &mut self.cursor else {
             return Ok(());
         };
-        let entry = cursor.iter.as_ref().and_then(Entries::entry);
+        let entry = cursor.iter.as_ref().and_then(EntryIter::entry);
         let Some((key, ts)) = entry.and_then(|(entry, _)| format::split(entry)) else {
             return Ok(());
         };

@@ -8,7 +8,7 @@ use crate::gc::GcHoldRow;
 use crate::gc_holds;
 use crate::meta;
 use crate::regions;
-use crate::space::Purpose;
+use crate::space::WritePurpose;
 use crate::store::EmbeddedStore;
 use crate::twophase::TwoPhase;
 use ilmenite_store::{KeyRange, Region, Result, Timestamp};
@@ -49,7 +49,7 @@ impl EmbeddedStore {
     /// Writes server metadata rows atomically and durably. A `None` value removes a row. This call blocks.
     pub fn put_server_rows(&self, rows: &[(Vec<u8>, Option<Vec<u8>>)]) -> Result<()> {
         self.core.check_open()?;
-        self.core.check_space(Purpose::System)?;
+        self.core.check_space(WritePurpose::System)?;
         let keyspaces = &self.core.keyspaces;
         let (mut batch, mut record) = (keyspaces.db.batch(), self.core.batch_record());
         for (key, value) in rows {
@@ -94,7 +94,7 @@ impl EmbeddedStore {
         self.core.check_open()?;
         let keyspaces = &self.core.keyspaces;
         if ts > self.gc_goal() {
-            self.core.check_space(Purpose::Upkeep)?;
+            self.core.check_space(WritePurpose::Upkeep)?;
             keyspaces
                 .meta
                 .insert(meta::GC_GOAL, ts.0.to_be_bytes())

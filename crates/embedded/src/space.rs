@@ -14,7 +14,7 @@ use crate::error::map_io;
 
 /// The purpose of a write. Each variant may use more of the disk reserve than the variants before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum WritePurpose {
     /// A write of table or index data.
     Data,
     /// A deletion of table or index data, which eventually frees space.
@@ -26,14 +26,14 @@ pub(crate) enum Purpose {
     Upkeep,
 }
 
-impl Purpose {
+impl WritePurpose {
     /// Returns the number of bytes that must be free to admit a write with this purpose.
     fn share(self, reserve_bytes: u64) -> u64 {
         match self {
-            Purpose::Data => reserve_bytes,
-            Purpose::Removal => reserve_bytes / 2,
-            Purpose::System => reserve_bytes / 4,
-            Purpose::Upkeep => reserve_bytes / 16,
+            WritePurpose::Data => reserve_bytes,
+            WritePurpose::Removal => reserve_bytes / 2,
+            WritePurpose::System => reserve_bytes / 4,
+            WritePurpose::Upkeep => reserve_bytes / 16,
         }
     }
 }
@@ -52,7 +52,7 @@ pub(crate) fn share_a_disk(one: &Path, other: &Path) -> bool {
 }
 
 /// Returns `DiskFull` if there is too little free space to start a write with this purpose.
-pub(crate) fn check(path: &Path, reserve_bytes: u64, purpose: Purpose) -> Result<()> {
+pub(crate) fn check(path: &Path, reserve_bytes: u64, purpose: WritePurpose) -> Result<()> {
     let (free, wanted) = (free_bytes(path)?, purpose.share(reserve_bytes));
     if free >= wanted {
         return Ok(());

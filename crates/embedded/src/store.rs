@@ -11,7 +11,7 @@ use crate::commit;
 use crate::core::Core;
 use crate::delete_range::delete_range;
 use crate::format;
-use crate::gap::Gap;
+use crate::gap::KeyGapCache;
 use crate::gc::GcHoldRow;
 use crate::gc_holds;
 use crate::ingest::EmbeddedIngest;
@@ -27,7 +27,7 @@ use crate::staged::{self, EmbeddedStage, View};
 use crate::tables::seal_long_memtables;
 use ilmenite_store::{
     CommitRequest, Error, GcHold, Ingest, KeyRange, KvBatch, LockRequest, Region, Result, Scan, ScanOptions,
-    Stage, Store, Timestamp,
+    StagedWrites, Store, Timestamp,
 };
 
 /// The number of keys above which `batch_get` tries a batched lookup without consulting the range cache
@@ -41,7 +41,7 @@ pub struct EmbeddedStore {
 
 impl EmbeddedStore {
     /// Opens the store at `path`, creating it if the directory is missing or empty. Possible errors include
-    /// `Locked`, `Damaged`, `DiskFull` and `Io`.
+    /// `SimLockOutcome`, `Damaged`, `DiskFull` and `Io`.
     pub fn open(path: impl Into<PathBuf>, options: EmbeddedOptions) -> Result<Self> {
         let core = open::open(path.into(), options, ilmenite_base::clock::wall_ms)?;
         Ok(EmbeddedStore { core })
@@ -65,7 +65,7 @@ impl EmbeddedStore {
     fn value(
         &self,
         view: &mut Option<View>,
-        gap: &mut Gap,
+        gap: &mut KeyGapCache,
         key: &[u8],
         ts: Timestamp,
     ) -> Result<Option<Bytes>> {
@@ -109,7 +109,7 @@ impl Store for EmbeddedStore {
     }
 
     async fn get(&self, key: &[u8], ts: Timestamp) -> Result<Option<Bytes>> {
-        self.value(&mut None, &mut Gap::for_keys(1), key, ts)
+        self.value(&mut None, &mut KeyGapCache::for_keys(1), key, ts)
     }
 
     async fn batch_get(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {
@@ -139,7 +139,7 @@ impl Store for EmbeddedStore {
                 return Ok(values);
             }
         }
-        let (mut view, mut gap) = (None, Gap::for_keys(missed.len()));
+        let (mut view, mut gap) = (None, KeyGapCache::for_keys(missed.len()));
         for at in missed {
             values[at] = self.value(&mut view, &mut gap, &keys[at], ts)?;
         }
@@ -215,7 +215,7 @@ impl Store for EmbeddedStore {
         let has_own = view.times.has_own();
         let mut values = Vec::with_capacity(keys.len());
         let mut existed = Vec::with_capacity(keys.len());
-        let mut gap = Gap::for_keys(keys.len());
+        let mut gap = KeyGapCache::for_keys(keys.len());
         let mut conflict = None;
         for key in &keys {
             if !has_own && let Some(value) = read::get_unchanged(keyspaces, key, for_update_ts) {
@@ -273,7 +273,7 @@ impl Store for EmbeddedStore {
         Ok(())
     }
 
-    fn stage(&self, start_ts: Timestamp, _whole: bool) -> Option<Box<dyn Stage>> {
+    fn stage(&self, start_ts: Timestamp, _whole: bool) -> Option<Box<dyn StagedWrites>> {
         Some(Box::new(EmbeddedStage::new(self.core.clone(), start_ts)))
     }
 
@@ -317,13 +317,13 @@ impl Store for EmbeddedStore {
         crate::space::share_a_disk(&self.core.path, dir).then_some(self.core.options.reserve_disk_bytes)
     }
 
-    fn shipping(&self) -> Option<ilmenite_store::Shipping> {
+    fn shipping(&self) -> Option<ilmenite_store::LogShippingStatus> {
         self.core.log.as_ref().map(|log| log.shipping())
     }
 
-    fn usage(&self) -> Option<ilmenite_store::Usage> {
+    fn usage(&self) -> Option<ilmenite_store::StoreResourceUsage> {
         let db = &self.core.keyspaces.db;
-        Some(ilmenite_store::Usage {
+        Some(ilmenite_store::StoreResourceUsage {
             cache_bytes: db.cache_size(),
             cache_limit_bytes: db.cache_capacity(),
             disk_free_bytes: crate::space::free_bytes(&self.core.path).ok()?,
@@ -368,7 +368,7 @@ impl Store for EmbeddedStore {
 /// detect leaks.
 #[cfg(any(test, feature = "testing"))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Unfinished {
+pub struct OpenResourceCounts {
     pub transactions: usize,
     pub ingests: usize,
     pub locked_keys: usize,
@@ -376,8 +376,8 @@ pub struct Unfinished {
 
 #[cfg(any(test, feature = "testing"))]
 impl EmbeddedStore {
-    pub fn unfinished(&self) -> Unfinished {
-        Unfinished {
+    pub fn unfinished(&self) -> OpenResourceCounts {
+        OpenResourceCounts {
             transactions: self.core.transactions.count(),
             ingests: self.core.gc.ingests(),
             locked_keys: self.core.transactions.locks.len(),

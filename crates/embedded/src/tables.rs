@@ -2,7 +2,7 @@
 //! passes it through seven layers, even if the range is within one sorted run.
 //!
 //! Both iterators return the same data: the newest entry of each key up to the snapshot's sequence number.
-//! Direct reading is not possible if the set of SSTs has changed since the snapshot (see `Seen`). A
+//! Direct reading is not possible if the set of SSTs has changed since the snapshot (see `SstVersionTracker`). A
 //! compaction drops entries that an open snapshot still needs, because fjall serves that snapshot from the
 //! old SSTs.
 //!
@@ -21,7 +21,7 @@ use lsm_tree::Table;
 use parking_lot::Mutex;
 
 use crate::format;
-pub(crate) use rows::RowsWanted;
+pub(crate) use rows::RowCopyOptions;
 use source::Source;
 
 /// A sorted run: a sequence of SSTs in key order that do not overlap.
@@ -29,7 +29,7 @@ type Run = Arc<dyn Deref<Target = [Table]> + Send + Sync>;
 
 /// The key range and caching hint of a forward read.
 #[derive(Clone, Copy)]
-pub(crate) struct Reach<'k> {
+pub(crate) struct ReadBounds<'k> {
     /// The inclusive lower bound on entry keys.
     pub from: &'k [u8],
     /// An optional end hint. The iterator may omit the entries of this stored key and of all later keys.
@@ -38,9 +38,9 @@ pub(crate) struct Reach<'k> {
     pub is_long: bool,
 }
 
-impl<'k> Reach<'k> {
+impl<'k> ReadBounds<'k> {
     pub(crate) fn onward(from: &'k [u8]) -> Self {
-        Reach {
+        ReadBounds {
             from,
             end: None,
             is_long: false,
@@ -55,9 +55,9 @@ fn is_beyond(entry: &[u8], end: Option<&[u8]>) -> bool {
 /// The last observed version id of a keyspace's set of SSTs, and a sequence number at which that version was
 /// current.
 #[derive(Default)]
-pub(crate) struct Seen(Mutex<Option<(u64, SeqNo)>>);
+pub(crate) struct SstVersionTracker(Mutex<Option<(u64, SeqNo)>>);
 
-impl Seen {
+impl SstVersionTracker {
     /// Returns a sequence number from which all snapshots are known to use this version of the SST set. Every
     /// change to the set consumes a sequence number.
     fn since(&self, version: u64, db: &Database) -> SeqNo {
@@ -85,7 +85,7 @@ pub(crate) fn seal_long_memtables<'k>(
 
 /// A merging iterator over a memtable and sorted runs. It returns the newest entry of each key, unless that
 /// entry is a tombstone. Entries are borrowed from their sources.
-pub(crate) struct TableIter {
+pub(crate) struct SstIter {
     sources: Vec<Source>,
     /// The index of the source with the smallest key (`lead`), and the smallest key of all other sources
     /// (`bound`).
@@ -95,20 +95,20 @@ pub(crate) struct TableIter {
     tie: bool,
     /// Whether `advance` has already returned the lead source's current entry.
     given: bool,
-    /// The end hint of the read. See `Reach`.
+    /// The end hint of the read. See `ReadBounds`.
     end: Option<UserKey>,
 }
 
-impl TableIter {
+impl SstIter {
     /// Opens the iterator. Returns `None` if a memtable is being flushed or the SSTs may be newer than the
     /// snapshot, in which case the caller must use fjall's iterator.
     pub(crate) fn open(
         db: &Database,
         keyspace: &Keyspace,
-        seen: &Seen,
+        seen: &SstVersionTracker,
         snapshot: &Snapshot,
-        reach: Reach<'_>,
-    ) -> fjall::Result<Option<TableIter>> {
+        reach: ReadBounds<'_>,
+    ) -> fjall::Result<Option<SstIter>> {
         let (tree, seqno) = (&keyspace.tree, snapshot.seqno());
         // Check the active memtable, the sealed memtables and the SSTs in that order. Entries move in the
         // same order, so a concurrent flush cannot hide any of them.
@@ -125,7 +125,7 @@ impl TableIter {
         for run in version.iter_levels().flat_map(|level| level.iter()) {
             sources.extend(Source::of_tables(run.clone(), tree, reach, seqno)?);
         }
-        let mut iter = TableIter {
+        let mut iter = SstIter {
             sources,
             lead: 0,
             bound: None,

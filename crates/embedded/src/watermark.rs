@@ -42,7 +42,7 @@ const KEYSPACES: &str = "keyspaces";
 
 /// The numbering of commit batches: the next number to assign, and the newest batches that are applied,
 /// synced and saved in the watermark file.
-pub(crate) struct Batches {
+pub(crate) struct BatchCounters {
     next: AtomicU64,
     applied: AtomicU64,
     synced: AtomicU64,
@@ -50,9 +50,9 @@ pub(crate) struct Batches {
     latest: File,
 }
 
-impl Batches {
-    fn new(newest: u64, opened: &Opened, latest: File) -> Self {
-        Batches {
+impl BatchCounters {
+    fn new(newest: u64, opened: &LockedDirectory, latest: File) -> Self {
+        BatchCounters {
             next: AtomicU64::new(newest + 1),
             applied: AtomicU64::new(newest),
             synced: AtomicU64::new(opened.watermark),
@@ -173,7 +173,7 @@ const LOCK_TRIES: u32 = 50;
 const LOCK_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
 
 /// The directory lock and the watermarks that `before_open` obtained.
-pub(crate) struct Opened {
+pub(crate) struct LockedDirectory {
     /// The highest batch number that is known to be synced. It is zero for a newly created store.
     watermark: u64,
     /// The batch number in the synced watermark file.
@@ -185,7 +185,7 @@ pub(crate) struct Opened {
 
 /// Locks and validates the directory. It rejects a damaged directory that fjall would silently reinitialize
 /// or clean up.
-pub(crate) fn before_open(path: &Path) -> Result<Opened> {
+pub(crate) fn before_open(path: &Path) -> Result<LockedDirectory> {
     let map_err = |e| map_io(path, &e);
     std::fs::create_dir_all(path).map_err(map_err)?;
     let lock = File::options()
@@ -215,7 +215,7 @@ pub(crate) fn before_open(path: &Path) -> Result<Opened> {
     }
     if names.is_empty() {
         write_file(path, 0)?;
-        return Ok(Opened::new_store(lock));
+        return Ok(LockedDirectory::new_store(lock));
     }
     let ours = [FILE, ENGINE_MARKER, KEYSPACES]
         .iter()
@@ -241,7 +241,7 @@ pub(crate) fn before_open(path: &Path) -> Result<Opened> {
                 std::fs::remove_file(path.join(name)).map_err(map_err)?;
             }
         }
-        return Ok(Opened::new_store(lock));
+        return Ok(LockedDirectory::new_store(lock));
     }
     let latest = std::fs::read(path.join(LATEST)).ok();
     let watermark = latest.and_then(|text| parse(&text)).unwrap_or(0).max(saved);
@@ -265,7 +265,7 @@ pub(crate) fn before_open(path: &Path) -> Result<Opened> {
             "the manifest of the keyspace list is missing or empty",
         ));
     }
-    Ok(Opened {
+    Ok(LockedDirectory {
         watermark,
         saved,
         lock,
@@ -343,7 +343,11 @@ fn has_trailer(file: &Path) -> bool {
 
 /// Compares `newest`, the number of the newest recovered batch, with the watermark. Returns `Damaged` if
 /// synced batches are missing.
-pub(crate) fn after_open(path: &Path, opened: &Opened, newest: Option<u64>) -> Result<Batches> {
+pub(crate) fn after_open(
+    path: &Path,
+    opened: &LockedDirectory,
+    newest: Option<u64>,
+) -> Result<BatchCounters> {
     let newest = newest.unwrap_or(0);
     if newest < opened.watermark {
         return Err(damaged(
@@ -361,12 +365,12 @@ pub(crate) fn after_open(path: &Path, opened: &Opened, newest: Option<u64>) -> R
         .write(true)
         .open(path.join(LATEST))
         .map_err(|e| map_io(path, &e))?;
-    Ok(Batches::new(newest, opened, latest))
+    Ok(BatchCounters::new(newest, opened, latest))
 }
 
-impl Opened {
+impl LockedDirectory {
     fn new_store(lock: File) -> Self {
-        Opened {
+        LockedDirectory {
             watermark: 0,
             saved: 0,
             lock,

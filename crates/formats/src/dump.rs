@@ -18,7 +18,7 @@ const PASSED_OVER: &[&str] = &[
 
 /// The table name, column list and settings that apply to all rows of a dump.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Heading {
+pub struct DumpHeader {
     pub table: String,
     /// The column list of the INSERT statements. Empty means all columns in table order.
     pub columns: Vec<String>,
@@ -40,29 +40,29 @@ pub struct DumpReader {
     ended: bool,
     /// The file offset of the start of `text`.
     offset: u64,
-    state: State,
+    state: DumpParserState,
 }
 
 #[derive(Default)]
-struct State {
+struct DumpParserState {
     /// The table, columns and settings after the statements parsed so far.
-    now: Heading,
-    first: Option<Heading>,
+    now: DumpHeader,
+    first: Option<DumpHeader>,
     /// Whether the parser is inside a VALUES list and expects a row.
     in_values: bool,
     /// The statement terminator set by DELIMITER, if it is not `;`.
     delimiter: Option<Vec<u8>>,
 }
 
-enum Stop {
+enum DumpParseError {
     More,
     Wrong(String),
 }
 
-type Parse<T> = std::result::Result<T, Stop>;
+type DumpParseResult<T> = std::result::Result<T, DumpParseError>;
 
-fn wrong<T>(what: impl Into<String>) -> Parse<T> {
-    Err(Stop::Wrong(what.into()))
+fn wrong<T>(what: impl Into<String>) -> DumpParseResult<T> {
+    Err(DumpParseError::Wrong(what.into()))
 }
 
 impl DumpReader {
@@ -73,14 +73,14 @@ impl DumpReader {
     }
 
     /// Returns the dump's table, columns and settings. They are available once the first row has been read.
-    pub fn heading(&self) -> Option<&Heading> {
+    pub fn heading(&self) -> Option<&DumpHeader> {
         self.state.first.as_ref()
     }
 
     /// Returns the next row, or `None` if more input is needed or the dump has ended.
     pub fn next_row(&mut self) -> Result<Option<Vec<Datum>>> {
         loop {
-            let mut text = Text {
+            let mut text = DumpLexer {
                 bytes: &self.text,
                 at: self.at,
                 ended: self.ended && self.pending.is_empty(),
@@ -98,18 +98,20 @@ impl DumpReader {
                         return Ok(row);
                     }
                 }
-                Err(Stop::Wrong(what)) => {
+                Err(DumpParseError::Wrong(what)) => {
                     return Err(Error(format!("{what}, at byte {}", self.offset + at as u64)));
                 }
-                Err(Stop::More) if self.pending.is_empty() && unread > MAX_BYTES => {
+                Err(DumpParseError::More) if self.pending.is_empty() && unread > MAX_BYTES => {
                     return Err(Error(format!(
                         "a row or statement exceeds the limit of {MAX_BYTES} bytes"
                     )));
                 }
-                Err(Stop::More) if self.pending.is_empty() || (unread < self.enough && !self.ended) => {
+                Err(DumpParseError::More)
+                    if self.pending.is_empty() || (unread < self.enough && !self.ended) =>
+                {
                     return Ok(None);
                 }
-                Err(Stop::More) => {
+                Err(DumpParseError::More) => {
                     self.enough = (2 * unread).min(MAX_BYTES);
                     self.offset += self.at as u64;
                     (self.text, self.at) = ([&self.text[self.at..], &self.pending].concat().into(), 0);
@@ -120,10 +122,10 @@ impl DumpReader {
     }
 }
 
-impl State {
+impl DumpParserState {
     /// Parses one statement, or an INSERT up to its first row. If the input is incomplete, the state is
     /// unchanged so that the call can be retried.
-    fn statement(&mut self, text: &mut Text<'_>) -> Parse<()> {
+    fn statement(&mut self, text: &mut DumpLexer<'_>) -> DumpParseResult<()> {
         if text.takes_mark()? {
             return Ok(());
         }
@@ -159,7 +161,7 @@ impl State {
 
     /// Applies a SET statement. Assignments from variables are ignored, because they only restore the
     /// original settings at the end of a dump.
-    fn set(&mut self, tokens: &[String]) -> Parse<()> {
+    fn set(&mut self, tokens: &[String]) -> DumpParseResult<()> {
         for (at, token) in tokens.iter().enumerate() {
             let mut rest = tokens[at + 1..].iter().map(String::as_str);
             let name = token.to_lowercase();
@@ -193,7 +195,7 @@ impl State {
     }
 
     /// Parses an INSERT statement up to its first row.
-    fn insert(&mut self, text: &mut Text<'_>) -> Parse<()> {
+    fn insert(&mut self, text: &mut DumpLexer<'_>) -> DumpParseResult<()> {
         while text.word_is("IGNORE")? || text.word_is("DELAYED")? || text.word_is("INTO")? {}
         let mut table = text.name()?;
         if text.takes(b'.')? {
@@ -226,7 +228,7 @@ impl State {
     }
 
     /// Parses one row and the comma or semicolon after it.
-    fn row(&mut self, text: &mut Text<'_>) -> Parse<Vec<Datum>> {
+    fn row(&mut self, text: &mut DumpLexer<'_>) -> DumpParseResult<Vec<Datum>> {
         text.expect(b'(')?;
         let mut row = Vec::with_capacity(16);
         row.push(text.literal()?);
@@ -244,7 +246,7 @@ impl State {
     }
 }
 
-struct Text<'t> {
+struct DumpLexer<'t> {
     bytes: &'t Bytes,
     at: usize,
     ended: bool,
@@ -254,16 +256,16 @@ fn is_of_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..)
 }
 
-impl<'t> Text<'t> {
+impl<'t> DumpLexer<'t> {
     /// Returns the byte `ahead` bytes after the current position, or `None` if the file ends before it.
-    fn peek(&self, ahead: usize) -> Parse<Option<u8>> {
+    fn peek(&self, ahead: usize) -> DumpParseResult<Option<u8>> {
         match self.bytes.get(self.at + ahead) {
-            None if !self.ended => Err(Stop::More),
+            None if !self.ended => Err(DumpParseError::More),
             byte => Ok(byte.copied()),
         }
     }
 
-    fn comes(&self, bytes: &[u8]) -> Parse<bool> {
+    fn comes(&self, bytes: &[u8]) -> DumpParseResult<bool> {
         for (ahead, byte) in bytes.iter().enumerate() {
             if self.peek(ahead)? != Some(*byte) {
                 return Ok(false);
@@ -273,30 +275,32 @@ impl<'t> Text<'t> {
     }
 
     /// Consumes a UTF-8 byte order mark, and returns whether there was one.
-    fn takes_mark(&mut self) -> Parse<bool> {
+    fn takes_mark(&mut self) -> DumpParseResult<bool> {
         let found = self.comes(b"\xef\xbb\xbf")?;
         self.at += 3 * usize::from(found);
         Ok(found)
     }
 
-    fn take_while(&mut self, goes_on: impl Fn(u8) -> bool) -> Parse<&'t [u8]> {
+    fn take_while(&mut self, goes_on: impl Fn(u8) -> bool) -> DumpParseResult<&'t [u8]> {
         let rest = &self.bytes[self.at..];
         let length = rest.iter().position(|byte| !goes_on(*byte));
-        let length = length.or(self.ended.then_some(rest.len())).ok_or(Stop::More)?;
+        let length = length
+            .or(self.ended.then_some(rest.len()))
+            .ok_or(DumpParseError::More)?;
         self.at += length;
         Ok(&rest[..length])
     }
 
-    fn cut_short<T>(&self) -> Parse<T> {
+    fn cut_short<T>(&self) -> DumpParseResult<T> {
         match self.ended {
             true => wrong("the file ends within a statement"),
-            false => Err(Stop::More),
+            false => Err(DumpParseError::More),
         }
     }
 
     /// Skips white space, comments and the delimiters of MySQL's executable comments. Returns the next byte
     /// without consuming it.
-    fn skip_space(&mut self) -> Parse<Option<u8>> {
+    fn skip_space(&mut self) -> DumpParseResult<Option<u8>> {
         loop {
             let Some(byte) = self.peek(0)? else {
                 return Ok(None);
@@ -323,13 +327,13 @@ impl<'t> Text<'t> {
         }
     }
 
-    fn takes(&mut self, byte: u8) -> Parse<bool> {
+    fn takes(&mut self, byte: u8) -> DumpParseResult<bool> {
         let found = self.skip_space()? == Some(byte);
         self.at += usize::from(found);
         Ok(found)
     }
 
-    fn expect(&mut self, byte: u8) -> Parse<()> {
+    fn expect(&mut self, byte: u8) -> DumpParseResult<()> {
         match self.takes(byte)? {
             true => Ok(()),
             false if self.at == self.bytes.len() => self.cut_short(),
@@ -340,7 +344,7 @@ impl<'t> Text<'t> {
         }
     }
 
-    fn comes_word(&mut self, word: &str) -> Parse<bool> {
+    fn comes_word(&mut self, word: &str) -> DumpParseResult<bool> {
         let at = self.at;
         let found = self.word_is(word)?;
         self.at = at;
@@ -348,7 +352,7 @@ impl<'t> Text<'t> {
     }
 
     /// Consumes the next word if it equals `word`, ignoring case. Returns whether it matched.
-    fn word_is(&mut self, word: &str) -> Parse<bool> {
+    fn word_is(&mut self, word: &str) -> DumpParseResult<bool> {
         self.skip_space()?;
         let at = self.at;
         let found = self.take_while(is_of_word)?.eq_ignore_ascii_case(word.as_bytes());
@@ -358,7 +362,7 @@ impl<'t> Text<'t> {
         Ok(found)
     }
 
-    fn name(&mut self) -> Parse<String> {
+    fn name(&mut self) -> DumpParseResult<String> {
         let name = match self.skip_space()? {
             Some(quote @ (b'`' | b'"')) => self.quoted(quote, false)?.to_vec(),
             _ => self.take_while(is_of_word)?.to_vec(),
@@ -370,7 +374,7 @@ impl<'t> Text<'t> {
     }
 
     /// Returns the words, strings and punctuation up to the terminator `end` or the end of the file.
-    fn tokens(&mut self, end: &[u8]) -> Parse<Vec<String>> {
+    fn tokens(&mut self, end: &[u8]) -> DumpParseResult<Vec<String>> {
         let mut tokens = Vec::new();
         while let Some(byte) = self.skip_space()? {
             if self.comes(end)? {
@@ -395,7 +399,7 @@ impl<'t> Text<'t> {
     }
 
     /// Parses the quoted string at the current position and returns its unescaped contents.
-    fn quoted(&mut self, quote: u8, escapes: bool) -> Parse<Bytes> {
+    fn quoted(&mut self, quote: u8, escapes: bool) -> DumpParseResult<Bytes> {
         self.at += 1;
         let (start, mut value) = (self.at, Vec::new());
         loop {
@@ -430,7 +434,7 @@ impl<'t> Text<'t> {
         }
     }
 
-    fn literal(&mut self) -> Parse<Datum> {
+    fn literal(&mut self) -> DumpParseResult<Datum> {
         let Some(first) = self.skip_space()? else {
             return self.cut_short();
         };
@@ -506,7 +510,7 @@ mod tests {
     use super::*;
 
     /// Parses the dump with several chunk sizes and asserts that all of them give the same result.
-    fn read(dump: &str) -> Result<(Option<Heading>, Vec<Vec<Datum>>)> {
+    fn read(dump: &str) -> Result<(Option<DumpHeader>, Vec<Vec<Datum>>)> {
         let in_pieces = |piece: usize| {
             let (mut reader, mut rows) = (DumpReader::default(), Vec::new());
             for piece in dump.as_bytes().chunks(piece).chain([&[][..]]) {
@@ -536,7 +540,7 @@ mod tests {
     #[test]
     fn parses_rows_and_session_settings() {
         let (heading, rows) = read(DUMP).unwrap();
-        let expected = Heading {
+        let expected = DumpHeader {
             table: "t`".into(),
             columns: vec!["a".into(), "b".into()],
             time_zone: Some("+00:00".into()),

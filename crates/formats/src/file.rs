@@ -7,13 +7,13 @@ use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
 use crate::parquet::ParquetWriter;
-use crate::text::{Csv, CsvWriter, SqlWriter};
+use crate::text::{CsvDialect, CsvWriter, SqlWriter};
 use crate::{Error, Result};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FileFormat {
-    Csv(Csv),
+    Csv(CsvDialect),
     /// INSERT statements.
     Sql,
     Parquet,
@@ -52,7 +52,7 @@ pub struct Column {
 
 /// Describes the rows of a file: their table, columns and time zone.
 #[derive(Debug, Clone)]
-pub struct Content {
+pub struct FileSchema {
     /// The table name to use in INSERT statements.
     pub table: String,
     /// Whether INSERT statements include a column list. Without one, the values cover all columns in table
@@ -79,7 +79,7 @@ impl FileWriter {
     pub fn new(
         format: &FileFormat,
         compression: Option<Compression>,
-        content: &Content,
+        content: &FileSchema,
     ) -> Result<FileWriter> {
         let writer = match format {
             FileFormat::Csv(csv) => Writer::Csv(Box::new(CsvWriter::new(csv, content)?)),

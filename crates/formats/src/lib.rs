@@ -14,10 +14,10 @@ mod file;
 mod parquet;
 mod text;
 
-pub use dump::{DumpReader, Heading};
-pub use file::{Column, Compression, Content, FileFormat, FileWriter};
+pub use dump::{DumpHeader, DumpReader};
+pub use file::{Column, Compression, FileFormat, FileSchema, FileWriter};
 pub use parquet::{ParquetFile, ParquetRows, ReadAt};
-pub use text::Csv;
+pub use text::CsvDialect;
 
 /// An error in a file or value. The message does not include the file name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -6,14 +6,14 @@ use ilmenite_types::{Datum, FieldType, TypeCode};
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
-use crate::file::Content;
+use crate::file::FileSchema;
 use crate::{Error, Result};
 
 /// The size at which an INSERT statement is ended. It is small enough for any server's packet limit.
 const STATEMENT_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Csv {
+pub struct CsvDialect {
     pub field_end: String,
     pub line_end: String,
     pub quote: Option<u8>,
@@ -28,9 +28,9 @@ pub struct Csv {
     pub escapes_formulas: bool,
 }
 
-impl Default for Csv {
+impl Default for CsvDialect {
     fn default() -> Self {
-        Csv {
+        CsvDialect {
             field_end: ",".into(),
             line_end: "\n".into(),
             quote: Some(b'"'),
@@ -42,7 +42,7 @@ impl Default for Csv {
     }
 }
 
-impl Csv {
+impl CsvDialect {
     /// Checks that the options produce unambiguous output, in which values, NULL and terminators can always
     /// be distinguished.
     pub fn check(&self) -> Result<()> {
@@ -101,7 +101,7 @@ fn is_number(value: &Datum) -> bool {
 
 pub(crate) struct CsvWriter {
     pub out: Vec<u8>,
-    csv: Csv,
+    csv: CsvDialect,
     types: Vec<FieldType>,
     null: Vec<u8>,
     /// For each byte value, whether it has a special meaning in an unquoted field.
@@ -110,7 +110,7 @@ pub(crate) struct CsvWriter {
 }
 
 impl CsvWriter {
-    pub(crate) fn new(csv: &Csv, content: &Content) -> Result<CsvWriter> {
+    pub(crate) fn new(csv: &CsvDialect, content: &FileSchema) -> Result<CsvWriter> {
         csv.check()?;
         let escape = csv.escape.filter(|escape| Some(*escape) != csv.quote);
         let mut special = [false; 256];
@@ -136,7 +136,7 @@ impl CsvWriter {
                 (None, Some(escape)) => vec![escape, b'N'],
                 (None, None) => b"NULL".into(),
             },
-            csv: Csv {
+            csv: CsvDialect {
                 escape,
                 ..csv.clone()
             },
@@ -173,7 +173,7 @@ impl CsvWriter {
     /// Writes `self.text` as a quoted and escaped field. If `defuses` is set, text that looks like a
     /// spreadsheet formula gets a leading apostrophe.
     fn field(&mut self, defuses: bool) {
-        let (out, Csv { quote, escape, .. }) = (&mut self.out, &self.csv);
+        let (out, CsvDialect { quote, escape, .. }) = (&mut self.out, &self.csv);
         out.extend(*quote);
         if defuses && matches!(self.text.first(), Some(b'=' | b'+' | b'-' | b'@' | b'\t' | b'\r')) {
             self.text.insert(0, b'\'');
@@ -209,7 +209,7 @@ pub(crate) struct SqlWriter {
 }
 
 impl SqlWriter {
-    pub(crate) fn new(content: &Content) -> SqlWriter {
+    pub(crate) fn new(content: &FileSchema) -> SqlWriter {
         let name = |name: &str| format!("`{}`", name.replace('`', "``"));
         let names: Vec<String> = content.columns.iter().map(|column| name(&column.name)).collect();
         let (columns, zero) = match content.names_columns {

@@ -11,7 +11,7 @@ use ilmenite_tls::PemFiles;
 use serde::Deserialize;
 
 use crate::logging::LogFormat;
-use crate::shipping::Shipping;
+use crate::shipping::LogShippingArgs;
 
 /// The smallest allowed `--memory-limit`. An idle server with an empty store uses about half of it.
 const MEMORY_LIMIT_LEAST: u64 = 256 << 20;
@@ -23,7 +23,7 @@ const TOKEN_LEAST: usize = 16;
 // enclosing command.
 #[derive(Debug, Clone, Default, Args, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
-pub(crate) struct Security {
+pub(crate) struct ClusterTlsArgs {
     /// PEM file with the CA certificates for cluster TLS. With this flag, nodes connect to PD and TiKV over
     /// TLS, and a store accepts only clients with a certificate signed by one of these CAs. In the config
     /// file, the --cluster-ssl-* settings belong in the `security` section [default: none]
@@ -40,9 +40,9 @@ pub(crate) struct Security {
     pub cluster_ssl_key: Option<PathBuf>,
 }
 
-impl Security {
-    fn or(self, file: Security) -> Security {
-        Security {
+impl ClusterTlsArgs {
+    fn or(self, file: ClusterTlsArgs) -> ClusterTlsArgs {
+        ClusterTlsArgs {
             cluster_ssl_ca: self.cluster_ssl_ca.or(file.cluster_ssl_ca),
             cluster_ssl_cert: self.cluster_ssl_cert.or(file.cluster_ssl_cert),
             cluster_ssl_key: self.cluster_ssl_key.or(file.cluster_ssl_key),
@@ -159,10 +159,10 @@ pub(crate) struct ServerArgs {
     pub tls_ca: Option<PathBuf>,
 
     #[command(flatten)]
-    pub security: Security,
+    pub security: ClusterTlsArgs,
 
     #[command(flatten)]
-    pub shipping: Shipping,
+    pub shipping: LogShippingArgs,
 
     /// File of SQL statements to run with all privileges at startup, before clients can connect. Use it to
     /// regain access when no administrator can log in
@@ -226,10 +226,10 @@ pub(crate) struct StoreArgs {
     pub region_bytes: Option<u64>,
 
     #[command(flatten)]
-    pub security: Security,
+    pub security: ClusterTlsArgs,
 
     #[command(flatten)]
-    pub shipping: Shipping,
+    pub shipping: LogShippingArgs,
 
     /// For tests: allow clients to inject faults
     #[arg(long, env = "ILMENITE_TESTING", num_args = 0..=1, default_missing_value = "true")]
@@ -507,9 +507,9 @@ mod tests {
         );
         let files = merged.security.files().unwrap().unwrap();
         assert_eq!((files.ca, files.certificate), (Some("a".into()), None));
-        let alone = Security {
+        let alone = ClusterTlsArgs {
             cluster_ssl_key: Some("k".into()),
-            ..Security::default()
+            ..ClusterTlsArgs::default()
         };
         assert!(alone.files().unwrap_err().contains("must be specified together"));
     }

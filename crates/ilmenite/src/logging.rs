@@ -28,7 +28,7 @@ pub(crate) fn init(level: &str, format: LogFormat) -> Result<(), String> {
         .with_env_filter(filter)
         .with_writer(std::io::stderr);
     match format {
-        LogFormat::Text => builder.event_format(Unified).try_init(),
+        LogFormat::Text => builder.event_format(UnifiedLogFormatter).try_init(),
         LogFormat::Json => builder
             .json()
             .with_file(true)
@@ -39,9 +39,9 @@ pub(crate) fn init(level: &str, format: LogFormat) -> Result<(), String> {
     .map_err(|e| e.to_string())
 }
 
-struct Unified;
+struct UnifiedLogFormatter;
 
-impl<S, N> FormatEvent<S, N> for Unified
+impl<S, N> FormatEvent<S, N> for UnifiedLogFormatter
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,

@@ -10,7 +10,7 @@ use ilmenite_base::memory;
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::EmbeddedOptions;
 use ilmenite_server::{Server, ServerConfig};
-use ilmenite_session::{Engine, EngineConfig, Session};
+use ilmenite_session::{NodeServices, NodeServicesConfig, Session};
 use ilmenite_store::StoreRef;
 use ilmenite_tikv::{TikvOptions, TikvStore};
 use ilmenite_tls::PemFiles;
@@ -19,7 +19,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::config::{ServerArgs, Switch};
 use crate::private;
-use crate::shipping::OwnStore;
+use crate::shipping::InProcessStore;
 
 /// The grace period for running statements after SIGTERM.
 const DRAIN: Duration = Duration::from_secs(4);
@@ -73,17 +73,17 @@ const STORE_SHARE: u64 = 8;
 
 /// A running SQL node: the store, the SQL engine and the network server of one process.
 pub(crate) struct Node {
-    pub engine: Arc<Engine>,
+    pub engine: Arc<NodeServices>,
     pub server: Server,
     store: StoreRef,
     /// The same store as `store`, if it is embedded in this process.
-    own: Option<OwnStore>,
-    _statements: Statements,
+    own: Option<InProcessStore>,
+    _statements: StatementRuntimes,
 }
 
 /// The two Tokio runtimes that execute statements: one for short statements and one for long statements. All
 /// other work runs on the caller's runtime.
-struct Statements(Vec<Runtime>);
+struct StatementRuntimes(Vec<Runtime>);
 
 /// The stack size of statement threads. It is large because nested expressions are processed recursively.
 /// Unused stack pages consume no memory.
@@ -92,8 +92,8 @@ const STATEMENT_STACK_BYTES: usize = 8 << 20;
 /// then gets three times as much CPU time and, more importantly, is scheduled without delay.
 const LONG_NICENESS: i32 = 5;
 
-impl Statements {
-    fn start() -> std::io::Result<(Statements, Lanes)> {
+impl StatementRuntimes {
+    fn start() -> std::io::Result<(StatementRuntimes, Lanes)> {
         let runtime = |name, niceness| {
             let priority = Priority::lower(niceness);
             tokio::runtime::Builder::new_multi_thread()
@@ -112,11 +112,11 @@ impl Statements {
             short: short.handle().clone(),
             long: long.handle().clone(),
         };
-        Ok((Statements(vec![short, long]), lanes))
+        Ok((StatementRuntimes(vec![short, long]), lanes))
     }
 }
 
-impl Drop for Statements {
+impl Drop for StatementRuntimes {
     fn drop(&mut self) {
         // Abort any statements that are still running, without waiting for them.
         for runtime in self.0.drain(..) {
@@ -154,7 +154,7 @@ impl Node {
         };
         let host = args.host.clone().unwrap_or_else(|| "127.0.0.1".into());
         let port = args.port();
-        let mut config = EngineConfig::new(store.clone(), data_dir);
+        let mut config = NodeServicesConfig::new(store.clone(), data_dir);
         config.address = format!("{host}:{port}");
         config.spill_quota_bytes = args.tmp_storage_quota;
         config.given.clone_from(&args.given);
@@ -190,7 +190,7 @@ impl Node {
             ran.map_err(|e| failed(&e))?;
             tracing::warn!(file = %path.display(), "ran the statements of --init-file without authentication");
         }
-        let (_statements, statements) = Statements::start().map_err(|e| e.to_string())?;
+        let (_statements, statements) = StatementRuntimes::start().map_err(|e| e.to_string())?;
         let config = ServerConfig {
             host,
             statements,
@@ -231,7 +231,7 @@ impl Node {
 
 /// Opens the embedded store. Returns the store and the node's directory for temporary files, which defaults
 /// to the store's directory.
-async fn open(dir: PathBuf, args: &ServerArgs) -> Result<(OwnStore, PathBuf), String> {
+async fn open(dir: PathBuf, args: &ServerArgs) -> Result<(InProcessStore, PathBuf), String> {
     let mut options = EmbeddedOptions {
         partition: partition_prefix_len,
         sync: args.sync != Some(Switch::Off),
@@ -255,7 +255,10 @@ async fn open(dir: PathBuf, args: &ServerArgs) -> Result<(OwnStore, PathBuf), St
         tracing::warn!("--sync=off: commits acknowledged just before a crash of the machine may be lost");
     }
     let temp_dir = args.temp_dir.clone().unwrap_or_else(|| dir.clone());
-    Ok((OwnStore::open(&dir, options, &args.shipping).await?, temp_dir))
+    Ok((
+        InProcessStore::open(&dir, options, &args.shipping).await?,
+        temp_dir,
+    ))
 }
 
 /// Connects to a shared `tikv://` store. Returns the store and this node's directory for temporary files.

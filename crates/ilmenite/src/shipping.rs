@@ -24,7 +24,7 @@ const LEASE_LEAST_MS: u64 = 500;
 // enclosing command.
 #[derive(Debug, Clone, Default, PartialEq, Args, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
-pub(crate) struct Shipping {
+pub(crate) struct LogShippingArgs {
     /// Archive the store's log of changes to this s3://, gcs://, azure:// or file:// URI, for point-in-time
     /// recovery and for standbys. In the config file, the --ship* and --standby settings belong in the
     /// `shipping` section [default: none]
@@ -64,9 +64,9 @@ enum ShipMode {
     Sync,
 }
 
-impl Shipping {
-    pub(crate) fn or(self, file: Shipping) -> Shipping {
-        Shipping {
+impl LogShippingArgs {
+    pub(crate) fn or(self, file: LogShippingArgs) -> LogShippingArgs {
+        LogShippingArgs {
             ship_to: self.ship_to.or(file.ship_to),
             ship: self.ship.or(file.ship),
             ship_lease_ms: self.ship_lease_ms.or(file.ship_lease_ms),
@@ -77,7 +77,7 @@ impl Shipping {
     }
 
     pub(crate) fn is_asked_for(&self) -> bool {
-        *self != Shipping::default()
+        *self != LogShippingArgs::default()
     }
 
     fn options(&self) -> Result<ShipOptions, String> {
@@ -104,34 +104,34 @@ impl Shipping {
 }
 
 /// An embedded store opened by this process, together with its log shipping state if shipping is enabled.
-pub(crate) struct OwnStore {
+pub(crate) struct InProcessStore {
     pub store: Arc<EmbeddedStore>,
     leader: Option<Leader>,
 }
 
 /// The reason why the process cannot keep using its store.
-pub(crate) enum Ended {
+pub(crate) enum StoreStopReason {
     /// A write failed earlier and the disk is writable again, so the store must be reopened.
     WantsReopening,
     Fenced(String),
 }
 
-impl OwnStore {
+impl InProcessStore {
     /// Opens the store in `dir`. On a standby, this waits until the standby takes over as leader.
     pub(crate) async fn open(
         dir: &Path,
         options: EmbeddedOptions,
-        shipping: &Shipping,
-    ) -> Result<OwnStore, String> {
+        shipping: &LogShippingArgs,
+    ) -> Result<InProcessStore, String> {
         let opened = match shipping.is_asked_for() {
             true => {
                 let leader = lead(dir, options, shipping).await?;
-                OwnStore {
+                InProcessStore {
                     store: leader.store.clone(),
                     leader: Some(leader),
                 }
             }
-            false => OwnStore {
+            false => InProcessStore {
                 store: Arc::new(open(dir, options).await?),
                 leader: None,
             },
@@ -140,7 +140,7 @@ impl OwnStore {
         Ok(opened)
     }
 
-    pub(crate) async fn ended(&self) -> Ended {
+    pub(crate) async fn ended(&self) -> StoreStopReason {
         let fenced = async {
             match &self.leader {
                 Some(leader) => leader.fenced().await,
@@ -151,9 +151,9 @@ impl OwnStore {
             () = self.store.wants_reopening() => {
                 tracing::warn!("the disk is writable again after a failed write; restarting the process to reopen the \
                      store");
-                Ended::WantsReopening
+                StoreStopReason::WantsReopening
             }
-            error = fenced => Ended::Fenced(error.to_string()),
+            error = fenced => StoreStopReason::Fenced(error.to_string()),
         }
     }
 
@@ -166,13 +166,13 @@ impl OwnStore {
     }
 }
 
-impl Ended {
+impl StoreStopReason {
     /// Restarts the process if the store must be reopened, and otherwise returns the error message. Call this
     /// only after everything else has stopped.
     pub(crate) fn act(self) -> String {
         match self {
-            Ended::WantsReopening => crate::restart::restart(),
-            Ended::Fenced(error) => error,
+            StoreStopReason::WantsReopening => crate::restart::restart(),
+            StoreStopReason::Fenced(error) => error,
         }
     }
 }
@@ -183,7 +183,7 @@ async fn open(dir: &Path, options: EmbeddedOptions) -> Result<EmbeddedStore, Str
     opened.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
 }
 
-async fn lead(dir: &Path, options: EmbeddedOptions, shipping: &Shipping) -> Result<Leader, String> {
+async fn lead(dir: &Path, options: EmbeddedOptions, shipping: &LogShippingArgs) -> Result<Leader, String> {
     let ship = shipping.options()?;
     if shipping.standby != Some(true) {
         return Leader::open(dir, options, &ship).await.map_err(|e| e.to_string());

@@ -10,7 +10,7 @@ use ilmenite_tikv_server::{Server, ServerOptions};
 
 use crate::config::{StoreArgs, Switch};
 use crate::serve::told_to_stop;
-use crate::shipping::OwnStore;
+use crate::shipping::InProcessStore;
 
 /// The grace period for in-flight requests after SIGTERM. Streams that clients still hold open are then
 /// closed.
@@ -58,7 +58,7 @@ pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
     }
     let dir = args.path.clone().unwrap_or_else(|| "./ilmenite-data".into());
     let own = tokio::select! {
-        own = OwnStore::open(&dir, options, &args.shipping) => own?,
+        own = InProcessStore::open(&dir, options, &args.shipping) => own?,
         // Opening a standby does not return until it takes over, so it must handle signals here too.
         () = &mut told_to_stop, if args.shipping.is_asked_for() => return Ok(()),
     };

@@ -14,7 +14,7 @@ use support::changes::{BUILDS, Change};
 use support::cluster::{
     Cluster, RegionChaos, bring_stores_back, chaos, elect_without, take_pd_away, take_store_away,
 };
-use support::load::{Load, Pace, TABLE, create, passes};
+use support::load::{TABLE, WorkloadTiming, WriteWorkload, create, passes};
 use support::{admin_check, job, rows, run, seed, stores_are_ours, wait_until, within};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -25,22 +25,22 @@ const JOBS_END: Duration = Duration::from_secs(180);
 const TOLD: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Away {
+enum OutageTarget {
     Store(u64),
     Pd,
 }
 
 /// A two-node cluster with its workload and a task that randomly splits, merges and moves its regions.
-struct Trial {
+struct OutageFixture {
     name: String,
     cluster: Cluster,
-    load: Load,
+    load: WriteWorkload,
     regions: RegionChaos,
     rng: StdRng,
 }
 
-impl Trial {
-    async fn begin(name: String, seed: u64, longest: Duration) -> Trial {
+impl OutageFixture {
+    async fn begin(name: String, seed: u64, longest: Duration) -> OutageFixture {
         let stores = ["--testing", "--pretend-stores", "3", "--region-bytes", "1048576"];
         let cluster = Cluster::start(2, &stores, &[]).await;
         let mut conn = cluster.nodes[0].connect().await;
@@ -49,13 +49,13 @@ impl Trial {
         let table_id = rows(&mut conn, sql).await[0][0]
             .parse()
             .expect("a number in TABLE_ID");
-        let pace = Pace {
+        let pace = WorkloadTiming {
             rest: Duration::from_millis(200),
             outage: longest,
         };
-        Trial {
+        OutageFixture {
             name,
-            load: Load::new(2, ROWS, seed).at_pace(pace),
+            load: WriteWorkload::new(2, ROWS, seed).at_pace(pace),
             regions: RegionChaos::every(500..5000, cluster.store.address(), table_id, seed),
             cluster,
             rng: StdRng::seed_from_u64(seed),
@@ -64,7 +64,7 @@ impl Trial {
 
     /// Takes a store or PD down for `lasts` while two indexes are being built, and checks that both jobs
     /// succeed.
-    async fn round(&mut self, away: Away, lasts: Duration) {
+    async fn round(&mut self, away: OutageTarget, lasts: Duration) {
         self.load.start_on(self.cluster.opts()).await;
         let first = self.rng.random_range(0..BUILDS.len());
         let changes = [&BUILDS[first], &BUILDS[(first + 1) % BUILDS.len()]];
@@ -86,7 +86,7 @@ impl Trial {
         tokio::time::sleep(Duration::from_millis(self.rng.random_range(0..2000))).await;
         let (began, address) = (Instant::now(), self.cluster.store.address());
         let took = match away {
-            Away::Store(store_id) => {
+            OutageTarget::Store(store_id) => {
                 self.regions.leave_out(store_id);
                 take_store_away(&address, store_id).await;
                 let elections =
@@ -101,7 +101,7 @@ impl Trial {
                 self.regions.leave_out(0);
                 ended
             }
-            Away::Pd => {
+            OutageTarget::Pd => {
                 take_pd_away(&address, lasts).await;
                 self.is_told(began + lasts).await;
                 tokio::time::sleep(lasts.saturating_sub(began.elapsed())).await;
@@ -117,7 +117,7 @@ impl Trial {
         for alter in alters {
             match alter.await.expect("the ALTER's task ends") {
                 // The client may get a transient error, but its job continues.
-                Err(e) if away == Away::Pd && passes(&e) => {}
+                Err(e) if away == OutageTarget::Pd && passes(&e) => {}
                 ended => ended.expect("the ALTER goes through"),
             }
         }
@@ -211,8 +211,8 @@ async fn keep_electing(address: String, store_id: u64) {
 }
 
 /// Starts a new cluster and runs one round for each outage in `kinds`.
-async fn rounds(name: String, seed: u64, kinds: Vec<Away>, lasts: Duration) {
-    let mut trial = Trial::begin(name, seed, lasts).await;
+async fn rounds(name: String, seed: u64, kinds: Vec<OutageTarget>, lasts: Duration) {
+    let mut trial = OutageFixture::begin(name, seed, lasts).await;
     for away in kinds {
         trial.round(away, lasts).await;
     }
@@ -233,7 +233,7 @@ async fn jobs_resume_after_a_pd_outage() {
     }
     let seed = seed("PD away");
     let lasts = Duration::from_secs(35);
-    let trial = rounds("PD".into(), seed, vec![Away::Pd], lasts);
+    let trial = rounds("PD".into(), seed, vec![OutageTarget::Pd], lasts);
     within(400, "the round", trial).await;
 }
 
@@ -278,8 +278,8 @@ async fn jobs_survive_twenty_outages_of_five_minutes() {
     let seed = seed("away, 20 rounds");
     let trials = [0, 1].map(|cluster| {
         let away = |round| match round % 4 {
-            3 => Away::Pd,
-            _ => Away::Store((cluster + round) % 3 + 1),
+            3 => OutageTarget::Pd,
+            _ => OutageTarget::Store((cluster + round) % 3 + 1),
         };
         let kinds = (0..10).map(away).collect();
         let name = format!("cluster {cluster}");

@@ -16,7 +16,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use support::changes::{BUILDS, CHANGES, Change, SYSBENCH_BUILD};
 use support::cluster::{Cluster, RegionChaos, bring_stores_back, elect_without, take_store_away};
-use support::load::{Load, TABLE, create};
+use support::load::{TABLE, WriteWorkload, create};
 use support::sysbench::{Sysbench, figure};
 use support::{Server, admin_check, job, rows, run, seed, stores_are_ours, wait_until, within};
 
@@ -225,7 +225,7 @@ const FREEZE: Duration = Duration::from_secs(15);
 
 /// A failure that is injected into the cluster during a build.
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Blow {
+enum ProcessFailure {
     Kill,
     Freeze,
     /// Kills the store with SIGKILL and restarts it.
@@ -239,7 +239,7 @@ async fn rounds(
     changes: &[Change],
     rows_count: i64,
     seed: u64,
-    blows: &[Blow],
+    blows: &[ProcessFailure],
     regions_move: bool,
     sysbench: Option<Sysbench>,
 ) {
@@ -251,7 +251,7 @@ async fn rounds(
     let table_id = rows(&mut conn, sql).await[0][0]
         .parse()
         .expect("a number in TABLE_ID");
-    let mut load = Load::new(6, rows_count, seed);
+    let mut load = WriteWorkload::new(6, rows_count, seed);
     // A real TiKV splits and moves regions automatically.
     let regions_move = regions_move && stores_are_ours();
     let chaos = regions_move.then(|| RegionChaos::start(cluster.store.address(), table_id, seed));
@@ -296,16 +296,16 @@ async fn rounds(
         tokio::time::sleep(Duration::from_millis(rng.random_range(0..2500))).await;
         let began = Instant::now();
         match blow {
-            Blow::Kill => cluster.nodes[victim].kill(),
-            Blow::Freeze => cluster.nodes[victim].signal("STOP"),
-            Blow::KillStore => {
+            ProcessFailure::Kill => cluster.nodes[victim].kill(),
+            ProcessFailure::Freeze => cluster.nodes[victim].signal("STOP"),
+            ProcessFailure::KillStore => {
                 cluster.store.kill();
                 cluster.store.restart().await;
             }
         }
         let watching = (victim + 1) % 3;
         let mut watcher = cluster.nodes[watching].connect().await;
-        if blow == Blow::Freeze {
+        if blow == ProcessFailure::Freeze {
             tokio::time::sleep(FREEZE).await;
             cluster.nodes[victim].signal("CONT");
         }
@@ -330,12 +330,12 @@ async fn rounds(
             let (status, said) = bench.await.expect("sysbench ends");
             // On surviving nodes, sysbench may see only errors that it retries. A store outage affects all
             // nodes, so it is exempt.
-            if at != victim && blow != Blow::KillStore {
+            if at != victim && blow != ProcessFailure::KillStore {
                 assert_eq!(status, Some(0), "round {round}: sysbench on node {at}:\n{said}");
                 transactions += figure(&said, "transactions:");
             }
         }
-        if blow == Blow::Kill {
+        if blow == ProcessFailure::Kill {
             cluster.nodes[victim].restart().await;
         }
         conn = cluster.nodes[watching].connect().await;
@@ -377,7 +377,7 @@ async fn jobs_survive_a_node_crash() {
     within(
         400,
         "the rounds",
-        rounds(2, &BUILDS, 20_000, seed, &[Blow::Kill], true, None),
+        rounds(2, &BUILDS, 20_000, seed, &[ProcessFailure::Kill], true, None),
     )
     .await;
 }
@@ -390,7 +390,15 @@ async fn jobs_survive_a_store_restart() {
     within(
         400,
         "the rounds",
-        rounds(2, &BUILDS, 20_000, seed, &[Blow::KillStore], false, None),
+        rounds(
+            2,
+            &BUILDS,
+            20_000,
+            seed,
+            &[ProcessFailure::KillStore],
+            false,
+            None,
+        ),
     )
     .await;
 }
@@ -409,7 +417,7 @@ async fn index_builds_finish_while_a_store_is_down() {
         let address = cluster.store.address();
         let mut conn = cluster.nodes[0].connect().await;
         create(&mut conn, 20_000).await;
-        let mut load = Load::new(4, 20_000, 7);
+        let mut load = WriteWorkload::new(4, 20_000, 7);
         load.start_on(cluster.opts()).await;
         let away = 2;
         take_store_away(&address, away).await;
@@ -448,11 +456,11 @@ async fn jobs_survive_fifty_process_failures() {
     let _turn = TURN.lock().await;
     let seed = seed("cluster, 50 rounds");
     let blows = [
-        Blow::Kill,
-        Blow::Freeze,
-        Blow::Kill,
-        Blow::KillStore,
-        Blow::Freeze,
+        ProcessFailure::Kill,
+        ProcessFailure::Freeze,
+        ProcessFailure::Kill,
+        ProcessFailure::KillStore,
+        ProcessFailure::Freeze,
     ];
     let sysbench = Sysbench::new("oltp_read_write", 2, 20);
     within(

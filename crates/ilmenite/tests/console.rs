@@ -17,7 +17,7 @@ mod webhooks;
 use std::net::SocketAddr;
 
 use mysql_async::Conn;
-use support::http::{Answer, Visitor, form, request, request_from};
+use support::http::{ConsoleClient, TestHttpResponse, form, request, request_from};
 use support::load::create;
 use support::{Server, job, rows, run, value, within};
 use tokio::io::AsyncReadExt;
@@ -56,7 +56,7 @@ async fn slow_build(server: &Server, conn: &mut Conn) -> i64 {
     id
 }
 
-fn leads_to_login(answer: &Answer) -> bool {
+fn leads_to_login(answer: &TestHttpResponse) -> bool {
     let location = answer.header("location").unwrap_or_default();
     answer.status == 303 && location.starts_with("/login")
 }
@@ -66,7 +66,7 @@ async fn console_can_explain_run_pause_and_cancel_a_schema_change() {
     within(170, "the test", async {
         let server = Server::with_small_slots().await;
         let mut conn = server.connect().await;
-        let root = Visitor::login(server.status_address(), "root", "").await;
+        let root = ConsoleClient::login(server.status_address(), "root", "").await;
         assert!(root.get("/").await.body.contains("No schema has been changed"));
         let id = slow_build(&server, &mut conn).await;
 
@@ -177,9 +177,9 @@ async fn live_page_streams_updates_until_logout() {
         let server = Server::with_small_slots().await;
         let mut conn = server.connect().await;
         run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY, b INT)").await;
-        let root = Visitor::login(server.status_address(), "root", "").await;
+        let root = ConsoleClient::login(server.status_address(), "root", "").await;
         let (to, cookie) = (server.status_address(), &root.cookie);
-        let mut page = support::raw::Raw {
+        let mut page = support::raw::RawMysqlClient {
             socket: tokio::net::TcpStream::connect(to).await.expect("it listens"),
         };
         let headers = format!("Host: {to}\r\nCookie: {cookie}\r\nAccept: text/event-stream");
@@ -209,7 +209,7 @@ async fn console_rejects_requests_without_a_valid_session() {
     within(120, "the test", async {
         let server = Server::start().await;
         let to = server.status_address();
-        let root = Visitor::login(to, "root", "").await;
+        let root = ConsoleClient::login(to, "root", "").await;
         let get = async |path: &str, cookie: &str| {
             request(to, &format!("GET {path}"), &[("Cookie", cookie)], "").await
         };
@@ -249,7 +249,7 @@ async fn console_rejects_requests_without_a_valid_session() {
 
         // Reject form submissions that do not come from the console's own page (CSRF).
         let act = |token: &str| form(&[("token", token), ("act", "statement"), ("connection", "1")]);
-        let other = Visitor::login(to, "root", "").await;
+        let other = ConsoleClient::login(to, "root", "").await;
         let origin = format!("http://{to}");
         for (headers, token) in [
             (vec![], ""),
@@ -345,7 +345,7 @@ async fn console_enforces_account_privileges() {
         let in_clear = request(to, "POST /login", &[], &form(&[("user", "bob")])).await;
         assert_eq!((in_clear.status, in_clear.header("set-cookie")), (401, None));
 
-        let ann = Visitor::login(to, "ann", "right").await;
+        let ann = ConsoleClient::login(to, "ann", "right").await;
         let jobs = ann.get("/").await.body;
         assert!(
             jobs.contains("test.mine") && !jobs.contains("test.secret"),
@@ -381,7 +381,7 @@ async fn console_enforces_account_privileges() {
         assert!(leads_to_login(&ann.get("/").await), "the visit is over for good");
         for change in ["ALTER USER ann IDENTIFIED BY 'new'", "DROP USER ann"] {
             run(&mut conn, "ALTER USER ann IDENTIFIED BY 'right'").await;
-            let ann = Visitor::login(to, "ann", "right").await;
+            let ann = ConsoleClient::login(to, "ann", "right").await;
             run(&mut conn, change).await;
             assert!(leads_to_login(&ann.get("/").await), "{change}");
         }
@@ -398,7 +398,7 @@ async fn console_prevents_html_and_sql_injection() {
         run(&mut conn, "CREATE DATABASE `a&b\"<i>'`").await;
         run(&mut conn, "CREATE TABLE `a&b\"<i>'`.`<script>alert(1)</script>` (a INT PRIMARY KEY, `b``'\\\\` INT)").await;
         run(&mut conn, "ALTER TABLE `a&b\"<i>'`.`<script>alert(1)</script>` ADD INDEX `</td><b>` (`b``'\\\\`), ADD INDEX `x` (`b``'\\\\`)").await;
-        let root = Visitor::login(server.status_address(), "root", "").await;
+        let root = ConsoleClient::login(server.status_address(), "root", "").await;
         let id = job::newest(&mut conn).await.id;
         let tables = form(&[("database", "a&b\"<i>'")]);
         for path in [
@@ -476,7 +476,7 @@ async fn remote_requests_require_tls_and_authentication() {
             403
         );
 
-        let mut nameless = support::raw::Raw {
+        let mut nameless = support::raw::RawMysqlClient {
             socket: tokio::net::TcpStream::connect(to).await.expect("it listens"),
         };
         nameless.send_bytes(b"GET /login HTTP/1.0\r\n\r\n").await;

@@ -74,7 +74,7 @@ impl Phase {
 }
 
 /// A test cluster, together with the means of keeping a job in a chosen phase.
-struct Lab {
+struct InterruptFixture {
     cluster: Cluster,
     /// The connection that issues the commands, on a node that is not the DDL owner.
     conn: Conn,
@@ -85,8 +85,8 @@ struct Lab {
     jobs: Vec<(i64, tokio::task::JoinHandle<mysql_async::Result<()>>)>,
 }
 
-impl Lab {
-    async fn new() -> Lab {
+impl InterruptFixture {
+    async fn new() -> InterruptFixture {
         // Make the slots so small that an index of a few megabytes needs several sorted runs and a merge.
         let cluster = Cluster::start(3, &["--testing"], &["--slots", "12"]).await;
         let mut conn = cluster.nodes[0].connect().await;
@@ -102,7 +102,7 @@ impl Lab {
         let mut conn = cluster.nodes[(owner + 2) % 3].connect().await;
         run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 50000").await;
         let conn = cluster.nodes[(owner + 1) % 3].connect().await;
-        Lab {
+        InterruptFixture {
             cluster,
             conn,
             owner,
@@ -334,7 +334,7 @@ impl Lab {
     }
 
     /// Cancels the job. Returns how long it took to stop writing and how long it took to finish.
-    async fn cancel(&mut self, id: i64, phase: Phase) -> Cancelled {
+    async fn cancel(&mut self, id: i64, phase: Phase) -> CancelTimings {
         let began = Instant::now();
         if phase != RollingBack {
             assert_eq!(self.command("CANCEL", id).await, "successful", "{phase:?}");
@@ -364,7 +364,7 @@ impl Lab {
         self.release().await;
         let over = |job: &Job, _: &[String]| job.is_over();
         self.wait_for(id, "its end", over).await;
-        Cancelled {
+        CancelTimings {
             stopped,
             over: if held { released.elapsed() } else { stopped },
             held,
@@ -422,7 +422,7 @@ impl Lab {
     }
 }
 
-struct Cancelled {
+struct CancelTimings {
     stopped: Duration,
     over: Duration,
     /// Whether an open transaction blocked the rollback, so that the job could finish only after that
@@ -433,7 +433,7 @@ struct Cancelled {
 #[tokio::test(flavor = "multi_thread")]
 async fn pause_and_cancel_stop_a_build_within_seconds_in_every_phase() {
     within(300, "the phases", async {
-        let mut lab = Lab::new().await;
+        let mut lab = InterruptFixture::new().await;
         let mut table = Vec::new();
         for phase in Phase::ALL {
             let began = Instant::now();

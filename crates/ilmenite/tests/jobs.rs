@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use support::load::{TABLE, create};
-use support::raw::Wire;
+use support::raw::CuttableProxy;
 use support::{Server, admin_check, job, rows, run, value, wait_until, within};
 
 const SLOW: &str = "ALTER TABLE w ADD INDEX i_c (c)";
@@ -72,7 +72,7 @@ async fn command(conn: &mut Conn, what: &str, id: i64) -> String {
 async fn job_continues_after_its_client_disconnects() {
     within(120, "the test", async {
         let (server, mut conn) = slow_builds().await;
-        let wire = Wire::to(server.address()).await;
+        let wire = CuttableProxy::to(server.address()).await;
         let opts = server.opts().tcp_port(wire.address.port());
         let mut client = server.connect_with(opts).await;
         let alter = tokio::spawn(async move { client.query_drop(SLOW).await });

@@ -9,7 +9,7 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use support::load::{Load, TABLE, create};
+use support::load::{TABLE, WriteWorkload, create};
 use support::{Server, admin_check, job, rows, run, seed, wait_until, within};
 
 const WRITERS: i64 = 3;
@@ -51,7 +51,7 @@ async fn kill_at_random(rounds: usize, count: i64, seed: u64) {
     )
     .await;
     create(&mut conn, count).await;
-    let mut load = Load::new(WRITERS, count, seed);
+    let mut load = WriteWorkload::new(WRITERS, count, seed);
 
     // Measure each build without a kill, to get the interval from which kill times are drawn.
     let mut typical = Vec::new();
@@ -162,7 +162,7 @@ async fn undo_at_random(rounds: usize, count: i64, seed: u64) {
     let mut conn = server.connect().await;
     create(&mut conn, count).await;
     run(&mut conn, "ALTER TABLE w ADD INDEX i_c (c, s), ADD INDEX i_k (k)").await;
-    let mut load = Load::new(WRITERS, count, seed);
+    let mut load = WriteWorkload::new(WRITERS, count, seed);
     for round in 1..=rounds {
         run(&mut conn, "ALTER TABLE w DROP INDEX i_c").await;
         let dropped = job::newest(&mut conn).await.id;

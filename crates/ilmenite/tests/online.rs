@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use mysql_async::Conn;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use support::load::{Load, TABLE, create};
+use support::load::{TABLE, WriteWorkload, create};
 use support::{Server, admin_check, files_below, job, rows, run, seed, within};
 
 const WRITERS: i64 = 8;
@@ -90,7 +90,7 @@ async fn add_indexes_under_load(count: i64, seed: u64) {
             }
         }
     });
-    let mut load = Load::new(WRITERS, count, seed);
+    let mut load = WriteWorkload::new(WRITERS, count, seed);
     load.start(server.opts(), false).await;
     for ddl in ADD {
         let (began, before) = (Instant::now(), load.acknowledged.load(Ordering::Relaxed));

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ilmenite_oracle::{Family, HistorySettings, HistoryStore, Settings};
+use ilmenite_oracle::{ComparisonTarget, HistorySettings, HistoryStore, Settings};
 
 const SEEDS: u64 = 20;
 /// The time limit for the sample. Seeds that are not reached by then are skipped.
@@ -13,7 +13,7 @@ const PATIENCE: Duration = Duration::from_secs(90);
 async fn equivalent_queries_return_the_same_results() {
     let settings = Settings {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),
-        family: Family::BesideItself,
+        family: ComparisonTarget::BesideItself,
         peer: None,
         arbiters: Vec::new(),
         disputed: false,

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use mysql_async::prelude::Queryable;
 use support::load::{TABLE, create};
-use support::raw::Raw;
+use support::raw::RawMysqlClient;
 use support::{Server, admin_check, binary, output, rows, run, value, wait_until, within};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -173,8 +173,8 @@ async fn misbehaving_client_affects_only_its_own_connection() {
 
         // Before login, send no data, half a packet, garbage, another protocol, and a handshake response with
         // false lengths.
-        let silent = Raw::greeted(address).await;
-        let mut half = Raw::greeted(address).await;
+        let silent = RawMysqlClient::greeted(address).await;
+        let mut half = RawMysqlClient::greeted(address).await;
         half.send_bytes(&[200, 0]).await;
         let mut lie = vec![0x05, 0xa6, 0x7f, 0x01];
         lie.extend_from_slice(&[0xfb; 60]);
@@ -185,21 +185,21 @@ async fn misbehaving_client_affects_only_its_own_connection() {
             &[0, 0, 0, 1],
             &[1, 0, 0, 1, 9],
         ] {
-            let mut raw = Raw::greeted(address).await;
+            let mut raw = RawMysqlClient::greeted(address).await;
             raw.send_bytes(noise).await;
             drop(raw.read_to_end().await);
         }
-        let mut raw = Raw::greeted(address).await;
+        let mut raw = RawMysqlClient::greeted(address).await;
         raw.send(1, &lie).await;
         drop(raw.read_to_end().await);
         // Send a packet that is much longer than any valid handshake response.
-        let mut raw = Raw::greeted(address).await;
+        let mut raw = RawMysqlClient::greeted(address).await;
         raw.send_bytes(&[0xff, 0xff, 0xff, 1]).await;
         raw.send_bytes(&[7; 100_000]).await;
         drop(raw.read_to_end().await);
 
         // After login, a malformed payload gets an error and the connection stays open.
-        let mut raw = Raw::logged_in(address).await;
+        let mut raw = RawMysqlClient::logged_in(address).await;
         let malformed: [&[u8]; 10] = [
             &[0x03, 0xff, 0xfe, 0x80],
             b"\x03SELEC 1",
@@ -231,14 +231,14 @@ async fn misbehaving_client_affects_only_its_own_connection() {
         let said = raw.read_to_end().await;
         assert!(said.len() <= 1, "{said:?}");
         // Send half a statement and disconnect.
-        let mut cut = Raw::logged_in(address).await;
+        let mut cut = RawMysqlClient::logged_in(address).await;
         cut.send_bytes(&[100, 0, 0, 0, 3, b'I', b'N', b'S']).await;
         drop(cut);
 
         // Announce a packet that is longer than `max_allowed_packet`.
         run(&mut witness, "COMMIT").await;
         run(&mut witness, "SET GLOBAL max_allowed_packet = 1048576").await;
-        let mut raw = Raw::logged_in(address).await;
+        let mut raw = RawMysqlClient::logged_in(address).await;
         raw.send_bytes(&[0xff, 0xff, 0xff, 0]).await;
         let said = raw.read_to_end().await;
         assert!(

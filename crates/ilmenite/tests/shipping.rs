@@ -39,7 +39,7 @@ async fn create(conn: &mut Conn) {
 
 /// An acknowledged transaction: its number, and the wall-clock times at which it was sent and acknowledged.
 #[derive(Debug, Clone, Copy)]
-struct Acknowledged {
+struct AcknowledgedCommit {
     n: u64,
     sent_ms: u64,
     answered_ms: u64,
@@ -47,7 +47,7 @@ struct Acknowledged {
 
 /// Commits consecutively numbered transactions, starting after the last stored one, until a transaction
 /// fails. Returns those that were acknowledged.
-async fn write(mut conn: Conn) -> Vec<Acknowledged> {
+async fn write(mut conn: Conn) -> Vec<AcknowledgedCommit> {
     let (mut done, last) = (Vec::new(), conn.query_first(LAST).await);
     for n in last.ok().flatten().map_or(0..0, |last: u64| last + 1..u64::MAX) {
         let (slot, sent_ms) = (n % SLOTS, wall_ms());
@@ -60,7 +60,7 @@ async fn write(mut conn: Conn) -> Vec<Acknowledged> {
             }
         }
         let answered_ms = wall_ms();
-        done.push(Acknowledged {
+        done.push(AcknowledgedCommit {
             n,
             sent_ms,
             answered_ms,
@@ -282,7 +282,7 @@ async fn take_overs(count: u32, mode: &str, seed: u64) {
             history.len()
         );
         let is_beyond_lag =
-            |done: &&Acknowledged| mode == "sync" || done.answered_ms + 1 < shown_ms.min(gone_ms);
+            |done: &&AcknowledgedCommit| mode == "sync" || done.answered_ms + 1 < shown_ms.min(gone_ms);
         assert!(
             !lost.iter().any(is_beyond_lag),
             "{:?}, shown: {shown_ms}",

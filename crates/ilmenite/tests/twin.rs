@@ -23,7 +23,7 @@ const ROUNDS_OF_TABLES: usize = 12;
 const PASSING: [u16; 5] = [1205, 1213, 1412, 8027, 8028];
 
 #[derive(Debug, Clone, PartialEq)]
-enum Division {
+enum TwinPartitioning {
     None,
     /// RANGE partitions, each with its name and exclusive upper bound.
     Ranges(Vec<(String, u32)>),
@@ -34,23 +34,23 @@ enum Division {
 #[derive(Debug)]
 struct Change {
     sql: String,
-    then: Division,
+    then: TwinPartitioning,
     /// A condition that matches the rows that the change removes. Writers are paused during such a change,
     /// because the rows are deleted from the twin slightly later.
     gone: Option<String>,
 }
 
 /// Generates random partition changes for `p`, and tracks its current partitioning.
-struct Maker {
+struct PartitionChangeGenerator {
     rng: StdRng,
-    division: Division,
+    division: TwinPartitioning,
     /// Whether `p` has a global index.
     global: bool,
     extra_key: bool,
     names: u32,
 }
 
-impl Maker {
+impl PartitionChangeGenerator {
     fn name(&mut self) -> String {
         self.names += 1;
         format!("p{}", self.names)
@@ -77,17 +77,17 @@ impl Maker {
                 let count = self.rng.random_range(1..5);
                 let way = ["HASH", "KEY"][self.rng.random_range(0..2)];
                 (
-                    Division::Remainders(count),
+                    TwinPartitioning::Remainders(count),
                     format!("{way} (a) PARTITIONS {count}"),
                 )
             }
             1 => {
                 let way = "LIST (a) (PARTITION l0 VALUES IN (1, 3, 5, 7, 30), PARTITION l1 DEFAULT)";
-                (Division::List, way.to_owned())
+                (TwinPartitioning::List, way.to_owned())
             }
             _ => {
                 let (parts, sql) = self.ranges(0, LIMIT);
-                (Division::Ranges(parts), format!("RANGE (a) {sql}"))
+                (TwinPartitioning::Ranges(parts), format!("RANGE (a) {sql}"))
             }
         };
         let indexes = match self.global {
@@ -102,7 +102,7 @@ impl Maker {
 
     fn next(&mut self) -> Change {
         let division = self.division.clone();
-        if let Division::Ranges(parts) = &division
+        if let TwinPartitioning::Ranges(parts) = &division
             && parts.last().is_some_and(|(_, end)| *end < LIMIT)
         {
             // The top partition was dropped, so add partitions first. Otherwise `p` would reject rows that
@@ -110,7 +110,7 @@ impl Maker {
             return self.change_ranges(parts.clone());
         }
         if self.rng.random_ratio(1, 6) {
-            let over_all = self.global && division != Division::None && self.rng.random();
+            let over_all = self.global && division != TwinPartitioning::None && self.rng.random();
             let what = match (self.extra_key, over_all) {
                 (true, _) => "DROP KEY e",
                 (false, true) => "ADD UNIQUE KEY e (b, a, id) GLOBAL",
@@ -120,21 +120,27 @@ impl Maker {
             return change(what.to_owned(), division);
         }
         match division {
-            Division::None => self.divide(),
+            TwinPartitioning::None => self.divide(),
             _ if self.rng.random_ratio(1, 5) => self.divide(),
-            _ if self.rng.random_ratio(1, 8) => change("REMOVE PARTITIONING".to_owned(), Division::None),
-            Division::List => self.divide(),
-            Division::Remainders(1) => {
-                change("ADD PARTITION PARTITIONS 2".to_owned(), Division::Remainders(3))
+            _ if self.rng.random_ratio(1, 8) => {
+                change("REMOVE PARTITIONING".to_owned(), TwinPartitioning::None)
             }
-            Division::Remainders(count) => match self.rng.random() {
+            TwinPartitioning::List => self.divide(),
+            TwinPartitioning::Remainders(1) => change(
+                "ADD PARTITION PARTITIONS 2".to_owned(),
+                TwinPartitioning::Remainders(3),
+            ),
+            TwinPartitioning::Remainders(count) => match self.rng.random() {
                 true => change(
                     "ADD PARTITION PARTITIONS 1".to_owned(),
-                    Division::Remainders(count + 1),
+                    TwinPartitioning::Remainders(count + 1),
                 ),
-                false => change("COALESCE PARTITION 1".to_owned(), Division::Remainders(count - 1)),
+                false => change(
+                    "COALESCE PARTITION 1".to_owned(),
+                    TwinPartitioning::Remainders(count - 1),
+                ),
             },
-            Division::Ranges(parts) => self.change_ranges(parts),
+            TwinPartitioning::Ranges(parts) => self.change_ranges(parts),
         }
     }
 
@@ -148,7 +154,7 @@ impl Maker {
             let gone = Some("FALSE".to_owned());
             return Change {
                 gone,
-                ..change(format!("ADD PARTITION {sql}"), Division::Ranges(parts))
+                ..change(format!("ADD PARTITION {sql}"), TwinPartitioning::Ranges(parts))
             };
         }
         let first = self.rng.random_range(0..parts.len());
@@ -158,13 +164,16 @@ impl Maker {
         match self.rng.random_range(0..4) {
             0 => Change {
                 gone,
-                ..change(format!("TRUNCATE PARTITION {name}"), Division::Ranges(parts))
+                ..change(
+                    format!("TRUNCATE PARTITION {name}"),
+                    TwinPartitioning::Ranges(parts),
+                )
             },
             1 if last > 0 => {
                 parts.remove(first);
                 Change {
                     gone,
-                    ..change(format!("DROP PARTITION {name}"), Division::Ranges(parts))
+                    ..change(format!("DROP PARTITION {name}"), TwinPartitioning::Ranges(parts))
                 }
             }
             _ => {
@@ -174,14 +183,14 @@ impl Maker {
                 let old = old.collect::<Vec<_>>().join(", ");
                 change(
                     format!("REORGANIZE PARTITION {old} INTO {sql}"),
-                    Division::Ranges(parts),
+                    TwinPartitioning::Ranges(parts),
                 )
             }
         }
     }
 }
 
-fn change(what: String, then: Division) -> Change {
+fn change(what: String, then: TwinPartitioning) -> Change {
     Change {
         sql: format!("ALTER TABLE p {what}"),
         then,
@@ -284,14 +293,14 @@ async fn write_until(done: &AtomicBool, mut conns: Vec<Conn>, rng: &mut StdRng) 
     }
 }
 
-struct Stand<'s> {
+struct TwinTableFixture<'s> {
     nodes: &'s mut [Server],
     store: Option<&'s mut StoreProcess>,
     rng: StdRng,
     kills: u32,
 }
 
-impl Stand<'_> {
+impl TwinTableFixture<'_> {
     async fn connect(&mut self) -> Conn {
         let at = self.rng.random_range(0..self.nodes.len());
         self.nodes[at].connect().await
@@ -373,7 +382,7 @@ impl Stand<'_> {
         self.alter(&sql, true, false).await;
     }
 
-    async fn create(&mut self) -> Maker {
+    async fn create(&mut self) -> PartitionChangeGenerator {
         let mut conn = self.connect().await;
         let global = self.rng.random();
         let key = if global { ", UNIQUE KEY g (b)" } else { "" };
@@ -393,9 +402,9 @@ impl Stand<'_> {
             )
             .await;
         }
-        Maker {
+        PartitionChangeGenerator {
             rng: StdRng::seed_from_u64(self.rng.random()),
-            division: Division::None,
+            division: TwinPartitioning::None,
             global,
             extra_key: false,
             names: 0,
@@ -423,7 +432,7 @@ async fn rounds(nodes: &mut [Server], store: Option<&mut StoreProcess>, few: usi
     let given = std::env::var("ILMENITE_ROUNDS").ok();
     let count = given.map_or(few, |count| count.parse().expect("ILMENITE_ROUNDS is a number"));
     let rng = StdRng::seed_from_u64(seed);
-    let mut stand = Stand {
+    let mut stand = TwinTableFixture {
         nodes,
         store,
         rng,
@@ -434,7 +443,7 @@ async fn rounds(nodes: &mut [Server], store: Option<&mut StoreProcess>, few: usi
         if round % ROUNDS_OF_TABLES == ROUNDS_OF_TABLES - 1 {
             maker = stand.create().await;
         }
-        if let Division::Ranges(parts) = &maker.division
+        if let TwinPartitioning::Ranges(parts) = &maker.division
             && !maker.global
             && stand.rng.random_ratio(1, 4)
         {

@@ -5,12 +5,12 @@ mod support;
 
 use std::time::Duration;
 
-use support::Served;
+use support::TestStoreServer;
 use tikv_client::{
     BoundRange, CheckLevel, Key, KvPair, TimestampExt, TransactionClient, TransactionOptions, Value,
 };
 
-async fn connect(served: &Served) -> TransactionClient {
+async fn connect(served: &TestStoreServer) -> TransactionClient {
     let url = served.server.address().to_string();
     TransactionClient::new(vec![url]).await.expect("connects")
 }
@@ -43,7 +43,7 @@ fn pairs(expected: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 /// Splits the key space into the regions `..h`, `h..p` and `p..`.
-async fn split(served: &Served) {
+async fn split(served: &TestStoreServer) {
     use ilmenite_proto::ilmenitepb::{ChaosRequest, SplitRegion, chaos_request::Action};
     let c = served.client().await;
     for at in ["h", "p"] {
@@ -59,7 +59,7 @@ async fn split(served: &Served) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn optimistic_transactions() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     split(&served).await;
     let client = connect(&served).await;
     let mut txn = client.begin_optimistic().await.expect("begins");
@@ -114,7 +114,7 @@ async fn optimistic_transactions() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_commit_protocol_succeeds() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     split(&served).await;
     let client = connect(&served).await;
     for (i, options) in [
@@ -157,7 +157,7 @@ async fn every_commit_protocol_succeeds() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pessimistic_transactions() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     split(&served).await;
     let client = connect(&served).await;
     let mut txn = client.begin_pessimistic().await.expect("begins");
@@ -204,7 +204,7 @@ async fn pessimistic_transactions() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_left_behind_are_resolved() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     split(&served).await;
     let client = connect(&served).await;
     // Simulate two clients that crashed during two-phase commit: one before committing its primary key, and

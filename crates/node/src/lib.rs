@@ -21,13 +21,13 @@ use ilmenite_catalog::{Catalog, CatalogConfig, Error};
 use ilmenite_ddl::{Backfill, BackfillConfig, Ddl, DdlConfig, OpenStorage, task_kinds};
 use ilmenite_sort::MemoryBudget;
 use ilmenite_store::StoreRef;
-use ilmenite_task::{DEFAULT_RETRY, Place, TaskKind, Tasks, TasksConfig};
+use ilmenite_task::{DEFAULT_RETRY, SubtaskPlacement, TaskKind, Tasks, TasksConfig};
 
 use identity::cluster_id;
 pub use identity::{become_another_cluster, cluster_secret, directory_of, local_id, shuffle_secret};
 
 /// A hook that can wrap or replace the task kinds before the task framework starts.
-pub type WrapKinds = Box<dyn FnOnce(Vec<Arc<dyn TaskKind>>) -> Vec<Arc<dyn TaskKind>> + Send>;
+pub type TaskKindWrapper = Box<dyn FnOnce(Vec<Arc<dyn TaskKind>>) -> Vec<Arc<dyn TaskKind>> + Send>;
 
 pub struct NodeConfig {
     /// The store, and the node's addresses and other registration details.
@@ -46,13 +46,13 @@ pub struct NodeConfig {
     /// The fallback polling interval, which covers lost wakeups.
     pub poll: Duration,
     /// Whether subtasks run on background threads or on the caller's runtime.
-    pub place: Place,
+    pub place: SubtaskPlacement,
     /// How long a paused index build retains its snapshot. After a longer pause, the build must restart.
     pub pause_hold: Duration,
     /// Additional task kinds that the caller provides.
     pub more_kinds: Vec<Arc<dyn TaskKind>>,
     /// A hook for simulations that inject faults into a task kind.
-    pub wrap_kinds: Option<WrapKinds>,
+    pub wrap_kinds: Option<TaskKindWrapper>,
 }
 
 impl NodeConfig {
@@ -67,7 +67,7 @@ impl NodeConfig {
             open_storage: None,
             retry: DEFAULT_RETRY,
             poll: Duration::from_secs(1),
-            place: Place::default(),
+            place: SubtaskPlacement::default(),
             pause_hold: Self::PAUSE_HOLD,
             more_kinds: Vec::new(),
             wrap_kinds: None,

@@ -4,9 +4,9 @@
 //! products, between two versions of one product, or between two plans on one server. Consulting an arbiter
 //! is more precise than matching a pattern from the list of known differences.
 
-use crate::check::{Case, Difference, Stand};
+use crate::check::{Case, CaseRunner, Difference};
 use crate::client::Outcome;
-use crate::compare::{Given, difference, is_repeated};
+use crate::compare::{ComparisonMode, difference, is_repeated};
 use crate::make::Dialect;
 use crate::server::Server;
 use crate::tree::Style;
@@ -17,7 +17,7 @@ const NOT_UNDERSTOOD: &[u16] = &[1054, 1064, 1146, 1221, 1235, 1305, 1582, 1630]
 
 /// An additional reference server. A test case's tables are created on it only when it is consulted.
 pub(crate) struct Arbiter {
-    pub(crate) stand: Stand,
+    pub(crate) stand: CaseRunner,
     pub(crate) dialect: Dialect,
     /// Whether this arbiter is the peer itself, queried in a form that its optimizer cannot rewrite.
     is_peer: bool,
@@ -25,7 +25,7 @@ pub(crate) struct Arbiter {
 
 /// An arbiter's verdict on a difference. Later variants are stronger evidence that Ilmenite is right.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Opinion {
+pub(crate) enum ArbiterVerdict {
     /// The arbiter cannot run or judge the case.
     None,
     /// The arbiter agrees with the peer.
@@ -40,7 +40,7 @@ pub(crate) enum Opinion {
 impl Arbiter {
     /// Creates an arbiter that keeps its own copies of the tables in `database`.
     pub(crate) fn new(ours: &Server, server: &Server, dialect: Dialect, database: &str) -> Arbiter {
-        let mut stand = Stand::new(ours, std::slice::from_ref(server), database);
+        let mut stand = CaseRunner::new(ours, std::slice::from_ref(server), database);
         stand.style = Style::NoIndex;
         Arbiter {
             stand,
@@ -76,48 +76,48 @@ impl Arbiter {
         };
         match found.seen.get(2) {
             Some((table, before)) if is_same => {
-                is_repeated(before, &self.stand.ours.run(table).await, Given::ROWS)
+                is_repeated(before, &self.stand.ours.run(table).await, ComparisonMode::ROWS)
             }
             _ => is_same,
         }
     }
 
-    async fn opinion(&mut self, case: &Case, found: &Difference) -> Opinion {
+    async fn opinion(&mut self, case: &Case, found: &Difference) -> ArbiterVerdict {
         let own = self.stand.judge(case).await;
         let refusal = self.stand.peers_error;
         if self.stand.is_peer_gone || refusal.is_some_and(|code| NOT_UNDERSTOOD.contains(&code)) {
-            return Opinion::None;
+            return ArbiterVerdict::None;
         }
         if !self.answers_as_before(case, found).await {
-            return Opinion::None;
+            return ArbiterVerdict::None;
         }
         let is_refused_here = matches!(found.seen.first(), Some((_, Outcome::Error { .. })));
         if own.is_none() && refusal.is_some() == is_refused_here {
             return match self.is_peer {
-                true => Opinion::PeerAsIlmenite,
-                false => Opinion::AsIlmenite,
+                true => ArbiterVerdict::PeerAsIlmenite,
+                false => ArbiterVerdict::AsIlmenite,
             };
         }
         // A third result from the peer itself is no evidence for Ilmenite. Neither is a result from MariaDB
         // that involves JSON, which MariaDB treats as text.
         if self.is_peer || self.dialect == Dialect::MariaDb && case.mentions("JSON") {
-            return Opinion::None;
+            return ArbiterVerdict::None;
         }
         match (own.as_ref().and_then(|own| own.seen.last()), found.seen.last()) {
             (Some((_, own)), Some((_, peers))) if difference(own, peers, case.given).is_none() => {
-                Opinion::AsPeer
+                ArbiterVerdict::AsPeer
             }
-            _ => Opinion::Third,
+            _ => ArbiterVerdict::Third,
         }
     }
 }
 
 /// Returns the arbiters' verdict that most favours Ilmenite. Outcomes that are bugs regardless of the peer's
 /// result are never excused.
-pub(crate) async fn ask(arbiters: &mut [Arbiter], case: &Case, found: &Difference) -> Opinion {
-    let mut best = Opinion::None;
+pub(crate) async fn ask(arbiters: &mut [Arbiter], case: &Case, found: &Difference) -> ArbiterVerdict {
+    let mut best = ArbiterVerdict::None;
     for arbiter in arbiters {
-        if best >= Opinion::AsIlmenite || found.is_fault() {
+        if best >= ArbiterVerdict::AsIlmenite || found.is_fault() {
             break;
         }
         best = best.max(arbiter.opinion(case, found).await);

@@ -2,13 +2,13 @@
 //! regardless of library versions.
 
 #[derive(Debug, Clone)]
-pub(crate) struct Chance {
+pub(crate) struct OracleRng {
     state: u64,
 }
 
-impl Chance {
-    pub(crate) fn new(seed: u64) -> Chance {
-        Chance { state: seed }
+impl OracleRng {
+    pub(crate) fn new(seed: u64) -> OracleRng {
+        OracleRng { state: seed }
     }
 
     /// Returns the next value of SplitMix64, for which adjacent seeds produce unrelated sequences.

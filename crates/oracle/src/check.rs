@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use mysql_async::Value;
 
 use crate::client::{Client, Outcome};
-use crate::compare::{Given, difference, fault};
+use crate::compare::{ComparisonMode, difference, fault};
 use crate::make::DEFAULT_SETTINGS;
 use crate::server::Server;
 use crate::tree::{Style, Tree};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum OracleKind {
     /// Runs one statement on Ilmenite and on the peer. After a write, also compares the contents of all
     /// tables.
     Peer,
@@ -42,8 +42,8 @@ pub(crate) enum Way {
 /// A test case: the setup statements, the statements under test, and the oracle that checks them.
 #[derive(Debug, Clone)]
 pub(crate) struct Case {
-    pub(crate) way: Way,
-    pub(crate) given: Given,
+    pub(crate) way: OracleKind,
+    pub(crate) given: ComparisonMode,
     pub(crate) setup: Vec<Tree>,
     pub(crate) subject: Vec<Tree>,
 }
@@ -79,7 +79,7 @@ impl Difference {
 }
 
 /// Runs test cases over connections to Ilmenite and to the peers.
-pub(crate) struct Stand {
+pub(crate) struct CaseRunner {
     pub(crate) ours: Client,
     /// The connections to a reference server, or to the nodes of one cluster. Test cases use them
     /// round-robin.
@@ -114,10 +114,10 @@ const TABLES: &str = "SELECT table_name FROM information_schema.tables \
                       WHERE table_schema = DATABASE() AND table_type = 'BASE TABLE' AND table_name <> 'counted'";
 pub(crate) const DATABASE: &str = "oracle";
 
-impl Stand {
-    pub(crate) fn new(ours: &Server, peers: &[Server], database: &str) -> Stand {
+impl CaseRunner {
+    pub(crate) fn new(ours: &Server, peers: &[Server], database: &str) -> CaseRunner {
         let client = |server: &Server| Client::new(server.place.clone());
-        Stand {
+        CaseRunner {
             ours: Client::ours(ours.place.clone()),
             peers: peers.iter().map(client).collect(),
             refused: BTreeMap::new(),
@@ -215,29 +215,29 @@ impl Stand {
         let texts: Vec<String> = subject.iter().map(|tree| tree.sql(Style::Plain)).collect();
         match &mut self.made {
             Some(made) if texts[0].starts_with("CREATE") => made.push(texts[0].clone()),
-            made if case.way == Way::Altered || texts[0].starts_with("ALTER") => *made = None,
+            made if case.way == OracleKind::Altered || texts[0].starts_with("ALTER") => *made = None,
             _ => {}
         }
         let next = 1.min(self.peers.len());
         self.peers.rotate_left(next);
-        let mut look = Look {
+        let mut look = RunningOracleCheck {
             ours: &mut self.ours,
             given: case.given.of_statement(&texts[0]),
             seen: Vec::new(),
         };
         let kind = match case.way {
-            Way::Peer => match self.peers.first_mut() {
+            OracleKind::Peer => match self.peers.first_mut() {
                 Some(peer) => look.beside(peer, &texts[0], &subject[0].sql(self.style)).await,
                 None => None,
             },
-            Way::Paths => look.paths(&subject[0], &texts[1..]).await,
-            Way::Prepared => look.prepared(&subject[0]).await,
-            Way::Partition => look.partition(&texts).await,
-            Way::Counted => look.counted(&texts).await,
-            Way::Deleted => look.deleted(&texts).await,
-            Way::Checked => look.checked(&texts[0]).await,
-            Way::Altered => look.altered(&texts).await,
-            Way::Uncommitted => {
+            OracleKind::Paths => look.paths(&subject[0], &texts[1..]).await,
+            OracleKind::Prepared => look.prepared(&subject[0]).await,
+            OracleKind::Partition => look.partition(&texts).await,
+            OracleKind::Counted => look.counted(&texts).await,
+            OracleKind::Deleted => look.deleted(&texts).await,
+            OracleKind::Checked => look.checked(&texts[0]).await,
+            OracleKind::Altered => look.altered(&texts).await,
+            OracleKind::Uncommitted => {
                 let kind = look.uncommitted(&subject[0], &texts[1..]).await;
                 look.ours.run("ROLLBACK").await;
                 kind.unwrap_or_else(Some)
@@ -296,22 +296,22 @@ async fn on_both(ours: &mut Client, peer: &mut Client, sql: &str, theirs: &str) 
 }
 
 /// The state of one running check, including the outcomes recorded so far.
-struct Look<'a> {
+struct RunningOracleCheck<'a> {
     ours: &'a mut Client,
-    given: Given,
+    given: ComparisonMode,
     seen: Vec<(String, Outcome)>,
 }
 
 /// A statement's outcome. `Err` describes an outcome that is a bug without any comparison.
-type Answer = Result<Outcome, String>;
+type OutcomeOrBug = Result<Outcome, String>;
 
-impl Look<'_> {
-    async fn ask(&mut self, sql: String) -> Answer {
+impl RunningOracleCheck<'_> {
+    async fn ask(&mut self, sql: String) -> OutcomeOrBug {
         let outcome = self.ours.run(&sql).await;
         self.saw(sql, outcome)
     }
 
-    fn saw(&mut self, sql: String, outcome: Outcome) -> Answer {
+    fn saw(&mut self, sql: String, outcome: Outcome) -> OutcomeOrBug {
         self.seen.push((sql, outcome.clone()));
         match fault(&outcome) {
             Some(kind) => Err(kind),
@@ -346,7 +346,7 @@ impl Look<'_> {
         for table in tables.into_iter().flatten().flatten() {
             let sql = format!("SELECT * FROM {table}");
             let (ours, theirs) = (self.ours.run(&sql).await, peer.run(&sql).await);
-            if let Some(kind) = fault(&ours).or_else(|| difference(&ours, &theirs, Given::ROWS)) {
+            if let Some(kind) = fault(&ours).or_else(|| difference(&ours, &theirs, ComparisonMode::ROWS)) {
                 self.seen.push((sql, ours));
                 self.seen.push((OTHER.into(), theirs));
                 return Some(format!("the table afterwards: {kind}"));
@@ -427,7 +427,7 @@ impl Look<'_> {
             Ok(outcome) => {
                 // Ignore trailing zeros, because a time function knows the fractional precision of a literal
                 // but not of a parameter.
-                let given = Given {
+                let given = ComparisonMode {
                     zeros: false,
                     ..self.given
                 };

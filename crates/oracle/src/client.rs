@@ -16,13 +16,13 @@ const PATIENCE: Duration = Duration::from_secs(20);
 pub(crate) const NO_ANSWER: &str = "no answer";
 
 #[derive(Debug, Clone)]
-pub(crate) enum Place {
+pub(crate) enum ServerEndpoint {
     Port(SocketAddr),
     Socket(PathBuf),
 }
 
 pub(crate) struct Client {
-    place: Place,
+    place: ServerEndpoint,
     conn: Option<Conn>,
     /// The initialization statements that each new connection runs.
     greeting: Vec<String>,
@@ -55,7 +55,7 @@ pub(crate) enum Outcome {
 }
 
 impl Client {
-    pub(crate) fn new(place: Place) -> Client {
+    pub(crate) fn new(place: ServerEndpoint) -> Client {
         Client {
             place,
             conn: None,
@@ -67,7 +67,7 @@ impl Client {
         }
     }
 
-    pub(crate) fn ours(place: Place) -> Client {
+    pub(crate) fn ours(place: ServerEndpoint) -> Client {
         Client {
             is_ours: true,
             ..Client::new(place)
@@ -85,7 +85,7 @@ impl Client {
     }
 
     /// Points the client at the new address of a restarted server.
-    pub(crate) fn move_to(&mut self, place: Place) {
+    pub(crate) fn move_to(&mut self, place: ServerEndpoint) {
         (self.place, self.conn) = (place, None);
     }
 
@@ -94,10 +94,10 @@ impl Client {
             .user(Some("root"))
             .prefer_socket(Some(false));
         let opts = match &self.place {
-            Place::Port(address) => opts
+            ServerEndpoint::Port(address) => opts
                 .ip_or_hostname(address.ip().to_string())
                 .tcp_port(address.port()),
-            Place::Socket(path) => opts.socket(Some(path.display().to_string())),
+            ServerEndpoint::Socket(path) => opts.socket(Some(path.display().to_string())),
         };
         let mut conn = Conn::new(opts).await?;
         if let Some(id) = self.given_up.take() {
@@ -252,7 +252,7 @@ mod tests {
     fn timeout_is_a_hang_only_if_the_other_server_is_fast() {
         let after = |seconds| Client {
             waited: Duration::from_secs(seconds),
-            ..Client::new(Place::Socket(PathBuf::new()))
+            ..Client::new(ServerEndpoint::Socket(PathBuf::new()))
         };
         assert!(after(20).is_overworked_like(&after(17)));
         assert!(!after(20).is_overworked_like(&after(1)));

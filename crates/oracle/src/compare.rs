@@ -7,7 +7,7 @@ use crate::client::{Outcome, Row};
 
 /// The aspects of a result that are deterministic and therefore compared.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Given {
+pub(crate) struct ComparisonMode {
     /// Whether row order is compared.
     pub(crate) order: bool,
     /// Whether strings are compared exactly. If not, strings that some collation treats as equal are
@@ -17,16 +17,16 @@ pub(crate) struct Given {
     pub(crate) zeros: bool,
 }
 
-impl Given {
+impl ComparisonMode {
     /// Compares all values exactly and ignores row order.
-    pub(crate) const ROWS: Given = Given {
+    pub(crate) const ROWS: ComparisonMode = ComparisonMode {
         order: false,
         strings: true,
         zeros: true,
     };
 
     /// The weakest comparison, which is valid for any query.
-    pub(crate) const LOOSE: Given = Given {
+    pub(crate) const LOOSE: ComparisonMode = ComparisonMode {
         order: false,
         strings: false,
         zeros: false,
@@ -34,9 +34,9 @@ impl Given {
 
     /// Adjusts the comparison for a possibly reduced statement. Row order is ignored if the statement has
     /// lost its top-level ORDER BY.
-    pub(crate) fn of_statement(self, sql: &str) -> Given {
+    pub(crate) fn of_statement(self, sql: &str) -> ComparisonMode {
         let last = sql.rsplit_once(" ORDER BY ");
-        Given {
+        ComparisonMode {
             order: self.order && last.is_some_and(|(_, keys)| !keys.contains(')')),
             ..self
         }
@@ -71,13 +71,13 @@ pub(crate) fn fault(of: &Outcome) -> Option<String> {
 }
 
 /// Returns the kind of difference between two outcomes, or `None` if they are equivalent.
-pub(crate) fn difference(one: &Outcome, other: &Outcome, given: Given) -> Option<String> {
+pub(crate) fn difference(one: &Outcome, other: &Outcome, given: ComparisonMode) -> Option<String> {
     match (one, other) {
         // Fast path for identical results, which are the common case and may have millions of rows.
         (Outcome::Rows(one), Outcome::Rows(other)) if one == other => None,
         (Outcome::Rows(one), Outcome::Rows(other)) => {
-            let differ = |given: Given| prepared(one, given) != prepared(other, given);
-            let anywhere = Given {
+            let differ = |given: ComparisonMode| prepared(one, given) != prepared(other, given);
+            let anywhere = ComparisonMode {
                 order: false,
                 ..given
             };
@@ -108,7 +108,7 @@ pub(crate) fn difference(one: &Outcome, other: &Outcome, given: Given) -> Option
 
 /// Returns whether two outcomes are the same. Unlike `difference`, this function does not tolerate a
 /// data-dependent error on one side.
-pub(crate) fn is_repeated(before: &Outcome, now: &Outcome, given: Given) -> bool {
+pub(crate) fn is_repeated(before: &Outcome, now: &Outcome, given: ComparisonMode) -> bool {
     match (before, now) {
         (Outcome::Error { code: before, .. }, Outcome::Error { code: now, .. }) => before == now,
         (Outcome::Error { .. } | Outcome::Broken(_), _) | (_, Outcome::Error { .. } | Outcome::Broken(_)) => {
@@ -119,7 +119,7 @@ pub(crate) fn is_repeated(before: &Outcome, now: &Outcome, given: Given) -> bool
 }
 
 /// Normalizes rows by removing the aspects that are not compared.
-fn prepared(rows: &[Row], given: Given) -> Vec<Row> {
+fn prepared(rows: &[Row], given: ComparisonMode) -> Vec<Row> {
     let mut rows = rows.to_vec();
     for text in rows.iter_mut().flatten().flatten() {
         if !given.zeros && text.contains('.') {
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn row_order_and_exact_strings_are_compared_only_when_requested() {
-        let given = |order, strings| Given {
+        let given = |order, strings| ComparisonMode {
             order,
             strings,
             zeros: true,
@@ -174,9 +174,9 @@ mod tests {
 
     #[test]
     fn row_order_is_compared_only_with_a_top_level_order_by() {
-        let ordered = Given {
+        let ordered = ComparisonMode {
             order: true,
-            ..Given::ROWS
+            ..ComparisonMode::ROWS
         };
         let (ab, ba) = (rows(&["a", "b"]), rows(&["b", "a"]));
         let kind = |sql: &str| difference(&ab, &ba, ordered.of_statement(sql));
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn data_dependent_errors_on_one_side_are_tolerated() {
-        let given = Given::ROWS;
+        let given = ComparisonMode::ROWS;
         let error = |code| Outcome::Error {
             code,
             text: String::new(),

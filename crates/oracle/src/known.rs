@@ -10,12 +10,12 @@ use regex::Regex;
 /// affected row count, or in the table contents after a write.
 const ANSWER: &str = "(other values|more or fewer rows|affected rows|the table)";
 
-pub(crate) struct Known {
+pub(crate) struct KnownDifferences {
     patterns: Vec<(Regex, &'static str)>,
 }
 
-impl Known {
-    pub(crate) fn new() -> Result<Known, String> {
+impl KnownDifferences {
+    pub(crate) fn new() -> Result<KnownDifferences, String> {
         let text = include_str!("known.txt");
         let lines = text
             .lines()
@@ -29,7 +29,7 @@ impl Known {
             _ => Err(format!("known.txt: an entry must have three lines: {entry:?}")),
         });
         let patterns = patterns.collect::<Result<_, _>>()?;
-        Ok(Known { patterns })
+        Ok(KnownDifferences { patterns })
     }
 
     pub(crate) fn reason(&self, finding: &str) -> Option<&'static str> {
@@ -45,6 +45,6 @@ impl Known {
 mod tests {
     #[test]
     fn known_differences_file_parses() {
-        super::Known::new().unwrap();
+        super::KnownDifferences::new().unwrap();
     }
 }

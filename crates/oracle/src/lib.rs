@@ -41,4 +41,4 @@ pub use history::{HistorySettings, HistoryStore, histories};
 pub use letters::letters;
 pub use pairs::pairs;
 pub use round::Theme;
-pub use run::{Family, Settings, run};
+pub use run::{ComparisonTarget, Settings, run};

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use ilmenite_oracle::{Family, HistorySettings, HistoryStore, Settings, Theme};
+use ilmenite_oracle::{ComparisonTarget, HistorySettings, HistoryStore, Settings, Theme};
 
 /// Finds wrong results by running each random statement in two ways that must agree.
 #[derive(Debug, Parser)]
@@ -17,7 +17,7 @@ struct Arguments {
     #[arg(long, default_value_t = 5.0)]
     minutes: f64,
     #[arg(long, value_enum, default_value = "beside-itself")]
-    family: Family,
+    family: ComparisonTarget,
     /// Path of the reference server's binary (mysqld or mariadbd). The default is the installed server.
     #[arg(long)]
     peer: Option<PathBuf>,

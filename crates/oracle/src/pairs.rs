@@ -4,8 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use crate::client::{Client, Outcome, Row};
-use crate::compare::{Given, difference, fault};
-use crate::known::Known;
+use crate::compare::{ComparisonMode, difference, fault};
+use crate::known::KnownDifferences;
 use crate::make::{Dialect, FUNCTION_TABLES, Function};
 use crate::server::Server;
 
@@ -93,10 +93,10 @@ pub async fn pairs(program: &Path, peer: Option<&Path>, arbiters: &[PathBuf]) ->
     }
     let (other, dialect) = Server::peer(peer).await?;
     let ilmenite = Server::ilmenite(program).await?;
-    let mut stand = Pairs {
+    let mut stand = TypePairRunner {
         ours: Client::ours(ilmenite.place.clone()),
         peer: Client::new(other.place.clone()),
-        known: Known::new()?,
+        known: KnownDifferences::new()?,
         arbiters: others
             .iter()
             .map(|(server, dialect)| (Client::new(server.place.clone()), *dialect))
@@ -117,17 +117,17 @@ pub async fn pairs(program: &Path, peer: Option<&Path>, arbiters: &[PathBuf]) ->
     Ok(found)
 }
 
-struct Pairs {
+struct TypePairRunner {
     ours: Client,
     peer: Client,
     /// The additional reference servers. A difference is reported only if all arbiters that support the
     /// function agree with the peer.
     arbiters: Vec<(Client, Dialect)>,
-    known: Known,
+    known: KnownDifferences,
     columns: usize,
 }
 
-impl Pairs {
+impl TypePairRunner {
     async fn fill(&mut self) -> Result<(), String> {
         let columns = COLUMNS[..self.columns].iter().enumerate();
         let columns: Vec<String> = columns.map(|(at, (ty, _))| format!("c{at} {ty} NULL")).collect();
@@ -183,9 +183,9 @@ impl Pairs {
         };
         let sql = format!("SELECT x.c{one}, {second}, {call} FROM {from} ORDER BY {order}");
         let (ours, theirs) = (self.ours.run(&sql).await, self.peer.run(&sql).await);
-        let given = Given {
+        let given = ComparisonMode {
             order: true,
-            ..Given::ROWS
+            ..ComparisonMode::ROWS
         };
         let kind = fault(&ours).or_else(|| difference(&ours, &theirs, given))?;
         let types = format!("{}, {}", COLUMNS[one].0, COLUMNS[other].0);

@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use crate::check::{Case, Difference, Stand, Way};
-use crate::compare::Given;
+use crate::check::{Case, CaseRunner, Difference, OracleKind};
+use crate::compare::ComparisonMode;
 
 /// The time limit for reducing one case. The smallest case found by then is used.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(crate) struct Reducer<'a> {
-    stand: &'a mut Stand,
+    stand: &'a mut CaseRunner,
     pub(crate) case: Case,
     pub(crate) found: Difference,
     began: Instant,
@@ -18,7 +18,7 @@ pub(crate) struct Reducer<'a> {
 impl<'a> Reducer<'a> {
     /// Starts a reduction by minimizing the statement under test, which is the fast part. Returns `None` if
     /// the difference does not reproduce on fresh tables.
-    pub(crate) async fn begin(stand: &'a mut Stand, case: Case) -> Option<Reducer<'a>> {
+    pub(crate) async fn begin(stand: &'a mut CaseRunner, case: Case) -> Option<Reducer<'a>> {
         let found = stand.judge(&case).await?;
         let mut reducer = Reducer {
             stand,
@@ -40,9 +40,9 @@ impl<'a> Reducer<'a> {
     /// the usual cause when a write's result differs.
     async fn query_within(&mut self) {
         let queries = self.case.subject[0].queries();
-        for query in queries.into_iter().filter(|_| self.case.way == Way::Peer) {
+        for query in queries.into_iter().filter(|_| self.case.way == OracleKind::Peer) {
             let case = Case {
-                given: Given::LOOSE,
+                given: ComparisonMode::LOOSE,
                 subject: vec![query],
                 ..self.case.clone()
             };
@@ -55,8 +55,8 @@ impl<'a> Reducer<'a> {
 
     fn reads_only(&self) -> bool {
         match self.case.way {
-            Way::Checked | Way::Altered | Way::Uncommitted => false,
-            Way::Peer => self.case.is_query(),
+            OracleKind::Checked | OracleKind::Altered | OracleKind::Uncommitted => false,
+            OracleKind::Peer => self.case.is_query(),
             _ => true,
         }
     }

@@ -4,10 +4,10 @@
 use std::collections::VecDeque;
 use std::fmt::Write;
 
-use crate::check::{Case, Difference, Stand, Way};
+use crate::check::{Case, CaseRunner, Difference, OracleKind};
 use crate::client::Outcome;
-use crate::compare::{BY_ORDER, Given};
-use crate::make::{Dialect, Made, Maker, TIED_TABLES};
+use crate::compare::{BY_ORDER, ComparisonMode};
+use crate::make::{Dialect, GeneratedQuery, SqlGenerator, TIED_TABLES};
 use crate::tree::{Style, Tree};
 use crate::zones::ZONES;
 
@@ -36,7 +36,7 @@ pub enum Theme {
 }
 
 pub(crate) struct Round {
-    maker: Maker,
+    maker: SqlGenerator,
     dialect: Dialect,
     theme: Theme,
     /// The SET statements that all connections run.
@@ -55,7 +55,7 @@ pub(crate) struct Round {
 
 impl Round {
     pub(crate) fn new(seed: u64, dialect: Dialect, theme: Option<Theme>, without: &[String]) -> Round {
-        let mut maker = Maker::new(seed, dialect, without);
+        let mut maker = SqlGenerator::new(seed, dialect, without);
         let theme = match (dialect, theme) {
             (Dialect::Ilmenite, _) => Theme::Any,
             (_, Some(theme)) => theme,
@@ -119,10 +119,10 @@ impl Round {
     /// Returns the next test case, or `None` at the end of the round.
     pub(crate) fn next(&mut self) -> Option<Case> {
         let change = match self.dialect {
-            Dialect::Ilmenite => Way::Checked,
-            Dialect::MySql | Dialect::MariaDb => Way::Peer,
+            Dialect::Ilmenite => OracleKind::Checked,
+            Dialect::MySql | Dialect::MariaDb => OracleKind::Peer,
         };
-        let exact = Given::ROWS;
+        let exact = ComparisonMode::ROWS;
         if let Some(step) = self.filling.pop_front() {
             return Some(self.case(change, exact, vec![step]));
         }
@@ -141,18 +141,18 @@ impl Round {
             Theme::Any => {}
             Theme::Matrix => {
                 let made = self.maker.call_of_columns();
-                return Some(self.query(Way::Peer, made, None));
+                return Some(self.query(OracleKind::Peer, made, None));
             }
             Theme::Times => {
                 let made = self.maker.call_of_times();
-                return Some(self.query(Way::Peer, made, None));
+                return Some(self.query(OracleKind::Peer, made, None));
             }
             Theme::Ties => {
                 let tree = self.maker.tied_change();
                 return Some(self.case(change, exact, vec![tree]));
             }
             Theme::Counter if self.statements_left.is_multiple_of(2) => {
-                return Some(self.query(Way::Peer, Made::counted_rows(), None));
+                return Some(self.query(OracleKind::Peer, GeneratedQuery::counted_rows(), None));
             }
             Theme::Counter => {
                 let tree = self.maker.counted_change();
@@ -172,7 +172,7 @@ impl Round {
         }
         if self.dialect != Dialect::Ilmenite {
             let made = self.maker.statement();
-            return Some(self.query(Way::Peer, made, None));
+            return Some(self.query(OracleKind::Peer, made, None));
         }
         Some(self.beside_itself(exact))
     }
@@ -204,50 +204,50 @@ impl Round {
         let made = self.maker.report();
         if self.statements_left == REPORTS - 1 {
             let analyze = Tree::text(format!("ANALYZE TABLE {}", self.maker.tables[0].name));
-            return self.query(Way::Altered, made, Some(analyze));
+            return self.query(OracleKind::Altered, made, Some(analyze));
         }
         let settings = self.maker.settings();
-        self.query(Way::Paths, made, settings)
+        self.query(OracleKind::Paths, made, settings)
     }
 
-    fn beside_itself(&mut self, exact: Given) -> Case {
+    fn beside_itself(&mut self, exact: ComparisonMode) -> Case {
         match self.maker.chance.below(100) {
             0..8 => {
                 let made = self.maker.statement();
                 let changes = [self.maker.change(), self.maker.change()];
                 let settings = self.maker.settings();
-                self.query(Way::Uncommitted, made, changes.into_iter().chain(settings))
+                self.query(OracleKind::Uncommitted, made, changes.into_iter().chain(settings))
             }
             8..35 => {
                 let made = self.maker.statement();
                 let settings = self.maker.settings();
-                self.query(Way::Paths, made, settings)
+                self.query(OracleKind::Paths, made, settings)
             }
             35..50 => {
                 let made = self.maker.statement();
-                self.query(Way::Prepared, made, None)
+                self.query(OracleKind::Prepared, made, None)
             }
             50..68 => {
                 let parts = self.maker.parts();
-                self.case(Way::Partition, exact, parts)
+                self.case(OracleKind::Partition, exact, parts)
             }
             68..83 => {
                 let parts = self.maker.parts();
-                self.case(Way::Counted, exact, parts)
+                self.case(OracleKind::Counted, exact, parts)
             }
             83..92 => {
                 let parts = self.maker.deletion();
-                self.case(Way::Deleted, exact, parts)
+                self.case(OracleKind::Deleted, exact, parts)
             }
             _ => {
                 let made = self.maker.statement();
                 let alteration = self.maker.alteration();
-                self.query(Way::Altered, made, Some(alteration))
+                self.query(OracleKind::Altered, made, Some(alteration))
             }
         }
     }
 
-    fn case(&self, way: Way, given: Given, subject: Vec<Tree>) -> Case {
+    fn case(&self, way: OracleKind, given: ComparisonMode, subject: Vec<Tree>) -> Case {
         Case {
             way,
             given,
@@ -256,7 +256,7 @@ impl Round {
         }
     }
 
-    fn query(&self, way: Way, made: Made, then: impl IntoIterator<Item = Tree>) -> Case {
+    fn query(&self, way: OracleKind, made: GeneratedQuery, then: impl IntoIterator<Item = Tree>) -> Case {
         // In MySQL, CASE and IF return a number with the scale of the chosen branch, unless a temporary table
         // converts it to the result type's scale. Trailing zeros are therefore not compared.
         let text = made.tree.sql(Style::Plain);
@@ -266,10 +266,10 @@ impl Round {
         let merges = ["SELECT DISTINCT", " UNION ", " INTERSECT ", " EXCEPT "]
             .iter()
             .any(|word| text.contains(word));
-        let given = Given {
+        let given = ComparisonMode {
             order: made.is_ordered,
             strings: !made.is_loose() && !merges,
-            zeros: way != Way::Peer || !picks,
+            zeros: way != OracleKind::Peer || !picks,
         };
         self.case(way, given, std::iter::once(made.tree).chain(then).collect())
     }
@@ -277,21 +277,21 @@ impl Round {
     /// Records the write or schema change of a passed case as part of the setup for later cases.
     pub(crate) fn keep(&mut self, case: &Case) {
         let change = match case.way {
-            Way::Checked => case.subject.first(),
-            Way::Peer => case.subject.first().filter(|_| !case.is_query()),
-            Way::Altered | Way::Uncommitted => case.subject.get(1),
+            OracleKind::Checked => case.subject.first(),
+            OracleKind::Peer => case.subject.first().filter(|_| !case.is_query()),
+            OracleKind::Altered | OracleKind::Uncommitted => case.subject.get(1),
             _ => None,
         };
         self.setup.extend(change.cloned());
     }
 
     /// Restores the tables after a difference was found.
-    pub(crate) async fn again(&mut self, stand: &mut Stand) {
+    pub(crate) async fn again(&mut self, stand: &mut CaseRunner) {
         stand.fresh(&self.setup).await;
     }
 }
 
-fn settings(maker: &mut Maker, zone: &str) -> Vec<String> {
+fn settings(maker: &mut SqlGenerator, zone: &str) -> Vec<String> {
     let collation = *maker
         .chance
         .pick(&["utf8mb4_bin", "utf8mb4_general_ci", "utf8mb4_unicode_ci"]);
@@ -359,8 +359,8 @@ fn shown(outcome: &Outcome, keeps_order: bool) -> String {
 #[test]
 fn a_script_sets_only_the_variables_that_are_read() {
     let case = Case {
-        way: Way::Peer,
-        given: Given::ROWS,
+        way: OracleKind::Peer,
+        given: ComparisonMode::ROWS,
         setup: Vec::new(),
         subject: vec![Tree::text("SELECT @v1")],
     };

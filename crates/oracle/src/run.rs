@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use crate::arbiter::{self, Arbiter, Opinion};
-use crate::check::{Case, DATABASE, Difference, Stand, Way};
+use crate::arbiter::{self, Arbiter, ArbiterVerdict};
+use crate::check::{Case, CaseRunner, DATABASE, Difference, OracleKind};
 use crate::client::NO_ANSWER;
-use crate::known::Known;
+use crate::known::KnownDifferences;
 use crate::make::Dialect;
 use crate::reduce::Reducer;
 use crate::round::{COUNTER, Round, Theme, script};
@@ -15,7 +15,7 @@ use crate::server::{Server, processor_time};
 use crate::tree::{Style, Tree};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Family {
+pub enum ComparisonTarget {
     /// Compare Ilmenite with MySQL or MariaDB.
     BesideMysql,
     /// Compare equivalent forms of each query on one Ilmenite server.
@@ -29,7 +29,7 @@ pub enum Family {
 pub struct Settings {
     /// The path of the server binary under test.
     pub server: PathBuf,
-    pub family: Family,
+    pub family: ComparisonTarget,
     /// The reference server's binary, for `BesideMysql`. The default is the installed server.
     pub peer: Option<PathBuf>,
     /// The binaries of additional servers to consult when the reference server disagrees with Ilmenite.
@@ -71,7 +71,7 @@ const RESTART: usize = 30;
 struct Findings {
     settings: Settings,
     dialect: Dialect,
-    known: Known,
+    known: KnownDifferences,
     arbiters: Vec<Arbiter>,
     /// The number of explained differences for each explanation.
     explained: BTreeMap<String, usize>,
@@ -87,7 +87,7 @@ struct Findings {
 
 /// Runs the configured rounds and returns reproduction scripts for the unexplained differences.
 pub async fn run(mut settings: Settings) -> Result<Vec<String>, String> {
-    if settings.family == Family::BesideNodes {
+    if settings.family == ComparisonTarget::BesideNodes {
         // Disable AUTO_INCREMENT rounds, because `LAST_INSERT_ID()` is per connection and consecutive
         // statements use different connections.
         settings.without.push(COUNTER.to_owned());
@@ -96,18 +96,18 @@ pub async fn run(mut settings: Settings) -> Result<Vec<String>, String> {
     let mut ilmenite = Server::ilmenite(&settings.server).await?;
     // The servers run until they are dropped.
     let (mut servers, dialect) = match settings.family {
-        Family::BesideItself => (Vec::new(), Dialect::Ilmenite),
-        Family::BesideMysql => {
+        ComparisonTarget::BesideItself => (Vec::new(), Dialect::Ilmenite),
+        ComparisonTarget::BesideMysql => {
             let (server, dialect) = Server::peer(settings.peer.as_deref()).await?;
             (vec![server], dialect)
         }
-        Family::BesideNodes => (Server::cluster(&settings.server, NODES).await?, Dialect::MySql),
+        ComparisonTarget::BesideNodes => (Server::cluster(&settings.server, NODES).await?, Dialect::MySql),
     };
-    let store = usize::from(settings.family == Family::BesideNodes);
-    let mut stand = Stand::new(&ilmenite, &servers[store..], DATABASE);
+    let store = usize::from(settings.family == ComparisonTarget::BesideNodes);
+    let mut stand = CaseRunner::new(&ilmenite, &servers[store..], DATABASE);
     let mut arbiters = Vec::new();
     let database = |nth: usize| format!("{DATABASE}{nth}");
-    if settings.family == Family::BesideMysql {
+    if settings.family == ComparisonTarget::BesideMysql {
         arbiters.push(Arbiter::of_peer(&ilmenite, &servers[0], dialect, &database(0)));
     }
     for program in &settings.arbiters {
@@ -121,7 +121,7 @@ pub async fn run(mut settings: Settings) -> Result<Vec<String>, String> {
         servers.push(server);
     }
     let mut findings = Findings {
-        known: Known::new()?,
+        known: KnownDifferences::new()?,
         arbiters,
         explained: BTreeMap::new(),
         shapes: BTreeMap::new(),
@@ -181,12 +181,17 @@ pub async fn run(mut settings: Settings) -> Result<Vec<String>, String> {
 }
 
 impl Findings {
-    async fn round(&mut self, stand: &mut Stand, ilmenite: &mut Server, seed: u64) -> Result<(), String> {
+    async fn round(
+        &mut self,
+        stand: &mut CaseRunner,
+        ilmenite: &mut Server,
+        seed: u64,
+    ) -> Result<(), String> {
         self.kinds.clear();
         let mut round = Round::new(seed, self.dialect, self.settings.theme, &self.settings.without);
         let greeting = round.greeting(Dialect::Ilmenite);
         let peer = match self.settings.family {
-            Family::BesideMysql => self.dialect,
+            ComparisonTarget::BesideMysql => self.dialect,
             _ => Dialect::Ilmenite,
         };
         stand.greet(&greeting, &round.greeting(peer));
@@ -203,7 +208,9 @@ impl Findings {
                     .iter()
                     .for_each(|tree| println!("{};", tree.sql(Style::Plain)));
             }
-            if self.settings.family == Family::BesideNodes && self.statements.is_multiple_of(RESTART) {
+            if self.settings.family == ComparisonTarget::BesideNodes
+                && self.statements.is_multiple_of(RESTART)
+            {
                 ilmenite.restart().await?;
                 stand.ours.move_to(ilmenite.place.clone());
             }
@@ -245,11 +252,11 @@ impl Findings {
     /// for a minimized case, because in a larger case it may have an unrelated cause.
     async fn is_settled(&mut self, case: &Case, found: &Difference, is_smallest: bool) -> bool {
         let explanation = match arbiter::ask(&mut self.arbiters, case, found).await {
-            Opinion::PeerAsIlmenite => {
+            ArbiterVerdict::PeerAsIlmenite => {
                 "The reference server agrees with Ilmenite when its optimizer is bypassed."
             }
-            Opinion::AsIlmenite => "An arbiter agrees with Ilmenite.",
-            Opinion::Third if is_smallest && !self.settings.disputed => {
+            ArbiterVerdict::AsIlmenite => "An arbiter agrees with Ilmenite.",
+            ArbiterVerdict::Third if is_smallest && !self.settings.disputed => {
                 "Disputed: the other servers do not agree with each other."
             }
             _ => return false,
@@ -275,7 +282,7 @@ impl Findings {
     /// for each new statement shape.
     async fn found(
         &mut self,
-        stand: &mut Stand,
+        stand: &mut CaseRunner,
         seed: u64,
         greeting: &[String],
         case: Case,
@@ -319,9 +326,9 @@ impl Findings {
             return true;
         }
         let family = match self.settings.family {
-            Family::BesideItself => "beside-itself",
-            Family::BesideMysql => "beside-mysql",
-            Family::BesideNodes => "beside-nodes",
+            ComparisonTarget::BesideItself => "beside-itself",
+            ComparisonTarget::BesideMysql => "beside-mysql",
+            ComparisonTarget::BesideNodes => "beside-nodes",
         };
         let theme = self
             .settings
@@ -345,7 +352,7 @@ impl Findings {
 /// as one more table.
 fn tables_joined(case: &Case) -> usize {
     let parts = match case.way {
-        Way::Partition | Way::Counted | Way::Deleted => &case.subject[..],
+        OracleKind::Partition | OracleKind::Counted | OracleKind::Deleted => &case.subject[..],
         _ => &case.subject[..1],
     };
     let sql = String::from_iter(parts.iter().map(|part| part.sql(Style::Plain)));

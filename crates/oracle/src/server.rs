@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use crate::client::{Client, Outcome, Place};
+use crate::client::{Client, Outcome, ServerEndpoint};
 use crate::make::Dialect;
 
 /// The startup timeout. It is long enough for debug builds on a busy machine.
@@ -21,7 +21,7 @@ pub(crate) struct Server {
     program: PathBuf,
     arguments: Vec<String>,
     process: Child,
-    pub(crate) place: Place,
+    pub(crate) place: ServerEndpoint,
 }
 
 fn directory() -> Result<TempDir, String> {
@@ -86,7 +86,7 @@ impl Server {
             &data,
         ];
         let store = Server::of_ours(program, dir, &arguments).await?;
-        let Place::Port(address) = store.place else {
+        let ServerEndpoint::Port(address) = store.place else {
             return Err("the store is not listening on a TCP port".into());
         };
         let mut servers = vec![store];
@@ -117,7 +117,7 @@ impl Server {
             program: program.to_owned(),
             arguments,
             process,
-            place: Place::Port(SocketAddr::from(([127, 0, 0, 1], 0))),
+            place: ServerEndpoint::Port(SocketAddr::from(([127, 0, 0, 1], 0))),
         };
         server.listens().await?;
         Ok(server)
@@ -178,7 +178,7 @@ impl Server {
             program: program.to_owned(),
             arguments,
             process,
-            place: Place::Socket(socket),
+            place: ServerEndpoint::Socket(socket),
         };
         server.answers().await?;
         let mut client = Client::new(server.place.clone());
@@ -211,7 +211,7 @@ impl Server {
     /// Restarts a reference server if it has crashed, and returns whether it had. Random statements trigger
     /// bugs in MySQL and MariaDB too.
     pub(crate) async fn revive(&mut self) -> Result<bool, String> {
-        if matches!(self.place, Place::Port(_)) || Client::new(self.place.clone()).answers().await {
+        if matches!(self.place, ServerEndpoint::Port(_)) || Client::new(self.place.clone()).answers().await {
             return Ok(false);
         }
         self.kill().await?;
@@ -233,7 +233,7 @@ impl Server {
                 .rfind(|line| line.contains(" is ready for connections"));
             let address = line.and_then(|line| line.split_once("[address=")?.1.split_once(']'));
             if let Some(address) = address.and_then(|(address, _)| address.trim_matches('"').parse().ok()) {
-                self.place = Place::Port(address);
+                self.place = ServerEndpoint::Port(address);
                 return Ok(());
             }
             let ended = self.process.try_wait().map_err(|e| e.to_string())?;

@@ -4,7 +4,7 @@
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 
-use crate::chance::Chance;
+use crate::chance::OracleRng;
 
 /// The test zones, whose transitions happen at 02:00, at midnight, and by half an hour, respectively.
 pub(crate) const ZONES: &[&str] = &["Europe/Berlin", "America/Sao_Paulo", "Australia/Lord_Howe"];
@@ -59,7 +59,7 @@ pub(crate) fn statements() -> Vec<String> {
 
 /// Generates a local time within a few hours of a transition in one of the zones. The time may fall into a
 /// daylight saving gap.
-pub(crate) fn near_a_change(chance: &mut Chance) -> String {
+pub(crate) fn near_a_change(chance: &mut OracleRng) -> String {
     let zone = *chance.pick(ZONES);
     let changes = offsets(zone);
     let (second, offset) = *chance.pick(&changes[1..]);

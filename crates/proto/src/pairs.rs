@@ -60,7 +60,7 @@ impl KeyValue for Pair {
 pub struct Pairs<P> {
     /// The encoded pairs before the first non-plain pair. `count` is their number, and `last_at` is the byte
     /// offset of the last encoded pair.
-    encoded: Encoded,
+    encoded: PairBuffer,
     count: usize,
     last_at: usize,
     rest: Vec<P>,
@@ -69,42 +69,42 @@ pub struct Pairs<P> {
 /// A buffer of encoded pairs. The shared form avoids copies: received pairs stay in the receive buffer, and a
 /// batch sent to several stores exists only once in memory.
 #[derive(Debug, Clone)]
-enum Encoded {
+enum PairBuffer {
     Own(Vec<u8>),
     Shared(Bytes),
 }
 
-impl Encoded {
+impl PairBuffer {
     #[inline]
     fn to_mut(&mut self) -> &mut Vec<u8> {
         loop {
             match self {
-                Encoded::Own(bytes) => return bytes,
-                Encoded::Shared(bytes) => *self = Encoded::Own(bytes.to_vec()),
+                PairBuffer::Own(bytes) => return bytes,
+                PairBuffer::Shared(bytes) => *self = PairBuffer::Own(bytes.to_vec()),
             }
         }
     }
 }
 
-impl Default for Encoded {
+impl Default for PairBuffer {
     fn default() -> Self {
-        Encoded::Own(Vec::new())
+        PairBuffer::Own(Vec::new())
     }
 }
 
-impl Deref for Encoded {
+impl Deref for PairBuffer {
     type Target = [u8];
 
     #[inline]
     fn deref(&self) -> &[u8] {
         match self {
-            Encoded::Own(bytes) => bytes,
-            Encoded::Shared(bytes) => bytes,
+            PairBuffer::Own(bytes) => bytes,
+            PairBuffer::Shared(bytes) => bytes,
         }
     }
 }
 
-impl PartialEq for Encoded {
+impl PartialEq for PairBuffer {
     fn eq(&self, other: &Self) -> bool {
         **self == **other
     }
@@ -218,7 +218,7 @@ impl<P: KeyValue> Pairs<P> {
 
     /// Converts the buffer to shared form, so that clones do not copy the plain pairs.
     pub fn into_shared(mut self) -> Self {
-        self.encoded = Encoded::Shared(std::mem::take(self.encoded.to_mut()).into());
+        self.encoded = PairBuffer::Shared(std::mem::take(self.encoded.to_mut()).into());
         self
     }
 
@@ -242,7 +242,7 @@ impl<P: KeyValue> Pairs<P> {
             (count, last_at, left) = (count + 1, all.len() - left.len(), after);
         }
         Pairs {
-            encoded: Encoded::Shared(buf.copy_to_bytes(all.len() - left.len())),
+            encoded: PairBuffer::Shared(buf.copy_to_bytes(all.len() - left.len())),
             count,
             last_at,
             rest: Vec::new(),

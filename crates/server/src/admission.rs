@@ -18,14 +18,14 @@ const HALF_OPEN_MAX: usize = 4096;
 const KEPT_FOR_ADMINISTRATOR: usize = 1;
 
 pub(crate) struct Admission {
-    pub half_open: Strangers,
+    pub half_open: UnauthenticatedConnections,
     open: AtomicUsize,
 }
 
 impl Default for Admission {
     fn default() -> Self {
         Admission {
-            half_open: Strangers::at_most(HALF_OPEN_MAX),
+            half_open: UnauthenticatedConnections::at_most(HALF_OPEN_MAX),
             open: AtomicUsize::new(0),
         }
     }
@@ -33,39 +33,39 @@ impl Default for Admission {
 
 /// A bounded set of unauthenticated connections. The bound leaves file descriptors for the rest of the
 /// server. A new connection is always admitted, by evicting the oldest one if necessary.
-pub(crate) struct Strangers {
+pub(crate) struct UnauthenticatedConnections {
     max: usize,
-    places: Arc<Mutex<Places>>,
+    places: Arc<Mutex<ConnectionSlots>>,
 }
 
 /// The occupied connection slots, in order of admission.
 #[derive(Default)]
-struct Places {
+struct ConnectionSlots {
     begun: u64,
     by_begin: BTreeMap<u64, CancellationToken>,
 }
 
-/// One connection's slot in [`Strangers`], released on drop.
-pub(crate) struct Place {
-    places: Arc<Mutex<Places>>,
+/// One connection's slot in [`UnauthenticatedConnections`], released on drop.
+pub(crate) struct ConnectionSlot {
+    places: Arc<Mutex<ConnectionSlots>>,
     begin: u64,
     /// Cancelled when this connection is evicted in favour of a newer one.
     pub displaced: CancellationToken,
 }
 
 /// A guard that counts one authenticated connection until it is dropped.
-pub(crate) struct Open<'a>(&'a Admission);
+pub(crate) struct AuthenticatedConnectionGuard<'a>(&'a Admission);
 
-impl Strangers {
-    pub(crate) fn at_most(max: usize) -> Strangers {
-        Strangers {
+impl UnauthenticatedConnections {
+    pub(crate) fn at_most(max: usize) -> UnauthenticatedConnections {
+        UnauthenticatedConnections {
             max: max.min(descriptors::limit() / 3),
             places: Arc::default(),
         }
     }
 
     /// Allocates a slot for a new connection, and evicts the oldest connection if the set is full.
-    pub(crate) fn admit(&self) -> Place {
+    pub(crate) fn admit(&self) -> ConnectionSlot {
         let displaced = CancellationToken::new();
         let mut places = self.places.lock();
         places.begun += 1;
@@ -76,7 +76,7 @@ impl Strangers {
         {
             oldest.cancel();
         }
-        Place {
+        ConnectionSlot {
             places: self.places.clone(),
             begin,
             displaced,
@@ -91,23 +91,23 @@ impl Admission {
     }
 
     /// Counts a newly authenticated connection. Returns `None` if `limit` connections are already open.
-    pub(crate) fn enter(&self, limit: usize) -> Option<Open<'_>> {
+    pub(crate) fn enter(&self, limit: usize) -> Option<AuthenticatedConnectionGuard<'_>> {
         let admitted = self
             .open
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |open| {
                 (open < limit).then_some(open + 1)
             });
-        admitted.is_ok().then(|| Open(self))
+        admitted.is_ok().then(|| AuthenticatedConnectionGuard(self))
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.places.lock().by_begin.remove(&self.begin);
     }
 }
 
-impl Drop for Open<'_> {
+impl Drop for AuthenticatedConnectionGuard<'_> {
     fn drop(&mut self) {
         self.0.open.fetch_sub(1, Ordering::Relaxed);
     }
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn oldest_handshake_is_evicted_when_the_limit_is_reached() {
-        let strangers = Strangers::at_most(10);
+        let strangers = UnauthenticatedConnections::at_most(10);
         let handshakes: Vec<_> = (0..10).map(|_| strangers.admit()).collect();
         assert!(handshakes.iter().all(|h| !h.displaced.is_cancelled()));
         let young = strangers.admit();

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ilmenite_session::Engine;
+use ilmenite_session::NodeServices;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -15,11 +15,11 @@ use tokio_util::sync::CancellationToken;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
-pub(crate) struct Clients {
-    known: Mutex<HashMap<u64, Weak<Client>>>,
+pub(crate) struct DisconnectMonitor {
+    known: Mutex<HashMap<u64, Weak<MonitoredClient>>>,
 }
 
-pub(crate) struct Client {
+pub(crate) struct MonitoredClient {
     /// A non-blocking duplicate of the connection's socket.
     socket: TcpStream,
     /// Whether the client has a statement running.
@@ -27,12 +27,12 @@ pub(crate) struct Client {
 }
 
 /// A guard that marks a client as running a statement until it is dropped.
-pub(crate) struct Busy<'a>(&'a Client);
+pub(crate) struct BusyClientGuard<'a>(&'a MonitoredClient);
 
-impl Client {
-    pub(crate) fn busy(&self) -> Busy<'_> {
+impl MonitoredClient {
+    pub(crate) fn busy(&self) -> BusyClientGuard<'_> {
         self.busy.store(true, Ordering::Release);
-        Busy(self)
+        BusyClientGuard(self)
     }
 
     fn has_gone(&self) -> bool {
@@ -44,15 +44,15 @@ impl Client {
     }
 }
 
-impl Drop for Busy<'_> {
+impl Drop for BusyClientGuard<'_> {
     fn drop(&mut self) {
         self.0.busy.store(false, Ordering::Release);
     }
 }
 
-impl Clients {
-    pub(crate) fn add(&self, id: u64, socket: TcpStream) -> Arc<Client> {
-        let client = Arc::new(Client {
+impl DisconnectMonitor {
+    pub(crate) fn add(&self, id: u64, socket: TcpStream) -> Arc<MonitoredClient> {
+        let client = Arc::new(MonitoredClient {
             socket,
             busy: AtomicBool::new(false),
         });
@@ -61,7 +61,7 @@ impl Clients {
     }
 
     /// Interrupts the statements of disconnected clients. Runs until the server stops.
-    pub(crate) async fn watch(self: Arc<Self>, engine: Arc<Engine>, stop: CancellationToken) {
+    pub(crate) async fn watch(self: Arc<Self>, engine: Arc<NodeServices>, stop: CancellationToken) {
         while stop
             .run_until_cancelled(tokio::time::sleep(LOOK_EVERY))
             .await

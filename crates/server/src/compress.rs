@@ -21,13 +21,13 @@ const ZLIB_LEVEL: u32 = 6;
 const ZSTD_LEVEL_DEFAULT: i32 = 3;
 const ZSTD_LEVEL_MAX: i32 = 22;
 
-enum Method {
+enum CompressionMethod {
     Zlib(Box<Compress>),
     Zstd(zstd::bulk::Compressor<'static>),
 }
 
 pub(crate) struct Compression {
-    method: Method,
+    method: CompressionMethod,
     sequence: u8,
     /// Bytes that have been read from the stream but not yet decompressed.
     packed: BytesMut,
@@ -39,7 +39,7 @@ pub(crate) struct Compression {
 impl Compression {
     pub(crate) fn zlib() -> Compression {
         let compress = Compress::new(flate2::Compression::new(ZLIB_LEVEL), true);
-        Compression::by(Method::Zlib(Box::new(compress)))
+        Compression::by(CompressionMethod::Zlib(Box::new(compress)))
     }
 
     /// Creates a zstd codec. `level` is the compression level requested by the client, from 1 to 22, or 0 for
@@ -49,10 +49,12 @@ impl Compression {
             0 => ZSTD_LEVEL_DEFAULT,
             level => level.min(ZSTD_LEVEL_MAX),
         };
-        Ok(Compression::by(Method::Zstd(zstd::bulk::Compressor::new(level)?)))
+        Ok(Compression::by(CompressionMethod::Zstd(
+            zstd::bulk::Compressor::new(level)?,
+        )))
     }
 
-    fn by(method: Method) -> Compression {
+    fn by(method: CompressionMethod) -> Compression {
         Compression {
             method,
             sequence: 0,
@@ -122,7 +124,7 @@ impl Compression {
         let at = out.len();
         out.resize(at + length, 0);
         let unpacked = match &self.method {
-            Method::Zlib(_) => {
+            CompressionMethod::Zlib(_) => {
                 let mut zlib = Decompress::new(true);
                 let status = zlib
                     .decompress(piece, &mut out[at..], FlushDecompress::Finish)
@@ -132,7 +134,7 @@ impl Compression {
                     _ => return Err(damaged()),
                 }
             }
-            Method::Zstd(_) => {
+            CompressionMethod::Zstd(_) => {
                 zstd::bulk::decompress_to_buffer(piece, &mut out[at..]).map_err(|_| damaged())?
             }
         };
@@ -179,7 +181,7 @@ impl Compression {
     /// the data shorter.
     fn pack(&mut self, piece: &[u8]) -> io::Result<bool> {
         match &mut self.method {
-            Method::Zlib(zlib) => {
+            CompressionMethod::Zlib(zlib) => {
                 zlib.reset();
                 self.scratch.reserve_exact(piece.len());
                 let status = zlib
@@ -187,7 +189,7 @@ impl Compression {
                     .map_err(io::Error::other)?;
                 Ok(status == Status::StreamEnd && self.scratch.len() - HEADER_BYTES < piece.len())
             }
-            Method::Zstd(zstd) => {
+            CompressionMethod::Zstd(zstd) => {
                 let bound = zstd::zstd_safe::compress_bound(piece.len());
                 self.scratch.resize(HEADER_BYTES + bound, 0);
                 let n = zstd.compress_to_buffer(piece, &mut self.scratch[HEADER_BYTES..])?;

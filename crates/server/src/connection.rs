@@ -9,7 +9,7 @@ use ahash::AHashMap;
 use bytes::{Buf, Bytes};
 use ilmenite_base::background;
 use ilmenite_base::lanes::{self, Lane};
-use ilmenite_base::memory::{Exhausted, Held};
+use ilmenite_base::memory::{MemoryExhausted, MemoryReservation};
 use ilmenite_error::Error;
 use ilmenite_executor::{OkInfo, Spool, SpoolFiles};
 use ilmenite_planner::ResultColumn;
@@ -18,10 +18,10 @@ use ilmenite_types::{Collation, Datum};
 use mysql_common::constants::{CapabilityFlags, StatusFlags};
 use tokio_util::sync::CancellationToken;
 
-use crate::clients::Client;
-use crate::cursor::{Fetched, READ_ONLY, send_rows};
-use crate::idle::Idle;
-use crate::packet::{Malformed, PacketIo, ReadError, Reader};
+use crate::clients::MonitoredClient;
+use crate::cursor::{FetchOutcome, READ_ONLY, send_rows};
+use crate::idle::IdleTimer;
+use crate::packet::{MalformedPacket, PacketIo, ReadError, Reader};
 use crate::reply::{put_end, put_eof, put_error, put_ok};
 use crate::sink::Sink;
 use crate::values::{ParamType, put_column, read_param};
@@ -50,7 +50,7 @@ mod command {
 
 /// The protocol-level state of a prepared statement.
 #[derive(Default)]
-struct Prepared {
+struct PreparedStatementState {
     params: usize,
     /// The most recently bound parameter types. Clients send the types once and then execute many times.
     types: Vec<ParamType>,
@@ -61,7 +61,7 @@ struct Prepared {
     cursor: Option<Box<Spool>>,
 }
 
-impl Prepared {
+impl PreparedStatementState {
     /// Discards the long data and any related error. Long data applies to a single execution.
     fn reset(&mut self) {
         self.long_data = AHashMap::new();
@@ -78,7 +78,7 @@ impl Prepared {
 /// A parameter value that is sent in chunks with `COM_STMT_SEND_LONG_DATA`.
 struct LongData {
     bytes: Vec<u8>,
-    held: Held,
+    held: MemoryReservation,
 }
 
 pub(crate) struct Connection {
@@ -86,22 +86,22 @@ pub(crate) struct Connection {
     pub session: Session,
     pub capabilities: CapabilityFlags,
     /// The handle through which a disconnect during a statement is detected.
-    pub client: Arc<Client>,
+    pub client: Arc<MonitoredClient>,
     /// Cancelled when the server shuts down. The connection then closes after its current statement.
     pub stopping: CancellationToken,
-    prepared: AHashMap<u32, Prepared>,
+    prepared: AHashMap<u32, PreparedStatementState>,
     cursor_files: SpoolFiles,
 }
 
 /// The command loop's next action after a command.
-enum Next {
+enum CommandLoopAction {
     Continue,
     Close,
     ChangeUser(Bytes),
 }
 
 /// The reason why the command loop ended.
-pub(crate) enum Ended {
+pub(crate) enum CommandLoopExit {
     /// The connection must be closed. A final error packet may still be buffered for the client.
     Closed,
     ChangeUser(Bytes),
@@ -123,7 +123,7 @@ impl Connection {
         io: PacketIo,
         session: Session,
         capabilities: CapabilityFlags,
-        client: Arc<Client>,
+        client: Arc<MonitoredClient>,
         stopping: CancellationToken,
     ) -> Self {
         Connection {
@@ -138,11 +138,11 @@ impl Connection {
     }
 
     /// Serves commands until the connection ends or the client sends `COM_CHANGE_USER`.
-    pub(crate) async fn serve(&mut self) -> Ended {
+    pub(crate) async fn serve(&mut self) -> CommandLoopExit {
         // The shutdown future and the idle timer are reused across commands, because creating them costs more
         // than a short command does.
         let mut told_to_end = std::pin::pin!(told_to_end(&self.stopping, &self.session));
-        let mut idle = Idle::new(self.session.wait_timeout());
+        let mut idle = IdleTimer::new(self.session.wait_timeout());
         loop {
             self.io.reset_sequence();
             self.io.max_allowed_packet = self.session.max_allowed_packet();
@@ -157,34 +157,34 @@ impl Connection {
                 payload = self.io.read_packet() => payload,
                 _ = &mut told_to_end => {
                     self.put_err(&Error::server_shutdown());
-                    return Ended::Closed;
+                    return CommandLoopExit::Closed;
                 }
                 _ = idle.timeout() => {
                     tracing::info!(connection = self.session.id(), "closed an idle connection after wait_timeout");
-                    return Ended::Closed;
+                    return CommandLoopExit::Closed;
                 }
             };
             let payload = match payload {
                 Ok(payload) => payload,
-                Err(ReadError::Closed) => return Ended::Closed,
+                Err(ReadError::Closed) => return CommandLoopExit::Closed,
                 Err(ReadError::TooLarge) => {
                     self.put_err(&Error::packet_too_large());
-                    return Ended::Closed;
+                    return CommandLoopExit::Closed;
                 }
                 Err(ReadError::NoMemory { begin, why }) => {
                     self.passed_over(begin, why);
                     if !self.answer().await {
-                        return Ended::Closed;
+                        return CommandLoopExit::Closed;
                     }
                     continue;
                 }
                 Err(ReadError::OutOfOrder) => {
                     self.put_err(&Error::packets_out_of_order());
-                    return Ended::Closed;
+                    return CommandLoopExit::Closed;
                 }
                 Err(ReadError::Io(e)) => {
                     tracing::debug!(connection = self.session.id(), error = %e, "connection broken");
-                    return Ended::Closed;
+                    return CommandLoopExit::Closed;
                 }
             };
             self.session.command_came();
@@ -192,19 +192,19 @@ impl Connection {
                 Ok(next) => next,
                 Err(e) => {
                     tracing::debug!(connection = self.session.id(), error = %e, "connection broken");
-                    return Ended::Closed;
+                    return CommandLoopExit::Closed;
                 }
             };
             // Return to the scheduling lane for short statements, because the next command may be short even
             // if this one was long.
             lanes::change_to(Lane::Short);
             if !self.answer().await {
-                return Ended::Closed;
+                return CommandLoopExit::Closed;
             }
             match next {
-                Next::Continue => {}
-                Next::Close => return Ended::Closed,
-                Next::ChangeUser(payload) => return Ended::ChangeUser(payload),
+                CommandLoopAction::Continue => {}
+                CommandLoopAction::Close => return CommandLoopExit::Closed,
+                CommandLoopAction::ChangeUser(payload) => return CommandLoopExit::ChangeUser(payload),
             }
         }
     }
@@ -220,18 +220,18 @@ impl Connection {
         }
     }
 
-    async fn dispatch(&mut self, mut payload: Bytes) -> std::io::Result<Next> {
+    async fn dispatch(&mut self, mut payload: Bytes) -> std::io::Result<CommandLoopAction> {
         if payload.is_empty() {
             self.put_err(&Error::malformed_packet());
-            return Ok(Next::Close);
+            return Ok(CommandLoopAction::Close);
         }
         background::note_statement();
         let command = payload.get_u8();
         match command {
-            command::QUIT => return Ok(Next::Close),
+            command::QUIT => return Ok(CommandLoopAction::Close),
             command::CHANGE_USER => {
                 self.prepared.clear();
-                return Ok(Next::ChangeUser(payload));
+                return Ok(CommandLoopAction::ChangeUser(payload));
             }
             command::PING => self.put_ok(&OkInfo::default()),
             command::QUERY => self.run_text(&payload).await?,
@@ -258,16 +258,19 @@ impl Connection {
                 self.io.put(|out| out.extend_from_slice(text.as_bytes()));
             }
             command::PROCESS_INFO => {
-                return self.run_text(b"SHOW PROCESSLIST").await.map(|()| Next::Continue);
+                return self
+                    .run_text(b"SHOW PROCESSLIST")
+                    .await
+                    .map(|()| CommandLoopAction::Continue);
             }
             command::PROCESS_KILL => match Reader::new(payload).uint(4) {
                 Ok(id) => {
                     return self
                         .run_text(format!("KILL {id}").as_bytes())
                         .await
-                        .map(|()| Next::Continue);
+                        .map(|()| CommandLoopAction::Continue);
                 }
-                Err(Malformed) => self.put_err(&Error::malformed_packet()),
+                Err(MalformedPacket) => self.put_err(&Error::malformed_packet()),
             },
             command::DEBUG => self.put_eof(),
             command::SET_OPTION => match Reader::new(payload).uint(2) {
@@ -303,11 +306,11 @@ impl Connection {
                     }
                     None => self.put_err(&Error::unknown_statement_handler(id, "mysqld_stmt_reset")),
                 },
-                Err(Malformed) => self.put_err(&Error::malformed_packet()),
+                Err(MalformedPacket) => self.put_err(&Error::malformed_packet()),
             },
             _ => self.put_err(&Error::unknown_command()),
         }
-        Ok(Next::Continue)
+        Ok(CommandLoopAction::Continue)
     }
 
     /// Decodes `bytes` from the client's character set.
@@ -359,7 +362,7 @@ impl Connection {
         };
         self.prepared.insert(
             info.id,
-            Prepared {
+            PreparedStatementState {
                 params: info.params.len(),
                 ..Default::default()
             },
@@ -429,16 +432,16 @@ impl Connection {
         let killed = self.session.killed();
         let fetched = tokio::select! {
             biased;
-            () = killed.cancelled() => Fetched::Failed(Error::query_interrupted()),
+            () = killed.cancelled() => FetchOutcome::Failed(Error::query_interrupted()),
             fetched = send_rows(&mut self.io, &mut cursor, wanted) => fetched?,
         };
         let of_cursor = match fetched {
-            Fetched::AllWanted => {
+            FetchOutcome::AllWanted => {
                 prepared.cursor = Some(cursor);
                 StatusFlags::SERVER_STATUS_CURSOR_EXISTS
             }
-            Fetched::Fewer => StatusFlags::SERVER_STATUS_LAST_ROW_SENT,
-            Fetched::Failed(e) => {
+            FetchOutcome::Fewer => StatusFlags::SERVER_STATUS_LAST_ROW_SENT,
+            FetchOutcome::Failed(e) => {
                 self.put_err(&e);
                 return Ok(());
             }
@@ -455,7 +458,7 @@ impl Connection {
     /// Parses `COM_STMT_EXECUTE` and returns the statement ID, whether a cursor was requested, and the
     /// parameter values.
     fn read_execute(&mut self, r: &mut Reader) -> Result<(u32, bool, Vec<Datum>), Error> {
-        let malformed = |_: Malformed| Error::malformed_packet();
+        let malformed = |_: MalformedPacket| Error::malformed_packet();
         let id = r.uint(4).map_err(malformed)? as u32;
         let wants_cursor = r.u8().map_err(malformed)? & READ_ONLY != 0;
         let _iterations = r.uint(4).map_err(malformed)?;
@@ -542,7 +545,7 @@ impl Connection {
 
     /// Handles a command that was discarded because there was not enough memory to read it. `begin` holds the
     /// command's first bytes.
-    fn passed_over(&mut self, mut begin: Bytes, why: Exhausted) {
+    fn passed_over(&mut self, mut begin: Bytes, why: MemoryExhausted) {
         if begin.first() != Some(&command::STMT_SEND_LONG_DATA) {
             return self.put_err(&why.into());
         }

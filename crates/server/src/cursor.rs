@@ -14,7 +14,7 @@ pub(crate) const READ_ONLY: u8 = 1;
 const TURN_ROWS: u64 = 4096;
 
 /// The outcome of a cursor fetch.
-pub(crate) enum Fetched {
+pub(crate) enum FetchOutcome {
     /// All requested rows were sent. As in MySQL, this is the outcome even if they were the cursor's last
     /// rows; the next fetch detects the end.
     AllWanted,
@@ -23,18 +23,22 @@ pub(crate) enum Fetched {
 }
 
 /// Sends up to `wanted` rows from the cursor. An `Err` means that the connection is broken.
-pub(crate) async fn send_rows(io: &mut PacketIo, rows: &mut Spool, wanted: u64) -> std::io::Result<Fetched> {
+pub(crate) async fn send_rows(
+    io: &mut PacketIo,
+    rows: &mut Spool,
+    wanted: u64,
+) -> std::io::Result<FetchOutcome> {
     for count in 1..=wanted {
         let row = match rows.pop() {
             Ok(Some(row)) => row,
-            Ok(None) => return Ok(Fetched::Fewer),
-            Err(e) => return Ok(Fetched::Failed(e)),
+            Ok(None) => return Ok(FetchOutcome::Fewer),
+            Err(e) => return Ok(FetchOutcome::Failed(e)),
         };
         // A large row is charged to the connection's memory quota until it has been written.
         let held = (row.len() >= LARGE_VALUE_BYTES).then(|| io.memory.hold(row.len() as u64));
         let _held = match held.transpose() {
             Ok(held) => held,
-            Err(exhausted) => return Ok(Fetched::Failed(exhausted.into())),
+            Err(exhausted) => return Ok(FetchOutcome::Failed(exhausted.into())),
         };
         io.put(move |out| out.extend_from_slice(&row));
         io.flush_if_large().await?;
@@ -42,5 +46,5 @@ pub(crate) async fn send_rows(io: &mut PacketIo, rows: &mut Spool, wanted: u64) 
             tokio::task::yield_now().await;
         }
     }
-    Ok(Fetched::AllWanted)
+    Ok(FetchOutcome::AllWanted)
 }

@@ -21,7 +21,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, Sleep};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
-use crate::admission::{Place, Strangers};
+use crate::admission::{ConnectionSlot, UnauthenticatedConnections};
 use crate::stream::Stream;
 use crate::tls::{self, Acceptors};
 
@@ -34,18 +34,18 @@ const UNANSWERED: Duration = Duration::from_secs(120);
 /// The first byte of a TLS handshake. No HTTP request starts with this byte.
 const TLS_HANDSHAKE: u8 = 22;
 
-type Opened = Option<(Admitted, Peer)>;
+type AcceptedStatusConnection = Option<(StatusConnection, Peer)>;
 
 /// A status port connection. Its I/O fails after it is evicted by newer connections or after the `UNANSWERED`
 /// timeout.
-pub(crate) struct Admitted {
+pub(crate) struct StatusConnection {
     stream: Stream,
-    _place: Place,
+    _place: ConnectionSlot,
     displaced: Pin<Box<WaitForCancellationFutureOwned>>,
     unanswered: Pin<Box<Sleep>>,
 }
 
-impl Admitted {
+impl StatusConnection {
     fn stream(&mut self, cx: &mut Context<'_>) -> io::Result<Pin<&mut Stream>> {
         match self.displaced.as_mut().poll(cx).is_ready() || self.unanswered.as_mut().poll(cx).is_ready() {
             true => Err(io::ErrorKind::TimedOut.into()),
@@ -54,13 +54,13 @@ impl Admitted {
     }
 }
 
-impl AsyncRead for Admitted {
+impl AsyncRead for StatusConnection {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.get_mut().stream(cx)?.poll_read(cx, buf)
     }
 }
 
-impl AsyncWrite for Admitted {
+impl AsyncWrite for StatusConnection {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         let written = ready!(this.stream(cx)?.poll_write(cx, buf));
@@ -79,45 +79,50 @@ impl AsyncWrite for Admitted {
 
 /// The peer of a request, in the form that axum's `ConnectInfo` requires.
 #[derive(Clone)]
-pub(crate) struct Client(Peer);
+pub(crate) struct RequestPeer(Peer);
 
-impl Connected<IncomingStream<'_, Door>> for Client {
-    fn connect_info(stream: IncomingStream<'_, Door>) -> Client {
-        Client(stream.remote_addr().clone())
+impl Connected<IncomingStream<'_, StatusListener>> for RequestPeer {
+    fn connect_info(stream: IncomingStream<'_, StatusListener>) -> RequestPeer {
+        RequestPeer(stream.remote_addr().clone())
     }
 }
 
 /// Copies the peer into the request's extensions, where the console reads it.
 pub(crate) async fn with_peer(
-    ConnectInfo(Client(peer)): ConnectInfo<Client>,
+    ConnectInfo(RequestPeer(peer)): ConnectInfo<RequestPeer>,
     mut request: Request,
 ) -> Request {
     request.extensions_mut().insert(peer);
     request
 }
 
-pub(crate) struct Door {
+pub(crate) struct StatusListener {
     listener: TcpListener,
     tls: Arc<Acceptors>,
-    strangers: Strangers,
-    opening: FuturesUnordered<BoxFuture<'static, Opened>>,
+    strangers: UnauthenticatedConnections,
+    opening: FuturesUnordered<BoxFuture<'static, AcceptedStatusConnection>>,
 }
 
-impl Door {
-    pub(crate) fn new(listener: TcpListener, tls: Arc<Acceptors>) -> Door {
-        Door {
+impl StatusListener {
+    pub(crate) fn new(listener: TcpListener, tls: Arc<Acceptors>) -> StatusListener {
+        StatusListener {
             listener,
             tls,
-            strangers: Strangers::at_most(CONNECTIONS_MAX),
+            strangers: UnauthenticatedConnections::at_most(CONNECTIONS_MAX),
             opening: FuturesUnordered::new(),
         }
     }
 }
 
-async fn admit(place: Place, tcp: TcpStream, address: SocketAddr, tls: Arc<Acceptors>) -> Opened {
+async fn admit(
+    place: ConnectionSlot,
+    tcp: TcpStream,
+    address: SocketAddr,
+    tls: Arc<Acceptors>,
+) -> AcceptedStatusConnection {
     let opened = tokio::time::timeout(SILENT, open(tcp, address, tls));
     let (stream, peer) = place.displaced.run_until_cancelled(opened).await?.ok()?.ok()?;
-    let admitted = Admitted {
+    let admitted = StatusConnection {
         stream,
         displaced: Box::pin(place.displaced.clone().cancelled_owned()),
         _place: place,
@@ -141,11 +146,11 @@ async fn open(tcp: TcpStream, address: SocketAddr, tls: Arc<Acceptors>) -> io::R
     Ok((stream, peer))
 }
 
-impl Listener for Door {
-    type Io = Admitted;
+impl Listener for StatusListener {
+    type Io = StatusConnection;
     type Addr = Peer;
 
-    async fn accept(&mut self) -> (Admitted, Peer) {
+    async fn accept(&mut self) -> (StatusConnection, Peer) {
         loop {
             tokio::select! {
                 // Poll pending connections first, so that evicted ones are closed before more are accepted.

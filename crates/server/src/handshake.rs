@@ -13,7 +13,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::compress::Compression;
 use crate::keys::PasswordKey;
-use crate::packet::{Malformed, PacketIo, ReadError, Reader};
+use crate::packet::{MalformedPacket, PacketIo, ReadError, Reader};
 
 pub(crate) const NATIVE: &str = "mysql_native_password";
 pub(crate) const CACHING_SHA2: &str = "caching_sha2_password";
@@ -102,8 +102,8 @@ impl From<std::io::Error> for HandshakeError {
     }
 }
 
-impl From<Malformed> for HandshakeError {
-    fn from(_: Malformed) -> Self {
+impl From<MalformedPacket> for HandshakeError {
+    fn from(_: MalformedPacket) -> Self {
         HandshakeError::Malformed
     }
 }
@@ -176,7 +176,7 @@ fn text(bytes: Bytes) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-fn parse_hello(payload: Bytes) -> Result<ClientHello, Malformed> {
+fn parse_hello(payload: Bytes) -> Result<ClientHello, MalformedPacket> {
     let mut r = Reader::new(payload);
     let claimed = CapabilityFlags::from_bits_truncate(r.uint(4)? as u32);
     // Keep only the capabilities that the server also supports.
@@ -229,7 +229,7 @@ fn parse_hello(payload: Bytes) -> Result<ClientHello, Malformed> {
     })
 }
 
-fn parse_attributes(r: &mut Reader) -> Result<Vec<(String, String)>, Malformed> {
+fn parse_attributes(r: &mut Reader) -> Result<Vec<(String, String)>, MalformedPacket> {
     let mut inner = Reader::new(r.lenenc_bytes()?);
     let mut attributes = Vec::new();
     while !inner.is_empty() {
@@ -242,7 +242,7 @@ fn parse_attributes(r: &mut Reader) -> Result<Vec<(String, String)>, Malformed> 
 pub(crate) fn parse_change_user(
     payload: Bytes,
     capabilities: CapabilityFlags,
-) -> Result<ClientHello, Malformed> {
+) -> Result<ClientHello, MalformedPacket> {
     let mut r = Reader::new(payload);
     let user = text(r.zero_terminated());
     let n = r.u8()? as usize;
@@ -289,7 +289,7 @@ async fn switch(io: &mut PacketIo, plugin: &str, nonce: &[u8; NONCE_BYTES]) -> R
 }
 
 /// The credentials that the client presented.
-pub(crate) enum Proof {
+pub(crate) enum AuthResponse {
     /// An empty password.
     Empty,
     /// The client's response to the server's nonce, computed with `plugin`.
@@ -303,15 +303,15 @@ pub(crate) async fn prove(
     hello: &ClientHello,
     plugin: &'static str,
     nonce: &[u8; NONCE_BYTES],
-) -> Result<Proof, HandshakeError> {
+) -> Result<AuthResponse, HandshakeError> {
     let response = if hello.plugin == plugin || (hello.plugin.is_empty() && plugin == NATIVE) {
         hello.auth_response.clone()
     } else {
         switch(io, plugin, nonce).await?
     };
     Ok(match &response[..] {
-        [] | [0] => Proof::Empty,
-        _ => Proof::Scramble { plugin, response },
+        [] | [0] => AuthResponse::Empty,
+        _ => AuthResponse::Scramble { plugin, response },
     })
 }
 

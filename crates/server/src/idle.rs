@@ -7,15 +7,15 @@ use tokio::time::{Instant, Sleep};
 
 /// Tracks how long a connection has been waiting for a command. To avoid resetting the timer on every
 /// command, a timer that would fire too early is left alone and is rescheduled when it fires.
-pub(crate) struct Idle {
+pub(crate) struct IdleTimer {
     began: Instant,
     limit: Duration,
     timer: Pin<Box<Sleep>>,
 }
 
-impl Idle {
+impl IdleTimer {
     pub(crate) fn new(limit: Duration) -> Self {
-        Idle {
+        IdleTimer {
             began: Instant::now(),
             limit,
             timer: Box::pin(tokio::time::sleep(limit)),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use ilmenite_base::memory::{Exhausted, Held, LARGE_VALUE_BYTES, Tracker};
+use ilmenite_base::memory::{LARGE_VALUE_BYTES, MemoryExhausted, MemoryReservation, MemoryTracker};
 use rustls::ServerConnection;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -35,7 +35,7 @@ pub(crate) enum ReadError {
     /// remains usable.
     NoMemory {
         begin: Bytes,
-        why: Exhausted,
+        why: MemoryExhausted,
     },
     Io(io::Error),
 }
@@ -60,7 +60,7 @@ pub(crate) struct PacketIo {
     /// The time limit for the client to accept one write (`net_write_timeout`).
     pub write_timeout: Duration,
     /// The connection's memory tracker, to which large packets are charged.
-    pub memory: Arc<Tracker>,
+    pub memory: Arc<MemoryTracker>,
     /// The compression codec, set after the handshake if the client requested compression.
     compression: Option<Compression>,
 }
@@ -120,7 +120,7 @@ impl PacketIo {
 
     pub(crate) async fn read_packet(&mut self) -> Result<Bytes, ReadError> {
         let mut whole: Option<BytesMut> = None;
-        let mut held: Option<Held> = None;
+        let mut held: Option<MemoryReservation> = None;
         loop {
             self.fill(4, whole.is_none()).await?;
             let length = self.announced();
@@ -190,7 +190,7 @@ impl PacketIo {
 
     /// Reads and discards the rest of a payload, starting at a packet header. Only the payload's first bytes
     /// are retained, in the returned error.
-    async fn pass_over(&mut self, mut begin: Vec<u8>, why: Exhausted) -> ReadError {
+    async fn pass_over(&mut self, mut begin: Vec<u8>, why: MemoryExhausted) -> ReadError {
         let mut pass = async || {
             loop {
                 self.fill(4, false).await?;
@@ -380,7 +380,7 @@ pub(crate) struct Reader {
 
 /// The error for a packet that does not match the format of its command.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Malformed;
+pub(crate) struct MalformedPacket;
 
 impl Reader {
     pub(crate) fn new(payload: Bytes) -> Self {
@@ -391,36 +391,36 @@ impl Reader {
         self.rest.is_empty()
     }
 
-    pub(crate) fn bytes(&mut self, n: usize) -> Result<Bytes, Malformed> {
+    pub(crate) fn bytes(&mut self, n: usize) -> Result<Bytes, MalformedPacket> {
         if n > self.rest.len() {
-            return Err(Malformed);
+            return Err(MalformedPacket);
         }
         Ok(self.rest.split_to(n))
     }
 
-    pub(crate) fn uint(&mut self, n: usize) -> Result<u64, Malformed> {
+    pub(crate) fn uint(&mut self, n: usize) -> Result<u64, MalformedPacket> {
         let bytes = self.bytes(n)?;
         let mut le = [0; 8];
         le[..n].copy_from_slice(&bytes);
         Ok(u64::from_le_bytes(le))
     }
 
-    pub(crate) fn u8(&mut self) -> Result<u8, Malformed> {
+    pub(crate) fn u8(&mut self) -> Result<u8, MalformedPacket> {
         Ok(self.uint(1)? as u8)
     }
 
-    pub(crate) fn lenenc_int(&mut self) -> Result<u64, Malformed> {
+    pub(crate) fn lenenc_int(&mut self) -> Result<u64, MalformedPacket> {
         match self.u8()? {
             n @ 0..=250 => Ok(n as u64),
             0xfc => self.uint(2),
             0xfd => self.uint(3),
             0xfe => self.uint(8),
-            _ => Err(Malformed),
+            _ => Err(MalformedPacket),
         }
     }
 
-    pub(crate) fn lenenc_bytes(&mut self) -> Result<Bytes, Malformed> {
-        let n = usize::try_from(self.lenenc_int()?).map_err(|_| Malformed)?;
+    pub(crate) fn lenenc_bytes(&mut self) -> Result<Bytes, MalformedPacket> {
+        let n = usize::try_from(self.lenenc_int()?).map_err(|_| MalformedPacket)?;
         self.bytes(n)
     }
 
@@ -464,15 +464,15 @@ mod tests {
         }
         assert_eq!(
             Reader::new(Bytes::from_static(&[0xfc, 1])).lenenc_int(),
-            Err(Malformed)
+            Err(MalformedPacket)
         );
         assert_eq!(
             Reader::new(Bytes::from_static(&[0xfb])).lenenc_int(),
-            Err(Malformed)
+            Err(MalformedPacket)
         );
         assert_eq!(
             Reader::new(Bytes::from_static(&[5, 1, 2])).lenenc_bytes(),
-            Err(Malformed)
+            Err(MalformedPacket)
         );
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use axum::http::{HeaderMap, HeaderValue, header};
 use ilmenite_catalog::WakeTransport;
-use ilmenite_session::{Engine, same};
+use ilmenite_session::{NodeServices, same};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const IDLE: Duration = Duration::from_secs(60);
@@ -27,7 +27,7 @@ pub(crate) fn client(idle_connections: usize) -> Result<reqwest::Client, String>
 }
 
 /// Returns whether the request carries the cluster secret, which proves that a node sent it.
-pub(crate) fn is_of_a_node(engine: &Engine, headers: &HeaderMap) -> bool {
+pub(crate) fn is_of_a_node(engine: &NodeServices, headers: &HeaderMap) -> bool {
     let shown = headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
     let secret = shown.and_then(|shown| shown.strip_prefix(b"Bearer "));
     secret.is_some_and(|secret| same(secret, engine.secret().as_bytes()))

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use ilmenite_base::lanes::Lanes;
 use ilmenite_console::ConsoleConfig;
 use ilmenite_error::Error;
-use ilmenite_session::{Caller, ConnectionInfo, Engine, Session};
+use ilmenite_session::{Caller, ConnectionInfo, NodeServices, Session};
 use ilmenite_tls::PemFiles;
 use mysql_common::constants::CapabilityFlags;
 use thiserror::Error as ThisError;
@@ -17,11 +17,11 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::admission::{Admission, Open};
-use crate::clients::Clients;
-use crate::connection::{Connection, Ended};
-use crate::door::Door;
-use crate::handshake::{self, ClientHello, HandshakeError, NONCE_BYTES, Proof};
+use crate::admission::{Admission, AuthenticatedConnectionGuard};
+use crate::clients::DisconnectMonitor;
+use crate::connection::{CommandLoopExit, Connection};
+use crate::door::StatusListener;
+use crate::handshake::{self, AuthResponse, ClientHello, HandshakeError, NONCE_BYTES};
 use crate::keys::PasswordKey;
 use crate::packet::{PacketIo, ReadError};
 use crate::peers::HttpWake;
@@ -71,25 +71,25 @@ pub enum ServerError {
 
 /// A running server.
 pub struct Server {
-    engine: Arc<Engine>,
+    engine: Arc<NodeServices>,
     address: SocketAddr,
     status_address: SocketAddr,
     stop: CancellationToken,
     connections: TaskTracker,
 }
 
-struct Shared {
-    engine: Arc<Engine>,
+struct SharedServerState {
+    engine: Arc<NodeServices>,
     tls: Arc<Acceptors>,
     key: Arc<PasswordKey>,
     stop: CancellationToken,
     admission: Admission,
-    clients: Arc<Clients>,
+    clients: Arc<DisconnectMonitor>,
 }
 
 impl Server {
     pub fn start(
-        engine: Arc<Engine>,
+        engine: Arc<NodeServices>,
         config: ServerConfig,
     ) -> BoxFuture<'static, Result<Server, ServerError>> {
         Box::pin(async move {
@@ -106,7 +106,7 @@ impl Server {
             engine.listens_at(address);
             let stop = CancellationToken::new();
             let connections = TaskTracker::new();
-            let shared = Arc::new(Shared {
+            let shared = Arc::new(SharedServerState {
                 engine: engine.clone(),
                 tls: tls.clone(),
                 key: Arc::default(),
@@ -124,7 +124,7 @@ impl Server {
                 metrics_token: config.metrics_token,
                 stop: stop.clone(),
             };
-            let door = Door::new(status_listener, shared.tls.clone());
+            let door = StatusListener::new(status_listener, shared.tls.clone());
             tokio::spawn(status::serve(door, console));
             tokio::spawn(webhook::run(engine.clone(), stop.clone()));
             tokio::spawn(accept(
@@ -209,7 +209,12 @@ fn listen_at(address: SocketAddr) -> std::io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-async fn accept(listener: TcpListener, shared: Arc<Shared>, connections: TaskTracker, statements: Lanes) {
+async fn accept(
+    listener: TcpListener,
+    shared: Arc<SharedServerState>,
+    connections: TaskTracker,
+    statements: Lanes,
+) {
     loop {
         let accepted = tokio::select! {
             _ = shared.stop.cancelled() => return,
@@ -240,7 +245,11 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>, connections: TaskTra
     }
 }
 
-async fn serve(shared: &Arc<Shared>, tcp: TcpStream, peer: SocketAddr) -> Result<(), HandshakeError> {
+async fn serve(
+    shared: &Arc<SharedServerState>,
+    tcp: TcpStream,
+    peer: SocketAddr,
+) -> Result<(), HandshakeError> {
     tcp.set_nodelay(true)?;
     let keepalive = socket2::TcpKeepalive::new()
         .with_time(KEEPALIVE_IDLE)
@@ -295,13 +304,13 @@ async fn serve(shared: &Arc<Shared>, tcp: TcpStream, peer: SocketAddr) -> Result
     }
     loop {
         match connection.serve().await {
-            Ended::Closed => {
+            CommandLoopExit::Closed => {
                 // Close the session first, so that its locks are released even if the client is not reading.
                 connection.session.close().await;
                 connection.io.shutdown().await;
                 return Ok(());
             }
-            Ended::ChangeUser(payload) => {
+            CommandLoopExit::ChangeUser(payload) => {
                 connection.session.close().await;
                 let hello = handshake::parse_change_user(payload, connection.capabilities)?;
                 let nonce = handshake::nonce();
@@ -328,7 +337,7 @@ async fn serve(shared: &Arc<Shared>, tcp: TcpStream, peer: SocketAddr) -> Result
 /// Authenticates a client and opens its session. Returns `None` if the client was rejected, after sending it
 /// the error.
 async fn authenticate(
-    shared: &Arc<Shared>,
+    shared: &Arc<SharedServerState>,
     io: &mut PacketIo,
     hello: &ClientHello,
     nonce: &[u8; NONCE_BYTES],
@@ -350,14 +359,14 @@ async fn refuse(io: &mut PacketIo, error: &Error, capabilities: CapabilityFlags)
     io.shutdown().await;
 }
 
-fn enter<'a>(shared: &'a Shared, session: &Session) -> Option<Open<'a>> {
+fn enter<'a>(shared: &'a SharedServerState, session: &Session) -> Option<AuthenticatedConnectionGuard<'a>> {
     shared
         .admission
         .enter(Session::max_connections(&shared.engine, Some(session)))
 }
 
 async fn try_authenticate(
-    shared: &Arc<Shared>,
+    shared: &Arc<SharedServerState>,
     io: &mut PacketIo,
     hello: &ClientHello,
     nonce: &[u8; NONCE_BYTES],
@@ -379,18 +388,18 @@ async fn try_authenticate(
         return Ok(Err(Error::client_too_old_for_plugin()));
     }
     let proof = handshake::prove(io, hello, login.plugin(), nonce).await?;
-    let with_password = !matches!(proof, Proof::Empty);
+    let with_password = !matches!(proof, AuthResponse::Empty);
     let proved = match proof {
-        Proof::Empty => login.is_passwordless(),
-        Proof::Scramble {
+        AuthResponse::Empty => login.is_passwordless(),
+        AuthResponse::Scramble {
             plugin: handshake::NATIVE,
             response,
         } => login.verify_native(nonce, &response),
-        Proof::Scramble { response, .. } if login.verify_fast(nonce, &response) => {
+        AuthResponse::Scramble { response, .. } if login.verify_fast(nonce, &response) => {
             handshake::put_fast_auth_ok(io);
             true
         }
-        Proof::Scramble { .. } => {
+        AuthResponse::Scramble { .. } => {
             let password = handshake::full_auth(io, nonce, &shared.key).await?;
             login.verify_password(&password).await
         }

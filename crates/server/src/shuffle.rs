@@ -17,7 +17,7 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use ilmenite_base::rng;
 use ilmenite_ddl::ShuffleTransport;
-use ilmenite_session::Engine;
+use ilmenite_session::NodeServices;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::hmac;
 use tokio::sync::Semaphore;
@@ -35,11 +35,11 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 const IDLE_CONNECTIONS: usize = 8;
 
 #[derive(Clone)]
-struct Seal(hmac::Key);
+struct ShuffleCipher(hmac::Key);
 
-impl Seal {
-    fn new(secret: &str) -> Seal {
-        Seal(hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()))
+impl ShuffleCipher {
+    fn new(secret: &str) -> ShuffleCipher {
+        ShuffleCipher(hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()))
     }
 
     /// Derives the key and nonce for the message with this salt. A fixed nonce is safe because each key is
@@ -71,17 +71,17 @@ pub(crate) struct HttpShuffle {
     client: reqwest::Client,
     /// The cluster secret, which authenticates this node to the other nodes.
     secret: String,
-    seal: Seal,
+    seal: ShuffleCipher,
 }
 
 impl HttpShuffle {
-    pub(crate) fn new(engine: &Engine) -> Result<HttpShuffle, String> {
+    pub(crate) fn new(engine: &NodeServices) -> Result<HttpShuffle, String> {
         Ok(HttpShuffle {
             // The client is not shared with wake-up requests, because a connection is driven by the threads
             // that opened it, and index build threads may be throttled.
             client: client(IDLE_CONNECTIONS)?,
             secret: engine.secret().to_owned(),
-            seal: Seal::new(engine.shuffle_secret()),
+            seal: ShuffleCipher::new(engine.shuffle_secret()),
         })
     }
 }
@@ -106,23 +106,26 @@ impl ShuffleTransport for HttpShuffle {
     }
 }
 
-pub(crate) struct Receiver {
-    engine: Arc<Engine>,
-    seal: Seal,
+pub(crate) struct ShuffleEndpoint {
+    engine: Arc<NodeServices>,
+    seal: ShuffleCipher,
     bodies: Semaphore,
 }
 
-impl Receiver {
-    pub(crate) fn new(engine: Arc<Engine>) -> Arc<Receiver> {
-        Arc::new(Receiver {
-            seal: Seal::new(engine.shuffle_secret()),
+impl ShuffleEndpoint {
+    pub(crate) fn new(engine: Arc<NodeServices>) -> Arc<ShuffleEndpoint> {
+        Arc::new(ShuffleEndpoint {
+            seal: ShuffleCipher::new(engine.shuffle_secret()),
             bodies: Semaphore::new(MAX_BODIES),
             engine,
         })
     }
 }
 
-pub(crate) async fn receive(State(at): State<Arc<Receiver>>, request: Request) -> (StatusCode, String) {
+pub(crate) async fn receive(
+    State(at): State<Arc<ShuffleEndpoint>>,
+    request: Request,
+) -> (StatusCode, String) {
     if !is_of_a_node(&at.engine, request.headers()) {
         return (StatusCode::UNAUTHORIZED, String::new());
     }
@@ -144,11 +147,11 @@ pub(crate) async fn receive(State(at): State<Arc<Receiver>>, request: Request) -
 #[cfg(test)]
 #[test]
 fn messages_are_encrypted_and_tampering_is_detected() {
-    let (seal, message) = (Seal::new("secret"), b"values of rows".to_vec());
+    let (seal, message) = (ShuffleCipher::new("secret"), b"values of rows".to_vec());
     let body = seal.close(message.clone()).unwrap();
     assert!(!body.starts_with(&message));
     assert_ne!(seal.close(message.clone()).unwrap(), body);
-    assert_eq!(Seal::new("another").open(body.clone()), None);
+    assert_eq!(ShuffleCipher::new("another").open(body.clone()), None);
     for at in 0..body.len() {
         let mut changed = body.clone();
         changed[at] ^= 1;

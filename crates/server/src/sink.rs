@@ -14,7 +14,7 @@ use mysql_common::constants::{CapabilityFlags, StatusFlags};
 
 use crate::packet::{PacketIo, ReadError, put_lenenc_int};
 use crate::reply::{put_end, put_eof, put_ok};
-use crate::values::{Sent, conversion, put_binary_row, put_column, put_text_row};
+use crate::values::{ResultEncoding, conversion, put_binary_row, put_column, put_text_row};
 
 /// The initial buffer capacity for a row, which is enough for most rows apart from their large values.
 const ROW_BYTES: usize = 256;
@@ -29,7 +29,7 @@ pub(crate) struct Sink<'a> {
     /// The cursor that receives the rows instead of the client, if any. Column definitions are sent only
     /// after all rows are spooled, so that a failed statement returns an error and no cursor.
     pub cursor: Option<&'a mut Spool>,
-    sent: Sent,
+    sent: ResultEncoding,
     scratch: Vec<u8>,
     /// Whether the client is still sending a `LOAD DATA LOCAL` file.
     file_goes_on: bool,
@@ -51,7 +51,7 @@ impl<'a> Sink<'a> {
             session: session.status(),
             binary,
             cursor: None,
-            sent: Sent::default(),
+            sent: ResultEncoding::default(),
             scratch: Vec::new(),
             file_goes_on: false,
             broken: None,
@@ -117,7 +117,7 @@ impl ResultSink for Sink<'_> {
         let charsets = columns
             .iter()
             .map(|column| conversion(&column.field_type, collation));
-        self.sent = Sent {
+        self.sent = ResultEncoding {
             columns: columns.clone(),
             charsets: match charsets.clone().any(|charset| charset.is_some()) {
                 true => charsets.collect(),
@@ -179,7 +179,7 @@ impl ResultSink for Sink<'_> {
             }
             self.io.put(|out| put_end(out, capabilities, &info, of_cursor));
         }
-        self.sent = Sent::default();
+        self.sent = ResultEncoding::default();
         if info.more_results
             && let Err(e) = self.io.flush_if_large().await
         {

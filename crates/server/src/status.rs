@@ -11,18 +11,18 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use ilmenite_console::ConsoleConfig;
 use ilmenite_ddl::{BuildCost, JobRow};
-use ilmenite_session::Engine;
+use ilmenite_session::NodeServices;
 use prometheus::TextEncoder;
 use serde_json::json;
 
-use crate::door::{Client, Door, with_peer};
+use crate::door::{RequestPeer, StatusListener, with_peer};
 use crate::peers::is_of_a_node;
 use crate::shuffle;
 
 /// The number of finished jobs listed in addition to all active jobs, as in ADMIN SHOW DDL JOBS.
 const HISTORY_JOBS: usize = 100;
 
-pub(crate) async fn serve(door: Door, config: ConsoleConfig) {
+pub(crate) async fn serve(door: StatusListener, config: ConsoleConfig) {
     let (engine, stop) = (config.engine.clone(), config.stop.clone());
     let figures = Router::new()
         .route("/status", get(status))
@@ -32,12 +32,12 @@ pub(crate) async fn serve(door: Door, config: ConsoleConfig) {
         .with_state(engine.clone());
     let of_nodes = Router::new()
         .route(shuffle::PATH, post(shuffle::receive))
-        .with_state(shuffle::Receiver::new(engine.clone()))
+        .with_state(shuffle::ShuffleEndpoint::new(engine.clone()))
         .route("/wake/{topics}", post(woken))
         .with_state(engine);
     let console = ilmenite_console::router(config, figures);
     let app = console.layer(map_request(with_peer)).merge(of_nodes);
-    let served = axum::serve(door, app.into_make_service_with_connect_info::<Client>())
+    let served = axum::serve(door, app.into_make_service_with_connect_info::<RequestPeer>())
         .with_graceful_shutdown(async move { stop.cancelled().await })
         .await;
     if let Err(e) = served {
@@ -45,13 +45,17 @@ pub(crate) async fn serve(door: Door, config: ConsoleConfig) {
     }
 }
 
-async fn status(State(engine): State<Arc<Engine>>) -> Response {
+async fn status(State(engine): State<Arc<NodeServices>>) -> Response {
     Json(engine.status_json().await).into_response()
 }
 
 /// Handles another node's notification that shared state may have changed. The notification is only a hint,
 /// but it triggers reads from the store, so it requires the cluster secret.
-async fn woken(State(engine): State<Arc<Engine>>, Path(topics): Path<u8>, headers: HeaderMap) -> StatusCode {
+async fn woken(
+    State(engine): State<Arc<NodeServices>>,
+    Path(topics): Path<u8>,
+    headers: HeaderMap,
+) -> StatusCode {
     if !is_of_a_node(&engine, &headers) {
         return StatusCode::UNAUTHORIZED;
     }
@@ -66,14 +70,14 @@ async fn metrics() -> Response {
     }
 }
 
-async fn jobs(State(engine): State<Arc<Engine>>) -> Response {
+async fn jobs(State(engine): State<Arc<NodeServices>>) -> Response {
     match engine.ddl.jobs(HISTORY_JOBS).await {
         Ok(jobs) => Json(jobs.iter().map(job_json).collect::<Vec<_>>()).into_response(),
         Err(e) => failure(e),
     }
 }
 
-async fn job(State(engine): State<Arc<Engine>>, Path(id): Path<i64>) -> Response {
+async fn job(State(engine): State<Arc<NodeServices>>, Path(id): Path<i64>) -> Response {
     match engine.ddl.job(id).await {
         Ok(Some(job)) => Json(job_json(&job)).into_response(),
         Ok(None) => (

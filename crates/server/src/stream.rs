@@ -29,7 +29,7 @@ pub(crate) fn take_read(buffer: &mut BytesMut, length: usize) -> BytesMut {
 
 pub(crate) enum Stream {
     Plain(TcpStream),
-    Tls(Box<TlsStream<Rewound>>),
+    Tls(Box<TlsStream<ReplayStream>>),
 }
 
 impl Stream {
@@ -48,18 +48,18 @@ impl Stream {
                 "cannot start TLS on a connection that already uses TLS",
             ));
         };
-        let stream = acceptor.accept(Rewound { read, tcp }).await?;
+        let stream = acceptor.accept(ReplayStream { read, tcp }).await?;
         Ok(Stream::Tls(Box::new(stream)))
     }
 }
 
 /// A TCP stream that first replays bytes that were already read from it.
-pub(crate) struct Rewound {
+pub(crate) struct ReplayStream {
     read: Bytes,
     tcp: TcpStream,
 }
 
-impl AsyncRead for Rewound {
+impl AsyncRead for ReplayStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         if this.read.is_empty() {
@@ -72,7 +72,7 @@ impl AsyncRead for Rewound {
     }
 }
 
-impl AsyncWrite for Rewound {
+impl AsyncWrite for ReplayStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.get_mut().tcp).poll_write(cx, buf)
     }

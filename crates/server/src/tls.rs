@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ilmenite_session::{ClientCertificate, TlsClient};
-use ilmenite_tls::{Clients, Fresh, PemFiles, server_config};
+use ilmenite_tls::{ClientCertPolicy, PemFiles, ReloadableTls, server_config};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ProtocolVersion, ServerConnection};
 use tokio_rustls::TlsAcceptor;
@@ -13,7 +13,7 @@ use crate::certificate;
 
 /// The reloadable TLS acceptor for new connections. If no certificate is configured, it uses a self-signed
 /// certificate generated at startup.
-pub(crate) type Acceptors = Fresh<TlsAcceptor>;
+pub(crate) type Acceptors = ReloadableTls<TlsAcceptor>;
 
 pub(crate) fn acceptor(files: &PemFiles) -> Result<TlsAcceptor, String> {
     let identity = match files.identity()? {
@@ -29,7 +29,7 @@ pub(crate) fn acceptor(files: &PemFiles) -> Result<TlsAcceptor, String> {
     // whether one is needed.
     let clients = files
         .authorities()?
-        .map_or(Clients::ShowNothing, Clients::MayShow);
+        .map_or(ClientCertPolicy::ShowNothing, ClientCertPolicy::MayShow);
     Ok(TlsAcceptor::from(Arc::new(server_config(identity, clients)?)))
 }
 

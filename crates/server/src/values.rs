@@ -10,7 +10,7 @@ use ilmenite_types::{
     Charset, Collation, DateFlags, Datum, Decimal, Duration, FieldFlags, FieldType, Time, TimeKind, TypeCode,
 };
 
-use crate::packet::{Malformed, Reader, put_lenenc_bytes, put_lenenc_int};
+use crate::packet::{MalformedPacket, Reader, put_lenenc_bytes, put_lenenc_int};
 
 /// The `decimals` value that MySQL reports for FLOAT and DOUBLE without a scale. It means that the number of
 /// digits varies.
@@ -114,18 +114,18 @@ fn display_bytes(ft: &FieldType, collation: Collation) -> u32 {
 /// The columns of a result set and the target character set of each column. `charsets` is empty if no column
 /// needs conversion.
 #[derive(Default)]
-pub(crate) struct Sent {
+pub(crate) struct ResultEncoding {
     pub columns: Arc<[ResultColumn]>,
     pub charsets: Vec<Option<&'static Charset>>,
 }
 
-impl Sent {
+impl ResultEncoding {
     fn charset(&self, at: usize) -> Option<&'static Charset> {
         self.charsets.get(at).copied().flatten()
     }
 }
 
-pub(crate) fn put_text_row(out: &mut Vec<u8>, row: &[Datum], sent: &Sent, scratch: &mut Vec<u8>) {
+pub(crate) fn put_text_row(out: &mut Vec<u8>, row: &[Datum], sent: &ResultEncoding, scratch: &mut Vec<u8>) {
     for (at, (datum, column)) in row.iter().zip(&*sent.columns).enumerate() {
         put_text_value(out, datum, &column.field_type, sent.charset(at), scratch);
     }
@@ -153,7 +153,7 @@ fn put_text_value(
     }
 }
 
-pub(crate) fn put_binary_row(out: &mut Vec<u8>, row: &[Datum], sent: &Sent, scratch: &mut Vec<u8>) {
+pub(crate) fn put_binary_row(out: &mut Vec<u8>, row: &[Datum], sent: &ResultEncoding, scratch: &mut Vec<u8>) {
     out.push(0);
     let bitmap = out.len();
     out.resize(bitmap + (sent.columns.len() + 9) / 8, 0);
@@ -278,7 +278,7 @@ impl ParamType {
 
 /// Reads one parameter value. The value is not converted here; the statement converts it as it would a
 /// literal.
-pub(crate) fn read_param(r: &mut Reader, param: ParamType) -> Result<Datum, Malformed> {
+pub(crate) fn read_param(r: &mut Reader, param: ParamType) -> Result<Datum, MalformedPacket> {
     let int = |value: i64, unsigned_value: u64| match param.unsigned {
         true => Datum::UInt(unsigned_value),
         false => Datum::Int(value),
@@ -295,15 +295,15 @@ pub(crate) fn read_param(r: &mut Reader, param: ParamType) -> Result<Datum, Malf
         11 => read_duration(r)?,
         0 | 246 => {
             let text = r.lenenc_bytes()?;
-            let text = std::str::from_utf8(&text).map_err(|_| Malformed)?;
-            Datum::Decimal(Decimal::parse(text).map_err(|_| Malformed)?)
+            let text = std::str::from_utf8(&text).map_err(|_| MalformedPacket)?;
+            Datum::Decimal(Decimal::parse(text).map_err(|_| MalformedPacket)?)
         }
         15 | 16 | 245 | 247..=255 => Datum::Bytes(r.lenenc_bytes()?),
-        _ => return Err(Malformed),
+        _ => return Err(MalformedPacket),
     })
 }
 
-fn read_time(r: &mut Reader, code: u8) -> Result<Datum, Malformed> {
+fn read_time(r: &mut Reader, code: u8) -> Result<Datum, MalformedPacket> {
     let n = r.u8()?;
     let (mut date, mut clock, mut micros) = ([0u64; 3], [0u64; 3], 0);
     if n >= 4 {
@@ -317,7 +317,7 @@ fn read_time(r: &mut Reader, code: u8) -> Result<Datum, Malformed> {
     }
     let offset_minutes = if n == 13 { Some(r.uint(2)? as i16) } else { None };
     if !matches!(n, 0 | 4 | 7 | 11 | 13) {
-        return Err(Malformed);
+        return Err(MalformedPacket);
     }
     let fields = [date[0], date[1], date[2], clock[0], clock[1], clock[2]].map(|n| n as u16);
     let kind = if code == 10 {
@@ -327,7 +327,7 @@ fn read_time(r: &mut Reader, code: u8) -> Result<Datum, Malformed> {
     };
     let fsp = if micros != 0 { 6 } else { 0 };
     let time = Time::from_fields(kind, fields, micros as u32, fsp, DateFlags::ZEROS);
-    let time = time.map_err(|_| Malformed)?;
+    let time = time.map_err(|_| MalformedPacket)?;
     Ok(match offset_minutes {
         None => Datum::Time(time),
         // Pass a time with a zone offset as a string in datetime literal syntax.
@@ -338,15 +338,15 @@ fn read_time(r: &mut Reader, code: u8) -> Result<Datum, Malformed> {
     })
 }
 
-fn read_duration(r: &mut Reader) -> Result<Datum, Malformed> {
+fn read_duration(r: &mut Reader) -> Result<Datum, MalformedPacket> {
     let n = r.u8()?;
     if !matches!(n, 0 | 8 | 12) {
-        return Err(Malformed);
+        return Err(MalformedPacket);
     }
     if n == 0 {
         return Duration::from_micros(0, 0)
             .map(Datum::Duration)
-            .map_err(|_| Malformed);
+            .map_err(|_| MalformedPacket);
     }
     let negative = r.u8()? != 0;
     let days = r.uint(4)?;
@@ -357,5 +357,5 @@ fn read_duration(r: &mut Reader) -> Result<Datum, Malformed> {
     let signed = if negative { -total } else { total };
     Duration::from_micros(signed, if micros != 0 { 6 } else { 0 })
         .map(Datum::Duration)
-        .map_err(|_| Malformed)
+        .map_err(|_| MalformedPacket)
 }

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use ilmenite_base::metrics::{IntCounterVec, counters};
 use ilmenite_base::{ErrorClass, RetryPolicy};
-use ilmenite_ddl::{Delays, JobEvent};
+use ilmenite_ddl::{DelayTracker, JobEvent};
 use ilmenite_error::{Error, Result};
-use ilmenite_session::{Engine, WebhookTarget};
+use ilmenite_session::{NodeServices, WebhookTarget};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::redirect::Policy;
 use ring::hmac;
@@ -42,7 +42,7 @@ static EVENTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
 });
 
 /// Delivers events and detects delayed jobs until the server stops.
-pub(crate) async fn run(engine: Arc<Engine>, stop: CancellationToken) {
+pub(crate) async fn run(engine: Arc<NodeServices>, stop: CancellationToken) {
     // The two loops run concurrently, so that a hanging target does not prevent delayed jobs from being
     // detected.
     stop.run_until_cancelled(futures::future::join(
@@ -53,12 +53,12 @@ pub(crate) async fn run(engine: Arc<Engine>, stop: CancellationToken) {
 }
 
 /// Returns the webhook target, or `None` if no webhook is configured or this node is not the DDL owner.
-fn target(engine: &Engine) -> Option<WebhookTarget> {
+fn target(engine: &NodeServices) -> Option<WebhookTarget> {
     engine.catalog.owner_term().and_then(|_| engine.webhook())
 }
 
-async fn look_for_delays(engine: &Engine) {
-    let mut delays = Delays::default();
+async fn look_for_delays(engine: &NodeServices) {
+    let mut delays = DelayTracker::default();
     loop {
         tokio::time::sleep(POLL).await;
         if target(engine).is_some()
@@ -69,7 +69,7 @@ async fn look_for_delays(engine: &Engine) {
     }
 }
 
-async fn deliver_all(engine: &Engine) {
+async fn deliver_all(engine: &NodeServices) {
     loop {
         match deliver_oldest(engine).await {
             Ok(true) => continue,
@@ -81,7 +81,7 @@ async fn deliver_all(engine: &Engine) {
 }
 
 /// Delivers the oldest queued events and returns whether there were any.
-async fn deliver_oldest(engine: &Engine) -> Result<bool> {
+async fn deliver_oldest(engine: &NodeServices) -> Result<bool> {
     let Some(to) = target(engine) else {
         return Ok(false);
     };
@@ -115,7 +115,7 @@ async fn deliver_oldest(engine: &Engine) -> Result<bool> {
     Ok(!events.is_empty())
 }
 
-async fn message(engine: &Engine, event: &JobEvent) -> Result<String> {
+async fn message(engine: &NodeServices, event: &JobEvent) -> Result<String> {
     let job = engine.ddl.job(event.job_id).await?;
     let message = json!({
         "id": event.at.0.to_string(),

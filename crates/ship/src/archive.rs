@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ilmenite_base::{ErrorClass, RetryPolicy, rng};
-use ilmenite_embedded::Position;
+use ilmenite_embedded::LogPosition;
 use ilmenite_sort::{Error as SortError, ObjectStorage, StorageErrorKind};
 use ilmenite_store::Timestamp;
 use serde::de::DeserializeOwned;
@@ -49,8 +49,8 @@ pub(crate) struct Segment {
     /// The id of the data directory that wrote the segment.
     pub writer: String,
     /// The log position at which the segment's records start. It equals `to` if the segment is empty.
-    pub from: Position,
-    pub to: Position,
+    pub from: LogPosition,
+    pub to: LogPosition,
     /// All commits up to this timestamp are in this segment or an earlier one.
     pub until: Timestamp,
     /// How long the writer may serve requests after it started writing this segment. `None` means
@@ -61,7 +61,7 @@ pub(crate) struct Segment {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     pub name: String,
-    pub position: Position,
+    pub position: LogPosition,
     /// An upper bound on the commit timestamps in the base backup.
     pub ts: Timestamp,
     /// The first segment that may contain records newer than the base backup.

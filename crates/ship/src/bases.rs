@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use ilmenite_base::{background, clock};
-use ilmenite_embedded::{Base, StoreLog};
+use ilmenite_embedded::{BaseBackupReader, StoreLog};
 use tokio::sync::mpsc;
 
 use crate::archive::{Archive, Manifest, new_base_name};
@@ -30,7 +30,7 @@ const LOOK: Duration = Duration::from_millis(100);
 /// Writes and expires base backups in an endless loop. `next` is the number of the segment that is being
 /// written or will be written next.
 pub(crate) async fn keep(archive: Archive, log: StoreLog, next: Arc<AtomicU64>, retention: Duration) {
-    let keeper = Keeper {
+    let keeper = BaseBackupManager {
         archive,
         log,
         next,
@@ -48,14 +48,14 @@ pub(crate) async fn keep(archive: Archive, log: StoreLog, next: Arc<AtomicU64>, 
     }
 }
 
-struct Keeper {
+struct BaseBackupManager {
     archive: Archive,
     log: StoreLog,
     next: Arc<AtomicU64>,
     retention: Duration,
 }
 
-impl Keeper {
+impl BaseBackupManager {
     /// Deletes expired data, waits until a new base backup is due, and writes it.
     async fn round(&self) -> Result<()> {
         let timeline = self.log.end().timeline;
@@ -180,7 +180,7 @@ impl Keeper {
 
 /// Reads a base backup on a low-priority thread and sends each part's records to the returned channel. An
 /// empty part marks the end.
-fn read(mut base: Base) -> Result<mpsc::Receiver<Result<Vec<u8>>>> {
+fn read(mut base: BaseBackupReader) -> Result<mpsc::Receiver<Result<Vec<u8>>>> {
     let (sender, receiver) = mpsc::channel(1);
     let thread = std::thread::Builder::new()
         .name("log-base".into())

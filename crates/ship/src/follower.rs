@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use ilmenite_embedded::{EmbeddedOptions, Position, Replica};
+use ilmenite_embedded::{EmbeddedOptions, LogPosition, Replica};
 use ilmenite_sort::ObjectStorage;
 use ilmenite_store::Timestamp;
 use tokio::sync::Notify;
@@ -30,7 +30,7 @@ struct Follower {
     archive: Archive,
     /// The replica, shared with the blocking threads that apply records. Only one thread uses it at a time.
     replica: Arc<Mutex<Replica>>,
-    position: Option<Position>,
+    position: Option<LogPosition>,
     /// All commits up to this timestamp have been applied.
     until: Timestamp,
     /// The number of the next segment to read. `last` is the header of the segment before it.
@@ -40,7 +40,7 @@ struct Follower {
 
 /// The reason why the follower stopped applying segments.
 #[derive(PartialEq)]
-enum End {
+enum ApplyOutcome {
     OfLog,
     /// The target timestamp was reached.
     Reached,
@@ -69,7 +69,7 @@ impl Follower {
         blocking(move || work(&mut *replica.lock().map_err(|_| panicked())?)).await
     }
 
-    async fn reached(&mut self, position: Position, ts: Timestamp) -> Result<()> {
+    async fn reached(&mut self, position: LogPosition, ts: Timestamp) -> Result<()> {
         self.with(move |replica| Ok(replica.reached(position, ts)?))
             .await?;
         self.position = Some(position);
@@ -99,26 +99,26 @@ impl Follower {
 
     /// Applies the available segments up to the timestamp `until`, fetching `ahead` segments concurrently. If
     /// `ahead` is 1, at most one segment is applied.
-    async fn apply_segments(&mut self, until: Timestamp, ahead: usize) -> Result<End> {
+    async fn apply_segments(&mut self, until: Timestamp, ahead: usize) -> Result<ApplyOutcome> {
         let archive = self.archive.clone();
         let segments = stream::iter(self.next..).map(|number| archive.segment(number));
         let mut segments = segments.buffered(ahead);
         while let Some(Some((segment, packed))) = segments.next().await.transpose()? {
-            if self.apply(&segment, packed, until).await? == End::Reached {
-                return Ok(End::Reached);
+            if self.apply(&segment, packed, until).await? == ApplyOutcome::Reached {
+                return Ok(ApplyOutcome::Reached);
             }
             (self.next, self.last) = (segment.number + 1, Some(segment));
             if ahead == 1 {
                 break;
             }
         }
-        Ok(End::OfLog)
+        Ok(ApplyOutcome::OfLog)
     }
 
-    async fn apply(&mut self, segment: &Segment, packed: Bytes, until: Timestamp) -> Result<End> {
+    async fn apply(&mut self, segment: &Segment, packed: Bytes, until: Timestamp) -> Result<ApplyOutcome> {
         let Some(at) = self.position.filter(|at| segment.to.has_reached(*at)) else {
             // The segment was already applied, or it belongs to another timeline.
-            return Ok(End::OfLog);
+            return Ok(ApplyOutcome::OfLog);
         };
         let Some(known) = at.offset.checked_sub(segment.from.offset) else {
             let text = format!("records are missing before '{}'", segment_path(segment.number));
@@ -131,7 +131,7 @@ impl Follower {
                 Ok(replica.apply(records.get(known as usize..).unwrap_or_default(), until)?)
             };
             offset += self.with(apply).await? as u64;
-            self.reached(Position { offset, ..at }, segment.until.min(until))
+            self.reached(LogPosition { offset, ..at }, segment.until.min(until))
                 .await?;
             self.with(|replica| Ok(replica.collect_garbage()?)).await?;
         }
@@ -141,7 +141,11 @@ impl Follower {
         } else {
             self.until.max(segment.until)
         };
-        Ok(if is_reached { End::Reached } else { End::OfLog })
+        Ok(if is_reached {
+            ApplyOutcome::Reached
+        } else {
+            ApplyOutcome::OfLog
+        })
     }
 
     /// Closes the replica's data directory.
@@ -189,17 +193,17 @@ pub async fn restore(
     let applied = async {
         follower.load(base).await?;
         match follower.apply_segments(wanted, SEGMENTS_AHEAD).await? {
-            End::Reached => Ok(follower.until),
-            End::OfLog if follower.next <= last.number => Err(Error::Hole(format!(
+            ApplyOutcome::Reached => Ok(follower.until),
+            ApplyOutcome::OfLog if follower.next <= last.number => Err(Error::Hole(format!(
                 "'{}' is missing",
                 segment_path(follower.next)
             ))),
-            End::OfLog if last.to.timeline != base.position.timeline => Err(out_of_reach(
+            ApplyOutcome::OfLog if last.to.timeline != base.position.timeline => Err(out_of_reach(
                 "has a gap at the requested time; the last restorable time before the gap is",
                 follower.until,
             )),
-            End::OfLog if until.is_none() => Ok(follower.until),
-            End::OfLog => Err(out_of_reach("ends at", follower.until)),
+            ApplyOutcome::OfLog if until.is_none() => Ok(follower.until),
+            ApplyOutcome::OfLog => Err(out_of_reach("ends at", follower.until)),
         }
     };
     let applied = pinned(storage, base.ts, applied).await;
@@ -225,7 +229,7 @@ pub struct Standby {
 }
 
 /// The state that a standby uses to decide when to take over from the leader.
-struct Watch {
+struct LeaderMonitor {
     /// The time at which the standby last saw a new segment.
     quiet_since: Instant,
     reviewed: Option<Instant>,
@@ -273,7 +277,7 @@ impl Standby {
     /// Applies segments until this directory has taken over the log.
     async fn follow(&self, follower: &mut Follower) -> Result<()> {
         let name = writer(&self.path)?;
-        let mut watch = Watch {
+        let mut watch = LeaderMonitor {
             quiet_since: Instant::now(),
             reviewed: None,
             is_told: false,
@@ -303,7 +307,12 @@ impl Standby {
 
     /// Polls the log once, and takes over if a failover is due. Returns the delay before the next poll, or
     /// `None` after taking over.
-    async fn look(&self, follower: &mut Follower, watch: &mut Watch, name: &str) -> Result<Option<Duration>> {
+    async fn look(
+        &self,
+        follower: &mut Follower,
+        watch: &mut LeaderMonitor,
+        name: &str,
+    ) -> Result<Option<Duration>> {
         let before = follower.next;
         let is_astray = |last: &Segment| follower.position.is_none_or(|at| at.timeline != last.to.timeline);
         let reviews = watch.reviewed.is_none_or(|at| at.elapsed() >= REVIEW)

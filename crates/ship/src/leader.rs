@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use ilmenite_base::metrics::{IntGauge, gauge};
 use ilmenite_base::{RetryPolicy, clock, rng};
-use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore, LogOptions, Position, StoreLog, log_directory};
+use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore, LogOptions, LogPosition, StoreLog, log_directory};
 use ilmenite_sort::RetryEvent;
 use ilmenite_store::{Store, Timestamp};
 use tokio_util::sync::CancellationToken;
@@ -240,7 +240,7 @@ impl Shipper {
                 epoch,
                 writer,
                 from: records.from,
-                to: Position {
+                to: LogPosition {
                     offset: records.from.offset + records.bytes.len() as u64,
                     ..records.from
                 },

@@ -16,7 +16,7 @@ use crate::{Error, Leader, ShipOptions, Standby, restore};
 
 type Rows = BTreeMap<Bytes, Bytes>;
 
-struct World {
+struct ShippingFixture {
     dir: tempfile::TempDir,
     ship: ShipOptions,
     /// The faults injected into the first leader's object store requests.
@@ -33,15 +33,15 @@ fn options() -> EmbeddedOptions {
     }
 }
 
-impl World {
-    fn new() -> World {
+impl ShippingFixture {
+    fn new() -> ShippingFixture {
         let dir = tempfile::tempdir().unwrap();
         let uri = format!(
             "file://{}/objects?encryption-key={}",
             dir.path().display(),
             "5a".repeat(32)
         );
-        World {
+        ShippingFixture {
             ship: ShipOptions {
                 interval: Duration::from_millis(10),
                 ..ShipOptions::new(ObjectStorage::from_uri(&uri).unwrap())
@@ -202,7 +202,7 @@ async fn change(store: &EmbeddedStore, rng: &mut StdRng) {
 /// standby takes over with the latest state and fences the old leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_point_in_time_restores_and_standby_has_latest_state() {
-    let (world, rng) = (World::new(), &mut StdRng::seed_from_u64(23));
+    let (world, rng) = (ShippingFixture::new(), &mut StdRng::seed_from_u64(23));
     let before = EmbeddedStore::open(world.path("first"), options()).unwrap();
     for _ in 0..20 {
         change(&before, rng).await;
@@ -262,7 +262,7 @@ async fn every_point_in_time_restores_and_standby_has_latest_state() {
 /// restore into the gap is refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn commits_continue_during_an_object_store_outage() {
-    let mut world = World::new();
+    let mut world = ShippingFixture::new();
     world.ship.spool_bytes = 64 << 10;
     let leader = world.lead().await;
     shipped(&leader).await;
@@ -302,7 +302,7 @@ async fn commits_continue_during_an_object_store_outage() {
 /// Changes made while log shipping was off reach the standby through a new base backup.
 #[tokio::test(flavor = "multi_thread")]
 async fn unlogged_changes_trigger_a_new_base_backup() {
-    let world = World::new();
+    let world = ShippingFixture::new();
     let leader = world.lead().await;
     shipped(&leader).await;
     let standby = world.standby("second");
@@ -332,7 +332,7 @@ async fn unlogged_changes_trigger_a_new_base_backup() {
 #[tokio::test(flavor = "multi_thread")]
 async fn partitioned_leader_stops_before_the_standby_takes_over() {
     for sync in [false, true] {
-        let mut world = World::new();
+        let mut world = ShippingFixture::new();
         (world.ship.sync, world.ship.lease) = (sync, Some(Duration::from_secs(3)));
         let leader = world.lead().await;
         put(&leader.store, "t1a", "shipped").await.unwrap();
@@ -355,7 +355,7 @@ async fn partitioned_leader_stops_before_the_standby_takes_over() {
 /// object.
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_error_names_the_missing_or_corrupt_object() {
-    let world = World::new();
+    let world = ShippingFixture::new();
     let leader = world.lead().await;
     for at in 0..4 {
         shipped(&leader).await;
@@ -392,7 +392,7 @@ async fn restore_error_names_the_missing_or_corrupt_object() {
 /// restored.
 #[tokio::test(flavor = "multi_thread")]
 async fn retention_deletes_old_data_and_keeps_recent_points_restorable() {
-    let mut world = World::new();
+    let mut world = ShippingFixture::new();
     world.ship.retention = Duration::from_millis(600);
     let leader = world.lead().await;
     let (early, mut history) = (world.path("objects/log/00000000/0000000000000004"), Vec::new());
@@ -423,7 +423,7 @@ async fn retention_deletes_old_data_and_keeps_recent_points_restorable() {
 /// The retention policy must not delete a base backup or segments while a restore is reading them.
 #[tokio::test(flavor = "multi_thread")]
 async fn retention_keeps_data_that_a_restore_is_reading() {
-    let mut world = World::new();
+    let mut world = ShippingFixture::new();
     let leader = world.lead().await;
     until("there is a base", || {
         leader.store.shipping().unwrap().since > Timestamp::ZERO
@@ -485,7 +485,7 @@ fn copy(from: &std::path::Path, to: &std::path::Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stale_copy_of_the_leader_directory_cannot_become_leader() {
-    let world = World::new();
+    let world = ShippingFixture::new();
     for older in ["by a start", "by a commit"] {
         let leader = world.lead().await;
         put(&leader.store, "t1a", older).await.unwrap();
@@ -513,7 +513,7 @@ async fn stale_copy_of_the_leader_directory_cannot_become_leader() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn late_base_backup_from_old_leader_does_not_hide_new_commits() {
-    let world = World::new();
+    let world = ShippingFixture::new();
     let leader = world.lead().await;
     shipped(&leader).await;
     leader.close(Duration::from_secs(60)).await.unwrap();
@@ -540,7 +540,7 @@ async fn late_base_backup_from_old_leader_does_not_hide_new_commits() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_base_backup_is_rewritten() {
-    let mut world = World::new();
+    let mut world = ShippingFixture::new();
     world.ship.retention = Duration::from_secs(16);
     let leader = world.lead().await;
     shipped(&leader).await;

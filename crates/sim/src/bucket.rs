@@ -10,7 +10,7 @@ use bytes::Bytes;
 use ilmenite_sort::{Backend, BackendError, BackendResult, ObjectEntry, StorageErrorKind};
 
 use crate::link::{Link, Target};
-use crate::objects::{Objects, Trouble};
+use crate::objects::{BucketFault, BucketState};
 use crate::world::World;
 
 /// A node's client for the simulated bucket.
@@ -60,7 +60,7 @@ impl SimObjects {
         &self,
         op: Op,
         path: &str,
-        effect: impl FnOnce(&mut Objects) -> BackendResult<T>,
+        effect: impl FnOnce(&mut BucketState) -> BackendResult<T>,
     ) -> BackendResult<T> {
         let rates = self.world.rates();
         self.world.travel(rates.object_slow).await;
@@ -76,8 +76,8 @@ impl SimObjects {
             let mut objects = self.world.objects.lock();
             objects.requests += 1;
             let trouble = match (self.prefix.is_empty(), objects.trouble) {
-                (true, trouble) | (false, trouble @ Trouble::Full) => trouble,
-                (false, _) => Trouble::None,
+                (true, trouble) | (false, trouble @ BucketFault::Full) => trouble,
+                (false, _) => BucketFault::None,
             };
             match refused(op, trouble) {
                 Some(error) => Err(error),
@@ -109,17 +109,17 @@ impl SimObjects {
 }
 
 /// Returns the error, if any, with which the object store rejects a request during the given fault.
-fn refused(op: Op, trouble: Trouble) -> Option<BackendError> {
+fn refused(op: Op, trouble: BucketFault) -> Option<BackendError> {
     use StorageErrorKind as Kind;
     let writes = op == Op::Put;
     let (kind, text) = match trouble {
-        Trouble::None | Trouble::ListingLag => return None,
-        Trouble::Down => (Kind::Transient, "503 SlowDown: please reduce your request rate"),
-        Trouble::ReadOnly if writes => (Kind::Permission, "403 AccessDenied"),
-        Trouble::NoDelete if op == Op::Delete => (Kind::Permission, "403 AccessDenied"),
-        Trouble::BucketGone => (Kind::NotFound, "404 NoSuchBucket"),
-        Trouble::Full if writes => (Kind::OutOfSpace, "no space left on device (os error 28)"),
-        Trouble::ReadOnly | Trouble::NoDelete | Trouble::Full => return None,
+        BucketFault::None | BucketFault::ListingLag => return None,
+        BucketFault::Down => (Kind::Transient, "503 SlowDown: please reduce your request rate"),
+        BucketFault::ReadOnly if writes => (Kind::Permission, "403 AccessDenied"),
+        BucketFault::NoDelete if op == Op::Delete => (Kind::Permission, "403 AccessDenied"),
+        BucketFault::BucketGone => (Kind::NotFound, "404 NoSuchBucket"),
+        BucketFault::Full if writes => (Kind::OutOfSpace, "no space left on device (os error 28)"),
+        BucketFault::ReadOnly | BucketFault::NoDelete | BucketFault::Full => return None,
     };
     Some(BackendError::new(kind, format!("simulated: {text}")))
 }

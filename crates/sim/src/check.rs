@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ilmenite_catalog::{MetaReader, TableInfo};
 use ilmenite_codec::key::decode_table_id;
-use ilmenite_ddl::{AlterAction, DdlError, DdlStatement, IndexSpec, Job, JobState, Reversible};
+use ilmenite_ddl::{AlterAction, DdlError, DdlStatement, IndexSpec, Job, JobState, ReversibleChange};
 use ilmenite_store::Timestamp;
 use ilmenite_table::{IndexCodec, check_table_at};
 use rand::Rng;
@@ -411,7 +411,7 @@ fn duplicate_was_there(sim: &Sim, job: &Job, entry: &str, key: &str) -> bool {
     let mut specs = actions.iter().filter_map(|action| match action {
         AlterAction::AddIndex(spec) => Some(spec),
         AlterAction::Undo(undo) => match &undo.change {
-            Reversible::DropIndex(_, spec) => Some(&**spec),
+            ReversibleChange::DropIndex(_, spec) => Some(&**spec),
             _ => None,
         },
         _ => None,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ilmenite_catalog::{TableId, TableInfo, TableRef};
-use ilmenite_store::memory::{Memory, Refused};
+use ilmenite_store::memory::{LockRefusal, MemoryStoreModel};
 use ilmenite_store::{
     Check, CommitRequest, Error, GcHold, KeyRange, LockRequest, Mutation, Region, Result, ScanOptions,
     Timestamp,
@@ -25,7 +25,7 @@ const MAX_TXN_AGE: Duration = Duration::from_secs(120);
 
 /// The deliberate bugs that are enabled in the simulated store. Each flag implements a `Mutation`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Broken {
+pub struct InjectedStoreBugs {
     pub ignores_preconditions: bool,
     pub ignores_max_commit_ts: bool,
     /// Serves the last readable table definition to a node that cannot parse the current definition.
@@ -47,8 +47,8 @@ pub struct Txn {
 }
 
 #[derive(Default)]
-pub struct Core {
-    pub memory: Memory,
+pub struct SimStoreState {
+    pub memory: MemoryStoreModel,
     last: u64,
     /// The offset of the store's clock from the simulation's clock, in milliseconds.
     pub time_off_ms: i64,
@@ -138,7 +138,7 @@ pub fn outline(table: &TableInfo) -> String {
 }
 
 /// The outcome of an attempt to lock a set of keys.
-pub enum Locked {
+pub enum SimLockOutcome {
     /// All keys were locked. Contains their newest values.
     Yes(Vec<Option<Bytes>>),
     /// Another transaction holds the lock on this key.
@@ -146,24 +146,24 @@ pub enum Locked {
 }
 
 /// The effects of a successful commit.
-pub struct Committed {
+pub struct SimCommitEffects {
     pub commit_ts: Timestamp,
     pub changes: Vec<SchemaChange>,
     pub violation: Option<String>,
 }
 
-impl Core {
+impl SimStoreState {
     /// Creates the store. With an odd seed, it emulates TiKV's Lock records. With an even seed, it writes no
     /// Lock records, like the embedded store.
-    pub fn new(seed: u64) -> Core {
-        let mut core = Core::default();
+    pub fn new(seed: u64) -> SimStoreState {
+        let mut core = SimStoreState::default();
         core.memory.lock_records = (seed % 2 == 1).then(Default::default);
         core
     }
 
     /// Returns a stored value as the node receives it, after applying any injected fault that affects table
     /// definitions.
-    pub fn arrives(&self, link: &Link, broken: Broken, key: &[u8], value: Bytes) -> Option<Bytes> {
+    pub fn arrives(&self, link: &Link, broken: InjectedStoreBugs, key: &[u8], value: Bytes) -> Option<Bytes> {
         if table_in(key).is_none() {
             return Some(value);
         }
@@ -209,7 +209,12 @@ impl Core {
         start_ts
     }
 
-    pub fn commit(&mut self, request: CommitRequest, broken: Broken, now_ms: u64) -> Result<Committed> {
+    pub fn commit(
+        &mut self,
+        request: CommitRequest,
+        broken: InjectedStoreBugs,
+        now_ms: u64,
+    ) -> Result<SimCommitEffects> {
         let start_ts = request.start_ts;
         let Some(txn) = self.txns.get(&start_ts) else {
             // The transaction was already rolled back, so a delayed commit has no effect.
@@ -262,7 +267,7 @@ impl Core {
                 now.map_or("nothing".into(), outline)
             ))
         });
-        Ok(Committed {
+        Ok(SimCommitEffects {
             commit_ts,
             changes,
             violation,
@@ -311,14 +316,14 @@ impl Core {
     }
 
     /// Acquires all requested locks, or returns the blocking transaction.
-    pub fn lock(&mut self, request: &LockRequest) -> Result<Locked> {
+    pub fn lock(&mut self, request: &LockRequest) -> Result<SimLockOutcome> {
         if self.txns.get(&request.start_ts).is_none_or(|txn| txn.expired) {
             return Err(Error::Aborted("the transaction's locks expired".into()));
         }
         match self.memory.lock(request) {
-            Ok(values) => Ok(Locked::Yes(values)),
-            Err(Refused::Conflict(error)) => Err(error),
-            Err(Refused::Held { key, holder }) => Ok(Locked::HeldBy(holder, key)),
+            Ok(values) => Ok(SimLockOutcome::Yes(values)),
+            Err(LockRefusal::Conflict(error)) => Err(error),
+            Err(LockRefusal::Held { key, holder }) => Ok(SimLockOutcome::HeldBy(holder, key)),
         }
     }
 

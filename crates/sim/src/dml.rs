@@ -22,12 +22,12 @@ use crate::table::{self, Change, Decoder, Values};
 /// A transaction's writes so far and whether it is committing. This is stored outside the transaction so that
 /// it survives a crash of the node.
 #[derive(Default)]
-struct Intent {
+struct ClientWriteSet {
     writes: BTreeMap<RowKey, Option<Values>>,
     committing: bool,
 }
 
-enum End {
+enum ClientTxnOutcome {
     Committed,
     RolledBack,
     Unknown,
@@ -41,23 +41,23 @@ pub async fn client(sim: Arc<Sim>, me: usize, seed: u64) {
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
-        let intent = Mutex::new(Intent::default());
+        let intent = Mutex::new(ClientWriteSet::default());
         let end = tokio::select! {
             biased;
             () = node.killed.cancelled() => match intent.lock().committing {
-                true => End::Unknown,
-                false => End::RolledBack,
+                true => ClientTxnOutcome::Unknown,
+                false => ClientTxnOutcome::RolledBack,
             },
             end = transaction(&sim, &node, me, &mut rng, &intent) => end,
         };
         let writes = std::mem::take(&mut intent.lock().writes);
         match end {
-            End::Committed => {
+            ClientTxnOutcome::Committed => {
                 sim.oracle.acknowledged(&writes);
                 sim.commits.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             }
-            End::RolledBack => {}
-            End::Unknown => sim.oracle.unknown(&writes),
+            ClientTxnOutcome::RolledBack => {}
+            ClientTxnOutcome::Unknown => sim.oracle.unknown(&writes),
         }
         let think = rng.random_range(0..=sim.settings.dml.think_ms);
         tokio::time::sleep(Duration::from_millis(think)).await;
@@ -69,7 +69,7 @@ struct Client<'a> {
     sim: &'a Sim,
     node: &'a Node,
     me: usize,
-    intent: &'a Mutex<Intent>,
+    intent: &'a Mutex<ClientWriteSet>,
     mode: TxnMode,
     txn: Transaction,
     /// The pins on table definitions. This field is declared after `txn` because the transaction must end
@@ -79,7 +79,13 @@ struct Client<'a> {
     tables: Vec<TableRef>,
 }
 
-async fn transaction(sim: &Sim, node: &Node, me: usize, rng: &mut StdRng, intent: &Mutex<Intent>) -> End {
+async fn transaction(
+    sim: &Sim,
+    node: &Node,
+    me: usize,
+    rng: &mut StdRng,
+    intent: &Mutex<ClientWriteSet>,
+) -> ClientTxnOutcome {
     let mode = if rng.random_bool(0.25) {
         TxnMode::Optimistic
     } else {
@@ -88,7 +94,7 @@ async fn transaction(sim: &Sim, node: &Node, me: usize, rng: &mut StdRng, intent
     let pins = node.catalog.pins(me as u64 + 1, "root");
     pins.set_statement("a client's statement".into());
     let Ok(txn) = Transaction::begin(&node.store, mode).await else {
-        return End::RolledBack;
+        return ClientTxnOutcome::RolledBack;
     };
     let mut client = Client {
         sim,
@@ -112,7 +118,7 @@ async fn transaction(sim: &Sim, node: &Node, me: usize, rng: &mut StdRng, intent
         }
         if !client.statement(number, table, rng).await {
             drop(client.txn.rollback().await);
-            return End::RolledBack;
+            return ClientTxnOutcome::RolledBack;
         }
         let pause = if lingers { 1500 } else { sim.settings.dml.think_ms };
         if rng.random_bool(0.5) {
@@ -121,7 +127,7 @@ async fn transaction(sim: &Sim, node: &Node, me: usize, rng: &mut StdRng, intent
     }
     if rng.random_bool(0.1) || intent.lock().writes.is_empty() {
         drop(client.txn.rollback().await);
-        return End::RolledBack;
+        return ClientTxnOutcome::RolledBack;
     }
     client.commit().await
 }
@@ -191,34 +197,34 @@ impl Client<'_> {
         true
     }
 
-    async fn commit(mut self) -> End {
+    async fn commit(mut self) -> ClientTxnOutcome {
         let (sim, node) = (self.sim, self.node);
         if let Err(error) = ilmenite_table::write_locked_keys(&mut self.txn, &self.tables).await {
             judge_error(sim, node, &error);
-            return End::RolledBack;
+            return ClientTxnOutcome::RolledBack;
         }
         let options = match self.pins.commit_options() {
             Ok(options) => options,
             Err(_) => {
                 drop(self.txn.rollback().await);
-                return End::RolledBack;
+                return ClientTxnOutcome::RolledBack;
             }
         };
         let start_ts = self.txn.start_ts();
         sim.world.expect_versions(start_ts, &self.tables);
         self.intent.lock().committing = true;
         match self.txn.commit(options).await {
-            Ok(_) => End::Committed,
+            Ok(_) => ClientTxnOutcome::Committed,
             Err(StoreError::Undetermined(_)) => {
                 self.pins.linger(&node.store, start_ts, options.max_commit_ts);
-                End::Unknown
+                ClientTxnOutcome::Unknown
             }
             Err(error) => {
                 if matches!(error, StoreError::CommitTooLate { .. }) {
                     node.catalog.lease_refused();
                 }
                 judge_error(sim, node, &WriteError::Store(error));
-                End::RolledBack
+                ClientTxnOutcome::RolledBack
             }
         }
     }

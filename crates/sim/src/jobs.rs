@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use ilmenite_catalog::{Name, SchemaState};
 use ilmenite_ddl::{
-    AlterAction, DdlError, DdlStatement, IndexSpec, Job, JobChange, JobId, JobRequest, JobSettings, JobState,
-    Stage, Verify,
+    AlterAction, DdlError, DdlStatement, IndexSpec, Job, JobChange, JobId, JobRequest, JobSettings, JobStage,
+    JobState, VerifyLevel,
 };
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -230,7 +230,7 @@ async fn steer(sim: &Sim, node: &Node, job: &Job, rng: &mut StdRng) {
     let result = match rng.random_range(0..10) {
         0..2 if sim.settings.cancels => cancel(sim, node, id).await,
         0..4 => first(node.ddl.pause(&[id]).await),
-        _ if job.stage == Stage::Postponed => first(node.ddl.complete(&[id]).await),
+        _ if job.stage == JobStage::Postponed => first(node.ddl.complete(&[id]).await),
         4..8 => first(node.ddl.resume(&[id]).await),
         _ => {
             let change = JobChange {
@@ -260,7 +260,7 @@ fn first(results: Vec<(JobId, Result<(), DdlError>)>) -> Result<(), DdlError> {
 /// Resumes paused jobs and completes postponed jobs, as an operator would.
 pub async fn resume_all(sim: &Sim, node: &Node) {
     for job in live_jobs(sim) {
-        if job.stage == Stage::Postponed {
+        if job.stage == JobStage::Postponed {
             let completed = first(node.ddl.complete(&[job.id]).await);
             sim.world
                 .log
@@ -279,7 +279,7 @@ pub async fn resume_all(sim: &Sim, node: &Node) {
 pub fn plain_settings() -> JobSettings {
     JobSettings {
         cloud_storage_uri: "s3://bucket/prefix".into(),
-        verify: Verify::Full,
+        verify: VerifyLevel::Full,
         ..JobSettings::default()
     }
 }

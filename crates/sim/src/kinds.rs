@@ -14,7 +14,7 @@ use crate::world::World;
 
 /// Overrides for the size parameters that task planners use.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Sizes {
+pub struct PlannerSizeOverrides {
     /// The memory per slot assumed when planning merge-sort. A small value forces a merge-sort step.
     pub merge_budget_bytes: Option<u64>,
     /// The minimum size of an ingest subtask, in bytes.
@@ -23,13 +23,13 @@ pub struct Sizes {
 
 pub fn wrap(
     kinds: Vec<Arc<dyn TaskKind>>,
-    sizes: Sizes,
+    sizes: PlannerSizeOverrides,
     mutation: Option<Mutation>,
     world: &Arc<World>,
     link: &Arc<Link>,
 ) -> Vec<Arc<dyn TaskKind>> {
     let wrap = |inner| -> Arc<dyn TaskKind> {
-        Arc::new(Wrapped {
+        Arc::new(SimTaskKind {
             inner,
             sizes,
             mutation,
@@ -40,22 +40,22 @@ pub fn wrap(
     kinds.into_iter().map(wrap).collect()
 }
 
-struct Wrapped {
+struct SimTaskKind {
     inner: Arc<dyn TaskKind>,
-    sizes: Sizes,
+    sizes: PlannerSizeOverrides,
     mutation: Option<Mutation>,
     world: Arc<World>,
     link: Arc<Link>,
 }
 
-impl Wrapped {
+impl SimTaskKind {
     fn breaks(&self, mutation: Mutation) -> bool {
         self.mutation == Some(mutation)
     }
 }
 
 #[async_trait]
-impl TaskKind for Wrapped {
+impl TaskKind for SimTaskKind {
     fn name(&self) -> &'static str {
         self.inner.name()
     }

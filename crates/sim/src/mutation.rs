@@ -2,7 +2,7 @@
 //! Each bug is injected into the simulated store or into a wrapped task kind, so the code under test needs no
 //! test switches.
 
-use crate::core::Broken;
+use crate::core::InjectedStoreBugs;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Mutation {
@@ -44,8 +44,8 @@ impl Mutation {
         Mutation::LockRecordsLeft,
     ];
 
-    pub fn broken_store(self) -> Broken {
-        Broken {
+    pub fn broken_store(self) -> InjectedStoreBugs {
+        InjectedStoreBugs {
             ignores_preconditions: self == Mutation::NoFencing,
             ignores_max_commit_ts: self == Mutation::NoLeaseCheck,
             shows_old_definitions: self == Mutation::GoesOnWriting,

@@ -13,7 +13,7 @@ use crate::core::LOCK_TTL;
 use crate::link::Target;
 use crate::newer;
 use crate::node::Node;
-use crate::objects::Trouble;
+use crate::objects::BucketFault;
 use crate::sim::Sim;
 
 /// Injects random faults for the configured duration, and then waits until all faults have ended.
@@ -196,7 +196,7 @@ pub fn move_regions(sim: &Sim, rng: &mut StdRng) {
 }
 
 /// Splits regions at up to `n` random table keys.
-pub fn split_regions(core: &mut crate::core::Core, n: usize, rng: &mut StdRng) {
+pub fn split_regions(core: &mut crate::core::SimStoreState, n: usize, rng: &mut StdRng) {
     let keys: Vec<_> = core
         .memory
         .data
@@ -211,28 +211,28 @@ pub fn split_regions(core: &mut crate::core::Core, n: usize, rng: &mut StdRng) {
     }
 }
 
-fn object_trouble(sim: &Sim, rng: &mut StdRng) -> Option<Trouble> {
+fn object_trouble(sim: &Sim, rng: &mut StdRng) -> Option<BucketFault> {
     let troubles = sim.settings.troubles;
     let mut choices = Vec::new();
     if troubles.object_outages {
-        choices.push(Trouble::Down);
+        choices.push(BucketFault::Down);
     }
     if troubles.listing_lag {
-        choices.push(Trouble::ListingLag);
+        choices.push(BucketFault::ListingLag);
     }
     if troubles.object_refusals {
         choices.extend([
-            Trouble::ReadOnly,
-            Trouble::NoDelete,
-            Trouble::BucketGone,
-            Trouble::Full,
+            BucketFault::ReadOnly,
+            BucketFault::NoDelete,
+            BucketFault::BucketGone,
+            BucketFault::Full,
         ]);
     }
     (!choices.is_empty()).then(|| choices[rng.random_range(0..choices.len())])
 }
 
-async fn distress(sim: Arc<Sim>, trouble: Trouble, lasts: Duration) {
-    if sim.world.objects.lock().trouble != Trouble::None {
+async fn distress(sim: Arc<Sim>, trouble: BucketFault, lasts: Duration) {
+    if sim.world.objects.lock().trouble != BucketFault::None {
         return;
     }
     sim.world.log.event(&[308, trouble as u64], || {
@@ -240,6 +240,6 @@ async fn distress(sim: Arc<Sim>, trouble: Trouble, lasts: Duration) {
     });
     sim.world.objects.lock().set_trouble(trouble);
     tokio::time::sleep(lasts).await;
-    sim.world.objects.lock().set_trouble(Trouble::None);
+    sim.world.objects.lock().set_trouble(BucketFault::None);
     sim.world.log.event(&[309], || "OBJECT STORE recovered".into());
 }

@@ -15,7 +15,7 @@ use ilmenite_catalog::{
     TableInfo,
 };
 use ilmenite_codec::key::{decode_record_handle, record_range};
-use ilmenite_ddl::Stage;
+use ilmenite_ddl::JobStage;
 use ilmenite_store::{Check, CommitOptions, Transaction, TxnMode, run_txn};
 use ilmenite_table::IndexCodec;
 use serde_json::{Value, json};
@@ -37,12 +37,12 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>
 /// Makes a table unreadable for the duration `lasts`, counted from when all nodes have seen the change. If
 /// `adds` is set, also adds an index, unless a job is running on the table.
 pub async fn visit(sim: Arc<Sim>, number: usize, lasts: Duration, adds: bool) {
-    if let Err(error) = Visit::run(&sim, number, lasts, adds).await {
+    if let Err(error) = NewerVersionChange::run(&sim, number, lasts, adds).await {
         sim.violation(format!("the simulated newer version failed: {error}"));
     }
 }
 
-struct Visit<'a> {
+struct NewerVersionChange<'a> {
     sim: &'a Sim,
     schema_id: i64,
     /// The original table definition.
@@ -54,7 +54,7 @@ struct Visit<'a> {
     job_id: i64,
 }
 
-impl<'a> Visit<'a> {
+impl<'a> NewerVersionChange<'a> {
     async fn run(sim: &'a Sim, number: usize, lasts: Duration, adds: bool) -> Result<()> {
         let name = sim.table_name(number);
         let rows = sim.world.pairs(b"m").into_iter();
@@ -75,7 +75,7 @@ impl<'a> Visit<'a> {
             Box::pin(async move { Meta::new(txn).alloc_global_ids(1).await })
         })
         .await?;
-        let mut visit = Visit {
+        let mut visit = NewerVersionChange {
             sim,
             schema_id: schema.ok_or("database 'test' does not exist")?.id,
             table,
@@ -106,7 +106,7 @@ impl<'a> Visit<'a> {
         let all_know = self.is_everywhere(version).await?;
         // Adding an index would conflict with a job that has already started. Queued jobs cannot start while
         // the table is unreadable.
-        let at_work = |job: &ilmenite_ddl::Job| job.table_id == table_id && job.stage != Stage::Begin;
+        let at_work = |job: &ilmenite_ddl::Job| job.table_id == table_id && job.stage != JobStage::Begin;
         let after = match adds && all_know && !live_jobs(self.sim).iter().any(at_work) {
             true => serde_json::to_vec(&self.with_index()?)?.into(),
             false => before,

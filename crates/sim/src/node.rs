@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ilmenite_catalog::{Catalog, CatalogConfig};
-use ilmenite_ddl::{Ddl, StorageAt};
+use ilmenite_ddl::{Ddl, StorageLocation};
 use ilmenite_node::NodeConfig;
 use ilmenite_sort::{MemoryBudget, ObjectStorage};
 use ilmenite_store::StoreRef;
-use ilmenite_task::{Place, Tasks};
+use ilmenite_task::{SubtaskPlacement, Tasks};
 use tokio_util::sync::CancellationToken;
 
 use crate::bucket::SimObjects;
-use crate::kinds::{self, Sizes};
+use crate::kinds::{self, PlannerSizeOverrides};
 use crate::link::{Link, LinkClock};
 use crate::mutation::Mutation;
 use crate::network::SimShuffle;
@@ -31,7 +31,7 @@ pub struct NodeSettings {
     pub follow: Duration,
     pub slots: u32,
     pub memory_bytes: u64,
-    pub sizes: Sizes,
+    pub sizes: PlannerSizeOverrides,
     pub mutation: Option<Mutation>,
 }
 
@@ -73,10 +73,10 @@ impl Node {
             prefix,
         };
         let (cloud, scratch) = (bucket(String::new()), bucket(SCRATCH.into()));
-        let open_storage = move |at: StorageAt<'_>| {
+        let open_storage = move |at: StorageLocation<'_>| {
             let (backend, name) = match at {
-                StorageAt::Uri(uri) => (cloud.clone(), uri.to_owned()),
-                StorageAt::Scratch(_) => (scratch.clone(), "scratch".to_owned()),
+                StorageLocation::Uri(uri) => (cloud.clone(), uri.to_owned()),
+                StorageLocation::Scratch(_) => (scratch.clone(), "scratch".to_owned()),
             };
             Ok(ObjectStorage::with_backend(Arc::new(backend), &name))
         };
@@ -94,7 +94,7 @@ impl Node {
         let node = ilmenite_node::Node::open(NodeConfig {
             open_storage: Some(Arc::new(open_storage)),
             poll: settings.poll,
-            place: Place::Runtime,
+            place: SubtaskPlacement::Runtime,
             wrap_kinds: Some(Box::new(wrap)),
             cluster_id: Some("sim".into()),
             ..NodeConfig::new(config, PathBuf::from("/simulated"), memory)

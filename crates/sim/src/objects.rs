@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use ilmenite_sort::{BackendError, BackendResult, StorageErrorKind};
 
-/// The path prefix of objects in a node's local scratch directory. The only `Trouble` that affects these
+/// The path prefix of objects in a node's local scratch directory. The only `BucketFault` that affects these
 /// objects is a full disk.
 pub const SCRATCH: &str = "scratch:";
 
 /// A temporary fault that affects the whole object store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Trouble {
+pub enum BucketFault {
     #[default]
     None,
     /// All requests fail with status 503.
@@ -29,9 +29,9 @@ pub enum Trouble {
 }
 
 #[derive(Debug, Default)]
-pub struct Objects {
+pub struct BucketState {
     pub objects: BTreeMap<String, Object>,
-    pub trouble: Trouble,
+    pub trouble: BucketFault,
     /// The number of requests received so far.
     pub requests: u64,
 }
@@ -43,10 +43,10 @@ pub struct Object {
     pub hidden: bool,
 }
 
-impl Objects {
-    pub fn set_trouble(&mut self, trouble: Trouble) {
+impl BucketState {
+    pub fn set_trouble(&mut self, trouble: BucketFault) {
         self.trouble = trouble;
-        if trouble != Trouble::ListingLag {
+        if trouble != BucketFault::ListingLag {
             for object in self.objects.values_mut() {
                 object.hidden = false;
             }
@@ -54,7 +54,7 @@ impl Objects {
     }
 
     pub fn put(&mut self, path: &str, data: Bytes) {
-        let hidden = self.trouble == Trouble::ListingLag && !path.starts_with(SCRATCH);
+        let hidden = self.trouble == BucketFault::ListingLag && !path.starts_with(SCRATCH);
         self.objects.insert(path.to_owned(), Object { data, hidden });
     }
 

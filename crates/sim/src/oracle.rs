@@ -51,7 +51,7 @@ impl Oracle {
 
 /// The record of the clients' DDL activity.
 #[derive(Default)]
-pub struct Jobs {
+pub struct DdlClientActivity {
     /// The jobs that a client tried to cancel, each with the virtual time of the first request in
     /// milliseconds.
     cancelled: Mutex<BTreeMap<JobId, u64>>,
@@ -59,7 +59,7 @@ pub struct Jobs {
     pub submitted: AtomicU64,
 }
 
-impl Jobs {
+impl DdlClientActivity {
     pub fn was_cancelled(&self, id: JobId) -> bool {
         self.cancelled.lock().contains_key(&id)
     }

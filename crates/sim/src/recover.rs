@@ -139,19 +139,19 @@ pub fn came_too_late(job: &Job, error: &DdlError) -> bool {
 }
 
 /// The current state of a populated table.
-struct Found {
+struct PopulatedTableState {
     id: TableId,
     in_schema: bool,
     can_come_back: bool,
     rows: usize,
 }
 
-fn found(sim: &Sim) -> Vec<Found> {
+fn found(sim: &Sim) -> Vec<PopulatedTableState> {
     let (dropped, filled) = (dropped(sim), sim.oracle.filled.lock().clone());
     let look = |table: &TableRef| {
         let in_schema = sim.world.core.lock().has_table(table.id);
         let rows_in = |id| sim.world.pairs(&record_range(id).0).len();
-        Found {
+        PopulatedTableState {
             id: table.id,
             in_schema,
             can_come_back: dropped.iter().any(|(id, _)| *id == table.id),
@@ -178,6 +178,6 @@ pub fn rows_are_kept(sim: &Sim) {
 pub fn leftovers(sim: &Sim) -> Vec<String> {
     let mut left = found(sim);
     left.retain(|table| !table.in_schema && !table.can_come_back && table.rows > 0);
-    let shown = |table: &Found| format!("{} rows of dropped table {}", table.rows, table.id);
+    let shown = |table: &PopulatedTableState| format!("{} rows of dropped table {}", table.rows, table.id);
     left.iter().map(shown).collect()
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ilmenite_base::Simulated;
+use ilmenite_base::SimulatedEnvironment;
 use ilmenite_ddl::{JobRequest, JobSettings};
 use ilmenite_store::{Transaction, TxnMode};
 use rand::rngs::StdRng;
@@ -110,7 +110,7 @@ where
     let world = World::new(settings.seed, broken, log);
     let began = Instant::now();
     let off = world.wall_off_ms.clone();
-    ilmenite_base::simulate(Some(Simulated {
+    ilmenite_base::simulate(Some(SimulatedEnvironment {
         rng: StdRng::seed_from_u64(settings.seed ^ 0xa3b1),
         wall_ms: Box::new(move || {
             (BEGIN_MS + began.elapsed().as_millis() as u64).saturating_add_signed(*off.lock())

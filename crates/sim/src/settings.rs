@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-use ilmenite_ddl::Verify;
+use ilmenite_ddl::VerifyLevel;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::kinds::Sizes;
+use crate::kinds::PlannerSizeOverrides;
 use crate::mutation::Mutation;
 use crate::node::NodeSettings;
-use crate::world::Rates;
+use crate::world::SimFaultRates;
 
-/// The kinds of fault that are enabled for a run, in addition to the per-request faults in `Rates`.
+/// The kinds of fault that are enabled for a run, in addition to the per-request faults in `SimFaultRates`.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Troubles {
+pub struct EnabledFaults {
     pub crashes: bool,
     pub freezes: bool,
     pub partitions: bool,
@@ -62,15 +62,15 @@ pub struct Settings {
     pub ddl_clients: usize,
     pub ddl_think_ms: u64,
     pub cancels: bool,
-    pub verify: Option<Verify>,
+    pub verify: Option<VerifyLevel>,
     /// The probability that a job sorts through the object store instead of locally on the node.
     pub cloud: f64,
     pub region_bytes: u64,
     pub boundaries: usize,
     /// The duration of the fault injection phase.
     pub chaos: Duration,
-    pub rates: Rates,
-    pub troubles: Troubles,
+    pub rates: SimFaultRates,
+    pub troubles: EnabledFaults,
     pub mutation: Option<Mutation>,
 }
 
@@ -85,12 +85,12 @@ impl Settings {
         settings.divided = false;
         settings.rows_first = rows;
         settings.dml.values = 1_000_000;
-        settings.verify = Some(Verify::Full);
+        settings.verify = Some(VerifyLevel::Full);
         settings.cloud = 1.0;
         settings.region_bytes = 100 << 20;
         settings.boundaries = 20;
-        settings.rates = Rates::default();
-        settings.troubles = Troubles::default();
+        settings.rates = SimFaultRates::default();
+        settings.troubles = EnabledFaults::default();
         settings
     }
 
@@ -103,7 +103,7 @@ impl Settings {
             rng.random_range(2..=4)
         };
         let mut often = |p: f64| !quiet && rng.random_bool(p);
-        let troubles = Troubles {
+        let troubles = EnabledFaults {
             crashes: often(0.6),
             freezes: often(0.5),
             partitions: often(0.5),
@@ -116,9 +116,9 @@ impl Settings {
             newer_program: false,
         };
         let rates = if quiet {
-            Rates::default()
+            SimFaultRates::default()
         } else {
-            Rates {
+            SimFaultRates {
                 slow: [0.0, 0.02, 0.1][rng.random_range(0..3)],
                 slow_max_ms: [20, 200, 1000][rng.random_range(0..3)],
                 error: [0.0, 0.002, 0.02][rng.random_range(0..3)],
@@ -142,7 +142,7 @@ impl Settings {
                 follow: Duration::from_millis([100, 250][rng.random_range(0..2)]),
                 slots: rng.random_range(1..=3),
                 memory_bytes: [12 << 20, 64 << 20][rng.random_range(0..2)],
-                sizes: Sizes::default(),
+                sizes: PlannerSizeOverrides::default(),
                 mutation,
             },
             tables: rng.random_range(1..=2),
@@ -158,7 +158,12 @@ impl Settings {
             ddl_clients: rng.random_range(1..=2),
             ddl_think_ms: [200, 1000, 3000][rng.random_range(0..3)],
             cancels: rng.random_bool(0.5),
-            verify: [None, Some(Verify::Full), Some(Verify::Sort), Some(Verify::Off)][rng.random_range(0..4)],
+            verify: [
+                None,
+                Some(VerifyLevel::Full),
+                Some(VerifyLevel::Sort),
+                Some(VerifyLevel::Off),
+            ][rng.random_range(0..4)],
             cloud: if nodes == 1 { 0.5 } else { 1.0 },
             region_bytes: [1 << 20, 40 << 20, 300 << 20][rng.random_range(0..3)],
             boundaries: rng.random_range(0..20),
@@ -169,7 +174,7 @@ impl Settings {
         };
         // Draw new settings last, so that earlier draws do not change and seeds that exposed a bug keep their
         // behaviour.
-        settings.node.sizes = Sizes {
+        settings.node.sizes = PlannerSizeOverrides {
             merge_budget_bytes: [None, Some(1 << 10)][rng.random_range(0..2)],
             range_bytes_min: [None, Some(200)][rng.random_range(0..2)],
         };

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::link::{Link, OUTSIDE};
 use crate::node::Node;
-use crate::oracle::{Jobs, Oracle};
+use crate::oracle::{DdlClientActivity, Oracle};
 use crate::settings::Settings;
 use crate::store::SimStore;
 use crate::world::World;
@@ -22,7 +22,7 @@ pub struct Sim {
     nodes: Mutex<Vec<Arc<Node>>>,
     next_node: Mutex<usize>,
     pub oracle: Arc<Oracle>,
-    pub jobs: Jobs,
+    pub jobs: DdlClientActivity,
     /// The number of acknowledged DML commits.
     pub commits: AtomicU64,
     pub writers_stop: CancellationToken,
@@ -44,7 +44,7 @@ impl Sim {
             world,
             nodes: Mutex::default(),
             next_node: Mutex::new(1),
-            jobs: Jobs::default(),
+            jobs: DdlClientActivity::default(),
             commits: AtomicU64::new(0),
             writers_stop: CancellationToken::new(),
             ddl_stop: CancellationToken::new(),

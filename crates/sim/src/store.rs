@@ -11,10 +11,10 @@ use ilmenite_store::{
 };
 use tokio::time::Instant;
 
-use crate::core::{LOCK_TTL, Locked};
+use crate::core::{LOCK_TTL, SimLockOutcome};
 use crate::link::{Link, Target};
 use crate::shown::{shown, value_shown};
-use crate::world::{Mishap, World};
+use crate::world::{SimCommitFault, World};
 
 #[derive(Clone)]
 pub struct SimStore {
@@ -176,12 +176,12 @@ impl SimStore {
 
 /// A guard that lets a new transaction expire if the caller never receives its start timestamp, because the
 /// reply was lost or the call was cancelled.
-struct Begun<'a> {
+struct UnacknowledgedBegin<'a> {
     store: &'a SimStore,
     start_ts: Option<Timestamp>,
 }
 
-impl Drop for Begun<'_> {
+impl Drop for UnacknowledgedBegin<'_> {
     fn drop(&mut self) {
         // No cleanup is needed if the runtime itself is being dropped.
         if let (Some(start_ts), Ok(_)) = (self.start_ts, tokio::runtime::Handle::try_current()) {
@@ -191,12 +191,12 @@ impl Drop for Begun<'_> {
 }
 
 /// A guard that removes a transaction from the wait-for graph on drop.
-struct Wait<'a> {
+struct WaitForGraphGuard<'a> {
     world: &'a World,
     me: Timestamp,
 }
 
-impl Drop for Wait<'_> {
+impl Drop for WaitForGraphGuard<'_> {
     fn drop(&mut self) {
         self.world.core.lock().waits.remove(&self.me);
     }
@@ -217,7 +217,7 @@ impl Store for SimStore {
     async fn begin_timestamp(&self) -> Result<Timestamp> {
         self.send(Op::Begin).await?;
         let ts = self.world.core.lock().begin(self.link.node, self.now_ms());
-        let mut begun = Begun {
+        let mut begun = UnacknowledgedBegin {
             store: self,
             start_ts: Some(ts),
         };
@@ -267,13 +267,13 @@ impl Store for SimStore {
         self.send(Op::Lock).await?;
         let deadline = Instant::now() + request.wait;
         let me = request.start_ts;
-        let mut wait: Option<Wait<'_>> = None;
+        let mut wait: Option<WaitForGraphGuard<'_>> = None;
         loop {
             let mut released = self.world.released.subscribe();
             self.link.running().await;
             let outcome = self.world.core.lock().lock(&request)?;
             let (key, holder) = match outcome {
-                Locked::Yes(values) => {
+                SimLockOutcome::Yes(values) => {
                     drop(wait);
                     self.event(Op::Lock, me.0, || {
                         let keys: Vec<String> = request.keys.iter().map(|k| shown(k)).collect();
@@ -284,7 +284,7 @@ impl Store for SimStore {
                     }
                     return Err(unavailable("the reply was lost"));
                 }
-                Locked::HeldBy(holder, key) => (key, holder),
+                SimLockOutcome::HeldBy(holder, key) => (key, holder),
             };
             let key = key.to_vec();
             if request.wait.is_zero() {
@@ -298,7 +298,7 @@ impl Store for SimStore {
                 }
                 core.waits.insert(me, holder);
             }
-            wait.get_or_insert(Wait {
+            wait.get_or_insert(WaitForGraphGuard {
                 world: &self.world,
                 me,
             });
@@ -345,11 +345,11 @@ impl Store for SimStore {
         };
         let unknown = |what: &str| Err(Error::Undetermined(format!("simulated: {what}")));
         let result = match mishap {
-            Some(Mishap::Lost) => {
+            Some(SimCommitFault::Lost) => {
                 self.event(Op::Commit, 7, || format!("{start_ts} lost in transit"));
                 unknown("the commit was lost")
             }
-            Some(Mishap::Late(late)) => {
+            Some(SimCommitFault::Late(late)) => {
                 self.event(Op::Commit, 8, || format!("{start_ts} delayed in transit"));
                 let this = self.clone();
                 tokio::spawn(async move {
@@ -358,7 +358,7 @@ impl Store for SimStore {
                 });
                 unknown("no answer to the commit")
             }
-            Some(Mishap::ReplyLost) => {
+            Some(SimCommitFault::ReplyLost) => {
                 drop(self.apply_commit(request, false));
                 self.event(Op::Commit, 3, || "reply lost".into());
                 unknown("the reply was lost")

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ilmenite_catalog::{
     Catalog, CheckInfo, ColumnId, ColumnInfo, Name, PartitionDefinition, PartitionInfo, PartitionKind,
-    Pinned, SchemaState, TableId, TableInfo, TableRef, TransactionPins,
+    PinOutcome, SchemaState, TableId, TableInfo, TableRef, TransactionPins,
 };
 use ilmenite_codec::key::record_key;
 use ilmenite_codec::row::Cell;
@@ -342,9 +342,9 @@ pub fn pin(catalog: &Catalog, pins: &mut TransactionPins, name: &str) -> Option<
         view.check_usable(table).ok()?;
         let id = table.id;
         match pins.pin(&view, id, true) {
-            Pinned::As(table) => return Some(table),
-            Pinned::Changed => {}
-            Pinned::Locked | Pinned::Deadlocked => return None,
+            PinOutcome::As(table) => return Some(table),
+            PinOutcome::Changed => {}
+            PinOutcome::Locked | PinOutcome::Deadlocked => return None,
         }
     }
 }

@@ -11,16 +11,16 @@ use ilmenite_catalog::{Catalog, TableRef};
 use ilmenite_codec::HandleRef;
 use ilmenite_codec::key::{decode_record_handle, record_range};
 use ilmenite_store::Timestamp;
-use ilmenite_store::memory::Memory;
+use ilmenite_store::memory::MemoryStoreModel;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::core::{Broken, Core, LOCK_TTL, SchemaChange, outline};
+use crate::core::{InjectedStoreBugs, LOCK_TTL, SchemaChange, SimStoreState, outline};
 use crate::link::Link;
 use crate::log::Log;
 use crate::network::Listeners;
-use crate::objects::Objects;
+use crate::objects::BucketState;
 use crate::oracle::Oracle;
 
 /// The maximum delay of a randomly delayed commit, in milliseconds.
@@ -29,7 +29,7 @@ const MAX_LATE_MS: u64 = 2500;
 /// The per-request probability of each fault. If all are zero, requests never fail and only their latency is
 /// random.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct Rates {
+pub struct SimFaultRates {
     /// The probability that a request is delayed, by up to `slow_max_ms`.
     pub slow: f64,
     pub slow_max_ms: u64,
@@ -52,26 +52,26 @@ pub struct Rates {
 pub struct World {
     pub log: Log,
     pub chance: Mutex<StdRng>,
-    pub rates: Mutex<Rates>,
-    pub broken: Broken,
-    pub core: Mutex<Core>,
+    pub rates: Mutex<SimFaultRates>,
+    pub broken: InjectedStoreBugs,
+    pub core: Mutex<SimStoreState>,
     pub oracle: Arc<Oracle>,
     /// The notifier that wakes lock waiters when locks are released.
     pub released: Notifier,
-    pub objects: Mutex<Objects>,
+    pub objects: Mutex<BucketState>,
     pub listeners: Mutex<Listeners>,
     /// The offset of the nodes' wall clocks, in milliseconds.
     pub wall_off_ms: Arc<Mutex<i64>>,
     /// The faults scheduled for specific commits, regardless of the fault rates.
-    planned: Mutex<Vec<Planned>>,
+    planned: Mutex<Vec<ScheduledCommitFault>>,
     /// The invariant violations found so far.
     violations: Mutex<Vec<String>>,
-    catalogs: Mutex<Vec<Member>>,
+    catalogs: Mutex<Vec<ObservedNode>>,
 }
 
 /// A fault injected into a commit. In each case, the sender sees an unknown outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mishap {
+pub enum SimCommitFault {
     /// The commit takes effect, but its reply is lost.
     ReplyLost,
     /// The commit never reaches the store.
@@ -81,27 +81,27 @@ pub enum Mishap {
 }
 
 #[derive(Debug, Clone)]
-struct Planned {
+struct ScheduledCommitFault {
     key_prefix: Vec<u8>,
     times: u32,
-    mishap: Mishap,
+    mishap: SimCommitFault,
 }
 
 /// A node's catalog and link, used to check that no node falls two schema versions behind.
-struct Member {
+struct ObservedNode {
     node: usize,
     catalog: Weak<Catalog>,
     link: Arc<Link>,
 }
 
 impl World {
-    pub fn new(seed: u64, broken: Broken, log: Log) -> Arc<World> {
+    pub fn new(seed: u64, broken: InjectedStoreBugs, log: Log) -> Arc<World> {
         Arc::new(World {
             log,
             chance: Mutex::new(StdRng::seed_from_u64(seed ^ 0x05ee_d0fc_4a05)),
             rates: Mutex::default(),
             broken,
-            core: Mutex::new(Core::new(seed)),
+            core: Mutex::new(SimStoreState::new(seed)),
             oracle: Arc::default(),
             released: Notifier::new(),
             objects: Mutex::default(),
@@ -121,7 +121,7 @@ impl World {
         self.chance.lock().random_range(range)
     }
 
-    pub fn rates(&self) -> Rates {
+    pub fn rates(&self) -> SimFaultRates {
         *self.rates.lock()
     }
 
@@ -150,7 +150,7 @@ impl World {
     }
 
     /// Calls `look` with the store's contents and a current timestamp, bypassing all nodes.
-    pub fn with_memory<T>(&self, look: impl FnOnce(&Memory, Timestamp) -> T) -> T {
+    pub fn with_memory<T>(&self, look: impl FnOnce(&MemoryStoreModel, Timestamp) -> T) -> T {
         let mut core = self.core.lock();
         let now = core.timestamp(self.log.now_ms());
         look(&core.memory, now)
@@ -169,8 +169,8 @@ impl World {
     }
 
     /// Injects `mishap` into the next `times` commits that write a key with this prefix.
-    pub fn plan_mishap(&self, key_prefix: &[u8], times: u32, mishap: Mishap) {
-        self.planned.lock().push(Planned {
+    pub fn plan_mishap(&self, key_prefix: &[u8], times: u32, mishap: SimCommitFault) {
+        self.planned.lock().push(ScheduledCommitFault {
             key_prefix: key_prefix.to_vec(),
             times,
             mishap,
@@ -178,7 +178,7 @@ impl World {
     }
 
     /// Returns the scheduled or random fault for a commit that writes `keys`, if any.
-    pub fn mishap<'a>(&self, mut keys: impl Iterator<Item = &'a Bytes>) -> Option<Mishap> {
+    pub fn mishap<'a>(&self, mut keys: impl Iterator<Item = &'a Bytes>) -> Option<SimCommitFault> {
         let mut planned = self.planned.lock();
         if !planned.is_empty() {
             let concerned = keys.find_map(|key| {
@@ -194,11 +194,13 @@ impl World {
         drop(planned);
         let rates = self.rates();
         if self.draw(rates.lost_commit) {
-            Some(Mishap::Lost)
+            Some(SimCommitFault::Lost)
         } else if self.draw(rates.late_commit) {
-            Some(Mishap::Late(Duration::from_millis(self.range(1..MAX_LATE_MS))))
+            Some(SimCommitFault::Late(Duration::from_millis(
+                self.range(1..MAX_LATE_MS),
+            )))
         } else if self.draw(rates.lost_reply) {
-            Some(Mishap::ReplyLost)
+            Some(SimCommitFault::ReplyLost)
         } else {
             None
         }
@@ -214,7 +216,7 @@ impl World {
     }
 
     pub fn add_catalog(&self, node: usize, catalog: &Arc<Catalog>, link: &Arc<Link>) {
-        self.catalogs.lock().push(Member {
+        self.catalogs.lock().push(ObservedNode {
             node,
             catalog: Arc::downgrade(catalog),
             link: link.clone(),

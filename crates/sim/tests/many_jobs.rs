@@ -7,7 +7,7 @@ use ilmenite_ddl::{AlterAction, DdlStatement, JobSettings, TableName};
 use ilmenite_sim::run::{self, Trace, run_course};
 use ilmenite_sim::settings::Settings;
 use ilmenite_sim::sim::Sim;
-use ilmenite_sim::world::Mishap;
+use ilmenite_sim::world::SimCommitFault;
 use ilmenite_sim::{check, jobs, table};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -81,7 +81,7 @@ async fn two_at_once(sim: Arc<Sim>) {
         jobs::submit(&sim, &nodes[at], at, statement, JobSettings::default(), true)
     };
     for _ in 0..10 {
-        sim.world.plan_mishap(b"i/ddl/job/", 1, Mishap::Lost);
+        sim.world.plan_mishap(b"i/ddl/job/", 1, SimCommitFault::Lost);
         let (one, other) = tokio::join!(submit(0), submit(1));
         assert_ne!(one.expect("submitted"), other.expect("submitted"));
     }

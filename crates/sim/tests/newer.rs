@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ilmenite_base::ErrorClass;
-use ilmenite_ddl::{AlterAction, JobSettings, JobState, Stage};
+use ilmenite_ddl::{AlterAction, JobSettings, JobStage, JobState};
 use ilmenite_sim::jobs::{self, finished_jobs, live_jobs};
 use ilmenite_sim::mutation::Mutation;
 use ilmenite_sim::node::Node;
@@ -81,7 +81,7 @@ fn unreadable_table_is_reported_and_jobs_wait_for_it() {
         let id = jobs::submit(&sim, &nodes[0], 0, table::alter("t0", vec![add]), slow, false).await;
         let id = id.expect("submitted");
         let job = || live_jobs(&sim).into_iter().find(|job| job.id == id);
-        while job().expect("at work").stage != Stage::Backfill {
+        while job().expect("at work").stage != JobStage::Backfill {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
 

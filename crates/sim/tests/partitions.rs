@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_ddl::{JobSettings, Stage};
+use ilmenite_ddl::{JobSettings, JobStage};
 use ilmenite_sim::jobs::{self, live_jobs};
 use ilmenite_sim::mutation::Mutation;
 use ilmenite_sim::run::{self, Report, Trace, run_course};
@@ -60,7 +60,7 @@ async fn visit(sim: Arc<Sim>) {
         .await
         .expect("submitted");
     let job = |id| live_jobs(&sim).into_iter().find(|job| job.id == id);
-    while job(id).is_some_and(|job| job.stage != Stage::Backfill) {
+    while job(id).is_some_and(|job| job.stage != JobStage::Backfill) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     update(&sim, guest, hosts).await;

@@ -4,16 +4,16 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_ddl::{AlterAction, DdlError, Job, JobState, Stage};
+use ilmenite_ddl::{AlterAction, DdlError, Job, JobStage, JobState};
 use ilmenite_sim::jobs::{self, finished_jobs, live_jobs};
 use ilmenite_sim::link::Target;
 use ilmenite_sim::node::Node;
-use ilmenite_sim::objects::Trouble;
+use ilmenite_sim::objects::BucketFault;
 use ilmenite_sim::run::{self, Trace, run_course};
 use ilmenite_sim::settings::Settings;
 use ilmenite_sim::sim::Sim;
 use ilmenite_sim::table;
-use ilmenite_sim::world::Mishap;
+use ilmenite_sim::world::SimCommitFault;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -65,7 +65,7 @@ fn live(sim: &Sim, id: i64) -> Option<Job> {
     live_jobs(sim).into_iter().find(|job| job.id == id)
 }
 
-async fn at_stage(sim: &Arc<Sim>, id: i64, stage: Stage) {
+async fn at_stage(sim: &Arc<Sim>, id: i64, stage: JobStage) {
     until(&format!("{stage:?}"), || {
         live(sim, id).is_some_and(|job| job.stage == stage)
     })
@@ -102,7 +102,7 @@ fn thawed_former_owner_does_not_stop_the_new_owners_build() {
             let id = submit(&sim, &first, false, slow()).await;
             // Freeze the owner while it waits for the other nodes, so that it resumes in that wait after it
             // thaws.
-            at_stage(&sim, id, Stage::DeleteOnly).await;
+            at_stage(&sim, id, JobStage::DeleteOnly).await;
             first.link.freeze(clock_stands);
             until("another owner", || {
                 sim.nodes()
@@ -110,7 +110,7 @@ fn thawed_former_owner_does_not_stop_the_new_owners_build() {
                     .any(|n| n.number != first.number && n.catalog.owner_term().is_some())
             })
             .await;
-            at_stage(&sim, id, Stage::Backfill).await;
+            at_stage(&sim, id, JobStage::Backfill).await;
             first.link.thaw();
             synced(&sim, id).await;
         });
@@ -130,9 +130,9 @@ fn lost_or_delayed_commits_do_not_fail_a_job() {
         "i/node/",
     ] {
         for mishap in [
-            Mishap::ReplyLost,
-            Mishap::Lost,
-            Mishap::Late(Duration::from_secs(1)),
+            SimCommitFault::ReplyLost,
+            SimCommitFault::Lost,
+            SimCommitFault::Late(Duration::from_secs(1)),
         ] {
             course(Settings::still(3, 300), |sim| async move {
                 let node = owner(&sim);
@@ -166,9 +166,9 @@ fn unacknowledged_subtask_claim_does_not_block_pause_or_cancel() {
         course(Settings::still(1, 300), |sim| async move {
             let node = owner(&sim);
             let id = submit(&sim, &node, false, slow()).await;
-            at_stage(&sim, id, Stage::Backfill).await;
+            at_stage(&sim, id, JobStage::Backfill).await;
             // The subtask's row records the claim, but the node never learns that its claim succeeded.
-            sim.world.plan_mishap(b"i/task/s/", 2, Mishap::ReplyLost);
+            sim.world.plan_mishap(b"i/task/s/", 2, SimCommitFault::ReplyLost);
             until("a claim", || {
                 let rows = sim.world.pairs(b"i/task/s/");
                 rows.iter()
@@ -203,7 +203,7 @@ fn next_job_waits_for_the_schema_version_of_a_job_cancelled_early() {
             .expect("another");
         // The other node stops acknowledging schema versions for a while, but its lease remains valid.
         let id = submit(&sim, &node, false, jobs::plain_settings()).await;
-        at_stage(&sim, id, Stage::DeleteOnly).await;
+        at_stage(&sim, id, JobStage::DeleteOnly).await;
         other.catalog.refresh().await.expect("refreshed");
         other.link.cut(Target::Store, true);
         jobs::cancel(&sim, &node, id).await.expect("taken on");
@@ -234,7 +234,7 @@ fn errors_during_cancel_are_retried_and_keep_the_cancel_reason() {
         let node = owner(&sim);
         for _ in 0..8 {
             let id = submit(&sim, &node, false, slow()).await;
-            at_stage(&sim, id, Stage::Backfill).await;
+            at_stage(&sim, id, JobStage::Backfill).await;
             jobs::cancel(&sim, &node, id).await.expect("taken on");
             *sim.world.rates.lock() = sim.settings.rates;
             for _ in 0..20_000 {
@@ -257,11 +257,11 @@ fn errors_during_cancel_are_retried_and_keep_the_cancel_reason() {
 fn objects_listed_late_are_cleaned_up() {
     course(Settings::still(2, 300), |sim| async move {
         let node = owner(&sim);
-        sim.world.objects.lock().set_trouble(Trouble::ListingLag);
+        sim.world.objects.lock().set_trouble(BucketFault::ListingLag);
         let id = submit(&sim, &node, false, jobs::plain_settings()).await;
         synced(&sim, id).await;
         assert!(!sim.world.objects.lock().objects.is_empty(), "nothing was missed");
-        sim.world.objects.lock().set_trouble(Trouble::None);
+        sim.world.objects.lock().set_trouble(BucketFault::None);
     });
 }
 
@@ -275,7 +275,7 @@ fn objects_uploaded_by_a_thawed_node_are_cleaned_up() {
         let sleeper = owner(&sim);
         *sim.world.rates.lock() = sim.settings.rates;
         let id = submit(&sim, &sleeper, false, jobs::plain_settings()).await;
-        at_stage(&sim, id, Stage::Backfill).await;
+        at_stage(&sim, id, JobStage::Backfill).await;
         until("an object", || !sim.world.objects.lock().objects.is_empty()).await;
         sleeper.link.freeze(true);
         synced(&sim, id).await;
@@ -305,7 +305,7 @@ fn repeated_store_partitions_do_not_fail_a_job() {
     course(Settings::still(1, 300), |sim| async move {
         let node = owner(&sim);
         let id = submit(&sim, &node, false, slow()).await;
-        at_stage(&sim, id, Stage::Backfill).await;
+        at_stage(&sim, id, JobStage::Backfill).await;
         for _ in 0..2 {
             until("a subtask at work", || node_works(&sim)).await;
             node.link.cut(Target::Store, true);
@@ -329,7 +329,7 @@ fn node_works(sim: &Sim) -> bool {
 fn owner_with_a_lost_election_reply_cleans_up_stale_mdl_requests() {
     course(Settings::still(3, 10), |sim| async move {
         let first = owner(&sim);
-        sim.world.plan_mishap(b"i/owner", 1, Mishap::ReplyLost);
+        sim.world.plan_mishap(b"i/owner", 1, SimCommitFault::ReplyLost);
         sim.kill(&first);
         // Write the record that remains when an owner dies between a schema version wait and the end of its
         // job.
@@ -364,12 +364,12 @@ fn a_job_that_fails_while_it_is_paused_ends_with_its_error() {
                 .any(|(_, row)| row.windows(11).any(|w| w == b"\"reverting\""))
         };
         until("an object", || !sim.world.objects.lock().objects.is_empty()).await;
-        sim.world.objects.lock().set_trouble(Trouble::NoDelete);
+        sim.world.objects.lock().set_trouble(BucketFault::NoDelete);
         until("the task fails", reverting).await;
         let paused = node.ddl.pause(&[id]).await;
         assert!(paused[0].1.is_ok(), "{paused:?}");
         tokio::time::sleep(Duration::from_secs(1)).await;
-        sim.world.objects.lock().set_trouble(Trouble::None);
+        sim.world.objects.lock().set_trouble(BucketFault::None);
         let job = ended(&sim, id).await;
         assert_eq!(job.error.map(|e| e.code()), Some(1062));
     });
@@ -383,7 +383,7 @@ fn long_object_store_outage_rolls_back_the_job_and_leaks_nothing() {
         let node = owner(&sim);
         let id = submit(&sim, &node, false, jobs::plain_settings()).await;
         until("an object", || !sim.world.objects.lock().objects.is_empty()).await;
-        sim.world.objects.lock().set_trouble(Trouble::Down);
+        sim.world.objects.lock().set_trouble(BucketFault::Down);
         let began = tokio::time::Instant::now();
         while live(&sim, id).is_some() {
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -396,7 +396,7 @@ fn long_object_store_outage_rolls_back_the_job_and_leaks_nothing() {
         let job = ended(&sim, id).await;
         assert_eq!(job.state, JobState::RollbackDone);
         assert!(!sim.world.objects.lock().objects.is_empty());
-        sim.world.objects.lock().set_trouble(Trouble::None);
+        sim.world.objects.lock().set_trouble(BucketFault::None);
     });
 }
 
@@ -409,7 +409,7 @@ fn a_job_that_is_paused_and_resumed_in_the_queue_keeps_its_place() {
             ..jobs::plain_settings()
         };
         let first = submit(&sim, &node, false, very_slow).await;
-        at_stage(&sim, first, Stage::Backfill).await;
+        at_stage(&sim, first, JobStage::Backfill).await;
         let second = jobs::submit(&sim, &node, 0, add_index("second", false), slow(), false)
             .await
             .expect("submitted");
@@ -419,12 +419,12 @@ fn a_job_that_is_paused_and_resumed_in_the_queue_keeps_its_place() {
             assert!(paused[0].1.is_ok(), "{paused:?}");
             // Lose the reply, so that the worker does not know that it paused the job and processes the job
             // again.
-            sim.world.plan_mishap(&row, 1, Mishap::ReplyLost);
+            sim.world.plan_mishap(&row, 1, SimCommitFault::ReplyLost);
             while node.ddl.resume(&[second]).await[0].1.is_err() {}
             tokio::time::sleep(Duration::from_millis(20)).await;
             let (job, before) = (live(&sim, second).expect("alive"), live(&sim, first));
             assert!(before.is_some(), "the first has ended too soon for this");
-            assert_eq!(job.stage, Stage::Begin, "out of turn");
+            assert_eq!(job.stage, JobStage::Begin, "out of turn");
         }
         synced(&sim, first).await;
         synced(&sim, second).await;
@@ -452,7 +452,7 @@ fn schema_change_waits_for_a_delayed_commit() {
             .expect("written");
         sim.world.expect_versions(start_ts, std::slice::from_ref(&table));
         sim.world
-            .plan_mishap(b"t", 1, Mishap::Late(Duration::from_secs(3)));
+            .plan_mishap(b"t", 1, SimCommitFault::Late(Duration::from_secs(3)));
         let options = pins.commit_options().expect("live");
         let committed = txn.commit(options).await;
         assert!(
@@ -478,10 +478,10 @@ fn schema_change_waits_for_a_delayed_commit() {
 #[test]
 fn owner_failover_completes_the_job_in_every_stage() {
     for stage in [
-        Stage::DeleteOnly,
-        Stage::WriteOnly,
-        Stage::Backfill,
-        Stage::Verify,
+        JobStage::DeleteOnly,
+        JobStage::WriteOnly,
+        JobStage::Backfill,
+        JobStage::Verify,
     ] {
         course(Settings::still(3, 300), |sim| async move {
             let first = owner(&sim);
@@ -512,10 +512,10 @@ fn reelected_owner_runs_the_job_with_a_single_worker() {
             .find(|n| n.number != first.number)
             .expect("another");
         let id = submit(&sim, &first, true, slow()).await;
-        at_stage(&sim, id, Stage::DeleteOnly).await;
+        at_stage(&sim, id, JobStage::DeleteOnly).await;
         first.link.freeze(true);
         until("the second owner", || second.catalog.owner_term().is_some()).await;
-        at_stage(&sim, id, Stage::Backfill).await;
+        at_stage(&sim, id, JobStage::Backfill).await;
         second.link.freeze(false);
         first.link.thaw();
         until("the first again", || first.catalog.owner_term().is_some()).await;
@@ -532,7 +532,7 @@ fn planning_errors_never_produce_an_incomplete_plan() {
     course(Settings::still(2, 300), |sim| async move {
         let node = owner(&sim);
         let settings = ilmenite_ddl::JobSettings {
-            verify: ilmenite_ddl::Verify::Off,
+            verify: ilmenite_ddl::VerifyLevel::Off,
             ..jobs::plain_settings()
         };
         for n in 0..12 {
@@ -541,7 +541,7 @@ fn planning_errors_never_produce_an_incomplete_plan() {
             let id = jobs::submit(&sim, &node, 0, statement, settings.clone(), false)
                 .await
                 .expect("submitted");
-            at_stage(&sim, id, Stage::WriteOnly).await;
+            at_stage(&sim, id, JobStage::WriteOnly).await;
             sim.world.rates.lock().error = 0.1;
             let has = |row: &[u8], word: &[u8]| row.windows(word.len()).any(|w| w == word);
             until("a plan", || {
@@ -602,7 +602,7 @@ fn reingested_entries_are_not_reported_as_duplicates() {
     settings.rates.partial_ingest = 0.5;
     course(settings, |sim| async move {
         let id = submit(&sim, &owner(&sim), true, slow()).await;
-        at_stage(&sim, id, Stage::Backfill).await;
+        at_stage(&sim, id, JobStage::Backfill).await;
         sim.world.rates.lock().partial_ingest = 0.5;
         for _ in 0..3 {
             until("a subtask at work", || node_works(&sim)).await;
@@ -622,7 +622,7 @@ fn a_job_whose_owner_died_is_cancelled_with_its_tasks() {
     course(Settings::still(3, 300), |sim| async move {
         let first = owner(&sim);
         let id = submit(&sim, &first, true, slow()).await;
-        at_stage(&sim, id, Stage::Backfill).await;
+        at_stage(&sim, id, JobStage::Backfill).await;
         until("a subtask at work", || node_works(&sim)).await;
         sim.kill(&first);
         until("another owner", || {

@@ -121,7 +121,7 @@ impl MemoryBudget {
         };
         // If this future is dropped or cancelled, the guard removes the request from the queue or releases a
         // grant that was never received.
-        let mut place = Place {
+        let mut place = BudgetQueueGuard {
             budget: self,
             id,
             bytes,
@@ -185,7 +185,7 @@ impl State {
             let Some(waiter) = self.waiting.pop_front() else {
                 break;
             };
-            // A cancelled waiter has either left the queue already, or releases the grant in `Place::drop`.
+            // A cancelled waiter has either left the queue already, or releases the grant in `BudgetQueueGuard::drop`.
             if waiter.granted.send(Ok(())).is_ok() {
                 self.held += waiter.bytes;
                 self.peak = self.peak.max(self.held);
@@ -205,7 +205,7 @@ fn too_much(bytes: u64, limit: u64) -> Error {
     }
 }
 
-struct Place<'a> {
+struct BudgetQueueGuard<'a> {
     budget: &'a MemoryBudget,
     id: u64,
     bytes: u64,
@@ -213,7 +213,7 @@ struct Place<'a> {
     taken: bool,
 }
 
-impl Drop for Place<'_> {
+impl Drop for BudgetQueueGuard<'_> {
     fn drop(&mut self) {
         if self.taken {
             return;

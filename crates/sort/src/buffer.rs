@@ -58,7 +58,7 @@ pub(crate) struct SortBuffer {
     /// The average size of an entry in the arena at the time of the last sort.
     typical_bytes: usize,
     limit_bytes: usize,
-    order: Order,
+    order: KeyOrderStats,
 }
 
 fn chunk_bytes_for(limit_bytes: usize) -> usize {
@@ -115,23 +115,23 @@ pub(crate) fn records(chunk: &[u8]) -> impl Iterator<Item = (usize, &[u8], &[u8]
 
 /// Properties of the keys pushed so far, which let the sort skip work.
 #[derive(Clone, Copy)]
-struct Order {
+struct KeyOrderStats {
     /// Whether the keys were pushed in non-decreasing order.
     ascending: bool,
     /// The length of the prefix that all keys share.
     common: usize,
 }
 
-impl Order {
-    const OF_NONE: Order = Order {
+impl KeyOrderStats {
+    const OF_NONE: KeyOrderStats = KeyOrderStats {
         ascending: true,
         common: usize::MAX,
     };
 
     #[inline]
-    fn with(self, last: &[u8], key: &[u8]) -> Order {
+    fn with(self, last: &[u8], key: &[u8]) -> KeyOrderStats {
         let common = common_prefix_len(last, key);
-        Order {
+        KeyOrderStats {
             ascending: self.ascending && last.get(common) <= key.get(common),
             common: self.common.min(common),
         }
@@ -149,14 +149,14 @@ impl SortBuffer {
             arena_bytes: 0,
             typical_bytes: 0,
             limit_bytes,
-            order: Order::OF_NONE,
+            order: KeyOrderStats::OF_NONE,
         }
     }
 
     /// Creates a buffer over existing chunks that hold `entries` records, without copying them. No further
     /// entries can be pushed.
     pub(crate) fn of_chunks(chunks: Vec<Vec<u8>>, entries: usize) -> SortBuffer {
-        let (mut slots, mut order, mut last) = (Vec::with_capacity(entries), Order::OF_NONE, None);
+        let (mut slots, mut order, mut last) = (Vec::with_capacity(entries), KeyOrderStats::OF_NONE, None);
         for (bytes, chunk) in chunks.iter().zip(0..) {
             for (offset, key, _) in records(bytes) {
                 background::at(slots.len());
@@ -474,7 +474,7 @@ impl SortBuffer {
         self.arena_bytes = self.chunks.iter().map(Vec::capacity).sum();
         self.filling = 0;
         self.slots.clear();
-        self.order = Order::OF_NONE;
+        self.order = KeyOrderStats::OF_NONE;
     }
 }
 

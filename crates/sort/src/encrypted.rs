@@ -31,13 +31,13 @@ const PLAIN: u64 = UNIT_BYTES as u64;
 const ADDED: u64 = (SALT_BYTES + TAG_BYTES) as u64;
 const STORED: u64 = PLAIN + ADDED;
 
-pub(crate) struct Encrypted {
+pub(crate) struct EncryptedBackend {
     inner: Arc<dyn Backend>,
     prefix_bytes: usize,
     key: hmac::Key,
 }
 
-impl fmt::Debug for Encrypted {
+impl fmt::Debug for EncryptedBackend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Encrypted({:?})", self.inner)
     }
@@ -55,12 +55,12 @@ fn unreadable() -> BackendError {
     BackendError::new(StorageErrorKind::Damaged, text)
 }
 
-impl Encrypted {
+impl EncryptedBackend {
     /// Wraps a backend. `key` is the URI's encryption key, as 64 hexadecimal digits.
-    pub(crate) fn new(inner: Arc<dyn Backend>, prefix: &str, key: &str) -> Result<Encrypted> {
+    pub(crate) fn new(inner: Arc<dyn Backend>, prefix: &str, key: &str) -> Result<EncryptedBackend> {
         let wrong = || Error::InvalidUri(format!("'{ENCRYPTION_KEY}' must be 64 hexadecimal digits"));
         let key = hex::decode(key).ok().filter(|key| key.len() == 32);
-        Ok(Encrypted {
+        Ok(EncryptedBackend {
             inner,
             prefix_bytes: prefix.len(),
             key: hmac::Key::new(hmac::HMAC_SHA256, &key.ok_or_else(wrong)?),
@@ -116,7 +116,7 @@ impl Encrypted {
 }
 
 #[async_trait]
-impl Backend for Encrypted {
+impl Backend for EncryptedBackend {
     async fn put(&self, path: &str, data: Bytes) -> BackendResult<()> {
         self.inner.put(path, self.seal(path, &data)?).await
     }

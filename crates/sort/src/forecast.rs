@@ -5,7 +5,7 @@ use crate::buffer::entries_held;
 use crate::error::Result;
 use crate::format::BLOCK_RAW_BYTES;
 use crate::merge::{fan_in_for, merge_read_budget};
-use crate::reader::{ReadOptions, ReaderNeeds};
+use crate::reader::{ReadOptions, ReaderMemoryFactors};
 use crate::storage::ObjectStorage;
 use crate::writer::{RunEncoder, WriterOptions, ZSTD_LEVEL};
 
@@ -16,7 +16,7 @@ const BLOCK_INFO_BYTES: u64 = 30;
 
 /// The input size and the resources of a planned sort.
 #[derive(Debug, Clone, Copy)]
-pub struct Unsorted {
+pub struct SortWorkload {
     pub entries: u64,
     /// The total size of the keys and values.
     pub bytes: u64,
@@ -36,7 +36,7 @@ pub struct Unsorted {
 
 /// The estimated object storage usage of a sort.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Forecast {
+pub struct SortCostEstimate {
     pub objects: u64,
     pub stored_bytes: u64,
     pub requests: u64,
@@ -44,8 +44,8 @@ pub struct Forecast {
     pub merges: u64,
 }
 
-impl std::ops::AddAssign for Forecast {
-    fn add_assign(&mut self, other: Forecast) {
+impl std::ops::AddAssign for SortCostEstimate {
+    fn add_assign(&mut self, other: SortCostEstimate) {
         self.objects += other.objects;
         self.stored_bytes += other.stored_bytes;
         self.requests += other.requests;
@@ -55,29 +55,29 @@ impl std::ops::AddAssign for Forecast {
 
 /// A modelled set of equally sized runs, each spanning the whole key space.
 #[derive(Clone, Copy)]
-struct Runs {
+struct EstimatedRuns {
     number: u64,
     /// The number of files per run. `file_bytes` is the uncompressed size of each file.
     files: u64,
     file_bytes: u64,
     part_bytes: u64,
-    needs: ReaderNeeds,
+    needs: ReaderMemoryFactors,
 }
 
-impl Runs {
-    fn new(number: u64, of: &Unsorted, writer: &WriterOptions) -> Runs {
+impl EstimatedRuns {
+    fn new(number: u64, of: &SortWorkload, writer: &WriterOptions) -> EstimatedRuns {
         let raw_bytes = (of.bytes + of.entries * LENGTH_BYTES).div_ceil(number);
         let stored_bytes = of.stored_bytes().div_ceil(number);
         let files = stored_bytes.div_ceil(writer.target_run_bytes).max(1);
         let (file_bytes, key_bytes) = (raw_bytes / files, of.bytes / of.entries);
         let footer = file_bytes.div_ceil(BLOCK_RAW_BYTES as u64) * (key_bytes + BLOCK_INFO_BYTES);
-        Runs {
+        EstimatedRuns {
             number,
             files,
             file_bytes,
             // Objects end at block boundaries.
             part_bytes: writer.part_bytes.next_multiple_of(BLOCK_RAW_BYTES) as u64,
-            needs: ReaderNeeds {
+            needs: ReaderMemoryFactors {
                 max_block_bytes: BLOCK_RAW_BYTES + key_bytes as usize,
                 footer_bytes: footer as usize,
                 // This is an upper bound, because blocks are compressed only while the storage is slower than
@@ -118,14 +118,14 @@ pub fn stored_share<'e>(entries: impl IntoIterator<Item = (&'e [u8], &'e [u8])>)
     Ok(run.stored_bytes as f64 / run.raw_bytes().max(1) as f64)
 }
 
-impl Unsorted {
+impl SortWorkload {
     fn stored_bytes(&self) -> u64 {
         (self.bytes as f64 * self.stored_share) as u64
     }
 
-    pub fn forecast(&self, storage: &ObjectStorage) -> Forecast {
+    pub fn forecast(&self, storage: &ObjectStorage) -> SortCostEstimate {
         if self.entries == 0 {
-            return Forecast::default();
+            return SortCostEstimate::default();
         }
         let writer = WriterOptions::for_budget(self.sorter_bytes, storage);
         let sorters = self.sorters.max(1);
@@ -134,16 +134,16 @@ impl Unsorted {
         // Each full buffer is spilled as one run.
         let spills = self.entries.div_ceil(sorters).div_ceil(held as u64);
         if spills == 1 && sorters == 1 && self.in_memory_allowed {
-            return Forecast::default();
+            return SortCostEstimate::default();
         }
-        let mut runs = Runs::new(sorters * spills, self, &writer);
+        let mut runs = EstimatedRuns::new(sorters * spills, self, &writer);
         let (mut objects, mut gets, mut merges) = (runs.objects(), 0, 0);
         if runs.number > fan_in_for(self.reader_bytes, runs.needs) as u64 {
             // There are too many runs to read together, so they are merged in groups first.
             let budget = merge_read_budget(self.merger_bytes);
             let groups = runs.number.div_ceil(fan_in_for(budget, runs.needs).max(2) as u64);
             gets += runs.read(1, budget * groups as usize);
-            runs = Runs::new(
+            runs = EstimatedRuns::new(
                 groups,
                 self,
                 &WriterOptions::for_budget(self.merger_bytes, storage),
@@ -151,7 +151,7 @@ impl Unsorted {
             objects += runs.objects();
             merges = groups;
         }
-        Forecast {
+        SortCostEstimate {
             objects,
             stored_bytes: self.stored_bytes(),
             requests: objects + gets + runs.read(self.ranges.max(1), self.reader_bytes),

@@ -12,7 +12,7 @@
 //! 4. [`Merge`] reads one range from all runs in key order.
 //!
 //! The planning functions depend only on the runs' metadata. Data that fits in the combined memory of several
-//! workers can be shuffled between them without runs: see [`Parcel`].
+//! workers can be shuffled between them without runs: see [`ShuffleBatch`].
 //!
 //! The main modules are:
 //!
@@ -56,11 +56,11 @@ pub use backend::{Backend, BackendError, BackendResult, ObjectEntry};
 pub use budget::{BudgetStatus, MemoryBudget, MemoryGrant};
 pub use duplicates::{Duplicate, DuplicatePolicy, Duplicates, MAX_DUPLICATE_SAMPLES};
 pub use error::{Error, Result, StorageErrorKind};
-pub use forecast::{Forecast, Unsorted, stored_share};
+pub use forecast::{SortCostEstimate, SortWorkload, stored_share};
 pub use merge::{Merge, MergeOptions, MergeOutput, least_merge_bytes, merge_fan_in, merge_runs};
 pub use metrics::{Op, RequestStats, object_retries, register_metrics};
-pub use parcel::{Parcel, sort_parcels, split_points};
-pub use plan::{Decision, PlannedRange, after_key, merge_groups, needs_merge, plan_ranges};
+pub use parcel::{ShuffleBatch, sort_parcels, split_points};
+pub use plan::{MergeDecision, PlannedRange, after_key, merge_groups, needs_merge, plan_ranges};
 pub use reader::read_footer;
 pub use retry::{RetryEvent, RetryObserver};
 pub use run::{Bucket, MAX_BUCKETS, RunMeta, common_prefix_len};

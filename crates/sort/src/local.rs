@@ -80,9 +80,9 @@ pub(crate) fn classify_io(error: &io::Error) -> StorageErrorKind {
 /// A flag that is set when the caller stops waiting for a write. The write must not publish its object after
 /// that.
 #[derive(Clone, Default)]
-struct Abandoned(Arc<AtomicBool>);
+struct AbandonedFlag(Arc<AtomicBool>);
 
-impl Abandoned {
+impl AbandonedFlag {
     fn check(&self) -> io::Result<()> {
         if self.0.load(Ordering::Acquire) {
             return Err(io::Error::other("the write was cancelled"));
@@ -92,9 +92,9 @@ impl Abandoned {
 }
 
 /// A guard owned by the calling future. Dropping it marks the write as abandoned.
-struct Waiting(Abandoned);
+struct AbandonOnDrop(AbandonedFlag);
 
-impl Drop for Waiting {
+impl Drop for AbandonOnDrop {
     fn drop(&mut self) {
         self.0.0.store(true, Ordering::Release);
     }
@@ -225,8 +225,8 @@ impl LocalBackend {
         let target = self.file(path)?;
         let staged = self.file(&format!("{path}.{}{UNFINISHED}", rng::hex_id()))?;
         let (root, sync) = (self.root.clone(), self.sync);
-        let abandoned = Abandoned::default();
-        let _waiting = Waiting(abandoned.clone());
+        let abandoned = AbandonedFlag::default();
+        let _waiting = AbandonOnDrop(abandoned.clone());
         blocking(move || {
             let write = || {
                 let file = create(&staged)?;

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::duplicates::{DuplicateFilter, DuplicatePolicy, Duplicates};
 use crate::error::{Error, Result};
 use crate::loser_tree::LoserTree;
-use crate::reader::{ReadOptions, ReaderNeeds, RunReader};
+use crate::reader::{ReadOptions, ReaderMemoryFactors, RunReader};
 use crate::run::{RunMeta, common_prefix_len, overlap, overlap_in};
 use crate::sorter::CANCEL_CHECK_ENTRIES;
 use crate::storage::ObjectStorage;
@@ -28,9 +28,9 @@ pub struct MergeOptions {
 }
 
 /// A background task that opens a run before the merge needs it.
-struct Opening(JoinHandle<Result<Option<RunReader>>>);
+struct OpenRunTask(JoinHandle<Result<Option<RunReader>>>);
 
-impl Drop for Opening {
+impl Drop for OpenRunTask {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -46,7 +46,7 @@ pub struct Merge {
     cancel: CancellationToken,
     /// The runs that are not open yet, sorted by first key.
     waiting: VecDeque<RunMeta>,
-    opening: Option<Opening>,
+    opening: Option<OpenRunTask>,
     /// The run readers, one per leaf of the loser tree.
     readers: Vec<Option<RunReader>>,
     /// For each reader, the 16 bytes of its current key after the common prefix, or `u128::MAX` if the reader
@@ -83,7 +83,7 @@ impl Merge {
             .collect();
         runs.sort_by(|a, b| a.min_key.cmp(&b.min_key));
         let overlap = overlap_in(&runs, &range);
-        let needs = ReaderNeeds::of(&runs);
+        let needs = ReaderMemoryFactors::of(&runs);
         let budget = options.budget_bytes;
         // If the budget allows, reserve one extra reader so that the next run can be opened ahead of time.
         let spare = usize::from(runs.len() > overlap);
@@ -268,7 +268,7 @@ impl Merge {
         if let Some(run) = self.waiting.front() {
             let (run, storage, range) = (run.clone(), self.storage.clone(), self.range.clone());
             let (read, cancel) = (self.read, self.cancel.clone());
-            self.opening = Some(Opening(tokio::spawn(async move {
+            self.opening = Some(OpenRunTask(tokio::spawn(async move {
                 RunReader::open(&storage, &run, &range.start, &range.end, read, &cancel).await
             })));
         }
@@ -377,15 +377,15 @@ fn merge_writer_options(budget_bytes: usize, storage: &ObjectStorage) -> WriterO
 /// Returns how many runs of typical entries can be read concurrently within `budget_bytes`. The result is at
 /// least 1.
 pub fn merge_fan_in(budget_bytes: usize) -> usize {
-    fan_in_for(budget_bytes, ReaderNeeds::TYPICAL)
+    fan_in_for(budget_bytes, ReaderMemoryFactors::TYPICAL)
 }
 
 /// Returns the smallest memory budget with which a [`Merge`] can read these runs.
 pub fn least_merge_bytes(runs: &[RunMeta]) -> usize {
-    overlap(runs) * ReadOptions::least_bytes(ReaderNeeds::of(runs))
+    overlap(runs) * ReadOptions::least_bytes(ReaderMemoryFactors::of(runs))
 }
 
-pub(crate) fn fan_in_for(budget_bytes: usize, needs: ReaderNeeds) -> usize {
+pub(crate) fn fan_in_for(budget_bytes: usize, needs: ReaderMemoryFactors) -> usize {
     (budget_bytes / ReadOptions::least_bytes(needs).max(1)).max(1)
 }
 

@@ -1,4 +1,4 @@
-//! An in-memory shuffle sort that writes no runs. Entries are partitioned by key range into [`Parcel`]s as
+//! An in-memory shuffle sort that writes no runs. Entries are partitioned by key range into [`ShuffleBatch`]s as
 //! they arrive. The worker that receives all batches of a range sorts them in place.
 //!
 //! ```text
@@ -14,29 +14,29 @@ use crate::sorter::SortedEntries;
 
 /// A shuffle batch: serialized entries in no particular order.
 #[derive(Debug, Default)]
-pub struct Parcel {
+pub struct ShuffleBatch {
     bytes: Vec<u8>,
     entries: usize,
 }
 
-impl Parcel {
+impl ShuffleBatch {
     /// The memory overhead per entry during sorting, in addition to its key and value.
     pub const ENTRY_BYTES: usize = RECORD_HEADER + SLOT_BYTES;
 
-    pub fn with_capacity(capacity_bytes: usize) -> Parcel {
-        Parcel {
+    pub fn with_capacity(capacity_bytes: usize) -> ShuffleBatch {
+        ShuffleBatch {
             bytes: Vec::with_capacity(capacity_bytes),
             entries: 0,
         }
     }
 
     /// Parses a serialized batch. Returns `None` if the bytes are malformed.
-    pub fn from_bytes(bytes: Vec<u8>) -> Option<Parcel> {
+    pub fn from_bytes(bytes: Vec<u8>) -> Option<ShuffleBatch> {
         let (mut entries, mut end) = (0, 0);
         for (offset, key, value) in records(&bytes) {
             (entries, end) = (entries + 1, offset + RECORD_HEADER + key.len() + value.len());
         }
-        (end == bytes.len() && u32::try_from(end).is_ok()).then_some(Parcel { bytes, entries })
+        (end == bytes.len() && u32::try_from(end).is_ok()).then_some(ShuffleBatch { bytes, entries })
     }
 
     pub fn into_bytes(self) -> Vec<u8> {
@@ -68,10 +68,13 @@ impl Parcel {
 }
 
 /// Sorts the entries of all batches, and returns them with the duplicates that were removed. Uses no more
-/// memory than [`Parcel::settle`] reported.
-pub fn sort_parcels(parcels: Vec<Parcel>, policy: DuplicatePolicy) -> (SortedEntries, Duplicates) {
-    let entries = parcels.iter().map(Parcel::entries).sum();
-    let mut buffer = SortBuffer::of_chunks(parcels.into_iter().map(Parcel::into_bytes).collect(), entries);
+/// memory than [`ShuffleBatch::settle`] reported.
+pub fn sort_parcels(parcels: Vec<ShuffleBatch>, policy: DuplicatePolicy) -> (SortedEntries, Duplicates) {
+    let entries = parcels.iter().map(ShuffleBatch::entries).sum();
+    let mut buffer = SortBuffer::of_chunks(
+        parcels.into_iter().map(ShuffleBatch::into_bytes).collect(),
+        entries,
+    );
     buffer.sort();
     let mut filter = DuplicateFilter::new(policy);
     (SortedEntries::new(buffer, &mut filter), filter.found)

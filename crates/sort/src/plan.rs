@@ -9,21 +9,21 @@ use ilmenite_store::KeyRange;
 use serde::{Deserialize, Serialize};
 
 use crate::merge::{fan_in_for, merge_read_budget};
-use crate::reader::ReaderNeeds;
+use crate::reader::ReaderMemoryFactors;
 use crate::run::{RunMeta, hex_bytes, overlap};
 
 /// Whether runs must be merged before ingestion, with the reason to show in the log and the job status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Decision {
+pub struct MergeDecision {
     pub merge: bool,
     pub reason: String,
 }
 
 /// Decides whether the runs need a merge step. `budget_bytes` is the memory that one ingest subtask may use
 /// for reading runs.
-pub fn needs_merge(runs: &[RunMeta], budget_bytes: usize) -> Decision {
+pub fn needs_merge(runs: &[RunMeta], budget_bytes: usize) -> MergeDecision {
     let overlap = overlap(runs);
-    let fan_in = fan_in_for(budget_bytes, ReaderNeeds::of(runs));
+    let fan_in = fan_in_for(budget_bytes, ReaderMemoryFactors::of(runs));
     let merge = overlap > fan_in;
     let counted = format!("{} runs, at most {overlap} overlapping", runs.len());
     let reason = if merge {
@@ -33,7 +33,7 @@ pub fn needs_merge(runs: &[RunMeta], budget_bytes: usize) -> Decision {
     } else {
         format!("{counted}; all can be read concurrently within {budget_bytes} bytes: no merge-sort")
     };
-    Decision { merge, reason }
+    MergeDecision { merge, reason }
 }
 
 /// Divides runs into groups that one subtask can each merge within `budget_bytes`, including reading and
@@ -48,7 +48,7 @@ pub fn merge_groups(runs: &[RunMeta], budget_bytes: usize) -> Vec<Vec<RunMeta>> 
         return Vec::new();
     }
     // A fan-in of 1 would never reduce the number of runs.
-    let fan_in = fan_in_for(merge_read_budget(budget_bytes), ReaderNeeds::of(runs)).max(2);
+    let fan_in = fan_in_for(merge_read_budget(budget_bytes), ReaderMemoryFactors::of(runs)).max(2);
     let groups = overlap.div_ceil(fan_in);
     let lanes_per_group = overlap.div_ceil(groups);
 

@@ -107,7 +107,7 @@ impl ReadOptions {
 
     /// Returns the memory of one run reader: the current and read-ahead responses (each up to one block
     /// larger than `request_bytes`), one decoded block, and the sparse index.
-    pub(crate) fn memory_bytes(&self, needs: ReaderNeeds) -> usize {
+    pub(crate) fn memory_bytes(&self, needs: ReaderMemoryFactors) -> usize {
         let request = self.request_bytes + needs.max_block_bytes;
         // The responses never take more memory than the whole run.
         let requests = ((self.ahead + 1) * request).min(needs.stored_bytes);
@@ -116,7 +116,11 @@ impl ReadOptions {
 
     /// Returns the best options with which `readers` readers stay within the budget, or `None` if even the
     /// minimum does not fit.
-    pub(crate) fn for_budget(budget_bytes: usize, readers: usize, needs: ReaderNeeds) -> Option<ReadOptions> {
+    pub(crate) fn for_budget(
+        budget_bytes: usize,
+        readers: usize,
+        needs: ReaderMemoryFactors,
+    ) -> Option<ReadOptions> {
         let share = budget_bytes / readers.max(1);
         if Self::LEAST.memory_bytes(needs) > share {
             return None;
@@ -146,29 +150,29 @@ impl ReadOptions {
     }
 
     /// Returns the minimum memory of one reader.
-    pub(crate) fn least_bytes(needs: ReaderNeeds) -> usize {
+    pub(crate) fn least_bytes(needs: ReaderMemoryFactors) -> usize {
         Self::LEAST.memory_bytes(needs)
     }
 }
 
 /// The properties of runs that determine a reader's memory use. Each is the maximum over a set of runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ReaderNeeds {
+pub(crate) struct ReaderMemoryFactors {
     pub max_block_bytes: usize,
     pub footer_bytes: usize,
     pub stored_bytes: usize,
 }
 
-impl ReaderNeeds {
+impl ReaderMemoryFactors {
     /// The values for full-size runs of typical entries.
-    pub(crate) const TYPICAL: ReaderNeeds = ReaderNeeds {
+    pub(crate) const TYPICAL: ReaderMemoryFactors = ReaderMemoryFactors {
         max_block_bytes: BLOCK_RAW_BYTES + 4096,
         footer_bytes: 256 << 10,
         stored_bytes: usize::MAX,
     };
 
-    pub(crate) fn of<'a>(runs: impl IntoIterator<Item = &'a RunMeta>) -> ReaderNeeds {
-        let mut needs = ReaderNeeds {
+    pub(crate) fn of<'a>(runs: impl IntoIterator<Item = &'a RunMeta>) -> ReaderMemoryFactors {
+        let mut needs = ReaderMemoryFactors {
             max_block_bytes: 0,
             footer_bytes: 0,
             stored_bytes: 0,
@@ -183,12 +187,12 @@ impl ReaderNeeds {
 }
 
 /// A range request in flight.
-struct Fetch {
+struct BlockFetch {
     blocks: Range<usize>,
     task: JoinHandle<Result<Bytes>>,
 }
 
-impl Drop for Fetch {
+impl Drop for BlockFetch {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -206,7 +210,7 @@ pub(crate) struct RunReader {
     blocks: Arc<[BlockInfo]>,
     /// The index of the first block that has not been requested yet.
     next_request: usize,
-    fetches: VecDeque<Fetch>,
+    fetches: VecDeque<BlockFetch>,
     /// The unconsumed part of the current response. `fetched_blocks` holds the indexes of its blocks.
     fetched: Bytes,
     fetched_blocks: Range<usize>,
@@ -376,7 +380,7 @@ impl RunReader {
                 let check = |fetched: &Bytes| check_blocks(&blocks[first..=last], fetched);
                 storage.get_range(&path, range, check, &cancel).await
             });
-            self.fetches.push_back(Fetch {
+            self.fetches.push_back(BlockFetch {
                 blocks: first..last + 1,
                 task,
             });

@@ -13,7 +13,7 @@ use ilmenite_base::RetryPolicy;
 use tokio_util::sync::CancellationToken;
 
 use crate::backend::{Backend, BackendError, BackendResult, CloudBackend, MAX_DELETES, ObjectEntry};
-use crate::encrypted::Encrypted;
+use crate::encrypted::EncryptedBackend;
 use crate::error::{Error, Result, StorageErrorKind};
 use crate::format::FormatResult;
 use crate::local::LocalBackend;
@@ -87,7 +87,7 @@ impl ObjectStorage {
             ),
         };
         let backend = match uri.get(ENCRYPTION_KEY) {
-            Some(key) => Arc::new(Encrypted::new(backend, &prefix, key)?),
+            Some(key) => Arc::new(EncryptedBackend::new(backend, &prefix, key)?),
             None => backend,
         };
         Ok(Self::new(

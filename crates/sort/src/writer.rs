@@ -382,15 +382,15 @@ pub struct RunSetWriter {
     /// slower than the writer.
     compressing: bool,
     /// The previous file, whose last parts are still being uploaded.
-    finishing: Option<Finishing>,
+    finishing: Option<FinishRunTask>,
     done: Vec<RunMeta>,
 }
 
 /// The background task that finishes a file. It is aborted on drop, so that no object appears after the
 /// writer is abandoned.
-struct Finishing(JoinHandle<Result<Option<RunMeta>>>);
+struct FinishRunTask(JoinHandle<Result<Option<RunMeta>>>);
 
-impl Drop for Finishing {
+impl Drop for FinishRunTask {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -462,7 +462,7 @@ impl RunSetWriter {
         if let Some(mut writer) = self.current.take() {
             // The rest of the file needs an upload slot too.
             writer.wait_for(self.options.max_in_flight - 1).await?;
-            self.finishing = Some(Finishing(tokio::spawn(writer.finish())));
+            self.finishing = Some(FinishRunTask(tokio::spawn(writer.finish())));
         }
         Ok(())
     }

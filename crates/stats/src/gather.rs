@@ -9,13 +9,13 @@ use bytes::Bytes;
 use ilmenite_catalog::{ColumnId, TableRef};
 use ilmenite_codec::record_range;
 use ilmenite_store::{KeyRange, KvBatch, StoreRef};
-use ilmenite_table::{Error, Piece, Result, cut_range, stored_scan_options};
+use ilmenite_table::{Error, Result, SizedKeyRange, cut_range, stored_scan_options};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::part::{Part, SLACK};
-use crate::{Detail, TableStatistics};
+use crate::part::{PartialStatistics, SLACK};
+use crate::{StatisticsDetail, TableStatistics};
 
 /// The most memory that collecting one table's statistics can make use of.
 pub const SAMPLE_BYTES: u64 = 64 << 20;
@@ -24,12 +24,12 @@ pub const SAMPLE_BYTES: u64 = 64 << 20;
 const LEAST_PIECE_BYTES: u64 = 2 << 20;
 
 /// A request to collect statistics for one table.
-pub struct Gathering {
+pub struct StatisticsCollector {
     pub store: StoreRef,
     pub table: TableRef,
     /// If set, only these columns are analyzed, and the stored statistics of other columns are retained.
     pub only: Option<Vec<ColumnId>>,
-    pub detail: Detail,
+    pub detail: StatisticsDetail,
     /// The memory that this node may use, which the caller has already reserved. With less than
     /// [`SAMPLE_BYTES`], the sample may be smaller.
     pub memory_bytes: u64,
@@ -37,23 +37,23 @@ pub struct Gathering {
 }
 
 /// The table's region layout and estimated key count, fetched from the store before the scan.
-pub struct Survey {
+pub struct TableSurvey {
     version: u64,
     stored_rows: u64,
     /// The record key range of the table, or of each partition, with the regions that cover it.
-    wholes: Vec<(KeyRange, Vec<Piece>)>,
+    wholes: Vec<(KeyRange, Vec<SizedKeyRange>)>,
 }
 
-impl Survey {
+impl TableSurvey {
     /// Splits the table into key ranges for `workers` concurrent readers.
-    pub fn cut(&self, workers: u32) -> Vec<Piece> {
+    pub fn cut(&self, workers: u32) -> Vec<SizedKeyRange> {
         let mut ranges = Vec::new();
         for (whole, pieces) in &self.wholes {
             let mut rest = &pieces[..];
             for range in cut_range(whole, pieces, workers) {
                 let (within, behind) = rest.split_at(rest.partition_point(|of| of.range.start < range.end));
                 let bytes = within.iter().map(|piece| piece.bytes).sum();
-                ranges.push(Piece { range, bytes });
+                ranges.push(SizedKeyRange { range, bytes });
                 rest = behind;
             }
         }
@@ -61,21 +61,21 @@ impl Survey {
     }
 }
 
-struct Work<F> {
-    of: Gathering,
+struct SharedScanState<F> {
+    of: StatisticsCollector,
     ranges: Mutex<VecDeque<KeyRange>>,
     rows: AtomicU64,
     seen: F,
 }
 
-impl Gathering {
+impl StatisticsCollector {
     /// Scans every row and returns the statistics. `seen` is called with the number of rows read so far.
     ///
     /// Each range is read at a fresh snapshot, so that no snapshot is held for long. Concurrent writes may or
     /// may not be counted, which has little effect on the result.
     pub async fn run(
         self,
-        survey: Survey,
+        survey: TableSurvey,
         seen: impl Fn(u64) + Send + Sync + 'static,
     ) -> Result<TableStatistics> {
         let cores = ilmenite_base::processors::count();
@@ -84,7 +84,7 @@ impl Gathering {
         let share = self.memory_bytes / workers as u64;
         let cancel = self.cancel.clone();
         let mut sum = self.sum()?;
-        let work = Arc::new(Work {
+        let work = Arc::new(SharedScanState {
             of: self,
             ranges: Mutex::new(ranges.into_iter().map(|piece| piece.range).collect()),
             rows: AtomicU64::new(0),
@@ -116,7 +116,7 @@ impl Gathering {
 
     /// Fetches the regions of the table or of each partition. This is done once per analysis, however many
     /// nodes read the table.
-    pub async fn survey(&self) -> Result<Survey> {
+    pub async fn survey(&self) -> Result<TableSurvey> {
         let version = self.store.timestamp().await?.0;
         let (mut wholes, mut stored_rows) = (Vec::new(), 0);
         for id in self.table.physical_ids() {
@@ -124,9 +124,9 @@ impl Gathering {
             let whole = KeyRange::new(start, end);
             let regions = self.store.regions(&whole).await?;
             stored_rows += regions.iter().map(|region| region.approximate_keys).sum::<u64>();
-            wholes.push((whole, regions.into_iter().map(Piece::of).collect()));
+            wholes.push((whole, regions.into_iter().map(SizedKeyRange::of).collect()));
         }
-        Ok(Survey {
+        Ok(TableSurvey {
             version,
             stored_rows,
             wholes,
@@ -143,7 +143,7 @@ impl Gathering {
     }
 
     /// Scans `ranges`, which form one of the table's `pieces` pieces, and returns the serialized result for
-    /// [`Part::merge_packed`]. Uses at most about `memory_bytes` of memory.
+    /// [`PartialStatistics::merge_packed`]. Uses at most about `memory_bytes` of memory.
     pub async fn read_piece(
         self,
         ranges: Vec<KeyRange>,
@@ -152,7 +152,7 @@ impl Gathering {
         seen: impl Fn(u64) + Send + Sync,
     ) -> Result<Bytes> {
         let part = self.part(pieces, memory_bytes)?;
-        let work = Work {
+        let work = SharedScanState {
             of: self,
             ranges: Mutex::new(ranges.into()),
             rows: AtomicU64::new(0),
@@ -164,12 +164,12 @@ impl Gathering {
     }
 
     /// Returns an empty accumulator into which all pieces are merged.
-    pub fn sum(&self) -> Result<Part> {
+    pub fn sum(&self) -> Result<PartialStatistics> {
         self.part(1, self.memory_bytes)
     }
 
-    fn part(&self, parts: u32, memory_bytes: u64) -> Result<Part> {
-        Part::new(
+    fn part(&self, parts: u32, memory_bytes: u64) -> Result<PartialStatistics> {
+        PartialStatistics::new(
             &self.table,
             self.only.as_deref(),
             self.detail,
@@ -179,7 +179,7 @@ impl Gathering {
     }
 
     /// Builds the final statistics after all ranges have been merged into `sum`.
-    pub async fn conclude(&self, sum: Part, survey: &Survey) -> Result<TableStatistics> {
+    pub async fn conclude(&self, sum: PartialStatistics, survey: &TableSurvey) -> Result<TableStatistics> {
         let mut made = sum.statistics();
         if self.only.is_some() {
             let before = crate::stored::read(&self.store, &[self.table.id]).await?.pop();
@@ -193,8 +193,8 @@ impl Gathering {
     }
 }
 
-impl<F: Fn(u64)> Work<F> {
-    async fn read_ranges(&self, mut part: Part) -> Result<Part> {
+impl<F: Fn(u64)> SharedScanState<F> {
+    async fn read_ranges(&self, mut part: PartialStatistics) -> Result<PartialStatistics> {
         let store = &self.of.store;
         let mut batch = KvBatch::new();
         while let Some(range) = self.next() {

@@ -24,8 +24,10 @@ mod shape;
 mod stored;
 pub mod written;
 
-pub use gather::{Gathering, SAMPLE_BYTES, Survey};
-pub use model::{Bucket, ColumnStatistics, Frequent, IndexStatistics, KeptRow, TableStatistics, ValueRange};
-pub use part::{PREFIX_CHARS, Part, is_gathered};
-pub use shape::Detail;
+pub use gather::{SAMPLE_BYTES, StatisticsCollector, TableSurvey};
+pub use model::{
+    Bucket, ColumnStatistics, FrequentValue, IndexStatistics, RetainedRow, TableStatistics, ValueRange,
+};
+pub use part::{PREFIX_CHARS, PartialStatistics, is_gathered};
+pub use shape::StatisticsDetail;
 pub use stored::{add_index, read, remove, remove_orphans, write};

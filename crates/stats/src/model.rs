@@ -26,11 +26,11 @@ pub struct TableStatistics {
     /// A small sample of encoded rows, used to estimate the selectivity of conditions that column statistics
     /// cannot estimate.
     #[prost(message, repeated, tag = "7")]
-    pub kept: Vec<KeptRow>,
+    pub kept: Vec<RetainedRow>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct KeptRow {
+pub struct RetainedRow {
     #[prost(bytes = "vec", tag = "1")]
     pub key: Vec<u8>,
     #[prost(bytes = "bytes", tag = "2")]
@@ -53,14 +53,14 @@ pub struct ColumnStatistics {
     pub width: f64,
     /// The most frequent values (TopN), sorted by value.
     #[prost(message, repeated, tag = "5")]
-    pub frequent: Vec<Frequent>,
+    pub frequent: Vec<FrequentValue>,
     /// The histogram of all values that are not in `frequent`, sorted by value.
     #[prost(message, repeated, tag = "6")]
     pub buckets: Vec<Bucket>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct Frequent {
+pub struct FrequentValue {
     #[prost(bytes = "vec", tag = "1")]
     pub value: Vec<u8>,
     #[prost(uint64, tag = "2")]

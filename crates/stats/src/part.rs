@@ -6,16 +6,16 @@ use ilmenite_base::{background, off_the_runtime};
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId, IndexInfo, SchemaState, TableInfo};
 use ilmenite_codec::key::decode_record_handle;
 use ilmenite_codec::memcomparable::NULL_FLAG;
-use ilmenite_codec::{KeyParts, RowView};
+use ilmenite_codec::{KeyPartEncoder, RowView};
 use ilmenite_store::KvBatch;
-use ilmenite_table::{Error, Extension, Result, handle_layout, row_column};
+use ilmenite_table::{Error, Result, RowExtender, handle_layout, row_column};
 use ilmenite_types::TypeCode;
 use prost::Message;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::sample::{PackedSample, Sample};
-use crate::shape::{Detail, Values};
-use crate::{ColumnStatistics, IndexStatistics, KeptRow, TableStatistics};
+use crate::shape::{ColumnSample, StatisticsDetail};
+use crate::{ColumnStatistics, IndexStatistics, RetainedRow, TableStatistics};
 
 /// The number of leading characters of a string that statistics consider.
 pub const PREFIX_CHARS: usize = 32;
@@ -38,18 +38,18 @@ const COMPARED_AT_ONCE: u64 = 1 << 10;
 const NULL_HASH: u64 = 1;
 
 /// Mergeable statistics for a subset of a table's rows.
-pub struct Part {
-    reader: Reader,
-    detail: Detail,
+pub struct PartialStatistics {
+    reader: RowValueDecoder,
+    detail: StatisticsDetail,
     rows: u64,
-    columns: Vec<Column>,
-    indexes: Vec<Index>,
+    columns: Vec<ColumnAccumulator>,
+    indexes: Vec<IndexAccumulator>,
     sample: Sample,
     /// A sample of complete keys and encoded rows.
     kept: Sample,
 }
 
-struct Column {
+struct ColumnAccumulator {
     id: ColumnId,
     distinct: HllSketch,
     nulls: u64,
@@ -57,7 +57,7 @@ struct Column {
 }
 
 /// The distinct-count sketches for the column prefixes of one index.
-struct Index {
+struct IndexAccumulator {
     id: IndexId,
     /// The positions of the index's columns among the analyzed columns.
     columns: Vec<usize>,
@@ -67,7 +67,7 @@ struct Index {
 
 /// The serialized form of partial statistics, for transfer to another node.
 #[derive(Message)]
-struct PackedPart {
+struct SerializedPartialStatistics {
     #[prost(uint64, tag = "1")]
     rows: u64,
     #[prost(message, repeated, tag = "2")]
@@ -92,9 +92,9 @@ struct PackedColumn {
 }
 
 /// Decodes rows into key-encoded column values, reusing its buffers.
-struct Reader {
-    keys: KeyParts,
-    extension: Extension,
+struct RowValueDecoder {
+    keys: KeyPartEncoder,
+    extension: RowExtender,
     extended: Vec<u8>,
     values: Vec<u8>,
     ends: Vec<u32>,
@@ -146,21 +146,21 @@ fn public_indexes(table: &TableInfo) -> impl Iterator<Item = &IndexInfo> {
     indexes.filter(|index| index.state == SchemaState::Public)
 }
 
-impl Part {
+impl PartialStatistics {
     /// Creates an empty accumulator for one of the `parts` subsets into which the table's rows are divided.
     /// Pass 1 for the accumulator that all others are merged into. It uses at most about `memory_bytes` of
     /// memory.
     pub fn new(
         table: &TableInfo,
         only: Option<&[ColumnId]>,
-        detail: Detail,
+        detail: StatisticsDetail,
         parts: u32,
         memory_bytes: u64,
     ) -> Result<Self> {
         let gathered = table.columns.iter().filter(|column| is_gathered(table, column));
         let gathered: Vec<&ColumnInfo> = gathered.filter(|column| is_wanted(only, column)).collect();
         let columns = gathered.iter().map(|column| {
-            Ok(Column {
+            Ok(ColumnAccumulator {
                 id: column.id,
                 distinct: sketch()?,
                 nulls: 0,
@@ -184,7 +184,7 @@ impl Part {
             // counted.
             let columns: Vec<usize> = index.columns.iter().map_while(place).collect();
             let together = columns.len().saturating_sub(1);
-            indexes.push(Index {
+            indexes.push(IndexAccumulator {
                 id: index.id,
                 columns,
                 distinct: (0..together).map(|_| sketch()).collect::<Result<_>>()?,
@@ -192,8 +192,8 @@ impl Part {
         }
         let share = SLACK * detail.samples / parts.max(1) as usize;
         let samples = share.max(LEAST_SAMPLES).min(detail.samples);
-        Ok(Part {
-            reader: Reader::new(table, &gathered)?,
+        Ok(PartialStatistics {
+            reader: RowValueDecoder::new(table, &gathered)?,
             detail,
             rows: 0,
             columns,
@@ -257,7 +257,7 @@ impl Part {
     }
 
     /// Merges in the partial statistics of other rows of the same table.
-    pub(crate) fn merge(&mut self, other: Part) -> Result<()> {
+    pub(crate) fn merge(&mut self, other: PartialStatistics) -> Result<()> {
         self.rows += other.rows;
         for (column, other) in self.columns.iter_mut().zip(other.columns) {
             unite(&mut column.distinct, &other.distinct)?;
@@ -274,7 +274,7 @@ impl Part {
         Ok(())
     }
 
-    /// Serializes the partial statistics, with a checksum, for [`Part::merge_packed`].
+    /// Serializes the partial statistics, with a checksum, for [`PartialStatistics::merge_packed`].
     pub fn pack(self) -> Bytes {
         let columns = self.columns.iter().map(|column| PackedColumn {
             distinct: column.distinct.serialize(),
@@ -282,7 +282,7 @@ impl Part {
             bytes: column.bytes,
         });
         let together = self.indexes.iter().flat_map(|index| &index.distinct);
-        let part = PackedPart {
+        let part = SerializedPartialStatistics {
             rows: self.rows,
             columns: columns.collect(),
             together: together.map(HllSketch::serialize).collect(),
@@ -304,7 +304,7 @@ impl Part {
         let other = packed
             .split_last_chunk::<8>()
             .filter(|(part, sum)| xxh3_64(part) == u64::from_be_bytes(**sum))
-            .and_then(|(part, _)| PackedPart::decode(part).ok());
+            .and_then(|(part, _)| SerializedPartialStatistics::decode(part).ok());
         let other = other.ok_or_else(|| {
             Error::Damaged("partial statistics have a bad checksum or cannot be decoded".into())
         })?;
@@ -337,7 +337,7 @@ impl Part {
 
     fn summary(&self) -> TableStatistics {
         let mut detail = Some(self.detail);
-        let kept = self.kept.rows().iter().map(|row| KeptRow {
+        let kept = self.kept.rows().iter().map(|row| RetainedRow {
             key: row.value(0).to_vec(),
             row: Bytes::copy_from_slice(row.value(1)),
         });
@@ -367,14 +367,14 @@ impl Part {
         statistics
     }
 
-    fn shape(&self, at: usize, column: &mut ColumnStatistics, detail: Detail) {
+    fn shape(&self, at: usize, column: &mut ColumnStatistics, detail: StatisticsDetail) {
         let sample = self.sample.rows().iter().map(|row| row.value(at));
         let sample = sorted(sample.filter(|value| *value != [NULL_FLAG]));
         let rows = self.rows - column.nulls;
         if sample.len() as u64 == rows {
             column.distinct = sample.chunk_by(|a, b| a == b).count() as u64;
         }
-        let values = Values {
+        let values = ColumnSample {
             sample: &sample,
             rows,
             distinct: column.distinct,
@@ -382,7 +382,7 @@ impl Part {
         (column.frequent, column.buckets) = values.shape(detail);
     }
 
-    fn index(&self, index: &Index, statistics: &TableStatistics) -> IndexStatistics {
+    fn index(&self, index: &IndexAccumulator, statistics: &TableStatistics) -> IndexStatistics {
         let ids = index.columns.iter().map(|at| self.columns[*at].id);
         let ids: Vec<ColumnId> = ids.collect();
         let first = ids.first().and_then(|id| statistics.column(*id));
@@ -421,7 +421,7 @@ fn count(distinct: &HllSketch, rows: u64) -> u64 {
     (distinct.estimate().round() as u64).min(rows)
 }
 
-impl Column {
+impl ColumnAccumulator {
     fn summary(&self, rows: u64) -> ColumnStatistics {
         ColumnStatistics {
             id: self.id,
@@ -434,14 +434,14 @@ impl Column {
     }
 }
 
-impl Reader {
+impl RowValueDecoder {
     fn new(table: &TableInfo, gathered: &[&ColumnInfo]) -> Result<Self> {
         let columns = gathered.iter().copied().map(row_column);
         let columns = columns.collect::<Result<Vec<_>>>()?;
         let computed = |column: &ColumnInfo| column.is_virtual() && is_gathered(table, column);
-        Ok(Reader {
-            keys: KeyParts::new(&columns, &handle_layout(table)?, PREFIX_CHARS)?,
-            extension: Extension::new(table, computed)?,
+        Ok(RowValueDecoder {
+            keys: KeyPartEncoder::new(&columns, &handle_layout(table)?, PREFIX_CHARS)?,
+            extension: RowExtender::new(table, computed)?,
             extended: Vec::new(),
             values: Vec::new(),
             ends: Vec::new(),

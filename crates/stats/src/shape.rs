@@ -4,11 +4,11 @@ use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Bucket, Frequent};
+use crate::{Bucket, FrequentValue};
 
 /// The limits on how much detail is collected for each column.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Detail {
+pub struct StatisticsDetail {
     pub frequent: usize,
     pub buckets: usize,
     /// The maximum number of sampled rows from which frequent values and buckets are built.
@@ -17,9 +17,9 @@ pub struct Detail {
     pub sample_rate: f64,
 }
 
-impl Default for Detail {
+impl Default for StatisticsDetail {
     fn default() -> Self {
-        Detail {
+        StatisticsDetail {
             frequent: 100,
             buckets: 256,
             samples: 100_000,
@@ -28,10 +28,10 @@ impl Default for Detail {
     }
 }
 
-impl Detail {
+impl StatisticsDetail {
     /// Halves the number of frequent values and buckets. Returns `None` if they cannot be reduced further.
-    pub(crate) fn coarser(self) -> Option<Detail> {
-        (self.frequent + self.buckets > 1).then_some(Detail {
+    pub(crate) fn coarser(self) -> Option<StatisticsDetail> {
+        (self.frequent + self.buckets > 1).then_some(StatisticsDetail {
             frequent: self.frequent / 2,
             buckets: self.buckets / 2,
             ..self
@@ -44,13 +44,13 @@ impl Detail {
 const ENOUGH: usize = 8;
 
 /// A distinct value in the sample and its number of occurrences.
-struct Run<'s> {
+struct ValueCount<'s> {
     value: &'s [u8],
     count: usize,
 }
 
 /// A sample of a column's non-NULL values, with the totals for the whole table.
-pub(crate) struct Values<'s> {
+pub(crate) struct ColumnSample<'s> {
     /// The sampled values, sorted.
     pub sample: &'s [&'s [u8]],
     /// The number of rows in the table with a non-NULL value.
@@ -59,23 +59,23 @@ pub(crate) struct Values<'s> {
     pub distinct: u64,
 }
 
-impl Values<'_> {
-    pub(crate) fn shape(&self, detail: Detail) -> (Vec<Frequent>, Vec<Bucket>) {
+impl ColumnSample<'_> {
+    pub(crate) fn shape(&self, detail: StatisticsDetail) -> (Vec<FrequentValue>, Vec<Bucket>) {
         let runs = self.sample.chunk_by(|a, b| a == b);
-        let runs = runs.map(|run| Run {
+        let runs = runs.map(|run| ValueCount {
             value: run[0],
             count: run.len(),
         });
-        let runs: Vec<Run<'_>> = runs.collect();
+        let runs: Vec<ValueCount<'_>> = runs.collect();
         let least = self.least_frequent(&runs, detail.frequent);
-        let (frequent, others): (Vec<Run<'_>>, Vec<Run<'_>>) = runs
+        let (frequent, others): (Vec<ValueCount<'_>>, Vec<ValueCount<'_>>) = runs
             .into_iter()
             .partition(|run| least.is_some_and(|least| run.count >= least));
-        let frequent = frequent.into_iter().map(|run| Frequent {
+        let frequent = frequent.into_iter().map(|run| FrequentValue {
             value: run.value.to_vec(),
             rows: self.in_all(run.count),
         });
-        let frequent: Vec<Frequent> = frequent.collect();
+        let frequent: Vec<FrequentValue> = frequent.collect();
         let known = frequent.len() + others.len();
         let unseen = self.distinct.saturating_sub(known as u64);
         (frequent, self.buckets(&others, unseen, detail.buckets))
@@ -93,7 +93,7 @@ impl Values<'_> {
     /// Returns the minimum count at which a value becomes a frequent value, or `None` if no value qualifies.
     /// If there are at most `most` distinct values, all qualify. Otherwise only those well above the average
     /// count do.
-    fn least_frequent(&self, runs: &[Run<'_>], most: usize) -> Option<usize> {
+    fn least_frequent(&self, runs: &[ValueCount<'_>], most: usize) -> Option<usize> {
         if runs.len() <= most {
             return Some(1);
         }
@@ -112,9 +112,9 @@ impl Values<'_> {
     /// Builds equi-depth histogram buckets. The `unseen` distinct values that the sample missed are divided
     /// among the buckets in proportion to the values that each bucket saw exactly once, because many rare
     /// values suggest more unseen ones.
-    fn buckets(&self, runs: &[Run<'_>], unseen: u64, most: usize) -> Vec<Bucket> {
+    fn buckets(&self, runs: &[ValueCount<'_>], unseen: u64, most: usize) -> Vec<Bucket> {
         let total: usize = runs.iter().map(|run| run.count).sum();
-        let once = |runs: &[Run<'_>]| runs.iter().filter(|run| run.count == 1).count() as f64;
+        let once = |runs: &[ValueCount<'_>]| runs.iter().filter(|run| run.count == 1).count() as f64;
         let rare = once(runs).max(1.0);
         let depth = total.div_ceil(most.max(1)).max(1);
         let mut buckets = Vec::with_capacity(most.min(runs.len()));
@@ -151,11 +151,16 @@ mod tests {
     use super::*;
 
     /// A bucket as (lowest value, highest value, rows, distinct values).
-    type Spread = (u8, u8, u64, u64);
+    type BucketSummary = (u8, u8, u64, u64);
 
-    fn shaped(sample: &[u8], rows: u64, distinct: u64, detail: Detail) -> (Vec<(u8, u64)>, Vec<Spread>) {
+    fn shaped(
+        sample: &[u8],
+        rows: u64,
+        distinct: u64,
+        detail: StatisticsDetail,
+    ) -> (Vec<(u8, u64)>, Vec<BucketSummary>) {
         let values: Vec<&[u8]> = sample.chunks(1).collect();
-        let values = Values {
+        let values = ColumnSample {
             sample: &values,
             rows,
             distinct,
@@ -168,11 +173,11 @@ mod tests {
         (frequent.collect(), buckets.collect())
     }
 
-    fn detail(frequent: usize, buckets: usize) -> Detail {
-        Detail {
+    fn detail(frequent: usize, buckets: usize) -> StatisticsDetail {
+        StatisticsDetail {
             frequent,
             buckets,
-            ..Detail::default()
+            ..StatisticsDetail::default()
         }
     }
 

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use ilmenite_catalog::TableId;
-use ilmenite_store::rows::Change;
+use ilmenite_store::rows::ConditionalWrite;
 use ilmenite_store::{
     Check, CommitOptions, KeyRange, KvBatch, Result, ScanOptions, StoreRef, Transaction, run_txn,
 };
@@ -102,7 +102,7 @@ pub async fn remove(store: &StoreRef, table: TableId, options: CommitOptions) ->
 }
 
 async fn put(store: &StoreRef, table: TableId, value: Option<Bytes>, options: CommitOptions) -> Result<()> {
-    let mut change = Change::default();
+    let mut change = ConditionalWrite::default();
     match value {
         Some(value) => change.put(key(table), value),
         None => change.delete(key(table)),

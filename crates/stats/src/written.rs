@@ -13,11 +13,11 @@ const PREFIX: &[u8] = b"i/rows/";
 
 /// One table's write counters, summed over all nodes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Written {
+pub struct WriteCounters {
     /// The total number of rows written since counting began. A row that is written twice counts twice.
     pub rows: u64,
     #[serde(default)]
-    pub analyzed: Option<Analyzed>,
+    pub analyzed: Option<AnalyzeCheckpoint>,
     /// The value of `rows` when statistics collection last failed.
     #[serde(default)]
     pub failed_at: u64,
@@ -28,14 +28,14 @@ pub struct Written {
 
 /// A table's counters at the time when it was last analyzed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Analyzed {
+pub struct AnalyzeCheckpoint {
     /// The total number of rows written up to that time.
     pub written: u64,
     /// The table's row count at that time.
     pub rows: u64,
 }
 
-impl Written {
+impl WriteCounters {
     pub fn since_analyzed(&self) -> u64 {
         self.rows
             .saturating_sub(self.analyzed.map_or(0, |analyzed| analyzed.written))
@@ -50,7 +50,7 @@ impl Written {
         match self.analyzed {
             None if self.failed_at == 0 => f64::INFINITY,
             None => since as f64 / self.failed_at as f64,
-            Some(Analyzed { rows, .. }) => since as f64 / rows.max(1) as f64,
+            Some(AnalyzeCheckpoint { rows, .. }) => since as f64 / rows.max(1) as f64,
         }
     }
 
@@ -58,7 +58,7 @@ impl Written {
     /// time. The result can exceed 1.
     pub fn part_since_analyzed(&self) -> f64 {
         match self.analyzed {
-            Some(Analyzed { rows, .. }) => self.since_analyzed() as f64 / rows.max(1) as f64,
+            Some(AnalyzeCheckpoint { rows, .. }) => self.since_analyzed() as f64 / rows.max(1) as f64,
             None => f64::INFINITY,
         }
     }
@@ -78,10 +78,10 @@ pub async fn begin_with(
     rows: u64,
     instead_of: Option<TableId>,
 ) -> Result<()> {
-    let mut written = Written::default();
+    let mut written = WriteCounters::default();
     if let Some(old) = instead_of {
         let raw = txn.get(&key(old)).await?;
-        let before = raw.and_then(|raw| decode::<Written>(&key(old), &raw).ok());
+        let before = raw.and_then(|raw| decode::<WriteCounters>(&key(old), &raw).ok());
         if let Some(locked) = before.filter(|before| before.locked) {
             stored::hand_on(txn, old, table).await?;
             written = locked;
@@ -90,7 +90,7 @@ pub async fn begin_with(
     written.rows += rows;
     if !written.locked {
         let gathered = stored::read_in(txn, table).await?;
-        written.analyzed = gathered.map(|gathered| Analyzed {
+        written.analyzed = gathered.map(|gathered| AnalyzeCheckpoint {
             written: rows,
             rows: gathered.rows,
         });
@@ -103,11 +103,11 @@ pub async fn add(txn: &mut Transaction, table: TableId, rows: u64) -> Result<()>
     change_in(txn, table, |written| written.rows += rows).await
 }
 
-async fn change_in(txn: &mut Transaction, table: TableId, change: impl Fn(&mut Written)) -> Result<()> {
+async fn change_in(txn: &mut Transaction, table: TableId, change: impl Fn(&mut WriteCounters)) -> Result<()> {
     let mut written = match txn.get(&key(table)).await? {
         // A corrupt counter restarts from zero.
         Some(raw) => decode(&key(table), &raw).unwrap_or_default(),
-        None => Written::default(),
+        None => WriteCounters::default(),
     };
     change(&mut written);
     txn.put(key(table), encode(&written)?, Check::Unchanged)
@@ -118,7 +118,7 @@ pub async fn update(
     store: &StoreRef,
     table: TableId,
     options: CommitOptions,
-    change: impl Fn(&mut Written) + Clone + Send + Sync + 'static,
+    change: impl Fn(&mut WriteCounters) + Clone + Send + Sync + 'static,
 ) -> Result<()> {
     run_txn(store, options, |txn| {
         Box::pin(change_in(txn, table, change.clone()))
@@ -126,7 +126,7 @@ pub async fn update(
     .await
 }
 
-pub async fn of_table(store: &StoreRef, table: TableId) -> Result<Written> {
+pub async fn of_table(store: &StoreRef, table: TableId) -> Result<WriteCounters> {
     let ts = store.timestamp().await?;
     let raw = store.get(&key(table), ts).await?;
     Ok(raw
@@ -135,7 +135,7 @@ pub async fn of_table(store: &StoreRef, table: TableId) -> Result<Written> {
 }
 
 /// Returns the counters of all tables that have been written to.
-pub async fn of_all(store: &StoreRef) -> Result<Vec<(TableId, Written)>> {
+pub async fn of_all(store: &StoreRef) -> Result<Vec<(TableId, WriteCounters)>> {
     let ts = store.timestamp().await?;
     let found = rows::pairs_at(store, KeyRange::prefix(PREFIX), ts, ScanOptions::default()).await?;
     let table = |key: &[u8]| Some(TableId::from_be_bytes(key.get(PREFIX.len()..)?.try_into().ok()?));
@@ -147,7 +147,7 @@ pub async fn of_all(store: &StoreRef) -> Result<Vec<(TableId, Written)>> {
 
 /// Deletes the counters of a dropped table.
 pub async fn forget(store: &StoreRef, table: TableId, options: CommitOptions) -> Result<()> {
-    let mut change = rows::Change::default();
+    let mut change = rows::ConditionalWrite::default();
     change.delete(key(table));
     let _written = change.commit(store, options).await?;
     Ok(())
@@ -159,9 +159,9 @@ mod tests {
 
     #[test]
     fn failed_analysis_is_retried_only_after_more_writes() {
-        let mut written = Written {
+        let mut written = WriteCounters {
             rows: 5_000,
-            ..Written::default()
+            ..WriteCounters::default()
         };
         assert_eq!(written.part_since_tried(), f64::INFINITY);
         written.failed_at = 5_000;

@@ -276,7 +276,7 @@ pub struct LockRequest {
 
 /// A callback that receives the error that is stalling an operation, and `None` when the operation makes
 /// progress again.
-pub type Hindered = Arc<dyn Fn(Option<&Error>) + Send + Sync>;
+pub type StallCallback = Arc<dyn Fn(Option<&Error>) + Send + Sync>;
 
 /// A bulk write of sorted pairs. `finish` makes them all visible as versions with one given commit timestamp.
 /// Dropping the ingest without `finish` discards the data.
@@ -284,7 +284,7 @@ pub type Hindered = Arc<dyn Fn(Option<&Error>) + Send + Sync>;
 pub trait Ingest: Send {
     /// Registers a callback that is notified of stalls, such as unreachable or busy storage nodes. An
     /// in-process engine never calls it.
-    fn tell(&mut self, _: Hindered) {}
+    fn tell(&mut self, _: StallCallback) {}
 
     /// Writes a batch. Keys must be within the range and strictly ascending across all calls, or this fails
     /// with `Error::IngestOrder`.
@@ -298,7 +298,7 @@ pub trait Ingest: Send {
 /// `Store::commit` commits them atomically with the remaining writes. `Store::unlock(start_ts, None)` rolls
 /// them back.
 #[async_trait]
-pub trait Stage: Send + Sync {
+pub trait StagedWrites: Send + Sync {
     /// Checks and stages mutations, which must be sorted by key. Returns the mutations that could not be
     /// staged and must stay in memory. After an error or cancellation, the transaction can only be rolled
     /// back.
@@ -345,7 +345,7 @@ pub struct GcHold {
 
 /// An engine's cache and disk usage, for monitoring.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Usage {
+pub struct StoreResourceUsage {
     pub cache_bytes: u64,
     pub cache_limit_bytes: u64,
     pub disk_free_bytes: u64,
@@ -353,7 +353,7 @@ pub struct Usage {
 
 /// The status of an engine's log shipping to an object store, for monitoring.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Shipping {
+pub struct LogShippingStatus {
     /// The URI of the log archive, with credentials redacted.
     pub place: String,
     /// Whether commits wait until they are shipped.
@@ -371,7 +371,7 @@ pub struct Shipping {
     pub error: Option<String>,
 }
 
-impl Shipping {
+impl LogShippingStatus {
     /// Returns how many milliseconds of commits would be lost if the machine failed at store time `now`.
     /// `None` means that all data would be lost.
     pub fn lag_ms(&self, now: Timestamp) -> Option<u64> {
@@ -472,8 +472,8 @@ pub trait Store: Send + Sync + 'static {
     }
 
     /// Returns a staging area where the transaction can spill writes before it commits, or `None` if the
-    /// writes must stay in memory. `whole` promises that the transaction will never call `Stage::undo_to`.
-    fn stage(&self, _start_ts: Timestamp, _whole: bool) -> Option<Box<dyn Stage>> {
+    /// writes must stay in memory. `whole` promises that the transaction will never call `StagedWrites::undo_to`.
+    fn stage(&self, _start_ts: Timestamp, _whole: bool) -> Option<Box<dyn StagedWrites>> {
         None
     }
 
@@ -535,13 +535,13 @@ pub trait Store: Send + Sync + 'static {
     }
 
     /// Returns the engine's cache and disk usage, or `None` if the engine does not run in this process.
-    fn usage(&self) -> Option<Usage> {
+    fn usage(&self) -> Option<StoreResourceUsage> {
         None
     }
 
     /// Returns the log shipping status, or `None` if the engine does not ship its log or does not run in this
     /// process.
-    fn shipping(&self) -> Option<Shipping> {
+    fn shipping(&self) -> Option<LogShippingStatus> {
         None
     }
 

@@ -1,7 +1,7 @@
 //! Errors of the key-value store, and their error classes.
 
 use ilmenite_base::ErrorClass;
-use ilmenite_base::memory::Exhausted;
+use ilmenite_base::memory::MemoryExhausted;
 use thiserror::Error;
 
 use crate::Timestamp;
@@ -58,7 +58,7 @@ pub enum Error {
     },
     /// The transaction's write buffer exceeds the memory available to its session.
     #[error("out of memory")]
-    OutOfMemory(Exhausted),
+    OutOfMemory(MemoryExhausted),
     #[error("out of space: {0}")]
     DiskFull(String),
     #[error("the data directory {path} is in use by another process")]

@@ -31,6 +31,6 @@ pub use api::*;
 pub use batch::KvBatch;
 pub use digest::{EntryDigest, entry_hash};
 pub use error::{Error, Result};
-pub use pending::{Clash, PendingIngests, ReadBack};
+pub use pending::{IngestConflict, PendingIngestScan, PendingIngests};
 pub use ranges::read_first_ranges;
 pub use txn::{CommitOptions, Savepoint, Transaction, TxnMode, run_txn};

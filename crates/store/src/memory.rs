@@ -18,7 +18,7 @@ pub type Versions = Vec<(Timestamp, Option<Bytes>)>;
 
 /// The state of the in-memory store: MVCC versions and pessimistic locks.
 #[derive(Debug, Clone, Default)]
-pub struct Memory {
+pub struct MemoryStoreModel {
     pub data: BTreeMap<Bytes, Versions>,
     /// The start timestamp of the transaction that holds each locked key.
     pub locks: BTreeMap<Bytes, Timestamp>,
@@ -28,14 +28,14 @@ pub struct Memory {
 
 /// The reason why a lock request failed.
 #[derive(Debug, Clone)]
-pub enum Refused {
+pub enum LockRefusal {
     /// Another transaction holds the lock on the key.
     Held { key: Bytes, holder: Timestamp },
     /// The key has a version newer than the request's `for_update_ts`.
     Conflict(Error),
 }
 
-impl Memory {
+impl MemoryStoreModel {
     /// Returns the commit timestamp of the key's newest version, or zero if it has none.
     pub fn newest_ts(&self, key: &[u8]) -> Timestamp {
         self.data
@@ -127,12 +127,12 @@ impl Memory {
     }
 
     /// Locks all requested keys or none, and returns their latest values.
-    pub fn lock(&mut self, request: &LockRequest) -> Result<Vec<Option<Bytes>>, Refused> {
+    pub fn lock(&mut self, request: &LockRequest) -> Result<Vec<Option<Bytes>>, LockRefusal> {
         let me = request.start_ts;
         for key in &request.keys {
             if let Some(holder) = self.locks.get(key).filter(|holder| **holder != me) {
                 let (key, holder) = (key.clone(), *holder);
-                return Err(Refused::Held { key, holder });
+                return Err(LockRefusal::Held { key, holder });
             }
         }
         let newer = request.keys.iter().find_map(|key| {
@@ -152,7 +152,7 @@ impl Memory {
             }
         }
         if let Some(newer) = newer {
-            return Err(Refused::Conflict(newer));
+            return Err(LockRefusal::Conflict(newer));
         }
         Ok(request.keys.iter().map(|key| self.newest(key)).collect())
     }

@@ -6,7 +6,7 @@
 //!
 //! An ingest does not check for existing or recently written keys. After the last ingest, the caller reads
 //! all data back (`PendingIngests::read_back`) and must abandon the pending timestamp if it finds a
-//! [`Clash`].
+//! [`IngestConflict`].
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -30,7 +30,7 @@ pub trait PendingIngests: Send + Sync {
 
     /// Opens a scan of the data ingested at `ts` in `range`, which also reports conflicts. No conflict that
     /// the scan misses can arise later.
-    async fn read_back(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn ReadBack>>;
+    async fn read_back(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn PendingIngestScan>>;
 
     /// Permanently aborts the pending ingest, unless it was published or never opened. Its data is removed in
     /// the background. This is idempotent.
@@ -38,15 +38,15 @@ pub trait PendingIngests: Send + Sync {
 }
 
 #[async_trait]
-pub trait ReadBack: Send {
+pub trait PendingIngestScan: Send {
     /// Replaces the contents of `batch` with the next pairs, possibly none, and of `clashes` with the
     /// conflicts among them. Returns `false` at the end.
-    async fn next_batch(&mut self, batch: &mut KvBatch, clashes: &mut Vec<Clash>) -> Result<bool>;
+    async fn next_batch(&mut self, batch: &mut KvBatch, clashes: &mut Vec<IngestConflict>) -> Result<bool>;
 }
 
 /// An ingested key that conflicts with existing data or with another transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Clash {
+pub struct IngestConflict {
     pub key: Bytes,
     pub ingested: Bytes,
     /// The key's committed value. `None` means that the key has no value, but was written after the pending

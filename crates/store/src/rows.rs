@@ -28,13 +28,13 @@ pub enum RowError {
 
 /// A parsed row, with its key and the raw bytes that were read.
 #[derive(Debug, Clone)]
-pub struct Stored<T> {
+pub struct StoredMetadataRow<T> {
     pub key: Bytes,
     pub raw: Bytes,
     pub value: T,
 }
 
-impl<T> Stored<T> {
+impl<T> StoredMetadataRow<T> {
     /// Returns a precondition that the row still has the bytes that were read.
     pub fn unchanged(&self) -> Precondition {
         Precondition {
@@ -44,10 +44,10 @@ impl<T> Stored<T> {
     }
 }
 
-impl<T: DeserializeOwned> Stored<T> {
+impl<T: DeserializeOwned> StoredMetadataRow<T> {
     fn parse(key: Bytes, raw: Bytes) -> Result<Self, RowError> {
         let value = decode(&key, &raw)?;
-        Ok(Stored { key, raw, value })
+        Ok(StoredMetadataRow { key, raw, value })
     }
 }
 
@@ -63,7 +63,10 @@ pub fn decode<T: DeserializeOwned>(key: &[u8], raw: &[u8]) -> Result<T, RowError
 }
 
 /// Reads the latest version of a row.
-pub async fn read<T: DeserializeOwned>(store: &StoreRef, key: Bytes) -> Result<Option<Stored<T>>, RowError> {
+pub async fn read<T: DeserializeOwned>(
+    store: &StoreRef,
+    key: Bytes,
+) -> Result<Option<StoredMetadataRow<T>>, RowError> {
     let raw = store.newest(&key).await?;
     parse(key, raw)
 }
@@ -72,13 +75,16 @@ pub async fn read_at<T: DeserializeOwned>(
     store: &StoreRef,
     key: Bytes,
     ts: Timestamp,
-) -> Result<Option<Stored<T>>, RowError> {
+) -> Result<Option<StoredMetadataRow<T>>, RowError> {
     let raw = store.get(&key, ts).await?;
     parse(key, raw)
 }
 
-fn parse<T: DeserializeOwned>(key: Bytes, raw: Option<Bytes>) -> Result<Option<Stored<T>>, RowError> {
-    raw.map(|raw| Stored::parse(key, raw)).transpose()
+fn parse<T: DeserializeOwned>(
+    key: Bytes,
+    raw: Option<Bytes>,
+) -> Result<Option<StoredMetadataRow<T>>, RowError> {
+    raw.map(|raw| StoredMetadataRow::parse(key, raw)).transpose()
 }
 
 /// Reads the latest versions of the rows in a range.
@@ -86,7 +92,7 @@ pub async fn scan<T: DeserializeOwned>(
     store: &StoreRef,
     range: KeyRange,
     options: ScanOptions,
-) -> Result<Vec<Stored<T>>, RowError> {
+) -> Result<Vec<StoredMetadataRow<T>>, RowError> {
     let ts = store.timestamp().await?;
     scan_at(store, range, ts, options).await
 }
@@ -96,11 +102,11 @@ pub async fn scan_at<T: DeserializeOwned>(
     range: KeyRange,
     ts: Timestamp,
     options: ScanOptions,
-) -> Result<Vec<Stored<T>>, RowError> {
+) -> Result<Vec<StoredMetadataRow<T>>, RowError> {
     let pairs = pairs_at(store, range, ts, options).await?;
     pairs
         .into_iter()
-        .map(|(key, raw)| Stored::parse(key, raw))
+        .map(|(key, raw)| StoredMetadataRow::parse(key, raw))
         .collect()
 }
 
@@ -110,34 +116,37 @@ pub async fn scan_at<T: DeserializeOwned>(
 /// last row that the previous scan found, and earlier surviving rows are fetched by key. A long-lived row
 /// thus does not keep the scan start from advancing.
 #[derive(Debug, Clone)]
-pub struct Queue {
-    known: Arc<Mutex<Known>>,
+pub struct MetadataRowQueue {
+    known: Arc<Mutex<QueueScanCursor>>,
 }
 
 /// The keys where queue rows can exist at any time after the last scan: the `earlier` keys and the `rest`
 /// range.
 #[derive(Debug, Clone)]
-struct Known {
+struct QueueScanCursor {
     earlier: Vec<Bytes>,
     rest: KeyRange,
 }
 
-impl Queue {
-    pub fn new(prefix: &[u8]) -> Queue {
-        let known = Known {
+impl MetadataRowQueue {
+    pub fn new(prefix: &[u8]) -> MetadataRowQueue {
+        let known = QueueScanCursor {
             earlier: Vec::new(),
             rest: KeyRange::prefix(prefix),
         };
-        Queue {
+        MetadataRowQueue {
             known: Arc::new(Mutex::new(known)),
         }
     }
 
     /// Returns all rows that are currently in the queue.
-    pub async fn rows<T: DeserializeOwned>(&self, store: &StoreRef) -> Result<Vec<Stored<T>>, RowError> {
+    pub async fn rows<T: DeserializeOwned>(
+        &self,
+        store: &StoreRef,
+    ) -> Result<Vec<StoredMetadataRow<T>>, RowError> {
         // Read the cursor before taking the snapshot, because the cursor is valid only for snapshots later
         // than the scan that produced it.
-        let Known { earlier, rest } = self.known.lock().clone();
+        let QueueScanCursor { earlier, rest } = self.known.lock().clone();
         let ts = store.timestamp().await?;
         let mut pairs: Vec<(Bytes, Bytes)> = Vec::new();
         if !earlier.is_empty() {
@@ -156,7 +165,7 @@ impl Queue {
         drop(known);
         pairs
             .into_iter()
-            .map(|(key, raw)| Stored::parse(key, raw))
+            .map(|(key, raw)| StoredMetadataRow::parse(key, raw))
             .collect()
     }
 }
@@ -184,7 +193,7 @@ pub async fn pairs_at(
 /// The outcome of a conditional change, apart from store errors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use]
-pub enum Outcome {
+pub enum ConditionalWriteOutcome {
     Written,
     /// A row has changed since it was read, because a concurrent writer committed first.
     Changed,
@@ -194,17 +203,17 @@ pub enum Outcome {
 
 /// A set of row changes and preconditions that commits atomically.
 #[derive(Debug, Default)]
-pub struct Change {
+pub struct ConditionalWrite {
     mutations: Vec<Mutation>,
     preconditions: Vec<Precondition>,
     /// The key of the fencing guard, if any.
     guard: Option<Bytes>,
 }
 
-impl Change {
+impl ConditionalWrite {
     /// Creates a change that commits only while the fencing condition `guard` holds.
     pub fn guarded(guard: Precondition) -> Self {
-        Change {
+        ConditionalWrite {
             guard: Some(guard.key.clone()),
             preconditions: vec![guard],
             mutations: Vec::new(),
@@ -213,7 +222,7 @@ impl Change {
 
     /// Replaces the row with `new`, provided that it is unchanged since it was read. Returns the new encoded
     /// value.
-    pub fn replace<T: Serialize>(&mut self, old: &Stored<T>, new: &T) -> Result<Bytes> {
+    pub fn replace<T: Serialize>(&mut self, old: &StoredMetadataRow<T>, new: &T) -> Result<Bytes> {
         let raw = encode(new)?;
         self.expect(old);
         self.put(old.key.clone(), raw.clone());
@@ -221,13 +230,13 @@ impl Change {
     }
 
     /// Deletes the row, provided that it is unchanged since it was read.
-    pub fn remove<T>(&mut self, old: &Stored<T>) {
+    pub fn remove<T>(&mut self, old: &StoredMetadataRow<T>) {
         self.expect(old);
         self.delete(old.key.clone());
     }
 
     /// Requires that the row is unchanged since it was read, without writing it.
-    pub fn expect<T>(&mut self, row: &Stored<T>) {
+    pub fn expect<T>(&mut self, row: &StoredMetadataRow<T>) {
         self.require(row.unchanged());
     }
 
@@ -257,7 +266,7 @@ impl Change {
     ///
     /// This uses a `Transaction`, so that it is rolled back even if the caller's future is dropped. An open
     /// transaction would block garbage collection.
-    pub async fn commit(self, store: &StoreRef, options: CommitOptions) -> Result<Outcome> {
+    pub async fn commit(self, store: &StoreRef, options: CommitOptions) -> Result<ConditionalWriteOutcome> {
         let mut txn = Transaction::begin(store, TxnMode::Optimistic).await?;
         txn.set_of_one_statement();
         for Mutation { key, value, check } in self.mutations {
@@ -270,11 +279,11 @@ impl Change {
             txn.require(condition.key, condition.value);
         }
         match txn.commit(options).await {
-            Ok(_) => Ok(Outcome::Written),
+            Ok(_) => Ok(ConditionalWriteOutcome::Written),
             Err(Error::PreconditionFailed { key }) if self.guard.as_deref() == Some(&key[..]) => {
-                Ok(Outcome::Fenced)
+                Ok(ConditionalWriteOutcome::Fenced)
             }
-            Err(Error::PreconditionFailed { .. }) => Ok(Outcome::Changed),
+            Err(Error::PreconditionFailed { .. }) => Ok(ConditionalWriteOutcome::Changed),
             Err(e) => Err(e),
         }
     }

@@ -18,10 +18,10 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_base::RetryPolicy;
 
-use large::{Large, ROOM_BYTES};
+use large::{ROOM_BYTES, StagingState};
 use locked_row::LockedRow;
 use merged_scan::MergedScan;
-use snapshot::Snapshot;
+use snapshot::SnapshotCorrections;
 
 use crate::{
     Check, CommitRequest, Durability, Error, KeyRange, LeaseEnd, LockRequest, Mutation, Precondition, Result,
@@ -87,7 +87,7 @@ pub struct Transaction {
     store: StoreRef,
     mode: TxnMode,
     start_ts: Timestamp,
-    snapshot: Option<Box<Snapshot>>,
+    snapshot: Option<Box<SnapshotCorrections>>,
     writes: BTreeMap<Bytes, Write>,
     preconditions: Vec<Precondition>,
     undo: Vec<Undo>,
@@ -99,7 +99,7 @@ pub struct Transaction {
     /// The size up to which the buffer may grow before `make_room` must be called again.
     room_bytes: usize,
     limit_bytes: usize,
-    large: Large,
+    large: StagingState,
     locked_row: Option<LockedRow>,
     /// Key ranges whose writes are visible only to this transaction and never reach the store.
     private: Vec<KeyRange>,
@@ -124,7 +124,7 @@ impl Transaction {
             bytes: 0,
             room_bytes: ROOM_BYTES,
             limit_bytes: DEFAULT_LIMIT_BYTES,
-            large: Large::default(),
+            large: StagingState::default(),
             locked_row: None,
             private: Vec::new(),
             publishes: None,

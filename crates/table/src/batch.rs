@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 /// The location, in the arena, of one key-value pair of a row: its record or one of its index entries.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Entry {
+pub(super) struct BatchEntry {
     pub present: bool,
     /// Whether the key must be unique across rows. For an index entry, this means that the key does not
     /// contain the row's handle.
@@ -20,26 +20,26 @@ pub(super) struct Entry {
 
 /// A row's old and new entry for one key of a multi-valued index.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Pair {
+pub(super) struct MultiValuedEntryPair {
     pub row: usize,
     /// The index's position among the table writer's indexes.
     pub index: usize,
-    pub old: Entry,
-    pub new: Entry,
+    pub old: BatchEntry,
+    pub new: BatchEntry,
 }
 
 /// A batch under construction. Every row takes the same number of slots in `entries` (the writer's `stride`).
 #[derive(Default)]
-pub(super) struct Builder {
+pub(super) struct EncodedBatchBuilder {
     data: Vec<u8>,
-    entries: Vec<Entry>,
+    entries: Vec<BatchEntry>,
     /// The entries of multi-valued indexes, sorted by row.
-    pairs: Vec<Pair>,
+    pairs: Vec<MultiValuedEntryPair>,
 }
 
-impl Builder {
+impl EncodedBatchBuilder {
     pub(crate) fn with_capacity(entries: usize) -> Self {
-        Builder {
+        EncodedBatchBuilder {
             data: Vec::with_capacity(entries * 48),
             entries: Vec::with_capacity(entries),
             pairs: Vec::new(),
@@ -47,7 +47,7 @@ impl Builder {
     }
 
     pub(crate) fn absent(&mut self) {
-        self.entries.push(Entry::default());
+        self.entries.push(BatchEntry::default());
     }
 
     pub(crate) fn push(&mut self, key: &[u8], value: &[u8], distinct: bool) {
@@ -56,8 +56,8 @@ impl Builder {
     }
 
     /// Pairs up a row's old and new entries in a multi-valued index by key. Both lists must be sorted by key.
-    pub(crate) fn push_pairs(&mut self, row: usize, index: usize, old: &[Entry], new: &[Entry]) {
-        let key = |entry: &Entry| &self.data[entry.start as usize..entry.value as usize];
+    pub(crate) fn push_pairs(&mut self, row: usize, index: usize, old: &[BatchEntry], new: &[BatchEntry]) {
+        let key = |entry: &BatchEntry| &self.data[entry.start as usize..entry.value as usize];
         let (mut old, mut new) = (old.iter().peekable(), new.iter().peekable());
         loop {
             let order = match (old.peek(), new.peek()) {
@@ -66,7 +66,7 @@ impl Builder {
                 (None, Some(_)) => Ordering::Greater,
                 (None, None) => return,
             };
-            self.pairs.push(Pair {
+            self.pairs.push(MultiValuedEntryPair {
                 row,
                 index,
                 old: old.next_if(|_| order.is_le()).copied().unwrap_or_default(),
@@ -76,13 +76,13 @@ impl Builder {
     }
 
     /// Copies a key and value into the arena and returns their location, without adding it to `entries`.
-    pub(crate) fn entry(&mut self, key: &[u8], value: &[u8], distinct: bool) -> Entry {
+    pub(crate) fn entry(&mut self, key: &[u8], value: &[u8], distinct: bool) -> BatchEntry {
         let start = self.data.len() as u32;
         self.data.extend_from_slice(key);
         let mid = self.data.len() as u32;
         self.data.extend_from_slice(value);
         let end = self.data.len() as u32;
-        Entry {
+        BatchEntry {
             present: true,
             distinct,
             start,
@@ -96,12 +96,12 @@ impl Builder {
         self.data.len()
     }
 
-    pub(crate) fn freeze(mut self) -> Encoded {
+    pub(crate) fn freeze(mut self) -> EncodedRowBatch {
         // Release excess capacity, because a transaction may hold on to the arena for a long time.
         if self.data.capacity() - self.data.len() > self.data.len() / 8 {
             self.data.shrink_to_fit();
         }
-        Encoded {
+        EncodedRowBatch {
             data: self.data.into(),
             entries: self.entries,
             pairs: self.pairs,
@@ -109,41 +109,41 @@ impl Builder {
     }
 }
 
-pub(super) struct Encoded {
+pub(super) struct EncodedRowBatch {
     data: Bytes,
-    entries: Vec<Entry>,
-    pairs: Vec<Pair>,
+    entries: Vec<BatchEntry>,
+    pairs: Vec<MultiValuedEntryPair>,
 }
 
-impl Encoded {
-    pub(crate) fn entries(&self) -> &[Entry] {
+impl EncodedRowBatch {
+    pub(crate) fn entries(&self) -> &[BatchEntry] {
         &self.entries
     }
 
     /// Returns the multi-valued index entries of all rows.
-    pub(crate) fn pairs(&self) -> &[Pair] {
+    pub(crate) fn pairs(&self) -> &[MultiValuedEntryPair] {
         &self.pairs
     }
 
-    pub(crate) fn pairs_of(&self, row: usize) -> &[Pair] {
+    pub(crate) fn pairs_of(&self, row: usize) -> &[MultiValuedEntryPair] {
         let start = self.pairs.partition_point(|pair| pair.row < row);
         let count = self.pairs[start..].partition_point(|pair| pair.row == row);
         &self.pairs[start..start + count]
     }
 
-    pub(crate) fn key(&self, entry: &Entry) -> &[u8] {
+    pub(crate) fn key(&self, entry: &BatchEntry) -> &[u8] {
         &self.data[entry.start as usize..entry.value as usize]
     }
 
-    pub(crate) fn value(&self, entry: &Entry) -> &[u8] {
+    pub(crate) fn value(&self, entry: &BatchEntry) -> &[u8] {
         &self.data[entry.value as usize..entry.end as usize]
     }
 
-    pub(crate) fn key_bytes(&self, entry: &Entry) -> Bytes {
+    pub(crate) fn key_bytes(&self, entry: &BatchEntry) -> Bytes {
         self.data.slice(entry.start as usize..entry.value as usize)
     }
 
-    pub(crate) fn value_bytes(&self, entry: &Entry) -> Bytes {
+    pub(crate) fn value_bytes(&self, entry: &BatchEntry) -> Bytes {
         self.data.slice(entry.value as usize..entry.end as usize)
     }
 }

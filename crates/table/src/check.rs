@@ -15,9 +15,9 @@ use ilmenite_store::{KeyRange, KvBatch, StoreRef, Timestamp};
 use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, Result};
-use crate::limiter::Limiter;
+use crate::limiter::ByteRateLimiter;
 pub use places::has_misplaced_row;
-use search::Search;
+use search::MismatchSearch;
 
 pub use values::ValueCheck;
 
@@ -31,26 +31,26 @@ pub struct TableChecksum {
 
 /// The settings and progress counters of a running consistency check.
 #[derive(Debug)]
-pub struct Checking {
+pub struct TableCheckContext {
     pub cancel: CancellationToken,
     /// The number of key ranges that are scanned concurrently.
     pub workers: usize,
     /// The maximum number of differences to find and report per index.
     pub named: usize,
     /// The limit on the read rate, in bytes per second.
-    pub limiter: Limiter,
+    pub limiter: ByteRateLimiter,
     /// The number of key-value pairs read so far, counting both rows and index entries.
     pub pairs: AtomicU64,
     pub bytes: AtomicU64,
 }
 
-impl Checking {
+impl TableCheckContext {
     pub fn new(cancel: CancellationToken) -> Self {
-        Checking {
+        TableCheckContext {
             cancel,
             workers: ilmenite_base::processors::count(),
             named: 1,
-            limiter: Limiter::default(),
+            limiter: ByteRateLimiter::default(),
             pairs: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
         }
@@ -76,12 +76,12 @@ pub struct IndexReport {
     pub there: u64,
     /// The first differences found: those found by scanning the rows, then those found by scanning the index,
     /// each in key order.
-    pub differences: Vec<Difference>,
+    pub differences: Vec<IndexMismatch>,
 }
 
 /// A mismatch between a row and an index entry. If either is missing, its text is empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Difference {
+pub struct IndexMismatch {
     /// The handle of the row, or the handle that the index entry points to.
     pub handle: String,
     pub entry: String,
@@ -138,7 +138,7 @@ async fn check_at(
     ts: Timestamp,
     cancel: &CancellationToken,
 ) -> Result<()> {
-    let checking = Arc::new(Checking::new(cancel.clone()));
+    let checking = Arc::new(TableCheckContext::new(cancel.clone()));
     for report in compare_table_at(store, table, Some(ids), ts, &checking).await? {
         if let Some(first) = report.differences.into_iter().next() {
             return Err(Error::Inconsistent {
@@ -164,7 +164,7 @@ pub async fn compare_table_at(
     table: &TableInfo,
     ids: Option<Vec<IndexId>>,
     ts: Timestamp,
-    checking: &Arc<Checking>,
+    checking: &Arc<TableCheckContext>,
 ) -> Result<Vec<IndexReport>> {
     let ids = ids.unwrap_or_else(|| public_indexes(table));
     let mut stored = Vec::new();
@@ -185,7 +185,7 @@ pub async fn compare_table_at(
         let differences = match due[at] == there[at] {
             true => Vec::new(),
             false => {
-                let search = Search::new(store, table, index, ts, checking)?;
+                let search = MismatchSearch::new(store, table, index, ts, checking)?;
                 search.run(due[at], there[at]).await?
             }
         };

@@ -9,21 +9,21 @@ use ilmenite_codec::{HandleRef, IndexEncoder, encode_record_key, index_range, re
 use ilmenite_error::Error as SqlError;
 use ilmenite_store::{KeyRange, KvBatch};
 
-use crate::derive::Extension;
+use crate::derive::RowExtender;
 use crate::encoding::IndexCodec;
 use crate::error::{Error, Result};
-use crate::partition::StoredPlaces;
+use crate::partition::StoredRowPartitioner;
 use crate::ranges::whole_tables;
 
-pub struct Copier {
+pub struct RepartitionCopier {
     /// The mapping from rows to target partitions, or `None` if the target table is not partitioned.
-    places: Option<StoredPlaces>,
+    places: Option<StoredRowPartitioner>,
     whole: TableId,
-    row_ids: Option<RowIds>,
+    row_ids: Option<RowIdRenumbering>,
     /// The ids of the partitions that are unchanged, sorted. Their rows are not copied, but still need
     /// entries in the new global indexes.
     kept: Vec<TableId>,
-    extension: Extension,
+    extension: RowExtender,
     /// The encoder for each index, and whether the index is global.
     encoders: Vec<(IndexEncoder, bool)>,
     /// Whether to emit only index entries whose keys must be unique.
@@ -35,21 +35,21 @@ pub struct Copier {
 
 /// A renumbering of hidden row ids, needed because rows from different source partitions may have the same
 /// id.
-struct RowIds {
+struct RowIdRenumbering {
     greatest: i64,
     /// The source partition ids in ascending order, each with the offset that is added to its row ids.
     from: Vec<(TableId, i64)>,
 }
 
-impl RowIds {
+impl RowIdRenumbering {
     /// Returns the renumbering for the table's repartitioning, if one is needed. `gone` lists the partitions
     /// whose rows are copied.
-    fn of(table: &TableInfo, gone: &[TableId]) -> Option<RowIds> {
+    fn of(table: &TableInfo, gone: &[TableId]) -> Option<RowIdRenumbering> {
         let greatest = table.new_division.as_ref()?.row_ids?;
         let from = gone.iter().zip(0..);
         let mut from: Vec<_> = from.map(|(id, at)| (*id, greatest * at)).collect();
         from.sort_unstable();
-        Some(RowIds { greatest, from })
+        Some(RowIdRenumbering { greatest, from })
     }
 
     /// Returns the new handle of a row from the partition `from`. Row ids above `greatest` are unchanged,
@@ -63,34 +63,34 @@ impl RowIds {
     }
 }
 
-impl Copier {
+impl RepartitionCopier {
     /// Returns a copier for the table's repartitioning, or `None` if none is in progress.
-    pub fn of(table: &TableInfo) -> Result<Option<Copier>> {
+    pub fn of(table: &TableInfo) -> Result<Option<RepartitionCopier>> {
         let Some(new) = table.divided_anew() else {
             return Ok(None);
         };
         let gone = table.ids_not_in(&new);
         let mut kept: Vec<TableId> = table.physical_ids().filter(|id| !gone.contains(id)).collect();
         kept.sort_unstable();
-        Ok(Some(Copier {
-            row_ids: RowIds::of(table, &gone),
+        Ok(Some(RepartitionCopier {
+            row_ids: RowIdRenumbering::of(table, &gone),
             kept,
-            ..Copier::filling(&new)?
+            ..RepartitionCopier::filling(&new)?
         }))
     }
 
     /// Creates a copier for bulk loading rows into an empty table.
-    pub fn filling(table: &TableInfo) -> Result<Copier> {
+    pub fn filling(table: &TableInfo) -> Result<RepartitionCopier> {
         let ids: Vec<IndexId> = table.maintained_indexes().map(|index| index.id).collect();
         let encoders = table
             .maintained_indexes()
             .map(|index| Ok((IndexCodec::new(table, index)?.encoder()?, index.is_global())));
-        Ok(Copier {
-            places: StoredPlaces::of(table)?,
+        Ok(RepartitionCopier {
+            places: StoredRowPartitioner::of(table)?,
             whole: table.id,
             row_ids: None,
             kept: Vec::new(),
-            extension: Extension::for_indexes(table, &ids)?,
+            extension: RowExtender::for_indexes(table, &ids)?,
             encoders: encoders.collect::<Result<_>>()?,
             only_unique: false,
             key: Vec::new(),
@@ -100,8 +100,8 @@ impl Copier {
     }
 
     /// Restricts the emitted index entries to those whose keys must be unique.
-    pub fn only_unique(self) -> Copier {
-        Copier {
+    pub fn only_unique(self) -> RepartitionCopier {
+        RepartitionCopier {
             only_unique: true,
             ..self
         }
@@ -110,7 +110,7 @@ impl Copier {
     /// Appends the row's record and index entries in the target layout to `out`. `from` is the row's current
     /// partition or table.
     ///
-    /// Returns `false` if the row has no valid target partition. [`Copier::no_place`] then provides the
+    /// Returns `false` if the row has no valid target partition. [`RepartitionCopier::no_place`] then provides the
     /// error.
     pub fn copy(
         &mut self,

@@ -6,7 +6,7 @@ use ilmenite_expr::{EvalContext, StatementFacts, convert_for_column};
 use ilmenite_types::{Datum, Time, TimeKind, TypeCode};
 use jiff::tz::TimeZone;
 
-use crate::derive::{Owner, TableExpr};
+use crate::derive::{ExprOwner, TableExpr};
 
 /// Evaluates a column's default at the time `now` in the session time zone `zone`. The result has the format
 /// of `ColumnInfo::origin_default`. Fails for a default that differs from row to row, such as UUID().
@@ -39,7 +39,7 @@ fn evaluate(
     zone: &TimeZone,
 ) -> Result<Datum> {
     let (ty, name) = (&column.field_type, &column.name.original);
-    let expr = TableExpr::define(columns, text, Owner::Default(name))?.expr;
+    let expr = TableExpr::define(columns, text, ExprOwner::Default(name))?.expr;
     if expr.is_volatile() {
         return Err(Error::unsafe_system_function());
     }

@@ -16,16 +16,16 @@ use jiff::tz::TimeZone;
 
 use crate::error::{Error, Result};
 
-use define::Reader;
-pub use define::{AS_IT_WAS, Owner, TableExpr, newest_column};
-pub use elements::Elements;
+use define::ReferencingObject;
+pub use define::{AS_IT_WAS, ExprOwner, TableExpr, newest_column};
+pub use elements::ArrayElementConverter;
 pub(crate) use elements::{array_of, array_text, cell_type};
-pub use extend::Extension;
-pub use prove::NewChecks;
+pub use extend::RowExtender;
+pub use prove::CheckConstraintValidator;
 
 /// A generated column and its compiled expression.
 #[derive(Debug, Clone)]
-struct DerivedColumn {
+struct CompiledGeneratedColumn {
     /// The column's position in the table, which is also its position in the row that expressions read.
     position: usize,
     /// The positions of the columns that the expression reads.
@@ -34,7 +34,7 @@ struct DerivedColumn {
     field_type: FieldType,
     value: Expr,
     /// The converter from JSON to array elements, if this is the array column of a multi-valued index.
-    elements: Option<Elements>,
+    elements: Option<ArrayElementConverter>,
     /// Whether the expression is a bare column reference, so that only the type is converted.
     converts: bool,
     /// Whether this is a temporary copy that will replace its source column when a type change completes.
@@ -44,10 +44,10 @@ struct DerivedColumn {
     forgives: bool,
 }
 
-impl DerivedColumn {
+impl CompiledGeneratedColumn {
     fn new(table: &TableInfo, column: &ColumnInfo) -> Result<Self> {
-        let owner = Owner::Column(&column.name.original);
-        let reader = Reader {
+        let owner = ExprOwner::Column(&column.name.original);
+        let reader = ReferencingObject {
             state: column.state,
             column: Some(column.offset),
         };
@@ -57,13 +57,13 @@ impl DerivedColumn {
         let TableExpr { expr, reads, .. } = made;
         let of_document = matches!((&expr.op, &expr.args[..]), (Op::Cast { .. }, [x]) if x.field_type().tp == TypeCode::Json);
         let forgives = column.generated.hidden && of_document && !column.field_type.is_string();
-        Ok(DerivedColumn {
+        Ok(CompiledGeneratedColumn {
             position: column.offset,
             reads,
             name: column.name.original.clone(),
             field_type: column.field_type.clone(),
             value: expr.into_assignment(&column.field_type),
-            elements: Elements::of(table, column)?,
+            elements: ArrayElementConverter::of(table, column)?,
             converts,
             is_copy: column.state != SchemaState::Public && expression.contains(crate::AS_IT_WAS),
             forgives,
@@ -155,14 +155,16 @@ pub fn is_looked_at(table: &TableInfo, column: &ColumnInfo) -> bool {
 
 /// Compiles a table's generated columns and returns them in dependency order, regardless of their order in
 /// the table.
-fn compile(table: &TableInfo) -> Result<Vec<DerivedColumn>> {
+fn compile(table: &TableInfo) -> Result<Vec<CompiledGeneratedColumn>> {
     let generated = table.columns.iter().filter(|column| column.is_generated());
     let mut rest = generated
-        .map(|column| DerivedColumn::new(table, column))
+        .map(|column| CompiledGeneratedColumn::new(table, column))
         .collect::<Result<Vec<_>>>()?;
     let mut ordered = Vec::with_capacity(rest.len());
     while !rest.is_empty() {
-        let waits = |column: &DerivedColumn| rest.iter().any(|other| column.reads.contains(&other.position));
+        let waits = |column: &CompiledGeneratedColumn| {
+            rest.iter().any(|other| column.reads.contains(&other.position))
+        };
         let next = rest.iter().position(|column| !waits(column));
         let next = next.ok_or_else(|| {
             let name = &rest[0].name;
@@ -176,8 +178,8 @@ fn compile(table: &TableInfo) -> Result<Vec<DerivedColumn>> {
 /// The compiled generated columns and CHECK constraints of a table, which are applied to each row before it
 /// is written.
 #[derive(Debug)]
-pub(crate) struct Derived {
-    columns: Vec<DerivedColumn>,
+pub(crate) struct RowExpressions {
+    columns: Vec<CompiledGeneratedColumn>,
     /// The enforced CHECK constraints, with their names.
     checks: Vec<(String, Expr)>,
     /// The positions of the TIMESTAMP columns that expressions read or compute. They are converted to UTC for
@@ -185,7 +187,7 @@ pub(crate) struct Derived {
     timestamps: Vec<usize>,
 }
 
-impl Derived {
+impl RowExpressions {
     /// Returns `None` if the table has neither generated columns nor enforced CHECK constraints.
     pub(crate) fn new(table: &TableInfo) -> Result<Option<Self>> {
         let columns = compile(table)?;
@@ -195,8 +197,9 @@ impl Derived {
         for check in &table.checks.list {
             if check.enforced && check.state.writes() {
                 let name = &check.name.original;
-                let reader = Reader::of(check.state);
-                let made = TableExpr::read_by(reader, &table.columns, &check.condition, Owner::Check(name))?;
+                let reader = ReferencingObject::of(check.state);
+                let made =
+                    TableExpr::read_by(reader, &table.columns, &check.condition, ExprOwner::Check(name))?;
                 concerned.extend(&made.reads);
                 checks.push((name.clone(), made.expr));
             }
@@ -206,7 +209,7 @@ impl Derived {
         }
         let is_timestamp = |at: &usize| table.columns[*at].field_type.tp == TypeCode::Timestamp;
         let timestamps = (0..table.columns.len()).filter(is_timestamp);
-        Ok(Some(Derived {
+        Ok(Some(RowExpressions {
             timestamps: timestamps.filter(|at| concerned.contains(at)).collect(),
             columns,
             checks,

@@ -7,10 +7,10 @@ use ilmenite_codec::key::{decode_record_handle, decode_table_id};
 use ilmenite_store::EntryDigest;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
 
-use crate::copier::Copier;
-use crate::derive::Extension;
+use crate::copier::RepartitionCopier;
+use crate::derive::RowExtender;
 use crate::error::Result;
-use crate::limiter::Limiter;
+use crate::limiter::ByteRateLimiter;
 
 /// A scan that computes the digest of a key range at a snapshot.
 pub struct RangeDigest<'a> {
@@ -19,7 +19,7 @@ pub struct RangeDigest<'a> {
     pub ts: Timestamp,
     pub options: ScanOptions,
     /// An optional limit on the read rate.
-    pub limiter: Option<&'a Limiter>,
+    pub limiter: Option<&'a ByteRateLimiter>,
 }
 
 impl RangeDigest<'_> {
@@ -48,7 +48,7 @@ impl RangeDigest<'_> {
     /// `extension` must have been built for the same indexes.
     pub async fn of_rows(
         self,
-        extension: &mut Extension,
+        extension: &mut RowExtender,
         encoders: &mut [IndexEncoder],
         mut seen: impl FnMut(&KvBatch) -> Result<()>,
     ) -> Result<Vec<EntryDigest>> {
@@ -80,7 +80,7 @@ impl RangeDigest<'_> {
     /// repartitioning.
     pub async fn of_copies(
         self,
-        copier: &mut Copier,
+        copier: &mut RepartitionCopier,
         mut seen: impl FnMut(&KvBatch) -> Result<()>,
     ) -> Result<EntryDigest> {
         let mut digest = EntryDigest::default();

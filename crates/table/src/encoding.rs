@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ilmenite_catalog::{ColumnInfo, IndexInfo, KeptColumn, TableInfo};
+use ilmenite_catalog::{ColumnInfo, IndexInfo, RetainedColumn, TableInfo};
 use ilmenite_codec::row::{Cell, RowWriter};
 use ilmenite_codec::{
     ColumnCodec, Handle, HandleColumn, HandleLayout, IndexColumn, IndexDecoder, IndexEncoder, IndexLayout,
-    PartitionIn, RowColumn, RowEncoder, RowView,
+    PartitionIdLocation, RowColumn, RowEncoder, RowView,
 };
 use ilmenite_types::{DateFlags, Datum, TypeCode};
 use jiff::tz::TimeZone;
@@ -124,9 +124,9 @@ pub fn index_layout(table: &TableInfo, index: &IndexInfo) -> Result<IndexLayout>
             false => index.value_version,
         },
         partition: match (index.is_global(), index.global.version) {
-            (false, _) => PartitionIn::Prefix,
-            (true, 0) => PartitionIn::Value,
-            (true, _) => PartitionIn::KeyAndValue,
+            (false, _) => PartitionIdLocation::Prefix,
+            (true, 0) => PartitionIdLocation::Value,
+            (true, _) => PartitionIdLocation::KeyAndValue,
         },
     })
 }
@@ -142,14 +142,14 @@ pub struct TableCodec {
 
 struct StoredColumn {
     id: u32,
-    source: Source,
+    source: StoredValueSource,
     codec: ColumnCodec,
     /// Whether NULL can be omitted, because the column reads as NULL when it is absent.
     skip_null: bool,
 }
 
 /// The source of a stored column's value.
-enum Source {
+enum StoredValueSource {
     /// The value at this position in the row being written.
     Position(usize),
     /// The previous version of the row, because the column is dropped but retained for undo. An inserted row
@@ -158,7 +158,7 @@ enum Source {
 }
 
 impl StoredColumn {
-    fn new(column: &ColumnInfo, source: Source) -> Result<Self> {
+    fn new(column: &ColumnInfo, source: StoredValueSource) -> Result<Self> {
         let out_of_range = |_| Error::Damaged(format!("column id {} out of range", column.id));
         Ok(StoredColumn {
             id: u32::try_from(column.id).map_err(out_of_range)?,
@@ -194,16 +194,19 @@ impl TableCodec {
                 hidden.push((ColumnCodec::new(&column.field_type)?, unseen_cell(table, column)?));
             }
             if !is_in_handle(&handle, column)? && !column.is_virtual() {
-                columns.push(StoredColumn::new(column, Source::Position(column.offset))?);
+                columns.push(StoredColumn::new(
+                    column,
+                    StoredValueSource::Position(column.offset),
+                )?);
             }
         }
-        for KeptColumn { column, .. } in &table.kept_columns {
+        for RetainedColumn { column, .. } in &table.kept_columns {
             // While a retained column is being dropped or restored, it is also in `columns` and was handled
             // above.
             if table.column_by_id(column.id).is_none() {
                 columns.push(StoredColumn::new(
                     column,
-                    Source::Kept(unseen_cell(table, column)?),
+                    StoredValueSource::Kept(unseen_cell(table, column)?),
                 )?);
             }
         }
@@ -224,8 +227,8 @@ impl TableCodec {
         writer.clear();
         for column in &self.columns {
             let position = match &column.source {
-                Source::Position(position) => *position,
-                Source::Kept(fill) => {
+                StoredValueSource::Position(position) => *position,
+                StoredValueSource::Kept(fill) => {
                     let cell = match old {
                         Some(old) => RowView::new(old)?.find(column.id.into())?,
                         None => fill.as_deref().map_or(Cell::Null, Cell::Value),

@@ -6,7 +6,7 @@
 //!   its schema state and enforces foreign keys. `change.rs` defines its inputs and results, and `batch.rs`
 //!   buffers the encoded entries.
 //! - `encoding.rs`: builds row and index codecs from catalog definitions.
-//! - `derive.rs`: evaluates generated columns and CHECK constraints. [`Extension`] adds unstored generated
+//! - `derive.rs`: evaluates generated columns and CHECK constraints. [`RowExtender`] adds unstored generated
 //!   columns to a stored row. DML, index builds and consistency checks all encode index entries from such
 //!   rows.
 //! - `note.rs`: records the keys that DML touches in a unique index that is being built.
@@ -14,7 +14,7 @@
 //! - `locked_keys.rs`: writes the keys that a transaction only locked, so that TiKV's Lock records do not
 //!   hide backfilled versions.
 //! - `partition.rs` ([`Partitioner`]): maps rows to partitions, for writes and for partition pruning.
-//! - `copier.rs` ([`Copier`]): produces the rows and entries of a table that is being repartitioned.
+//! - `copier.rs` ([`RepartitionCopier`]): produces the rows and entries of a table that is being repartitioned.
 //! - `convert.rs` ([`RowConverter`]): converts rows to the storage layout of another table with the same
 //!   definition. `handle_maker.rs` computes their handles.
 //! - `new_types.rs`: validates values against a column's new type while the type is being changed.
@@ -71,13 +71,16 @@ mod writer;
 
 pub use change::{OldRow, Row, RowChange, RowId, RowOutcome, WriteOptions};
 pub use check::{
-    Checking, Difference, IndexReport, TableChecksum, ValueCheck, check_index_at, check_table_at,
+    IndexMismatch, IndexReport, TableCheckContext, TableChecksum, ValueCheck, check_index_at, check_table_at,
     checksum_table_at, compare_table_at, has_misplaced_row,
 };
 pub use convert::RowConverter;
-pub use copier::{Copier, ranges_only_in};
+pub use copier::{RepartitionCopier, ranges_only_in};
 pub use default_value::default_value_at;
-pub use derive::{AS_IT_WAS, Elements, Extension, NewChecks, Owner, TableExpr, is_looked_at, newest_column};
+pub use derive::{
+    AS_IT_WAS, ArrayElementConverter, CheckConstraintValidator, ExprOwner, RowExtender, TableExpr,
+    is_looked_at, newest_column,
+};
 pub use digest::RangeDigest;
 pub use duplicate::{decode_duplicate, duplicate_error, handle_text, row_text};
 pub use encoding::{
@@ -86,12 +89,12 @@ pub use encoding::{
 pub use error::{Error, Result};
 pub use greatest::{greatest_auto_id, row_handles};
 pub use handle_maker::HandleMaker;
-pub use limiter::Limiter;
+pub use limiter::ByteRateLimiter;
 pub use locked_keys::{has_lockable_backfill, rewrites_rows, write_locked_keys};
-pub use new_types::{Misfit, NewTypes};
+pub use new_types::{TypeChangeValidator, TypeChangeViolation};
 pub use note::{all_notes, append_note_prefix, note_owner, note_range, split_note};
 pub use overtaken::{correct_snapshot, take_snapshot};
-pub use partition::{Partitioner, StoredPlaces, check_partitions, may_be_listed};
-pub use ranges::{Piece, cut_range, part_bytes, whole_tables};
+pub use partition::{Partitioner, StoredRowPartitioner, check_partitions, may_be_listed};
+pub use ranges::{SizedKeyRange, cut_range, part_bytes, whole_tables};
 pub use scan::{options as scan_options, stored as stored_scan_options};
-pub use writer::{FollowerKeys, Orphan, Orphans, TableWriter};
+pub use writer::{ChildKeyEncoder, Orphan, OrphanRowFinder, TableWriter};

@@ -12,7 +12,7 @@ const NAP: Duration = Duration::from_millis(200);
 /// A token bucket that may go into debt: a batch of any size passes immediately, and the next batch waits
 /// until the debt is repaid.
 #[derive(Debug, Default)]
-pub struct Limiter {
+pub struct ByteRateLimiter {
     state: Mutex<State>,
 }
 
@@ -24,7 +24,7 @@ struct State {
     free_at: Option<Instant>,
 }
 
-impl Limiter {
+impl ByteRateLimiter {
     pub fn set_rate(&self, bytes_per_second: u64) {
         let mut state = self.state.lock();
         if state.bytes_per_second != bytes_per_second {
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn admits_the_first_batch_and_resets_when_the_rate_changes() {
-        let limiter = Limiter::default();
+        let limiter = ByteRateLimiter::default();
         assert_eq!(limiter.take(u64::MAX), None, "no limit");
         limiter.set_rate(1);
         assert_eq!(limiter.take(1 << 40), None, "the first goes out at once");

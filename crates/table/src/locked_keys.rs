@@ -23,7 +23,7 @@ use ilmenite_codec::HandleRef;
 use ilmenite_codec::key::{decode_record_handle, decode_table_id, index_prefix, record_range};
 use ilmenite_store::{Check, Transaction};
 
-use crate::derive::{Extension, is_looked_at};
+use crate::derive::{RowExtender, is_looked_at};
 use crate::error::Result;
 use crate::note::append_note;
 
@@ -67,7 +67,7 @@ async fn write_rows(txn: &mut Transaction, table: &TableInfo) -> Result<()> {
         return Ok(());
     }
     txn.keep_in_memory();
-    let mut extension = Extension::of_new_columns(table)?;
+    let mut extension = RowExtender::of_new_columns(table)?;
     for (key, row) in locked {
         // A missing row was deleted or never existed, so no ingested version of it should be visible.
         let Some(row) = row else { continue };

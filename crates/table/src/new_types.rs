@@ -15,8 +15,8 @@ use crate::encoding::{handle_layout, row_column};
 use crate::error::{Error, Result};
 
 /// A validator for the pending column type changes of one table version.
-pub struct NewTypes {
-    columns: Vec<NewType>,
+pub struct TypeChangeValidator {
+    columns: Vec<PendingTypeChange>,
     /// The decoder that reads the changing columns from stored rows.
     decoder: RowDecoder,
     eval: EvalContext,
@@ -24,7 +24,7 @@ pub struct NewTypes {
     nulls_alone: bool,
 }
 
-struct NewType {
+struct PendingTypeChange {
     offset: usize,
     name: String,
     old: FieldType,
@@ -36,14 +36,14 @@ struct NewType {
 
 /// An existing value that does not fit its column's new type.
 #[derive(Debug)]
-pub struct Misfit {
+pub struct TypeChangeViolation {
     pub error: Refusal,
     pub column: String,
     /// The value, formatted as text.
     pub value: String,
 }
 
-impl NewTypes {
+impl TypeChangeValidator {
     /// Returns the validator, or `None` if no column's type is changing.
     pub fn of(table: &TableInfo) -> Result<Option<Self>> {
         let changing: Vec<&ColumnInfo> = table
@@ -58,12 +58,13 @@ impl NewTypes {
             .iter()
             .map(|c| row_column(c))
             .collect::<Result<Vec<_>>>()?;
-        let columns: Vec<NewType> = changing.into_iter().filter_map(NewType::of).collect();
+        let columns: Vec<PendingTypeChange> =
+            changing.into_iter().filter_map(PendingTypeChange::of).collect();
         let copies = table
             .columns
             .iter()
             .any(|c| c.generated.stored && c.state != SchemaState::Public);
-        Ok(Some(NewTypes {
+        Ok(Some(TypeChangeValidator {
             nulls_alone: !copies && columns.iter().all(|column| !column.narrower),
             columns,
             decoder: RowDecoder::new(&stored, &handle_layout(table)?)?,
@@ -99,7 +100,7 @@ impl NewTypes {
         handle: HandleRef<'_>,
         number: u64,
         values: &mut Vec<Datum>,
-    ) -> Result<Option<Misfit>> {
+    ) -> Result<Option<TypeChangeViolation>> {
         values.clear();
         self.decoder.decode(row, handle, None, values)?;
         for (column, value) in self.columns.iter().zip(values.iter()) {
@@ -117,7 +118,7 @@ impl NewTypes {
             if !value.write_text(&column.old, &mut text) {
                 text.extend_from_slice(b"NULL");
             }
-            return Ok(Some(Misfit {
+            return Ok(Some(TypeChangeViolation {
                 error: match refusal.code {
                     // If the change only adds NOT NULL, report "Invalid use of NULL value".
                     code::column_cannot_be_null if self.nulls_alone => Refusal::invalid_use_of_null(),
@@ -141,10 +142,10 @@ pub(crate) fn strict(row: u64) -> EvalContext {
     })
 }
 
-impl NewType {
+impl PendingTypeChange {
     fn of(column: &ColumnInfo) -> Option<Self> {
         let (old, new) = (&column.field_type, column.changing_type.as_ref()?);
-        Some(NewType {
+        Some(PendingTypeChange {
             offset: column.offset,
             name: column.name.original.clone(),
             old: old.clone(),

@@ -12,7 +12,7 @@ use ilmenite_codec::IndexEncoder;
 use ilmenite_codec::key::{TableKey, decode_record_handle, decode_table_id, decode_table_key};
 use ilmenite_store::{Timestamp, Transaction};
 
-use crate::derive::Extension;
+use crate::derive::RowExtender;
 use crate::encoding::IndexCodec;
 use crate::error::Result;
 
@@ -45,7 +45,7 @@ pub async fn correct_snapshot(
         let Some(table) = table_of(place).filter(|table| table.rows_since <= ts.0) else {
             continue;
         };
-        let Some(mut indexes) = Indexes::readable(&table, place, ts)? else {
+        let Some(mut indexes) = SnapshotIndexEncoders::readable(&table, place, ts)? else {
             continue;
         };
         for rows in rows.chunks(BATCH_ROWS) {
@@ -88,15 +88,15 @@ pub async fn correct_snapshot(
     Ok(())
 }
 
-struct Indexes {
-    extension: Extension,
+struct SnapshotIndexEncoders {
+    extension: RowExtender,
     encoders: Vec<IndexEncoder>,
 }
 
-impl Indexes {
+impl SnapshotIndexEncoders {
     /// Returns encoders for the indexes that are readable at `ts`, for rows of the table or partition
     /// `place`. Returns `None` if there are no such indexes.
-    fn readable(table: &TableInfo, place: TableId, ts: Timestamp) -> Result<Option<Indexes>> {
+    fn readable(table: &TableInfo, place: TableId, ts: Timestamp) -> Result<Option<SnapshotIndexEncoders>> {
         let is_readable = |i: &&IndexInfo| i.state == SchemaState::Public && i.readable_since <= ts.0;
         let indexes: Vec<&IndexInfo> = table.maintained_indexes().filter(is_readable).collect();
         if indexes.is_empty() {
@@ -109,8 +109,8 @@ impl Indexes {
             encoders.push(encoder);
         }
         let ids: Vec<IndexId> = indexes.iter().map(|index| index.id).collect();
-        let extension = Extension::for_indexes(table, &ids)?;
-        Ok(Some(Indexes { extension, encoders }))
+        let extension = RowExtender::for_indexes(table, &ids)?;
+        Ok(Some(SnapshotIndexEncoders { extension, encoders }))
     }
 
     /// Returns all index entries for one version of the row whose record key is `row`.

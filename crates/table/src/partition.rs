@@ -16,10 +16,10 @@ use ilmenite_expr::{EvalContext, Expr, value as convert};
 use ilmenite_types::{DateFlags, Datum, FieldType, TypeCode};
 use jiff::tz::TimeZone;
 
-use crate::derive::{Owner, TableExpr};
+use crate::derive::{ExprOwner, TableExpr};
 use crate::error::{Error, Result};
 pub use rules::{check_partitions, may_be_listed};
-pub use stored::StoredPlaces;
+pub use stored::StoredRowPartitioner;
 
 /// The key that sorts after all others. It represents a partition bound whose first value is MAXVALUE.
 const AFTER_ALL: u8 = 0xff;
@@ -32,8 +32,8 @@ pub struct Partitioner {
     by_id: Vec<(TableId, usize)>,
     /// The positions of the partitioning columns.
     columns: Vec<usize>,
-    of: Of,
-    places: Places,
+    of: PartitioningValue,
+    places: PartitionMapping,
     /// Whether any partitioning column is a TIMESTAMP.
     reads_timestamps: bool,
     /// Whether the partitioning expression is a monotonically increasing function of a single column.
@@ -48,7 +48,7 @@ pub struct Partitioner {
 
 /// The value that determines a row's partition.
 #[derive(Debug)]
-enum Of {
+enum PartitioningValue {
     Columns(Vec<ColumnCodec>),
     Number(Expr),
     /// A CRC-32 of the column values, for KEY partitioning.
@@ -56,7 +56,7 @@ enum Of {
 }
 
 #[derive(Debug)]
-enum Places {
+enum PartitionMapping {
     /// For RANGE partitioning, the exclusive upper bound of each partition, in ascending order.
     Ends(Vec<Vec<u8>>),
     /// For LIST partitioning, the sorted values with their partitions, and the DEFAULT partition if there is
@@ -94,7 +94,7 @@ impl Partitioner {
             reads_timestamps: columns.iter().any(is_timestamp),
             columns,
             of,
-            places: Places::Remainders,
+            places: PartitionMapping::Remainders,
             grows: grows(&partition.expression),
             counts_days: ["to_days(", "to_seconds("]
                 .iter()
@@ -103,10 +103,10 @@ impl Partitioner {
             context: EvalContext::for_tables(),
         };
         made.places = match partition.kind {
-            PartitionKind::Hash | PartitionKind::Key => Places::Remainders,
+            PartitionKind::Hash | PartitionKind::Key => PartitionMapping::Remainders,
             PartitionKind::Range => {
                 let ends = partition.definitions.iter().map(|one| made.end_of(table, one));
-                Places::Ends(ends.collect::<Result<_>>()?)
+                PartitionMapping::Ends(ends.collect::<Result<_>>()?)
             }
             PartitionKind::List => made.values_of(table, partition)?,
         };
@@ -131,13 +131,14 @@ impl Partitioner {
     /// Returns whether the partitions are ranges or lists of column values, encoded like the keys of an index
     /// on those columns.
     pub fn has_keys_of_columns(&self) -> bool {
-        matches!(self.of, Of::Columns(_)) && !matches!(self.places, Places::Remainders)
+        matches!(self.of, PartitioningValue::Columns(_))
+            && !matches!(self.places, PartitionMapping::Remainders)
     }
 
     /// Returns whether the rows of each partition sort after those of earlier partitions by the partitioning
     /// columns.
     pub fn is_in_order(&self) -> bool {
-        self.has_keys_of_columns() && matches!(self.places, Places::Ends(_))
+        self.has_keys_of_columns() && matches!(self.places, PartitionMapping::Ends(_))
     }
 
     /// Returns the position of a row's partition, or `None` if the row fits no partition. TIMESTAMP values
@@ -151,17 +152,21 @@ impl Partitioner {
             }
             _ => row,
         };
-        if let Places::Remainders = &self.places {
+        if let PartitionMapping::Remainders = &self.places {
             return Ok(Some(self.remainder(row)?));
         }
         let key = self.key(row)?;
         Ok(match &self.places {
-            Places::Ends(ends) => Some(ends.partition_point(|end| *end <= key)).filter(|at| *at < ends.len()),
-            Places::Values(values, rest) => match values.binary_search_by(|(value, _)| value.cmp(&key)) {
-                Ok(at) => Some(values[at].1),
-                Err(_) => *rest,
-            },
-            Places::Remainders => None,
+            PartitionMapping::Ends(ends) => {
+                Some(ends.partition_point(|end| *end <= key)).filter(|at| *at < ends.len())
+            }
+            PartitionMapping::Values(values, rest) => {
+                match values.binary_search_by(|(value, _)| value.cmp(&key)) {
+                    Ok(at) => Some(values[at].1),
+                    Err(_) => *rest,
+                }
+            }
+            PartitionMapping::Remainders => None,
         })
     }
 
@@ -170,12 +175,12 @@ impl Partitioner {
     pub fn within(&self, start: &[u8], end: &[u8], point: bool) -> Vec<usize> {
         let before_end = |key: &[u8]| end.is_empty() || key < end;
         match &self.places {
-            Places::Ends(ends) => {
+            PartitionMapping::Ends(ends) => {
                 let first = ends.partition_point(|of| &of[..] <= start);
                 let last = ends.partition_point(|of| before_end(of));
                 (first..(last + 1).min(ends.len())).collect()
             }
-            Places::Values(values, rest) => {
+            PartitionMapping::Values(values, rest) => {
                 let first = values.partition_point(|(value, _)| &value[..] < start);
                 let named = values[first..].iter().take_while(|(value, _)| before_end(value));
                 let mut found: Vec<usize> = named.map(|(_, at)| *at).collect();
@@ -184,7 +189,7 @@ impl Partitioner {
                 }
                 found
             }
-            Places::Remainders => (0..self.ids.len()).collect(),
+            PartitionMapping::Remainders => (0..self.ids.len()).collect(),
         }
     }
 
@@ -196,7 +201,7 @@ impl Partitioner {
         high: Option<&[Datum]>,
         zone: &TimeZone,
     ) -> Result<Option<Vec<usize>>> {
-        if !self.grows || !matches!(self.places, Places::Ends(_)) {
+        if !self.grows || !matches!(self.places, PartitionMapping::Ends(_)) {
             return Ok(None);
         }
         let ends = (low, high);
@@ -237,7 +242,7 @@ impl Partitioner {
     pub(crate) fn no_place(&self, row: &[Datum]) -> SqlError {
         let value = match &self.of {
             _ if self.by_list_of_columns => return SqlError::no_partition_for("from column_list"),
-            Of::Number(expr) => expr.eval(row, &self.context).unwrap_or(Datum::Null),
+            PartitioningValue::Number(expr) => expr.eval(row, &self.context).unwrap_or(Datum::Null),
             _ => row[self.columns[0]].clone(),
         };
         let text = match value {
@@ -264,12 +269,12 @@ impl Partitioner {
 
     fn key(&self, row: &[Datum]) -> Result<Vec<u8>> {
         match &self.of {
-            Of::Columns(codecs) => {
+            PartitioningValue::Columns(codecs) => {
                 let values = self.columns.iter().map(|at| &row[*at]);
                 key_of_columns(codecs, values)
             }
-            Of::Number(expr) => self.key_of_number(&expr.eval(row, &self.context)?),
-            Of::Sum(_) => Err(Error::Bug(
+            PartitioningValue::Number(expr) => self.key_of_number(&expr.eval(row, &self.context)?),
+            PartitioningValue::Sum(_) => Err(Error::Bug(
                 "a range or list key was requested for a table that is partitioned by KEY".into(),
             )),
         }
@@ -289,8 +294,8 @@ impl Partitioner {
     fn remainder(&self, row: &[Datum]) -> Result<usize> {
         let count = self.ids.len() as i64;
         let types = match &self.of {
-            Of::Sum(types) => types,
-            Of::Number(expr) => {
+            PartitioningValue::Sum(types) => types,
+            PartitioningValue::Number(expr) => {
                 let number = match expr.eval(row, &self.context)? {
                     Datum::Null => 0,
                     Datum::Int(n) => n,
@@ -298,7 +303,7 @@ impl Partitioner {
                 };
                 return Ok((number % count).unsigned_abs() as usize);
             }
-            Of::Columns(_) => {
+            PartitioningValue::Columns(_) => {
                 let number = match &row[self.columns[0]] {
                     Datum::Int(n) => *n,
                     Datum::UInt(n) => *n as i64,
@@ -339,7 +344,7 @@ impl Partitioner {
         })
     }
 
-    fn values_of(&self, table: &TableInfo, partition: &PartitionInfo) -> Result<Places> {
+    fn values_of(&self, table: &TableInfo, partition: &PartitionInfo) -> Result<PartitionMapping> {
         let (mut values, mut rest) = (Vec::new(), None);
         for (at, one) in partition.definitions.iter().enumerate() {
             for tuple in &one.in_values {
@@ -350,7 +355,7 @@ impl Partitioner {
             }
         }
         values.sort_unstable();
-        Ok(Places::Values(values, rest))
+        Ok(PartitionMapping::Values(values, rest))
     }
 
     /// Encodes partition bounds or list values from the catalog as a key. `texts` holds the values of the
@@ -362,7 +367,7 @@ impl Partitioner {
     ) -> Result<Vec<u8>> {
         let mut texts = texts.into_iter();
         match &self.of {
-            Of::Columns(codecs) => {
+            PartitioningValue::Columns(codecs) => {
                 let values = self.columns.iter().zip(texts);
                 let values = values.map(|(at, text)| value_of(text, &table.columns[*at].field_type));
                 key_of_columns(codecs, &values.collect::<Result<Vec<_>>>()?)
@@ -412,7 +417,7 @@ fn grows(expression: &str) -> bool {
 
 /// Returns the positions of the partitioning columns, and the method that derives the partitioning value from
 /// them.
-fn decides(table: &TableInfo, partition: &PartitionInfo) -> Result<(Vec<usize>, Of)> {
+fn decides(table: &TableInfo, partition: &PartitionInfo) -> Result<(Vec<usize>, PartitioningValue)> {
     if partition.expression.is_empty() {
         let columns = partition.columns.iter().map(|name| {
             let column = table.column(&name.original);
@@ -423,16 +428,16 @@ fn decides(table: &TableInfo, partition: &PartitionInfo) -> Result<(Vec<usize>, 
         let columns = columns.collect::<Result<Vec<_>, _>>()?;
         let types = columns.iter().map(|at| &table.columns[*at].field_type);
         let of = match partition.kind {
-            PartitionKind::Key => Of::Sum(types.cloned().collect()),
-            _ => Of::Columns(types.map(ColumnCodec::new).collect::<Result<_, _>>()?),
+            PartitionKind::Key => PartitioningValue::Sum(types.cloned().collect()),
+            _ => PartitioningValue::Columns(types.map(ColumnCodec::new).collect::<Result<_, _>>()?),
         };
         return Ok((columns, of));
     }
-    let made = TableExpr::new(&table.columns, &partition.expression, Owner::Partitions)?;
+    let made = TableExpr::new(&table.columns, &partition.expression, ExprOwner::Partitions)?;
     let integer = |at: &usize| table.columns[*at].field_type.is_integer();
     let of = match made.is_column() && made.reads.iter().all(integer) {
-        true => Of::Columns(vec![ColumnCodec::new(made.expr.field_type())?]),
-        false => Of::Number(made.expr),
+        true => PartitioningValue::Columns(vec![ColumnCodec::new(made.expr.field_type())?]),
+        false => PartitioningValue::Number(made.expr),
     };
     Ok((made.reads, of))
 }

@@ -14,14 +14,14 @@ const MAX_PART_BYTES: u64 = 1 << 30;
 const PARTS_PER_WORKER: u64 = 4;
 /// A key range within a region, with its approximate size.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Piece {
+pub struct SizedKeyRange {
     pub range: KeyRange,
     pub bytes: u64,
 }
 
-impl Piece {
+impl SizedKeyRange {
     pub fn of(region: Region) -> Self {
-        Piece {
+        SizedKeyRange {
             range: region.range,
             bytes: region.approximate_bytes,
         }
@@ -35,7 +35,7 @@ pub fn part_bytes(total_bytes: u64, workers: u32) -> u64 {
 
 /// Splits `whole` at the boundaries of `pieces` into ranges of similar size. The ranges always cover exactly
 /// `whole`, even if the pieces are inaccurate.
-pub fn cut_range(whole: &KeyRange, pieces: &[Piece], workers: u32) -> Vec<KeyRange> {
+pub fn cut_range(whole: &KeyRange, pieces: &[SizedKeyRange], workers: u32) -> Vec<KeyRange> {
     let total: u64 = pieces.iter().map(|p| p.bytes).sum();
     let target = part_bytes(total, workers);
     let mut ranges = Vec::new();

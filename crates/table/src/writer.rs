@@ -20,20 +20,20 @@ use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
 use parking_lot::Mutex;
 
-use crate::batch::{Builder, Encoded};
+use crate::batch::{EncodedBatchBuilder, EncodedRowBatch};
 use crate::change::{OldRow, Row, RowChange, RowOutcome, WriteOptions};
-use crate::copier::Copier;
-use crate::derive::{Derived, Extension};
+use crate::copier::RepartitionCopier;
+use crate::derive::{RowExpressions, RowExtender};
 use crate::duplicate::precedence;
 use crate::encoding::{IndexCodec, TableCodec};
 use crate::error::{Error, Result};
-use crate::new_types::NewTypes;
+use crate::new_types::TypeChangeValidator;
 use crate::partition::Partitioner;
-pub use foreign_key::FollowerKeys;
-use foreign_key::Tie;
-pub use orphans::{Orphan, Orphans};
-use pass::Pass;
-use places::Places;
+pub use foreign_key::ChildKeyEncoder;
+use foreign_key::ForeignKeyLink;
+pub use orphans::{Orphan, OrphanRowFinder};
+use pass::RowChangeWriter;
+use places::BatchPartitions;
 
 /// The maximum encoded size of a batch of rows, in bytes. The limit exists because offsets within a batch are
 /// 32 bits wide.
@@ -47,25 +47,25 @@ pub struct TableWriter {
     codec: TableCodec,
     /// The partitioner, or `None` if the table is not partitioned.
     partitioner: Option<Arc<Partitioner>>,
-    derived: Option<Derived>,
+    derived: Option<RowExpressions>,
     /// The evaluator for indexed generated columns that rows do not store.
-    extension: Extension,
+    extension: RowExtender,
     indexes: Vec<IndexWriter>,
     /// The foreign keys in which the table is the child or the parent, including self-references.
-    ties: Vec<Tie>,
+    ties: Vec<ForeignKeyLink>,
     /// Whether handles are allocated row ids, so that two rows cannot collide on them.
     generated_handle: bool,
     /// Whether a backfill of an index, a column or a new partition layout may be running. A backfill reads a
     /// snapshot and ingests its data at a timestamp older than concurrent writes.
     building: bool,
     /// The validator for columns whose type is being changed.
-    new_types: Option<NewTypes>,
+    new_types: Option<TypeChangeValidator>,
     /// The double-write mode during repartitioning: `Some(false)` only deletes from the new layout, and
     /// `Some(true)` also writes to it. `None` if no repartitioning is in progress.
     copies: Option<bool>,
     /// The partitioner of the new layout during repartitioning.
     next_partitioner: Option<Arc<Partitioner>>,
-    copiers: Mutex<Vec<Copier>>,
+    copiers: Mutex<Vec<RepartitionCopier>>,
     /// A pool of encoder sets. Each concurrent batch needs its own set, because encoders contain buffers.
     encoders: Mutex<Vec<Encoders>>,
 }
@@ -92,7 +92,7 @@ struct Encoders {
     row: RowWriter,
     indexes: Vec<IndexEncoder>,
     ties: Vec<IndexEncoder>,
-    extension: Extension,
+    extension: RowExtender,
     key: Vec<u8>,
     value: Vec<u8>,
     stored: Vec<u8>,
@@ -131,10 +131,10 @@ impl TableWriter {
         let ids: Vec<IndexId> = indexes.iter().map(|index| index.id).collect();
         Ok(TableWriter {
             partitioner: Partitioner::of(&table)?,
-            ties: Tie::all(&table)?,
-            new_types: NewTypes::of(&table)?,
-            derived: Derived::new(&table)?,
-            extension: Extension::for_indexes(&table, &ids)?,
+            ties: ForeignKeyLink::all(&table)?,
+            new_types: TypeChangeValidator::of(&table)?,
+            derived: RowExpressions::new(&table)?,
+            extension: RowExtender::for_indexes(&table, &ids)?,
             table,
             codec,
             indexes,
@@ -313,7 +313,7 @@ impl TableWriter {
                     continue;
                 }
             };
-            let pass = Pass {
+            let pass = RowChangeWriter {
                 writer: self,
                 encoded: &encoded,
                 current: &current,
@@ -350,9 +350,9 @@ impl TableWriter {
         &self,
         changes: &[RowChange<'_>],
         stored: &[Option<Bytes>],
-        places: &Places,
+        places: &BatchPartitions,
         options: WriteOptions<'_>,
-    ) -> Result<Encoded> {
+    ) -> Result<EncodedRowBatch> {
         let mut encoders = match self.encoders.lock().pop() {
             Some(encoders) => encoders,
             None => {
@@ -363,13 +363,17 @@ impl TableWriter {
                     .collect::<std::result::Result<_, Error>>()?;
                 Encoders {
                     indexes,
-                    ties: self.ties.iter().map(Tie::encoder).collect::<Result<_>>()?,
+                    ties: self
+                        .ties
+                        .iter()
+                        .map(ForeignKeyLink::encoder)
+                        .collect::<Result<_>>()?,
                     extension: self.extension.clone(),
                     ..Default::default()
                 }
             }
         };
-        let mut builder = Builder::with_capacity(changes.len() * self.stride());
+        let mut builder = EncodedBatchBuilder::with_capacity(changes.len() * self.stride());
         for (row, (change, stored)) in changes.iter().zip(stored).enumerate() {
             if let (Some(types), Some(new)) = (&self.new_types, change.new) {
                 let old = change.old.and_then(|old| Some((old.handle, stored.as_ref()?)));
@@ -409,7 +413,7 @@ impl TableWriter {
         stored: Option<&Bytes>,
         options: WriteOptions<'_>,
         encoders: &mut Encoders,
-        builder: &mut Builder,
+        builder: &mut EncodedBatchBuilder,
     ) -> Result<()> {
         let Encoders {
             row,
@@ -499,7 +503,7 @@ fn push_all(
     (row, index): (usize, usize),
     encoder: &mut IndexEncoder,
     [key, value]: [&mut Vec<u8>; 2],
-    builder: &mut Builder,
+    builder: &mut EncodedBatchBuilder,
 ) -> Result<()> {
     let mut entries = [Vec::new(), Vec::new()];
     for ((side, table), entries) in sides.into_iter().zip(tables).zip(&mut entries) {

@@ -49,15 +49,15 @@ impl Bottleneck {
 }
 
 /// Accumulates the time that one subtask spends on each resource.
-pub(crate) struct Timesheet {
+pub(crate) struct ResourceTimes {
     at: Bottleneck,
     since: Instant,
     spent: [Duration; ALL.len()],
 }
 
-impl Default for Timesheet {
+impl Default for ResourceTimes {
     fn default() -> Self {
-        Timesheet {
+        ResourceTimes {
             at: Bottleneck::Processor,
             since: Instant::now(),
             spent: Default::default(),
@@ -65,7 +65,7 @@ impl Default for Timesheet {
     }
 }
 
-impl Timesheet {
+impl ResourceTimes {
     pub(crate) fn turn_to(&mut self, next: Bottleneck) {
         let now = Instant::now();
         self.spent[self.at as usize] += now - self.since;
@@ -86,7 +86,7 @@ impl Timesheet {
 #[tokio::test(start_paused = true)]
 async fn an_ongoing_wait_is_the_bottleneck_and_decays_after_it_ends() {
     let pass = |seconds| tokio::time::sleep(Duration::from_secs(seconds));
-    let mut sheet = Timesheet::default();
+    let mut sheet = ResourceTimes::default();
     assert_eq!(sheet.bottleneck(), Bottleneck::Processor);
     pass(3).await;
     sheet.turn_to(Bottleneck::MemoryBudget);

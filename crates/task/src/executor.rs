@@ -9,20 +9,20 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::FutureExt;
-use ilmenite_base::background::Background;
+use ilmenite_base::background::BackgroundRuntime;
 use ilmenite_base::{ErrorClass, Notifier, RetryPolicy};
 use ilmenite_store::Durability;
-use ilmenite_store::rows::{Change, Stored};
+use ilmenite_store::rows::{ConditionalWrite, StoredMetadataRow};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, Result};
-use crate::handle::{ReportSink, Reported, SubtaskHandle};
+use crate::handle::{ReportSink, ReportedStatus, SubtaskHandle};
 use crate::kind::{SubtaskContext, TaskKind};
 use crate::metrics;
 use crate::retry::next_retry;
-use crate::rows::Rows;
+use crate::rows::TaskRows;
 use crate::{Subtask, SubtaskState, Task, TaskError, TaskId, TaskState};
 
 /// The bounds of the heartbeat interval, at which a running subtask's progress is written. The interval is a
@@ -42,7 +42,7 @@ type SubtaskId = (TaskId, usize, u32);
 
 /// The threads on which subtasks run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Place {
+pub enum SubtaskPlacement {
     /// Each subtask runs on a dedicated thread, at a lower priority than statements.
     #[default]
     Background,
@@ -53,7 +53,7 @@ pub enum Place {
 /// The reason why a running subtask was asked to stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
-enum Stop {
+enum SubtaskStopReason {
     No = 0,
     Pause = 1,
     Revert = 2,
@@ -62,32 +62,35 @@ enum Stop {
     Shutdown = 4,
 }
 
-struct Running {
+struct RunningSubtask {
     claim: Arc<Claim>,
     stop: AtomicU8,
     cancel: CancellationToken,
 }
 
-impl Running {
+impl RunningSubtask {
     /// Asks the subtask to stop. The first reason is retained, except that `Lost` overrides any other.
-    fn stop(&self, why: Stop) {
-        if why == Stop::Lost {
+    fn stop(&self, why: SubtaskStopReason) {
+        if why == SubtaskStopReason::Lost {
             self.stop.store(why as u8, Ordering::Release);
         } else {
-            let _ =
-                self.stop
-                    .compare_exchange(Stop::No as u8, why as u8, Ordering::AcqRel, Ordering::Acquire);
+            let _ = self.stop.compare_exchange(
+                SubtaskStopReason::No as u8,
+                why as u8,
+                Ordering::AcqRel,
+                Ordering::Acquire,
+            );
         }
         self.cancel.cancel();
     }
 
-    fn stopped(&self) -> Stop {
+    fn stopped(&self) -> SubtaskStopReason {
         match self.stop.load(Ordering::Acquire) {
-            0 => Stop::No,
-            1 => Stop::Pause,
-            2 => Stop::Revert,
-            3 => Stop::Lost,
-            _ => Stop::Shutdown,
+            0 => SubtaskStopReason::No,
+            1 => SubtaskStopReason::Pause,
+            2 => SubtaskStopReason::Revert,
+            3 => SubtaskStopReason::Lost,
+            _ => SubtaskStopReason::Shutdown,
         }
     }
 }
@@ -95,8 +98,8 @@ impl Running {
 /// This node's claim on a subtask, with the row as this node last wrote it. No other node writes the row
 /// while the claim holds.
 struct Claim {
-    rows: Rows,
-    row: tokio::sync::Mutex<Stored<Subtask>>,
+    rows: TaskRows,
+    row: tokio::sync::Mutex<StoredMetadataRow<Subtask>>,
 }
 
 impl Claim {
@@ -108,7 +111,7 @@ impl Claim {
             if next == row.value {
                 return Ok(());
             }
-            let mut change = Change::default();
+            let mut change = ConditionalWrite::default();
             if let Some(output) = next.output.take() {
                 change.put(
                     crate::rows::output_key(&next),
@@ -148,30 +151,30 @@ impl ReportSink for Claim {
 }
 
 pub(crate) struct Executor {
-    pub rows: Rows,
+    pub rows: TaskRows,
     pub kinds: Arc<BTreeMap<&'static str, Arc<dyn TaskKind>>>,
     pub retry: RetryPolicy,
     pub changed: Notifier,
     pub poll: Duration,
     pub slots: u32,
     /// The low-priority runtime for subtasks, or `None` to run them on the current runtime.
-    background: Option<Background>,
-    running: Mutex<BTreeMap<SubtaskId, Arc<Running>>>,
+    background: Option<BackgroundRuntime>,
+    running: Mutex<BTreeMap<SubtaskId, Arc<RunningSubtask>>>,
 }
 
 impl Executor {
     pub(crate) fn new(
-        rows: Rows,
+        rows: TaskRows,
         kinds: Arc<BTreeMap<&'static str, Arc<dyn TaskKind>>>,
         retry: RetryPolicy,
         changed: Notifier,
         poll: Duration,
         slots: u32,
-        place: Place,
+        place: SubtaskPlacement,
     ) -> Self {
         let background = match place {
-            Place::Runtime => None,
-            Place::Background => Background::new("subtask", slots as usize)
+            SubtaskPlacement::Runtime => None,
+            SubtaskPlacement::Background => BackgroundRuntime::new("subtask", slots as usize)
                 .inspect_err(
                     |error| tracing::warn!(%error, "cannot start background threads for subtasks; subtasks will share threads with \
                          statements"),
@@ -209,7 +212,7 @@ impl Executor {
             }
         }
         for running in self.running.lock().values() {
-            running.stop(Stop::Shutdown);
+            running.stop(SubtaskStopReason::Shutdown);
         }
     }
 
@@ -226,7 +229,7 @@ impl Executor {
     async fn round(self: &Arc<Self>) -> Result<Duration> {
         if !self.rows.catalog.is_live() {
             for running in self.running.lock().values() {
-                running.stop(Stop::Lost);
+                running.stop(SubtaskStopReason::Lost);
             }
             return Ok(self.poll);
         }
@@ -236,7 +239,8 @@ impl Executor {
             self.settle_orphans(task).await?;
         }
         let mut wait = self.poll;
-        let mut eligible: Vec<&Stored<Task>> = tasks.iter().filter(|t| self.takes_part(&t.value)).collect();
+        let mut eligible: Vec<&StoredMetadataRow<Task>> =
+            tasks.iter().filter(|t| self.takes_part(&t.value)).collect();
         // Within each priority, prefer the task with the fewest subtasks running here, so that a large task
         // does not starve a small one that arrived later.
         eligible.sort_by_key(|t| (self.gives_way(&t.value), self.running_of(t.value.id), t.value.id));
@@ -274,14 +278,16 @@ impl Executor {
             .count()
     }
 
-    fn stop_unwanted(&self, tasks: &[Stored<Task>]) {
+    fn stop_unwanted(&self, tasks: &[StoredMetadataRow<Task>]) {
         for ((id, step, _), running) in self.running.lock().iter() {
             match tasks.iter().find(|t| t.value.id == *id).map(|t| &t.value) {
-                None => running.stop(Stop::Lost),
+                None => running.stop(SubtaskStopReason::Lost),
                 Some(task) => match task.state {
-                    TaskState::Pausing | TaskState::Paused => running.stop(Stop::Pause),
-                    TaskState::Cancelling | TaskState::Reverting => running.stop(Stop::Revert),
-                    _ if task.state.is_final() || task.step != Some(*step) => running.stop(Stop::Lost),
+                    TaskState::Pausing | TaskState::Paused => running.stop(SubtaskStopReason::Pause),
+                    TaskState::Cancelling | TaskState::Reverting => running.stop(SubtaskStopReason::Revert),
+                    _ if task.state.is_final() || task.step != Some(*step) => {
+                        running.stop(SubtaskStopReason::Lost)
+                    }
                     _ => {}
                 },
             }
@@ -294,7 +300,7 @@ impl Executor {
     /// An orphan's row shows it running on this node although it is not. This happens if the outcome of a
     /// claim was unknown or a result could not be written. The orphans of a running task are claimed again
     /// instead.
-    async fn settle_orphans(&self, task: &Stored<Task>) -> Result<()> {
+    async fn settle_orphans(&self, task: &StoredMetadataRow<Task>) -> Result<()> {
         let state = match task.value.state {
             TaskState::Pausing => SubtaskState::Paused,
             TaskState::Cancelling | TaskState::Reverting => SubtaskState::Canceled,
@@ -307,7 +313,7 @@ impl Executor {
             let mut next = subtask.value.clone();
             next.state = state;
             next.node = None;
-            let mut change = Change::default();
+            let mut change = ConditionalWrite::default();
             change.replace(&subtask, &next)?;
             match self.rows.commit(change, Durability::Sync).await {
                 Ok(()) | Err(Error::Lost) => self.wake(),
@@ -326,7 +332,7 @@ impl Executor {
 
     /// Claims subtasks of `task` until `slots` subtasks, of any task, are running on this node. Returns how
     /// long the executor may sleep before a retry is due.
-    async fn claim_from(self: &Arc<Self>, task: &Stored<Task>, slots: u32) -> Result<Duration> {
+    async fn claim_from(self: &Arc<Self>, task: &StoredMetadataRow<Task>, slots: u32) -> Result<Duration> {
         let mut wait = self.poll;
         let limit = match task.value.concurrency {
             0 => self.slots,
@@ -382,8 +388,8 @@ impl Executor {
 
     async fn claim(
         self: &Arc<Self>,
-        task: &Stored<Task>,
-        subtask: &Stored<Subtask>,
+        task: &StoredMetadataRow<Task>,
+        subtask: &StoredMetadataRow<Subtask>,
         me: &str,
         now_ms: u64,
     ) -> Result<()> {
@@ -397,12 +403,12 @@ impl Executor {
         next.error = None;
         next.retrying = None;
         next.start_time_ms.get_or_insert(now_ms);
-        let mut change = Change::default();
+        let mut change = ConditionalWrite::default();
         change.expect(task);
         let raw = change.replace(subtask, &next)?;
         self.rows.commit(change, Durability::Sync).await?;
 
-        let row = Stored {
+        let row = StoredMetadataRow {
             key: subtask.key.clone(),
             raw,
             value: next,
@@ -411,9 +417,9 @@ impl Executor {
             rows: self.rows.clone(),
             row: tokio::sync::Mutex::new(row.clone()),
         });
-        let running = Arc::new(Running {
+        let running = Arc::new(RunningSubtask {
             claim,
-            stop: AtomicU8::new(Stop::No as u8),
+            stop: AtomicU8::new(SubtaskStopReason::No as u8),
             cancel: CancellationToken::new(),
         });
         let id = (row.value.task_id, row.value.step, row.value.ordinal);
@@ -436,11 +442,11 @@ impl Executor {
         kind: Arc<dyn TaskKind>,
         task: Arc<Task>,
         subtask: Subtask,
-        running: &Arc<Running>,
+        running: &Arc<RunningSubtask>,
     ) {
-        let reported = Arc::new(Mutex::new(Reported {
+        let reported = Arc::new(Mutex::new(ReportedStatus {
             progress: subtask.progress,
-            ..Reported::default()
+            ..ReportedStatus::default()
         }));
         let context = SubtaskContext {
             task,
@@ -489,7 +495,7 @@ impl Executor {
         self.end(&name, result, &reported, running).await;
     }
 
-    async fn heartbeat(&self, reported: &Mutex<Reported>, running: &Running) {
+    async fn heartbeat(&self, reported: &Mutex<ReportedStatus>, running: &RunningSubtask) {
         let (progress, retrying, bottleneck) = {
             let mut reported = reported.lock();
             (
@@ -505,7 +511,7 @@ impl Executor {
         });
         match written.await {
             Ok(()) => {}
-            Err(Error::Lost) => running.stop(Stop::Lost),
+            Err(Error::Lost) => running.stop(SubtaskStopReason::Lost),
             Err(e) => tracing::warn!(error = %e, "a subtask's progress could not be written"),
         }
     }
@@ -514,11 +520,11 @@ impl Executor {
         &self,
         name: &str,
         mut result: std::result::Result<Value, TaskError>,
-        reported: &Mutex<Reported>,
-        running: &Running,
+        reported: &Mutex<ReportedStatus>,
+        running: &RunningSubtask,
     ) {
         let stop = running.stopped();
-        if stop == Stop::Lost {
+        if stop == SubtaskStopReason::Lost {
             return;
         }
         let progress = reported.lock().progress;
@@ -556,7 +562,7 @@ impl Executor {
         &self,
         s: &mut Subtask,
         result: &std::result::Result<Value, TaskError>,
-        stop: Stop,
+        stop: SubtaskStopReason,
         now_ms: u64,
     ) {
         let error = match result {
@@ -571,28 +577,30 @@ impl Executor {
         };
         s.node = None;
         match stop {
-            Stop::Pause => s.state = SubtaskState::Paused,
-            Stop::Revert => s.state = SubtaskState::Canceled,
-            Stop::Shutdown => s.state = SubtaskState::Pending,
-            Stop::No | Stop::Lost => match next_retry(&self.retry, s.retry.as_ref(), error, now_ms) {
-                Some(retry) => {
-                    metrics::SUBTASK_RETRIES.inc();
-                    s.state = SubtaskState::Pending;
-                    s.retry = Some(retry);
-                }
-                None => {
-                    let mut error = error.clone();
-                    if error.class == ErrorClass::Cancelled {
-                        // The subtask reported a cancellation that was never requested. Treat that as a bug,
-                        // because waiting for the cancellation to complete would hang.
-                        error.class = ErrorClass::Bug;
+            SubtaskStopReason::Pause => s.state = SubtaskState::Paused,
+            SubtaskStopReason::Revert => s.state = SubtaskState::Canceled,
+            SubtaskStopReason::Shutdown => s.state = SubtaskState::Pending,
+            SubtaskStopReason::No | SubtaskStopReason::Lost => {
+                match next_retry(&self.retry, s.retry.as_ref(), error, now_ms) {
+                    Some(retry) => {
+                        metrics::SUBTASK_RETRIES.inc();
+                        s.state = SubtaskState::Pending;
+                        s.retry = Some(retry);
                     }
-                    s.state = SubtaskState::Failed;
-                    s.error = Some(error);
-                    s.retry = None;
-                    s.end_time_ms = Some(now_ms);
+                    None => {
+                        let mut error = error.clone();
+                        if error.class == ErrorClass::Cancelled {
+                            // The subtask reported a cancellation that was never requested. Treat that as a bug,
+                            // because waiting for the cancellation to complete would hang.
+                            error.class = ErrorClass::Bug;
+                        }
+                        s.state = SubtaskState::Failed;
+                        s.error = Some(error);
+                        s.retry = None;
+                        s.end_time_ms = Some(now_ms);
+                    }
                 }
-            },
+            }
         }
     }
 }

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use crate::bottleneck::{Bottleneck, Timesheet};
+use crate::bottleneck::{Bottleneck, ResourceTimes};
 use crate::{Progress, RetryStatus, TaskError};
 
 /// The destination of a subtask's checkpoints, which are written immediately. Progress and retries are
@@ -17,15 +17,15 @@ pub(crate) trait ReportSink: Send + Sync {
 }
 
 #[derive(Default)]
-pub(crate) struct Reported {
+pub(crate) struct ReportedStatus {
     pub progress: Progress,
     pub retry: Option<RetryStatus>,
-    pub time: Timesheet,
+    pub time: ResourceTimes,
 }
 
 #[derive(Clone)]
 pub struct SubtaskHandle {
-    pub(crate) reported: Arc<Mutex<Reported>>,
+    pub(crate) reported: Arc<Mutex<ReportedStatus>>,
     pub(crate) sink: Arc<dyn ReportSink>,
 }
 

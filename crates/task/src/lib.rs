@@ -36,7 +36,7 @@ mod tasks;
 
 pub use bottleneck::Bottleneck;
 pub use error::{Error, Result};
-pub use executor::Place;
+pub use executor::SubtaskPlacement;
 pub use handle::SubtaskHandle;
 pub use kind::{Plan, PlanInput, SubtaskContext, TaskKind};
 pub use model::*;

@@ -14,7 +14,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fail::fail_point;
 use ilmenite_catalog::{Catalog, Topic};
-use ilmenite_store::rows::{self, Change, Outcome, Queue, Stored};
+use ilmenite_store::rows::{
+    self, ConditionalWrite, ConditionalWriteOutcome, MetadataRowQueue, StoredMetadataRow,
+};
 use ilmenite_store::{CommitOptions, Durability, KeyRange, ScanOptions, StoreRef};
 use serde_json::Value;
 
@@ -57,13 +59,13 @@ pub(crate) fn subtasks_range(id: TaskId) -> KeyRange {
 }
 
 #[derive(Clone)]
-pub(crate) struct Rows {
+pub(crate) struct TaskRows {
     pub store: StoreRef,
     pub catalog: Arc<Catalog>,
-    queue: Queue,
+    queue: MetadataRowQueue,
 }
 
-impl Rows {
+impl TaskRows {
     pub(crate) async fn live_nodes(&self) -> Result<Vec<ilmenite_catalog::NodeInfo>> {
         self.catalog.live_nodes().await.map_err(|error| match error {
             ilmenite_catalog::Error::Store(error) => Error::Store(error),
@@ -71,11 +73,11 @@ impl Rows {
         })
     }
 
-    pub(crate) fn new(store: StoreRef, catalog: Arc<Catalog>) -> Rows {
-        Rows {
+    pub(crate) fn new(store: StoreRef, catalog: Arc<Catalog>) -> TaskRows {
+        TaskRows {
             store,
             catalog,
-            queue: Queue::new(TASK_PREFIX),
+            queue: MetadataRowQueue::new(TASK_PREFIX),
         }
     }
 
@@ -89,11 +91,11 @@ impl Rows {
         Ok(self.store.timestamp().await?.millis())
     }
 
-    pub(crate) async fn task(&self, id: TaskId) -> Result<Option<Stored<Task>>> {
+    pub(crate) async fn task(&self, id: TaskId) -> Result<Option<StoredMetadataRow<Task>>> {
         Ok(rows::read(&self.store, task_key(id)).await?)
     }
 
-    pub(crate) async fn subtask(&self, key: &Bytes) -> Result<Option<Stored<Subtask>>> {
+    pub(crate) async fn subtask(&self, key: &Bytes) -> Result<Option<StoredMetadataRow<Subtask>>> {
         Ok(rows::read(&self.store, key.clone()).await?)
     }
 
@@ -104,25 +106,25 @@ impl Rows {
         }
     }
 
-    pub(crate) async fn tasks(&self) -> Result<Vec<Stored<Task>>> {
+    pub(crate) async fn tasks(&self) -> Result<Vec<StoredMetadataRow<Task>>> {
         Ok(self.queue.rows(&self.store).await?)
     }
 
     /// Returns all subtasks of a task, ordered by step and ordinal, without their outputs. A task with no
     /// current step has none, because the first subtasks are written together with the step.
-    pub(crate) async fn subtasks(&self, task: &Task) -> Result<Vec<Stored<Subtask>>> {
+    pub(crate) async fn subtasks(&self, task: &Task) -> Result<Vec<StoredMetadataRow<Subtask>>> {
         match task.step {
             None => Ok(Vec::new()),
             Some(_) => self.subtasks_of(task.id).await,
         }
     }
 
-    pub(crate) async fn subtasks_of(&self, id: TaskId) -> Result<Vec<Stored<Subtask>>> {
+    pub(crate) async fn subtasks_of(&self, id: TaskId) -> Result<Vec<StoredMetadataRow<Subtask>>> {
         Ok(rows::scan(&self.store, subtasks_range(id), ScanOptions::default()).await?)
     }
 
     /// Returns the given subtasks of one task, with their outputs loaded.
-    pub(crate) async fn with_outputs(&self, stored: &[Stored<Subtask>]) -> Result<Vec<Subtask>> {
+    pub(crate) async fn with_outputs(&self, stored: &[StoredMetadataRow<Subtask>]) -> Result<Vec<Subtask>> {
         let mut subtasks: Vec<Subtask> = stored.iter().map(|subtask| subtask.value.clone()).collect();
         let has_succeeded = |subtask: &Subtask| subtask.state == SubtaskState::Succeed;
         let Some(id) = subtasks
@@ -145,7 +147,7 @@ impl Rows {
 
     /// Commits `change` under this node's lease. Fails with `Lost` if a row has changed since it was read, or
     /// with `NotOwner` if the owner term has ended.
-    pub(crate) async fn commit(&self, change: Change, durability: Durability) -> Result<()> {
+    pub(crate) async fn commit(&self, change: ConditionalWrite, durability: Durability) -> Result<()> {
         fail_point!("task::write::before", |kind| Err(Error::Store(
             ilmenite_store::Error::injected(
                 kind,
@@ -162,9 +164,9 @@ impl Rows {
             }
         })?;
         match outcome {
-            Outcome::Written => {}
-            Outcome::Changed => return Err(Error::Lost),
-            Outcome::Fenced => return Err(Error::NotOwner),
+            ConditionalWriteOutcome::Written => {}
+            ConditionalWriteOutcome::Changed => return Err(Error::Lost),
+            ConditionalWriteOutcome::Fenced => return Err(Error::NotOwner),
         }
         fail_point!("task::write::after", |kind| Err(Error::Store(
             ilmenite_store::Error::injected(

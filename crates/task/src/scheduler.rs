@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use ilmenite_base::{ErrorClass, Notifier, RetryPolicy};
 use ilmenite_catalog::NodeInfo;
-use ilmenite_store::rows::{Change, Stored, encode};
+use ilmenite_store::rows::{ConditionalWrite, StoredMetadataRow, encode};
 use ilmenite_store::{Durability, Precondition};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -21,7 +21,7 @@ use crate::error::{Error, Result};
 use crate::kind::{PlanInput, TaskKind};
 use crate::metrics;
 use crate::retry::next_retry;
-use crate::rows::{Rows, subtask_key};
+use crate::rows::{TaskRows, subtask_key};
 use crate::{RetryStatus, Subtask, SubtaskState, Task, TaskError, TaskId, TaskState};
 
 /// The timeout for `gather` and `clean_up`, which access external storage. A timeout counts as a transient
@@ -32,7 +32,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(300);
 const MAX_PLAN_BYTES: usize = 48 << 20;
 
 pub(crate) struct Scheduler {
-    pub rows: Rows,
+    pub rows: TaskRows,
     pub kinds: Arc<BTreeMap<&'static str, Arc<dyn TaskKind>>>,
     pub retry: RetryPolicy,
     pub changed: Notifier,
@@ -46,7 +46,7 @@ pub(crate) struct Scheduler {
 
 impl Scheduler {
     pub(crate) fn new(
-        rows: Rows,
+        rows: TaskRows,
         kinds: Arc<BTreeMap<&'static str, Arc<dyn TaskKind>>>,
         retry: RetryPolicy,
         changed: Notifier,
@@ -163,7 +163,7 @@ impl Scheduler {
     }
 
     /// Makes one decision for `task`. Returns whether it wrote anything.
-    async fn advance(&self, task: Stored<Task>) -> Result<bool> {
+    async fn advance(&self, task: StoredMetadataRow<Task>) -> Result<bool> {
         let subtasks = self.rows.subtasks(&task.value).await?;
         fail::fail_point!("task::decide::before");
         let nodes = self.rows.live_nodes().await?;
@@ -225,8 +225,8 @@ impl Scheduler {
 
     async fn advance_running(
         &self,
-        task: &Stored<Task>,
-        subtasks: &[Stored<Subtask>],
+        task: &StoredMetadataRow<Task>,
+        subtasks: &[StoredMetadataRow<Subtask>],
         live: &HashSet<String>,
         nodes: &[NodeInfo],
     ) -> Result<bool> {
@@ -277,8 +277,8 @@ impl Scheduler {
 
     async fn advance_reverting(
         &self,
-        task: &Stored<Task>,
-        subtasks: &[Stored<Subtask>],
+        task: &StoredMetadataRow<Task>,
+        subtasks: &[StoredMetadataRow<Subtask>],
         live: &HashSet<String>,
     ) -> Result<bool> {
         if !all_stopped(subtasks, live) || subtasks.iter().any(|s| s.value.state == SubtaskState::Pending) {
@@ -297,8 +297,8 @@ impl Scheduler {
     /// the task if no step is left.
     async fn plan(
         &self,
-        task: &Stored<Task>,
-        subtasks: &[Stored<Subtask>],
+        task: &StoredMetadataRow<Task>,
+        subtasks: &[StoredMetadataRow<Subtask>],
         step: usize,
         nodes: &[NodeInfo],
     ) -> Result<bool> {
@@ -357,7 +357,7 @@ impl Scheduler {
 
     async fn write_plan(
         &self,
-        task: &Stored<Task>,
+        task: &StoredMetadataRow<Task>,
         step: usize,
         metas: Vec<serde_json::Value>,
     ) -> Result<bool> {
@@ -367,7 +367,7 @@ impl Scheduler {
         next.subtasks = metas.len() as u32;
         next.retry = None;
         next.start_time_ms.get_or_insert(self.rows.now_ms().await?);
-        let mut change = Change::guarded(self.guard()?);
+        let mut change = ConditionalWrite::guarded(self.guard()?);
         let (subtasks, mut bytes) = (metas.len(), 0);
         for (ordinal, meta) in metas.into_iter().enumerate() {
             let ordinal = ordinal as u32;
@@ -385,7 +385,7 @@ impl Scheduler {
 
     /// Handles a planning failure. Schedules a retry if the policy allows one, and otherwise pauses or
     /// reverts the task.
-    async fn fail_planning(&self, task: &Stored<Task>, error: TaskError) -> Result<bool> {
+    async fn fail_planning(&self, task: &StoredMetadataRow<Task>, error: TaskError) -> Result<bool> {
         let mut next = task.value.clone();
         let now_ms = self.rows.now_ms().await?;
         tracing::warn!(task = task.value.id, key = task.value.key, %error, "planning failed");
@@ -411,7 +411,7 @@ impl Scheduler {
 
     /// Runs the task's cleanup and then marks the task final, so that no leftovers remain when callers see it
     /// end.
-    async fn finish(&self, task: &Stored<Task>, state: TaskState) -> Result<bool> {
+    async fn finish(&self, task: &StoredMetadataRow<Task>, state: TaskState) -> Result<bool> {
         let mut next = task.value.clone();
         if let Some(kind) = self.kinds.get(task.value.kind.as_str()) {
             let result = match tokio::time::timeout(CALL_TIMEOUT, kind.clean_up(&task.value)).await {
@@ -443,12 +443,12 @@ impl Scheduler {
     /// `false` if nothing changed.
     async fn move_subtasks(
         &self,
-        task: &Stored<Task>,
+        task: &StoredMetadataRow<Task>,
         next: Task,
-        subtasks: &[Stored<Subtask>],
+        subtasks: &[StoredMetadataRow<Subtask>],
         to: impl Fn(&Subtask) -> Option<SubtaskState>,
     ) -> Result<bool> {
-        let mut change = Change::guarded(self.guard()?);
+        let mut change = ConditionalWrite::guarded(self.guard()?);
         let mut any = next != task.value;
         for subtask in subtasks {
             if let Some(state) = to(&subtask.value) {
@@ -484,7 +484,7 @@ fn is_dead(subtask: &Subtask, live: &HashSet<String>) -> bool {
 }
 
 /// Returns whether none of `subtasks` is running on a live node.
-fn all_stopped(subtasks: &[Stored<Subtask>], live: &HashSet<String>) -> bool {
+fn all_stopped(subtasks: &[StoredMetadataRow<Subtask>], live: &HashSet<String>) -> bool {
     !subtasks
         .iter()
         .any(|s| s.value.state == SubtaskState::Running && !is_dead(&s.value, live))

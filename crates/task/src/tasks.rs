@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use ilmenite_base::{Notifier, RetryPolicy};
 use ilmenite_catalog::{Catalog, OwnerTerm, Topic};
-use ilmenite_store::rows::{Change, Stored, encode};
+use ilmenite_store::rows::{ConditionalWrite, StoredMetadataRow, encode};
 use ilmenite_store::{Check, Durability, StoreRef, Transaction};
 use tokio_util::sync::CancellationToken;
 
 use crate::Bottleneck;
 use crate::error::{Error, Result};
-use crate::executor::{Executor, Place};
+use crate::executor::{Executor, SubtaskPlacement};
 use crate::kind::TaskKind;
 use crate::retry::DEFAULT_RETRY;
-use crate::rows::{ID_KEY, Rows, decode_id, key_key, output_key, subtask_key, task_key};
+use crate::rows::{ID_KEY, TaskRows, decode_id, key_key, output_key, subtask_key, task_key};
 use crate::scheduler::Scheduler;
 use crate::{Progress, RetryStatus, Subtask, SubtaskState, Task, TaskError, TaskId, TaskState};
 
@@ -31,7 +31,7 @@ pub struct TasksConfig {
     pub retry: RetryPolicy,
     /// The fallback polling interval, which covers lost wakeups.
     pub poll: Duration,
-    pub place: Place,
+    pub place: SubtaskPlacement,
 }
 
 impl TasksConfig {
@@ -42,7 +42,7 @@ impl TasksConfig {
             slots,
             retry: DEFAULT_RETRY,
             poll: Duration::from_secs(1),
-            place: Place::default(),
+            place: SubtaskPlacement::default(),
         }
     }
 }
@@ -103,7 +103,7 @@ impl TaskStatus {
 
 /// One node's instance of the task framework.
 pub struct Tasks {
-    rows: Rows,
+    rows: TaskRows,
     kinds: Arc<BTreeMap<&'static str, Arc<dyn TaskKind>>>,
     changed: Notifier,
     poll: Duration,
@@ -113,7 +113,7 @@ pub struct Tasks {
 
 impl Tasks {
     pub fn start(config: TasksConfig, kinds: Vec<Arc<dyn TaskKind>>) -> Arc<Tasks> {
-        let rows = Rows::new(config.store, config.catalog);
+        let rows = TaskRows::new(config.store, config.catalog);
         let kinds: Arc<BTreeMap<_, _>> = Arc::new(kinds.into_iter().map(|k| (k.name(), k)).collect());
         let changed = rows.catalog.notifier(Topic::Tasks);
         let stop = CancellationToken::new();
@@ -356,7 +356,7 @@ impl Tasks {
             if next == task.value {
                 return Ok(());
             }
-            let mut change = Change::guarded(term.guard());
+            let mut change = ConditionalWrite::guarded(term.guard());
             change.replace(&task, &next)?;
             match self.rows.commit(change, Durability::Sync).await {
                 Ok(()) => {
@@ -370,7 +370,7 @@ impl Tasks {
         Err(Error::Lost)
     }
 
-    fn status(&self, task: Task, subtasks: &[Stored<Subtask>]) -> TaskStatus {
+    fn status(&self, task: Task, subtasks: &[StoredMetadataRow<Subtask>]) -> TaskStatus {
         let names = self.kinds.get(task.kind.as_str()).map_or(&[][..], |k| k.steps());
         let mut steps: Vec<StepProgress> = names
             .iter()

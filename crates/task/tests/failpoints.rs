@@ -15,12 +15,12 @@ use ilmenite_task::*;
 use serde_json::{Value, json};
 
 /// A task kind that counts to `up_to` and checkpoints each value.
-struct Counts {
+struct CountingKind {
     up_to: u64,
 }
 
 #[async_trait]
-impl TaskKind for Counts {
+impl TaskKind for CountingKind {
     fn name(&self) -> &'static str {
         "counts"
     }
@@ -64,7 +64,7 @@ impl TaskKind for Counts {
 }
 
 /// Starts a node and submits one counting task.
-async fn counting(dir: &Path, kind: Counts, poll: Duration) -> (Arc<Catalog>, Arc<Tasks>, TaskId) {
+async fn counting(dir: &Path, kind: CountingKind, poll: Duration) -> (Arc<Catalog>, Arc<Tasks>, TaskId) {
     let options = EmbeddedOptions {
         partition: partition_prefix_len,
         ..Default::default()
@@ -97,7 +97,8 @@ async fn a_change_during_a_scheduler_decision_is_handled_without_polling() {
     let slow = || tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(600)));
     fail::cfg_callback("task::decide::before", slow).unwrap();
     let dir = tempfile::tempdir().unwrap();
-    let (_catalog, tasks, id) = counting(dir.path(), Counts { up_to: 2 }, Duration::from_secs(3600)).await;
+    let (_catalog, tasks, id) =
+        counting(dir.path(), CountingKind { up_to: 2 }, Duration::from_secs(3600)).await;
     let began = Instant::now();
     while tasks.get(id).await.unwrap().unwrap().task.state != TaskState::Succeed {
         assert!(began.elapsed() < Duration::from_secs(30), "nobody looks again");
@@ -110,7 +111,7 @@ async fn a_change_during_a_scheduler_decision_is_handled_without_polling() {
 async fn progress_that_could_not_be_written_is_written_later() {
     let _alone = fail::FailScenario::setup();
     let dir = tempfile::tempdir().unwrap();
-    let endless = Counts { up_to: u64::MAX };
+    let endless = CountingKind { up_to: u64::MAX };
     let (catalog, tasks, id) = counting(dir.path(), endless, Duration::from_secs(1)).await;
     let kept = async || {
         let subtasks = tasks.subtasks(id).await.unwrap();

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 type Run = dyn Fn(&SubtaskContext) -> Result<Value, TaskError> + Send + Sync;
 
 /// A task kind with two steps. The task's `meta` gives the number of subtasks in each step.
-struct Toy {
+struct TestTaskKind {
     run: Box<Run>,
     /// A checkpoint that each subtask writes first, unless it already has one.
     checkpoint: Option<Value>,
@@ -30,9 +30,11 @@ struct Toy {
     hangs: Option<&'static str>,
 }
 
-impl Toy {
-    fn new(run: impl Fn(&SubtaskContext) -> Result<Value, TaskError> + Send + Sync + 'static) -> Toy {
-        Toy {
+impl TestTaskKind {
+    fn new(
+        run: impl Fn(&SubtaskContext) -> Result<Value, TaskError> + Send + Sync + 'static,
+    ) -> TestTaskKind {
+        TestTaskKind {
             run: Box::new(run),
             checkpoint: None,
             plan_error: None,
@@ -44,7 +46,7 @@ impl Toy {
 }
 
 #[async_trait]
-impl TaskKind for Toy {
+impl TaskKind for TestTaskKind {
     fn name(&self) -> &'static str {
         "toy"
     }
@@ -96,22 +98,22 @@ impl TaskKind for Toy {
     }
 }
 
-struct World {
+struct TestCluster {
     _dir: TempDir,
     store: StoreRef,
     catalog: Arc<Catalog>,
     tasks: Arc<Tasks>,
-    toy: Arc<Toy>,
+    toy: Arc<TestTaskKind>,
 }
 
 /// A polling interval longer than any test, so that progress depends entirely on wakeups.
 const NO_POLL: Duration = Duration::from_secs(3600);
 
-async fn world(toy: Toy) -> World {
+async fn world(toy: TestTaskKind) -> TestCluster {
     world_with_poll(toy, None).await
 }
 
-async fn world_with_poll(toy: Toy, poll: Option<Duration>) -> World {
+async fn world_with_poll(toy: TestTaskKind, poll: Option<Duration>) -> TestCluster {
     let dir = tempfile::tempdir().unwrap();
     let store: StoreRef = Arc::new(
         EmbeddedStore::open(
@@ -124,7 +126,7 @@ async fn world_with_poll(toy: Toy, poll: Option<Duration>) -> World {
         .unwrap(),
     );
     let (catalog, tasks, toy) = node(&store, toy, 2, poll).await;
-    World {
+    TestCluster {
         _dir: dir,
         store,
         catalog,
@@ -133,9 +135,9 @@ async fn world_with_poll(toy: Toy, poll: Option<Duration>) -> World {
     }
 }
 
-type Node = (Arc<Catalog>, Arc<Tasks>, Arc<Toy>);
+type Node = (Arc<Catalog>, Arc<Tasks>, Arc<TestTaskKind>);
 
-async fn node(store: &StoreRef, toy: Toy, slots: u32, poll: Option<Duration>) -> Node {
+async fn node(store: &StoreRef, toy: TestTaskKind, slots: u32, poll: Option<Duration>) -> Node {
     let catalog = Catalog::open(CatalogConfig::new(store.clone())).await.unwrap();
     let toy = Arc::new(toy);
     let mut config = TasksConfig::new(store.clone(), catalog.clone(), slots);
@@ -147,7 +149,7 @@ async fn node(store: &StoreRef, toy: Toy, slots: u32, poll: Option<Duration>) ->
     (catalog, tasks, toy)
 }
 
-impl World {
+impl TestCluster {
     fn term(&self) -> OwnerTerm {
         self.catalog.owner_term().expect("the only node is the owner")
     }
@@ -206,7 +208,7 @@ fn endless(context: &SubtaskContext) -> Result<Value, TaskError> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_task_with_empty_steps_succeeds_without_polling() {
     for meta in [json!([0, 0]), json!([0, 1]), json!([1, 0])] {
-        let world = world_with_poll(Toy::new(ok), Some(NO_POLL)).await;
+        let world = world_with_poll(TestTaskKind::new(ok), Some(NO_POLL)).await;
         let id = world.submit("empty", meta.clone()).await;
         assert_eq!(world.end(id).await.state, TaskState::Succeed, "{meta}");
         assert_eq!(world.toy.cleaned.load(Ordering::SeqCst), 1);
@@ -215,7 +217,7 @@ async fn a_task_with_empty_steps_succeeds_without_polling() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn outputs_reach_the_next_steps_planner() {
-    let world = world(Toy::new(ok)).await;
+    let world = world(TestTaskKind::new(ok)).await;
     let id = world.submit("flow", json!([3, 1])).await;
     assert_eq!(world.end(id).await.state, TaskState::Succeed);
     let subtasks = world.tasks.subtasks(id).await.unwrap();
@@ -230,7 +232,7 @@ async fn outputs_reach_the_next_steps_planner() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn submitting_the_same_key_twice_is_idempotent() {
-    let world = world(Toy::new(ok)).await;
+    let world = world(TestTaskKind::new(ok)).await;
     let id = world.submit("once", json!([1, 0])).await;
     assert_eq!(world.submit("once", json!([5, 5])).await, id);
     world.end(id).await;
@@ -250,9 +252,9 @@ async fn submitting_the_same_key_twice_is_idempotent() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_planner_that_cannot_succeed_ends_the_task_with_its_error() {
     for class in [ErrorClass::Permanent, ErrorClass::Bug, ErrorClass::Transient] {
-        let toy = Toy {
+        let toy = TestTaskKind {
             plan_error: Some(TaskError::new(class, "backend context not found")),
-            ..Toy::new(ok)
+            ..TestTaskKind::new(ok)
         };
         let world = world_with_poll(toy, Some(NO_POLL)).await;
         let id = world.submit("49770", json!([0, 0])).await;
@@ -264,9 +266,9 @@ async fn a_planner_that_cannot_succeed_ends_the_task_with_its_error() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn planning_retries_transient_errors() {
-    let toy = Toy {
+    let toy = TestTaskKind {
         gather_failures: AtomicU32::new(3),
-        ..Toy::new(ok)
+        ..TestTaskKind::new(ok)
     };
     let world = world(toy).await;
     let id = world.submit("passing", json!([1, 1])).await;
@@ -280,7 +282,7 @@ async fn planning_retries_transient_errors() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transient_errors_are_retried_within_bounds_and_shown() {
     let fails = AtomicU32::new(3);
-    let world = world(Toy::new(move |context| {
+    let world = world(TestTaskKind::new(move |context| {
         match fails.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1)) {
             Ok(_) => Err(TaskError::new(ErrorClass::Transient, "503 slow down")),
             Err(_) => ok(context),
@@ -291,7 +293,7 @@ async fn transient_errors_are_retried_within_bounds_and_shown() {
     assert_eq!(world.end(id).await.state, TaskState::Succeed);
     assert_eq!(world.tasks.subtasks(id).await.unwrap()[0].attempt, 4);
 
-    let world = self::world(Toy::new(|_| {
+    let world = self::world(TestTaskKind::new(|_| {
         Err(TaskError::new(ErrorClass::Transient, "503 for ever"))
     }))
     .await;
@@ -339,7 +341,11 @@ async fn non_transient_errors_and_panics_revert_immediately() {
         ),
     ];
     for (run, class, message) in cases {
-        let world = world(Toy { run, ..Toy::new(ok) }).await;
+        let world = world(TestTaskKind {
+            run,
+            ..TestTaskKind::new(ok)
+        })
+        .await;
         let id = world.submit("fails", json!([2, 1])).await;
         let task = world.end(id).await;
         assert_eq!(task.state, TaskState::Reverted);
@@ -354,9 +360,11 @@ async fn non_transient_errors_and_panics_revert_immediately() {
 async fn a_resource_error_pauses_the_task_until_it_is_resumed() {
     let full = Arc::new(AtomicU32::new(1));
     let seen = full.clone();
-    let world = world(Toy::new(move |context| match seen.load(Ordering::SeqCst) {
-        0 => ok(context),
-        _ => Err(TaskError::new(ErrorClass::Resource, "no space left on device")),
+    let world = world(TestTaskKind::new(move |context| {
+        match seen.load(Ordering::SeqCst) {
+            0 => ok(context),
+            _ => Err(TaskError::new(ErrorClass::Resource, "no space left on device")),
+        }
     }))
     .await;
     let id = world.submit("disk", json!([2, 1])).await;
@@ -374,7 +382,7 @@ async fn a_resource_error_pauses_the_task_until_it_is_resumed() {
 /// Cancellation ends both the running and the pending subtasks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancel_stops_running_and_pending_subtasks() {
-    let world = world(Toy::new(endless)).await;
+    let world = world(TestTaskKind::new(endless)).await;
     let id = world.submit("long", json!([5, 1])).await;
     world
         .until(id, |s| {
@@ -404,7 +412,7 @@ async fn cancel_stops_running_and_pending_subtasks() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn resume_continues_from_the_checkpoints_kept_by_pause() {
-    let mut toy = Toy::new(|context| {
+    let mut toy = TestTaskKind::new(|context| {
         if context.subtask.checkpoint == Some(json!("half")) {
             return Ok(json!("from half"));
         }
@@ -438,7 +446,7 @@ async fn resume_continues_from_the_checkpoints_kept_by_pause() {
 /// Tasks that outnumber the slots can each be cancelled, including those still waiting for a slot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_tasks_share_few_slots_and_each_can_be_cancelled() {
-    let world = world(Toy::new(endless)).await;
+    let world = world(TestTaskKind::new(endless)).await;
     let mut ids = Vec::new();
     for n in 0..30 {
         ids.push(world.submit(&format!("task {n}"), json!([2, 0])).await);
@@ -459,7 +467,7 @@ async fn many_tasks_share_few_slots_and_each_can_be_cancelled() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_node_reclaims_its_interrupted_subtasks() {
-    let world = world(Toy::new(endless)).await;
+    let world = world(TestTaskKind::new(endless)).await;
     let id = world.submit("interrupted", json!([2, 0])).await;
     world
         .until(id, |s| {
@@ -467,7 +475,7 @@ async fn a_restarted_node_reclaims_its_interrupted_subtasks() {
         })
         .await;
     // As after `kill -9`, the rows show subtasks running on a node that no longer exists.
-    let World {
+    let TestCluster {
         _dir,
         store,
         catalog,
@@ -477,8 +485,8 @@ async fn a_restarted_node_reclaims_its_interrupted_subtasks() {
     tasks.shutdown(Duration::ZERO).await;
     drop((tasks, toy));
     drop(catalog);
-    let (catalog, tasks, toy) = node(&store, Toy::new(ok), 2, None).await;
-    let world = World {
+    let (catalog, tasks, toy) = node(&store, TestTaskKind::new(ok), 2, None).await;
+    let world = TestCluster {
         _dir,
         store,
         catalog,
@@ -492,7 +500,7 @@ async fn a_restarted_node_reclaims_its_interrupted_subtasks() {
 /// A node that has lost its claim must not overwrite the result of the node that took over.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_claim_that_was_lost_writes_nothing() {
-    let world = world(Toy::new(endless)).await;
+    let world = world(TestTaskKind::new(endless)).await;
     let id = world.submit("lost", json!([1, 0])).await;
     world
         .until(id, |s| s.len() == 1 && s[0].state == SubtaskState::Running)
@@ -530,8 +538,8 @@ async fn a_claim_that_was_lost_writes_nothing() {
 /// Checks fencing: after a failover, the former owner cannot cancel, pause or reconfigure a task.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_former_owners_commands_are_refused() {
-    let world = world(Toy::new(endless)).await;
-    let (next, next_tasks, _) = node(&world.store, Toy::new(endless), 1, None).await;
+    let world = world(TestTaskKind::new(endless)).await;
+    let (next, next_tasks, _) = node(&world.store, TestTaskKind::new(endless), 1, None).await;
     let id = world.submit("not his any more", json!([1, 0])).await;
     let old_term = world.term();
     world.catalog.shutdown().await;
@@ -560,7 +568,7 @@ async fn a_former_owners_commands_are_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn succeeded_subtasks_are_neither_paused_nor_rerun() {
     // The subtask succeeds just as it is asked to stop.
-    let world = world(Toy::new(|context| {
+    let world = world(TestTaskKind::new(|context| {
         drop(endless(context));
         Ok(json!("done"))
     }))
@@ -593,7 +601,7 @@ async fn succeeded_subtasks_are_neither_paused_nor_rerun() {
 async fn lowering_concurrency_stops_no_subtask_and_loses_no_error() {
     let fails = Arc::new(AtomicU32::new(0));
     let seen = fails.clone();
-    let world = world(Toy::new(move |context| {
+    let world = world(TestTaskKind::new(move |context| {
         while seen.load(Ordering::SeqCst) == 0 {
             if context.cancel.is_cancelled() {
                 return Err(TaskError::new(ErrorClass::Cancelled, "told to stop"));
@@ -624,9 +632,9 @@ async fn lowering_concurrency_stops_no_subtask_and_loses_no_error() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hanging_cleanup_does_not_block_other_tasks() {
-    let toy = Toy {
+    let toy = TestTaskKind {
         hangs: Some("hangs"),
-        ..Toy::new(ok)
+        ..TestTaskKind::new(ok)
     };
     let world = world(toy).await;
     let hanging = world.submit("hangs", json!([1, 0])).await;
@@ -645,7 +653,7 @@ async fn a_hanging_cleanup_does_not_block_other_tasks() {
 /// would produce the same result.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_oversized_plan_or_output_fails_the_task() {
-    let world = world(Toy::new(|_| Ok(Value::String("x".repeat(101 << 20))))).await;
+    let world = world(TestTaskKind::new(|_| Ok(Value::String("x".repeat(101 << 20))))).await;
     let id = world.submit("large output", json!([1, 0])).await;
     let task = world.end(id).await;
     assert_eq!(task.state, TaskState::Reverted);
@@ -663,7 +671,7 @@ async fn an_oversized_plan_or_output_fails_the_task() {
 /// subtasks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn progress_does_not_decrease_when_a_subtask_restarts() {
-    let world = world(Toy::new(|context| {
+    let world = world(TestTaskKind::new(|context| {
         let first = context.subtask.attempt == 1;
         context.progress(Progress {
             rows: if first { 80 } else { 10 },

@@ -14,14 +14,14 @@ use tokio_util::sync::CancellationToken;
 
 /// A task kind with two steps of two subtasks each. Every subtask reports that it has started and then waits
 /// for the gate to open.
-struct Kind {
+struct GatedKind {
     name: &'static str,
     began: UnboundedSender<&'static str>,
     gate: CancellationToken,
 }
 
 #[async_trait]
-impl TaskKind for Kind {
+impl TaskKind for GatedKind {
     fn name(&self) -> &'static str {
         self.name
     }
@@ -82,7 +82,7 @@ async fn a_low_priority_task_leaves_the_only_slot_to_a_later_normal_task() {
     let gate = CancellationToken::new();
     let kind = |name: &'static str| -> Arc<dyn TaskKind> {
         let (began, gate) = (began.clone(), gate.clone());
-        Arc::new(Kind { name, began, gate })
+        Arc::new(GatedKind { name, began, gate })
     };
     let config = TasksConfig::new(store.clone(), catalog, 1);
     let tasks = Tasks::start(config, vec![kind("meek"), kind("bold")]);

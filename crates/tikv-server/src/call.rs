@@ -12,8 +12,8 @@ use ilmenite_proto::kvrpcpb::*;
 use tonic::Status;
 
 use crate::cluster::Cluster;
-use crate::convert::Refused;
-use crate::faults::{self, Strike, Target};
+use crate::convert::RegionResult;
+use crate::faults::{self, FaultEffect, FaultTarget};
 use crate::regions::RegionInfo;
 
 #[derive(Clone)]
@@ -90,8 +90,8 @@ commands! {
     "MvccGetByKey": MvccGetByKeyRequest => MvccGetByKeyResponse;
 }
 
-pub(crate) fn target(method: &'static str, context: Option<&Context>) -> Target {
-    Target {
+pub(crate) fn target(method: &'static str, context: Option<&Context>) -> FaultTarget {
+    FaultTarget {
         method,
         region_id: context.map_or(0, |c| c.region_id),
         store_id: context.and_then(|c| c.peer).map_or(0, |p| p.store_id),
@@ -103,23 +103,23 @@ pub(crate) fn target(method: &'static str, context: Option<&Context>) -> Target 
 /// response.
 pub(crate) async fn with_faults<T>(
     cluster: &Cluster,
-    target: Target,
+    target: FaultTarget,
     refuse: impl FnOnce(Box<errorpb::Error>) -> T,
     work: impl Future<Output = T>,
 ) -> Result<T, Status> {
     let struck = || Status::unavailable(format!("injected fault: {} failed", target.method));
     match cluster.faults.strike(target) {
         None => Ok(work.await),
-        Some(Strike::Delay(delay)) => {
+        Some(FaultEffect::Delay(delay)) => {
             tokio::time::sleep(delay).await;
             Ok(work.await)
         }
-        Some(Strike::Unavailable) => Err(struck()),
-        Some(Strike::LostReply) => {
+        Some(FaultEffect::Unavailable) => Err(struck()),
+        Some(FaultEffect::LostReply) => {
             work.await;
             Err(struck())
         }
-        Some(Strike::Refuse(kind, backoff_ms)) => {
+        Some(FaultEffect::Refuse(kind, backoff_ms)) => {
             use ilmenite_proto::ilmenitepb::FaultKind;
             let error = match kind {
                 FaultKind::EpochNotMatch => cluster.regions.epoch_error(target.region_id),
@@ -136,7 +136,7 @@ impl TikvService {
     where
         C: Command,
         F: FnOnce(TikvService, Arc<RegionInfo>, C) -> W,
-        W: Future<Output = Refused<C::Answer>>,
+        W: Future<Output = RegionResult<C::Answer>>,
     {
         if command.is_of_statement() {
             background::note_statement();

@@ -12,8 +12,8 @@ use ilmenite_store::{Error, KeyRange, Result};
 use ilmenite_tls::PemFiles;
 
 use crate::faults::Faults;
-use crate::files::Files;
-use crate::ids::Ids;
+use crate::files::PendingFiles;
+use crate::ids::ClusterIdAllocator;
 use crate::lock_records::LockRecordModel;
 use crate::regions::Regions;
 
@@ -58,9 +58,9 @@ pub(crate) struct Cluster {
     pub store: Arc<EmbeddedStore>,
     pub txns: TwoPhase,
     pub regions: Regions,
-    pub ids: Arc<Ids>,
+    pub ids: Arc<ClusterIdAllocator>,
     pub faults: Faults,
-    pub files: Files,
+    pub files: PendingFiles,
     pub lock_records: LockRecordModel,
     pub options: ServerOptions,
     pub cluster_id: u64,
@@ -88,7 +88,7 @@ impl Cluster {
                 id
             }
         };
-        let ids = Arc::new(Ids::open(store.clone())?);
+        let ids = Arc::new(ClusterIdAllocator::open(store.clone())?);
         // IDs 1 to 3 are reserved for stores.
         let stores: Vec<u64> = (1..=options.stores.clamp(1, 3)).collect();
         if ids.next(1)? <= 3 {
@@ -101,7 +101,7 @@ impl Cluster {
             regions,
             ids,
             faults: Faults::default(),
-            files: Files::default(),
+            files: PendingFiles::default(),
             lock_records: LockRecordModel::new(options.testing),
             options,
             cluster_id,

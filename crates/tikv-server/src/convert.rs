@@ -16,7 +16,7 @@ use ilmenite_store::{Error, Timestamp};
 use crate::keys::own;
 
 /// A result whose error is a region error, which rejects the whole request instead of a single key.
-pub(crate) type Refused<T> = Result<T, Box<errorpb::Error>>;
+pub(crate) type RegionResult<T> = Result<T, Box<errorpb::Error>>;
 
 pub(crate) fn lock_kind(kind: LockKind) -> kvrpcpb::Op {
     match kind {
@@ -44,7 +44,7 @@ pub(crate) fn lock_info(info: LockInfo) -> kvrpcpb::LockInfo {
 
 /// Converts a store-wide condition (unavailable, disk full or undetermined result) into a region error, so
 /// that clients apply their retry policy. Returns any other error's text as `Ok`.
-fn store_error(e: Error) -> Refused<String> {
+fn store_error(e: Error) -> RegionResult<String> {
     let text = e.to_string();
     let error = match e {
         Error::Unavailable(_) => errorpb::Error {
@@ -83,14 +83,14 @@ fn store_error(e: Error) -> Refused<String> {
 }
 
 /// Converts an error for calls whose response has a plain string as its error field.
-pub(crate) fn error_text(e: TxnError) -> Refused<String> {
+pub(crate) fn error_text(e: TxnError) -> RegionResult<String> {
     match e {
         TxnError::Store(e) => store_error(e),
         e => Ok(e.to_string()),
     }
 }
 
-pub(crate) fn key_error(e: TxnError) -> Refused<Box<KeyError>> {
+pub(crate) fn key_error(e: TxnError) -> RegionResult<Box<KeyError>> {
     let text = e.to_string();
     let error = match e {
         TxnError::Locked(info) => KeyError {

@@ -13,12 +13,12 @@ const MAX_FAULTS: usize = 1000;
 
 #[derive(Default)]
 pub(crate) struct Faults {
-    active: Mutex<Vec<Active>>,
+    active: Mutex<Vec<ActiveFault>>,
     /// The length of `active`, so that requests can skip the mutex in the usual case of no faults.
     count: AtomicUsize,
 }
 
-struct Active {
+struct ActiveFault {
     id: u64,
     fault: Fault,
     until: Option<Instant>,
@@ -28,7 +28,7 @@ struct Active {
 
 /// The effect of an injected fault on one request.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Strike {
+pub(crate) enum FaultEffect {
     Refuse(FaultKind, u64),
     Delay(Duration),
     /// The call fails without executing the request.
@@ -39,7 +39,7 @@ pub(crate) enum Strike {
 
 /// The attributes of a request that faults are matched against.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Target {
+pub(crate) struct FaultTarget {
     pub method: &'static str,
     pub region_id: u64,
     pub store_id: u64,
@@ -47,12 +47,12 @@ pub(crate) struct Target {
     pub of_pd: bool,
 }
 
-impl Active {
+impl ActiveFault {
     fn ended(&self, now: Instant) -> bool {
         self.left == Some(0) || self.until.is_some_and(|until| until <= now)
     }
 
-    fn fits(&self, target: Target) -> bool {
+    fn fits(&self, target: FaultTarget) -> bool {
         let f = &self.fault;
         f.of_pd == target.of_pd
             && (f.region_id == 0 || f.region_id == target.region_id)
@@ -79,7 +79,7 @@ impl Faults {
         if active.len() >= MAX_FAULTS {
             return Err("too many active faults");
         }
-        active.push(Active {
+        active.push(ActiveFault {
             id,
             until: (fault.duration_ms > 0).then(|| now + Duration::from_millis(fault.duration_ms)),
             left: (fault.requests > 0).then_some(fault.requests),
@@ -94,14 +94,14 @@ impl Faults {
     /// faults were triggered.
     pub(crate) fn clear(&self, id: u64) -> u64 {
         let mut active = self.active.lock();
-        let gone = |a: &Active| id == 0 || a.id == id;
+        let gone = |a: &ActiveFault| id == 0 || a.id == id;
         let struck = active.iter().filter(|a| gone(a)).map(|a| a.struck).sum();
         active.retain(|a| !gone(a));
         self.count.store(active.len(), Ordering::SeqCst);
         struck
     }
 
-    pub(crate) fn strike(&self, target: Target) -> Option<Strike> {
+    pub(crate) fn strike(&self, target: FaultTarget) -> Option<FaultEffect> {
         if self.count.load(Ordering::Relaxed) == 0 {
             return None;
         }
@@ -115,10 +115,10 @@ impl Faults {
             *left -= 1;
         }
         Some(match hit.fault.kind() {
-            FaultKind::Delay => Strike::Delay(Duration::from_millis(hit.fault.delay_ms).min(MAX_DELAY)),
-            FaultKind::Unavailable | FaultKind::Unspecified => Strike::Unavailable,
-            FaultKind::LostReply => Strike::LostReply,
-            kind => Strike::Refuse(kind, hit.fault.backoff_ms),
+            FaultKind::Delay => FaultEffect::Delay(Duration::from_millis(hit.fault.delay_ms).min(MAX_DELAY)),
+            FaultKind::Unavailable | FaultKind::Unspecified => FaultEffect::Unavailable,
+            FaultKind::LostReply => FaultEffect::LostReply,
+            kind => FaultEffect::Refuse(kind, hit.fault.backoff_ms),
         })
     }
 }
@@ -175,8 +175,8 @@ mod tests {
         }
     }
 
-    fn target(method: &'static str) -> Target {
-        Target {
+    fn target(method: &'static str) -> FaultTarget {
+        FaultTarget {
             method,
             region_id: 1,
             store_id: 1,
@@ -191,7 +191,7 @@ mod tests {
         faults.add(1, fault(FaultKind::Unavailable, 2)).unwrap();
         assert_eq!(faults.strike(target("KvScan")), None);
         for _ in 0..2 {
-            assert_eq!(faults.strike(target("KvGet")), Some(Strike::Unavailable));
+            assert_eq!(faults.strike(target("KvGet")), Some(FaultEffect::Unavailable));
         }
         assert_eq!(faults.strike(target("KvGet")), None);
         assert_eq!(faults.clear(1), 2);
@@ -219,7 +219,7 @@ mod tests {
             .unwrap();
         assert_eq!(
             faults.strike(target("KvGet")),
-            Some(Strike::Refuse(FaultKind::StaleCommand, 0))
+            Some(FaultEffect::Refuse(FaultKind::StaleCommand, 0))
         );
         faults.clear(0);
         assert_eq!(faults.strike(target("KvGet")), None);

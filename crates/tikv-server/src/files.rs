@@ -16,10 +16,10 @@ const FILE_LIFE: Duration = Duration::from_secs(15 * 60);
 
 /// The files waiting to be ingested, by UUID.
 #[derive(Default)]
-pub(crate) struct Files(Mutex<HashMap<Bytes, File, RandomState>>);
+pub(crate) struct PendingFiles(Mutex<HashMap<Bytes, PendingFile, RandomState>>);
 
-impl Files {
-    pub(crate) fn put(&self, uuid: &[u8], file: File) -> Result<(), Status> {
+impl PendingFiles {
+    pub(crate) fn put(&self, uuid: &[u8], file: PendingFile) -> Result<(), Status> {
         let mut files = self.0.lock();
         if files.len() >= MAX_FILES {
             return Err(Status::resource_exhausted(
@@ -30,7 +30,7 @@ impl Files {
         Ok(())
     }
 
-    pub(crate) fn take(&self, uuid: &[u8]) -> Option<File> {
+    pub(crate) fn take(&self, uuid: &[u8]) -> Option<PendingFile> {
         self.0.lock().remove(uuid)
     }
 
@@ -42,14 +42,14 @@ impl Files {
 
 /// The result of one `Write` call: an unfinished engine ingest for each storage partition that the call
 /// touched.
-pub(crate) struct File {
+pub(crate) struct PendingFile {
     pub ingests: Vec<Box<dyn Ingest>>,
     written: Instant,
 }
 
-impl File {
+impl PendingFile {
     pub(crate) fn new(ingests: Vec<Box<dyn Ingest>>) -> Self {
-        File {
+        PendingFile {
             ingests,
             written: Instant::now(),
         }

@@ -10,13 +10,13 @@ const ROW: &[u8] = b"last_id";
 /// The number of extra IDs reserved each time the persisted upper bound is raised.
 const STEP: u64 = 1000;
 
-pub(crate) struct Ids {
+pub(crate) struct ClusterIdAllocator {
     store: Arc<EmbeddedStore>,
     /// The last allocated ID and the persisted upper bound.
     state: Mutex<(u64, u64)>,
 }
 
-impl Ids {
+impl ClusterIdAllocator {
     pub(crate) fn open(store: Arc<EmbeddedStore>) -> Result<Self> {
         let last = match store.server_rows(ROW)?.first() {
             None => 0,
@@ -28,7 +28,7 @@ impl Ids {
                 u64::from_be_bytes(bytes)
             }
         };
-        Ok(Ids {
+        Ok(ClusterIdAllocator {
             store,
             state: Mutex::new((last, last)),
         })

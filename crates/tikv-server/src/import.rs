@@ -16,8 +16,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::call::{target, with_faults};
 use crate::cluster::Cluster;
-use crate::convert::Refused;
-use crate::files::File;
+use crate::convert::RegionResult;
+use crate::files::PendingFile;
 use crate::pd::status;
 
 /// The approximate size of the batches passed to the engine.
@@ -25,7 +25,7 @@ const BATCH_BYTES: usize = 256 << 10;
 
 pub(crate) struct ImportService(pub Arc<Cluster>);
 
-type Answer<T> = Result<Response<T>, Status>;
+type ImportRpcResult<T> = Result<Response<T>, Status>;
 
 impl ImportService {
     /// Consumes the batches of a write stream that follow its initial `meta` message.
@@ -66,7 +66,7 @@ impl ImportService {
                 "cannot write an import file without pairs",
             ));
         }
-        self.0.files.put(&meta.uuid, File::new(ingests))?;
+        self.0.files.put(&meta.uuid, PendingFile::new(ingests))?;
         Ok(vec![SstMeta {
             cf_name: "write".into(),
             length: bytes,
@@ -76,7 +76,7 @@ impl ImportService {
         }])
     }
 
-    async fn ingest_all(&self, ssts: Vec<SstMeta>) -> Refused<()> {
+    async fn ingest_all(&self, ssts: Vec<SstMeta>) -> RegionResult<()> {
         for sst in ssts {
             let Some(file) = self.0.files.take(&sst.uuid) else {
                 // The file may have been ingested already or lost in a restart.
@@ -105,7 +105,7 @@ impl ImportService {
         method: &'static str,
         context: Option<ilmenite_proto::kvrpcpb::Context>,
         ssts: Vec<SstMeta>,
-    ) -> Answer<IngestResponse> {
+    ) -> ImportRpcResult<IngestResponse> {
         let answer = |error| IngestResponse { error };
         let work = async {
             // A request without files only probes whether the server supports the call.
@@ -203,11 +203,11 @@ impl<'c> Writer<'c> {
 #[tonic::async_trait]
 impl ImportSst for ImportService {
     /// Does nothing, because this server has no separate import mode.
-    async fn switch_mode(&self, _: Request<SwitchModeRequest>) -> Answer<SwitchModeResponse> {
+    async fn switch_mode(&self, _: Request<SwitchModeRequest>) -> ImportRpcResult<SwitchModeResponse> {
         Ok(Response::new(SwitchModeResponse {}))
     }
 
-    async fn write(&self, request: Request<Streaming<WriteRequest>>) -> Answer<WriteResponse> {
+    async fn write(&self, request: Request<Streaming<WriteRequest>>) -> ImportRpcResult<WriteResponse> {
         let mut requests = request.into_inner();
         let first = requests.message().await?;
         let Some(WriteRequest {
@@ -239,13 +239,13 @@ impl ImportSst for ImportService {
             .map(Response::new)
     }
 
-    async fn ingest(&self, request: Request<IngestRequest>) -> Answer<IngestResponse> {
+    async fn ingest(&self, request: Request<IngestRequest>) -> ImportRpcResult<IngestResponse> {
         let request = request.into_inner();
         let ssts = request.sst.into_iter().collect();
         self.ingest_checked("Ingest", request.context, ssts).await
     }
 
-    async fn multi_ingest(&self, request: Request<MultiIngestRequest>) -> Answer<IngestResponse> {
+    async fn multi_ingest(&self, request: Request<MultiIngestRequest>) -> ImportRpcResult<IngestResponse> {
         let request = request.into_inner();
         self.ingest_checked("MultiIngest", request.context, request.ssts)
             .await
@@ -256,7 +256,7 @@ impl ImportSst for ImportService {
     async fn duplicate_detect(
         &self,
         _: Request<DuplicateDetectRequest>,
-    ) -> Answer<Self::DuplicateDetectStream> {
+    ) -> ImportRpcResult<Self::DuplicateDetectStream> {
         Err(Status::unimplemented(
             "this server does not support duplicate detection",
         ))
@@ -266,14 +266,14 @@ impl ImportSst for ImportService {
     async fn add_force_partition_range(
         &self,
         _: Request<AddPartitionRangeRequest>,
-    ) -> Answer<AddPartitionRangeResponse> {
+    ) -> ImportRpcResult<AddPartitionRangeResponse> {
         Ok(Response::new(AddPartitionRangeResponse {}))
     }
 
     async fn remove_force_partition_range(
         &self,
         _: Request<RemovePartitionRangeRequest>,
-    ) -> Answer<RemovePartitionRangeResponse> {
+    ) -> ImportRpcResult<RemovePartitionRangeResponse> {
         Ok(Response::new(RemovePartitionRangeResponse {}))
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::{Buf, BytesMut};
 use futures::{Stream, StreamExt};
 use ilmenite_proto::BACKGROUND_WINDOW_BYTES;
-use ilmenite_tls::{Clients, Fresh, PemFiles, server_config};
+use ilmenite_tls::{ClientCertPolicy, PemFiles, ReloadableTls, server_config};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -39,7 +39,7 @@ pub(crate) fn acceptor(files: &PemFiles) -> Result<TlsAcceptor, String> {
         .ok_or("a server needs a certificate and its key")?;
     let clients = files
         .authorities()?
-        .map_or(Clients::ShowNothing, Clients::MustShow);
+        .map_or(ClientCertPolicy::ShowNothing, ClientCertPolicy::MustShow);
     let mut config = server_config(identity, clients)?;
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(TlsAcceptor::from(Arc::new(config)))
@@ -47,8 +47,8 @@ pub(crate) fn acceptor(files: &PemFiles) -> Result<TlsAcceptor, String> {
 
 pub(crate) fn connections(
     listener: TcpListener,
-    tls: Option<Arc<Fresh<TlsAcceptor>>>,
-) -> impl Stream<Item = io::Result<Incoming>> {
+    tls: Option<Arc<ReloadableTls<TlsAcceptor>>>,
+) -> impl Stream<Item = io::Result<IncomingConnection>> {
     let come = TcpIncoming::from(listener).with_nodelay(Some(true));
     let greeted = come.map(move |tcp| greet(tcp, tls.clone()));
     greeted
@@ -60,16 +60,18 @@ pub(crate) fn connections(
 /// handshake fails.
 async fn greet(
     tcp: io::Result<TcpStream>,
-    tls: Option<Arc<Fresh<TlsAcceptor>>>,
-) -> io::Result<Option<Incoming>> {
+    tls: Option<Arc<ReloadableTls<TlsAcceptor>>>,
+) -> io::Result<Option<IncomingConnection>> {
     let tcp = tcp?;
     let Some(tls) = tls else {
-        return Ok(Some(Incoming::of(Either::Left(tcp)).await));
+        return Ok(Some(IncomingConnection::of(Either::Left(tcp)).await));
     };
     let peer = tcp.peer_addr().ok();
     let shaken = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.get().accept(tcp)).await;
     match shaken.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-        Ok(secured) => Ok(Some(Incoming::of(Either::Right(Box::new(secured))).await)),
+        Ok(secured) => Ok(Some(
+            IncomingConnection::of(Either::Right(Box::new(secured))).await,
+        )),
         Err(error) => {
             tracing::warn!(?peer, %error, "rejected a connection because the TLS handshake failed");
             Ok(None)
@@ -77,14 +79,14 @@ async fn greet(
     }
 }
 
-pub(crate) struct Incoming {
+pub(crate) struct IncomingConnection {
     stream: Either<TcpStream, Box<TlsStream<TcpStream>>>,
     /// The bytes already read from the stream, which are replayed to the HTTP/2 server.
     beginning: BytesMut,
 }
 
-impl Incoming {
-    async fn of(mut stream: Either<TcpStream, Box<TlsStream<TcpStream>>>) -> Incoming {
+impl IncomingConnection {
+    async fn of(mut stream: Either<TcpStream, Box<TlsStream<TcpStream>>>) -> IncomingConnection {
         let mut beginning = BytesMut::new();
         let read = async {
             // Ignore end of stream and errors here, because the HTTP/2 server will encounter them again.
@@ -92,7 +94,7 @@ impl Incoming {
             }
         };
         let _ = tokio::time::timeout(SETTINGS_TIMEOUT, read).await;
-        Incoming { stream, beginning }
+        IncomingConnection { stream, beginning }
     }
 
     /// Returns whether the client marked the connection as background work. Must be called before reading
@@ -116,13 +118,13 @@ fn ask_for_background(settings: &[u8]) -> bool {
     all.any(|one| one[..2] == INITIAL_WINDOW_SIZE && one[2..] == BACKGROUND_WINDOW_BYTES.to_be_bytes())
 }
 
-impl Connected for Incoming {
+impl Connected for IncomingConnection {
     type ConnectInfo = ();
 
     fn connect_info(&self) {}
 }
 
-impl AsyncRead for Incoming {
+impl AsyncRead for IncomingConnection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -138,7 +140,7 @@ impl AsyncRead for Incoming {
     }
 }
 
-impl AsyncWrite for Incoming {
+impl AsyncWrite for IncomingConnection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
@@ -195,7 +197,7 @@ async fn fragmented_http2_settings_are_classified_without_losing_bytes() {
             }
             client.shutdown().await.unwrap();
         };
-        let take = async { Incoming::of(Either::Left(listener.accept().await.unwrap().0)).await };
+        let take = async { IncomingConnection::of(Either::Left(listener.accept().await.unwrap().0)).await };
         let ((), mut incoming) = tokio::join!(send, take);
         assert_eq!(incoming.is_for_background(), is_for_background);
         let mut read = Vec::new();

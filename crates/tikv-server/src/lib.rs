@@ -38,7 +38,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
-use ilmenite_base::background::Background;
+use ilmenite_base::background::BackgroundRuntime;
 use ilmenite_base::processors;
 use ilmenite_embedded::EmbeddedStore;
 use ilmenite_proto::debugpb::debug_server::DebugServer;
@@ -46,7 +46,7 @@ use ilmenite_proto::ilmenitepb::ilmenite_server::IlmeniteServer;
 use ilmenite_proto::import_sstpb::import_sst_server::ImportSstServer;
 use ilmenite_proto::pdpb::pd_server::PdServer;
 use ilmenite_proto::tikvpb::tikv_server::TikvServer;
-use ilmenite_tls::Fresh;
+use ilmenite_tls::ReloadableTls;
 use thiserror::Error;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
@@ -56,7 +56,7 @@ use tonic::transport::Server as Transport;
 
 use cluster::Cluster;
 pub use cluster::ServerOptions;
-use incoming::Incoming;
+use incoming::IncomingConnection;
 
 /// The maximum size of a sent or received message.
 const MAX_MESSAGE_BYTES: usize = 512 << 20;
@@ -87,7 +87,7 @@ pub struct Server {
     address: SocketAddr,
     stop: watch::Sender<bool>,
     tasks: Vec<JoinHandle<()>>,
-    _background: Background,
+    _background: BackgroundRuntime,
 }
 
 impl Server {
@@ -106,7 +106,7 @@ impl Server {
             let tls = options
                 .tls
                 .clone()
-                .map(|files| Fresh::new(files, incoming::acceptor));
+                .map(|files| ReloadableTls::new(files, incoming::acceptor));
             let tls = tls
                 .transpose()
                 .map_err(|e| ServeError::Failed(format!("cannot set up TLS: {e}")))?;
@@ -125,7 +125,7 @@ impl Server {
                 "serving the store"
             );
 
-            let background = Background::new("store-rows", processors::count())
+            let background = BackgroundRuntime::new("store-rows", processors::count())
                 .map_err(|e| ServeError::Failed(format!("cannot start the background threads: {e}")))?;
             let (usual, for_background) = parted(incoming::connections(listener, tls.map(Arc::new)));
             let (stop, stopped) = watch::channel(false);
@@ -181,27 +181,29 @@ async fn until_stopped(mut stopped: watch::Receiver<bool>) {
 /// Splits the incoming connections into a foreground and a background stream. The background stream makes
 /// progress only while the foreground stream is polled.
 fn parted(
-    all: impl Stream<Item = io::Result<Incoming>>,
+    all: impl Stream<Item = io::Result<IncomingConnection>>,
 ) -> (
-    impl Stream<Item = io::Result<Incoming>>,
-    impl Stream<Item = io::Result<Incoming>>,
+    impl Stream<Item = io::Result<IncomingConnection>>,
+    impl Stream<Item = io::Result<IncomingConnection>>,
 ) {
     let (hand_over, for_background) = mpsc::channel(WAITING_CONNECTIONS);
     let usual = all.filter_map(move |incoming| {
-        ready(match incoming.as_ref().is_ok_and(Incoming::is_for_background) {
-            true => hand_over
-                .try_send(incoming)
-                .err()
-                .map(|refused| refused.into_inner()),
-            false => Some(incoming),
-        })
+        ready(
+            match incoming.as_ref().is_ok_and(IncomingConnection::is_for_background) {
+                true => hand_over
+                    .try_send(incoming)
+                    .err()
+                    .map(|refused| refused.into_inner()),
+                false => Some(incoming),
+            },
+        )
     });
     (usual, ReceiverStream::new(for_background))
 }
 
 async fn serve(
     cluster: Arc<Cluster>,
-    connections: impl Stream<Item = io::Result<Incoming>>,
+    connections: impl Stream<Item = io::Result<IncomingConnection>>,
     stopped: watch::Receiver<bool>,
 ) {
     macro_rules! sized {

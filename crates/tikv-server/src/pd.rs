@@ -14,7 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::cluster::Cluster;
-use crate::faults::Target;
+use crate::faults::FaultTarget;
 use crate::keys;
 use crate::regions::RegionInfo;
 
@@ -29,7 +29,7 @@ const TSO_QUEUE: usize = 64;
 
 pub(crate) struct PdService(pub Arc<Cluster>);
 
-type Answer<T> = Result<Response<T>, Status>;
+type PdRpcResult<T> = Result<Response<T>, Status>;
 
 pub(crate) fn status(e: ilmenite_store::Error) -> Status {
     use ilmenite_store::Error as E;
@@ -51,9 +51,9 @@ impl PdService {
 
     /// Fails if an injected fault makes PD unavailable.
     fn is_here(&self) -> Result<(), Status> {
-        let of_pd = Target {
+        let of_pd = FaultTarget {
             of_pd: true,
-            ..Target::default()
+            ..FaultTarget::default()
         };
         match self.0.faults.strike(of_pd) {
             None => Ok(()),
@@ -85,7 +85,7 @@ impl PdService {
         }
     }
 
-    fn region(&self, region: Option<Arc<RegionInfo>>) -> Answer<GetRegionResponse> {
+    fn region(&self, region: Option<Arc<RegionInfo>>) -> PdRpcResult<GetRegionResponse> {
         let (meta, leader) = region.map(|r| (r.meta.clone(), r.leader)).unzip();
         Ok(Response::new(GetRegionResponse {
             header: self.header(),
@@ -150,7 +150,10 @@ fn listed(region: &RegionInfo) -> Region {
 
 #[tonic::async_trait]
 impl Pd for PdService {
-    async fn get_cluster_info(&self, _: Request<GetClusterInfoRequest>) -> Answer<GetClusterInfoResponse> {
+    async fn get_cluster_info(
+        &self,
+        _: Request<GetClusterInfoRequest>,
+    ) -> PdRpcResult<GetClusterInfoResponse> {
         self.is_here()?;
         Ok(Response::new(GetClusterInfoResponse {
             header: self.header(),
@@ -159,7 +162,7 @@ impl Pd for PdService {
         }))
     }
 
-    async fn get_members(&self, _: Request<GetMembersRequest>) -> Answer<GetMembersResponse> {
+    async fn get_members(&self, _: Request<GetMembersRequest>) -> PdRpcResult<GetMembersResponse> {
         self.is_here()?;
         Ok(Response::new(GetMembersResponse {
             header: self.header(),
@@ -172,7 +175,7 @@ impl Pd for PdService {
     async fn get_cluster_config(
         &self,
         request: Request<GetClusterConfigRequest>,
-    ) -> Answer<GetClusterConfigResponse> {
+    ) -> PdRpcResult<GetClusterConfigResponse> {
         self.check(request.get_ref().header.as_ref())?;
         Ok(Response::new(GetClusterConfigResponse {
             header: self.header(),
@@ -185,7 +188,7 @@ impl Pd for PdService {
 
     type TsoStream = Pin<Box<dyn Stream<Item = Result<TsoResponse, Status>> + Send>>;
 
-    async fn tso(&self, request: Request<Streaming<TsoRequest>>) -> Answer<Self::TsoStream> {
+    async fn tso(&self, request: Request<Streaming<TsoRequest>>) -> PdRpcResult<Self::TsoStream> {
         let mut requests = request.into_inner();
         let (answers, stream) = mpsc::channel(TSO_QUEUE);
         let service = PdService(self.0.clone());
@@ -202,7 +205,7 @@ impl Pd for PdService {
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 
-    async fn alloc_id(&self, request: Request<AllocIdRequest>) -> Answer<AllocIdResponse> {
+    async fn alloc_id(&self, request: Request<AllocIdRequest>) -> PdRpcResult<AllocIdResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         let count = request.count.clamp(1, MAX_IDS);
@@ -214,7 +217,7 @@ impl Pd for PdService {
         }))
     }
 
-    async fn get_store(&self, request: Request<GetStoreRequest>) -> Answer<GetStoreResponse> {
+    async fn get_store(&self, request: Request<GetStoreRequest>) -> PdRpcResult<GetStoreResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         let store = self.0.describe(request.store_id).ok_or_else(|| {
@@ -228,7 +231,10 @@ impl Pd for PdService {
         }))
     }
 
-    async fn get_all_stores(&self, request: Request<GetAllStoresRequest>) -> Answer<GetAllStoresResponse> {
+    async fn get_all_stores(
+        &self,
+        request: Request<GetAllStoresRequest>,
+    ) -> PdRpcResult<GetAllStoresResponse> {
         self.check(request.get_ref().header.as_ref())?;
         let ids = self.0.regions.stores().iter();
         Ok(Response::new(GetAllStoresResponse {
@@ -237,25 +243,28 @@ impl Pd for PdService {
         }))
     }
 
-    async fn get_region(&self, request: Request<GetRegionRequest>) -> Answer<GetRegionResponse> {
+    async fn get_region(&self, request: Request<GetRegionRequest>) -> PdRpcResult<GetRegionResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         self.region(self.0.regions.at(&raw(&request.region_key)?))
     }
 
-    async fn get_prev_region(&self, request: Request<GetRegionRequest>) -> Answer<GetRegionResponse> {
+    async fn get_prev_region(&self, request: Request<GetRegionRequest>) -> PdRpcResult<GetRegionResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         self.region(self.0.regions.before(&raw(&request.region_key)?))
     }
 
-    async fn get_region_by_id(&self, request: Request<GetRegionByIdRequest>) -> Answer<GetRegionResponse> {
+    async fn get_region_by_id(
+        &self,
+        request: Request<GetRegionByIdRequest>,
+    ) -> PdRpcResult<GetRegionResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         self.region(self.0.regions.get(request.region_id))
     }
 
-    async fn scan_regions(&self, request: Request<ScanRegionsRequest>) -> Answer<ScanRegionsResponse> {
+    async fn scan_regions(&self, request: Request<ScanRegionsRequest>) -> PdRpcResult<ScanRegionsResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         let range = KeyRange::new(raw(&request.start_key)?, raw(&request.end_key)?);
@@ -275,7 +284,7 @@ impl Pd for PdService {
     async fn batch_scan_regions(
         &self,
         request: Request<BatchScanRegionsRequest>,
-    ) -> Answer<BatchScanRegionsResponse> {
+    ) -> PdRpcResult<BatchScanRegionsResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         let limit = match request.limit {
@@ -297,7 +306,10 @@ impl Pd for PdService {
         }))
     }
 
-    async fn split_regions(&self, request: Request<SplitRegionsRequest>) -> Answer<SplitRegionsResponse> {
+    async fn split_regions(
+        &self,
+        request: Request<SplitRegionsRequest>,
+    ) -> PdRpcResult<SplitRegionsResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         Ok(Response::new(SplitRegionsResponse {
@@ -310,7 +322,7 @@ impl Pd for PdService {
     async fn split_and_scatter_regions(
         &self,
         request: Request<SplitAndScatterRegionsRequest>,
-    ) -> Answer<SplitAndScatterRegionsResponse> {
+    ) -> PdRpcResult<SplitAndScatterRegionsResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         Ok(Response::new(SplitAndScatterRegionsResponse {
@@ -322,7 +334,10 @@ impl Pd for PdService {
     }
 
     /// Reports success without moving anything, because all regions are in one process.
-    async fn scatter_region(&self, request: Request<ScatterRegionRequest>) -> Answer<ScatterRegionResponse> {
+    async fn scatter_region(
+        &self,
+        request: Request<ScatterRegionRequest>,
+    ) -> PdRpcResult<ScatterRegionResponse> {
         self.check(request.get_ref().header.as_ref())?;
         Ok(Response::new(ScatterRegionResponse {
             header: self.header(),
@@ -331,7 +346,7 @@ impl Pd for PdService {
         }))
     }
 
-    async fn get_operator(&self, request: Request<GetOperatorRequest>) -> Answer<GetOperatorResponse> {
+    async fn get_operator(&self, request: Request<GetOperatorRequest>) -> PdRpcResult<GetOperatorResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         Ok(Response::new(GetOperatorResponse {
@@ -346,7 +361,7 @@ impl Pd for PdService {
     async fn get_gc_safe_point(
         &self,
         request: Request<GetGcSafePointRequest>,
-    ) -> Answer<GetGcSafePointResponse> {
+    ) -> PdRpcResult<GetGcSafePointResponse> {
         self.check(request.get_ref().header.as_ref())?;
         let reached = self.0.store.gc_safe_point().await.map_err(status)?;
         Ok(Response::new(GetGcSafePointResponse {
@@ -358,7 +373,7 @@ impl Pd for PdService {
     async fn update_gc_safe_point(
         &self,
         request: Request<UpdateGcSafePointRequest>,
-    ) -> Answer<UpdateGcSafePointResponse> {
+    ) -> PdRpcResult<UpdateGcSafePointResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         // Use at least 1, because the engine treats 0 as no requested safe point.
@@ -373,7 +388,7 @@ impl Pd for PdService {
     async fn update_service_gc_safe_point(
         &self,
         request: Request<UpdateServiceGcSafePointRequest>,
-    ) -> Answer<UpdateServiceGcSafePointResponse> {
+    ) -> PdRpcResult<UpdateServiceGcSafePointResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         let store = &self.0.store;

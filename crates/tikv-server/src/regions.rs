@@ -19,8 +19,8 @@ use ilmenite_store::{Error, KeyRange, Result};
 use parking_lot::{Mutex, RwLock};
 use prost::Message;
 
-use crate::convert::Refused;
-use crate::ids::Ids;
+use crate::convert::RegionResult;
+use crate::ids::ClusterIdAllocator;
 use crate::keys;
 
 const ROW_PREFIX: &[u8] = b"region/";
@@ -58,7 +58,7 @@ impl RegionInfo {
     }
 
     /// Returns a `KeyNotInRegion` error if the key is outside the region.
-    pub(crate) fn check_key(&self, key: &[u8]) -> Refused<()> {
+    pub(crate) fn check_key(&self, key: &[u8]) -> RegionResult<()> {
         if self.range.contains(key) {
             return Ok(());
         }
@@ -87,7 +87,7 @@ impl RegionInfo {
 
 pub(crate) struct Regions {
     store: Arc<EmbeddedStore>,
-    ids: Arc<Ids>,
+    ids: Arc<ClusterIdAllocator>,
     /// The IDs of the stores that this process simulates.
     stores: Vec<u64>,
     state: RwLock<State>,
@@ -124,7 +124,11 @@ fn row_key(id: u64) -> Vec<u8> {
 
 impl Regions {
     /// Loads the persisted regions. On first start, creates a single region that covers all keys.
-    pub(crate) fn open(store: Arc<EmbeddedStore>, ids: Arc<Ids>, stores: Vec<u64>) -> Result<Self> {
+    pub(crate) fn open(
+        store: Arc<EmbeddedStore>,
+        ids: Arc<ClusterIdAllocator>,
+        stores: Vec<u64>,
+    ) -> Result<Self> {
         let mut state = State::default();
         for (_, row) in store.server_rows(ROW_PREFIX)? {
             let meta = Region::decode(row).map_err(|e| Error::Damaged {
@@ -244,7 +248,7 @@ impl Regions {
 
     /// Validates a request's store, leader and epoch, and returns its region or a region error. With `exact`,
     /// the epoch's `conf_ver` must match too.
-    pub(crate) fn check(&self, context: Option<&Context>, exact: bool) -> Refused<Arc<RegionInfo>> {
+    pub(crate) fn check(&self, context: Option<&Context>, exact: bool) -> RegionResult<Arc<RegionInfo>> {
         let default = Context::default();
         let context = context.unwrap_or(&default);
         let peer = context.peer.unwrap_or_default();
@@ -413,7 +417,7 @@ impl Regions {
     }
 }
 
-fn refuse<T>(error: errorpb::Error) -> Refused<T> {
+fn refuse<T>(error: errorpb::Error) -> RegionResult<T> {
     Err(Box::new(error))
 }
 
@@ -444,7 +448,7 @@ fn epoch_not_match(state: &State, region: &RegionInfo) -> errorpb::Error {
 }
 
 /// Ensures that the region has one peer on each store.
-fn with_peers(mut region: Region, stores: &[u64], ids: &Ids) -> Result<Region> {
+fn with_peers(mut region: Region, stores: &[u64], ids: &ClusterIdAllocator) -> Result<Region> {
     let have: Vec<u64> = region.peers.iter().map(|p| p.store_id).collect();
     if have != stores {
         let first = ids.next(stores.len() as u64)? + 1 - stores.len() as u64;

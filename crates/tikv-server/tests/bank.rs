@@ -81,11 +81,11 @@ impl Drop for Process {
 
 /// A client that retries until it gets a response. All of its requests are idempotent.
 #[derive(Clone)]
-struct Teller {
+struct RetryingClient {
     c: Client,
 }
 
-impl Teller {
+impl RetryingClient {
     async fn call<T, F, W>(&self, key: &[u8], call: F, refused: fn(&T) -> bool) -> T
     where
         F: Fn(Client, Option<Context>) -> W,
@@ -168,17 +168,17 @@ impl Teller {
             };
             let lock = error.locked.unwrap_or_else(|| panic!("{key}: not a lock"));
             match self.resolve(&lock, ts).await {
-                Fate::Passed => pass.push(lock.lock_version),
-                Fate::Committed(commit_ts) if commit_ts <= ts => through.push(lock.lock_version),
-                Fate::Committed(_) => pass.push(lock.lock_version),
-                Fate::Gone => {}
-                Fate::Alive => tokio::time::sleep(Duration::from_millis(20)).await,
+                LockOwnerOutcome::Passed => pass.push(lock.lock_version),
+                LockOwnerOutcome::Committed(commit_ts) if commit_ts <= ts => through.push(lock.lock_version),
+                LockOwnerOutcome::Committed(_) => pass.push(lock.lock_version),
+                LockOwnerOutcome::Gone => {}
+                LockOwnerOutcome::Alive => tokio::time::sleep(Duration::from_millis(20)).await,
             }
         }
     }
 
     /// Checks the status of the lock's transaction, and resolves the lock if the transaction has ended.
-    async fn resolve(&self, lock: &LockInfo, reader: u64) -> Fate {
+    async fn resolve(&self, lock: &LockInfo, reader: u64) -> LockOwnerOutcome {
         let now = self.ts().await;
         let pessimistic = lock.lock_type() == Op::PessimisticLock;
         let status = self
@@ -203,8 +203,8 @@ impl Teller {
         assert_eq!(status.error, None);
         if status.lock_ttl > 0 {
             return match status.action() {
-                Action::MinCommitTsPushed => Fate::Passed,
-                _ => Fate::Alive,
+                Action::MinCommitTsPushed => LockOwnerOutcome::Passed,
+                _ => LockOwnerOutcome::Alive,
             };
         }
         if pessimistic {
@@ -223,7 +223,7 @@ impl Teller {
                 done,
             )
             .await;
-            return Fate::Gone;
+            return LockOwnerOutcome::Gone;
         }
         let resolved = self
             .call(
@@ -243,8 +243,8 @@ impl Teller {
             .await;
         assert_eq!(resolved.error, None);
         match status.commit_version {
-            0 => Fate::Gone,
-            ts => Fate::Committed(ts),
+            0 => LockOwnerOutcome::Gone,
+            ts => LockOwnerOutcome::Committed(ts),
         }
     }
 
@@ -288,14 +288,14 @@ impl Teller {
         loop {
             let commit_ts = self.ts().await;
             match self.commit_one(key, start_ts, commit_ts).await {
-                Committing::Done => return Some(commit_ts),
-                Committing::TooEarly => {}
-                Committing::RolledBack => return None,
+                KeyCommitResult::Done => return Some(commit_ts),
+                KeyCommitResult::TooEarly => {}
+                KeyCommitResult::RolledBack => return None,
             }
         }
     }
 
-    async fn commit_one(&self, key: &str, start_ts: u64, commit_ts: u64) -> Committing {
+    async fn commit_one(&self, key: &str, start_ts: u64, commit_ts: u64) -> KeyCommitResult {
         let answer = self
             .call(
                 key.as_bytes(),
@@ -313,22 +313,22 @@ impl Teller {
             )
             .await;
         match answer.error {
-            None => Committing::Done,
-            Some(e) if e.commit_ts_expired.is_some() => Committing::TooEarly,
-            Some(e) if e.txn_lock_not_found.is_some() => Committing::RolledBack,
+            None => KeyCommitResult::Done,
+            Some(e) if e.commit_ts_expired.is_some() => KeyCommitResult::TooEarly,
+            Some(e) if e.txn_lock_not_found.is_some() => KeyCommitResult::RolledBack,
             Some(e) => panic!("{e:?}"),
         }
     }
 }
 
 #[derive(PartialEq)]
-enum Committing {
+enum KeyCommitResult {
     Done,
     TooEarly,
     RolledBack,
 }
 
-enum Fate {
+enum LockOwnerOutcome {
     Committed(u64),
     Gone,
     Passed,
@@ -340,7 +340,7 @@ fn account(i: u32) -> String {
 }
 
 struct Bank {
-    teller: Teller,
+    teller: RetryingClient,
     stop: AtomicBool,
     counted: AtomicU64,
     transfers: AtomicU64,
@@ -479,7 +479,7 @@ impl Bank {
         }
         for key in &keys[1..] {
             let done = t.commit_one(key, start_ts, commit_ts).await;
-            assert!(done == Committing::Done, "decided, and then not");
+            assert!(done == KeyCommitResult::Done, "decided, and then not");
         }
     }
 
@@ -627,7 +627,7 @@ async fn every_snapshot_keeps_the_total_under_crashes_and_region_changes() {
         .collect();
     c.write(&opened).await;
     let bank = Arc::new(Bank {
-        teller: Teller { c },
+        teller: RetryingClient { c },
         stop: AtomicBool::new(false),
         counted: AtomicU64::new(0),
         transfers: AtomicU64::new(0),

@@ -52,7 +52,7 @@ fn pair(key: &str, value: &str) -> (String, String) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn later_flush_overwrites_an_earlier_flush() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     c.write(&[("c", Some("old"))]).await;
     let start_ts = c.ts().await;
@@ -117,7 +117,7 @@ async fn later_flush_overwrites_an_earlier_flush() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn flushes_get_the_same_checks_as_prewrites() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     c.write(&[("b", Some("there"))]).await;
     let start_ts = c.ts().await;
@@ -180,7 +180,7 @@ async fn flushes_get_the_same_checks_as_prewrites() {
 #[tokio::test(flavor = "multi_thread")]
 async fn scans_handle_many_flushed_locks() {
     const KEYS: usize = 3000;
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     let keys: Vec<String> = (0..KEYS).map(|i| format!("k{i:04}")).collect();
     let old: Vec<_> = keys.iter().map(|k| (k.as_str(), Some("old"))).collect();

@@ -11,7 +11,7 @@ use support::*;
 /// Invalid files are rejected with a gRPC error status, as in TiKV.
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_import_files_are_rejected() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     let ts = c.ts().await;
     let region = c.context(b"k").await.expect("a context");
@@ -48,7 +48,7 @@ async fn invalid_import_files_are_rejected() {
 /// scatter them.
 #[tokio::test(flavor = "multi_thread")]
 async fn regions_are_split_and_scattered_on_request() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     let request = SplitRegionRequest {
         context: c.context(b"k").await,
@@ -82,7 +82,7 @@ async fn regions_are_split_and_scattered_on_request() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn imported_pairs_do_not_hide_newer_versions() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     let s = c.ts().await;
     let keys: Vec<String> = (0..4).map(|i| format!("k{i}")).collect();

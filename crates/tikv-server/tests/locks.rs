@@ -19,7 +19,7 @@ fn committed_with(start_ts: u64, for_update_ts: u64, keys: &[&str]) -> PrewriteR
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pessimistic_transaction_from_lock_to_commit() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     c.write(&[("a", Some("1"))]).await;
     let start_ts = c.ts().await;
@@ -85,7 +85,7 @@ async fn a_pessimistic_transaction_from_lock_to_commit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lock_waits_time_out_and_deadlocks_are_detected() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     let (one, two) = (c.ts().await, c.ts().await);
     assert_eq!(c.lock(lock(one, one, &["a"])).await.errors, vec![]);
@@ -151,7 +151,7 @@ fn status(primary: &str, start_ts: u64, now: u64) -> CheckTxnStatusRequest {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_check_handles_live_committed_expired_and_unknown_txns() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     // A live transaction is pushed past the reader's timestamp, and the reader then ignores its locks.
     let start_ts = c.ts().await;
@@ -323,7 +323,7 @@ async fn status_check_handles_live_committed_expired_and_unknown_txns() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn heartbeats_keep_a_transaction_alive() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     let start_ts = c.ts().await;
     let request = PessimisticLockRequest {
@@ -383,7 +383,7 @@ async fn heartbeats_keep_a_transaction_alive() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn committed_lock_record_conflicts_with_older_writers() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     c.write(&[("a", Some("1"))]).await;
     let older = c.ts().await;
@@ -426,7 +426,7 @@ async fn committed_lock_record_conflicts_with_older_writers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_and_statuses_survive_a_restart() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     let committed = c.ts().await;
     c.prewrite(prewrite(committed, &[("a", Some("1")), ("b", Some("1"))]))
@@ -517,7 +517,7 @@ async fn opening_in_embedded_mode_resolves_leftover_locks() {
         store.commit(commit).await.expect("commits");
         store.close().await.expect("closes");
     }
-    let served = Served::open(&dir, server_options()).await;
+    let served = TestStoreServer::open(&dir, server_options()).await;
     let c = served.client().await;
     assert_eq!(c.value("native", c.ts().await).await.as_deref(), Some("0"));
     let committed = c.ts().await;
@@ -548,7 +548,7 @@ async fn opening_in_embedded_mode_resolves_leftover_locks() {
     assert_eq!(store.get(b"c", now).await.expect("reads"), None);
     drop(store);
     // After reopening as a server, the rolled-back transaction is still rolled back.
-    let served = Served::open(&dir, server_options()).await;
+    let served = TestStoreServer::open(&dir, server_options()).await;
     let c = served.client().await;
     assert!(c.commit(&["c"], open, c.ts().await).await.error.is_some());
     assert_eq!(c.value("b", c.ts().await).await.as_deref(), Some("1"));
@@ -556,7 +556,7 @@ async fn opening_in_embedded_mode_resolves_leftover_locks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn injected_faults_trigger_and_expire() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     c.write(&[("a", Some("1"))]).await;
     let fault = |kind: ilmenitepb::FaultKind, method: &str| ilmenitepb::ChaosRequest {

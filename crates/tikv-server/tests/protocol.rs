@@ -7,7 +7,7 @@ use support::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commits_in_one_phase_and_in_two() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     let before = c.ts().await;
     let first = c.write(&[("a", Some("1")), ("b", Some("2"))]).await;
@@ -65,7 +65,7 @@ async fn commits_in_one_phase_and_in_two() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_kind_of_conflict_gets_its_own_error() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     let old = c.ts().await;
     let written = c.write(&[("a", Some("1"))]).await;
@@ -111,7 +111,7 @@ async fn each_kind_of_conflict_gets_its_own_error() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_phase_commit_past_max_commit_ts_falls_back_to_locks() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     let start_ts = c.ts().await;
     let request = PrewriteRequest {

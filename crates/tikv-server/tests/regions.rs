@@ -24,7 +24,7 @@ fn bounds(regions: &[pdpb::Region]) -> Vec<(Vec<u8>, Vec<u8>)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_are_validated_against_their_regions() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     let old = c.context(b"m").await;
     let request = SplitRegionRequest {
@@ -147,7 +147,7 @@ async fn requests_are_validated_against_their_regions() {
     let c = served.client().await;
     assert_eq!(c.cluster_id, id);
     assert_eq!(bounds(&c.all_regions().await), bounds(&before));
-    let denied = Served::open(
+    let denied = TestStoreServer::open(
         &tempfile::tempdir().expect("a directory").path().join("db"),
         ServerOptions {
             testing: false,
@@ -165,7 +165,7 @@ async fn requests_are_validated_against_their_regions() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pd_serves_stores_timestamps_regions_and_ids() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     let stranger = pdpb::GetStoreRequest {
         header: None,
@@ -231,7 +231,7 @@ async fn pd_serves_stores_timestamps_regions_and_ids() {
 /// While a fault makes PD unavailable, store calls still succeed. PD works again once the fault is cleared.
 #[tokio::test(flavor = "multi_thread")]
 async fn injected_fault_makes_only_pd_unavailable() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     let context = c.context(b"a").await;
     let away = |kind: ilmenitepb::FaultKind| ilmenitepb::Fault {
@@ -281,7 +281,7 @@ async fn injected_fault_makes_only_pd_unavailable() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn service_safe_points_limit_garbage_collection() {
-    let served = Served::new().await;
+    let served = TestStoreServer::new().await;
     let c = served.client().await;
     let hold = |id: &'static str, ttl: i64, ts: u64| {
         let request = pdpb::UpdateServiceGcSafePointRequest {
@@ -354,7 +354,7 @@ async fn service_safe_points_limit_garbage_collection() {
 #[tokio::test(flavor = "multi_thread")]
 async fn large_regions_are_split() {
     let temp = tempfile::tempdir().expect("a directory");
-    let served = Served::open(
+    let served = TestStoreServer::open(
         &temp.path().join("db"),
         ServerOptions {
             region_bytes: 1 << 20,
@@ -418,7 +418,7 @@ async fn large_regions_are_split() {
 #[tokio::test(flavor = "multi_thread")]
 async fn memtable_rows_do_not_cause_endless_splits() {
     let temp = tempfile::tempdir().expect("a directory");
-    let served = Served::open(
+    let served = TestStoreServer::open(
         &temp.path().join("db"),
         ServerOptions {
             region_bytes: 1 << 20,

@@ -15,10 +15,10 @@ use ilmenite_proto::kvrpcpb::{
 use ilmenite_store::{Error, KeyRange, Region, Result, Timestamp};
 use tonic::{Code, Request};
 
-use crate::backoff::Pause;
+use crate::backoff::BackoffReason;
 use crate::cluster::Cluster;
 use crate::links::is_row_store;
-use crate::resolve::{Met, is_pessimistic};
+use crate::resolve::{LockResolution, is_pessimistic};
 use crate::{key, region};
 
 /// The maximum row count of a region whose exact size is requested. TiKV scans the whole region to compute
@@ -39,7 +39,7 @@ const REGION_BYTES: u64 = 64 << 20;
 const DESTROY_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Default, Clone, Copy)]
-struct Size {
+struct RegionSizeEstimate {
     bytes: Option<u64>,
     keys: Option<u64>,
 }
@@ -52,7 +52,7 @@ impl Cluster {
         let mut backoff = self.backoff("regions");
         let found = self.regions.scan(&range.start, &range.end, &mut backoff).await?;
         let exact = found.len() <= EXACT_REGIONS;
-        let sizes: Vec<Size> = stream::iter(found.iter().cloned())
+        let sizes: Vec<RegionSizeEstimate> = stream::iter(found.iter().cloned())
             .map(|region| async move { self.size_of(&region, exact).await })
             .buffered(SIZE_CONCURRENCY)
             .collect()
@@ -76,8 +76,8 @@ impl Cluster {
 
     /// Returns the size of the region, as far as its store reports it. Errors are ignored because planning
     /// can proceed without sizes.
-    async fn size_of(&self, region: &region::Region, exact: bool) -> Size {
-        let mut size = Size::default();
+    async fn size_of(&self, region: &region::Region, exact: bool) -> RegionSizeEstimate {
+        let mut size = RegionSizeEstimate::default();
         let Ok(link) = self.links.get(region.leader.store_id).await else {
             return size;
         };
@@ -143,12 +143,13 @@ impl Cluster {
             }
             let info = answer.info.unwrap_or_default();
             if let Some(lock) = lock_in_the_way(&info, &request.key)
-                && let Met::Alive { start_ts, .. } = self.meet_for_write(&lock, &mut backoff).await?
+                && let LockResolution::Alive { start_ts, .. } =
+                    self.meet_for_write(&lock, &mut backoff).await?
             {
                 let last = Error::Unavailable(format!(
                     "the key is locked by transaction {start_ts}, which is still committing"
                 ));
-                backoff.wait(Pause::Lock, "lock", last).await?;
+                backoff.wait(BackoffReason::Lock, "lock", last).await?;
                 continue;
             } else if lock_in_the_way(&info, &request.key).is_some() {
                 continue;
@@ -196,7 +197,7 @@ impl Cluster {
                 };
                 self.links.forget(store.id);
                 let last = Error::Unavailable(format!("store {} at {}: {problem}", store.id, store.address));
-                backoff.wait(Pause::Network, "unreachable", last).await?;
+                backoff.wait(BackoffReason::Network, "unreachable", last).await?;
                 self.check_open()?;
             }
         }

@@ -14,7 +14,7 @@ const MAX_ATTEMPTS: u32 = 500;
 
 /// The reason for a backoff. The delay grows separately for each reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Pause {
+pub(crate) enum BackoffReason {
     /// The region cache was stale, and the next attempt uses refreshed routing information.
     Region,
     /// The region is temporarily unavailable because of a leader election, merge or recovery.
@@ -29,14 +29,14 @@ pub(crate) enum Pause {
 
 const REASONS: usize = 5;
 
-impl Pause {
+impl BackoffReason {
     fn index(self) -> usize {
         match self {
-            Pause::Region => 0,
-            Pause::Settle => 1,
-            Pause::Busy => 2,
-            Pause::Network => 3,
-            Pause::Lock => 4,
+            BackoffReason::Region => 0,
+            BackoffReason::Settle => 1,
+            BackoffReason::Busy => 2,
+            BackoffReason::Network => 3,
+            BackoffReason::Lock => 4,
         }
     }
 
@@ -44,11 +44,11 @@ impl Pause {
     /// attempts.
     const fn waits(self) -> RetryPolicy {
         let (first_ms, longest_ms) = match self {
-            Pause::Region => (1, 200),
-            Pause::Settle => (10, 500),
-            Pause::Busy => (50, 2000),
-            Pause::Network => (20, 1000),
-            Pause::Lock => (2, 100),
+            BackoffReason::Region => (1, 200),
+            BackoffReason::Settle => (10, 500),
+            BackoffReason::Busy => (50, 2000),
+            BackoffReason::Network => (20, 1000),
+            BackoffReason::Lock => (2, 100),
         };
         RetryPolicy::endless(Duration::from_millis(first_ms), Duration::from_millis(longest_ms))
     }
@@ -84,14 +84,14 @@ impl Backoff {
 
     /// Sleeps before the next attempt, or fails with the error `last` if the retry limits are reached.
     /// `reason` is the label of the retry metric.
-    pub(crate) async fn wait(&mut self, pause: Pause, reason: &str, last: Error) -> Result<()> {
+    pub(crate) async fn wait(&mut self, pause: BackoffReason, reason: &str, last: Error) -> Result<()> {
         self.wait_at_least(pause, Duration::ZERO, reason, last).await
     }
 
     /// Like `wait`, but adds `least`, the delay that the store requested.
     pub(crate) async fn wait_at_least(
         &mut self,
-        pause: Pause,
+        pause: BackoffReason,
         least: Duration,
         reason: &str,
         last: Error,
@@ -134,9 +134,15 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn time_limit_ends_retries_and_reports_the_last_error() {
         let mut backoff = Backoff::new("get", Duration::from_secs(2));
-        backoff.wait(Pause::Network, "test", cause()).await.unwrap();
+        backoff
+            .wait(BackoffReason::Network, "test", cause())
+            .await
+            .unwrap();
         tokio::time::advance(Duration::from_secs(2)).await;
-        let error = backoff.wait(Pause::Network, "test", cause()).await.unwrap_err();
+        let error = backoff
+            .wait(BackoffReason::Network, "test", cause())
+            .await
+            .unwrap_err();
         let text = error.to_string();
         assert!(text.contains("get failed after 2 attempts"), "{text}");
         assert!(text.contains("the last straw"), "{text}");
@@ -149,7 +155,7 @@ mod tests {
         let full = || Error::DiskFull("store 1".into());
         let mut waits = 0;
         let error = loop {
-            match backoff.wait(Pause::Region, "test", full()).await {
+            match backoff.wait(BackoffReason::Region, "test", full()).await {
                 Ok(()) => waits += 1,
                 Err(e) => break e,
             }
@@ -164,7 +170,7 @@ mod tests {
         let mut last = Duration::ZERO;
         for _ in 0..12 {
             let began = tokio::time::Instant::now();
-            backoff.wait(Pause::Busy, "test", cause()).await.unwrap();
+            backoff.wait(BackoffReason::Busy, "test", cause()).await.unwrap();
             last = began.elapsed();
         }
         assert!(
@@ -174,7 +180,7 @@ mod tests {
         let began = tokio::time::Instant::now();
         let least = Duration::from_secs(5);
         backoff
-            .wait_at_least(Pause::Region, least, "test", cause())
+            .wait_at_least(BackoffReason::Region, least, "test", cause())
             .await
             .unwrap();
         assert!(began.elapsed() >= least);

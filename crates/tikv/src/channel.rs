@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
-use ilmenite_base::background::Background;
+use ilmenite_base::background::BackgroundRuntime;
 use ilmenite_base::processors;
 use ilmenite_proto::BACKGROUND_WINDOW_BYTES;
 use ilmenite_store::{Error, Result};
-use ilmenite_tls::{Fresh, PemFiles, client_config};
+use ilmenite_tls::{PemFiles, ReloadableTls, client_config};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio_rustls::TlsConnector;
@@ -41,12 +41,12 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Opens connections to the PD members and stores of the cluster.
 #[derive(Clone)]
 pub(crate) struct Dialer {
-    tls: Option<Arc<Fresh<TlsConnector>>>,
+    tls: Option<Arc<ReloadableTls<TlsConnector>>>,
     /// The runtime on which the dialer was created, which serves all foreground connections. A connection is
     /// served by the runtime that creates it, and the first caller to need a connection may be on a
     /// background thread or a short-lived runtime.
     usual: Handle,
-    background: Arc<Background>,
+    background: Arc<BackgroundRuntime>,
 }
 
 fn connector(files: &PemFiles) -> std::result::Result<TlsConnector, String> {
@@ -59,9 +59,13 @@ fn connector(files: &PemFiles) -> std::result::Result<TlsConnector, String> {
     Ok(TlsConnector::from(Arc::new(config)))
 }
 
-type Secured = std::result::Result<TokioIo<TlsStream<TcpStream>>, Box<dyn StdError + Send + Sync>>;
+type TlsConnectResult = std::result::Result<TokioIo<TlsStream<TcpStream>>, Box<dyn StdError + Send + Sync>>;
 
-async fn connect_secured(tls: Arc<Fresh<TlsConnector>>, mut tcp: HttpConnector, to: Uri) -> Secured {
+async fn connect_secured(
+    tls: Arc<ReloadableTls<TlsConnector>>,
+    mut tcp: HttpConnector,
+    to: Uri,
+) -> TlsConnectResult {
     let host = to.host().unwrap_or_default().trim_matches(['[', ']']);
     let name = ServerName::try_from(host.to_owned())?;
     let stream = tcp.call(to).await?.into_inner();
@@ -74,14 +78,14 @@ impl Dialer {
     /// Creates a dialer. Fails if TLS files are given and cannot be loaded, or if the background threads
     /// cannot be started.
     pub(crate) fn new(tls: Option<PemFiles>) -> Result<Self> {
-        let tls = tls.map(|files| Fresh::new(files, connector)).transpose();
+        let tls = tls.map(|files| ReloadableTls::new(files, connector)).transpose();
         let tls =
             tls.map_err(|e| Error::Invalid(format!("cannot set up TLS for cluster connections: {e}")))?;
 
-        let background = Background::new("store-rows", processors::count().div_ceil(PROCESSORS_A_THREAD))
-            .map_err(|e| {
-                Error::Unavailable(format!("cannot start the threads for cluster connections: {e}"))
-            })?;
+        let background =
+            BackgroundRuntime::new("store-rows", processors::count().div_ceil(PROCESSORS_A_THREAD)).map_err(
+                |e| Error::Unavailable(format!("cannot start the threads for cluster connections: {e}")),
+            )?;
         Ok(Dialer {
             tls: tls.map(Arc::new),
             usual: Handle::current(),

@@ -18,13 +18,13 @@ use tonic::{Request, Status};
 use crate::backoff::Backoff;
 use crate::channel::{Dialer, is_connect_error, text};
 use crate::leader_change::SUSPECT_AFTER;
-use crate::links::Links;
+use crate::links::StoreConnections;
 use crate::metrics::METRICS;
 use crate::options::TikvOptions;
-use crate::outcome::Outcomes;
+use crate::outcome::OutcomeCache;
 use crate::pd::Pd;
-use crate::reaction::{Cached, Failure, Next, plan};
-use crate::region::{Batch, Region, RegionCache};
+use crate::reaction::{RegionCacheUpdate, RequestFailure, RetryDecision, plan};
+use crate::region::{Region, RegionBatch, RegionCache};
 use crate::request::{OF_BUILDS, RegionRequest};
 
 /// The maximum number of cleanups and secondary commits running in the background. Beyond this limit, the
@@ -37,9 +37,9 @@ pub(crate) struct Cluster {
     pub options: Arc<TikvOptions>,
     pub pd: Arc<Pd>,
     pub regions: RegionCache,
-    pub links: Links,
+    pub links: StoreConnections,
     /// The cached outcomes of transactions whose locks this node encountered.
-    pub outcomes: Outcomes,
+    pub outcomes: OutcomeCache,
     /// Cancelled when the store closes, to stop the background tasks.
     pub stop: CancellationToken,
     pub background: TaskTracker,
@@ -51,8 +51,8 @@ impl Cluster {
         let pd = Arc::new(pd);
         Cluster {
             regions: RegionCache::new(pd.clone()),
-            links: Links::new(pd.clone(), dialer, options.clone()),
-            outcomes: Outcomes::default(),
+            links: StoreConnections::new(pd.clone(), dialer, options.clone()),
+            outcomes: OutcomeCache::default(),
             stop: CancellationToken::new(),
             background: TaskTracker::new(),
             background_room: Arc::new(Semaphore::new(BACKGROUND_TASKS)),
@@ -111,12 +111,12 @@ impl Cluster {
         region: &Region,
         mut request: Q,
         timeout: Duration,
-    ) -> std::result::Result<Q::Response, Failure> {
+    ) -> std::result::Result<Q::Response, RequestFailure> {
         let link = self
             .links
             .get(region.leader.store_id)
             .await
-            .map_err(Failure::NotSent)?;
+            .map_err(RequestFailure::NotSent)?;
         let given = request.take_context();
         let is_of_build = given.request_source == OF_BUILDS && given.not_fill_cache;
         let own = region.context();
@@ -139,7 +139,7 @@ impl Cluster {
                     "region {}: store {} has too many requests in flight",
                     region.id, link.id
                 );
-                return Err(Failure::NotSent(Error::Unavailable(full)));
+                return Err(RequestFailure::NotSent(Error::Unavailable(full)));
             }
         };
         let mut call = Request::new(request);
@@ -166,7 +166,7 @@ impl Cluster {
                 match Q::take_region_error(&mut answer) {
                     Some(e) => {
                         count("region_error");
-                        Err(Failure::Region(e))
+                        Err(RequestFailure::Region(e))
                     }
                     None => {
                         count("ok");
@@ -184,16 +184,16 @@ impl Cluster {
                         link.address,
                         text(&status)
                     );
-                    return Err(Failure::NotSent(Error::Unavailable(problem)));
+                    return Err(RequestFailure::NotSent(Error::Unavailable(problem)));
                 }
                 tracing::debug!(method = Q::NAME, address = link.address, %status, "a gRPC call to a store failed");
-                Err(Failure::Call(status))
+                Err(RequestFailure::Call(status))
             }
             None => {
                 count("failed");
                 let waited = began.elapsed().min(timeout).as_millis();
                 let silence = format!("no response to {} within {waited} ms", Q::NAME);
-                Err(Failure::Call(Status::deadline_exceeded(silence)))
+                Err(RequestFailure::Call(Status::deadline_exceeded(silence)))
             }
         }
     }
@@ -203,7 +203,7 @@ impl Cluster {
     pub(crate) async fn react(
         &self,
         region: &Region,
-        failure: &Failure,
+        failure: &RequestFailure,
         backoff: &mut Backoff,
     ) -> Result<()> {
         self.check_open()?;
@@ -213,21 +213,21 @@ impl Cluster {
             self.links.forget(failure.store(store_id));
         }
         match reaction.cached {
-            Cached::Keep => {}
-            Cached::Forget => self.regions.forget(region),
-            Cached::Leader(leader) => self.regions.set_leader(region, leader),
-            Cached::Current(regions) => {
+            RegionCacheUpdate::Keep => {}
+            RegionCacheUpdate::Forget => self.regions.forget(region),
+            RegionCacheUpdate::Leader(leader) => self.regions.set_leader(region, leader),
+            RegionCacheUpdate::Current(regions) => {
                 self.regions.forget(region);
                 self.regions.learn_current(regions, store_id);
             }
         }
         match reaction.next {
-            Next::Fail(Error::DiskFull(why)) => Err(Error::DiskFull(format!(
+            RetryDecision::Fail(Error::DiskFull(why)) => Err(Error::DiskFull(format!(
                 "region {} on store {store_id}: {why}",
                 region.id
             ))),
-            Next::Fail(error) => Err(error),
-            Next::Retry { pause, least } => {
+            RetryDecision::Fail(error) => Err(error),
+            RetryDecision::Retry { pause, least } => {
                 let error = failure.error(store_id, region.id);
                 backoff.wait_at_least(pause, least, reaction.reason, error).await
             }
@@ -307,7 +307,7 @@ impl Cluster {
         T: FnMut(Vec<I>, Q::Response) -> Fut,
         Fut: Future<Output = Result<Vec<I>>>,
     {
-        let mut queue: VecDeque<Batch<I>> =
+        let mut queue: VecDeque<RegionBatch<I>> =
             self.regions.group(items, &of, batch_bytes, backoff).await?.into();
         let mut running = FuturesUnordered::new();
         loop {

@@ -51,7 +51,7 @@ const NODE_TTL_SECONDS: i64 = 120;
 
 /// The stored record of the last GC round and of the node that ran it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Round {
+struct GcRoundRecord {
     node: String,
     /// The start time of the round. `safe_point` is the safe point that GC rounds have reached or are about
     /// to set.
@@ -268,7 +268,7 @@ impl Gc {
         let cluster = self.cluster();
         let began = cluster.timestamp().await?;
         let row = cluster.get(ROUND_KEY, began, Default::default()).await?;
-        let last: Option<Round> = row.map(|raw| decode(ROUND_KEY, &raw)).transpose()?;
+        let last: Option<GcRoundRecord> = row.map(|raw| decode(ROUND_KEY, &raw)).transpose()?;
         let before = self.refresh().await?;
         if let Some(last) = &last {
             let since = Duration::from_millis(began.millis().saturating_sub(last.began.millis()));
@@ -284,7 +284,7 @@ impl Gc {
                 );
             }
         }
-        let mut round = Round {
+        let mut round = GcRoundRecord {
             node: self.node.clone(),
             began,
             safe_point: last.map_or(Timestamp::ZERO, |l| l.safe_point).max(before),

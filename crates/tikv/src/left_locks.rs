@@ -14,11 +14,11 @@ use futures::stream::{self, TryStreamExt};
 use ilmenite_proto::kvrpcpb::{LockInfo, ScanLockRequest};
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
-use crate::backoff::Pause;
+use crate::backoff::BackoffReason;
 use crate::cluster::Cluster;
 use crate::key;
 use crate::key_error::to_error;
-use crate::resolve::{Status, is_pessimistic};
+use crate::resolve::{LockOwnerStatus, is_pessimistic};
 
 const LOCKS_PER_PAGE: u32 = 1024;
 const WHAT: &str = "resolving leftover locks";
@@ -100,7 +100,7 @@ impl Cluster {
                 if !is_committing {
                     return Err(error);
                 }
-                backoff.wait(Pause::Lock, "lock", error).await?;
+                backoff.wait(BackoffReason::Lock, "lock", error).await?;
                 continue;
             }
             let next = match answer.locks.last() {
@@ -134,13 +134,15 @@ impl Cluster {
                     .txn_status(&locks[0], reader, after.is_none(), &mut backoff)
                     .await?
                 {
-                    Status::Ended(outcome) => break self.clear_locks(&locks, outcome, &mut backoff).await?,
-                    Status::Alive { pushed: true, .. } if after.is_some() => break,
-                    Status::Alive { .. } => {
+                    LockOwnerStatus::Ended(outcome) => {
+                        break self.clear_locks(&locks, outcome, &mut backoff).await?;
+                    }
+                    LockOwnerStatus::Alive { pushed: true, .. } if after.is_some() => break,
+                    LockOwnerStatus::Alive { .. } => {
                         let why = Error::Unavailable(format!(
                             "transaction {start_ts} is still active and its locks cannot be resolved"
                         ));
-                        backoff.wait(Pause::Lock, "lock", why).await?;
+                        backoff.wait(BackoffReason::Lock, "lock", why).await?;
                     }
                 }
             }

@@ -20,7 +20,7 @@ use crate::options::TikvOptions;
 use crate::pd::Pd;
 
 /// The address of one store and the connections to it.
-pub(crate) struct StoreLink {
+pub(crate) struct StoreConnection {
     pub id: u64,
     pub address: String,
     channels: Vec<Channel>,
@@ -34,7 +34,7 @@ pub(crate) struct StoreLink {
     pub room: Semaphore,
 }
 
-impl StoreLink {
+impl StoreConnection {
     fn new(store: &Store, dialer: &Dialer, options: &TikvOptions) -> Result<Self> {
         let channels = (0..options.channels_per_store.max(1))
             .map(|_| dialer.connect_lazy(&store.address))
@@ -43,7 +43,7 @@ impl StoreLink {
             true => &store.address,
             false => &store.peer_address,
         };
-        Ok(StoreLink {
+        Ok(StoreConnection {
             id: store.id,
             address: store.address.clone(),
             channels,
@@ -97,18 +97,18 @@ pub(crate) fn is_row_store(store: &Store) -> bool {
 }
 
 /// The connections to the stores used so far, by store ID.
-pub(crate) struct Links {
+pub(crate) struct StoreConnections {
     pd: Arc<Pd>,
     dialer: Dialer,
     options: Arc<TikvOptions>,
-    links: Mutex<HashMap<u64, Arc<StoreLink>>>,
+    links: Mutex<HashMap<u64, Arc<StoreConnection>>>,
     /// The stores that did not respond to SST writes, with the times of their first and latest failure.
     missing: Mutex<HashMap<u64, (Instant, Instant)>>,
 }
 
-impl Links {
+impl StoreConnections {
     pub(crate) fn new(pd: Arc<Pd>, dialer: Dialer, options: Arc<TikvOptions>) -> Self {
-        Links {
+        StoreConnections {
             pd,
             dialer,
             options,
@@ -117,7 +117,7 @@ impl Links {
         }
     }
 
-    pub(crate) async fn get(&self, store_id: u64) -> Result<Arc<StoreLink>> {
+    pub(crate) async fn get(&self, store_id: u64) -> Result<Arc<StoreConnection>> {
         if let Some(link) = self.links.lock().get(&store_id) {
             return Ok(link.clone());
         }
@@ -127,7 +127,7 @@ impl Links {
                 "store {store_id} was removed from the cluster"
             )));
         }
-        let link = Arc::new(StoreLink::new(&store, &self.dialer, &self.options)?);
+        let link = Arc::new(StoreConnection::new(&store, &self.dialer, &self.options)?);
         Ok(self
             .links
             .lock()

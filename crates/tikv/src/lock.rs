@@ -15,16 +15,16 @@ use ilmenite_proto::kvrpcpb::{
 };
 use ilmenite_store::{Error, LockRequest, Result, Timestamp};
 
-use attempt::Attempt;
+use attempt::PendingLocks;
 
-use crate::backoff::{Backoff, Pause};
+use crate::backoff::{Backoff, BackoffReason};
 use crate::cluster::Cluster;
 use crate::key::check_key;
 use crate::key_error::to_error;
 use crate::metrics::METRICS;
-use crate::region::Batch;
-use crate::registry::{Held, Registry, TOO_OLD, Txn};
-use crate::resolve::{Met, ReadView};
+use crate::region::RegionBatch;
+use crate::registry::{HeldLock, Registry, TOO_OLD, Txn};
+use crate::resolve::{LockResolution, ReadView};
 
 /// The maximum lock wait in a single request. After each wait, the client checks whether the lock holder is
 /// still alive.
@@ -44,13 +44,13 @@ pub(crate) struct Engine {
 
 /// The parameters of a `LockRequest` that apply to all of its keys.
 #[derive(Clone, Copy)]
-struct Asked {
+struct LockParams {
     for_update_ts: Timestamp,
     wait: Duration,
     keep_on_conflict: bool,
 }
 
-enum Answer {
+enum LockResponseKind {
     Locked(Vec<Option<Bytes>>),
     /// Other transactions hold these locks.
     Held(Vec<LockInfo>),
@@ -63,13 +63,16 @@ fn answer(
     response: kvrpcpb::PessimisticLockResponse,
     keys: usize,
     for_update_ts: Timestamp,
-) -> Result<Answer> {
+) -> Result<LockResponseKind> {
     let mut locks = Vec::new();
     for e in response.errors {
         let released =
             |c: &&WriteConflict| c.reason() == Reason::PessimisticRetry && c.conflict_commit_ts == 0;
         if let Some(woken) = e.conflict.as_ref().filter(released) {
-            return Ok(Answer::Released(woken.key.clone(), Timestamp(woken.conflict_ts)));
+            return Ok(LockResponseKind::Released(
+                woken.key.clone(),
+                Timestamp(woken.conflict_ts),
+            ));
         }
         match e.locked {
             Some(lock) => locks.push(lock),
@@ -77,7 +80,7 @@ fn answer(
         }
     }
     if !locks.is_empty() {
-        return Ok(Answer::Held(locks));
+        return Ok(LockResponseKind::Held(locks));
     }
     if response.values.len() != keys {
         return Err(Error::Io(format!(
@@ -91,7 +94,7 @@ fn answer(
         let missing = not_found.next().unwrap_or(value.is_empty());
         (!missing).then_some(value)
     });
-    Ok(Answer::Locked(values.collect()))
+    Ok(LockResponseKind::Locked(values.collect()))
 }
 
 impl Engine {
@@ -130,7 +133,7 @@ impl Engine {
         self.registry.check_room(&txn, new.iter())?;
         let mut values: HashMap<Bytes, Option<Bytes>, RandomState> = HashMap::default();
         if !new.is_empty() {
-            let asked = Asked {
+            let asked = LockParams {
                 for_update_ts,
                 wait,
                 keep_on_conflict,
@@ -177,10 +180,10 @@ impl Engine {
         self: &Arc<Self>,
         txn: &Arc<Txn>,
         new: Vec<Bytes>,
-        asked: Asked,
+        asked: LockParams,
         values: &mut HashMap<Bytes, Option<Bytes>, RandomState>,
     ) -> Result<()> {
-        let Asked { wait, .. } = asked;
+        let LockParams { wait, .. } = asked;
         let Some(first) = new.first().cloned() else {
             return Ok(());
         };
@@ -189,7 +192,7 @@ impl Engine {
             (locks.primary.clone(), !locks.keys.is_empty())
         };
         let chosen = primary.unwrap_or(first);
-        let mut attempt = Attempt {
+        let mut attempt = PendingLocks {
             engine: self.clone(),
             txn: txn.clone(),
             keys: new.clone(),
@@ -204,7 +207,7 @@ impl Engine {
             new.into_iter().partition(|key| *key == chosen)
         };
         let alone = after.is_empty();
-        let mut waiting = Waiting {
+        let mut waiting = LockAcquisition {
             engine: self,
             txn,
             primary: chosen.clone(),
@@ -234,7 +237,7 @@ impl Engine {
         let for_update_ts = attempt.for_update_ts;
         let locked = std::mem::take(&mut attempt.keys).into_iter().map(|key| {
             let exists = values.get(&key).is_some_and(Option::is_some);
-            let held = Held {
+            let held = HeldLock {
                 for_update_ts,
                 exists,
                 ghost: false,
@@ -327,8 +330,9 @@ impl Engine {
                     given.dedup();
                     // Release the primary lock last, because it shows that the transaction holding the other
                     // locks is alive.
-                    let goes =
-                        |given: &Vec<Bytes>, k: &Bytes, h: &Held| h.ghost || given.binary_search(k).is_ok();
+                    let goes = |given: &Vec<Bytes>, k: &Bytes, h: &HeldLock| {
+                        h.ghost || given.binary_search(k).is_ok()
+                    };
                     if locks.keys.iter().all(|(k, h)| goes(&given, k, h)) {
                         given = locks.keys.keys().cloned().collect();
                     } else if let Some(primary) = locks.primary.clone()
@@ -428,7 +432,7 @@ impl Engine {
 }
 
 /// The state of a lock request in progress, including its deadlines and retry budget.
-struct Waiting<'e> {
+struct LockAcquisition<'e> {
     engine: &'e Arc<Engine>,
     txn: &'e Txn,
     primary: Bytes,
@@ -448,7 +452,7 @@ struct Waiting<'e> {
     backoff: Backoff,
 }
 
-impl Waiting<'_> {
+impl LockAcquisition<'_> {
     fn left(&self) -> Duration {
         match self.deadline {
             Some(deadline) => deadline.saturating_duration_since(Instant::now()),
@@ -492,7 +496,7 @@ impl Waiting<'_> {
     ) -> Result<()> {
         let cluster = self.engine.cluster.clone();
         let of = |key: &Bytes| (key.clone(), key.len() + 32);
-        let mut queue: VecDeque<Batch<Bytes>> = cluster
+        let mut queue: VecDeque<RegionBatch<Bytes>> = cluster
             .regions
             .group(keys, of, BATCH_BYTES, &mut self.backoff)
             .await?
@@ -514,19 +518,21 @@ impl Waiting<'_> {
             };
             match sent {
                 Ok(response) => match answer(response, batch.items.len(), *self.for_update_ts) {
-                    Ok(Answer::Locked(found)) => {
+                    Ok(LockResponseKind::Locked(found)) => {
                         values.extend(batch.items.into_iter().zip(found));
                         continue;
                     }
-                    Ok(Answer::Held(locks)) => {
+                    Ok(LockResponseKind::Held(locks)) => {
                         for lock in locks {
                             self.meet(&lock).await?;
                         }
                     }
-                    Ok(Answer::Released(key, holder)) => {
+                    Ok(LockResponseKind::Released(key, holder)) => {
                         let key = key.to_vec();
                         let timeout = Error::LockTimeout { key, holder };
-                        self.backoff.wait(Pause::Lock, "lock_wait", timeout).await?;
+                        self.backoff
+                            .wait(BackoffReason::Lock, "lock_wait", timeout)
+                            .await?;
                     }
                     Err(conflict @ Error::WriteConflict { .. }) if self.keep_on_conflict => {
                         let mut keys = batch.items;
@@ -560,7 +566,7 @@ impl Waiting<'_> {
     async fn overtaken(&mut self, conflict: Error, keys: usize) -> Result<()> {
         if keys == 1 && self.conflict.is_some() {
             self.backoff
-                .wait(Pause::Lock, "lock_conflict", conflict.clone())
+                .wait(BackoffReason::Lock, "lock_conflict", conflict.clone())
                 .await?;
         }
         self.conflict.get_or_insert(conflict);
@@ -571,7 +577,7 @@ impl Waiting<'_> {
     /// Handles another transaction's lock that outlasted the store's wait: resolves it, backs off, or fails
     /// with a timeout or NOWAIT error.
     async fn meet(&mut self, lock: &LockInfo) -> Result<()> {
-        let Met::Alive {
+        let LockResolution::Alive {
             start_ts,
             pessimistic,
         } = self
@@ -593,6 +599,6 @@ impl Waiting<'_> {
             return Err(Error::LockTimeout { key, holder });
         }
         let timeout = Error::LockTimeout { key, holder };
-        self.backoff.wait(Pause::Lock, "lock_wait", timeout).await
+        self.backoff.wait(BackoffReason::Lock, "lock_wait", timeout).await
     }
 }

@@ -17,11 +17,11 @@ pub(crate) enum Outcome {
 
 /// The most recent `MAX_OUTCOMES` transaction outcomes, by start timestamp.
 #[derive(Default)]
-pub(crate) struct Outcomes {
+pub(crate) struct OutcomeCache {
     known: Mutex<(HashMap<u64, Outcome>, VecDeque<u64>)>,
 }
 
-impl Outcomes {
+impl OutcomeCache {
     pub(crate) fn get(&self, start_ts: u64) -> Option<Outcome> {
         self.known.lock().0.get(&start_ts).copied()
     }
@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn cache_evicts_the_oldest_outcomes() {
-        let outcomes = Outcomes::default();
+        let outcomes = OutcomeCache::default();
         for ts in 0..MAX_OUTCOMES as u64 + 10 {
             outcomes.put(ts, Outcome::Committed(Timestamp(ts + 1)));
             outcomes.put(ts, Outcome::Committed(Timestamp(ts + 1)));

@@ -10,13 +10,13 @@ use ilmenite_proto::metapb::{self, Peer};
 use ilmenite_store::Error;
 use tonic::{Code, Status};
 
-use crate::backoff::Pause;
+use crate::backoff::BackoffReason;
 use crate::channel::text;
 use crate::key::MAX_ENTRY_BYTES;
 
 /// The reason why a request to a region failed.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub(crate) enum RequestFailure {
     /// The store rejected the request with a region error.
     Region(Box<errorpb::Error>),
     /// The call failed or timed out, and the request may have been executed.
@@ -24,16 +24,19 @@ pub(crate) enum Failure {
     /// The request was never sent to the store.
     NotSent(Error),
     /// A failure on the store of a specific peer, which need not be the region's leader.
-    Peer { store_id: u64, failure: Box<Failure> },
+    Peer {
+        store_id: u64,
+        failure: Box<RequestFailure>,
+    },
 }
 
-impl Failure {
+impl RequestFailure {
     /// Classifies a failed call to the import service. TiKV reports a rejection as the gRPC status UNKNOWN
     /// with the error's name in the message. A transport failure has the same code, but also has a source
     /// error.
-    pub(crate) fn of_import(status: Status, store_id: u64) -> Failure {
+    pub(crate) fn of_import(status: Status, store_id: u64) -> RequestFailure {
         if status.code() != Code::Unknown || std::error::Error::source(&status).is_some() {
-            return Failure::Call(status);
+            return RequestFailure::Call(status);
         }
         let message = status.message().to_owned();
         let mut error = errorpb::Error::default();
@@ -45,23 +48,23 @@ impl Failure {
         } else if message.contains("ResourceNotEnough") {
             error.server_is_busy = Some(errorpb::ServerIsBusy::default());
         }
-        Failure::Region(Box::new(errorpb::Error { message, ..error }))
+        RequestFailure::Region(Box::new(errorpb::Error { message, ..error }))
     }
 
     /// Returns whether the request may have been executed despite the failure.
     pub(crate) fn outcome_unknown(&self) -> bool {
         match self {
-            Failure::Region(e) => e.undetermined_result.is_some(),
-            Failure::Call(status) => status.code() != Code::Unimplemented,
-            Failure::NotSent(_) => false,
-            Failure::Peer { failure, .. } => failure.outcome_unknown(),
+            RequestFailure::Region(e) => e.undetermined_result.is_some(),
+            RequestFailure::Call(status) => status.code() != Code::Unimplemented,
+            RequestFailure::NotSent(_) => false,
+            RequestFailure::Peer { failure, .. } => failure.outcome_unknown(),
         }
     }
 
     /// Returns the ID of the store that failed. `leader` is the store ID of the region's leader.
     pub(crate) fn store(&self, leader: u64) -> u64 {
         match self {
-            Failure::Peer { store_id, .. } => *store_id,
+            RequestFailure::Peer { store_id, .. } => *store_id,
             _ => leader,
         }
     }
@@ -70,8 +73,8 @@ impl Failure {
     /// a failure.
     pub(crate) fn unreachable_follower(&self, leader: u64) -> Option<u64> {
         match self {
-            Failure::Peer { store_id, failure } if *store_id != leader => {
-                let away = matches!(**failure, Failure::Call(_) | Failure::NotSent(_));
+            RequestFailure::Peer { store_id, failure } if *store_id != leader => {
+                let away = matches!(**failure, RequestFailure::Call(_) | RequestFailure::NotSent(_));
                 away.then_some(*store_id)
             }
             _ => None,
@@ -81,34 +84,34 @@ impl Failure {
     /// Returns the entry size if the request was too large for one Raft log entry.
     pub(crate) fn too_large(&self) -> Option<u64> {
         match self {
-            Failure::Region(e) => e.raft_entry_too_large.as_ref().map(|e| e.entry_size),
+            RequestFailure::Region(e) => e.raft_entry_too_large.as_ref().map(|e| e.entry_size),
             _ => None,
         }
     }
 
     /// Returns whether the response exceeded the maximum message size.
     pub(crate) fn answer_too_large(&self) -> bool {
-        matches!(self, Failure::Call(s) if matches!(s.code(), Code::OutOfRange | Code::ResourceExhausted))
+        matches!(self, RequestFailure::Call(s) if matches!(s.code(), Code::OutOfRange | Code::ResourceExhausted))
     }
 
     pub(crate) fn error(&self, store_id: u64, region_id: u64) -> Error {
         match self {
-            Failure::Region(e) => {
+            RequestFailure::Region(e) => {
                 Error::Unavailable(format!("region {region_id} on store {store_id}: {}", describe(e)))
             }
-            Failure::Call(status) => Error::Unavailable(format!(
+            RequestFailure::Call(status) => Error::Unavailable(format!(
                 "region {region_id} on store {store_id}: {}",
                 text(status)
             )),
-            Failure::NotSent(error) => error.clone(),
-            Failure::Peer { store_id, failure } => failure.error(*store_id, region_id),
+            RequestFailure::NotSent(error) => error.clone(),
+            RequestFailure::Peer { store_id, failure } => failure.error(*store_id, region_id),
         }
     }
 }
 
 /// The update to apply to the cached region after a failure.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Cached {
+pub(crate) enum RegionCacheUpdate {
     Keep,
     /// Evict the region, so that the next request fetches it from PD.
     Forget,
@@ -118,90 +121,94 @@ pub(crate) enum Cached {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) enum Next {
+pub(crate) enum RetryDecision {
     /// Retry after a backoff of kind `pause`, extended by `least`.
-    Retry { pause: Pause, least: Duration },
+    Retry { pause: BackoffReason, least: Duration },
     /// Fail with this error, because a retry cannot succeed.
     Fail(Error),
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Reaction {
+pub(crate) struct FailureAction {
     /// The label for the retry metric.
     pub reason: &'static str,
-    pub cached: Cached,
+    pub cached: RegionCacheUpdate,
     /// Whether to drop the store's connections and fetch its address from PD again.
     pub forget_store: bool,
-    pub next: Next,
+    pub next: RetryDecision,
 }
 
-fn retry(reason: &'static str, cached: Cached, pause: Pause) -> Reaction {
-    Reaction {
+fn retry(reason: &'static str, cached: RegionCacheUpdate, pause: BackoffReason) -> FailureAction {
+    FailureAction {
         reason,
         cached,
         forget_store: false,
-        next: Next::Retry {
+        next: RetryDecision::Retry {
             pause,
             least: Duration::ZERO,
         },
     }
 }
 
-fn fail(reason: &'static str, error: Error) -> Reaction {
-    Reaction {
+fn fail(reason: &'static str, error: Error) -> FailureAction {
+    FailureAction {
         reason,
-        cached: Cached::Keep,
+        cached: RegionCacheUpdate::Keep,
         forget_store: false,
-        next: Next::Fail(error),
+        next: RetryDecision::Fail(error),
     }
 }
 
 /// The upper limit on the backoff that a busy store can request.
 const LONGEST_BUSY: Duration = Duration::from_secs(5);
 
-pub(crate) fn plan(failure: &Failure, store_id: u64) -> Reaction {
+pub(crate) fn plan(failure: &RequestFailure, store_id: u64) -> FailureAction {
     match failure {
-        Failure::Region(e) => plan_region(e),
-        Failure::Call(status) if status.code() == Code::Unimplemented => fail(
+        RequestFailure::Region(e) => plan_region(e),
+        RequestFailure::Call(status) if status.code() == Code::Unimplemented => fail(
             "unimplemented",
             Error::Io(format!(
                 "store {store_id} does not support this gRPC method: {}",
                 status.message()
             )),
         ),
-        Failure::Peer { store_id, failure } => plan(failure, *store_id),
-        Failure::Call(_) | Failure::NotSent(_) => Reaction {
+        RequestFailure::Peer { store_id, failure } => plan(failure, *store_id),
+        RequestFailure::Call(_) | RequestFailure::NotSent(_) => FailureAction {
             // The leader may have moved, and the store may come back at a different address.
             forget_store: true,
-            ..retry("unreachable", Cached::Forget, Pause::Network)
+            ..retry("unreachable", RegionCacheUpdate::Forget, BackoffReason::Network)
         },
     }
 }
 
-fn plan_region(e: &errorpb::Error) -> Reaction {
+fn plan_region(e: &errorpb::Error) -> FailureAction {
     if let Some(not_leader) = &e.not_leader {
         return match &not_leader.leader {
-            Some(leader) if leader.id != 0 => retry("not_leader", Cached::Leader(*leader), Pause::Region),
+            Some(leader) if leader.id != 0 => retry(
+                "not_leader",
+                RegionCacheUpdate::Leader(*leader),
+                BackoffReason::Region,
+            ),
             // A leader election is in progress.
-            _ => retry("not_leader", Cached::Forget, Pause::Settle),
+            _ => retry("not_leader", RegionCacheUpdate::Forget, BackoffReason::Settle),
         };
     }
     if let Some(mismatch) = &e.epoch_not_match {
         let cached = if mismatch.current_regions.is_empty() {
-            Cached::Forget
+            RegionCacheUpdate::Forget
         } else {
-            Cached::Current(mismatch.current_regions.clone())
+            RegionCacheUpdate::Current(mismatch.current_regions.clone())
         };
-        return retry("epoch_not_match", cached, Pause::Region);
+        return retry("epoch_not_match", cached, BackoffReason::Region);
     }
     if let Some(busy) = &e.server_is_busy {
         let asked = busy.backoff_ms.max(u64::from(busy.estimated_wait_ms));
-        return Reaction {
-            next: Next::Retry {
-                pause: Pause::Busy,
+        return FailureAction {
+            next: RetryDecision::Retry {
+                pause: BackoffReason::Busy,
                 least: Duration::from_millis(asked).min(LONGEST_BUSY),
             },
-            ..retry("server_is_busy", Cached::Keep, Pause::Busy)
+            ..retry("server_is_busy", RegionCacheUpdate::Keep, BackoffReason::Busy)
         };
     }
     if let Some(full) = &e.disk_full {
@@ -222,13 +229,17 @@ fn plan_region(e: &errorpb::Error) -> Reaction {
     }
     if e.store_not_match.is_some() {
         // A different store is listening at that address.
-        return Reaction {
+        return FailureAction {
             forget_store: true,
-            ..retry("store_not_match", Cached::Forget, Pause::Region)
+            ..retry(
+                "store_not_match",
+                RegionCacheUpdate::Forget,
+                BackoffReason::Region,
+            )
         };
     }
-    let region = |reason| retry(reason, Cached::Forget, Pause::Region);
-    let settle = |reason| retry(reason, Cached::Keep, Pause::Settle);
+    let region = |reason| retry(reason, RegionCacheUpdate::Forget, BackoffReason::Region);
+    let settle = |reason| retry(reason, RegionCacheUpdate::Keep, BackoffReason::Settle);
     if e.region_not_found.is_some() {
         region("region_not_found")
     } else if e.key_not_in_region.is_some() {
@@ -238,23 +249,39 @@ fn plan_region(e: &errorpb::Error) -> Reaction {
     } else if e.is_witness.is_some() {
         region("is_witness")
     } else if e.bucket_version_not_match.is_some() {
-        retry("bucket_version_not_match", Cached::Keep, Pause::Region)
+        retry(
+            "bucket_version_not_match",
+            RegionCacheUpdate::Keep,
+            BackoffReason::Region,
+        )
     } else if e.stale_command.is_some() {
         // The request was dropped during a leader change and was not executed.
-        retry("stale_command", Cached::Keep, Pause::Region)
+        retry("stale_command", RegionCacheUpdate::Keep, BackoffReason::Region)
     } else if e.max_timestamp_not_synced.is_some() {
         settle("max_timestamp_not_synced")
     } else if e.read_index_not_ready.is_some() {
         settle("read_index_not_ready")
     } else if e.proposal_in_merging_mode.is_some() {
         // The region is being merged, so its keys will belong to another region.
-        retry("proposal_in_merging_mode", Cached::Forget, Pause::Settle)
+        retry(
+            "proposal_in_merging_mode",
+            RegionCacheUpdate::Forget,
+            BackoffReason::Settle,
+        )
     } else if e.data_is_not_ready.is_some() {
         settle("data_is_not_ready")
     } else if e.region_not_initialized.is_some() {
-        retry("region_not_initialized", Cached::Forget, Pause::Settle)
+        retry(
+            "region_not_initialized",
+            RegionCacheUpdate::Forget,
+            BackoffReason::Settle,
+        )
     } else if e.recovery_in_progress.is_some() {
-        retry("recovery_in_progress", Cached::Forget, Pause::Busy)
+        retry(
+            "recovery_in_progress",
+            RegionCacheUpdate::Forget,
+            BackoffReason::Busy,
+        )
     } else if e.flashback_in_progress.is_some() || e.flashback_not_prepared.is_some() {
         // Do not retry, because a flashback can take arbitrarily long and reverts the data that the request
         // was based on.
@@ -263,9 +290,17 @@ fn plan_region(e: &errorpb::Error) -> Reaction {
             Error::Unavailable(format!("a flashback is in progress on the region: {}", e.message)),
         )
     } else if e.undetermined_result.is_some() {
-        retry("undetermined_result", Cached::Forget, Pause::Settle)
+        retry(
+            "undetermined_result",
+            RegionCacheUpdate::Forget,
+            BackoffReason::Settle,
+        )
     } else {
-        retry("other_region_error", Cached::Forget, Pause::Settle)
+        retry(
+            "other_region_error",
+            RegionCacheUpdate::Forget,
+            BackoffReason::Settle,
+        )
     }
 }
 
@@ -295,9 +330,9 @@ mod tests {
     /// The error must name the unreachable follower's store, and that store's address must be fetched again.
     #[test]
     fn follower_failure_is_not_attributed_to_the_leader() {
-        let away = Failure::Peer {
+        let away = RequestFailure::Peer {
             store_id: 3,
-            failure: Box::new(Failure::Call(Status::unavailable("connection refused"))),
+            failure: Box::new(RequestFailure::Call(Status::unavailable("connection refused"))),
         };
         assert_eq!((away.store(1), away.outcome_unknown()), (3, true));
         let text = away.error(1, 12).to_string();
@@ -307,28 +342,28 @@ mod tests {
             (away.unreachable_follower(1), away.unreachable_follower(3)),
             (Some(3), None)
         );
-        let of_leader = Failure::Call(Status::unavailable(""));
+        let of_leader = RequestFailure::Call(Status::unavailable(""));
         assert_eq!(of_leader.store(1), 1);
     }
 
     type Fill = fn(&mut errorpb::Error);
 
-    fn planned(fill: Fill) -> Reaction {
+    fn planned(fill: Fill) -> FailureAction {
         let mut e = errorpb::Error::default();
         fill(&mut e);
-        plan(&Failure::Region(Box::new(e)), 1)
+        plan(&RequestFailure::Region(Box::new(e)), 1)
     }
 
     /// Each case lists a region error, the expected cache update, whether the store's address is fetched
     /// again, and the backoff kind (`None` if the request fails).
     #[test]
     fn each_region_error_has_the_expected_retry_policy() {
-        use Pause::*;
+        use BackoffReason::*;
         let current = metapb::Region {
             id: 7,
             ..metapb::Region::default()
         };
-        let cases: Vec<(&str, Fill, Cached, bool, Option<Pause>)> = vec![
+        let cases: Vec<(&str, Fill, RegionCacheUpdate, bool, Option<BackoffReason>)> = vec![
             (
                 "not_leader",
                 |e| {
@@ -337,14 +372,14 @@ mod tests {
                         leader: Some(peer(2)),
                     })
                 },
-                Cached::Leader(peer(2)),
+                RegionCacheUpdate::Leader(peer(2)),
                 false,
                 Some(Region),
             ),
             (
                 "not_leader",
                 |e| e.not_leader = Some(Default::default()),
-                Cached::Forget,
+                RegionCacheUpdate::Forget,
                 false,
                 Some(Settle),
             ),
@@ -358,147 +393,147 @@ mod tests {
                         }],
                     })
                 },
-                Cached::Current(vec![current]),
+                RegionCacheUpdate::Current(vec![current]),
                 false,
                 Some(Region),
             ),
             (
                 "epoch_not_match",
                 |e| e.epoch_not_match = Some(Default::default()),
-                Cached::Forget,
+                RegionCacheUpdate::Forget,
                 false,
                 Some(Region),
             ),
             (
                 "server_is_busy",
                 |e| e.server_is_busy = Some(Default::default()),
-                Cached::Keep,
+                RegionCacheUpdate::Keep,
                 false,
                 Some(Busy),
             ),
             (
                 "disk_full",
                 |e| e.disk_full = Some(Default::default()),
-                Cached::Keep,
+                RegionCacheUpdate::Keep,
                 false,
                 None,
             ),
             (
                 "raft_entry_too_large",
                 |e| e.raft_entry_too_large = Some(Default::default()),
-                Cached::Keep,
+                RegionCacheUpdate::Keep,
                 false,
                 None,
             ),
             (
                 "store_not_match",
                 |e| e.store_not_match = Some(Default::default()),
-                Cached::Forget,
+                RegionCacheUpdate::Forget,
                 true,
                 Some(Region),
             ),
             (
                 "region_not_found",
                 |e| e.region_not_found = Some(Default::default()),
-                Cached::Forget,
+                RegionCacheUpdate::Forget,
                 false,
                 Some(Region),
             ),
             (
                 "key_not_in_region",
                 |e| e.key_not_in_region = Some(Default::default()),
-                Cached::Forget,
+                RegionCacheUpdate::Forget,
                 false,
                 Some(Region),
             ),
             (
                 "mismatch_peer_id",
                 |e| e.mismatch_peer_id = Some(Default::default()),
-                Cached::Forget,
+                RegionCacheUpdate::Forget,
                 false,
                 Some(Region),
             ),
             (
                 "is_witness",
                 |e| e.is_witness = Some(Default::default()),
-                Cached::Forget,
+                RegionCacheUpdate::Forget,
                 false,
                 Some(Region),
             ),
             (
                 "bucket_version_not_match",
                 |e| e.bucket_version_not_match = Some(Default::default()),
-                Cached::Keep,
+                RegionCacheUpdate::Keep,
                 false,
                 Some(Region),
             ),
             (
                 "stale_command",
                 |e| e.stale_command = Some(Default::default()),
-                Cached::Keep,
+                RegionCacheUpdate::Keep,
                 false,
                 Some(Region),
             ),
             (
                 "max_timestamp_not_synced",
                 |e| e.max_timestamp_not_synced = Some(Default::default()),
-                Cached::Keep,
+                RegionCacheUpdate::Keep,
                 false,
                 Some(Settle),
             ),
             (
                 "read_index_not_ready",
                 |e| e.read_index_not_ready = Some(Default::default()),
-                Cached::Keep,
+                RegionCacheUpdate::Keep,
                 false,
                 Some(Settle),
             ),
             (
                 "proposal_in_merging_mode",
                 |e| e.proposal_in_merging_mode = Some(Default::default()),
-                Cached::Forget,
+                RegionCacheUpdate::Forget,
                 false,
                 Some(Settle),
             ),
             (
                 "data_is_not_ready",
                 |e| e.data_is_not_ready = Some(Default::default()),
-                Cached::Keep,
+                RegionCacheUpdate::Keep,
                 false,
                 Some(Settle),
             ),
             (
                 "region_not_initialized",
                 |e| e.region_not_initialized = Some(Default::default()),
-                Cached::Forget,
+                RegionCacheUpdate::Forget,
                 false,
                 Some(Settle),
             ),
             (
                 "recovery_in_progress",
                 |e| e.recovery_in_progress = Some(Default::default()),
-                Cached::Forget,
+                RegionCacheUpdate::Forget,
                 false,
                 Some(Busy),
             ),
             (
                 "flashback_in_progress",
                 |e| e.flashback_in_progress = Some(Default::default()),
-                Cached::Keep,
+                RegionCacheUpdate::Keep,
                 false,
                 None,
             ),
             (
                 "undetermined_result",
                 |e| e.undetermined_result = Some(Default::default()),
-                Cached::Forget,
+                RegionCacheUpdate::Forget,
                 false,
                 Some(Settle),
             ),
             (
                 "other_region_error",
                 |e| e.message = "raft: proposal dropped".into(),
-                Cached::Forget,
+                RegionCacheUpdate::Forget,
                 false,
                 Some(Settle),
             ),
@@ -510,8 +545,10 @@ mod tests {
                 (reason, &cached, forget_store)
             );
             match (&r.next, pause) {
-                (Next::Retry { pause, .. }, Some(expected)) => assert_eq!(*pause, expected, "{reason}"),
-                (Next::Fail(_), None) => {}
+                (RetryDecision::Retry { pause, .. }, Some(expected)) => {
+                    assert_eq!(*pause, expected, "{reason}")
+                }
+                (RetryDecision::Fail(_), None) => {}
                 other => panic!("{reason}: {other:?}"),
             }
         }
@@ -521,7 +558,7 @@ mod tests {
     fn non_retryable_errors_keep_their_error_class() {
         use ilmenite_base::ErrorClass::*;
         let class = |fill: Fill| match planned(fill).next {
-            Next::Fail(e) => e.class(),
+            RetryDecision::Fail(e) => e.class(),
             next => panic!("{next:?}"),
         };
         assert_eq!(class(|e| e.disk_full = Some(Default::default())), Resource);
@@ -535,7 +572,7 @@ mod tests {
     #[test]
     fn busy_backoff_follows_the_store_up_to_a_limit() {
         let least = |fill: Fill| match planned(fill).next {
-            Next::Retry { least, .. } => least.as_millis(),
+            RetryDecision::Retry { least, .. } => least.as_millis(),
             next => panic!("{next:?}"),
         };
         let busy: Fill = |e| {
@@ -556,25 +593,25 @@ mod tests {
 
     #[test]
     fn lost_response_has_unknown_outcome_but_rejection_does_not() {
-        let lost = Failure::Call(Status::unavailable("connection reset"));
+        let lost = RequestFailure::Call(Status::unavailable("connection reset"));
         assert!(lost.outcome_unknown());
         let r = plan(&lost, 4);
         assert_eq!(
             (r.reason, r.cached, r.forget_store),
-            ("unreachable", Cached::Forget, true)
+            ("unreachable", RegionCacheUpdate::Forget, true)
         );
         assert!(lost.error(4, 9).to_string().contains("store 4"));
 
         let mut e = Box::<errorpb::Error>::default();
         e.stale_command = Some(Default::default());
-        assert!(!Failure::Region(e.clone()).outcome_unknown());
+        assert!(!RequestFailure::Region(e.clone()).outcome_unknown());
         e.stale_command = None;
         e.undetermined_result = Some(Default::default());
-        assert!(Failure::Region(e).outcome_unknown());
+        assert!(RequestFailure::Region(e).outcome_unknown());
 
-        let unknown = Failure::Call(Status::unimplemented("?"));
+        let unknown = RequestFailure::Call(Status::unimplemented("?"));
         assert!(!unknown.outcome_unknown());
-        assert!(matches!(plan(&unknown, 1).next, Next::Fail(_)));
-        assert!(!Failure::NotSent(Error::Unavailable("no address".into())).outcome_unknown());
+        assert!(matches!(plan(&unknown, 1).next, RetryDecision::Fail(_)));
+        assert!(!RequestFailure::NotSent(Error::Unavailable("no address".into())).outcome_unknown());
     }
 }

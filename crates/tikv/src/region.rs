@@ -11,7 +11,7 @@ use ilmenite_proto::metapb::{self, Peer, RegionEpoch};
 use ilmenite_store::{Error, Result};
 use parking_lot::RwLock;
 
-use crate::backoff::{Backoff, Pause};
+use crate::backoff::{Backoff, BackoffReason};
 use crate::key;
 use crate::pd::{Pd, PdRegion};
 use crate::request::OF_STATEMENTS;
@@ -64,12 +64,12 @@ impl Region {
 }
 
 #[derive(Default)]
-struct Map {
+struct CachedRegionMap {
     by_start: BTreeMap<Bytes, Arc<Region>>,
     start_of: HashMap<u64, Bytes>,
 }
 
-impl Map {
+impl CachedRegionMap {
     fn at(&self, key: &[u8]) -> Option<&Arc<Region>> {
         let (_, region) = self
             .by_start
@@ -141,7 +141,7 @@ impl Map {
 
 pub(crate) struct RegionCache {
     pd: Arc<Pd>,
-    map: RwLock<Map>,
+    map: RwLock<CachedRegionMap>,
 }
 
 impl RegionCache {
@@ -195,7 +195,7 @@ impl RegionCache {
 
     async fn wait_for_pd(&self, key: &[u8], backoff: &mut Backoff) -> Result<()> {
         let why = Error::Unavailable(format!("PD reports no region with a leader for key {key:02x?}"));
-        backoff.wait(Pause::Settle, "no_region", why).await
+        backoff.wait(BackoffReason::Settle, "no_region", why).await
     }
 
     fn learn(&self, found: Option<PdRegion>) -> Option<Arc<Region>> {
@@ -301,9 +301,9 @@ impl RegionCache {
         of: impl Fn(&T) -> (Bytes, usize),
         batch_bytes: usize,
         backoff: &mut Backoff,
-    ) -> Result<Vec<Batch<T>>> {
+    ) -> Result<Vec<RegionBatch<T>>> {
         items.sort_by_cached_key(|item| of(item).0);
-        let mut batches: Vec<Batch<T>> = Vec::new();
+        let mut batches: Vec<RegionBatch<T>> = Vec::new();
         let mut bytes = 0;
         for item in items {
             let (key, size) = of(&item);
@@ -320,7 +320,7 @@ impl RegionCache {
                 _ => self.locate(&key, backoff).await?,
             };
             bytes = size;
-            batches.push(Batch {
+            batches.push(RegionBatch {
                 region,
                 items: vec![item],
             });
@@ -330,7 +330,7 @@ impl RegionCache {
 }
 
 /// Items whose keys all belong to one region.
-pub(crate) struct Batch<T> {
+pub(crate) struct RegionBatch<T> {
     pub region: Arc<Region>,
     pub items: Vec<T>,
 }
@@ -355,13 +355,13 @@ mod tests {
         })
     }
 
-    fn ids(map: &Map) -> Vec<u64> {
+    fn ids(map: &CachedRegionMap) -> Vec<u64> {
         map.by_start.values().map(|r| r.id).collect()
     }
 
     #[test]
     fn splits_and_merges_replace_what_they_overlap() {
-        let mut map = Map::default();
+        let mut map = CachedRegionMap::default();
         map.insert(region(1, "", "", 1));
         assert_eq!(map.at(b"m").unwrap().id, 1);
         // Split at `m`. The upper half keeps the region ID.
@@ -386,7 +386,7 @@ mod tests {
 
     #[test]
     fn region_lookup_by_end_key() {
-        let mut map = Map::default();
+        let mut map = CachedRegionMap::default();
         map.insert(region(1, "", "g", 1));
         map.insert(region(2, "g", "p", 1));
         map.insert(region(3, "p", "", 1));

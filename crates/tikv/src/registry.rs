@@ -12,7 +12,7 @@ use ilmenite_store::{Error, Result, Timestamp};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::flush::Flushed;
+use crate::flush::FlushState;
 
 /// The approximate memory used per lock in addition to its key.
 const LOCK_OVERHEAD_BYTES: usize = 160;
@@ -25,7 +25,7 @@ pub(crate) const TOO_OLD: &str = "the transaction exceeded the maximum transacti
 
 /// A pessimistic lock that a transaction holds.
 #[derive(Debug, Clone)]
-pub(crate) struct Held {
+pub(crate) struct HeldLock {
     pub for_update_ts: Timestamp,
     /// Whether the key had a value when it was locked. This cannot change while the lock is held.
     pub exists: bool,
@@ -39,14 +39,14 @@ pub(crate) struct Locks {
     /// The primary key. Every lock points to it, and other transactions check it to learn whether this
     /// transaction is alive.
     pub primary: Option<Bytes>,
-    pub keys: HashMap<Bytes, Held, RandomState>,
+    pub keys: HashMap<Bytes, HeldLock, RandomState>,
     bytes: usize,
     /// The reason why the transaction's locks are no longer valid, if they were lost.
     pub lost: Option<String>,
     /// The token that stops the heartbeat task.
     pub heartbeat: Option<CancellationToken>,
     /// The flush state, set once the transaction has flushed writes to the store.
-    pub flushed: Option<Flushed>,
+    pub flushed: Option<FlushState>,
 }
 
 impl Locks {
@@ -74,18 +74,18 @@ pub(crate) struct Txn {
 }
 
 /// A guard held while a caller waits for a commit. Dropping it marks the commit as abandoned.
-pub(crate) struct Waiting(Arc<Txn>);
+pub(crate) struct CommitWaitGuard(Arc<Txn>);
 
-impl Drop for Waiting {
+impl Drop for CommitWaitGuard {
     fn drop(&mut self) {
         self.0.abandoned.store(true, Ordering::Relaxed);
     }
 }
 
 impl Txn {
-    pub(crate) fn waiting(self: &Arc<Self>) -> Waiting {
+    pub(crate) fn waiting(self: &Arc<Self>) -> CommitWaitGuard {
         self.abandoned.store(false, Ordering::Relaxed);
-        Waiting(self.clone())
+        CommitWaitGuard(self.clone())
     }
 
     /// Fails if the caller has stopped waiting for the commit. An abandoned commit is not retried, so that it
@@ -250,7 +250,7 @@ impl Registry {
     }
 
     /// Registers the locks as held by the transaction and accounts for their memory.
-    pub(crate) fn hold(&self, txn: &Txn, locked: Vec<(Bytes, Held)>) {
+    pub(crate) fn hold(&self, txn: &Txn, locked: Vec<(Bytes, HeldLock)>) {
         let mut locks = txn.locks.lock();
         for (key, held) in locked {
             let bytes = key.len() + LOCK_OVERHEAD_BYTES;
@@ -284,8 +284,8 @@ impl Registry {
 mod tests {
     use super::*;
 
-    fn held() -> Held {
-        Held {
+    fn held() -> HeldLock {
+        HeldLock {
             for_update_ts: Timestamp(5),
             exists: false,
             ghost: false,

@@ -17,7 +17,7 @@ use ilmenite_proto::kvrpcpb::{
 };
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
-use crate::backoff::{Backoff, Pause};
+use crate::backoff::{Backoff, BackoffReason};
 use crate::cluster::Cluster;
 use crate::metrics::METRICS;
 use crate::outcome::Outcome;
@@ -29,7 +29,7 @@ const LITE_KEYS: u64 = 64;
 const BATCH_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Status {
+pub(crate) enum LockOwnerStatus {
     Ended(Outcome),
     Alive {
         left: Duration,
@@ -56,7 +56,7 @@ impl ReadView {
 
 /// The result of a writer's attempt to resolve a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Met {
+pub(crate) enum LockResolution {
     /// The lock was removed.
     Cleared,
     Alive {
@@ -105,9 +105,9 @@ impl Cluster {
         reader: Timestamp,
         force: bool,
         backoff: &mut Backoff,
-    ) -> Result<Status> {
+    ) -> Result<LockOwnerStatus> {
         if let Some(outcome) = self.outcomes.get(lock.lock_version) {
-            return Ok(Status::Ended(outcome));
+            return Ok(LockOwnerStatus::Ended(outcome));
         }
         let pessimistic = is_pessimistic(lock);
         let mut request = CheckTxnStatusRequest {
@@ -137,10 +137,10 @@ impl Cluster {
                     }
                     // Either the primary key's prewrite is still in flight or blocked by the caller, or the
                     // owner has released its primary pessimistic lock but not yet this lock.
-                    return Ok(Status::Alive { left, pushed: false });
+                    return Ok(LockOwnerStatus::Alive { left, pushed: false });
                 }
                 Some(e) if e.primary_mismatch.is_some() && pessimistic => {
-                    return Ok(Status::Ended(Outcome::RolledBack));
+                    return Ok(LockOwnerStatus::Ended(Outcome::RolledBack));
                 }
                 Some(e) => return Err(crate::key_error::to_error(*e, reader)),
             }
@@ -149,7 +149,7 @@ impl Cluster {
                 if for_good {
                     self.outcomes.put(lock.lock_version, outcome);
                 }
-                return Ok(Status::Ended(outcome));
+                return Ok(LockOwnerStatus::Ended(outcome));
             }
             let left = time_left(lock.lock_version, answer.lock_ttl, now);
             let primary = answer.lock_info.take();
@@ -157,18 +157,20 @@ impl Cluster {
                 match self.async_commit_outcome(&primary, backoff).await? {
                     Some(outcome) => {
                         self.outcomes.put(lock.lock_version, outcome);
-                        return Ok(Status::Ended(outcome));
+                        return Ok(LockOwnerStatus::Ended(outcome));
                     }
                     // One of the locks is not an async commit lock, so the transaction fell back to two-phase
                     // commit.
                     None => {
                         request.force_sync_commit = true;
-                        backoff.wait(Pause::Region, "async_commit", locked(lock)).await?;
+                        backoff
+                            .wait(BackoffReason::Region, "async_commit", locked(lock))
+                            .await?;
                         continue;
                     }
                 }
             }
-            return Ok(Status::Alive {
+            return Ok(LockOwnerStatus::Alive {
                 left,
                 pushed: answer.action() == Action::MinCommitTsPushed,
             });
@@ -187,8 +189,8 @@ impl Cluster {
         };
         let mut backoff = self.backoff("checking the outcome of a commit");
         match self.txn_status(&own, Timestamp::ZERO, true, &mut backoff).await {
-            Ok(Status::Ended(outcome)) => Ok(outcome),
-            Ok(Status::Alive { .. }) => Err(Error::Undetermined(
+            Ok(LockOwnerStatus::Ended(outcome)) => Ok(outcome),
+            Ok(LockOwnerStatus::Alive { .. }) => Err(Error::Undetermined(
                 "the store still reports the transaction as active after a forced rollback".into(),
             )),
             Err(e) => Err(Error::Undetermined(e.to_string())),
@@ -356,7 +358,7 @@ impl Cluster {
             count_met(status);
             let again = view.knows(start_ts);
             match status {
-                Status::Ended(outcome) => {
+                LockOwnerStatus::Ended(outcome) => {
                     // An ingest's locks may be older than committed versions of the same keys, so they cannot
                     // be read through. See `ingest::log`.
                     let may_be_ingest = outcome == Outcome::Committed(Timestamp(start_ts).next());
@@ -372,12 +374,12 @@ impl Cluster {
                         in_the_way = Some(first);
                     }
                 }
-                Status::Alive { pushed: true, .. } if !again => view.resolved.push(start_ts),
-                Status::Alive { .. } => in_the_way = Some(first),
+                LockOwnerStatus::Alive { pushed: true, .. } if !again => view.resolved.push(start_ts),
+                LockOwnerStatus::Alive { .. } => in_the_way = Some(first),
             }
         }
         match in_the_way {
-            Some(lock) => backoff.wait(Pause::Lock, "lock", locked(&lock)).await,
+            Some(lock) => backoff.wait(BackoffReason::Lock, "lock", locked(&lock)).await,
             None => Ok(()),
         }
     }
@@ -395,16 +397,20 @@ impl Cluster {
 
     /// Handles a lock that a write encountered. Removes the lock if its owner has ended, and does not wait
     /// for a live owner.
-    pub(crate) async fn meet_for_write(&self, lock: &LockInfo, backoff: &mut Backoff) -> Result<Met> {
+    pub(crate) async fn meet_for_write(
+        &self,
+        lock: &LockInfo,
+        backoff: &mut Backoff,
+    ) -> Result<LockResolution> {
         let status = self.txn_status(lock, Timestamp::ZERO, false, backoff).await?;
         count_met(status);
         match status {
-            Status::Ended(outcome) => {
+            LockOwnerStatus::Ended(outcome) => {
                 self.clear_locks(std::slice::from_ref(lock), outcome, backoff)
                     .await?;
-                Ok(Met::Cleared)
+                Ok(LockResolution::Cleared)
             }
-            Status::Alive { .. } => Ok(Met::Alive {
+            LockOwnerStatus::Alive { .. } => Ok(LockResolution::Alive {
                 start_ts: Timestamp(lock.lock_version),
                 pessimistic: is_pessimistic(lock),
             }),
@@ -412,11 +418,11 @@ impl Cluster {
     }
 }
 
-fn count_met(status: Status) {
+fn count_met(status: LockOwnerStatus) {
     let outcome = match status {
-        Status::Ended(Outcome::Committed(_)) => "committed",
-        Status::Ended(Outcome::RolledBack) => "rolled_back",
-        Status::Alive { .. } => "alive",
+        LockOwnerStatus::Ended(Outcome::Committed(_)) => "committed",
+        LockOwnerStatus::Ended(Outcome::RolledBack) => "rolled_back",
+        LockOwnerStatus::Alive { .. } => "alive",
     };
     METRICS.locks_met.with_label_values(&[outcome]).inc();
 }

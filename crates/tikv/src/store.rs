@@ -7,8 +7,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_store::{
-    CommitRequest, GcHold, Ingest, KeyRange, LockRequest, Region, Result, Scan, ScanOptions, Stage, Store,
-    Timestamp,
+    CommitRequest, GcHold, Ingest, KeyRange, LockRequest, Region, Result, Scan, ScanOptions, StagedWrites,
+    Store, Timestamp,
 };
 
 use crate::channel::Dialer;
@@ -161,9 +161,9 @@ impl Store for TikvStore {
     }
 
     /// Returns a stage only if `whole` is set, because TiKV cannot undo part of a pipelined transaction.
-    fn stage(&self, start_ts: Timestamp, whole: bool) -> Option<Box<dyn Stage>> {
+    fn stage(&self, start_ts: Timestamp, whole: bool) -> Option<Box<dyn StagedWrites>> {
         let stage = || TikvStage::new(self.engine.clone(), self.gc.clone(), start_ts);
-        whole.then(|| Box::new(stage()) as Box<dyn Stage>)
+        whole.then(|| Box::new(stage()) as Box<dyn StagedWrites>)
     }
 
     async fn regions(&self, range: &KeyRange) -> Result<Vec<Region>> {

@@ -8,19 +8,19 @@ use parking_lot::Mutex;
 use crate::PemFiles;
 
 /// A file's modification time and length, or `None` if the file is missing.
-type Written = Option<(SystemTime, u64)>;
+type FileStamp = Option<(SystemTime, u64)>;
 
-pub struct Fresh<T> {
+pub struct ReloadableTls<T> {
     files: PemFiles,
     make: fn(&PemFiles) -> Result<T, String>,
-    current: Mutex<(Arc<T>, Vec<Written>)>,
+    current: Mutex<(Arc<T>, Vec<FileStamp>)>,
 }
 
-impl<T> Fresh<T> {
+impl<T> ReloadableTls<T> {
     pub fn new(files: PemFiles, make: fn(&PemFiles) -> Result<T, String>) -> Result<Self, String> {
         let written = written(&files);
         let current = Mutex::new((Arc::new(make(&files)?), written));
-        Ok(Fresh { files, make, current })
+        Ok(ReloadableTls { files, make, current })
     }
 
     /// Returns the value for a new connection, after reloading any changed files. If the new files are
@@ -56,7 +56,7 @@ impl<T> Fresh<T> {
     }
 }
 
-fn written(files: &PemFiles) -> Vec<Written> {
+fn written(files: &PemFiles) -> Vec<FileStamp> {
     let of = |path| {
         let file = std::fs::metadata(path).ok()?;
         Some((file.modified().ok()?, file.len()))
@@ -83,9 +83,9 @@ mod tests {
             ca: None,
         };
         let shown = |files: &PemFiles| Ok(files.identity()?.ok_or("none")?.0);
-        assert!(Fresh::new(files.clone(), shown).is_err());
+        assert!(ReloadableTls::new(files.clone(), shown).is_err());
         let first = write("first");
-        let fresh = Fresh::new(files, shown).unwrap();
+        let fresh = ReloadableTls::new(files, shown).unwrap();
         assert_eq!(*fresh.get(), std::slice::from_ref(&first));
         std::fs::write(path("cert"), "nothing").unwrap();
         assert_eq!(*fresh.get(), [first]);

@@ -1,4 +1,4 @@
-//! Builds TLS server and client configurations from PEM files. `Fresh` reloads a configuration when its files
+//! Builds TLS server and client configurations from PEM files. `ReloadableTls` reloads a configuration when its files
 //! are replaced.
 
 mod fresh;
@@ -13,7 +13,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-pub use fresh::Fresh;
+pub use fresh::ReloadableTls;
 
 /// The paths of the PEM files for one TLS endpoint.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub struct PemFiles {
 pub type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
 /// A server's policy on client certificates.
-pub enum Clients {
+pub enum ClientCertPolicy {
     ShowNothing,
     /// A client certificate is verified if presented, but is not required.
     MayShow(RootCertStore),
@@ -77,15 +77,15 @@ impl PemFiles {
     }
 }
 
-pub fn server_config((chain, key): Identity, clients: Clients) -> Result<ServerConfig, String> {
+pub fn server_config((chain, key): Identity, clients: ClientCertPolicy) -> Result<ServerConfig, String> {
     let builder = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|e| e.to_string())?;
     let verifier = |roots| WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
     let verifier = match clients {
-        Clients::ShowNothing => None,
-        Clients::MayShow(roots) => Some(verifier(roots).allow_unauthenticated().build()),
-        Clients::MustShow(roots) => Some(verifier(roots).build()),
+        ClientCertPolicy::ShowNothing => None,
+        ClientCertPolicy::MayShow(roots) => Some(verifier(roots).allow_unauthenticated().build()),
+        ClientCertPolicy::MustShow(roots) => Some(verifier(roots).build()),
     };
     let builder = match verifier {
         None => builder.with_no_client_auth(),

@@ -228,7 +228,7 @@ fn hex(text: &str) -> Result<u32, std::num::ParseIntError> {
     u32::from_str_radix(text, 16)
 }
 
-/// Writes a weight file in the format documented at `Table::read` in the library.
+/// Writes a weight file in the format documented at `WeightTable::read` in the library.
 fn write(name: &str, level: &Level) -> Result<(), Box<dyn Error>> {
     let mut out = Vec::new();
     let (mut next, mut last) = (0, 0);

@@ -29,7 +29,7 @@ pub enum Values {
         kind: TimeKind,
         fsp: u8,
     },
-    Text(Texts),
+    Text(StringVector),
     /// The fallback for mixed types and for types without a specialized vector. NULLs are stored inline.
     Datums(Vec<Datum>),
 }
@@ -40,13 +40,13 @@ const MAX_TEXTS: usize = 16 << 20;
 
 /// A vector of strings, stored as slices of one buffer.
 #[derive(Debug, Clone, Default)]
-pub struct Texts {
+pub struct StringVector {
     pub data: Bytes,
     /// The start and end offset of each string in `data`.
     pub places: Vec<(u32, u32)>,
 }
 
-impl Texts {
+impl StringVector {
     #[inline]
     pub fn get(&self, at: usize) -> &[u8] {
         let (start, end) = self.places[at];
@@ -56,9 +56,9 @@ impl Texts {
 
 /// The location of a row in a chunked column, as (chunk index, row index). [`NO_ROW`] stands for a row of
 /// NULLs.
-pub type Place = (u32, u32);
+pub type ChunkRowIndex = (u32, u32);
 
-pub const NO_ROW: Place = (u32::MAX, u32::MAX);
+pub const NO_ROW: ChunkRowIndex = (u32::MAX, u32::MAX);
 
 impl Column {
     pub fn new(values: Values) -> Column {
@@ -231,7 +231,7 @@ impl Column {
                 kind: *kind,
                 fsp: *fsp,
             },
-            Values::Text(texts) => Values::Text(Texts {
+            Values::Text(texts) => Values::Text(StringVector {
                 data: texts.data.clone(),
                 places: of(&texts.places, rows),
             }),
@@ -245,7 +245,7 @@ impl Column {
     }
 
     /// Builds a column from the rows at `places` in the chunks `pieces`.
-    pub fn gather(pieces: &[&Column], places: &[Place]) -> Column {
+    pub fn gather(pieces: &[&Column], places: &[ChunkRowIndex]) -> Column {
         let form = pieces.iter().find(|piece| !piece.is_empty());
         let alike = |other: &&Column| form.is_some_and(|form| form.values.has_form_of(&other.values));
         let fits = || match form.map(|form| &form.values) {
@@ -253,7 +253,7 @@ impl Column {
             _ => true,
         };
         if !pieces.iter().filter(|piece| !piece.is_empty()).all(alike) || !fits() {
-            let datum = |place: &Place| match *place {
+            let datum = |place: &ChunkRowIndex| match *place {
                 NO_ROW => Datum::Null,
                 (piece, at) => pieces[piece as usize].datum(at as usize),
             };
@@ -395,7 +395,7 @@ impl Values {
                 kind: time.kind(),
                 fsp: time.fsp(),
             },
-            Datum::Bytes(_) => Values::Text(Texts::default()),
+            Datum::Bytes(_) => Values::Text(StringVector::default()),
             _ => Values::Datums(Vec::new()),
         }
     }
@@ -409,27 +409,27 @@ impl Values {
     }
 }
 
-fn text_at<'a>(pieces: &[&'a Column], place: &Place) -> &'a [u8] {
+fn text_at<'a>(pieces: &[&'a Column], place: &ChunkRowIndex) -> &'a [u8] {
     match pieces.get(place.0 as usize).map(|piece| &piece.values) {
         Some(Values::Text(texts)) => texts.get(place.1 as usize),
         _ => &[],
     }
 }
 
-fn text_bytes(pieces: &[&Column], places: &[Place]) -> usize {
+fn text_bytes(pieces: &[&Column], places: &[ChunkRowIndex]) -> usize {
     places.iter().map(|place| text_at(pieces, place).len()).sum()
 }
 
-fn gathered_texts(pieces: &[&Column], places: &[Place]) -> Texts {
+fn gathered_texts(pieces: &[&Column], places: &[ChunkRowIndex]) -> StringVector {
     if let [only] = pieces
         && let Values::Text(texts) = &only.values
     {
         // With a single source chunk, the result can share its buffer.
-        let place = |place: &Place| match *place {
+        let place = |place: &ChunkRowIndex| match *place {
             NO_ROW => (0, 0),
             (_, at) => texts.places[at as usize],
         };
-        return Texts {
+        return StringVector {
             data: texts.data.clone(),
             places: places.iter().map(place).collect(),
         };
@@ -443,7 +443,7 @@ fn gathered_texts(pieces: &[&Column], places: &[Place]) -> Texts {
             (start, data.len() as u32)
         })
         .collect();
-    Texts {
+    StringVector {
         data: data.into(),
         places,
     }

@@ -95,7 +95,7 @@ impl FieldFlags {
 
 /// The full type of a column or of an expression's result. Cloning it does not allocate.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(try_from = "Stored", into = "Stored")]
+#[serde(try_from = "StoredFieldType", into = "StoredFieldType")]
 pub struct FieldType {
     pub tp: TypeCode,
     pub flags: FieldFlags,
@@ -115,7 +115,7 @@ pub struct FieldType {
 
 /// The serialized form of a column type in schema JSON, with TiDB's field names.
 #[derive(Serialize, Deserialize)]
-struct Stored {
+struct StoredFieldType {
     #[serde(rename = "Tp")]
     tp: TypeCode,
     #[serde(rename = "Flag", default)]
@@ -147,10 +147,10 @@ struct Stored {
     first_weights: bool,
 }
 
-impl TryFrom<Stored> for FieldType {
+impl TryFrom<StoredFieldType> for FieldType {
     type Error = &'static str;
 
-    fn try_from(stored: Stored) -> Result<Self, Self::Error> {
+    fn try_from(stored: StoredFieldType) -> Result<Self, Self::Error> {
         if stored.binary_elems.is_some_and(|all| all.contains(&true)) {
             return Err("ENUM or SET members given as binary literals are not supported");
         }
@@ -172,9 +172,9 @@ impl TryFrom<Stored> for FieldType {
     }
 }
 
-impl From<FieldType> for Stored {
+impl From<FieldType> for StoredFieldType {
     fn from(ty: FieldType) -> Self {
-        Stored {
+        StoredFieldType {
             tp: ty.tp,
             flags: ty.flags,
             flen: match ty.flen {

@@ -19,12 +19,12 @@ const NICENESS: i32 = 10;
 
 /// An async runtime whose threads are low-priority background threads. Dropping it cancels the tasks that are
 /// still running.
-pub struct Background {
+pub struct BackgroundRuntime {
     /// The runtime. It is `None` only during `drop`.
     runtime: Option<Runtime>,
 }
 
-impl Background {
+impl BackgroundRuntime {
     /// Creates a runtime with `threads` worker threads, all named `name`.
     pub fn new(name: &str, threads: usize) -> io::Result<Self> {
         let priority = Priority::lower(NICENESS);
@@ -37,7 +37,7 @@ impl Background {
             })
             .enable_all()
             .build()?;
-        Ok(Background {
+        Ok(BackgroundRuntime {
             runtime: Some(runtime),
         })
     }
@@ -62,7 +62,7 @@ impl Background {
     }
 }
 
-impl Drop for Background {
+impl Drop for BackgroundRuntime {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             // Do not wait for the runtime's threads, because `drop` may run on another runtime's thread,
@@ -83,7 +83,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn only_subtasks_and_their_spawned_threads_get_a_lower_priority() {
         let usual = niceness();
-        let background = Background::new("subtask", 2).unwrap();
+        let background = BackgroundRuntime::new("subtask", 2).unwrap();
         for _ in 0..3 {
             let inside = background.start(async {
                 let spawned = tokio::spawn(async { niceness() }).await.unwrap();

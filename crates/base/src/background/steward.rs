@@ -36,14 +36,14 @@ const LONGEST_RESPITE: u32 = 256;
 
 /// A handle for registering threads with the watchdog and waking it. The watchdog never blocks on the
 /// channel, because that takes a lock that a starving thread may hold.
-struct Door {
+struct WatchdogHandle {
     enrolled: Sender<Weak<Thread>>,
     steward: std::thread::Thread,
 }
 
 /// The watchdog's handle. It is `None` if the watchdog thread failed to start, in which case thread placement
 /// is left to the OS.
-static DOOR: OnceLock<Option<Door>> = OnceLock::new();
+static DOOR: OnceLock<Option<WatchdogHandle>> = OnceLock::new();
 static HAS_WORKED: AtomicBool = AtomicBool::new(false);
 static IS_RESTING: AtomicBool = AtomicBool::new(true);
 static ARE_OF_IDLE_CLASS: AtomicBool = AtomicBool::new(false);
@@ -62,8 +62,8 @@ pub fn start_steward() {
         crate::processors::count();
         let (enrolled, heard) = mpsc::channel();
         let thread = std::thread::Builder::new().name("steward".into());
-        match thread.spawn(move || Steward::new().run(&heard)) {
-            Ok(started) => Some(Door {
+        match thread.spawn(move || StarvationWatchdog::new().run(&heard)) {
+            Ok(started) => Some(WatchdogHandle {
                 enrolled,
                 steward: started.thread().clone(),
             }),
@@ -115,23 +115,23 @@ pub(super) fn at_work() -> bool {
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-struct Place {
+struct ThreadPlacement {
     leaves_a_processor: bool,
     is_of_idle_class: bool,
 }
 
-struct Ward {
+struct WatchedThread {
     thread: Weak<Thread>,
     /// The placement last applied, or `None` if the thread still has the placement inherited from its parent.
-    place: Option<Place>,
+    place: Option<ThreadPlacement>,
     processor_time: Duration,
     /// Whether the thread had run, or was runnable, at the last poll.
     is_awake: bool,
 }
 
-impl Ward {
-    fn new(thread: Weak<Thread>) -> Ward {
-        Ward {
+impl WatchedThread {
+    fn new(thread: Weak<Thread>) -> WatchedThread {
+        WatchedThread {
             thread,
             place: None,
             processor_time: Duration::ZERO,
@@ -148,10 +148,10 @@ impl Ward {
     }
 }
 
-struct Steward {
-    wards: Vec<Ward>,
+struct StarvationWatchdog {
+    wards: Vec<WatchedThread>,
     may_use_idle_class: bool,
-    hunger: Hunger,
+    hunger: StarvationTracker,
     /// The start of the current measurement window, and the statement count at that time.
     counted: (Instant, u64),
     are_many: bool,
@@ -159,8 +159,8 @@ struct Steward {
     worked: Option<Instant>,
 }
 
-impl Steward {
-    fn new() -> Steward {
+impl StarvationWatchdog {
+    fn new() -> StarvationWatchdog {
         let may_use_idle_class = may_use_idle_class();
         if !may_use_idle_class {
             tracing::info!(
@@ -168,10 +168,10 @@ impl Steward {
                  more than necessary; allow it with `ulimit -e 20` or systemd's LimitNICE=+0"
             );
         }
-        Steward {
+        StarvationWatchdog {
             wards: Vec::new(),
             may_use_idle_class,
-            hunger: Hunger::default(),
+            hunger: StarvationTracker::default(),
             counted: (Instant::now(), statements()),
             are_many: false,
             looked: Instant::now(),
@@ -183,9 +183,9 @@ impl Steward {
         // Keep the watchdog itself off the reserved CPU. A failure only means that it occasionally delays a
         // statement.
         let _ = processors(true).and_then(|others| Thread::current().run_on(&others));
-        let mut place = Place::default();
+        let mut place = ThreadPlacement::default();
         loop {
-            self.wards.extend(heard.try_iter().map(Ward::new));
+            self.wards.extend(heard.try_iter().map(WatchedThread::new));
             if self.worked.is_none() || self.looked.elapsed() >= LOOK {
                 place = self.look(place);
             }
@@ -198,7 +198,7 @@ impl Steward {
 
     /// Samples the statement rate and checks for starvation. Returns the new placement for background
     /// threads.
-    fn look(&mut self, so_far: Place) -> Place {
+    fn look(&mut self, so_far: ThreadPlacement) -> ThreadPlacement {
         let now = Instant::now();
         let passed = now - std::mem::replace(&mut self.looked, now);
         let (since, before) = self.counted;
@@ -216,7 +216,7 @@ impl Steward {
         let are_fed = self.hunger.look(is_wanting);
         // No thread may stay in the idle class while the watchdog polls at its slow rate.
         let step_aside = self.are_many && self.worked.is_some();
-        Place {
+        ThreadPlacement {
             leaves_a_processor: step_aside,
             is_of_idle_class: step_aside && self.may_use_idle_class && are_fed,
         }
@@ -225,7 +225,7 @@ impl Steward {
     /// Returns whether background threads are starving: a runnable thread got no CPU time since the last
     /// poll, or all threads together got too little while one is runnable.
     fn is_wanting(&mut self, passed: Duration) -> bool {
-        let gains: Vec<Duration> = self.wards.iter_mut().map(Ward::gain).collect();
+        let gains: Vec<Duration> = self.wards.iter_mut().map(WatchedThread::gain).collect();
         let is_little = gains.iter().sum::<Duration>() < passed.mul_f64(LEAST_SHARE);
         let mut is_wanting = false;
         for (ward, gain) in self.wards.iter_mut().zip(gains) {
@@ -239,7 +239,7 @@ impl Steward {
         is_wanting
     }
 
-    fn put(&mut self, place: Place) {
+    fn put(&mut self, place: ThreadPlacement) {
         self.wards.retain(|ward| ward.thread.strong_count() > 0);
         for ward in &mut self.wards {
             let (Some(thread), true) = (ward.thread.upgrade(), ward.place != Some(place)) else {
@@ -278,7 +278,7 @@ fn may_use_idle_class() -> bool {
 
 /// Tracks starvation across polls, and decides when background threads may use the idle scheduling class.
 #[derive(Debug, Default)]
-struct Hunger {
+struct StarvationTracker {
     was_wanting: bool,
     /// The remaining polls of the current period in the normal scheduling class. `respite` is that period's
     /// full length, and `fed` counts the polls since it ended.
@@ -287,7 +287,7 @@ struct Hunger {
     fed: u32,
 }
 
-impl Hunger {
+impl StarvationTracker {
     /// Records one poll and returns whether threads may use the idle class. Starvation counts only if two
     /// consecutive polls see it, because a single poll may catch a thread that has just woken up.
     fn look(&mut self, is_wanting: bool) -> bool {
@@ -313,7 +313,7 @@ mod tests {
 
     /// Simulates repeated starvation on a machine that is never idle. Returns the number of polls spent in
     /// the normal class after each starvation.
-    fn respites(hunger: &mut Hunger, times: usize) -> Vec<usize> {
+    fn respites(hunger: &mut StarvationTracker, times: usize) -> Vec<usize> {
         let respite = |_| {
             while hunger.look(true) {}
             1 + std::iter::repeat_with(|| hunger.look(false))
@@ -325,7 +325,7 @@ mod tests {
 
     #[test]
     fn repeated_starvation_extends_the_time_in_the_normal_class() {
-        let mut hunger = Hunger::default();
+        let mut hunger = StarvationTracker::default();
         assert!((0..20).all(|look| hunger.look(look % 2 == 0)), "once is chance");
         assert_eq!(respites(&mut hunger, 8), [4, 8, 16, 32, 64, 128, 256, 256]);
         assert!((0..10).all(|_| hunger.look(false)));
@@ -335,13 +335,13 @@ mod tests {
     #[test]
     fn background_threads_leave_one_cpu_free_only_under_heavy_load() {
         std::thread::spawn(|| {
-            let (mut steward, thread) = (Steward::new(), Arc::new(Thread::current()));
-            steward.wards.push(Ward::new(Arc::downgrade(&thread)));
+            let (mut steward, thread) = (StarvationWatchdog::new(), Arc::new(Thread::current()));
+            steward.wards.push(WatchedThread::new(Arc::downgrade(&thread)));
             let mut after = |statements: u32, ago: Duration| {
                 steward.counted = (Instant::now() - ago, super::statements());
                 (0..statements).for_each(|_| crate::background::note_statement());
                 steward.worked = Some(Instant::now());
-                let place = steward.look(Place::default());
+                let place = steward.look(ThreadPlacement::default());
                 steward.put(place);
                 let processors = rustix::thread::sched_getaffinity(None).unwrap();
                 (processors, thread.is_of_usual_class())
@@ -376,9 +376,9 @@ mod tests {
                 tell.send(Thread::current()).unwrap();
                 spin();
             });
-            let (mut steward, thread) = (Steward::new(), Arc::new(told.recv().unwrap()));
-            steward.wards.push(Ward::new(Arc::downgrade(&thread)));
-            let mut place = Place::default();
+            let (mut steward, thread) = (StarvationWatchdog::new(), Arc::new(told.recv().unwrap()));
+            steward.wards.push(WatchedThread::new(Arc::downgrade(&thread)));
+            let mut place = ThreadPlacement::default();
             let is_taken_back = (0..200).any(|_| {
                 (steward.counted.0, steward.worked) = (Instant::now(), Some(Instant::now()));
                 steward.are_many = true;

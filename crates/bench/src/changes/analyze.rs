@@ -10,7 +10,7 @@ use super::table::Table;
 use crate::peers::Ilmenite;
 use crate::report;
 use crate::stats::spread;
-use crate::under_load::Phase;
+use crate::under_load::ClientPhaseStats;
 use crate::workload::Index;
 
 #[derive(Debug, Args)]
@@ -76,7 +76,7 @@ async fn turn(
     built: &Table<'_>,
     rate: f64,
     meanwhile: impl Future<Output = Result<(), String>>,
-) -> Result<Phase, String> {
+) -> Result<ClientPhaseStats, String> {
     let clients = used.clients(Some(rate)).await?;
     let has_ended = Cell::new(false);
     let measured = async {

@@ -22,7 +22,7 @@ use crate::{process, report};
 #[derive(Debug, Args)]
 pub(crate) struct ChangesArgs {
     #[command(subcommand)]
-    what: What,
+    what: ChangesCommand,
 
     /// The server binary to measure [default: `ilmenite` in this program's directory]
     #[arg(long, value_name = "PATH", global = true)]
@@ -38,7 +38,7 @@ pub(crate) struct ChangesArgs {
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum ChangesCommand {
     /// Compare EXPLAIN's estimates with the actual cost of 30 index builds
     Estimates(estimates::EstimatesArgs),
     /// Measure client latency during throttled index builds, and the accuracy of their progress reports
@@ -71,12 +71,12 @@ pub(crate) async fn run(args: &ChangesArgs) -> Result<(), String> {
             server.add_node().await?;
         }
         match &args.what {
-            What::Estimates(args) => estimates::run(&server, args).await,
-            What::Pacing(args) => pacing::run(&server, args).await,
-            What::Undo(args) => undo::run(&server, args).await,
-            What::Soak(args) => soak::run(&server, args).await,
-            What::Viewers(args) => viewers::run(&server, args).await,
-            What::Analyze(args) => analyze::run(&server, args).await,
+            ChangesCommand::Estimates(args) => estimates::run(&server, args).await,
+            ChangesCommand::Pacing(args) => pacing::run(&server, args).await,
+            ChangesCommand::Undo(args) => undo::run(&server, args).await,
+            ChangesCommand::Soak(args) => soak::run(&server, args).await,
+            ChangesCommand::Viewers(args) => viewers::run(&server, args).await,
+            ChangesCommand::Analyze(args) => analyze::run(&server, args).await,
         }
     };
     let result = tokio::select! {

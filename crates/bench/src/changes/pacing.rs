@@ -13,12 +13,12 @@ use ilmenite_base::background;
 use mysql_async::prelude::Queryable;
 
 use super::table::Table;
-use super::watch::Watched;
+use super::watch::ObservedBuild;
 use crate::peers::{Engine, Ilmenite};
 use crate::process::say;
 use crate::report;
 use crate::stats::spread;
-use crate::under_load::Phase;
+use crate::under_load::ClientPhaseStats;
 use crate::workload::Index;
 
 #[derive(Debug, Args)]
@@ -49,14 +49,14 @@ enum Load {
 /// The duration of each client phase that runs without an index build.
 const WITHOUT: Duration = Duration::from_secs(5);
 
-struct Round {
+struct PacingRound {
     alone_seconds: f64,
-    without: Phase,
-    with: Phase,
-    built: Watched,
+    without: ClientPhaseStats,
+    with: ClientPhaseStats,
+    built: ObservedBuild,
     /// The result of `beside_a_loop`. `None` if the clients saturate the machine and leave no CPU for the
     /// loop.
-    limit: Option<(Phase, f64)>,
+    limit: Option<(ClientPhaseStats, f64)>,
 }
 
 pub(super) async fn run(server: &Ilmenite, args: &PacingArgs) -> Result<String, String> {
@@ -73,7 +73,7 @@ pub(super) async fn run(server: &Ilmenite, args: &PacingArgs) -> Result<String, 
         for _ in 0..args.runs {
             rounds.push(round(&table, load, args.target).await?);
         }
-        let of = |figure: &dyn Fn(&Round) -> f64| spread(rounds.iter().map(figure));
+        let of = |figure: &dyn Fn(&PacingRound) -> f64| spread(rounds.iter().map(figure));
         let is_monotone = rounds.iter().all(|round| round.built.is_monotone());
         let figures = [
             ("p99 without a build, ms", of(&|r| r.without.p99_ms)),
@@ -119,7 +119,7 @@ pub(super) async fn run(server: &Ilmenite, args: &PacingArgs) -> Result<String, 
     Ok(report::table(&header, &lines))
 }
 
-async fn round(table: &Table<'_>, load: Load, target: f64) -> Result<Round, String> {
+async fn round(table: &Table<'_>, load: Load, target: f64) -> Result<PacingRound, String> {
     table.server.set("ilmenite_ddl_target_p99_ms", "0").await?;
     table.settle().await;
     let alone_seconds = table.build(Index::K).await?.seconds;
@@ -146,7 +146,7 @@ async fn round(table: &Table<'_>, load: Load, target: f64) -> Result<Round, Stri
         Load::All => None,
     };
     let after = table.work_for(WITHOUT, rate).await?;
-    let without = Phase {
+    let without = ClientPhaseStats {
         transactions_per_s: before.transactions_per_s.midpoint(after.transactions_per_s),
         p99_ms: before.p99_ms.midpoint(after.p99_ms),
         max_ms: before.max_ms.max(after.max_ms),
@@ -156,7 +156,7 @@ async fn round(table: &Table<'_>, load: Load, target: f64) -> Result<Round, Stri
          {before:.2?}, during: {with:.2?}, after: {after:.2?}",
         built.seconds
     ));
-    Ok(Round {
+    Ok(PacingRound {
         alone_seconds,
         without,
         with,
@@ -170,7 +170,7 @@ async fn round(table: &Table<'_>, load: Load, target: f64) -> Result<Round, Stri
 /// memory, disk or locks.
 ///
 /// Returns the clients' throughput and latency, and the fraction of one CPU that the thread received.
-async fn beside_a_loop(table: &Table<'_>, rate: Option<f64>) -> Result<(Phase, f64), String> {
+async fn beside_a_loop(table: &Table<'_>, rate: Option<f64>) -> Result<(ClientPhaseStats, f64), String> {
     background::start_steward();
     let (stop, stops) = mpsc::channel::<()>();
     let computing = std::thread::spawn(move || {

@@ -11,7 +11,7 @@ use super::table::Table;
 use crate::peers::{Engine, Ilmenite, Peer};
 use crate::process::{self, say};
 use crate::report::{self, figure};
-use crate::under_load::{Clients, Phase};
+use crate::under_load::{ClientPhaseStats, Clients};
 use crate::workload::Index;
 
 #[derive(Debug, Args)]
@@ -32,8 +32,8 @@ const MINUTE: Duration = Duration::from_secs(60);
 const INDEXES: [Index; 3] = [Index::K, Index::C, Index::Composite];
 
 #[derive(Clone, Copy, Default)]
-struct Minute {
-    clients: Phase,
+struct MinuteStats {
+    clients: ClientPhaseStats,
     /// The number of completed builds, and the progress percentage of the running build.
     builds: (u32, f64),
     resident_bytes: u64,
@@ -86,7 +86,7 @@ async fn work(
     rate: f64,
     count: u32,
     built: &Cell<u32>,
-) -> Result<(Vec<Minute>, Clients), String> {
+) -> Result<(Vec<MinuteStats>, Clients), String> {
     let mut conn = table.server.address()?.connect(None).await?;
     let sql = "SELECT IFNULL(MAX(PROGRESS), 0) FROM information_schema.ddl_jobs WHERE END_TIME IS NULL";
     let (mut minutes, mut clients) = (Vec::new(), table.clients(Some(rate)).await?);
@@ -97,7 +97,7 @@ async fn work(
         let next = table.clients(Some(rate)).await?;
         let phase = std::mem::replace(&mut clients, next).stop().await?;
         let percent: Option<f64> = conn.query_first(sql).await.map_err(|e| format!("{sql}: {e}"))?;
-        let minute = Minute {
+        let minute = MinuteStats {
             clients: phase,
             builds: (built.get(), percent.unwrap_or(0.0)),
             resident_bytes: process::resident_bytes(&table.server.pids()),
@@ -112,7 +112,7 @@ async fn work(
     Ok((minutes, clients))
 }
 
-fn lines(minutes: &[Minute]) -> String {
+fn lines(minutes: &[MinuteStats]) -> String {
     let header = [
         "minute",
         "transactions/s",
@@ -121,7 +121,7 @@ fn lines(minutes: &[Minute]) -> String {
         "builds done",
         "resident, MiB",
     ];
-    let line = |(nth, minute): (u32, &Minute)| {
+    let line = |(nth, minute): (u32, &MinuteStats)| {
         vec![
             nth.to_string(),
             figure(minute.clients.transactions_per_s),
@@ -135,7 +135,7 @@ fn lines(minutes: &[Minute]) -> String {
     report::table(&header.map(String::from), &lines)
 }
 
-fn faults(minutes: &[Minute], longest_ms: f64) -> Vec<String> {
+fn faults(minutes: &[MinuteStats], longest_ms: f64) -> Vec<String> {
     let (mut faults, mut before) = (Vec::new(), (0, 0.0));
     for (nth, minute) in (1u32..).zip(minutes) {
         let ms = minute.clients.max_ms;
@@ -153,13 +153,13 @@ fn faults(minutes: &[Minute], longest_ms: f64) -> Vec<String> {
 #[cfg(test)]
 #[test]
 fn slow_statements_and_stalled_builds_are_reported() {
-    let minute = |max_ms, builds| Minute {
-        clients: Phase {
+    let minute = |max_ms, builds| MinuteStats {
+        clients: ClientPhaseStats {
             max_ms,
-            ..Phase::default()
+            ..ClientPhaseStats::default()
         },
         builds,
-        ..Minute::default()
+        ..MinuteStats::default()
     };
     let minutes = [
         minute(1000.0, (0, 40.0)),

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use ilmenite_base::processors::Busy;
+use ilmenite_base::processors::CpuUsage;
 
 use crate::peers::{DATABASE, Ilmenite, Peer, mysql};
 use crate::process::{self, say};
 use crate::run::SETTLE;
-use crate::under_load::{Clients, Phase};
+use crate::under_load::{ClientPhaseStats, Clients};
 use crate::workload::Index;
 use crate::{data, report};
 
@@ -57,7 +57,11 @@ impl<'a> Table<'a> {
         Clients::start(&self.server.addresses(), &self.name, self.rows, THREADS, rate).await
     }
 
-    pub(super) async fn work_for(&self, time: Duration, rate: Option<f64>) -> Result<Phase, String> {
+    pub(super) async fn work_for(
+        &self,
+        time: Duration,
+        rate: Option<f64>,
+    ) -> Result<ClientPhaseStats, String> {
         let clients = self.clients(rate).await?;
         tokio::time::sleep(time).await;
         clients.stop().await
@@ -69,7 +73,7 @@ impl<'a> Table<'a> {
         let mut rate = self.work_for(TRY, None).await?.transactions_per_s / 2.0;
         let mut share = 0.0;
         for _ in 0..6 {
-            let mut busy = Busy::from_now();
+            let mut busy = CpuUsage::from_now();
             self.work_for(TRY, Some(rate)).await?;
             share = busy.share().ok_or("cannot read CPU utilization on this system")?;
             if (0.47..0.53).contains(&share) {

@@ -12,21 +12,21 @@ use crate::workload::Index;
 
 const LOOK: Duration = Duration::from_millis(200);
 
-pub(super) struct Watched {
+pub(super) struct ObservedBuild {
     pub seconds: f64,
     /// The job's final record, from the HTTP API.
     pub job: Value,
-    looks: Vec<Look>,
+    looks: Vec<ProgressPoll>,
 }
 
-struct Look {
+struct ProgressPoll {
     at_seconds: f64,
     percent: f64,
     eta_seconds: Option<f64>,
 }
 
 impl Table<'_> {
-    pub(super) async fn build(&self, index: Index) -> Result<Watched, String> {
+    pub(super) async fn build(&self, index: Index) -> Result<ObservedBuild, String> {
         let mut conn = self.server.address()?.connect(Some(DATABASE)).await?;
         mysql::run(&mut conn, "SET ilmenite_ddl_async = ON").await?;
         let (began, sql) = (Instant::now(), index.add_mysql(&self.name, ""));
@@ -42,7 +42,7 @@ impl Table<'_> {
         if !job["error"].is_null() {
             return Err(format!("{sql}: {}", job["error"]));
         }
-        Ok(Watched { seconds, job, looks })
+        Ok(ObservedBuild { seconds, job, looks })
     }
 
     async fn job(&self, id: i64) -> Result<Value, String> {
@@ -50,11 +50,16 @@ impl Table<'_> {
         serde_json::from_str(&text).map_err(|e| format!("job {id}: {e}"))
     }
 
-    async fn follow(&self, id: i64, began: Instant, looks: &mut Vec<Look>) -> Result<Infallible, String> {
+    async fn follow(
+        &self,
+        id: i64,
+        began: Instant,
+        looks: &mut Vec<ProgressPoll>,
+    ) -> Result<Infallible, String> {
         loop {
             tokio::time::sleep(LOOK).await;
             let progress = self.job(id).await?["progress"].take();
-            looks.extend(progress["percent"].as_f64().map(|percent| Look {
+            looks.extend(progress["percent"].as_f64().map(|percent| ProgressPoll {
                 at_seconds: began.elapsed().as_secs_f64(),
                 percent,
                 eta_seconds: progress["eta_seconds"].as_f64(),
@@ -63,7 +68,7 @@ impl Table<'_> {
     }
 }
 
-impl Watched {
+impl ObservedBuild {
     pub(super) fn is_monotone(&self) -> bool {
         self.looks.is_sorted_by(|a, b| a.percent <= b.percent)
     }
@@ -85,12 +90,12 @@ impl Watched {
 #[cfg(test)]
 #[test]
 fn progress_samples_yield_monotonicity_stall_time_and_eta_accuracy() {
-    let look = |at_seconds, percent| Look {
+    let look = |at_seconds, percent| ProgressPoll {
         at_seconds,
         percent,
         eta_seconds: Some(3.0),
     };
-    let mut watched = Watched {
+    let mut watched = ObservedBuild {
         seconds: 10.0,
         job: Value::Null,
         looks: vec![look(1.0, 20.0), look(3.5, 20.0), look(4.0, 55.0), look(9.0, 90.0)],

@@ -13,7 +13,7 @@ use clap::Args;
 use crate::report::{self, figure, thousands};
 use crate::results::{self, ADD_INDEX, Record};
 use crate::svg::{self, Line};
-use model::{Machinery, Obstacle, Setup};
+use model::{BuildCostModel, BuildScenario, ScalingLimit};
 use sample::Sample;
 
 #[derive(Debug, Args)]
@@ -113,14 +113,14 @@ fn checked(sample: &Sample, records: &[Record], args: &GrowthArgs, text: &mut St
         let Some(budget) = setting(record, "ilmenite_ddl_memory_budget") else {
             continue;
         };
-        let setup = Setup {
+        let setup = BuildScenario {
             entries: record.rows,
             row_bytes: args.row_bytes,
             nodes: 1,
             slots_per_node: slots,
             slot_bytes: budget / slots.max(1),
         };
-        let build = Machinery::new(sample.clone(), setup.slot_bytes)?.build(&setup);
+        let build = BuildCostModel::new(sample.clone(), setup.slot_bytes)?.build(&setup);
         let counted = |names: &[&str]| -> u64 { names.iter().filter_map(|n| record.objects.get(*n)).sum() };
         rows.push(vec![
             thousands(record.rows),
@@ -165,8 +165,8 @@ fn calculate(
         let last = newest(records, WORKLOAD, SYSTEM).pop()?;
         Some(last.rows_per_s()? / last.machine.cores as f64)
     });
-    let machinery = Machinery::new(sample.clone(), args.slot_bytes)?;
-    let setup = Setup {
+    let machinery = BuildCostModel::new(sample.clone(), args.slot_bytes)?;
+    let setup = BuildScenario {
         entries: 0,
         row_bytes: args.row_bytes,
         nodes: args.nodes.iter().copied().max().unwrap_or(1),
@@ -184,7 +184,7 @@ fn calculate(
     let mut rows: Vec<Vec<String>> = Vec::new();
     for &terabytes in &args.terabytes {
         let entries = (terabytes as f64 * 1e12 / sample.entry_bytes()) as u64;
-        let build = machinery.build(&Setup { entries, ..setup });
+        let build = machinery.build(&BuildScenario { entries, ..setup });
         let hours = speed.map(|speed| {
             let cores = (setup.nodes * setup.slots_per_node) as f64;
             (entries as f64 / (speed * cores)).max(build.request_seconds()) / 3600.0
@@ -236,7 +236,7 @@ fn calculate(
     };
     text.push_str(&said);
     let _ = writeln!(text, "index size at which each limit is reached:");
-    for obstacle in Obstacle::ALL {
+    for obstacle in ScalingLimit::ALL {
         let most = (1e15 / sample.entry_bytes()) as u64;
         let size = machinery
             .reach(&setup, obstacle, most)
@@ -248,7 +248,13 @@ fn calculate(
     Ok(())
 }
 
-fn times(args: &GrowthArgs, sample: &Sample, machinery: &Machinery, setup: &Setup, speed: f64) -> String {
+fn times(
+    args: &GrowthArgs,
+    sample: &Sample,
+    machinery: &BuildCostModel,
+    setup: &BuildScenario,
+    speed: f64,
+) -> String {
     let mut header = vec!["index".to_owned()];
     header.extend(args.nodes.iter().map(|n| format!("{n} nodes")));
     header.push("minimum at S3's per-prefix rate limit".into());
@@ -260,7 +266,7 @@ fn times(args: &GrowthArgs, sample: &Sample, machinery: &Machinery, setup: &Setu
             let cores = (nodes * args.cores).max(1) as f64;
             figure(entries as f64 / (speed * cores) / 3600.0)
         }));
-        let build = machinery.build(&Setup { entries, ..*setup });
+        let build = machinery.build(&BuildScenario { entries, ..*setup });
         row.push(figure(build.request_seconds() / 3600.0));
         rows.push(row);
     }

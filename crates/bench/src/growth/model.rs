@@ -21,7 +21,7 @@ const GET_BYTES: u64 = 1 << 20;
 
 /// The size of the modelled index and the cluster that builds it.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct Setup {
+pub(super) struct BuildScenario {
     pub entries: u64,
     /// The stored size of the table per index entry, in bytes.
     pub row_bytes: u64,
@@ -32,7 +32,7 @@ pub(super) struct Setup {
 
 /// The inputs of the cost model that do not depend on the table size.
 #[derive(Debug, Clone)]
-pub(super) struct Machinery {
+pub(super) struct BuildCostModel {
     pub sample: Sample,
     pub slot_bytes: u64,
     part_bytes: u64,
@@ -41,7 +41,7 @@ pub(super) struct Machinery {
 
 /// The modelled sizes, subtask counts and request counts of one index build.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct Build {
+pub(super) struct ModelledBuild {
     pub raw_bytes: u64,
     pub stored_bytes: u64,
     pub read_subtasks: u64,
@@ -66,9 +66,9 @@ pub(super) struct Build {
     pub ingest_plan_bytes: u64,
 }
 
-impl Machinery {
-    pub(super) fn new(sample: Sample, slot_bytes: u64) -> Result<Machinery, String> {
-        Ok(Machinery {
+impl BuildCostModel {
+    pub(super) fn new(sample: Sample, slot_bytes: u64) -> Result<BuildCostModel, String> {
+        Ok(BuildCostModel {
             part_bytes: Sample::part_bytes(slot_bytes)?,
             buffered_entries: sample.buffered_entries(slot_bytes)?.max(1),
             sample,
@@ -81,7 +81,7 @@ impl Machinery {
         file_bytes / self.part_bytes + 1
     }
 
-    pub(super) fn build(&self, setup: &Setup) -> Build {
+    pub(super) fn build(&self, setup: &BuildScenario) -> ModelledBuild {
         let sample = &self.sample;
         let slots = setup.nodes * setup.slots_per_node;
         let stored =
@@ -133,7 +133,7 @@ impl Machinery {
             let range_bytes = stored_bytes / chains / ingests;
             gets += pieces + chains * ingests * range_bytes.div_ceil(GET_BYTES).max(1);
         }
-        Build {
+        ModelledBuild {
             raw_bytes,
             stored_bytes,
             read_subtasks,
@@ -157,26 +157,26 @@ impl Machinery {
     }
 
     /// Returns the limits that the build would exceed, without duplicates.
-    pub(super) fn obstacles(&self, build: &Build) -> Vec<Obstacle> {
+    pub(super) fn obstacles(&self, build: &ModelledBuild) -> Vec<ScalingLimit> {
         let most = EmbeddedOptions::default().max_transaction_bytes as u64;
         let mut found = Vec::new();
         if build.merge_plan_bytes > most {
-            found.push(Obstacle::MergePlan);
+            found.push(ScalingLimit::MergePlan);
         }
         if build.ingest_plan_bytes > most {
-            found.push(Obstacle::IngestPlan);
+            found.push(ScalingLimit::IngestPlan);
         }
         if build.too_many {
-            found.push(Obstacle::SecondMerge);
+            found.push(ScalingLimit::SecondMerge);
         }
         found
     }
 
     /// Returns the largest entry count that stays within the limit `obstacle`, accurate to 2 %. Returns
     /// `None` if the limit is not reached with `most` entries.
-    pub(super) fn reach(&self, setup: &Setup, obstacle: Obstacle, most: u64) -> Option<u64> {
+    pub(super) fn reach(&self, setup: &BuildScenario, obstacle: ScalingLimit, most: u64) -> Option<u64> {
         let meets = |entries: u64| {
-            let build = self.build(&Setup { entries, ..*setup });
+            let build = self.build(&BuildScenario { entries, ..*setup });
             self.obstacles(&build).contains(&obstacle)
         };
         let mut bad = 1 << 20;
@@ -200,27 +200,31 @@ impl Machinery {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Obstacle {
+pub(super) enum ScalingLimit {
     MergePlan,
     IngestPlan,
     SecondMerge,
 }
 
-impl Obstacle {
-    pub(super) const ALL: [Obstacle; 3] = [Obstacle::MergePlan, Obstacle::IngestPlan, Obstacle::SecondMerge];
+impl ScalingLimit {
+    pub(super) const ALL: [ScalingLimit; 3] = [
+        ScalingLimit::MergePlan,
+        ScalingLimit::IngestPlan,
+        ScalingLimit::SecondMerge,
+    ];
 
     pub(super) fn text(self) -> &'static str {
         match self {
-            Obstacle::MergePlan => "the merge-sort plan exceeds the transaction size limit",
-            Obstacle::IngestPlan => "the write&ingest plan exceeds the transaction size limit",
-            Obstacle::SecondMerge => {
+            ScalingLimit::MergePlan => "the merge-sort plan exceeds the transaction size limit",
+            ScalingLimit::IngestPlan => "the write&ingest plan exceeds the transaction size limit",
+            ScalingLimit::SecondMerge => {
                 "one merge-sort pass is not enough (the build pauses until it is given more memory)"
             }
         }
     }
 }
 
-impl Build {
+impl ModelledBuild {
     pub(super) fn request_dollars(&self) -> f64 {
         self.puts as f64 * DOLLARS_PER_PUT + self.gets as f64 * DOLLARS_PER_GET
     }
@@ -243,7 +247,7 @@ impl Build {
 mod tests {
     use super::*;
 
-    const SETUP: Setup = Setup {
+    const SETUP: BuildScenario = BuildScenario {
         entries: 1_000_000,
         row_bytes: 200,
         nodes: 1,
@@ -251,8 +255,8 @@ mod tests {
         slot_bytes: 512 << 20,
     };
 
-    async fn machinery() -> Machinery {
-        Machinery::new(Sample::take().await.unwrap(), SETUP.slot_bytes).unwrap()
+    async fn machinery() -> BuildCostModel {
+        BuildCostModel::new(Sample::take().await.unwrap(), SETUP.slot_bytes).unwrap()
     }
 
     #[tokio::test]
@@ -273,7 +277,7 @@ mod tests {
         assert_eq!(build.ingest_plan_bytes, 8 * machinery.sample.planned_bytes);
         assert!(machinery.obstacles(&build).is_empty());
         // A table that is too small for two subtasks is sorted in memory.
-        let little = machinery.build(&Setup {
+        let little = machinery.build(&BuildScenario {
             entries: 1000,
             ..SETUP
         });
@@ -287,13 +291,13 @@ mod tests {
     #[tokio::test]
     async fn costs_grow_with_index_size_until_a_limit_is_reached() {
         let machinery = machinery().await;
-        let at = |entries| machinery.build(&Setup { entries, ..SETUP });
+        let at = |entries| machinery.build(&BuildScenario { entries, ..SETUP });
         let (small, large) = (at(1_000_000_000), at(100_000_000_000));
         assert_eq!(small.read_subtasks, 187);
         assert!(large.merges > 0 && large.objects > 90 * small.objects);
         assert!(large.object_bytes <= TARGET_RUN_BYTES && large.puts > 50 * small.puts);
         assert!(large.storage_dollars(10.0) > 99.0 * small.storage_dollars(10.0));
-        for obstacle in Obstacle::ALL {
+        for obstacle in ScalingLimit::ALL {
             let Some(reach) = machinery.reach(&SETUP, obstacle, 10_000_000_000_000) else {
                 panic!("{obstacle:?} is never met");
             };
@@ -301,6 +305,6 @@ mod tests {
             let beyond = machinery.obstacles(&at(reach + reach / 20));
             assert!(beyond.contains(&obstacle), "{obstacle:?} at {reach}");
         }
-        assert_eq!(machinery.reach(&SETUP, Obstacle::SecondMerge, 1 << 21), None);
+        assert_eq!(machinery.reach(&SETUP, ScalingLimit::SecondMerge, 1 << 21), None);
     }
 }

@@ -68,7 +68,7 @@ pub(super) fn run(
     let write_seconds = began.elapsed().as_secs_f64();
 
     let rows = sorted.iter().map(|entries| entries.len() as u64).sum();
-    let bounds: Vec<Bound> = cuts.iter().map(|cut| bound_of(&sorted, cut)).collect();
+    let bounds: Vec<SliceKeyRange> = cuts.iter().map(|cut| bound_of(&sorted, cut)).collect();
     drop(sorted);
     let began = Instant::now();
     let (of_table, of_index) = std::thread::scope(|scope| {
@@ -78,7 +78,9 @@ pub(super) fn run(
     });
     let of_table = of_table.map_err(|_| "a thread panicked")??;
     let verify_seconds = began.elapsed().as_secs_f64();
-    if Sum::of(&of_table) != Sum::of(&of_index?) || Sum::of(&of_table).count != rows {
+    if KeySetChecksum::of(&of_table) != KeySetChecksum::of(&of_index?)
+        || KeySetChecksum::of(&of_table).count != rows
+    {
         return Err("verification failed: the index does not match the table".into());
     }
     Ok(Report {
@@ -143,13 +145,13 @@ fn find_table(db: &Database, table_id: Option<i64>) -> Result<Keyspace, String> 
 }
 
 /// A half-open range of row handles, `from..to`.
-struct Part {
+struct RowHandleSpan {
     from: i64,
     to: i64,
 }
 
 /// Splits the table's handle range into `count` ranges of equal width.
-fn handle_parts(table: &Keyspace, count: usize) -> Result<Vec<Part>, String> {
+fn handle_parts(table: &Keyspace, count: usize) -> Result<Vec<RowHandleSpan>, String> {
     let (Some(first), Some(last)) = (table.first_key_value(), table.last_key_value()) else {
         return Err("the table has no rows".into());
     };
@@ -164,7 +166,7 @@ fn handle_parts(table: &Keyspace, count: usize) -> Result<Vec<Part>, String> {
     );
     let at = |n: i128| (first + width * n / count) as i64;
     Ok((0..count)
-        .map(|n| Part {
+        .map(|n| RowHandleSpan {
             from: at(n),
             to: at(n + 1),
         })
@@ -174,7 +176,7 @@ fn handle_parts(table: &Keyspace, count: usize) -> Result<Vec<Part>, String> {
 /// Calls `row` with the handle and the newest encoded version of each row, skipping deleted rows.
 fn scan(
     table: &Keyspace,
-    part: &Part,
+    part: &RowHandleSpan,
     mut row: impl FnMut(&[u8], &[u8]) -> Result<(), String>,
 ) -> Result<(), String> {
     let [from, to] = [part.from, part.to].map(memcomparable::i64_bytes);
@@ -196,7 +198,7 @@ fn scan(
     Ok(())
 }
 
-fn read_sorted(table: &Keyspace, part: &Part, column: Column) -> Result<Entries, String> {
+fn read_sorted(table: &Keyspace, part: &RowHandleSpan, column: Column) -> Result<Entries, String> {
     let mut entries = Entries::default();
     let mut key = Vec::new();
     scan(table, part, |handle, row| {
@@ -208,10 +210,10 @@ fn read_sorted(table: &Keyspace, part: &Part, column: Column) -> Result<Entries,
 }
 
 /// A key range of the index, given as a half-open range of positions in each sorted run.
-type Cut = Vec<(usize, usize)>;
+type RunSlices = Vec<(usize, usize)>;
 
 /// Splits the runs into `count` key ranges of roughly equal size.
-fn cuts(sorted: &[Entries], count: usize) -> Vec<Cut> {
+fn cuts(sorted: &[Entries], count: usize) -> Vec<RunSlices> {
     let Some(longest) = sorted.iter().max_by_key(|run| run.len()) else {
         return Vec::new();
     };
@@ -226,7 +228,7 @@ fn cuts(sorted: &[Entries], count: usize) -> Vec<Cut> {
             }
         }
     };
-    let cut = |n: usize| -> Cut {
+    let cut = |n: usize| -> RunSlices {
         sorted
             .iter()
             .map(|run| (place(n, run), place(n + 1, run)))
@@ -237,11 +239,11 @@ fn cuts(sorted: &[Entries], count: usize) -> Vec<Cut> {
 
 /// A run's cursor in the merge heap: the next key's 8-byte prefix, that key, the run's number, and the key's
 /// position in the run.
-type Head<'a> = Reverse<(u64, &'a [u8], usize, usize)>;
+type MergeHeapEntry<'a> = Reverse<(u64, &'a [u8], usize, usize)>;
 
 /// Merges one key range of the runs and ingests it into the index.
-fn write(index: &Keyspace, sorted: &[Entries], cut: &Cut) -> Result<(), String> {
-    let mut heads: BinaryHeap<Head> = BinaryHeap::new();
+fn write(index: &Keyspace, sorted: &[Entries], cut: &RunSlices) -> Result<(), String> {
+    let mut heads: BinaryHeap<MergeHeapEntry> = BinaryHeap::new();
     for (run, &(from, to)) in cut.iter().enumerate() {
         if from < to {
             heads.push(Reverse((
@@ -275,17 +277,17 @@ fn write(index: &Keyspace, sorted: &[Entries], cut: &Cut) -> Result<(), String> 
     ingestion.finish().map_err(failed)
 }
 
-/// The half-open range of stored keys that a `Cut` covers. Both bounds are empty if the range has no entries.
-struct Bound {
+/// The half-open range of stored keys that a `RunSlices` covers. Both bounds are empty if the range has no entries.
+struct SliceKeyRange {
     from: Vec<u8>,
     to: Vec<u8>,
 }
 
-fn bound_of(sorted: &[Entries], cut: &Cut) -> Bound {
+fn bound_of(sorted: &[Entries], cut: &RunSlices) -> SliceKeyRange {
     let pieces = || sorted.iter().zip(cut).filter(|(_, (from, to))| from < to);
     let from = pieces().map(|(run, &(from, _))| run.key(from)).min();
     let to = pieces().map(|(run, &(_, to))| run.key(to - 1)).max();
-    Bound {
+    SliceKeyRange {
         from: from.unwrap_or_default().to_vec(),
         // The upper bound sorts after all versions of the last key.
         to: to.map_or(Vec::new(), |key| [key, &[0xff; SUFFIX_BYTES]].concat()),
@@ -294,27 +296,29 @@ fn bound_of(sorted: &[Entries], cut: &Cut) -> Bound {
 
 /// An order-independent checksum: the number of keys and the sum of their hashes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Sum {
+struct KeySetChecksum {
     count: u64,
     hash: u64,
 }
 
-impl Sum {
+impl KeySetChecksum {
     fn add(&mut self, key: &[u8]) {
         self.count += 1;
         self.hash = self.hash.wrapping_add(xxh3_64(key));
     }
 
-    fn of(parts: &[Sum]) -> Sum {
-        parts.iter().fold(Sum::default(), |all, part| Sum {
-            count: all.count + part.count,
-            hash: all.hash.wrapping_add(part.hash),
-        })
+    fn of(parts: &[KeySetChecksum]) -> KeySetChecksum {
+        parts
+            .iter()
+            .fold(KeySetChecksum::default(), |all, part| KeySetChecksum {
+                count: all.count + part.count,
+                hash: all.hash.wrapping_add(part.hash),
+            })
     }
 }
 
-fn sum_table(table: &Keyspace, part: &Part, column: Column) -> Result<Sum, String> {
-    let mut sum = Sum::default();
+fn sum_table(table: &Keyspace, part: &RowHandleSpan, column: Column) -> Result<KeySetChecksum, String> {
+    let mut sum = KeySetChecksum::default();
     let mut key = Vec::new();
     scan(table, part, |handle, row| {
         encode(column, handle, row, &mut key)?;
@@ -324,8 +328,8 @@ fn sum_table(table: &Keyspace, part: &Part, column: Column) -> Result<Sum, Strin
     Ok(sum)
 }
 
-fn sum_index(index: &Keyspace, bound: &Bound) -> Result<Sum, String> {
-    let mut sum = Sum::default();
+fn sum_index(index: &Keyspace, bound: &SliceKeyRange) -> Result<KeySetChecksum, String> {
+    let mut sum = KeySetChecksum::default();
     for entry in index.range(&bound.from[..]..&bound.to[..]) {
         let (key, value) = entry.into_inner().map_err(failed)?;
         let key = key
@@ -391,10 +395,10 @@ mod tests {
             .map(|entry| entry.key().unwrap()[..3].to_vec())
             .collect();
         assert_eq!(keys, [&b"xa1"[..], b"xb2", b"xc1", b"xc2", b"xy2", b"xz1"]);
-        let bounds: Vec<Bound> = cuts.iter().map(|cut| bound_of(&runs, cut)).collect();
+        let bounds: Vec<SliceKeyRange> = cuts.iter().map(|cut| bound_of(&runs, cut)).collect();
         let sums = each(&bounds, |bound| sum_index(&index, bound)).unwrap();
-        let mut expected = Sum::default();
+        let mut expected = KeySetChecksum::default();
         keys.iter().for_each(|key| expected.add(key));
-        assert_eq!(Sum::of(&sums), expected);
+        assert_eq!(KeySetChecksum::of(&sums), expected);
     }
 }

@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
 use super::mysql::{self, Address};
-use super::{Built, DATABASE, Peer, START, TABLE, make_dir, timed};
+use super::{BuildMeasurement, DATABASE, Peer, START, TABLE, make_dir, timed};
 use crate::process::{self, Server};
 use crate::workload::Index;
 use crate::{data, machine};
@@ -40,10 +40,10 @@ pub(crate) struct IlmeniteOptions {
 pub(crate) struct Ilmenite {
     options: IlmeniteOptions,
     dir: PathBuf,
-    running: Option<Running>,
+    running: Option<RunningProcesses>,
 }
 
-struct Running {
+struct RunningProcesses {
     /// The SQL nodes. Administrative statements and HTTP requests go to the first node.
     nodes: Vec<Node>,
     /// The separate store process, if any, and its URL.
@@ -101,7 +101,7 @@ impl Ilmenite {
             Engine::Embedded => None,
             Engine::Store => Some(self.start_store().await?),
         };
-        self.running = Some(Running {
+        self.running = Some(RunningProcesses {
             nodes: Vec::new(),
             store,
         });
@@ -180,7 +180,7 @@ impl Ilmenite {
         }
     }
 
-    fn running(&self) -> Result<&Running, String> {
+    fn running(&self) -> Result<&RunningProcesses, String> {
         Ok(self.running.as_ref().ok_or(HALTED)?)
     }
 
@@ -337,7 +337,7 @@ impl Peer for Ilmenite {
         mysql::bulk_load(self.address()?, rows).await
     }
 
-    async fn build(&mut self, variant: &str, index: Index) -> Result<Built, String> {
+    async fn build(&mut self, variant: &str, index: Index) -> Result<BuildMeasurement, String> {
         let mut words = variant.rsplit('-');
         let (Some(verify), Some(storage)) = (words.next(), words.next()) else {
             return Err(format!("unknown variant '{variant}'"));
@@ -357,7 +357,7 @@ impl Peer for Ilmenite {
             *value = value.saturating_sub(before.get(name).copied().unwrap_or(0));
         }
         objects.retain(|_, value| *value > 0);
-        Ok(Built {
+        Ok(BuildMeasurement {
             seconds,
             peak_bytes,
             objects,

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use async_trait::async_trait;
 use tokio::process::Command;
 
-use super::{Built, Peer, STATEMENT, mysql};
+use super::{BuildMeasurement, Peer, STATEMENT, mysql};
 use crate::limit::Report;
 use crate::process;
 use crate::workload::{Index, Workload};
@@ -67,7 +67,7 @@ impl Peer for Limit {
         Err("the limit baseline does not support bulk loads".into())
     }
 
-    async fn build(&mut self, variant: &str, index: Index) -> Result<Built, String> {
+    async fn build(&mut self, variant: &str, index: Index) -> Result<BuildMeasurement, String> {
         let program = std::env::current_exe().map_err(|e| e.to_string())?;
         let mut command = Command::new(program);
         command
@@ -85,10 +85,10 @@ impl Peer for Limit {
         } else {
             0.0
         };
-        Ok(Built {
+        Ok(BuildMeasurement {
             seconds: report.read_seconds + report.write_seconds + verify,
             peak_bytes: report.peak_bytes,
-            ..Built::default()
+            ..BuildMeasurement::default()
         })
     }
 

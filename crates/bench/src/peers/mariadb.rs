@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use tokio::process::Command;
 
 use super::mysql::{self, Address};
-use super::{Built, DATABASE, Peer, START, TABLE, make_dir, timed};
+use super::{BuildMeasurement, DATABASE, Peer, START, TABLE, make_dir, timed};
 use crate::process::{self, Server};
 use crate::workload::Index;
 use crate::{data, machine};
@@ -129,16 +129,16 @@ impl Peer for MariaDb {
         mysql::bulk_load(self.address, rows).await
     }
 
-    async fn build(&mut self, _: &str, index: Index) -> Result<Built, String> {
+    async fn build(&mut self, _: &str, index: Index) -> Result<BuildMeasurement, String> {
         for pid in self.pids() {
             process::reset_peak(pid);
         }
         let sql = index.add_mysql(TABLE, ONLINE);
         let (_, seconds) = timed(&sql, self.run(&sql)).await?;
-        Ok(Built {
+        Ok(BuildMeasurement {
             seconds,
             peak_bytes: self.server.pid().and_then(process::peak_bytes),
-            ..Built::default()
+            ..BuildMeasurement::default()
         })
     }
 

@@ -30,7 +30,7 @@ pub(crate) const STATEMENT: Duration = Duration::from_secs(4 * 3600);
 
 /// The measurements of one index build.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Built {
+pub(crate) struct BuildMeasurement {
     pub seconds: f64,
     /// The peak resident memory during the build. `None` if the server's processes share memory, because a
     /// sum would then be misleading.
@@ -59,7 +59,7 @@ pub(crate) trait Peer: Send {
     async fn load(&mut self, rows: u64) -> Result<(), String>;
     /// Creates a table, loads `rows` rows, and drops the table. Returns the load time in seconds.
     async fn bulk_load(&mut self, rows: u64) -> Result<f64, String>;
-    async fn build(&mut self, variant: &str, index: Index) -> Result<Built, String>;
+    async fn build(&mut self, variant: &str, index: Index) -> Result<BuildMeasurement, String>;
     async fn drop_indexes(&mut self, index: Index) -> Result<(), String>;
     /// Copies the server's data files into a new directory for `bench limit`. Returns `false` if
     /// `bench limit` cannot read this server's format.

@@ -10,7 +10,9 @@ use rustix::process::Signal;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-use super::{Built, DATABASE, Owner, Peer, START, STATEMENT, TABLE, find_user, make_dir, mysql, timed};
+use super::{
+    BuildMeasurement, DATABASE, Owner, Peer, START, STATEMENT, TABLE, find_user, make_dir, mysql, timed,
+};
 use crate::process::{self, Server};
 use crate::workload::Index;
 use crate::{data, machine};
@@ -255,11 +257,11 @@ impl Peer for Postgres {
         Ok(seconds)
     }
 
-    async fn build(&mut self, variant: &str, index: Index) -> Result<Built, String> {
+    async fn build(&mut self, variant: &str, index: Index) -> Result<BuildMeasurement, String> {
         let statements = index.create_postgres(TABLE, variant == CONCURRENTLY);
-        Ok(Built {
+        Ok(BuildMeasurement {
             seconds: self.run(&statements).await?,
-            ..Built::default()
+            ..BuildMeasurement::default()
         })
     }
 

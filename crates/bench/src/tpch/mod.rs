@@ -416,10 +416,10 @@ fn record(args: &TpchArgs, participant: &Participant, numbers: &[u8]) -> Option<
 mod tests {
     use super::*;
 
-    struct Silent;
+    struct FakeTpchSystem;
 
     #[async_trait::async_trait]
-    impl System for Silent {
+    impl System for FakeTpchSystem {
         async fn load(&mut self, _: &[data::Table]) -> Result<(), String> {
             Ok(())
         }
@@ -438,7 +438,7 @@ mod tests {
     #[tokio::test]
     async fn the_first_run_warms_up_and_answers_are_compared() {
         let mut all = ["mariadb", "ilmenite"]
-            .map(|name| Participant::new(name, String::new(), Vec::new(), Box::new(Silent)));
+            .map(|name| Participant::new(name, String::new(), Vec::new(), Box::new(FakeTpchSystem)));
         let texts = [["8", "8", "9.25"], ["2", "4", "long"]];
         for _ in 0..2 {
             for (participant, texts) in all.iter_mut().zip(texts) {

@@ -4,7 +4,7 @@
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use ilmenite_codec::key::meta::hash_prefix;
-use ilmenite_store::rows::{self, Stored};
+use ilmenite_store::rows::{self, StoredMetadataRow};
 use ilmenite_store::{Check, CommitOptions, KeyRange, ScanOptions, StoreRef, Transaction, run_txn};
 
 use crate::TableLock;
@@ -18,7 +18,8 @@ pub(super) fn gather(store: &StoreRef) -> BoxFuture<'_, Result<()>> {
 async fn gather_in(txn: &mut Transaction) -> Result<()> {
     let (store, ts) = (txn.store().clone(), txn.start_ts());
     let range = KeyRange::prefix(&hash_prefix(b"IlmeniteLocks"));
-    let old: Vec<Stored<TableLock>> = rows::scan_at(&store, range, ts, ScanOptions::default()).await?;
+    let old: Vec<StoredMetadataRow<TableLock>> =
+        rows::scan_at(&store, range, ts, ScanOptions::default()).await?;
     if old.is_empty() {
         return Ok(());
     }

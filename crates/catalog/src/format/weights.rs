@@ -6,7 +6,7 @@
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use ilmenite_store::format::Format;
-use ilmenite_store::rows::{Change, Outcome, encode};
+use ilmenite_store::rows::{ConditionalWrite, ConditionalWriteOutcome, encode};
 use ilmenite_store::{CommitOptions, KeyRange, KvBatch, Precondition, ScanOptions, StoreRef};
 use ilmenite_types::Collation;
 use serde_json::Value;
@@ -45,7 +45,7 @@ async fn pass(store: &StoreRef, range: KeyRange) -> Result<bool> {
     let mut scan = store.scan(range, ts, ScanOptions::default())?;
     let mut batch = KvBatch::new();
     while scan.next_batch(&mut batch).await? {
-        let mut change = Change::default();
+        let mut change = ConditionalWrite::default();
         let mut marked = false;
         for (key, raw) in batch.iter() {
             // A row that is not JSON contains no column definitions.
@@ -65,7 +65,7 @@ async fn pass(store: &StoreRef, range: KeyRange) -> Result<bool> {
             continue;
         }
         change.require(bootstrap.clone());
-        if change.commit(store, CommitOptions::default()).await? != Outcome::Written {
+        if change.commit(store, CommitOptions::default()).await? != ConditionalWriteOutcome::Written {
             return Ok(false);
         }
     }

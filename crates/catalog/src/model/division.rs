@@ -6,7 +6,7 @@ use super::{IndexInfo, PartitionInfo, SchemaState, TableId, TableInfo};
 
 /// The target layout of a repartitioning that is in progress.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct NewDivision {
+pub struct RepartitionTarget {
     /// The state of the new partitions, which determines whether DML only deletes from them or also writes to
     /// them.
     pub state: SchemaState,

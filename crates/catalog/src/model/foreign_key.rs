@@ -98,7 +98,7 @@ impl KeyPath {
 
 /// The table at the other end of a foreign key, and the access path to its rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct KeyOf {
+pub struct ForeignKeyTarget {
     pub table: TableId,
     pub path: KeyPath,
 }
@@ -126,7 +126,7 @@ pub struct ForeignKey {
     /// The parent table and its access path. `None` means that the parent table does not exist, so no child
     /// row can reference it.
     #[serde(rename = "ilmenite_parent", default, skip_serializing_if = "Option::is_none")]
-    pub parent: Option<KeyOf>,
+    pub parent: Option<ForeignKeyTarget>,
     /// The ids of `columns` while the key is not public, because the same ALTER TABLE may add, rename or rewrite them.
     #[serde(
         rename = "ilmenite_column_ids",
@@ -140,9 +140,9 @@ pub struct ForeignKey {
 
 /// The parent table's record of a foreign key that references it. The child may be the same table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Referral {
+pub struct ForeignKeyBackReference {
     /// The child table, and the access path for finding child rows by the values of `columns`.
-    pub child: KeyOf,
+    pub child: ForeignKeyTarget,
     pub foreign_key: i64,
     /// The referenced columns, in the foreign key's order.
     pub columns: Vec<ColumnId>,
@@ -162,7 +162,7 @@ pub struct ForeignKeys {
         default,
         skip_serializing_if = "Vec::is_empty"
     )]
-    pub referred_by: Vec<Referral>,
+    pub referred_by: Vec<ForeignKeyBackReference>,
 }
 
 impl ForeignKeys {
@@ -224,8 +224,8 @@ impl ForeignKey {
 
     /// Returns the access path to the parent rows. If the parent table does not exist, returns a placeholder
     /// that matches no rows.
-    pub fn parent_key(&self) -> KeyOf {
-        self.parent.unwrap_or(KeyOf {
+    pub fn parent_key(&self) -> ForeignKeyTarget {
+        self.parent.unwrap_or(ForeignKeyTarget {
             table: 0,
             path: KeyPath::Unique(0),
         })

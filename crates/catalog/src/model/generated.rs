@@ -9,7 +9,7 @@ use super::{ColumnInfo, SchemaState};
 /// The generation attributes of a column. All fields are empty for an ordinary column.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Generated {
+pub struct GeneratedColumnInfo {
     /// The generation expression, as SQL text that refers to columns by name and parses the same under every
     /// `sql_mode`.
     #[serde(rename = "generated_expr_string", skip_serializing_if = "String::is_empty")]
@@ -24,7 +24,7 @@ pub struct Generated {
         skip_serializing_if = "BTreeMap::is_empty",
         deserialize_with = "null_as_none"
     )]
-    pub reads: BTreeMap<String, Present>,
+    pub reads: BTreeMap<String, GoSetMember>,
     /// Whether this is a hidden column that backs a key part of an expression index.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub hidden: bool,
@@ -32,9 +32,9 @@ pub struct Generated {
 
 /// The empty JSON object `{}`, which Go uses as the value in a map that represents a set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Present {}
+pub struct GoSetMember {}
 
-fn null_as_none<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, Present>, D::Error> {
+fn null_as_none<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, GoSetMember>, D::Error> {
     Ok(Option::deserialize(input)?.unwrap_or_default())
 }
 

@@ -7,7 +7,7 @@ use super::{IndexInfo, TableId, TableInfo};
 /// The global index attributes. All fields are unset for a local (per-partition) index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Global {
+pub struct GlobalIndexInfo {
     /// Whether the index is global. Its keys then use the table's own id, and each entry records its row's
     /// partition.
     #[serde(rename = "is_global", skip_serializing_if = "std::ops::Not::not")]

@@ -10,7 +10,7 @@ use super::{ColumnId, ColumnInfo, IndexId, IndexInfo, TableInfo};
 /// and it enforces no uniqueness. It can therefore be restored, or removed permanently, in one schema
 /// version.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct KeptIndex {
+pub struct RetainedIndex {
     /// The index's definition before the drop, apart from its state.
     pub index: IndexInfo,
     /// The id of the job that dropped the index.
@@ -21,7 +21,7 @@ pub struct KeptIndex {
 
 /// A dropped column whose values are retained. An update copies the value from the old row, and an insert stores `fill`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct KeptColumn {
+pub struct RetainedColumn {
     /// The column's definition before the drop.
     pub column: ColumnInfo,
     /// The default's value at the time of the drop, in the form of `ColumnInfo::origin_default`.
@@ -34,19 +34,19 @@ pub struct KeptColumn {
 
 /// The ids of a table's DDL jobs that can no longer be undone.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Undone {
+pub struct NonUndoableJobs {
     /// The watermark: no job with a lower id can be undone.
     before: i64,
     jobs: BTreeSet<i64>,
 }
 
-impl Undone {
+impl NonUndoableJobs {
     /// The maximum number of ids stored individually. Beyond that, the oldest id is dropped and the `before`
     /// watermark moves past it.
     const MAX_JOBS: usize = 64;
 
     pub fn all_before(job: i64) -> Self {
-        Undone {
+        NonUndoableJobs {
             before: job,
             jobs: BTreeSet::new(),
         }
@@ -65,16 +65,16 @@ impl Undone {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        *self == Undone::default()
+        *self == NonUndoableJobs::default()
     }
 }
 
 impl TableInfo {
-    pub fn kept_column(&self, id: ColumnId) -> Option<&KeptColumn> {
+    pub fn kept_column(&self, id: ColumnId) -> Option<&RetainedColumn> {
         self.kept_columns.iter().find(|kept| kept.column.id == id)
     }
 
-    pub fn kept_index(&self, id: IndexId) -> Option<&KeptIndex> {
+    pub fn kept_index(&self, id: IndexId) -> Option<&RetainedIndex> {
         self.kept_indexes.iter().find(|kept| kept.index.id == id)
     }
 

@@ -12,7 +12,7 @@ use super::{IndexInfo, Name, SchemaState, TableId, TableInfo, UnknownFields};
 
 /// The extent to which an unsupported feature affects a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Reach {
+pub enum UnsupportedScope {
     /// Rows and index entries have the usual layout, but writers must do extra work that this version does
     /// not implement.
     Use,
@@ -24,77 +24,97 @@ pub enum Reach {
 
 /// The reason why a table cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Obstacle {
+pub struct UnusableReason {
     /// The explanation that follows "use of table 't': " in the error message.
     pub why: Arc<str>,
-    pub reach: Reach,
+    pub reach: UnsupportedScope,
 }
 
 /// A TiDB JSON field that Ilmenite does not implement: its name, its impact (`None` if harmless), and a
 /// description for error messages.
-type Known = (&'static str, Option<Reach>, &'static str);
+type KnownTidbField = (&'static str, Option<UnsupportedScope>, &'static str);
 
-const OF_TABLE: &[Known] = &[
+const OF_TABLE: &[KnownTidbField] = &[
     ("ShardRowIDBits", None, ""),
     ("max_shard_row_id_bits", None, ""),
     ("pre_split_regions", None, ""),
     ("auto_inc_id_extra", None, ""),
     ("auto_rand_id", None, ""),
-    ("auto_random_bits", Some(Reach::Use), "AUTO_RANDOM"),
+    ("auto_random_bits", Some(UnsupportedScope::Use), "AUTO_RANDOM"),
     ("auto_random_range_bits", None, ""),
     (
         "old_schema_id",
-        Some(Reach::Use),
+        Some(UnsupportedScope::Use),
         "an auto-increment counter stored in another database",
     ),
     ("compression", None, ""),
-    ("Lock", Some(Reach::Use), "a TiDB table lock"),
+    ("Lock", Some(UnsupportedScope::Use), "a TiDB table lock"),
     ("version", None, ""),
     ("revision", None, ""),
     ("tiflash_replica", None, ""),
-    ("is_columnar", Some(Reach::Data), "columnar storage"),
+    ("is_columnar", Some(UnsupportedScope::Data), "columnar storage"),
     (
         "cache_table_status",
-        Some(Reach::Use),
+        Some(UnsupportedScope::Use),
         "TiDB's table cache enabled (ALTER TABLE … CACHE)",
     ),
     ("policy_ref_info", None, ""),
     ("stats_options", None, ""),
     (
         "exchange_partition_info",
-        Some(Reach::Use),
+        Some(UnsupportedScope::Use),
         "an EXCHANGE PARTITION in progress",
     ),
-    ("ttl_info", Some(Reach::Use), "TTL"),
-    ("mode", Some(Reach::Use), "TiDB's import or restore mode enabled"),
+    ("ttl_info", Some(UnsupportedScope::Use), "TTL"),
+    (
+        "mode",
+        Some(UnsupportedScope::Use),
+        "TiDB's import or restore mode enabled",
+    ),
 ];
 
 /// The harmless partitioning fields. All other unknown fields describe a partition change that TiDB is
 /// running.
-const OF_PARTITIONS: &[Known] = &[("states", None, ""), ("interval", None, "")];
+const OF_PARTITIONS: &[KnownTidbField] = &[("states", None, ""), ("interval", None, "")];
 
-const OF_COLUMN: &[Known] = &[
-    ("origin_default_bit", Some(Reach::Data), "a default of type BIT"),
-    ("default_bit", Some(Reach::Use), "a default of type BIT"),
+const OF_COLUMN: &[KnownTidbField] = &[
+    (
+        "origin_default_bit",
+        Some(UnsupportedScope::Data),
+        "a default of type BIT",
+    ),
+    (
+        "default_bit",
+        Some(UnsupportedScope::Use),
+        "a default of type BIT",
+    ),
     (
         "change_state_info",
-        Some(Reach::Use),
+        Some(UnsupportedScope::Use),
         "a column that TiDB is changing",
     ),
     ("version", None, ""),
 ];
 
-const OF_INDEX: &[Known] = &[
+const OF_INDEX: &[KnownTidbField] = &[
     ("tbl_name", None, ""),
     ("affect_column", None, ""),
     (
         "backfill_state",
-        Some(Reach::Data),
+        Some(UnsupportedScope::Data),
         "an index that TiDB is building",
     ),
-    ("vector_index", Some(Reach::Data), "a vector index"),
-    ("inverted_index", Some(Reach::Data), "an inverted index"),
-    ("full_text_index", Some(Reach::Data), "a full-text index"),
+    ("vector_index", Some(UnsupportedScope::Data), "a vector index"),
+    (
+        "inverted_index",
+        Some(UnsupportedScope::Data),
+        "an inverted index",
+    ),
+    (
+        "full_text_index",
+        Some(UnsupportedScope::Data),
+        "a full-text index",
+    ),
 ];
 
 /// TiDB's index type numbers that are stored as ordinary indexes: unspecified, BTREE and HASH.
@@ -103,9 +123,9 @@ const ORDINARY_INDEX_TYPES: [u64; 3] = [0, 1, 2];
 /// The newest supported key format version of global indexes.
 const MAX_GLOBAL_VERSION: u8 = 1;
 
-const OF_INDEX_COLUMN: &[Known] = &[(
+const OF_INDEX_COLUMN: &[KnownTidbField] = &[(
     "use_changing_type",
-    Some(Reach::Use),
+    Some(UnsupportedScope::Use),
     "an index on a column that TiDB is changing",
 )];
 
@@ -125,7 +145,7 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-fn obstacles_in(unknown: &UnknownFields, known: &[Known], found: &mut Vec<Obstacle>) {
+fn obstacles_in(unknown: &UnknownFields, known: &[KnownTidbField], found: &mut Vec<UnusableReason>) {
     for (name, value) in unknown {
         if is_empty(value) {
             continue;
@@ -134,17 +154,17 @@ fn obstacles_in(unknown: &UnknownFields, known: &[Known], found: &mut Vec<Obstac
             Some((_, None, _)) => continue,
             Some((_, Some(reach), what)) => (*reach, (*what).to_owned()),
             None => (
-                Reach::Data,
+                UnsupportedScope::Data,
                 format!("the attribute '{name}', which this version does not support"),
             ),
         };
-        found.push(Obstacle::feature(&what, reach));
+        found.push(UnusableReason::feature(&what, reach));
     }
 }
 
-impl Obstacle {
-    fn feature(what: &str, reach: Reach) -> Self {
-        Obstacle {
+impl UnusableReason {
+    fn feature(what: &str, reach: UnsupportedScope) -> Self {
+        UnusableReason {
             why: format!("it has {what}").into(),
             reach,
         }
@@ -153,26 +173,26 @@ impl Obstacle {
     /// Returns the reason for refusing foreign keys that TiDB created. Their parent tables lack the back
     /// references that Ilmenite needs.
     pub(crate) fn foreign_keys_of_tidb() -> Self {
-        Obstacle::feature("foreign keys created by TiDB", Reach::Use)
+        UnusableReason::feature("foreign keys created by TiDB", UnsupportedScope::Use)
     }
 }
 
 impl IndexInfo {
     /// Returns the unsupported features of this index.
-    pub fn obstacles(&self) -> Vec<Obstacle> {
+    pub fn obstacles(&self) -> Vec<UnusableReason> {
         let mut found = Vec::new();
         let mut unknown = self.unknown.clone();
         if let Some(number) = unknown.remove("index_type").and_then(|kind| kind.as_u64())
             && !ORDINARY_INDEX_TYPES.contains(&number)
         {
-            found.push(Obstacle::feature(
+            found.push(UnusableReason::feature(
                 &format!("an index of type {number}"),
-                Reach::Data,
+                UnsupportedScope::Data,
             ));
         }
         if self.global.version > MAX_GLOBAL_VERSION {
             let what = format!("a global index of version {}", self.global.version);
-            found.push(Obstacle::feature(&what, Reach::Data));
+            found.push(UnusableReason::feature(&what, UnsupportedScope::Data));
         }
         obstacles_in(&unknown, OF_INDEX, &mut found);
         for column in &self.columns {
@@ -184,7 +204,7 @@ impl IndexInfo {
 
 impl TableInfo {
     /// Returns the unsupported features of this table and its indexes.
-    pub fn obstacles(&self) -> Vec<Obstacle> {
+    pub fn obstacles(&self) -> Vec<UnusableReason> {
         let mut found = Vec::new();
         obstacles_in(&self.unknown, OF_TABLE, &mut found);
         if let Some(partition) = &self.partition {
@@ -199,14 +219,17 @@ impl TableInfo {
             .as_ref()
             .is_some_and(|sequence| sequence.counter == 0)
         {
-            found.push(Obstacle::feature(
+            found.push(UnusableReason::feature(
                 "a sequence counter managed by TiDB",
-                Reach::Use,
+                UnsupportedScope::Use,
             ));
         }
         let version = self.unknown.get("version").and_then(Value::as_u64);
         if self.auto_id_cache == 1 && version >= Some(SEPARATE_AUTO_IDS) {
-            found.push(Obstacle::feature("AUTO_ID_CACHE 1 set by TiDB", Reach::Use));
+            found.push(UnusableReason::feature(
+                "AUTO_ID_CACHE 1 set by TiDB",
+                UnsupportedScope::Use,
+            ));
         }
         found
     }
@@ -218,9 +241,9 @@ impl TableInfo {
             id,
             name: name.unwrap_or_else(|| name_in_place(id)),
             state: SchemaState::Public,
-            obstacle: Some(Obstacle {
+            obstacle: Some(UnusableReason {
                 why: format!("its definition cannot be read: {why}").into(),
-                reach: Reach::Everything,
+                reach: UnsupportedScope::Everything,
             }),
             ..TableInfo::default()
         }
@@ -234,7 +257,7 @@ impl TableInfo {
     /// Returns whether this is a placeholder for a table whose definition is unreadable.
     pub fn is_unreadable(&self) -> bool {
         let obstacle = self.obstacle.as_ref();
-        obstacle.is_some_and(|obstacle| obstacle.reach == Reach::Everything)
+        obstacle.is_some_and(|obstacle| obstacle.reach == UnsupportedScope::Everything)
     }
 }
 

@@ -74,7 +74,7 @@ pub struct PartitionInfo {
     )]
     pub exchanged: bool,
     #[serde(skip)]
-    pub compiled: Compiled,
+    pub compiled: CompiledPartitioning,
     #[serde(flatten)]
     pub unknown: UnknownFields,
 }
@@ -135,9 +135,9 @@ impl PartitionDefinition {
 /// A cache for the compiled form of the partitioning scheme, which higher layers build once per table
 /// version. A clone starts empty, because the cloned definition may be about to change.
 #[derive(Default)]
-pub struct Compiled(OnceLock<Arc<dyn Any + Send + Sync>>);
+pub struct CompiledPartitioning(OnceLock<Arc<dyn Any + Send + Sync>>);
 
-impl Compiled {
+impl CompiledPartitioning {
     pub fn get_or_make<T: Any + Send + Sync, E>(
         &self,
         make: impl FnOnce() -> Result<T, E>,
@@ -154,19 +154,19 @@ impl Compiled {
     }
 }
 
-impl Clone for Compiled {
+impl Clone for CompiledPartitioning {
     fn clone(&self) -> Self {
-        Compiled::default()
+        CompiledPartitioning::default()
     }
 }
 
-impl PartialEq for Compiled {
+impl PartialEq for CompiledPartitioning {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl std::fmt::Debug for Compiled {
+impl std::fmt::Debug for CompiledPartitioning {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Compiled")
     }

@@ -41,7 +41,7 @@ async fn a_lock_blocks_new_transactions_but_not_those_it_waits_for() {
     let (b, _) = create_table(&node, "b").await;
     node.refresh().await.unwrap();
     let (mut before, mut after) = (node.pins(1, "x"), node.pins(2, "x"));
-    assert!(matches!(before.pin(&node.view(), a, true), Pinned::As(_)));
+    assert!(matches!(before.pin(&node.view(), a, true), PinOutcome::As(_)));
     let job = LockHolder::Job(5);
     let version = lock(
         &node,
@@ -49,17 +49,17 @@ async fn a_lock_blocks_new_transactions_but_not_those_it_waits_for() {
         &[(a, Some(LockMode::Write)), (b, Some(LockMode::Write))],
     )
     .await;
-    assert!(matches!(after.pin(&node.view(), a, false), Pinned::Locked));
-    assert!(matches!(before.pin(&node.view(), a, true), Pinned::As(_)));
+    assert!(matches!(after.pin(&node.view(), a, false), PinOutcome::Locked));
+    assert!(matches!(before.pin(&node.view(), a, true), PinOutcome::As(_)));
     // The job already waits for this transaction, so the transaction may also use the other table. It then
     // blocks the job there too.
-    assert!(matches!(before.pin(&node.view(), b, true), Pinned::As(_)));
+    assert!(matches!(before.pin(&node.view(), b, true), PinOutcome::As(_)));
     assert_eq!(who_is_in_the_way(&node, &[b], version), [1]);
     before.clear();
-    assert!(matches!(before.pin(&node.view(), b, true), Pinned::Locked));
+    assert!(matches!(before.pin(&node.view(), b, true), PinOutcome::Locked));
     assert_eq!(who_is_in_the_way(&node, &[a, b], version), [0; 0]);
     lock(&node, &job, &[(a, None), (b, None)]).await;
-    assert!(matches!(after.pin(&node.view(), a, false), Pinned::As(_)));
+    assert!(matches!(after.pin(&node.view(), a, false), PinOutcome::As(_)));
 }
 
 #[tokio::test]
@@ -70,8 +70,8 @@ async fn a_read_lock_blocks_only_writers() {
     let (b, _) = create_table(&node, "b").await;
     node.refresh().await.unwrap();
     let (mut reader, mut writer) = (node.pins(1, "x"), node.pins(2, "x"));
-    assert!(matches!(reader.pin(&node.view(), a, false), Pinned::As(_)));
-    assert!(matches!(writer.pin(&node.view(), a, true), Pinned::As(_)));
+    assert!(matches!(reader.pin(&node.view(), a, false), PinOutcome::As(_)));
+    assert!(matches!(writer.pin(&node.view(), a, true), PinOutcome::As(_)));
     for table in [a, ALL_TABLES] {
         let session = LockHolder::Session(SessionId {
             node: node.node_id().into(),
@@ -79,13 +79,13 @@ async fn a_read_lock_blocks_only_writers() {
         });
         let version = lock(&node, &session, &[(table, Some(LockMode::Read))]).await;
         assert_eq!(who_is_in_the_way(&node, &[table], version), [2]);
-        assert!(matches!(reader.pin(&node.view(), a, true), Pinned::Locked));
-        assert!(matches!(reader.pin(&node.view(), b, false), Pinned::As(_)));
+        assert!(matches!(reader.pin(&node.view(), a, true), PinOutcome::Locked));
+        assert!(matches!(reader.pin(&node.view(), b, false), PinOutcome::As(_)));
         let mut holder = node.pins(3, "x");
-        assert!(matches!(holder.pin(&node.view(), a, false), Pinned::As(_)));
+        assert!(matches!(holder.pin(&node.view(), a, false), PinOutcome::As(_)));
         lock(&node, &session, &[(table, None)]).await;
     }
-    assert!(matches!(reader.pin(&node.view(), a, true), Pinned::As(_)));
+    assert!(matches!(reader.pin(&node.view(), a, true), PinOutcome::As(_)));
 }
 
 #[tokio::test]

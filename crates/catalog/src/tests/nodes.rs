@@ -9,20 +9,20 @@ use super::*;
 static CUT_OFF: Mutex<BTreeSet<(&str, &str)>> = Mutex::new(BTreeSet::new());
 
 /// A guard that makes one node fail at a failpoint until the guard is dropped.
-struct CutOff {
+struct NodeFailpoint {
     point: &'static str,
     node: &'static str,
 }
 
-impl CutOff {
+impl NodeFailpoint {
     /// Prevents `node` from renewing its lease.
     fn new(node: &'static str) -> Self {
-        CutOff::at("catalog::renew::before", node)
+        NodeFailpoint::at("catalog::renew::before", node)
     }
 
     fn at(point: &'static str, node: &'static str) -> Self {
-        CutOff::change(point, |cut_off| cut_off.insert((point, node)));
-        CutOff { point, node }
+        NodeFailpoint::change(point, |cut_off| cut_off.insert((point, node)));
+        NodeFailpoint { point, node }
     }
 
     fn change(point: &str, change: impl FnOnce(&mut BTreeSet<(&'static str, &'static str)>) -> bool) {
@@ -34,9 +34,9 @@ impl CutOff {
     }
 }
 
-impl Drop for CutOff {
+impl Drop for NodeFailpoint {
     fn drop(&mut self) {
-        CutOff::change(self.point, |cut_off| cut_off.remove(&(self.point, self.node)));
+        NodeFailpoint::change(self.point, |cut_off| cut_off.remove(&(self.point, self.node)));
     }
 }
 
@@ -86,7 +86,7 @@ async fn without_its_lease_a_node_commits_nothing() {
     let mut late = begin(&t.store).await;
     late.put("i/test/late", "1", Check::Unchanged).unwrap();
 
-    let cut = CutOff::new("lost");
+    let cut = NodeFailpoint::new("lost");
     let ended = node.lease_end();
     eventually("store time passes the lease", async || {
         t.store.timestamp().await.unwrap() > ended.plus(Duration::from_millis(700))
@@ -119,7 +119,7 @@ async fn an_owner_that_stayed_owner_keeps_its_transactions() {
     let mut pins = node.pins(1, "app");
     pins.pin(&node.view(), id, true);
     let mut changed = node.owner_changed();
-    let cut = CutOff::new("pause");
+    let cut = NodeFailpoint::new("pause");
     // The node stops acting as owner while its lease is expired.
     while node.owner_term().is_some() {
         changed.notified().await;
@@ -132,7 +132,7 @@ async fn an_owner_that_stayed_owner_keeps_its_transactions() {
 
     // The transaction does become invalid if software that is not the owner changes the schema while the
     // lease is expired.
-    let cut = CutOff::new("pause");
+    let cut = NodeFailpoint::new("pause");
     eventually("its lease has ended", async || {
         node.owner_term().is_none() && t.store.timestamp().await.unwrap() > node.lease_end()
     })
@@ -155,7 +155,7 @@ async fn a_former_owners_commit_is_refused() {
     assert!(new.owner_term().is_none());
     assert_eq!(new.owner().await.unwrap().unwrap().node_id, old.node_id());
 
-    let cut = CutOff::new("old-owner");
+    let cut = NodeFailpoint::new("old-owner");
     let follower = becomes_owner(&new).await;
     assert_eq!(follower.epoch, 2);
     assert_ne!(follower.guard(), term.guard());
@@ -197,7 +197,7 @@ async fn a_clean_shutdown_hands_over_ownership_immediately() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_owner_election_is_retried() {
     let t = TestStore::new();
-    let cut = CutOff::at("catalog::campaign::before", "campaigns");
+    let cut = NodeFailpoint::at("catalog::campaign::before", "campaigns");
     let node = t.node_with("campaigns", Duration::from_secs(3)).await;
     assert!(node.owner_term().is_none());
     drop(cut);
@@ -242,7 +242,7 @@ async fn a_node_that_cannot_load_a_version_loses_its_lease_before_ddl_proceeds()
     let (id, _) = create_table(&owner, "t").await;
     behind.refresh().await.unwrap();
 
-    let cut_off = CutOff::at("catalog::load::before", "behind-b");
+    let cut_off = NodeFailpoint::at("catalog::load::before", "behind-b");
     let version = change_table(&owner, id, "changed").await;
     let end = behind.lease_end();
     let (tables, cancel) = ([id], tokio_util::sync::CancellationToken::new());
@@ -279,7 +279,7 @@ async fn a_request_waits_for_a_slow_node_but_not_for_a_dead_one() {
     let dead = t.node_with("dead", Duration::from_millis(900)).await;
     let nodes = [slow.node_info(), dead.node_info()];
     drop(dead);
-    slow.answer_calls(Arc::new(|question: String| -> Answer {
+    slow.answer_calls(Arc::new(|question: String| -> CallResponse {
         Box::pin(async move {
             tokio::time::sleep(Duration::from_millis(200)).await;
             question

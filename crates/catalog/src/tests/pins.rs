@@ -8,10 +8,10 @@ fn pins(node: &Catalog, connection: u64, statement: &str) -> TransactionPins {
     pins
 }
 
-fn as_table(pinned: Pinned) -> TableRef {
+fn as_table(pinned: PinOutcome) -> TableRef {
     match pinned {
-        Pinned::As(table) => table,
-        Pinned::Changed | Pinned::Locked | Pinned::Deadlocked => panic!("changed"),
+        PinOutcome::As(table) => table,
+        PinOutcome::Changed | PinOutcome::Locked | PinOutcome::Deadlocked => panic!("changed"),
     }
 }
 
@@ -32,10 +32,10 @@ async fn a_transaction_keeps_its_pinned_table_version() {
     assert_eq!(as_table(txn.pin(&node.view(), a, true)).comment, "");
     assert_eq!(txn.pinned(a).unwrap().comment, "");
     // Table `b` was not pinned, and its definition in the old snapshot is outdated.
-    assert!(matches!(txn.pin(&old_view, b, true), Pinned::Changed));
+    assert!(matches!(txn.pin(&old_view, b, true), PinOutcome::Changed));
     assert!(txn.pinned(b).is_none());
     assert_eq!(as_table(txn.pin(&node.view(), b, true)).comment, "new b");
-    assert!(matches!(txn.pin(&node.view(), 999, true), Pinned::Changed));
+    assert!(matches!(txn.pin(&node.view(), 999, true), PinOutcome::Changed));
 
     txn.set_statement("update a".into());
     let holders = node.local.pins.holders_older_than(&node.view(), &[a, b], version);
@@ -92,7 +92,7 @@ async fn no_pin_on_an_old_version_survives_a_completed_wait() {
                     let floor = reached.load(std::sync::atomic::Ordering::SeqCst);
                     let mut txn = pins(&node, n, "x");
                     match txn.pin(&view, id, true) {
-                        Pinned::As(table) => {
+                        PinOutcome::As(table) => {
                             let has: i64 = table.comment.parse().unwrap_or(0);
                             // The next wait may run while this pin is held, and must not complete before the
                             // transaction ends.
@@ -101,7 +101,7 @@ async fn no_pin_on_an_old_version_survives_a_completed_wait() {
                             assert!(after <= has.max(floor), "{after} was reached over a pin of {has}");
                             pinned += 1;
                         }
-                        Pinned::Changed | Pinned::Locked | Pinned::Deadlocked => {}
+                        PinOutcome::Changed | PinOutcome::Locked | PinOutcome::Deadlocked => {}
                     }
                 }
                 pinned

@@ -27,12 +27,12 @@ async fn an_unblocked_wait_on_a_single_node_is_immediate_and_writes_nothing() {
 
 /// An in-process wakeup transport that finds nodes by their status addresses.
 #[derive(Default)]
-struct Calls {
+struct InProcessTransport {
     nodes: Mutex<Vec<Arc<Catalog>>>,
 }
 
 #[async_trait::async_trait]
-impl WakeTransport for Calls {
+impl WakeTransport for InProcessTransport {
     async fn wake(&self, status_address: &str, topics: u8) -> std::result::Result<(), String> {
         let nodes = self.nodes.lock().clone();
         let called = nodes
@@ -46,7 +46,7 @@ impl WakeTransport for Calls {
 #[tokio::test]
 async fn nodes_are_woken_and_need_not_poll() {
     let t = TestStore::new();
-    let calls = Arc::new(Calls::default());
+    let calls = Arc::new(InProcessTransport::default());
     for name in ["woken-a", "woken-b", "woken-c"] {
         let node = Catalog::open(CatalogConfig {
             poll: Some(Duration::from_secs(60)),
@@ -133,7 +133,7 @@ async fn the_wait_blocks_on_an_old_transaction_and_reports_it() {
     // New transactions proceed immediately with the new version, and do not block the wait.
     let mut newer = node.pins(44, "app");
     newer.set_statement("SELECT".into());
-    assert!(matches!(newer.pin(&node.view(), id, true), Pinned::As(t) if t.comment == "new"));
+    assert!(matches!(newer.pin(&node.view(), id, true), PinOutcome::As(t) if t.comment == "new"));
     let dropped = Instant::now();
     drop(txn);
     waiting.await.unwrap().unwrap();

@@ -7,10 +7,10 @@ use jiff::tz::TimeZone;
 
 use super::encode::longer;
 use super::{
-    COMMON_HANDLE_FLAG, IndexLayout, MAX_INDEX_COLUMNS, MAX_PLAIN_LEN, PARTITION_FLAG, PartitionIn,
+    COMMON_HANDLE_FLAG, IndexLayout, MAX_INDEX_COLUMNS, MAX_PLAIN_LEN, PARTITION_FLAG, PartitionIdLocation,
     RESTORED_FLAG, VERSION_FLAG, invert,
 };
-use crate::column::{Shape, get_uint};
+use crate::column::{ValueEncoding, get_uint};
 use crate::key::{
     INDEX_PREFIX_LEN, TABLE_PREFIX_LEN, decode_table_id, index_prefix, record_key, record_key_beside,
 };
@@ -21,7 +21,7 @@ use ilmenite_types::{Datum, Error, FieldFlags, FieldType, Result, TypeCode};
 
 /// The part of an index entry that holds a requested column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Source {
+enum EntryColumnSource {
     /// The n-th column of the index.
     Key(usize),
     IntHandle,
@@ -31,7 +31,7 @@ enum Source {
 
 /// The method for recovering a column's original string from an index entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Restore {
+enum StringRestoration {
     /// The key contains the original value.
     No,
     /// The restored data in the entry's value contains the original string.
@@ -42,11 +42,11 @@ enum Restore {
 }
 
 #[derive(Debug)]
-struct Wanted {
+struct RequestedIndexColumn {
     id: ColumnId,
     codec: ColumnCodec,
-    source: Source,
-    restore: Restore,
+    source: EntryColumnSource,
+    restore: StringRestoration,
 }
 
 /// A decoder for the entries of one index, prepared once for a list of requested columns.
@@ -60,7 +60,7 @@ pub struct IndexDecoder {
     key_columns: usize,
     /// A bitmask of the descending columns.
     descending: u16,
-    wanted: Vec<Wanted>,
+    wanted: Vec<RequestedIndexColumn>,
 }
 
 impl IndexDecoder {
@@ -72,18 +72,18 @@ impl IndexDecoder {
     pub fn new(layout: &IndexLayout, wanted: &[ColumnId]) -> Result<IndexDecoder> {
         let wanted = wanted
             .iter()
-            .map(|id| Wanted::new(layout, *id))
+            .map(|id| RequestedIndexColumn::new(layout, *id))
             .collect::<Result<_>>()?;
         IndexDecoder::with_wanted(layout, wanted)
     }
 
-    fn with_wanted(layout: &IndexLayout, wanted: Vec<Wanted>) -> Result<IndexDecoder> {
+    fn with_wanted(layout: &IndexLayout, wanted: Vec<RequestedIndexColumn>) -> Result<IndexDecoder> {
         layout.check()?;
         Ok(IndexDecoder {
             prefix: index_prefix(layout.table_id, layout.index_id),
             unique: layout.unique,
             int_handle: matches!(layout.handle, HandleLayout::Int { .. }),
-            global: layout.partition != PartitionIn::Prefix,
+            global: layout.partition != PartitionIdLocation::Prefix,
             key_columns: layout.columns.len(),
             descending: layout.descending(),
             wanted,
@@ -97,7 +97,7 @@ impl IndexDecoder {
             .columns
             .iter()
             .map(|column| {
-                let mut wanted = Wanted::new(layout, column.id)?;
+                let mut wanted = RequestedIndexColumn::new(layout, column.id)?;
                 // Truncate to the index's prefix, because the clustered key may contain a longer part of the
                 // column.
                 wanted.codec = ColumnCodec::with_prefix(&column.field_type, column.prefix_len)?;
@@ -160,15 +160,15 @@ impl IndexDecoder {
         let mut handle_ends = None;
         for wanted in &self.wanted {
             let part = match (wanted.source, handle) {
-                (Source::IntHandle, HandleRef::Int(id)) => {
+                (EntryColumnSource::IntHandle, HandleRef::Int(id)) => {
                     out.push(match wanted.codec.shape {
-                        Shape::UInt => Datum::UInt(id as u64),
+                        ValueEncoding::UInt => Datum::UInt(id as u64),
                         _ => Datum::Int(id),
                     });
                     continue;
                 }
-                (Source::Key(at), _) => &key[ends[at]..ends[at + 1]],
-                (Source::Handle(at), HandleRef::Common(bytes)) => {
+                (EntryColumnSource::Key(at), _) => &key[ends[at]..ends[at + 1]],
+                (EntryColumnSource::Handle(at), HandleRef::Common(bytes)) => {
                     let ends = match handle_ends {
                         Some(ends) => ends,
                         None => *handle_ends.insert(split_handle(bytes)?),
@@ -272,20 +272,20 @@ impl IndexDecoder {
     }
 }
 
-impl Wanted {
-    fn new(layout: &IndexLayout, id: ColumnId) -> Result<Wanted> {
+impl RequestedIndexColumn {
+    fn new(layout: &IndexLayout, id: ColumnId) -> Result<RequestedIndexColumn> {
         let in_index = layout.columns.iter().position(|c| c.id == id);
         let in_handle = match &layout.handle {
             HandleLayout::Int { column, unsigned } => {
                 if *column == Some(id) || (column.is_none() && id == crate::HIDDEN_HANDLE_ID) {
                     let mut field_type = FieldType::new(TypeCode::LongLong);
                     field_type.flags.set(FieldFlags::UNSIGNED, *unsigned);
-                    let source = in_index.map_or(Source::IntHandle, Source::Key);
-                    return Ok(Wanted {
+                    let source = in_index.map_or(EntryColumnSource::IntHandle, EntryColumnSource::Key);
+                    return Ok(RequestedIndexColumn {
                         id,
                         codec: ColumnCodec::new(&field_type)?,
                         source,
-                        restore: Restore::No,
+                        restore: StringRestoration::No,
                     });
                 }
                 None
@@ -306,14 +306,14 @@ impl Wanted {
                     ColumnCodec::new(&index.field_type)?.needs_restoring && !layout.is_version_1();
                 let in_key = index.prefix_len == longest || cut_in_value;
                 let source = if in_key {
-                    Source::Key(at)
+                    EntryColumnSource::Key(at)
                 } else {
-                    Source::Handle(handle_at)
+                    EntryColumnSource::Handle(handle_at)
                 };
                 (source, &index.field_type)
             }
-            (Some(at), Some(index), ..) => (Source::Key(at), &index.field_type),
-            (_, _, Some(at), Some(handle)) => (Source::Handle(at), &handle.field_type),
+            (Some(at), Some(index), ..) => (EntryColumnSource::Key(at), &index.field_type),
+            (_, _, Some(at), Some(handle)) => (EntryColumnSource::Handle(at), &handle.field_type),
             _ => {
                 return Err(Error::Invalid {
                     what: "column",
@@ -323,19 +323,22 @@ impl Wanted {
         };
         let codec = ColumnCodec::new(field_type)?;
         let restore = match (codec.needs_restoring, layout.is_version_1()) {
-            (false, _) => Restore::No,
-            (true, true) if codec.collation.has_text_as_key() => Restore::Spaces {
+            (false, _) => StringRestoration::No,
+            (true, true) if codec.collation.has_text_as_key() => StringRestoration::Spaces {
                 plain: matches!(layout.handle, HandleLayout::Int { .. }),
             },
-            (true, _) => Restore::Cell,
+            (true, _) => StringRestoration::Cell,
         };
-        if restore == Restore::Cell && !layout.is_version_1() && matches!(source, Source::Handle(_)) {
+        if restore == StringRestoration::Cell
+            && !layout.is_version_1()
+            && matches!(source, EntryColumnSource::Handle(_))
+        {
             return Err(Error::Invalid {
                 what: "column",
                 value: format!("{id} cannot be restored from the index"),
             });
         }
-        Ok(Wanted {
+        Ok(RequestedIndexColumn {
             id,
             codec,
             source,
@@ -370,13 +373,13 @@ impl Wanted {
     ) -> Result<Datum> {
         let missing = || corrupt("the data needed to restore a string from its sort key is missing");
         match self.restore {
-            Restore::No => Ok(self.codec.decode_key(part, zone)?.0),
+            StringRestoration::No => Ok(self.codec.decode_key(part, zone)?.0),
             _ if part.first() == Some(&NULL_FLAG) => Ok(Datum::Null),
-            Restore::Cell => match restored.ok_or_else(missing)?.find(self.id)? {
+            StringRestoration::Cell => match restored.ok_or_else(missing)?.find(self.id)? {
                 Cell::Value(cell) => Ok(Datum::Bytes(value.slice_ref(cell))),
                 Cell::Null | Cell::Missing => Err(missing()),
             },
-            Restore::Spaces { plain } => {
+            StringRestoration::Spaces { plain } => {
                 let (trimmed, _) = self.codec.decode_key(part, zone)?;
                 let spaces = match restored.map(|row| row.find(self.id)).transpose()? {
                     Some(Cell::Value(cell)) => get_uint(cell)?,

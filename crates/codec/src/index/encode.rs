@@ -3,10 +3,10 @@
 use jiff::tz::TimeZone;
 
 use super::{
-    COMMON_HANDLE_FLAG, IndexLayout, MAX_PLAIN_LEN, PARTITION_FLAG, PartitionIn, VERSION_FLAG, invert,
+    COMMON_HANDLE_FLAG, IndexLayout, MAX_PLAIN_LEN, PARTITION_FLAG, PartitionIdLocation, VERSION_FLAG, invert,
 };
 use crate::array;
-use crate::column::{Shape, put_int, put_uint};
+use crate::column::{ValueEncoding, put_int, put_uint};
 use crate::key::{INDEX_PREFIX_LEN, TABLE_PREFIX_LEN, index_prefix, table_prefix};
 use crate::memcomparable::{INT_FLAG, NULL_FLAG, UINT_FLAG, i64_bytes};
 use crate::row::{Cell, HandleColumn, HandleLayout, RowView, RowWriter, column_id, handle_column};
@@ -15,7 +15,7 @@ use ilmenite_types::{Datum, Error, Result};
 
 /// The location of a column's value: the row or its handle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Source {
+enum IndexColumnSource {
     Row,
     IntHandle,
     /// The row or, if the row omits the column, the n-th column of the common handle.
@@ -36,7 +36,7 @@ pub(super) struct Buffers {
 pub(super) struct Column {
     id: ColumnId,
     codec: ColumnCodec,
-    source: Source,
+    source: IndexColumnSource,
     descending: bool,
     /// The value for rows that do not store the column, pre-encoded as a key part and as a row cell. The cell
     /// is `None` for NULL.
@@ -46,7 +46,7 @@ pub(super) struct Column {
 
 /// A column that is written to an entry's restored data, from which the decoder recovers original strings.
 #[derive(Debug)]
-struct Restored {
+struct RestoredDataColumn {
     row_id: u32,
     column: Column,
     /// Whether only the number of trailing spaces is stored, instead of the string.
@@ -54,7 +54,7 @@ struct Restored {
 }
 
 /// The result of looking up a column in a row and its handle.
-enum Found<'a> {
+enum ColumnLookup<'a> {
     Null,
     Cell(&'a [u8]),
     /// A column of the common handle, in key encoding.
@@ -71,10 +71,10 @@ pub struct IndexEncoder {
     unique: bool,
     columns: Vec<Column>,
     /// The columns of the restored data, sorted by id. Empty if all strings can be recovered from the key.
-    restored: Vec<Restored>,
+    restored: Vec<RestoredDataColumn>,
     version_1: bool,
     int_handle: bool,
-    partition_in: PartitionIn,
+    partition_in: PartitionIdLocation,
     /// The id of the table or partition whose rows are being encoded.
     table: i64,
     buffers: Buffers,
@@ -160,7 +160,7 @@ impl IndexEncoder {
     /// its partitions.
     pub fn set_table(&mut self, table_id: i64) {
         self.table = table_id;
-        if self.partition_in == PartitionIn::Prefix {
+        if self.partition_in == PartitionIdLocation::Prefix {
             self.prefix[..TABLE_PREFIX_LEN].copy_from_slice(&table_prefix(table_id));
         }
     }
@@ -216,7 +216,7 @@ impl IndexEncoder {
             }
         }
         if !distinct {
-            if self.partition_in == PartitionIn::KeyAndValue {
+            if self.partition_in == PartitionIdLocation::KeyAndValue {
                 self.push_partition(key);
             }
             match handle {
@@ -276,7 +276,7 @@ impl IndexEncoder {
         // With a common handle, restored data is written even if it only records zero trailing spaces, as in
         // TiDB.
         let restores = !self.restored.is_empty() && (self.gather_restored(row, handle)? || !self.int_handle);
-        let of_partition = self.partition_in != PartitionIn::Prefix;
+        let of_partition = self.partition_in != PartitionIdLocation::Prefix;
         if !restores && !of_partition && (self.int_handle || !self.version_1) {
             match handle {
                 HandleRef::Int(id) if distinct => {
@@ -331,20 +331,20 @@ impl IndexEncoder {
             let id = restored.row_id;
             lost |= !restored.as_spaces;
             let cell = match column.find(row, handle, self.element)? {
-                Found::Cell(cell) => Some(cell),
-                Found::Missing => column.missing_cell.as_deref(),
-                Found::Null => None,
-                Found::Int(handle) => {
+                ColumnLookup::Cell(cell) => Some(cell),
+                ColumnLookup::Missing => column.missing_cell.as_deref(),
+                ColumnLookup::Null => None,
+                ColumnLookup::Int(handle) => {
                     self.writer.value(id, |data| {
                         match column.codec.shape {
-                            Shape::UInt => put_uint(handle as u64, data),
+                            ValueEncoding::UInt => put_uint(handle as u64, data),
                             _ => put_int(handle, data),
                         }
                         Ok(())
                     })?;
                     continue;
                 }
-                Found::Part(part) => {
+                ColumnLookup::Part(part) => {
                     let of_handle = &mut self.buffers.cell;
                     of_handle.clear();
                     if column.codec.key_to_cell(part, of_handle)? {
@@ -356,7 +356,7 @@ impl IndexEncoder {
             };
             match cell {
                 Some(cell) => {
-                    let text = if column.codec.shape == Shape::Str {
+                    let text = if column.codec.shape == ValueEncoding::Str {
                         column.codec.truncate(cell)
                     } else {
                         cell
@@ -389,14 +389,14 @@ fn trailing_spaces(text: &[u8]) -> u64 {
 }
 
 /// Returns the columns that must be written to an entry's restored data, sorted by column id.
-fn restored_columns(layout: &IndexLayout) -> Result<Vec<Restored>> {
+fn restored_columns(layout: &IndexLayout) -> Result<Vec<RestoredDataColumn>> {
     let mut restored = Vec::new();
     let is_handle = |id: ColumnId| match &layout.handle {
         HandleLayout::Int { .. } => false,
         HandleLayout::Common { columns } => columns.iter().any(|c| c.id == id),
     };
     let mut add = |id: ColumnId, codec: ColumnCodec, missing: &Datum, as_spaces: bool| -> Result<()> {
-        restored.push(Restored {
+        restored.push(RestoredDataColumn {
             row_id: column_id(id)?,
             column: Column::new(id, codec, &layout.handle, missing)?,
             as_spaces,
@@ -459,12 +459,12 @@ impl Column {
             HandleLayout::Int {
                 column: Some(handle_id),
                 ..
-            } if *handle_id == id => Source::IntHandle,
-            HandleLayout::Int { .. } => Source::Row,
+            } if *handle_id == id => IndexColumnSource::IntHandle,
+            HandleLayout::Int { .. } => IndexColumnSource::Row,
             HandleLayout::Common { columns } => columns
                 .iter()
                 .position(|c| c.id == id && c.prefix_len.is_none())
-                .map_or(Source::Row, Source::RowOrHandle),
+                .map_or(IndexColumnSource::Row, IndexColumnSource::RowOrHandle),
         };
         let mut missing_part = Vec::new();
         codec.encode_key(missing, None, &mut missing_part)?;
@@ -499,15 +499,15 @@ impl Column {
     ) -> Result<usize> {
         let Buffers { scratch, cell: own } = buffers;
         Ok(match self.find(row, handle, element)? {
-            Found::Null => {
+            ColumnLookup::Null => {
                 key.push(NULL_FLAG);
                 0
             }
-            Found::Cell(cell) => {
+            ColumnLookup::Cell(cell) => {
                 self.codec.cell_to_key(cell, scratch, key)?;
                 cell.len()
             }
-            Found::Part(part) => {
+            ColumnLookup::Part(part) => {
                 if self.codec.has_prefix() {
                     // The handle contains the whole string, but the index needs only its prefix.
                     own.clear();
@@ -518,16 +518,16 @@ impl Column {
                 }
                 part.len()
             }
-            Found::Int(id) => {
+            ColumnLookup::Int(id) => {
                 let (flag, body) = match self.codec.shape {
-                    Shape::UInt => (UINT_FLAG, (id as u64).to_be_bytes()),
+                    ValueEncoding::UInt => (UINT_FLAG, (id as u64).to_be_bytes()),
                     _ => (INT_FLAG, i64_bytes(id)),
                 };
                 key.push(flag);
                 key.extend_from_slice(&body);
                 body.len()
             }
-            Found::Missing => {
+            ColumnLookup::Missing => {
                 key.extend_from_slice(&self.missing_part);
                 self.missing_cell.as_ref().map_or(0, Vec::len)
             }
@@ -536,13 +536,13 @@ impl Column {
 
     /// Looks up this column in a row and its handle. For an array column, `element` is the byte offset of the
     /// element within the cell.
-    fn find<'a>(&self, row: &RowView<'a>, handle: HandleRef<'a>, element: usize) -> Result<Found<'a>> {
-        if let (Source::IntHandle, HandleRef::Int(id)) = (self.source, handle) {
-            return Ok(Found::Int(id));
+    fn find<'a>(&self, row: &RowView<'a>, handle: HandleRef<'a>, element: usize) -> Result<ColumnLookup<'a>> {
+        if let (IndexColumnSource::IntHandle, HandleRef::Int(id)) = (self.source, handle) {
+            return Ok(ColumnLookup::Int(id));
         }
         Ok(match row.find(self.id)? {
             Cell::Value(cell) if self.codec.is_array => match array::element(cell, element) {
-                Some(cell) => Found::Cell(cell),
+                Some(cell) => ColumnLookup::Cell(cell),
                 None => {
                     return Err(Error::Corrupt {
                         what: "array",
@@ -550,11 +550,13 @@ impl Column {
                     });
                 }
             },
-            Cell::Value(cell) => Found::Cell(cell),
-            Cell::Null => Found::Null,
+            Cell::Value(cell) => ColumnLookup::Cell(cell),
+            Cell::Null => ColumnLookup::Null,
             Cell::Missing => match (self.source, handle) {
-                (Source::RowOrHandle(at), HandleRef::Common(bytes)) => Found::Part(handle_column(bytes, at)?),
-                _ => Found::Missing,
+                (IndexColumnSource::RowOrHandle(at), HandleRef::Common(bytes)) => {
+                    ColumnLookup::Part(handle_column(bytes, at)?)
+                }
+                _ => ColumnLookup::Missing,
             },
         })
     }

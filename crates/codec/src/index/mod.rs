@@ -36,7 +36,7 @@ mod parts;
 pub use decode::IndexDecoder;
 pub use encode::{HandleEncoder, IndexEncoder, RowEntries};
 pub use partition::renumber_partition;
-pub use parts::KeyParts;
+pub use parts::KeyPartEncoder;
 
 use crate::row::HandleLayout;
 use crate::{ColumnCodec, ColumnId};
@@ -75,7 +75,7 @@ pub struct IndexColumn {
 
 /// The part of an index entry that identifies the partition of the entry's row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum PartitionIn {
+pub enum PartitionIdLocation {
     /// The table id in the key prefix identifies the partition. Used by local indexes and by unpartitioned
     /// tables.
     #[default]
@@ -97,7 +97,7 @@ pub struct IndexLayout {
     pub handle: HandleLayout,
     /// The version of the value layout: 0 or 1.
     pub version: u16,
-    pub partition: PartitionIn,
+    pub partition: PartitionIdLocation,
 }
 
 impl IndexLayout {

@@ -8,20 +8,20 @@ use ilmenite_types::Result;
 /// An encoder that converts selected columns of stored rows to key encoding. It is prepared once and does not
 /// allocate per row.
 #[derive(Debug)]
-pub struct KeyParts {
+pub struct KeyPartEncoder {
     columns: Vec<Column>,
     buffers: Buffers,
 }
 
-impl KeyParts {
+impl KeyPartEncoder {
     /// Creates an encoder for `columns`. Strings are truncated to `prefix_len` characters (bytes, for binary
     /// strings).
-    pub fn new(columns: &[RowColumn], handle: &HandleLayout, prefix_len: usize) -> Result<KeyParts> {
+    pub fn new(columns: &[RowColumn], handle: &HandleLayout, prefix_len: usize) -> Result<KeyPartEncoder> {
         let columns = columns.iter().map(|column| {
             let codec = ColumnCodec::with_prefix(&column.field_type, Some(prefix_len))?;
             Column::new(column.id, codec, handle, &column.missing)
         });
-        Ok(KeyParts {
+        Ok(KeyPartEncoder {
             columns: columns.collect::<Result<_>>()?,
             buffers: Buffers::default(),
         })

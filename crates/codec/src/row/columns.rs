@@ -5,14 +5,14 @@ use std::ops::Range;
 use bytes::Bytes;
 use jiff::tz::TimeZone;
 
-use super::decode::{DecoderColumn, Source};
-use super::view::{SmallCells, corrupt};
+use super::decode::{DecoderColumn, RowColumnSource};
+use super::view::{SmallRowCellLocator, corrupt};
 use super::{Cell, RowDecoder, RowView};
-use crate::column::{Shape, get_int, get_uint};
+use crate::column::{ValueEncoding, get_int, get_uint};
 use crate::memcomparable::{INT_FLAG, UINT_FLAG, read_f64, read_i64};
 use crate::{HandleRef, key};
-use ilmenite_types::column::{Texts, Values};
-use ilmenite_types::decimal::{ShortDecimals, SmallDecimals};
+use ilmenite_types::column::{StringVector, Values};
+use ilmenite_types::decimal::{Decimal64Decoder, Decimal128Decoder};
 use ilmenite_types::{Column, Result, Time, TimeKind};
 
 /// The maximum number of cells that one call of the inner loop decodes.
@@ -65,7 +65,7 @@ impl StoredRows {
         read: &impl Fn(&[u8], Range<usize>) -> Option<T>,
     ) -> Option<usize> {
         let (data, entries) = (&self.data[..], &self.entries[..]);
-        let cells = SmallCells::like(self.value(*named.first()?), id, near)?;
+        let cells = SmallRowCellLocator::like(self.value(*named.first()?), id, near)?;
         let value_of = |row: u32| {
             let (_, mid, end) = *entries.get(row as usize)?;
             read(data, cells.find(data, mid, end)?)
@@ -164,7 +164,7 @@ impl RowDecoder {
         let column = &self.columns[at];
         let mut values = Column::new(column.form(named.len(), &rows.data));
         let decimals = match column.codec.shape {
-            Shape::Decimal { precision, scale } => SmallDecimals::new(precision, scale),
+            ValueEncoding::Decimal { precision, scale } => Decimal128Decoder::new(precision, scale),
             _ => None,
         };
         let decimals = decimals.map(|small| (small, small.short()));
@@ -179,7 +179,7 @@ impl RowDecoder {
                 return Ok(values);
             };
             left = behind;
-            if column.source == Source::Handle {
+            if column.source == RowColumnSource::Handle {
                 match key::decode_record_handle(rows.key(*row))? {
                     HandleRef::Int(id) => values.push(column.int_handle(id)),
                     HandleRef::Common(_) => {
@@ -210,21 +210,21 @@ impl DecoderColumn {
         rows: &StoredRows,
         named: &[u32],
         near: usize,
-        decimals: Option<&(SmallDecimals, Option<ShortDecimals>)>,
+        decimals: Option<&(Decimal128Decoder, Option<Decimal64Decoder>)>,
         out: &mut Values,
     ) -> usize {
         match (self.source, &mut *out) {
-            (Source::Handle, Values::Int(out)) => {
+            (RowColumnSource::Handle, Values::Int(out)) => {
                 return rows.handles_while(named, out, |handle| {
                     read_i64(handle).filter(|_| handle.len() == 8)
                 });
             }
-            (Source::Handle, Values::UInt(out)) => {
+            (RowColumnSource::Handle, Values::UInt(out)) => {
                 let read = |handle: &[u8]| read_i64(handle).filter(|_| handle.len() == 8).map(|id| id as u64);
                 return rows.handles_while(named, out, read);
             }
-            (Source::Handle, _) => return 0,
-            (Source::RowOrHandle(at), Values::Int(out)) => {
+            (RowColumnSource::Handle, _) => return 0,
+            (RowColumnSource::RowOrHandle(at), Values::Int(out)) => {
                 return rows.handles_while(named, out, |handle| int_in_handle(handle, at));
             }
             _ => {}
@@ -260,19 +260,19 @@ impl DecoderColumn {
     /// Creates an empty vector of the type that holds this column's decoded values.
     fn form(&self, capacity: usize, data: &Bytes) -> Values {
         match self.codec.shape {
-            Shape::Int => Values::Int(Vec::with_capacity(capacity)),
-            Shape::UInt => Values::UInt(Vec::with_capacity(capacity)),
-            Shape::Double => Values::Double(Vec::with_capacity(capacity)),
-            Shape::Decimal { scale, .. } => Values::Decimal {
+            ValueEncoding::Int => Values::Int(Vec::with_capacity(capacity)),
+            ValueEncoding::UInt => Values::UInt(Vec::with_capacity(capacity)),
+            ValueEncoding::Double => Values::Double(Vec::with_capacity(capacity)),
+            ValueEncoding::Decimal { scale, .. } => Values::Decimal {
                 unscaled: Vec::with_capacity(capacity),
                 scale,
             },
-            Shape::Time { kind, fsp } => Values::Time {
+            ValueEncoding::Time { kind, fsp } => Values::Time {
                 packed: Vec::with_capacity(capacity),
                 kind,
                 fsp,
             },
-            Shape::Str => Values::Text(Texts {
+            ValueEncoding::Str => Values::Text(StringVector {
                 data: data.clone(),
                 places: Vec::with_capacity(capacity),
             }),

@@ -14,12 +14,12 @@ pub(super) struct DecoderColumn {
     pub(super) id: ColumnId,
     pub(super) codec: ColumnCodec,
     missing: Datum,
-    pub(super) source: Source,
+    pub(super) source: RowColumnSource,
 }
 
 /// The location of a column's value: the row or its handle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum RowColumnSource {
     Row,
     /// The column's value is the row's integer handle.
     Handle,
@@ -41,16 +41,16 @@ impl RowDecoder {
             .iter()
             .map(|column| {
                 let source = match handle {
-                    HandleLayout::Int { column: Some(id), .. } if *id == column.id => Source::Handle,
+                    HandleLayout::Int { column: Some(id), .. } if *id == column.id => RowColumnSource::Handle,
                     // The hidden row id is requested as column id -1.
                     HandleLayout::Int { column: None, .. } if column.id == crate::HIDDEN_HANDLE_ID => {
-                        Source::Handle
+                        RowColumnSource::Handle
                     }
-                    HandleLayout::Int { .. } => Source::Row,
+                    HandleLayout::Int { .. } => RowColumnSource::Row,
                     HandleLayout::Common { columns } => columns
                         .iter()
                         .position(|c| c.id == column.id && c.prefix_len.is_none())
-                        .map_or(Source::Row, Source::RowOrHandle),
+                        .map_or(RowColumnSource::Row, RowColumnSource::RowOrHandle),
                 };
                 Ok(DecoderColumn {
                     id: column.id,
@@ -95,8 +95,8 @@ impl RowDecoder {
         out.reserve(self.columns.len());
         for column in &self.columns {
             let value = match (column.source, handle) {
-                (Source::Handle, HandleRef::Int(id)) => column.int_handle(id),
-                (Source::Handle, HandleRef::Common(_)) => {
+                (RowColumnSource::Handle, HandleRef::Int(id)) => column.int_handle(id),
+                (RowColumnSource::Handle, HandleRef::Common(_)) => {
                     return Err(corrupt("expected an integer row handle, found a common handle"));
                 }
                 (_, handle) => match view.find(column.id)? {
@@ -116,7 +116,7 @@ impl DecoderColumn {
     /// column's `missing` value.
     pub(super) fn beside_row(&self, handle: HandleRef<'_>, zone: Option<&TimeZone>) -> Result<Datum> {
         match (self.source, handle) {
-            (Source::RowOrHandle(at), HandleRef::Common(handle)) => {
+            (RowColumnSource::RowOrHandle(at), HandleRef::Common(handle)) => {
                 let part = handle_column(handle, at)?;
                 Ok(self.codec.decode_key(part, zone)?.0)
             }
@@ -126,7 +126,7 @@ impl DecoderColumn {
 
     pub(super) fn int_handle(&self, id: i64) -> Datum {
         match self.codec.shape {
-            crate::column::Shape::UInt => Datum::UInt(id as u64),
+            crate::column::ValueEncoding::UInt => Datum::UInt(id as u64),
             _ => Datum::Int(id),
         }
     }

@@ -151,7 +151,7 @@ impl<'a> RowView<'a> {
 /// Precomputed offsets for locating one column in small-format rows (with one-byte ids). They apply to all
 /// rows that have the same header and store the column at the same position.
 #[derive(Clone, Copy)]
-pub(super) struct SmallCells {
+pub(super) struct SmallRowCellLocator {
     header: u64,
     id: u8,
     /// Offsets within a row: `id_at` is the column's id, `told_at` is just past the column's entry in the
@@ -172,16 +172,16 @@ fn header_of(row: &[u8]) -> Option<u64> {
     Some(u64::from_le_bytes(*row.first_chunk::<8>()?) << (64 - 8 * HEADER_LEN))
 }
 
-impl SmallCells {
+impl SmallRowCellLocator {
     /// Computes the offsets of the `nth` value for rows that have the same header as `row`.
     #[inline(always)]
-    pub(super) fn like(row: &[u8], id: u8, nth: usize) -> Option<SmallCells> {
+    pub(super) fn like(row: &[u8], id: u8, nth: usize) -> Option<SmallRowCellLocator> {
         let header = header_of(row)?;
         let [.., version, flags, values, more_values, nulls, more_nulls] = header.to_le_bytes();
         let values = u32::from(u16::from_le_bytes([values, more_values]));
         let ends = HEADER_LEN as u32 + values + u32::from(u16::from_le_bytes([nulls, more_nulls]));
         let nth = u32::from(u16::try_from(nth).ok()?);
-        let cells = SmallCells {
+        let cells = SmallRowCellLocator {
             header,
             id,
             id_at: HEADER_LEN as u32 + nth,

@@ -3,7 +3,7 @@ use std::cmp::Ordering;
 use bytes::Bytes;
 use ilmenite_codec::{
     Handle, HandleColumn, HandleEncoder, HandleLayout, HandleRef, IndexColumn, IndexDecoder, IndexEncoder,
-    IndexLayout, PartitionIn, RowColumn, RowEncoder,
+    IndexLayout, PartitionIdLocation, RowColumn, RowEncoder,
 };
 use ilmenite_types::{Datum, FieldType, TypeCode};
 use proptest::prelude::*;
@@ -33,7 +33,7 @@ pub(crate) fn layout(unique: bool, columns: Vec<IndexColumn>, handle: HandleLayo
         columns,
         version: u16::from(matches!(handle, HandleLayout::Common { .. })),
         handle,
-        partition: PartitionIn::Prefix,
+        partition: PartitionIdLocation::Prefix,
     }
 }
 

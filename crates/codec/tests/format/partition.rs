@@ -1,47 +1,52 @@
 use ilmenite_codec::index::renumber_partition;
 use ilmenite_codec::{
-    HandleColumn, HandleLayout, HandleRef, IndexColumn, IndexDecoder, IndexEncoder, IndexLayout, PartitionIn,
+    HandleColumn, HandleLayout, HandleRef, IndexColumn, IndexDecoder, IndexEncoder, IndexLayout,
+    PartitionIdLocation,
 };
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use crate::index::{INDEX, TABLE, index_column, layout, row};
 
-pub(crate) const PLACES: [PartitionIn; 3] =
-    [PartitionIn::Prefix, PartitionIn::Value, PartitionIn::KeyAndValue];
+pub(crate) const PLACES: [PartitionIdLocation; 3] = [
+    PartitionIdLocation::Prefix,
+    PartitionIdLocation::Value,
+    PartitionIdLocation::KeyAndValue,
+];
 
 /// Global index entries record the partition id of their row, in the same format as TiDB.
 #[test]
 fn global_index_entries_record_their_partition_id() {
     let int = FieldType::new(TypeCode::LongLong);
     let stored = row(&[(3, int.clone(), Datum::Int(5))]);
-    let of_partition = |unique: bool, partition: PartitionIn, handle: HandleLayout, id: HandleRef<'_>| {
-        let l = IndexLayout {
-            partition,
-            ..layout(unique, vec![index_column(3, int.clone())], handle)
+    let of_partition =
+        |unique: bool, partition: PartitionIdLocation, handle: HandleLayout, id: HandleRef<'_>| {
+            let l = IndexLayout {
+                partition,
+                ..layout(unique, vec![index_column(3, int.clone())], handle)
+            };
+            let mut encoder = IndexEncoder::new(&l).unwrap();
+            encoder.set_table(7);
+            let (mut key, mut value) = (Vec::new(), Vec::new());
+            encoder.encode_row(&stored, id, &mut key, &mut value).unwrap();
+            let decoder = IndexDecoder::for_index_columns(&l).unwrap();
+            assert_eq!(decoder.decode_table(&key, &value).unwrap(), 7);
+            let row_key = decoder.row_key(&key, &value, id).unwrap();
+            assert_eq!(row_key, ilmenite_codec::key::record_key(7, id));
+            assert!(key.starts_with(&ilmenite_codec::index_prefix(TABLE, INDEX)));
+            (hex::encode(&key[19..]), hex::encode(&value))
         };
-        let mut encoder = IndexEncoder::new(&l).unwrap();
-        encoder.set_table(7);
-        let (mut key, mut value) = (Vec::new(), Vec::new());
-        encoder.encode_row(&stored, id, &mut key, &mut value).unwrap();
-        let decoder = IndexDecoder::for_index_columns(&l).unwrap();
-        assert_eq!(decoder.decode_table(&key, &value).unwrap(), 7);
-        let row_key = decoder.row_key(&key, &value, id).unwrap();
-        assert_eq!(row_key, ilmenite_codec::key::record_key(7, id));
-        assert!(key.starts_with(&ilmenite_codec::index_prefix(TABLE, INDEX)));
-        (hex::encode(&key[19..]), hex::encode(&value))
-    };
     let (five, one) = ("038000000000000005", HandleRef::Int(1));
     let hidden = || HandleLayout::HIDDEN;
     assert_eq!(
-        of_partition(true, PartitionIn::Value, hidden(), one),
+        of_partition(true, PartitionIdLocation::Value, hidden(), one),
         (five.into(), "087e80000000000000070000000000000001".into())
     );
     assert_eq!(
-        of_partition(false, PartitionIn::Value, hidden(), one),
+        of_partition(false, PartitionIdLocation::Value, hidden(), one),
         (format!("{five}038000000000000001"), "007e8000000000000007".into())
     );
     assert_eq!(
-        of_partition(false, PartitionIn::KeyAndValue, hidden(), one),
+        of_partition(false, PartitionIdLocation::KeyAndValue, hidden(), one),
         (
             format!("{five}7e8000000000000007038000000000000001"),
             "007e8000000000000007".into()
@@ -56,7 +61,7 @@ fn global_index_entries_record_their_partition_id() {
     };
     let handle = HandleRef::Common(&[3, 0x80, 0, 0, 0, 0, 0, 0, 9]);
     assert_eq!(
-        of_partition(true, PartitionIn::Value, key, handle),
+        of_partition(true, PartitionIdLocation::Value, key, handle),
         (
             five.into(),
             "007d017f00090380000000000000097e8000000000000007".into()
@@ -78,10 +83,10 @@ fn partition_ids_in_global_index_entries_can_be_rewritten() {
     let common = HandleRef::Common(&[3, 0x80, 0, 0, 0, 0, 0, 0, 9]);
     for number in [Datum::Null, Datum::Int(5)] {
         for (unique, descending, place) in [
-            (true, false, PartitionIn::Value),
-            (false, true, PartitionIn::Value),
-            (true, true, PartitionIn::KeyAndValue),
-            (false, false, PartitionIn::KeyAndValue),
+            (true, false, PartitionIdLocation::Value),
+            (false, true, PartitionIdLocation::Value),
+            (true, true, PartitionIdLocation::KeyAndValue),
+            (false, false, PartitionIdLocation::KeyAndValue),
         ] {
             for (handle, id) in [(HandleLayout::HIDDEN, HandleRef::Int(1)), (clustered(), common)] {
                 let stored = row(&[(3, int.clone(), number.clone())]);

@@ -9,7 +9,7 @@ use ilmenite_catalog::{ColumnInfo, SchemaState, TableId, TableInfo};
 use ilmenite_codec::key::decode_record_handle;
 use ilmenite_codec::{HandleRef, RowColumn, RowDecoder, RowEncoder, record_key};
 use ilmenite_store::KvBatch;
-use ilmenite_table::{Extension, handle_layout, row_column};
+use ilmenite_table::{RowExtender, handle_layout, row_column};
 use ilmenite_types::{Datum, FieldFlags};
 
 use crate::error::Result;
@@ -62,27 +62,27 @@ pub(crate) fn conflicts_table(import: &ImportInto, filled: &TableInfo) -> Option
 
 /// Encodes rejected rows as rows of the conflicts table. Row ids follow the order in which the rows were
 /// read, so a retried subtask produces identical rows.
-pub(super) struct Capturing {
+pub(super) struct ConflictRowEncoder {
     table: TableId,
     last_row_id: i64,
-    extension: Extension,
+    extension: RowExtender,
     decoder: RowDecoder,
     encoder: RowEncoder,
     values: Vec<Datum>,
     row: Vec<u8>,
 }
 
-impl Capturing {
+impl ConflictRowEncoder {
     /// Creates the encoder for the subtask with this ordinal. Returns `None` if the import does not capture
     /// conflicting rows.
     pub(super) fn new(import: &ImportInto, filled: &TableInfo, ordinal: u32) -> Result<Option<Self>> {
         let Some(table) = conflicts_table(import, filled) else {
             return Ok(None);
         };
-        Ok(Some(Capturing {
+        Ok(Some(ConflictRowEncoder {
             table: table.id,
             last_row_id: i64::from(ordinal) << ROW_BITS,
-            extension: Extension::new(filled, |column| column.is_virtual() && column.is_shown())?,
+            extension: RowExtender::new(filled, |column| column.is_virtual() && column.is_shown())?,
             decoder: RowDecoder::new(&row_columns(filled)?, &handle_layout(filled)?)?,
             encoder: RowEncoder::new(&row_columns(&table)?)?,
             values: Vec::new(),

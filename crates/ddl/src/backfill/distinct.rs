@@ -16,7 +16,7 @@ const NUMBER_BYTES: usize = 9;
 
 /// The distinct-value counts of a range of index entries. The counts of adjacent ranges can be combined.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Distinct {
+pub(crate) struct DistinctCounts {
     /// The number of distinct values of the first column, of the first two columns, and so on. Empty if the
     /// range has no entries.
     pub counts: Vec<u64>,
@@ -66,7 +66,7 @@ fn value_bytes(key: &[u8], descending: bool, inverse: &mut Vec<u8>) -> usize {
     skip_one(if descending { inverse } else { key }).unwrap_or(key.len() + 1)
 }
 
-impl Distinct {
+impl DistinctCounts {
     /// Counts a batch of entries, which must sort after all entries counted so far.
     pub(crate) fn add(&mut self, columns: &KeyColumns, entries: &KvBatch) {
         if entries.is_empty() {
@@ -95,10 +95,10 @@ impl Distinct {
     }
 
     /// Combines the counts of all ranges of an index. The ranges may be given in any order.
-    pub(crate) fn sum(columns: &KeyColumns, mut ranges: Vec<&Distinct>) -> Distinct {
+    pub(crate) fn sum(columns: &KeyColumns, mut ranges: Vec<&DistinctCounts>) -> DistinctCounts {
         ranges.retain(|range| !range.counts.is_empty());
         ranges.sort_by(|a, b| a.first.cmp(&b.first));
-        let mut sum = Distinct::default();
+        let mut sum = DistinctCounts::default();
         for range in ranges {
             if sum.counts.is_empty() {
                 sum = range.clone();
@@ -153,10 +153,10 @@ mod tests {
         }
         keys.sort();
         for size in [1, 5, 7, 12, 210] {
-            let ranges: Vec<Distinct> = keys
+            let ranges: Vec<DistinctCounts> = keys
                 .chunks(size)
                 .map(|range| {
-                    let mut distinct = Distinct::default();
+                    let mut distinct = DistinctCounts::default();
                     for keys in range.chunks(4).chain([&[][..]]) {
                         let mut batch = KvBatch::new();
                         keys.iter().for_each(|key| batch.push(key, b""));
@@ -166,8 +166,15 @@ mod tests {
                 })
                 .collect();
             let backwards = ranges.iter().rev().collect();
-            assert_eq!(Distinct::sum(&columns, backwards).counts, [7, 35, 105], "{size}");
+            assert_eq!(
+                DistinctCounts::sum(&columns, backwards).counts,
+                [7, 35, 105],
+                "{size}"
+            );
         }
-        assert_eq!(Distinct::sum(&columns, Vec::new()), Distinct::default());
+        assert_eq!(
+            DistinctCounts::sum(&columns, Vec::new()),
+            DistinctCounts::default()
+        );
     }
 }

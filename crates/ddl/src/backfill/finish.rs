@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ilmenite_catalog::IndexId;
 use ilmenite_codec::{index_range, record_range};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, Timestamp};
-use ilmenite_table::{Piece, cut_range, note_range};
+use ilmenite_table::{SizedKeyRange, cut_range, note_range};
 use ilmenite_task::{Bottleneck, Plan, PlanInput, SubtaskContext, Task, TaskError, TaskKind};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -20,7 +20,7 @@ use super::meta::{
 use super::plan::check_cover;
 use super::{Backfill, reconcile, verify};
 use crate::error::DdlError;
-use crate::statement::Verify;
+use crate::statement::VerifyLevel;
 
 /// The maximum number of notes (unique keys recorded by concurrent DML) that one reconcile subtask processes.
 const NOTES_PER_SUBTASK: u64 = 20_000;
@@ -37,7 +37,7 @@ struct VerifyFacts {
     ts: Timestamp,
     /// The key ranges to verify, each with its index id (`None` for table rows) and its regions. Empty ranges
     /// are omitted.
-    sides: Vec<(Option<IndexId>, KeyRange, Vec<Piece>)>,
+    sides: Vec<(Option<IndexId>, KeyRange, Vec<SizedKeyRange>)>,
 }
 
 #[async_trait]
@@ -172,9 +172,13 @@ impl Backfill {
         if meta.is_in_place() {
             for range in self.pending_ingests()?.ranges(meta.snapshot) {
                 let regions = self.store().regions(&range).await.map_err(store_error)?;
-                sides.push((Some(COPIES), range, regions.into_iter().map(Piece::of).collect()));
+                sides.push((
+                    Some(COPIES),
+                    range,
+                    regions.into_iter().map(SizedKeyRange::of).collect(),
+                ));
             }
-        } else if meta.verify == Verify::Full {
+        } else if meta.verify == VerifyLevel::Full {
             // An import already knows the checksum of the rows that it produced, so it needs no scan of
             // source rows.
             let rows = meta.ids_read().into_iter().filter(|_| meta.import.is_none());
@@ -192,7 +196,11 @@ impl Backfill {
                     let regions = self.store().regions(&range).await.map_err(store_error)?;
                     // Verify the full range, not just the part between the first and last key. The build
                     // found its bounds in the same way, so an error in them would otherwise go unnoticed.
-                    sides.push((index_id, all, regions.into_iter().map(Piece::of).collect()));
+                    sides.push((
+                        index_id,
+                        all,
+                        regions.into_iter().map(SizedKeyRange::of).collect(),
+                    ));
                 }
             }
         }

@@ -17,7 +17,7 @@ use ilmenite_task::{SubtaskContext, TaskError};
 use parking_lot::Mutex;
 
 use super::meta::BuildMeta;
-use super::{Backfill, Ingesting, LiveSettings};
+use super::{Backfill, IngestWriter, LiveSettings};
 
 /// The minimum input size for direct ingestion. Less data does not justify a separate SST file in the storage
 /// engine.
@@ -29,15 +29,15 @@ const LEAST_BYTES: u64 = 1 << 20;
 /// The storage engine would have to compact overlapping SST files, which costs more than sorting. The first
 /// batch that is out of order or overlaps another subtask's range therefore disables direct ingestion for the
 /// whole job (the map becomes `None`). Claims affect only performance, not correctness.
-pub(super) struct Claims(Mutex<Option<BTreeMap<Vec<u8>, Vec<u8>>>>);
+pub(super) struct ClaimedKeyRanges(Mutex<Option<BTreeMap<Vec<u8>, Vec<u8>>>>);
 
-impl Default for Claims {
+impl Default for ClaimedKeyRanges {
     fn default() -> Self {
-        Claims(Mutex::new(Some(BTreeMap::new())))
+        ClaimedKeyRanges(Mutex::new(Some(BTreeMap::new())))
     }
 }
 
-impl Claims {
+impl ClaimedKeyRanges {
     /// Tries to extend a subtask's claimed range to cover `rows`, and returns whether it succeeded. `own` is
     /// the first key of the subtask's range, or `None` if it has not claimed one yet.
     fn extend(&self, own: Option<&[u8]>, rows: &KvBatch) -> bool {
@@ -58,14 +58,14 @@ impl Claims {
     }
 }
 
-pub(super) struct InOrder<'a> {
+pub(super) struct OrderedIngest<'a> {
     settings: Arc<LiveSettings>,
-    ingesting: Ingesting<'a>,
+    ingesting: IngestWriter<'a>,
     start: Option<Vec<u8>>,
     ingested: EntryDigest,
 }
 
-impl<'a> InOrder<'a> {
+impl<'a> OrderedIngest<'a> {
     /// Starts direct ingestion for a subtask that reads approximately `bytes` bytes. Returns `None` if all of
     /// the subtask's rows must be sorted.
     pub(super) async fn begin(
@@ -81,9 +81,9 @@ impl<'a> InOrder<'a> {
         if !trusts_order || meta.finds_conflicts() || bytes < LEAST_BYTES {
             return Ok(None);
         }
-        Ok(Some(InOrder {
+        Ok(Some(OrderedIngest {
             settings: engine.settings(meta.job_id).await?.0,
-            ingesting: Ingesting::begin(engine, context, meta, KeyRange::default()).await?,
+            ingesting: IngestWriter::begin(engine, context, meta, KeyRange::default()).await?,
             start: None,
             ingested: EntryDigest::default(),
         }))
@@ -112,7 +112,7 @@ mod tests {
     /// Runs a sequence of claims and returns which were granted. Each step has the first key of the subtask's
     /// existing range (empty if it has none) and the new row keys, one letter per key.
     fn granted(steps: &[(&str, &str)]) -> Vec<bool> {
-        let claims = Claims::default();
+        let claims = ClaimedKeyRanges::default();
         let step = |(own, keys): &(&str, &str)| {
             let mut rows = KvBatch::new();
             keys.bytes().for_each(|key| rows.push(&[key], b""));

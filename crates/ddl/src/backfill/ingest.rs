@@ -15,7 +15,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::conflict::add_duplicates;
-use super::distinct::{Distinct, KeyColumns};
+use super::distinct::{DistinctCounts, KeyColumns};
 use super::meta::{
     BuildMeta, COPIES, IngestMeta, IngestOutput, MergeMeta, MergeOutput, cancelled, parse, sort_error,
     store_error, value,
@@ -24,9 +24,9 @@ use super::sizing::{BATCH_BYTES, merge_budget_bytes};
 use super::{Backfill, LiveSettings, statistics};
 
 /// Reports retries of object storage requests in the subtask's status.
-struct ShowRetries(SubtaskHandle);
+struct RetryReporter(SubtaskHandle);
 
-impl RetryObserver for ShowRetries {
+impl RetryObserver for RetryReporter {
     fn on_retry(&self, event: &RetryEvent) {
         let now_ms = clock::wall_ms();
         self.0.retrying(Some(RetryStatus {
@@ -48,7 +48,7 @@ impl RetryObserver for ShowRetries {
 pub(super) fn observed(storage: ObjectStorage, context: &SubtaskContext) -> ObjectStorage {
     storage
         .handle()
-        .with_observer(Arc::new(ShowRetries(context.report.clone())))
+        .with_observer(Arc::new(RetryReporter(context.report.clone())))
 }
 
 pub(super) async fn run_merge(
@@ -108,7 +108,7 @@ pub(super) async fn run(
     let range = KeyRange::new(whole(&sorted.start), whole(&sorted.end));
     let merge = Merge::new(&storage, &part.runs, sorted, &options, &context.cancel).map_err(sort_error)?;
     let mut merge = merge.with_key_prefix(&prefix);
-    let ingesting = Ingesting::begin(engine, context, meta, range).await?;
+    let ingesting = IngestWriter::begin(engine, context, meta, range).await?;
     let mut ingesting = ingesting.counting(meta, part.index_id)?;
     let mut batch = KvBatch::new();
     loop {
@@ -144,11 +144,11 @@ pub(super) async fn of_memory(
     index_id: IndexId,
     entries: &mut SortedEntries,
     mut report: impl FnMut(u64, u64) + Send,
-) -> Result<(EntryDigest, Distinct), TaskError> {
+) -> Result<(EntryDigest, DistinctCounts), TaskError> {
     let prefix = meta.key_prefix(index_id);
     let key = |at: usize| [&prefix[..], entries.get(at).0].concat();
     let range = KeyRange::new(key(0), after_key(&key(entries.len() - 1)));
-    let ingesting = Ingesting::begin(engine, context, meta, range).await?;
+    let ingesting = IngestWriter::begin(engine, context, meta, range).await?;
     let mut ingesting = ingesting.counting(meta, index_id)?;
     let (mut batch, mut bytes) = (KvBatch::new(), 0);
     entries.rewind();
@@ -191,7 +191,7 @@ pub(super) fn report(context: &SubtaskContext, storage: &ObjectStorage, so_far: 
 
 /// A writer that ingests entries at the build's snapshot timestamp, throttled to the job's maximum write
 /// speed.
-pub(crate) struct Ingesting<'a> {
+pub(crate) struct IngestWriter<'a> {
     context: &'a SubtaskContext,
     engine: &'a Backfill,
     meta: &'a BuildMeta,
@@ -204,11 +204,11 @@ pub(crate) struct Ingesting<'a> {
     ingested: u64,
     /// The index columns whose distinct values are counted, or `None` if nothing is counted.
     columns: Option<KeyColumns>,
-    distinct: Distinct,
+    distinct: DistinctCounts,
     looked_at: Instant,
 }
 
-impl<'a> Ingesting<'a> {
+impl<'a> IngestWriter<'a> {
     pub(crate) async fn begin(
         engine: &'a Backfill,
         context: &'a SubtaskContext,
@@ -239,7 +239,7 @@ impl<'a> Ingesting<'a> {
             }));
         }));
         let looked_at = Instant::now();
-        Ok(Ingesting {
+        Ok(IngestWriter {
             context,
             engine,
             meta,
@@ -249,7 +249,7 @@ impl<'a> Ingesting<'a> {
             prefix: Vec::new(),
             ingested: 0,
             columns: None,
-            distinct: Distinct::default(),
+            distinct: DistinctCounts::default(),
             looked_at,
         })
     }
@@ -260,7 +260,7 @@ impl<'a> Ingesting<'a> {
             COPIES => None,
             index => KeyColumns::of(meta.index(index)?),
         };
-        Ok(Ingesting { columns, ..self })
+        Ok(IngestWriter { columns, ..self })
     }
 
     pub(crate) async fn write(&mut self, batch: &KvBatch) -> Result<(), TaskError> {
@@ -328,7 +328,7 @@ impl<'a> Ingesting<'a> {
     }
 
     /// Makes all written entries visible at the snapshot timestamp, and returns the distinct-value counts.
-    pub(crate) async fn finish(self) -> Result<Distinct, TaskError> {
+    pub(crate) async fn finish(self) -> Result<DistinctCounts, TaskError> {
         if self.context.cancel.is_cancelled() {
             return Err(cancelled());
         }

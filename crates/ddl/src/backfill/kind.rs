@@ -8,7 +8,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use ilmenite_codec::index_prefix;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
-use ilmenite_table::Piece;
+use ilmenite_table::SizedKeyRange;
 use ilmenite_task::{Plan, PlanInput, SubtaskContext, Task, TaskError, TaskKind};
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
@@ -155,7 +155,7 @@ impl Backfill {
             let all = KeyRange::new(start, end);
             if let Some(range) = self.occupied_range(&all, meta.snapshot).await? {
                 let regions = self.store().regions(&range).await.map_err(store_error)?;
-                tables.push((range, regions.into_iter().map(Piece::of).collect()));
+                tables.push((range, regions.into_iter().map(SizedKeyRange::of).collect()));
             }
         }
         Ok(ReadFacts { tables })

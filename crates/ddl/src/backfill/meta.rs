@@ -8,18 +8,18 @@ use ilmenite_codec::IndexEncoder;
 use ilmenite_codec::key::{decode_table_id, index_prefix, record_prefix};
 use ilmenite_sort::{DuplicatePolicy, PlannedRange, RunMeta};
 use ilmenite_store::{EntryDigest, KeyRange, Timestamp};
-use ilmenite_table::{Copier, Extension, IndexCodec, ranges_only_in, whole_tables};
+use ilmenite_table::{IndexCodec, RepartitionCopier, RowExtender, ranges_only_in, whole_tables};
 use ilmenite_task::TaskError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::distinct::Distinct;
-use super::shuffle::Layout;
+use super::distinct::DistinctCounts;
+use super::shuffle::ShuffleLayout;
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
-use crate::import::{ImportInto, Remarks};
+use crate::import::{ImportDiagnostics, ImportInto};
 use crate::job::Conflict;
-use crate::statement::Verify;
+use crate::statement::VerifyLevel;
 
 /// The task kind with the steps read-index → merge-sort → write&ingest.
 pub(crate) const BACKFILL_KIND: &str = "backfill";
@@ -62,7 +62,7 @@ pub(crate) struct BuildMeta {
     /// Whether entries are written to object storage even if they fit in memory.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub always_writes_runs: bool,
-    pub verify: Verify,
+    pub verify: VerifyLevel,
     /// The import that this task runs, if any. Unless the import is in place, `table` is a shadow table that
     /// receives both the imported rows and the rows of the table that it replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -73,7 +73,7 @@ pub(crate) struct BuildMeta {
     /// The assignment of key ranges to nodes for an in-memory shuffle. `None` if entries are sorted into
     /// runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub layout: Option<Layout>,
+    pub layout: Option<ShuffleLayout>,
     /// This is the scan after a build, which validates only the new foreign keys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_foreign_keys: bool,
@@ -97,7 +97,7 @@ impl BuildMeta {
     }
 
     /// Returns the shuffle layout. Fails if the build does not use a shuffle.
-    pub(crate) fn layout(&self) -> Result<&Layout> {
+    pub(crate) fn layout(&self) -> Result<&ShuffleLayout> {
         let missing = || DdlError::bug("the shuffle task has no range layout");
         self.layout.as_ref().ok_or_else(missing)
     }
@@ -218,11 +218,11 @@ impl BuildMeta {
 
     /// Returns the copier that computes each row's keys and values in the destination table, or `None` if the
     /// build copies no rows.
-    pub(crate) fn copier(&self) -> Result<Option<Copier>> {
+    pub(crate) fn copier(&self) -> Result<Option<RepartitionCopier>> {
         Ok(match self.import {
-            Some(_) if self.finds_conflicts() => Some(Copier::filling(&self.table)?.only_unique()),
-            Some(_) => Some(Copier::filling(&self.table)?),
-            None => Copier::of(&self.table)?,
+            Some(_) if self.finds_conflicts() => Some(RepartitionCopier::filling(&self.table)?.only_unique()),
+            Some(_) => Some(RepartitionCopier::filling(&self.table)?),
+            None => RepartitionCopier::of(&self.table)?,
         })
     }
 
@@ -263,11 +263,11 @@ impl BuildMeta {
         indexes.map(encoder).collect()
     }
 
-    /// Returns the `Extension` that computes the extra columns needed to encode these indexes' entries. It
+    /// Returns the `RowExtender` that computes the extra columns needed to encode these indexes' entries. It
     /// assumes that rows already contain all of their stored columns.
-    pub(crate) fn extension(&self, ids: &[IndexId]) -> Result<Extension> {
+    pub(crate) fn extension(&self, ids: &[IndexId]) -> Result<RowExtender> {
         let indexes: Vec<IndexId> = ids.iter().copied().filter(|id| *id > COPIES).collect();
-        Ok(Extension::for_indexes_of_complete_rows(&self.table, &indexes)?)
+        Ok(RowExtender::for_indexes_of_complete_rows(&self.table, &indexes)?)
     }
 
     pub(crate) fn index_name(&self, id: IndexId) -> String {
@@ -284,16 +284,16 @@ pub(crate) struct ReadOutput {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<TableId>,
     pub rows: u64,
-    pub indexes: Vec<ReadIndex>,
+    pub indexes: Vec<ReadIndexOutput>,
     /// The warnings and counters from reading import files.
     #[serde(flatten)]
-    pub remarks: Remarks,
+    pub remarks: ImportDiagnostics,
     /// The number of rows that were skipped because they share a unique key with another row.
     #[serde(default)]
     pub conflicting: u64,
     /// The partial statistics collected from an import's rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub gathered: Option<Gathered>,
+    pub gathered: Option<PartialStatisticsFile>,
     /// The number of entries pushed to each range of a shuffle.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pushed: Vec<u64>,
@@ -301,13 +301,13 @@ pub(crate) struct ReadOutput {
 
 /// A reference to an object that holds partial statistics of a table.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Gathered {
+pub(crate) struct PartialStatisticsFile {
     pub path: String,
     pub bytes: u64,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ReadIndex {
+pub(crate) struct ReadIndexOutput {
     pub index_id: IndexId,
     /// The digest of all entries generated from the rows.
     pub entries: EntryDigest,
@@ -317,18 +317,18 @@ pub(crate) struct ReadIndex {
     pub runs: Vec<RunMeta>,
     /// The distinct-value counts of the directly ingested entries.
     #[serde(default)]
-    pub distinct: Distinct,
+    pub distinct: DistinctCounts,
 }
 
-impl ReadIndex {
+impl ReadIndexOutput {
     /// Creates an output that has the digest of the generated entries, but no runs or ingested entries yet.
-    pub(crate) fn of(index_id: IndexId, entries: EntryDigest) -> ReadIndex {
-        ReadIndex {
+    pub(crate) fn of(index_id: IndexId, entries: EntryDigest) -> ReadIndexOutput {
+        ReadIndexOutput {
             index_id,
             entries,
             ingested: EntryDigest::default(),
             runs: Vec::new(),
-            distinct: Distinct::default(),
+            distinct: DistinctCounts::default(),
         }
     }
 }
@@ -351,7 +351,7 @@ pub(crate) struct IngestOutput {
     pub lost: Option<usize>,
     pub ingested: EntryDigest,
     #[serde(default)]
-    pub distinct: Distinct,
+    pub distinct: DistinctCounts,
 }
 
 /// The output of a verify subtask: the digests of one range of table rows or of index entries.
@@ -377,7 +377,7 @@ pub(crate) struct ReadMeta {
     #[serde(default)]
     pub alone: bool,
     #[serde(default)]
-    pub source: Source,
+    pub source: BackfillRowSource,
     /// The estimated number of rows to read, or 0 if unknown.
     #[serde(default)]
     pub rows: u64,
@@ -390,29 +390,29 @@ pub(crate) struct ReadMeta {
 /// The source of the rows that a subtask reads.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Source {
+pub(crate) enum BackfillRowSource {
     /// The subtask's key range of the table.
     #[default]
     Table,
     /// Parts of the import files, as (file number, part number) pairs.
     Files(Vec<(usize, usize)>),
     /// The rows saved by the read-keys subtask that has the same ordinal.
-    AsRead(AsRead),
+    AsRead(SavedRows),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct AsRead {
+pub(crate) struct SavedRows {
     /// The sorted runs that hold the saved rows and their conflict marks.
     pub runs: Vec<RunMeta>,
     /// The total size of the saved rows, in bytes.
     pub bytes: u64,
     pub is_new: bool,
-    pub remarks: Remarks,
+    pub remarks: ImportDiagnostics,
 }
 
 impl ReadMeta {
     /// Creates the input of a subtask that reads rows from files or saved runs rather than from the table.
-    pub(crate) fn of(source: Source, rows: u64) -> ReadMeta {
+    pub(crate) fn of(source: BackfillRowSource, rows: u64) -> ReadMeta {
         ReadMeta {
             range: KeyRange::default(),
             whole: false,
@@ -442,7 +442,7 @@ pub(crate) struct IngestMeta {
     /// The partial statistics to merge. If this is not empty, the subtask only merges statistics and has no
     /// runs to ingest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub gathered: Vec<Gathered>,
+    pub gathered: Vec<PartialStatisticsFile>,
 }
 
 /// The input of a reconcile subtask: a range of the notes for one unique index.

@@ -70,7 +70,7 @@ use ilmenite_base::ErrorClass;
 use ilmenite_catalog::Catalog;
 use ilmenite_sort::{MemoryBudget, MemoryGrant, ObjectStorage};
 use ilmenite_store::{PendingIngests, StoreRef};
-use ilmenite_table::Limiter;
+use ilmenite_table::ByteRateLimiter;
 use ilmenite_task::{Bottleneck, SubtaskContext, TaskError};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -78,7 +78,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use conflict::duplicate_under;
 pub(crate) use finish::FinishKind;
-pub(crate) use ingest::Ingesting;
+pub(crate) use ingest::IngestWriter;
 pub(crate) use kind::BackfillKind;
 pub(crate) use plan::{file_groups, plan_read};
 #[cfg(test)]
@@ -86,8 +86,8 @@ pub(crate) use reconcile::Reconciler;
 
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
-use crate::import::{FileText, MakeRows, SourceFile};
-use crate::job::Rows;
+use crate::import::{ImportFileReader, ImportRowParser, SourceFile};
+use crate::job::JobStore;
 use meta::BuildMeta;
 use shuffle::{Inboxes, ShuffleTransport};
 
@@ -106,25 +106,25 @@ pub struct BackfillConfig {
     pub scratch_directory: PathBuf,
     /// The cluster id. It is part of every object path, so that several clusters can share a bucket.
     pub cluster_id: String,
-    /// An override for `StorageAt::open` that opens a build's object storage. Tests use it to inject faults.
+    /// An override for `StorageLocation::open` that opens a build's object storage. Tests use it to inject faults.
     pub open_storage: Option<OpenStorage>,
 }
 
-pub type OpenStorage = Arc<dyn Fn(StorageAt<'_>) -> ilmenite_sort::Result<ObjectStorage> + Send + Sync>;
+pub type OpenStorage = Arc<dyn Fn(StorageLocation<'_>) -> ilmenite_sort::Result<ObjectStorage> + Send + Sync>;
 
 /// The location where a build writes its sorted runs.
 #[derive(Debug, Clone, Copy)]
-pub enum StorageAt<'a> {
+pub enum StorageLocation<'a> {
     Uri(&'a str),
     /// A local directory that only this node can access.
     Scratch(&'a Path),
 }
 
-impl StorageAt<'_> {
+impl StorageLocation<'_> {
     pub fn open(self) -> ilmenite_sort::Result<ObjectStorage> {
         match self {
-            StorageAt::Uri(uri) => ObjectStorage::from_uri(uri),
-            StorageAt::Scratch(directory) => ObjectStorage::local(directory),
+            StorageLocation::Uri(uri) => ObjectStorage::from_uri(uri),
+            StorageLocation::Scratch(directory) => ObjectStorage::local(directory),
         }
     }
 }
@@ -132,10 +132,10 @@ impl StorageAt<'_> {
 /// The per-node backfill engine, which holds the state shared by all index builds and imports on the node.
 pub struct Backfill {
     pub(crate) config: BackfillConfig,
-    rows: Rows,
+    rows: JobStore,
     limiters: Mutex<HashMap<JobId, Arc<LiveSettings>>>,
     /// The converter from file contents to rows. A higher-level crate registers it at startup.
-    row_maker: OnceLock<Arc<dyn MakeRows>>,
+    row_maker: OnceLock<Arc<dyn ImportRowParser>>,
     pub(crate) transport: OnceLock<Arc<dyn ShuffleTransport>>,
     pub(crate) inboxes: Inboxes,
 }
@@ -143,8 +143,8 @@ pub struct Backfill {
 /// The state that a job's subtasks share on one node, including the settings that can change while the job
 /// runs.
 pub(crate) struct LiveSettings {
-    pub limiter: Limiter,
-    claims: in_order::Claims,
+    pub limiter: ByteRateLimiter,
+    claims: in_order::ClaimedKeyRanges,
     state: Mutex<SettingsState>,
 }
 
@@ -156,7 +156,7 @@ struct SettingsState {
 
 impl Backfill {
     pub fn new(config: BackfillConfig) -> Arc<Backfill> {
-        let rows = Rows::new(config.store.clone());
+        let rows = JobStore::new(config.store.clone());
         Arc::new(Backfill {
             inboxes: Inboxes::new(config.memory.clone()),
             transport: OnceLock::new(),
@@ -168,12 +168,12 @@ impl Backfill {
     }
 
     /// Registers the converter from file contents to rows, which enables this node to run imports.
-    pub(crate) fn make_rows_by(&self, maker: Arc<dyn MakeRows>) {
+    pub(crate) fn make_rows_by(&self, maker: Arc<dyn ImportRowParser>) {
         // Only one converter is ever registered, so a repeated call can be ignored.
         let _known = self.row_maker.set(maker);
     }
 
-    pub(crate) fn row_maker(&self) -> Result<Arc<dyn MakeRows>> {
+    pub(crate) fn row_maker(&self) -> Result<Arc<dyn ImportRowParser>> {
         let starting = || DdlError::Internal {
             class: ErrorClass::Transient,
             message: "cannot run the import yet because the server is still starting".into(),
@@ -189,14 +189,14 @@ impl Backfill {
         file: &SourceFile,
         part: std::ops::Range<u64>,
         cancel: &CancellationToken,
-    ) -> Result<FileText> {
+    ) -> Result<ImportFileReader> {
         let uri = self.rows.source_uri(job).await?;
         let missing = || {
             DdlError::permanent(
                 "cannot read the import files: the job's source URI is missing from the store",
             )
         };
-        FileText::open(&uri.ok_or_else(missing)?, file, part, cancel).await
+        ImportFileReader::open(&uri.ok_or_else(missing)?, file, part, cancel).await
     }
 
     pub(crate) fn store(&self) -> &StoreRef {
@@ -247,10 +247,10 @@ impl Backfill {
                 "cannot open the job's object storage: its storage URI is missing from the store",
             )
         };
-        self.open_storage(StorageAt::Uri(&uri.ok_or_else(missing)?))
+        self.open_storage(StorageLocation::Uri(&uri.ok_or_else(missing)?))
     }
 
-    pub(crate) fn open_storage(&self, at: StorageAt<'_>) -> Result<ObjectStorage> {
+    pub(crate) fn open_storage(&self, at: StorageLocation<'_>) -> Result<ObjectStorage> {
         Ok(match &self.config.open_storage {
             Some(open) => open(at)?,
             None => at.open()?,
@@ -303,7 +303,7 @@ impl Backfill {
     }
 
     pub(crate) fn scratch(&self) -> Result<ObjectStorage> {
-        self.open_storage(StorageAt::Scratch(&self.config.scratch_directory))
+        self.open_storage(StorageLocation::Scratch(&self.config.scratch_directory))
     }
 
     /// Returns the ids of this cluster's tasks that have objects in `storage`.
@@ -327,7 +327,7 @@ impl Backfill {
 impl LiveSettings {
     fn new() -> Self {
         LiveSettings {
-            limiter: Limiter::default(),
+            limiter: ByteRateLimiter::default(),
             claims: Default::default(),
             state: Mutex::new(SettingsState {
                 batch_size: 256,

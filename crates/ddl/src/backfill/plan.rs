@@ -6,14 +6,14 @@ use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{IndexId, TableId};
 use ilmenite_sort::{PlannedRange, RunMeta, merge_groups, needs_merge, plan_ranges};
 use ilmenite_store::KeyRange;
-use ilmenite_table::{Piece, cut_range};
+use ilmenite_table::{SizedKeyRange, cut_range};
 use ilmenite_task::{Plan, PlanInput, Subtask, TaskError};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::meta::{
-    BuildMeta, COPIES, Gathered, IngestMeta, MERGE_STEP, MergeMeta, MergeOutput, READ_STEP, ReadMeta,
-    ReadOutput, Source, parse, value,
+    BackfillRowSource, BuildMeta, COPIES, IngestMeta, MERGE_STEP, MergeMeta, MergeOutput,
+    PartialStatisticsFile, READ_STEP, ReadMeta, ReadOutput, parse, value,
 };
 use super::sizing::{ingest_target_bytes, merge_budget_bytes};
 use crate::error::DdlError;
@@ -23,7 +23,7 @@ use crate::import::ImportInto;
 /// snapshot.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ReadFacts {
-    pub tables: Vec<(KeyRange, Vec<Piece>)>,
+    pub tables: Vec<(KeyRange, Vec<SizedKeyRange>)>,
 }
 
 /// The input for planning merge-sort and write&ingest.
@@ -70,7 +70,7 @@ pub(crate) fn plan_read(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
         });
     }
     let meta: BuildMeta = parse(&input.task.meta)?;
-    let bytes = |pieces: &[Piece]| pieces.iter().map(|piece| piece.bytes).sum::<u64>();
+    let bytes = |pieces: &[SizedKeyRange]| pieces.iter().map(|piece| piece.bytes).sum::<u64>();
     let all: u64 = facts.tables.iter().map(|(_, pieces)| bytes(pieces)).sum();
     let mut subtasks = Vec::new();
     for (range, pieces) in &facts.tables {
@@ -85,7 +85,7 @@ pub(crate) fn plan_read(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
                 range,
                 whole,
                 alone,
-                source: Source::Table,
+                source: BackfillRowSource::Table,
                 rows,
                 lost: Vec::new(),
             })?);
@@ -139,7 +139,8 @@ pub(super) fn plan_build(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
         plan.reason
     );
     for parts in groups {
-        plan.subtasks.push(value(&ReadMeta::of(Source::Files(parts), 0))?);
+        plan.subtasks
+            .push(value(&ReadMeta::of(BackfillRowSource::Files(parts), 0))?);
     }
     Ok(plan)
 }
@@ -269,7 +270,8 @@ pub(crate) fn plan_ingest(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
 /// Returns the subtask that merges and stores the table's statistics, or `None` unless every read subtask
 /// collected statistics.
 fn statistics_of(reads: &[ReadOutput]) -> Option<IngestMeta> {
-    let gathered: Option<Vec<Gathered>> = reads.iter().map(|read| read.gathered.clone()).collect();
+    let gathered: Option<Vec<PartialStatisticsFile>> =
+        reads.iter().map(|read| read.gathered.clone()).collect();
     Some(IngestMeta {
         gathered: gathered.filter(|pieces| !pieces.is_empty())?,
         partition: None,
@@ -307,8 +309,8 @@ mod tests {
         KeyRange::new(start.as_bytes().to_vec(), end.as_bytes().to_vec())
     }
 
-    fn piece(start: &str, end: &str, mib: u64) -> Piece {
-        Piece {
+    fn piece(start: &str, end: &str, mib: u64) -> SizedKeyRange {
+        SizedKeyRange {
             range: range(start, end),
             bytes: mib << 20,
         }
@@ -318,7 +320,7 @@ mod tests {
     #[test]
     fn planned_ranges_cover_the_table_even_with_stale_regions() {
         let whole = range("b", "y");
-        let cases: [&[Piece]; 4] = [
+        let cases: [&[SizedKeyRange]; 4] = [
             &[],
             &[piece("", "c", 900), piece("c", "", 900)],
             &[piece("a", "m", 40), piece("m", "n", 40), piece("n", "z", 40)],

@@ -11,26 +11,26 @@ use ilmenite_base::background;
 use ilmenite_codec::IndexEncoder;
 use ilmenite_codec::key::{INDEX_PREFIX_LEN, decode_record_handle};
 use ilmenite_sort::{ObjectStorage, RunSorter, SortedEntries, SortedRun, SorterOptions, least_merge_bytes};
-use ilmenite_stats::{Detail, Part};
+use ilmenite_stats::{PartialStatistics, StatisticsDetail};
 use ilmenite_store::{EntryDigest, KeyRange, KvBatch};
-use ilmenite_table::Extension;
+use ilmenite_table::RowExtender;
 use ilmenite_task::{Bottleneck, Progress, SubtaskContext, TaskError};
 use serde_json::Value;
 
 use super::conflict::add_duplicates;
-use super::distinct::Distinct;
+use super::distinct::DistinctCounts;
 use super::ingest::{self, observed};
 use super::meta::{
-    AS_READ, BuildFailure, BuildMeta, COPIES, ReadIndex, ReadMeta, ReadOutput, Source, cancelled, parse,
-    sort_error, store_error, value,
+    AS_READ, BackfillRowSource, BuildFailure, BuildMeta, COPIES, ReadIndexOutput, ReadMeta, ReadOutput,
+    cancelled, parse, sort_error, store_error, value,
 };
-use super::shuffle::{Layout, Outbox};
+use super::shuffle::{Outbox, ShuffleLayout};
 use super::sizing::{SCAN_BYTES, outbox_bytes, sorters};
 use super::{Backfill, statistics};
 use crate::error::DdlError;
 use crate::import::READING_BYTES;
-use crate::validate::Look;
-use copying::Copying;
+use crate::validate::RangeValidator;
+use copying::RowCopyState;
 
 pub(super) async fn run(
     engine: &Backfill,
@@ -44,9 +44,9 @@ pub(super) async fn run(
     // Sort as many indexes per scan as memory allows. The remaining indexes need additional scans.
     let least = RunSorter::min_budget_bytes(&storage) as u64;
     let source_bytes = match &part.source {
-        Source::Table => 0,
-        Source::Files(_) => READING_BYTES.min(engine.slot_budget_bytes() / 4),
-        Source::AsRead(as_read) => READING_BYTES
+        BackfillRowSource::Table => 0,
+        BackfillRowSource::Files(_) => READING_BYTES.min(engine.slot_budget_bytes() / 4),
+        BackfillRowSource::AsRead(as_read) => READING_BYTES
             .min(engine.slot_budget_bytes() / 4)
             .max(least_merge_bytes(&as_read.runs) as u64),
     };
@@ -67,7 +67,7 @@ pub(super) async fn run(
     let needed = needed + pushes_to.map_or(0, |layout| outbox_bytes(layout.ranges.len()));
     let _memory = engine.take_memory(needed, context).await?;
 
-    let reading = Reading {
+    let reading = ReadIndexContext {
         engine,
         context,
         meta,
@@ -93,7 +93,13 @@ pub(super) async fn run(
         let mut pass = ReadPass::new(&reading, 0, &meta.index_ids)?;
         if statistics_bytes > 0 {
             let parts = context.task.subtasks;
-            let piece = Part::new(&meta.table, None, Detail::default(), parts, statistics_bytes);
+            let piece = PartialStatistics::new(
+                &meta.table,
+                None,
+                StatisticsDetail::default(),
+                parts,
+                statistics_bytes,
+            );
             pass.statistics = statistics::or_none(meta, piece);
         }
         pass.read_for_import(import, source_bytes as usize, &mut output, &mut progress)
@@ -109,7 +115,9 @@ pub(super) async fn run(
         // Only the first scan validates and rewrites rows. Later scans see the rows as the first scan left
         // them.
         let look = match pass {
-            0 if part.lost.is_empty() => Look::begin(engine, context, meta, part.range.clone()).await?,
+            0 if part.lost.is_empty() => {
+                RangeValidator::begin(engine, context, meta, part.range.clone()).await?
+            }
             _ => None,
         };
         let rows = scan.read(&part.range, look, &mut progress).await?;
@@ -128,7 +136,7 @@ pub(super) async fn run(
 }
 
 /// The context shared by all scans of a subtask's range.
-struct Reading<'a> {
+struct ReadIndexContext<'a> {
     engine: &'a Backfill,
     context: &'a SubtaskContext,
     meta: &'a BuildMeta,
@@ -136,10 +144,10 @@ struct Reading<'a> {
     /// The memory budget of each index's sorter, in bytes.
     index_budget_bytes: usize,
     part: &'a ReadMeta,
-    pushes_to: Option<&'a Layout>,
+    pushes_to: Option<&'a ShuffleLayout>,
 }
 
-impl Reading<'_> {
+impl ReadIndexContext<'_> {
     fn report(&self, mut progress: Progress) {
         let stats = self.storage.stats();
         progress.object_requests = stats.requests();
@@ -150,22 +158,22 @@ impl Reading<'_> {
 
 /// One scan of a subtask's range, which generates the entries of a subset of the indexes.
 struct ReadPass<'a> {
-    of: &'a Reading<'a>,
+    of: &'a ReadIndexContext<'a>,
     ids: &'a [i64],
-    extension: Extension,
+    extension: RowExtender,
     encoders: Vec<IndexEncoder>,
     /// One sorter per index. Empty if entries are pushed through `outbox` instead.
     sorters: Vec<RunSorter>,
     outbox: Option<Outbox<'a>>,
     /// The row copier, if this pass copies whole rows instead of generating index entries.
-    copying: Option<Copying<'a>>,
+    copying: Option<RowCopyState<'a>>,
     /// The statistics collector of an import. It is dropped if collection fails.
-    statistics: Option<Part>,
+    statistics: Option<PartialStatistics>,
     buffers: [Vec<u8>; 3],
 }
 
 impl<'a> ReadPass<'a> {
-    fn new(of: &'a Reading<'a>, pass: usize, ids: &'a [i64]) -> Result<Self, TaskError> {
+    fn new(of: &'a ReadIndexContext<'a>, pass: usize, ids: &'a [i64]) -> Result<Self, TaskError> {
         let (task, subtask) = (&of.context.task, &of.context.subtask);
         let prefix = of
             .engine
@@ -193,7 +201,7 @@ impl<'a> ReadPass<'a> {
                 [COPIES] | [COPIES, AS_READ] => of
                     .meta
                     .copier()?
-                    .map(|copier| Copying::new(copier, subtask.ordinal)),
+                    .map(|copier| RowCopyState::new(copier, subtask.ordinal)),
                 _ => None,
             },
             outbox: of
@@ -208,7 +216,7 @@ impl<'a> ReadPass<'a> {
     async fn read(
         &mut self,
         range: &KeyRange,
-        mut look: Option<Look<'_>>,
+        mut look: Option<RangeValidator<'_>>,
         progress: &mut Progress,
     ) -> Result<u64, TaskError> {
         let (_, batch_rows) = self.of.engine.settings(self.of.meta.job_id).await?;
@@ -287,7 +295,7 @@ impl<'a> ReadPass<'a> {
                         continue;
                     }
                     let is_lost =
-                        |layout: &Layout| lost.binary_search(&layout.find(&ranges[at], key)).is_ok();
+                        |layout: &ShuffleLayout| lost.binary_search(&layout.find(&ranges[at], key)).is_ok();
                     let sorter = &mut self.sorters[at];
                     if layout.is_none_or(is_lost) && !sorter.push(key, &value_buf).map_err(sort_error)? {
                         sorter.spill_and_push(key, &value_buf).await.map_err(sort_error)?;
@@ -310,7 +318,9 @@ impl<'a> ReadPass<'a> {
             let digests;
             (digests, output.pushed) = finished.await?;
             let indexes = self.ids.iter().zip(digests);
-            output.indexes = indexes.map(|(id, entries)| ReadIndex::of(*id, entries)).collect();
+            output.indexes = indexes
+                .map(|(id, entries)| ReadIndexOutput::of(*id, entries))
+                .collect();
             return Ok(());
         }
         let mut failure: Option<BuildFailure> = None;
@@ -336,7 +346,7 @@ impl<'a> ReadPass<'a> {
         for (index_id, sorted) in all {
             // Reading a row twice would be a bug in the scan. The digest includes collapsed duplicates, so
             // such a bug shows up when the totals are compared.
-            let mut index = ReadIndex::of(index_id, sorted.pushed);
+            let mut index = ReadIndexOutput::of(index_id, sorted.pushed);
             match sorted.run {
                 SortedRun::InMemory(entries) => {
                     (index.ingested, index.distinct) = self.ingest(index_id, entries, progress).await?;
@@ -363,7 +373,7 @@ impl<'a> ReadPass<'a> {
         index_id: i64,
         entries: SortedEntries,
         progress: &mut Progress,
-    ) -> Result<(EntryDigest, Distinct), TaskError> {
+    ) -> Result<(EntryDigest, DistinctCounts), TaskError> {
         if entries.is_empty() {
             return Ok(Default::default());
         }

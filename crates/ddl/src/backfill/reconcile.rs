@@ -12,7 +12,7 @@ use ilmenite_store::{
     prefix_end,
 };
 use ilmenite_table::{
-    Extension, IndexCodec, RowId, append_note_prefix, decode_duplicate, handle_text, split_note,
+    IndexCodec, RowExtender, RowId, append_note_prefix, decode_duplicate, handle_text, split_note,
 };
 use ilmenite_task::{Progress, RetryStatus, SubtaskContext, TaskError};
 use serde_json::Value;
@@ -46,7 +46,7 @@ pub(crate) struct Reconciler<'a> {
     table: &'a TableInfo,
     index: &'a IndexInfo,
     codec: IndexCodec,
-    extension: Extension,
+    extension: RowExtender,
     encoder: IndexEncoder,
     snapshot: Timestamp,
     pub changed: u64,
@@ -72,7 +72,7 @@ impl<'a> Reconciler<'a> {
             table,
             index,
             codec,
-            extension: Extension::for_indexes(table, &[index_id])?,
+            extension: RowExtender::for_indexes(table, &[index_id])?,
             encoder,
             snapshot,
             changed: 0,

@@ -3,7 +3,7 @@
 //! Conflicts are known only after all rows have been read, and there can be any number of them, so they are
 //! also found by an external sort:
 //!
-//! 1. *read-keys* assigns each row a [`Place`], its position in the whole input, and saves the row in a run
+//! 1. *read-keys* assigns each row a [`InputRowPosition`], its position in the whole input, and saves the row in a run
 //!    under that position. The row's unique keys are sorted separately, each with the position as its value.
 //!    *merge-keys* is an ordinary merge-sort.
 //! 2. *collect-conflicts* reads the unique keys in order. Among the rows that share a key, the first or the
@@ -26,11 +26,11 @@ use ilmenite_task::{Plan, PlanInput, SubtaskContext, TaskError};
 use serde_json::Value;
 
 use super::Backfill;
-use super::captured::Capturing;
+use super::captured::ConflictRowEncoder;
 use super::ingest::{observed, report};
 use super::meta::{
-    AS_READ, AsRead, BuildMeta, INGEST_STEP, IngestMeta, READ_STEP, ReadMeta, ReadOutput, Source, parse,
-    sort_error, value,
+    AS_READ, BackfillRowSource, BuildMeta, INGEST_STEP, IngestMeta, READ_STEP, ReadMeta, ReadOutput,
+    SavedRows, parse, sort_error, value,
 };
 use super::plan::{outputs, to_read};
 use super::sizing::{BATCH_BYTES, merge_budget_bytes};
@@ -39,7 +39,7 @@ use crate::import::OnDuplicate;
 
 /// A row's position in the import's input: the ordinal of the subtask that read the row, followed by the
 /// number of rows that the subtask had read before. Both are big-endian.
-pub(super) type Place = [u8; PLACE_BYTES];
+pub(super) type InputRowPosition = [u8; PLACE_BYTES];
 const PLACE_BYTES: usize = 12;
 
 /// The tag bytes that follow a row position in a run key, in sort order. `ROW` is followed by the row's
@@ -48,7 +48,7 @@ const WON: u8 = 0;
 const LOST: u8 = 1;
 const ROW: u8 = 2;
 
-pub(super) fn place(ordinal: u32, row: u64) -> Place {
+pub(super) fn place(ordinal: u32, row: u64) -> InputRowPosition {
     let mut place = [0; PLACE_BYTES];
     place[..4].copy_from_slice(&ordinal.to_be_bytes());
     place[4..].copy_from_slice(&row.to_be_bytes());
@@ -56,7 +56,7 @@ pub(super) fn place(ordinal: u32, row: u64) -> Place {
 }
 
 /// Replaces the contents of `key` with the run key under which a row is saved.
-pub(super) fn row_key(place: &Place, record: &[u8], key: &mut Vec<u8>) {
+pub(super) fn row_key(place: &InputRowPosition, record: &[u8], key: &mut Vec<u8>) {
     key.clear();
     key.extend(place.iter().chain(&[ROW]).chain(record));
 }
@@ -102,11 +102,11 @@ pub(super) async fn collect(
         duplicates: DuplicatePolicy::Allow,
         in_memory_allowed: false,
     };
-    let mut contest = Contest {
+    let mut contest = ConflictArbiter {
         rule: rule_of(meta),
         marks: RunSorter::new(&storage, options, &context.cancel).map_err(sort_error)?,
         key: Vec::new(),
-        winner: Place::default(),
+        winner: InputRowPosition::default(),
         is_contested: false,
     };
     let mut batch = KvBatch::new();
@@ -143,16 +143,16 @@ fn merging(budget_bytes: usize) -> MergeOptions {
 
 /// Chooses the winner among the rows that share a unique key, and marks the losers. Rows with the same key
 /// arrive in arbitrary order.
-struct Contest {
+struct ConflictArbiter {
     rule: OnDuplicate,
     marks: RunSorter,
     key: Vec<u8>,
-    winner: Place,
+    winner: InputRowPosition,
     is_contested: bool,
 }
 
-impl Contest {
-    async fn meet(&mut self, key: &[u8], place: Place) -> Result<(), TaskError> {
+impl ConflictArbiter {
+    async fn meet(&mut self, key: &[u8], place: InputRowPosition) -> Result<(), TaskError> {
         if key != self.key {
             self.end_key().await?;
             key.clone_into(&mut self.key);
@@ -178,7 +178,7 @@ impl Contest {
         }
     }
 
-    async fn mark(&mut self, place: Place, mark: u8) -> Result<(), TaskError> {
+    async fn mark(&mut self, place: InputRowPosition, mark: u8) -> Result<(), TaskError> {
         let mut key = [mark; PLACE_BYTES + 1];
         key[..PLACE_BYTES].copy_from_slice(&place);
         self.marks.add(&key, &[]).await.map_err(sort_error)
@@ -205,13 +205,13 @@ pub(super) fn plan_reading(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
                 .filter(|run| run.intersects(&own.start, &own.end))
                 .cloned(),
         );
-        let as_read = AsRead {
+        let as_read = SavedRows {
             runs,
             bytes,
             is_new: read.rows > 0,
             remarks: read.remarks,
         };
-        subtasks.push(value(&ReadMeta::of(Source::AsRead(as_read), rows))?);
+        subtasks.push(value(&ReadMeta::of(BackfillRowSource::AsRead(as_read), rows))?);
     }
     let marks: u64 = marks.iter().flatten().map(RunMeta::entries).sum();
     let reason = format!("{} input parts with {marks} conflict marks", subtasks.len());
@@ -219,7 +219,7 @@ pub(super) fn plan_reading(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
 }
 
 /// A reader of the rows saved by one read-keys subtask that skips the rows that lost a conflict.
-pub(super) struct Remaining<'a> {
+pub(super) struct SurvivingRowReader<'a> {
     meta: &'a BuildMeta,
     merge: Merge,
     batch: KvBatch,
@@ -229,18 +229,18 @@ pub(super) struct Remaining<'a> {
     /// Whether all rows are kept regardless of their marks. This applies to the table's existing rows in
     /// capture mode.
     keeps_all: bool,
-    capturing: Option<Capturing>,
+    capturing: Option<ConflictRowEncoder>,
     /// The rows skipped in the last batch, encoded as rows of the conflicts table.
     pub captured: KvBatch,
     pub left_out: u64,
 }
 
-impl<'a> Remaining<'a> {
+impl<'a> SurvivingRowReader<'a> {
     pub(super) fn new(
         storage: &ObjectStorage,
         context: &SubtaskContext,
         meta: &'a BuildMeta,
-        as_read: &AsRead,
+        as_read: &SavedRows,
         budget_bytes: usize,
     ) -> Result<Self, TaskError> {
         let places = places_of(context.subtask.ordinal);
@@ -252,10 +252,10 @@ impl<'a> Remaining<'a> {
             &context.cancel,
         );
         let capturing = match &meta.import {
-            Some(import) => Capturing::new(import, &meta.table, context.subtask.ordinal)?,
+            Some(import) => ConflictRowEncoder::new(import, &meta.table, context.subtask.ordinal)?,
             None => None,
         };
-        Ok(Remaining {
+        Ok(SurvivingRowReader {
             meta,
             merge: merge.map_err(sort_error)?,
             batch: KvBatch::new(),

@@ -8,14 +8,14 @@
 //! statistics and is analyzed later like any other table.
 
 use ilmenite_sort::ObjectStorage;
-use ilmenite_stats::{Detail, Part, SAMPLE_BYTES, TableStatistics};
+use ilmenite_stats::{PartialStatistics, SAMPLE_BYTES, StatisticsDetail, TableStatistics};
 use ilmenite_store::{CommitOptions, EntryDigest};
 use ilmenite_task::{SubtaskContext, TaskError};
 use serde_json::Value;
 
 use super::Backfill;
-use super::distinct::Distinct;
-use super::meta::{BuildMeta, COPIES, Gathered, IngestOutput, cancelled, value};
+use super::distinct::DistinctCounts;
+use super::meta::{BuildMeta, COPIES, IngestOutput, PartialStatisticsFile, cancelled, value};
 use crate::error::DdlError;
 
 /// Statistics collection uses `1 / MEMORY_SHARE` of the memory that a subtask's sorter can spare. Collection
@@ -48,8 +48,8 @@ pub(super) async fn leave(
     context: &SubtaskContext,
     meta: &BuildMeta,
     storage: &ObjectStorage,
-    piece: Part,
-) -> Result<Option<Gathered>, TaskError> {
+    piece: PartialStatistics,
+) -> Result<Option<PartialStatisticsFile>, TaskError> {
     let subtask = &context.subtask;
     let prefix = engine.run_prefix(context.task.id, subtask.step, subtask.ordinal, subtask.attempt);
     let packed = piece.pack();
@@ -58,7 +58,7 @@ pub(super) async fn leave(
     if context.cancel.is_cancelled() {
         return Err(cancelled());
     }
-    Ok(or_none(meta, put).map(|()| Gathered { path, bytes }))
+    Ok(or_none(meta, put).map(|()| PartialStatisticsFile { path, bytes }))
 }
 
 /// Runs the write&ingest subtask that merges and stores the table's statistics instead of ingesting entries.
@@ -68,7 +68,7 @@ pub(super) async fn keep(
     context: &SubtaskContext,
     meta: &BuildMeta,
     storage: &ObjectStorage,
-    pieces: &[Gathered],
+    pieces: &[PartialStatisticsFile],
 ) -> Result<Value, TaskError> {
     let memory_bytes = engine.slot_budget_bytes().min(SAMPLE_BYTES);
     let _memory = engine.take_memory(memory_bytes, context).await?;
@@ -81,7 +81,7 @@ pub(super) async fn keep(
         lost: None,
         index_id: COPIES,
         ingested: EntryDigest::default(),
-        distinct: Distinct::default(),
+        distinct: DistinctCounts::default(),
     })?)
 }
 
@@ -90,11 +90,11 @@ async fn add_up(
     context: &SubtaskContext,
     meta: &BuildMeta,
     storage: &ObjectStorage,
-    pieces: &[Gathered],
+    pieces: &[PartialStatisticsFile],
     memory_bytes: u64,
 ) -> Result<(), DdlError> {
-    let mut all = Part::new(&meta.table, None, Detail::default(), 1, memory_bytes)?;
-    for Gathered { path, bytes } in pieces {
+    let mut all = PartialStatistics::new(&meta.table, None, StatisticsDetail::default(), 1, memory_bytes)?;
+    for PartialStatisticsFile { path, bytes } in pieces {
         let packed = storage
             .get_range(path, 0..*bytes, |_| Ok(()), &context.cancel)
             .await?;

@@ -3,7 +3,7 @@
 //! with the conversion of its source value.
 
 use ilmenite_sort::{Duplicate, Duplicates, MAX_DUPLICATE_SAMPLES};
-use ilmenite_store::{Clash, EntryDigest, KvBatch};
+use ilmenite_store::{EntryDigest, IngestConflict, KvBatch};
 use ilmenite_table::{RangeDigest, ValueCheck};
 use ilmenite_task::{Progress, SubtaskContext, TaskError};
 use serde_json::Value;
@@ -109,7 +109,7 @@ async fn read_back(
         tokio::task::yield_now().await;
     }
     let met_writers = !clashes.is_empty();
-    let duplicate = |clash: Clash| {
+    let duplicate = |clash: IngestConflict| {
         Some(Duplicate {
             key: clash.key,
             first: clash.committed?,

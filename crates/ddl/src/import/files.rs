@@ -55,7 +55,7 @@ impl SourceFile {
 }
 
 /// A parsed import URI: a directory in object storage and a file name pattern.
-pub(super) struct Source {
+pub(super) struct ImportLocation {
     directory: StorageUri,
     storage: ObjectStorage,
     pattern: String,
@@ -83,8 +83,8 @@ fn split(uri: &str) -> Result<(StorageUri, String)> {
     Ok((directory, pattern))
 }
 
-impl Source {
-    pub(super) fn open(uri: &str) -> Result<Source> {
+impl ImportLocation {
+    pub(super) fn open(uri: &str) -> Result<ImportLocation> {
         let (directory, pattern) = split(uri)?;
         if directory.scheme == Scheme::File && !Path::new(&directory.prefix).is_dir() {
             // Check first, because opening the directory as object storage would create it.
@@ -94,7 +94,7 @@ impl Source {
             )));
         }
         let storage = ObjectStorage::open(&directory).map_err(invalid)?;
-        Ok(Source {
+        Ok(ImportLocation {
             directory,
             storage,
             pattern,
@@ -198,7 +198,7 @@ pub fn local_path(uri: &str) -> Result<Option<PathBuf>> {
 /// Returns the files that match the URI, sorted by name. A pattern that matches no file is not an error.
 /// Fails with error 8158 for an invalid URI and 8160 for unreadable files.
 pub async fn find_files(uri: &str, cancel: &CancellationToken) -> Result<Vec<SourceFile>> {
-    Source::open(uri)?.find(cancel).await
+    ImportLocation::open(uri)?.find(cancel).await
 }
 
 /// Percent-decodes a segment of a URI path. Returns `None` if the result is not UTF-8.

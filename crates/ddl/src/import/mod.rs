@@ -31,7 +31,7 @@
 //! import resolves duplicate keys, `backfill::resolve` removes the conflicting rows before they are sorted.
 //!
 //! - `files` finds the files that a URI refers to, and `text` reads a file's decompressed contents.
-//! - This module defines the statement's parameters as stored in the job, and the [`MakeRows`] trait. A
+//! - This module defines the statement's parameters as stored in the job, and the [`ImportRowParser`] trait. A
 //!   higher-level crate implements the trait, because converting text to rows needs expression evaluation and
 //!   SQL statement rules.
 
@@ -45,7 +45,7 @@ use ilmenite_store::{EntryDigest, KvBatch, Timestamp};
 use serde::{Deserialize, Serialize};
 
 pub use files::{SourceFile, find_files, local_path};
-pub use text::FileText;
+pub use text::ImportFileReader;
 pub(crate) use text::READING_BYTES;
 
 use crate::error::Result;
@@ -68,7 +68,7 @@ pub struct ImportInto {
     /// If set, the files are on a local disk that only the node with this `local_id` can read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only_at: Option<String>,
-    /// The format options for parsing the files. Only the [`MakeRows`] implementation interprets them.
+    /// The format options for parsing the files. Only the [`ImportRowParser`] implementation interprets them.
     pub reading: serde_json::Value,
     /// The user that ran the statement.
     pub user: String,
@@ -90,7 +90,7 @@ pub struct ImportInto {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub creates: Option<Box<TableInfo>>,
     #[serde(flatten)]
-    pub found: Found,
+    pub found: ImportJobState,
 }
 
 /// The policy for rows that share a unique key. Rows are ordered with the table's existing rows first,
@@ -112,7 +112,7 @@ pub enum OnDuplicate {
 /// The decisions and results that an import job records as it runs.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Found {
+pub struct ImportJobState {
     /// Whether rows are added directly to the table while other transactions keep writing to it.
     pub in_place: bool,
     /// Whether an in-place import proved impossible, so that the job uses a shadow table and blocks writers.
@@ -169,7 +169,7 @@ impl ImportInto {
 
 /// A sample of rows from a trial conversion of the start of the first file.
 #[derive(Debug, Default)]
-pub struct FirstRows {
+pub struct ImportRowSample {
     /// The rows in storage format, keyed by record key. Generated row ids in these keys are placeholders.
     pub rows: KvBatch,
     /// The fraction of the file that was read, from 0 to 1.
@@ -182,21 +182,21 @@ pub struct FirstRows {
 
 /// Converts the contents of import files to table rows.
 #[async_trait]
-pub trait MakeRows: Send + Sync + 'static {
+pub trait ImportRowParser: Send + Sync + 'static {
     /// Converts one part of a file and passes all of its rows to `rows`. Fails with error 8173 if the rows
     /// cannot be added in place.
     async fn make_rows(
         &self,
         import: &ImportInto,
-        text: FileText,
-        rows: &mut dyn TakeRows,
-    ) -> Result<Remarks>;
+        text: ImportFileReader,
+        rows: &mut dyn ImportRowSink,
+    ) -> Result<ImportDiagnostics>;
 }
 
 /// The warnings, counters and AUTO_INCREMENT values collected while converting file contents to rows.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Remarks {
+pub struct ImportDiagnostics {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<JobWarning>,
     /// The number of invalid records that were skipped.
@@ -208,13 +208,13 @@ pub struct Remarks {
     pub greatest_own_id: Option<u64>,
 }
 
-impl Remarks {
+impl ImportDiagnostics {
     /// The maximum number of warnings retained, both per file and in total.
     pub const MAX_WARNINGS: usize = 64;
 
     /// Merges in `later`, which must describe rows that come later in the input.
-    pub(crate) fn add(&mut self, later: &Remarks) {
-        let room = Remarks::MAX_WARNINGS.saturating_sub(self.warnings.len());
+    pub(crate) fn add(&mut self, later: &ImportDiagnostics) {
+        let room = ImportDiagnostics::MAX_WARNINGS.saturating_sub(self.warnings.len());
         self.warnings.extend(later.warnings.iter().take(room).cloned());
         self.skipped += later.skipped;
         self.first_auto_id = self.first_auto_id.or(later.first_auto_id);
@@ -223,7 +223,7 @@ impl Remarks {
 }
 
 #[async_trait]
-pub trait TakeRows: Send {
+pub trait ImportRowSink: Send {
     /// Consumes a batch of rows in storage format, keyed by record key, and may modify the batch. `share` is
     /// the fraction of the file part read so far, from 0 to 1.
     async fn take(&mut self, rows: &mut KvBatch, share: f64) -> Result<()>;

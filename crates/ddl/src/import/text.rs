@@ -9,8 +9,8 @@ use ilmenite_error::Error;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::files::{Source, SourceFile};
-use super::unpack::Unpacker;
+use super::files::{ImportLocation, SourceFile};
+use super::unpack::FileDecompressor;
 use crate::error::{DdlError, Result};
 
 /// The size of the first read and of later reads. The first read is small because the caller may want only a
@@ -24,11 +24,11 @@ const PIECE_BYTES: usize = 128 << 10;
 pub(crate) const READING_BYTES: u64 = 3 * READ_BYTES;
 
 /// A streaming reader of the decompressed contents of an import file, or of one part of it.
-pub struct FileText {
-    source: Source,
+pub struct ImportFileReader {
+    source: ImportLocation,
     file: SourceFile,
     part: Range<u64>,
-    unpacker: Unpacker,
+    unpacker: FileDecompressor,
     /// The file offset up to which data has been read, and the prefetch of the following bytes.
     at: u64,
     ahead: Option<AbortOnDropHandle<Result<Bytes>>>,
@@ -37,20 +37,20 @@ pub struct FileText {
     cancel: CancellationToken,
 }
 
-impl FileText {
+impl ImportFileReader {
     /// Opens a byte range of the file. Fails with error 8160 if the file has changed since it was listed.
     pub async fn open(
         uri: &str,
         file: &SourceFile,
         part: Range<u64>,
         cancel: &CancellationToken,
-    ) -> Result<FileText> {
-        let source = Source::open(uri)?;
+    ) -> Result<ImportFileReader> {
+        let source = ImportLocation::open(uri)?;
         source.check_unchanged(file, cancel).await?;
-        Ok(FileText {
+        Ok(ImportFileReader {
             source,
             file: file.clone(),
-            unpacker: Unpacker::of(file.packing().1)?,
+            unpacker: FileDecompressor::of(file.packing().1)?,
             at: part.start,
             part,
             ahead: None,

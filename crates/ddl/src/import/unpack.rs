@@ -16,7 +16,7 @@ const SNAPPY: &[u8] = b"\xff\x06\0\0sNaPpY";
 const PACKED_AT_ONCE: usize = 16 << 10;
 const UNPACKED_AT_ONCE: usize = 256 << 10;
 
-pub(super) enum Unpacker {
+pub(super) enum FileDecompressor {
     None,
     Gzip(Box<MultiGzDecoder<Vec<u8>>>),
     /// Snappy, with the buffered bytes of an incomplete frame.
@@ -30,18 +30,18 @@ pub(super) enum Unpacker {
     },
 }
 
-impl Unpacker {
-    pub(super) fn of(ending: Option<&str>) -> Result<Unpacker> {
+impl FileDecompressor {
+    pub(super) fn of(ending: Option<&str>) -> Result<FileDecompressor> {
         let ending = ending.unwrap_or_default().to_ascii_lowercase();
         Ok(match ending.as_str() {
-            "gz" | "gzip" => Unpacker::Gzip(Box::new(MultiGzDecoder::new(Vec::new()))),
-            "zst" | "zstd" => Unpacker::Zstd {
+            "gz" | "gzip" => FileDecompressor::Gzip(Box::new(MultiGzDecoder::new(Vec::new()))),
+            "zst" | "zstd" => FileDecompressor::Zstd {
                 decoder: Decoder::new().map_err(Error::import_cannot_read)?,
                 whole: true,
                 full: false,
             },
-            "snappy" => Unpacker::Snappy(Vec::new()),
-            _ => Unpacker::None,
+            "snappy" => FileDecompressor::Snappy(Vec::new()),
+            _ => FileDecompressor::None,
         })
     }
 
@@ -49,8 +49,8 @@ impl Unpacker {
     /// at most `plain_bytes` bytes.
     pub(super) fn unpack(&mut self, packed: &mut Bytes, plain_bytes: usize) -> io::Result<Bytes> {
         match self {
-            Unpacker::None => Ok(packed.split_to(packed.len().min(plain_bytes))),
-            Unpacker::Snappy(frames) => {
+            FileDecompressor::None => Ok(packed.split_to(packed.len().min(plain_bytes))),
+            FileDecompressor::Snappy(frames) => {
                 frames.extend_from_slice(&packed.split_to(packed.len().min(PACKED_AT_ONCE)));
                 // A frame header is one type byte followed by a three-byte length.
                 let end_of = |at: usize| {
@@ -63,12 +63,12 @@ impl Unpacker {
                 frames.drain(..whole);
                 Ok(text.into())
             }
-            Unpacker::Gzip(decoder) => {
+            FileDecompressor::Gzip(decoder) => {
                 decoder.write_all(&packed.split_to(packed.len().min(PACKED_AT_ONCE)))?;
                 decoder.flush()?;
                 Ok(std::mem::take(decoder.get_mut()).into())
             }
-            Unpacker::Zstd { decoder, whole, full } => {
+            FileDecompressor::Zstd { decoder, whole, full } => {
                 if *whole {
                     // A file may contain several concatenated frames.
                     decoder.reinit()?;
@@ -89,16 +89,18 @@ impl Unpacker {
 
     /// Returns whether the decoder can produce more output without further input.
     pub(super) fn has_more(&self) -> bool {
-        matches!(self, Unpacker::Zstd { full: true, .. })
+        matches!(self, FileDecompressor::Zstd { full: true, .. })
     }
 
     /// Signals the end of the file. Fails if the compressed stream is truncated.
     pub(super) fn finish(&mut self) -> io::Result<()> {
         match self {
-            Unpacker::Gzip(decoder) => decoder.try_finish(),
-            Unpacker::Zstd { whole: false, .. } => Err(io::ErrorKind::UnexpectedEof.into()),
-            Unpacker::Snappy(frames) if !frames.is_empty() => Err(io::ErrorKind::UnexpectedEof.into()),
-            Unpacker::None | Unpacker::Snappy(_) | Unpacker::Zstd { .. } => Ok(()),
+            FileDecompressor::Gzip(decoder) => decoder.try_finish(),
+            FileDecompressor::Zstd { whole: false, .. } => Err(io::ErrorKind::UnexpectedEof.into()),
+            FileDecompressor::Snappy(frames) if !frames.is_empty() => {
+                Err(io::ErrorKind::UnexpectedEof.into())
+            }
+            FileDecompressor::None | FileDecompressor::Snappy(_) | FileDecompressor::Zstd { .. } => Ok(()),
         }
     }
 }
@@ -108,7 +110,7 @@ mod tests {
     use super::*;
 
     fn unpacked(name: &str, packed: &[u8]) -> io::Result<Vec<u8>> {
-        let mut unpacker = Unpacker::of(name.rsplit('.').next()).unwrap();
+        let mut unpacker = FileDecompressor::of(name.rsplit('.').next()).unwrap();
         let mut text = Vec::new();
         for piece in packed.chunks(1000) {
             let mut piece = Bytes::copy_from_slice(piece);

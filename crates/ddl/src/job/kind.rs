@@ -5,10 +5,10 @@ use ilmenite_catalog::{LockMode, ReadOnly};
 use ilmenite_types::FieldFlags;
 use serde::{Deserialize, Serialize};
 
-use super::Involved;
+use super::InvolvedObject;
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
-use crate::statement::{AlterAction, DdlStatement, PartitionChange, Reversible, TableName};
+use crate::statement::{AlterAction, DdlStatement, PartitionChange, ReversibleChange, TableName};
 
 macro_rules! job_types {
     ($($variant:ident = $number:literal, $text:literal;)*) => {
@@ -154,14 +154,14 @@ impl JobType {
             AlterAction::RestoreIndex { .. } => JobType::AddIndex,
             AlterAction::ForgetKept { .. } => JobType::DropIndex,
             AlterAction::Undo(undo) => match &undo.change {
-                Reversible::AddIndex(_) => JobType::DropIndex,
-                Reversible::DropIndex(..) => JobType::AddIndex,
-                Reversible::DropColumn { .. } => JobType::AddColumn,
-                Reversible::DropCheck(_) => JobType::AddCheck,
-                Reversible::RenameIndex { .. } => JobType::RenameIndex,
-                Reversible::IndexVisibility { .. } => JobType::IndexVisibility,
-                Reversible::Default { .. } => JobType::SetDefault,
-                Reversible::RenameTable { .. } => JobType::RenameTable,
+                ReversibleChange::AddIndex(_) => JobType::DropIndex,
+                ReversibleChange::DropIndex(..) => JobType::AddIndex,
+                ReversibleChange::DropColumn { .. } => JobType::AddColumn,
+                ReversibleChange::DropCheck(_) => JobType::AddCheck,
+                ReversibleChange::RenameIndex { .. } => JobType::RenameIndex,
+                ReversibleChange::IndexVisibility { .. } => JobType::IndexVisibility,
+                ReversibleChange::Default { .. } => JobType::SetDefault,
+                ReversibleChange::RenameTable { .. } => JobType::RenameTable,
             },
             AlterAction::IndexVisibility { .. } => JobType::IndexVisibility,
             AlterAction::AddColumn { .. } => JobType::AddColumn,
@@ -289,12 +289,12 @@ impl DdlStatement {
 
     /// Returns every database and table that the statement names. Jobs that share one of them run in queue
     /// order.
-    pub fn involving(&self) -> Vec<Involved> {
-        let database = |name: &ilmenite_catalog::Name| Involved {
+    pub fn involving(&self) -> Vec<InvolvedObject> {
+        let database = |name: &ilmenite_catalog::Name| InvolvedObject {
             schema: name.lower.clone(),
             table: None,
         };
-        let table = |name: &TableName| Involved {
+        let table = |name: &TableName| InvolvedObject {
             schema: name.schema.lower.clone(),
             table: Some(name.table.lower.clone()),
         };
@@ -308,7 +308,7 @@ impl DdlStatement {
                 let parents = keys.map(|key| (&key.ref_schema, &key.ref_table));
                 std::iter::once((&create.schema, &create.table.name))
                     .chain(parents)
-                    .map(|(schema, table)| Involved {
+                    .map(|(schema, table)| InvolvedObject {
                         schema: schema.lower.clone(),
                         table: Some(table.lower.clone()),
                     })
@@ -318,18 +318,18 @@ impl DdlStatement {
                 table: name, like, ..
             } => vec![table(name), table(like)],
             DdlStatement::AdoptTables(adopt) => {
-                let tables = adopt.tables.iter().map(|one| Involved {
+                let tables = adopt.tables.iter().map(|one| InvolvedObject {
                     schema: one.schema.lower.clone(),
                     table: Some(one.table.name.lower.clone()),
                 });
                 // No table has an empty name, so this conflicts only with jobs on the database as a whole.
-                let databases = adopt.databases.iter().map(|one| Involved {
+                let databases = adopt.databases.iter().map(|one| InvolvedObject {
                     table: Some(String::new()),
                     ..database(&one.name)
                 });
                 databases.chain(tables).collect()
             }
-            DdlStatement::CreateView(create) => vec![Involved {
+            DdlStatement::CreateView(create) => vec![InvolvedObject {
                 schema: create.schema.lower.clone(),
                 table: Some(create.view.name.lower.clone()),
             }],
@@ -362,7 +362,7 @@ impl DdlStatement {
                 for action in actions {
                     all.extend(action.new_name().map(table));
                     if let AlterAction::AddForeignKey(key) = action {
-                        all.push(Involved {
+                        all.push(InvolvedObject {
                             schema: key.ref_schema.lower.clone(),
                             table: Some(key.ref_table.lower.clone()),
                         });
@@ -375,7 +375,9 @@ impl DdlStatement {
             | DdlStatement::SetReadOnly {
                 read_only: ReadOnly::Off,
             } => Vec::new(),
-            DdlStatement::LockAllTables | DdlStatement::SetReadOnly { .. } => vec![Involved::everything()],
+            DdlStatement::LockAllTables | DdlStatement::SetReadOnly { .. } => {
+                vec![InvolvedObject::everything()]
+            }
         }
     }
 

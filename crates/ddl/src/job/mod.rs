@@ -16,13 +16,13 @@ pub(crate) use event::EVENT_PREFIX;
 pub use event::{EventKind, JobEvent};
 pub use kind::JobType;
 pub(crate) use locked_copy::LockedCopy;
-use pauses::Pauses;
+use pauses::PauseHistory;
 pub use rows::DeleteRange;
 pub(crate) use rows::{
-    DroppedTable, Rows, SAMPLES_PREFIX, Sweep, delete_range_job, delete_range_key, dropped_key, history_key,
-    job_key, samples_key, source_key, storage_key, sweep_key,
+    DroppedTable, JobStore, ObjectSweep, SAMPLES_PREFIX, delete_range_job, delete_range_key, dropped_key,
+    history_key, job_key, samples_key, source_key, storage_key, sweep_key,
 };
-pub(crate) use undoable::Undoable;
+pub(crate) use undoable::UndoRecord;
 
 use ilmenite_catalog::{SchemaId, SchemaState, SchemaVersion, SessionId, TableId, TableInfo};
 use ilmenite_store::Timestamp;
@@ -33,7 +33,7 @@ use crate::error::DdlError;
 use crate::ids::JobId;
 use crate::schema::SubJob;
 use crate::statement::{DdlStatement, JobSettings, JobWarning};
-use crate::window::Window;
+use crate::window::BuildWindow;
 
 /// The state of a job. The numbers and the transitions are TiDB's:
 ///
@@ -121,7 +121,7 @@ impl From<JobState> for u8 {
 /// The next step of a job. Each step is one transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Stage {
+pub enum JobStage {
     /// Resolves names, checks the statement and makes the first schema change.
     #[default]
     Begin,
@@ -172,8 +172,8 @@ pub struct ReorgMeta {
     /// that is never displayed.
     pub use_cloud_storage: bool,
     pub target_scope: String,
-    pub verify: crate::Verify,
-    /// The time window in which the build may run, in the syntax of `Window`. Empty means any time.
+    pub verify: crate::VerifyLevel,
+    /// The time window in which the build may run, in the syntax of `BuildWindow`. Empty means any time.
     pub window: String,
     /// Whether a build that cannot continue pauses instead of rolling back (`ilmenite_ddl_manual_recovery`).
     pub manual_recovery: bool,
@@ -192,7 +192,7 @@ pub struct Job {
     #[serde(rename = "type")]
     pub kind: JobType,
     pub state: JobState,
-    pub stage: Stage,
+    pub stage: JobStage,
     /// The schema state of the objects that are being added or dropped.
     pub schema_state: SchemaState,
     pub schema_id: SchemaId,
@@ -207,7 +207,7 @@ pub struct Job {
     /// The databases and tables that the job involves. The owner runs jobs that involve the same object
     /// serially.
     #[serde(rename = "involving_schema_info")]
-    pub involving: Vec<Involved>,
+    pub involving: Vec<InvolvedObject>,
     pub query: String,
     #[serde(rename = "reorg_meta", default)]
     pub reorg: ReorgMeta,
@@ -250,7 +250,7 @@ pub struct Job {
     /// The shuffle layout, passed in memory from the estimate to the backfill task. It is persisted in the
     /// task's row.
     #[serde(skip)]
-    pub(crate) layout: Option<crate::backfill::shuffle::Layout>,
+    pub(crate) layout: Option<crate::backfill::shuffle::ShuffleLayout>,
     /// The entry count and checksum with which each new index passed verification.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub verified: Vec<VerifiedIndex>,
@@ -306,8 +306,8 @@ pub struct Job {
     #[serde(default)]
     pub paused_ts: Timestamp,
     /// The most recent completed pauses, which are excluded when the job's speed is computed.
-    #[serde(default, skip_serializing_if = "Pauses::is_empty")]
-    pub(crate) pauses: Pauses,
+    #[serde(default, skip_serializing_if = "PauseHistory::is_empty")]
+    pub(crate) pauses: PauseHistory,
     /// The time at which a paused job resumes automatically, in Unix milliseconds on the store's clock. 0
     /// means that it must be resumed manually.
     #[serde(default)]
@@ -324,7 +324,7 @@ pub struct Job {
     pub undo_seconds: u64,
     /// The information needed to undo the job, if it can be undone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub undo: Option<Undoable>,
+    pub undo: Option<UndoRecord>,
     /// The tables that the job dropped and that were retained for recovery.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept_tables: Vec<TableId>,
@@ -363,20 +363,20 @@ pub struct Conflict {
 /// A database or table that a job involves. A `table` of `None` means the whole database, and an empty
 /// `schema` means all databases.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Involved {
+pub struct InvolvedObject {
     pub schema: String,
     pub table: Option<String>,
 }
 
-impl Involved {
+impl InvolvedObject {
     pub(crate) fn everything() -> Self {
-        Involved {
+        InvolvedObject {
             schema: String::new(),
             table: None,
         }
     }
 
-    pub fn conflicts_with(&self, other: &Involved) -> bool {
+    pub fn conflicts_with(&self, other: &InvolvedObject) -> bool {
         let same_table = match (&self.table, &other.table) {
             (Some(a), Some(b)) => a == b,
             _ => true,
@@ -406,7 +406,7 @@ impl Job {
             id,
             kind: JobType::of(&statement),
             state: JobState::Queueing,
-            stage: Stage::Begin,
+            stage: JobStage::Begin,
             schema_state: SchemaState::None,
             schema_id: 0,
             table_id: 0,
@@ -461,7 +461,7 @@ impl Job {
             told: false,
             pause_reason: String::new(),
             paused_ts: Timestamp::ZERO,
-            pauses: Pauses::default(),
+            pauses: PauseHistory::default(),
             goes_on_at_ms: 0,
             postpones,
             announces,
@@ -555,9 +555,9 @@ impl Job {
         self.snapshot = Timestamp::ZERO;
         self.reorg.round += 1;
         self.stage = match self.stage {
-            Stage::Validate | Stage::Validating => Stage::Validate,
-            Stage::Verify if self.validates && !self.builds_indexes() => Stage::Validate,
-            _ => Stage::WriteOnly,
+            JobStage::Validate | JobStage::Validating => JobStage::Validate,
+            JobStage::Verify if self.validates && !self.builds_indexes() => JobStage::Validate,
+            _ => JobStage::WriteOnly,
         };
         self.row_count = 0;
     }
@@ -587,8 +587,8 @@ impl Job {
 
     /// Returns the job's time window and its next opening in Unix milliseconds, if the window is closed and
     /// the job is building or validating.
-    pub(crate) fn waits_for_window(&self, now: Timestamp) -> Option<(Window, u64)> {
-        use Stage::*;
+    pub(crate) fn waits_for_window(&self, now: Timestamp) -> Option<(BuildWindow, u64)> {
+        use JobStage::*;
         let builds = matches!(
             self.stage,
             Validate | Validating | DeleteOnly | WriteOnly | Backfill | Barrier | Reconcile | Verify
@@ -596,7 +596,7 @@ impl Job {
         if !builds || self.state != JobState::Running || self.reorg.window.is_empty() {
             return None;
         }
-        let window = Window::parse(&self.reorg.window, &self.time_zone)?;
+        let window = BuildWindow::parse(&self.reorg.window, &self.time_zone)?;
         let opens = window.opens_at(now.millis());
         (opens > now.millis()).then_some((window, opens))
     }

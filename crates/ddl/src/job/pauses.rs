@@ -10,9 +10,9 @@ const KEPT: usize = 64;
 
 /// A job's pauses, oldest first, in Unix milliseconds on the store's clock.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Pauses(Vec<Range<u64>>);
+pub(crate) struct PauseHistory(Vec<Range<u64>>);
 
-impl Pauses {
+impl PauseHistory {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -37,7 +37,7 @@ impl Pauses {
 #[cfg(test)]
 #[test]
 fn running_time_excludes_pauses() {
-    let mut pauses = Pauses::default();
+    let mut pauses = PauseHistory::default();
     pauses.add(2_000..5_000);
     pauses.add(6_000..9_000);
     let worked = [0..10_000, 3_000..7_000, 9_000..9_500, 3_000..4_000].map(|ms| pauses.worked_seconds(ms));

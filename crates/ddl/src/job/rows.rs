@@ -18,7 +18,9 @@
 
 use bytes::Bytes;
 use ilmenite_catalog::{Name, SchemaInfo, TableId, TableInfo};
-use ilmenite_store::rows::{self, Change, Outcome, Queue, Stored};
+use ilmenite_store::rows::{
+    self, ConditionalWrite, ConditionalWriteOutcome, MetadataRowQueue, StoredMetadataRow,
+};
 use ilmenite_store::{CommitOptions, KeyRange, ScanOptions, StoreRef};
 use ilmenite_task::TaskId;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -107,7 +109,7 @@ pub(crate) fn delete_range_key(id: JobId, n: u32) -> Bytes {
 /// Objects can remain after the first cleanup if the listing missed them, a stalled node uploaded them late,
 /// or their deletion failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Sweep {
+pub(crate) struct ObjectSweep {
     pub task_id: TaskId,
     pub uri: String,
     /// The number of cleanup passes made so far.
@@ -116,13 +118,13 @@ pub(crate) struct Sweep {
     pub next_look_ms: u64,
 }
 
-impl Sweep {
+impl ObjectSweep {
     /// The delay before each cleanup pass, in seconds. The second pass runs a minute after the task ends, and
     /// the last pass a day after it ends.
     const PAUSES_SECONDS: [u64; 6] = [20, 40, 240, 3_300, 18_000, 64_800];
 
     pub(crate) fn new(task_id: TaskId, uri: String, now_ms: u64) -> Self {
-        Sweep {
+        ObjectSweep {
             task_id,
             uri,
             looks: 0,
@@ -133,7 +135,7 @@ impl Sweep {
     /// Returns the schedule after one more cleanup pass, or `None` if that pass was the last.
     pub(crate) fn looked(&self, now_ms: u64) -> Option<Self> {
         let pause = Self::PAUSES_SECONDS.get(self.looks as usize + 1)?;
-        Some(Sweep {
+        Some(ObjectSweep {
             looks: self.looks + 1,
             next_look_ms: now_ms + pause * 1000,
             ..self.clone()
@@ -151,30 +153,30 @@ pub(crate) fn delete_range_job(key: &[u8]) -> Option<JobId> {
 }
 
 #[derive(Clone)]
-pub(crate) struct Rows {
+pub(crate) struct JobStore {
     store: StoreRef,
-    queue: Queue,
+    queue: MetadataRowQueue,
 }
 
-impl Rows {
-    pub(crate) fn new(store: StoreRef) -> Rows {
-        Rows {
+impl JobStore {
+    pub(crate) fn new(store: StoreRef) -> JobStore {
+        JobStore {
             store,
-            queue: Queue::new(JOB_PREFIX),
+            queue: MetadataRowQueue::new(JOB_PREFIX),
         }
     }
 
-    pub(crate) async fn job(&self, id: JobId) -> Result<Option<Stored<Job>>> {
+    pub(crate) async fn job(&self, id: JobId) -> Result<Option<StoredMetadataRow<Job>>> {
         Ok(rows::read(&self.store, job_key(id)).await?)
     }
 
     pub(crate) async fn history(&self, id: JobId) -> Result<Option<Job>> {
-        let row: Option<Stored<Job>> = rows::read(&self.store, history_key(id)).await?;
+        let row: Option<StoredMetadataRow<Job>> = rows::read(&self.store, history_key(id)).await?;
         Ok(row.map(|row| row.value))
     }
 
     /// Returns all active jobs in id order.
-    pub(crate) async fn jobs(&self) -> Result<Vec<Stored<Job>>> {
+    pub(crate) async fn jobs(&self) -> Result<Vec<StoredMetadataRow<Job>>> {
         Ok(self.queue.rows(&self.store).await?)
     }
 
@@ -185,35 +187,35 @@ impl Rows {
             limit,
             ..Default::default()
         };
-        let rows: Vec<Stored<Job>> =
+        let rows: Vec<StoredMetadataRow<Job>> =
             rows::scan(&self.store, KeyRange::prefix(HISTORY_PREFIX), options).await?;
         Ok(rows.into_iter().map(|row| row.value).collect())
     }
 
-    pub(crate) async fn delete_ranges(&self) -> Result<Vec<Stored<DeleteRange>>> {
+    pub(crate) async fn delete_ranges(&self) -> Result<Vec<StoredMetadataRow<DeleteRange>>> {
         self.all(DELETE_RANGE_PREFIX).await
     }
 
     pub(crate) async fn dropped_table(&self, id: TableId) -> Result<Option<DroppedTable>> {
-        let row: Option<Stored<DroppedTable>> = rows::read(&self.store, dropped_key(id)).await?;
+        let row: Option<StoredMetadataRow<DroppedTable>> = rows::read(&self.store, dropped_key(id)).await?;
         Ok(row.map(|row| row.value))
     }
 
     /// Returns the ranges scheduled for deletion under `id`, which identifies a job or a dropped table that
     /// is no longer retained.
-    pub(crate) async fn delete_ranges_of(&self, id: JobId) -> Result<Vec<Stored<DeleteRange>>> {
+    pub(crate) async fn delete_ranges_of(&self, id: JobId) -> Result<Vec<StoredMetadataRow<DeleteRange>>> {
         self.all(&key_of(DELETE_RANGE_PREFIX, id)).await
     }
 
-    pub(crate) async fn dropped_tables(&self) -> Result<Vec<Stored<DroppedTable>>> {
+    pub(crate) async fn dropped_tables(&self) -> Result<Vec<StoredMetadataRow<DroppedTable>>> {
         self.all(DROPPED_PREFIX).await
     }
 
-    pub(crate) async fn sweeps(&self) -> Result<Vec<Stored<Sweep>>> {
+    pub(crate) async fn sweeps(&self) -> Result<Vec<StoredMetadataRow<ObjectSweep>>> {
         self.all(SWEEP_PREFIX).await
     }
 
-    async fn all<T: DeserializeOwned>(&self, prefix: &[u8]) -> Result<Vec<Stored<T>>> {
+    async fn all<T: DeserializeOwned>(&self, prefix: &[u8]) -> Result<Vec<StoredMetadataRow<T>>> {
         Ok(rows::scan(&self.store, KeyRange::prefix(prefix), ScanOptions::default()).await?)
     }
 
@@ -233,16 +235,25 @@ impl Rows {
 
     /// Writes the updated job if its row is unchanged since it was read. Returns `false` if the row has
     /// changed.
-    pub(crate) async fn replace(&self, old: &Stored<Job>, new: &Job, options: CommitOptions) -> Result<bool> {
-        let mut change = Change::default();
+    pub(crate) async fn replace(
+        &self,
+        old: &StoredMetadataRow<Job>,
+        new: &Job,
+        options: CommitOptions,
+    ) -> Result<bool> {
+        let mut change = ConditionalWrite::default();
         change.replace(old, new)?;
-        Ok(change.commit(&self.store, options).await? == Outcome::Written)
+        Ok(change.commit(&self.store, options).await? == ConditionalWriteOutcome::Written)
     }
 
     /// Stores a sweep's schedule after a cleanup pass, or deletes it after the last pass. Losing a race with
     /// another owner's update is harmless.
-    pub(crate) async fn swept(&self, old: &Stored<Sweep>, next: Option<&Sweep>) -> Result<()> {
-        let mut change = Change::default();
+    pub(crate) async fn swept(
+        &self,
+        old: &StoredMetadataRow<ObjectSweep>,
+        next: Option<&ObjectSweep>,
+    ) -> Result<()> {
+        let mut change = ConditionalWrite::default();
         match next {
             Some(next) => drop(change.replace(old, next)?),
             None => change.remove(old),
@@ -253,8 +264,8 @@ impl Rows {
 
     /// Removes the record of a range whose data has been deleted. The record has no other writer, so no
     /// precondition is needed.
-    pub(crate) async fn range_deleted(&self, range: &Stored<DeleteRange>) -> Result<()> {
-        let mut change = Change::default();
+    pub(crate) async fn range_deleted(&self, range: &StoredMetadataRow<DeleteRange>) -> Result<()> {
+        let mut change = ConditionalWrite::default();
         change.delete(range.key.clone());
         let _ = change.commit(&self.store, CommitOptions::default()).await?;
         Ok(())
@@ -268,7 +279,7 @@ mod tests {
     #[test]
     fn sweep_passes_back_off_and_end_after_a_day() {
         let mut now_ms = 0;
-        let mut sweep = Sweep::new(7, "s3://bucket".into(), now_ms);
+        let mut sweep = ObjectSweep::new(7, "s3://bucket".into(), now_ms);
         let mut looked_at = Vec::new();
         loop {
             now_ms = sweep.next_look_ms;

@@ -8,7 +8,7 @@ use ilmenite_catalog::{
 };
 use ilmenite_store::Timestamp;
 
-use super::{Involved, Job, JobState, Stage};
+use super::{InvolvedObject, Job, JobStage, JobState};
 use crate::statement::DdlStatement;
 
 impl Job {
@@ -35,7 +35,7 @@ impl Job {
             let Some((schema, info)) = view.schema_of(table).zip(view.table_by_id(table)) else {
                 continue;
             };
-            let relative = Involved {
+            let relative = InvolvedObject {
                 schema: schema.name.lower.clone(),
                 table: Some(info.name.lower.clone()),
             };
@@ -49,13 +49,13 @@ impl Job {
     pub(crate) fn has_queued_too_long(&self, now: Timestamp) -> bool {
         let limit = self.lock_wait_seconds.map(Duration::from_secs);
         self.state == JobState::Queueing
-            && self.stage == Stage::Begin
+            && self.stage == JobStage::Begin
             && limit.is_some_and(|limit| self.start_ts.plus(limit) < now)
     }
 
     /// Returns whether the job has built its indexes and waits for ADMIN COMPLETE DDL JOBS.
     pub(crate) fn is_postponed(&self) -> bool {
-        self.state == JobState::Running && self.stage == Stage::Postponed
+        self.state == JobState::Running && self.stage == JobStage::Postponed
     }
 
     /// Returns the name of the server's read-only option that forbids this job, if any.
@@ -73,14 +73,14 @@ impl Job {
     /// the server became read-only while the job was paused or postponed. The job continues once the server
     /// is writable.
     pub(crate) fn kept_still_by(&self, view: &SchemaView) -> Option<&'static str> {
-        let is_resumed = self.state == JobState::Queueing && self.stage != Stage::Begin;
+        let is_resumed = self.state == JobState::Queueing && self.stage != JobStage::Begin;
         self.forbidden_by(view.read_only()).filter(|_| is_resumed)
     }
 
     /// Returns whether `other` must finish before this job can run. Of two conflicting jobs, a job that has
     /// already started goes first, and otherwise the job that was submitted first.
     pub(crate) fn waits_for(&self, other: &Job, view: &SchemaView) -> bool {
-        let begun = |job: &Job| job.stage != Stage::Begin;
+        let begun = |job: &Job| job.stage != JobStage::Begin;
         let is_first = match (begun(self), begun(other)) {
             (true, false) => false,
             (false, true) => true,
@@ -95,7 +95,7 @@ impl Job {
         // continue.
         let is_passed =
             self.statement.locks_to_read() && (other.is_postponed() || other.kept_still_by(view).is_some());
-        let sleeps = is_passed || (is_still && self.involving == [Involved::everything()]);
+        let sleeps = is_passed || (is_still && self.involving == [InvolvedObject::everything()]);
         is_first && !sleeps && self.conflicts_with(other) && !self.overtakes(other, view)
     }
 
@@ -106,7 +106,7 @@ impl Job {
             return false;
         };
         view.locks().any(|lock| lock.is_held_by_session(session))
-            && (other.stage == Stage::Begin || self.statement.is_about_locks())
+            && (other.stage == JobStage::Begin || self.statement.is_about_locks())
             && !other.lockers(view).is_empty()
     }
 
@@ -170,7 +170,7 @@ impl Job {
         let Some((schema, table)) = schema.zip(view.table_by_id(lock.table_id)) else {
             return false;
         };
-        let locked = Involved {
+        let locked = InvolvedObject {
             schema: schema.name.lower.clone(),
             table: Some(table.name.lower.clone()),
         };

@@ -4,22 +4,22 @@ use ilmenite_store::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::JobId;
-use crate::statement::Reversible;
+use crate::statement::ReversibleChange;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Undoable {
+pub struct UndoRecord {
     /// The end of the undo window, in Unix milliseconds on the store's clock.
     pub until_ms: u64,
     /// The job's changes, in the order in which they were made.
-    pub changes: Vec<Reversible>,
+    pub changes: Vec<ReversibleChange>,
     /// The job that has undone these changes, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undone_by: Option<JobId>,
 }
 
-impl Undoable {
-    pub(crate) fn new(changes: Vec<Reversible>, seconds: u64, now: Timestamp) -> Self {
-        Undoable {
+impl UndoRecord {
+    pub(crate) fn new(changes: Vec<ReversibleChange>, seconds: u64, now: Timestamp) -> Self {
+        UndoRecord {
             until_ms: now.millis() + seconds * 1000,
             changes,
             undone_by: None,

@@ -10,9 +10,9 @@ use ilmenite_store::Timestamp;
 use ilmenite_table::TableWriter;
 
 use super::memory::State;
-use super::{HANDLES, S, Search, Statement, now};
+use super::{HANDLES, ModelChecker, S, Statement, now};
 
-impl Search {
+impl ModelChecker {
     /// Checks every pair of adjacent schema versions in `versions`, which must be in chronological order.
     /// Returns the number of transaction pairs in which both transactions committed.
     pub(super) fn afterwards(&mut self, versions: &[TableInfo]) -> Result<u64, String> {

@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use ilmenite_store::memory::{Memory, Refused};
+use ilmenite_store::memory::{LockRefusal, MemoryStoreModel};
 use ilmenite_store::*;
 use parking_lot::Mutex;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct State {
     pub now: u64,
-    pub memory: Memory,
+    pub memory: MemoryStoreModel,
 }
 
 #[derive(Default)]
@@ -25,12 +25,12 @@ pub(super) struct MemoryStore {
     pub mute: AtomicBool,
 }
 
-struct Pairs {
+struct BufferedMemoryScan {
     pairs: std::vec::IntoIter<(Bytes, Bytes)>,
 }
 
 #[async_trait]
-impl Scan for Pairs {
+impl Scan for BufferedMemoryScan {
     async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
         batch.clear();
         for (key, value) in self.pairs.by_ref() {
@@ -72,10 +72,10 @@ impl Ingest for MemoryIngest {
 }
 
 /// The trait is implemented for a shared handle, so that ingests can keep the store.
-pub(super) struct Shared(pub StoreHandle);
+pub(super) struct SharedMemoryStore(pub StoreHandle);
 
 #[async_trait]
-impl Store for Shared {
+impl Store for SharedMemoryStore {
     async fn timestamp(&self) -> Result<Timestamp> {
         Ok(Timestamp(self.0.state.lock().now))
     }
@@ -104,7 +104,7 @@ impl Store for Shared {
             ..options
         };
         let pairs = self.0.state.lock().memory.scan(&range, ts, options).into_iter();
-        Ok(Box::new(Pairs { pairs }))
+        Ok(Box::new(BufferedMemoryScan { pairs }))
     }
 
     async fn versions(&self, key: &[u8], since: Timestamp) -> Result<Vec<(Timestamp, Option<Bytes>)>> {
@@ -114,11 +114,11 @@ impl Store for Shared {
     async fn lock(&self, request: LockRequest) -> Result<Vec<Option<Bytes>>> {
         let locked = self.0.state.lock().memory.lock(&request);
         locked.map_err(|refused| match refused {
-            Refused::Held { key, holder } => Error::LockNotAvailable {
+            LockRefusal::Held { key, holder } => Error::LockNotAvailable {
                 key: key.to_vec(),
                 holder,
             },
-            Refused::Conflict(error) => error,
+            LockRefusal::Conflict(error) => error,
         })
     }
 

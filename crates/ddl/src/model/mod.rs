@@ -34,10 +34,10 @@ use ilmenite_codec::{Handle, IndexEncoder};
 use ilmenite_store::{Check, KeyRange, KvBatch, StoreRef, Timestamp, Transaction, TxnMode};
 use ilmenite_types::Datum;
 
-use self::memory::{MemoryStore, Shared, State};
+use self::memory::{MemoryStore, SharedMemoryStore, State};
 use self::tables::{altered, datums, table};
 use crate::backfill::Reconciler;
-use ilmenite_table::{Extension, IndexCodec, TableCodec};
+use ilmenite_table::{IndexCodec, RowExtender, TableCodec};
 use ilmenite_table::{OldRow, Row, RowChange, RowOutcome, TableWriter, WriteOptions, note_range, split_note};
 
 const HANDLES: [i64; 3] = [1, 2, 3];
@@ -48,7 +48,7 @@ type Value = (Option<i64>, i64);
 
 /// The configuration of one model-checking run.
 #[derive(Clone, Copy)]
-struct Model {
+struct ModelCheckConfig {
     unique: bool,
     /// Whether the index is on `(a, b)` rather than on `(a)`.
     composite: bool,
@@ -56,13 +56,13 @@ struct Model {
     barrier: bool,
     /// Whether the job rewrites rows that lack a new column value.
     rewrites: bool,
-    beside: Beside,
+    beside: ExtraAlterAction,
     depth: u32,
 }
 
 /// The other change made by the ALTER TABLE statement that adds the index.
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Beside {
+enum ExtraAlterAction {
     Nothing,
     /// Column `a` is changed to a string type.
     Modify,
@@ -70,7 +70,7 @@ enum Beside {
     DropPrimaryKey,
 }
 
-impl Model {
+impl ModelCheckConfig {
     /// Returns the values to test: two keys that can collide between rows, and one that never collides
     /// because it contains NULL.
     fn values(self) -> [Value; 3] {
@@ -101,16 +101,16 @@ enum Action {
 
 /// The saved state of an open transaction, from which the transaction can be resumed.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-struct Open {
+struct SuspendedTransaction {
     start: u64,
     writes: Vec<(Bytes, Option<Bytes>)>,
     before_barrier: bool,
 }
 
 #[derive(Clone)]
-struct World {
+struct ModelCheckState {
     state: State,
-    open: [Option<Open>; SLOTS],
+    open: [Option<SuspendedTransaction>; SLOTS],
     /// The rewritten rows and index entries that have not been ingested yet.
     pending: Vec<(Bytes, Bytes)>,
     /// The number of leading items in `pending` that are rows. Rows are ingested before index entries.
@@ -126,15 +126,15 @@ struct Stats {
     duplicates: u64,
 }
 
-struct Search {
-    model: Model,
+struct ModelChecker {
+    model: ModelCheckConfig,
     memory: Arc<MemoryStore>,
     store: StoreRef,
     before: TableInfo,
     building: TableWriter,
     public: TableWriter,
     table: TableInfo,
-    extension: Extension,
+    extension: RowExtender,
     encoder: IndexEncoder,
     seen: HashMap<u64, u32>,
     stats: Stats,
@@ -145,24 +145,24 @@ fn now<T>(future: impl Future<Output = T>) -> T {
     future.now_or_never().expect("the memory store never waits")
 }
 
-impl Search {
-    fn new(model: Model) -> Self {
+impl ModelChecker {
+    fn new(model: ModelCheckConfig) -> Self {
         let memory = Arc::new(MemoryStore::default());
-        let store: StoreRef = Arc::new(Shared(memory.clone()));
+        let store: StoreRef = Arc::new(SharedMemoryStore(memory.clone()));
         let before = table();
         let (table, after) = altered(model, &before);
         let encoder = IndexCodec::new(&table, &table.indexes[0])
             .unwrap()
             .encoder()
             .unwrap();
-        Search {
+        ModelChecker {
             model,
             memory,
             store,
             before,
             building: TableWriter::new(Arc::new(table.clone())).unwrap(),
             public: TableWriter::new(Arc::new(after)).unwrap(),
-            extension: Extension::of_new_columns(&table).unwrap(),
+            extension: RowExtender::of_new_columns(&table).unwrap(),
             table,
             encoder,
             seen: HashMap::new(),
@@ -197,7 +197,7 @@ impl Search {
         Ok(())
     }
 
-    fn start(&mut self, rows: &[(i64, Value)]) -> Option<World> {
+    fn start(&mut self, rows: &[(i64, Value)]) -> Option<ModelCheckState> {
         let mut state = State {
             now: S,
             ..Default::default()
@@ -239,7 +239,7 @@ impl Search {
             }
             state.memory.put(key, Timestamp(S - 1), Some(stored));
         }
-        Some(World {
+        Some(ModelCheckState {
             state,
             open: [None, None],
             rows: rewritten.len(),
@@ -248,7 +248,12 @@ impl Search {
         })
     }
 
-    fn explore(&mut self, world: &World, depth: u32, trace: &mut Vec<Action>) -> Result<(), String> {
+    fn explore(
+        &mut self,
+        world: &ModelCheckState,
+        depth: u32,
+        trace: &mut Vec<Action>,
+    ) -> Result<(), String> {
         let hash = self.hash(world);
         match self.seen.get(&hash) {
             Some(searched) if *searched > depth => return Ok(()),
@@ -273,11 +278,11 @@ impl Search {
         self.model.unique && self.model.reconcile
     }
 
-    fn may_publish(&self, world: &World) -> bool {
+    fn may_publish(&self, world: &ModelCheckState) -> bool {
         !self.needs_reconcile() || world.todo.as_ref().is_some_and(BTreeSet::is_empty)
     }
 
-    fn actions(&self, world: &World, depth: u32) -> Vec<Action> {
+    fn actions(&self, world: &ModelCheckState, depth: u32) -> Vec<Action> {
         let next = match world.rows {
             0 => world.pending.len(),
             rows => rows,
@@ -314,7 +319,7 @@ impl Search {
         writes.chain([Statement::Delete(handle)]).collect()
     }
 
-    fn resume(&self, open: Option<&Open>) -> Transaction {
+    fn resume(&self, open: Option<&SuspendedTransaction>) -> Transaction {
         if let Some(open) = open {
             *self.memory.next_start.lock() = Some(open.start);
         }
@@ -328,12 +333,12 @@ impl Search {
         txn
     }
 
-    fn put_aside(&self, txn: Transaction, before_barrier: bool) -> Open {
+    fn put_aside(&self, txn: Transaction, before_barrier: bool) -> SuspendedTransaction {
         let writes = txn
             .buffered_writes()
             .map(|(k, v)| (k.clone(), v.cloned()))
             .collect();
-        let open = Open {
+        let open = SuspendedTransaction {
             start: txn.start_ts().0,
             writes,
             before_barrier,
@@ -345,7 +350,7 @@ impl Search {
     }
 
     /// Applies an action and returns the next state, or `None` if the action is blocked or has no effect.
-    fn apply(&mut self, world: &World, action: &Action) -> Result<Option<World>, String> {
+    fn apply(&mut self, world: &ModelCheckState, action: &Action) -> Result<Option<ModelCheckState>, String> {
         *self.memory.state.lock() = world.state.clone();
         let mut next = world.clone();
         match action {
@@ -522,7 +527,7 @@ impl Search {
         }
     }
 
-    fn publish(&mut self, world: &World) -> Result<(), String> {
+    fn publish(&mut self, world: &ModelCheckState) -> Result<(), String> {
         self.stats.published += 1;
         *self.memory.state.lock() = world.state.clone();
         self.exact()?;
@@ -576,7 +581,7 @@ impl Search {
 
     /// Hashes a state for deduplication. Timestamps contribute only their order and whether they are before,
     /// at or after the snapshot.
-    fn hash(&self, world: &World) -> u64 {
+    fn hash(&self, world: &ModelCheckState) -> u64 {
         use std::hash::{DefaultHasher, Hash, Hasher};
         let mut hasher = DefaultHasher::new();
         let slot_of = |start: u64| {

@@ -5,7 +5,7 @@ use ilmenite_expr::{EvalContext, StatementFacts};
 use ilmenite_table::TableWriter;
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
-use super::{Beside, Model, Value};
+use super::{ExtraAlterAction, ModelCheckConfig, Value};
 use crate::schema::{
     begin_alter, build_table, change_row_keys, keep_dropped, leaves_clustered_key, publish_alter,
 };
@@ -84,12 +84,12 @@ fn index(name: &str, columns: &[&str], unique: bool) -> IndexSpec {
 }
 
 /// Returns the table definition during the job and after it.
-pub(super) fn altered(model: Model, before: &TableInfo) -> (TableInfo, TableInfo) {
+pub(super) fn altered(model: ModelCheckConfig, before: &TableInfo) -> (TableInfo, TableInfo) {
     let columns: &[&str] = if model.composite { &["a", "b"] } else { &["a"] };
     let mut actions = vec![AlterAction::AddIndex(index("i", columns, model.unique))];
     match model.beside {
-        Beside::Nothing => {}
-        Beside::Modify => {
+        ExtraAlterAction::Nothing => {}
+        ExtraAlterAction::Modify => {
             let text = FieldType {
                 flen: 20,
                 ..FieldType::new(TypeCode::Varchar)
@@ -100,7 +100,7 @@ pub(super) fn altered(model: Model, before: &TableInfo) -> (TableInfo, TableInfo
                 position: None,
             });
         }
-        Beside::DropPrimaryKey => actions.push(AlterAction::DropPrimaryKey),
+        ExtraAlterAction::DropPrimaryKey => actions.push(AlterAction::DropPrimaryKey),
     }
     let mut building = before.clone();
     let (subjobs, preview) = begin_alter(&mut building, 1, &actions, "+00:00").unwrap();
@@ -115,7 +115,7 @@ pub(super) fn altered(model: Model, before: &TableInfo) -> (TableInfo, TableInfo
 /// Returns the table's successive definitions: index being built, publication postponed, and index public.
 /// For a non-unique index, which can be retained, it also returns the definitions after a drop and after the
 /// undo of the drop.
-pub(super) fn versions(model: Model) -> Vec<TableInfo> {
+pub(super) fn versions(model: ModelCheckConfig) -> Vec<TableInfo> {
     let (building, public) = altered(model, &table());
     let mut postponed = building.clone();
     postponed.indexes[0].building_job = None;

@@ -2,7 +2,7 @@
 //! which it must find a violation.
 
 use super::tables::versions;
-use super::{Beside, Model, Search, Stats};
+use super::{ExtraAlterAction, ModelCheckConfig, ModelChecker, Stats};
 
 fn depth(default: u32) -> u32 {
     std::env::var("ILMENITE_MODEL_DEPTH")
@@ -11,8 +11,8 @@ fn depth(default: u32) -> u32 {
         .unwrap_or(default)
 }
 
-fn search(model: Model) -> Result<Stats, String> {
-    let mut search = Search::new(model);
+fn search(model: ModelCheckConfig) -> Result<Stats, String> {
+    let mut search = ModelChecker::new(model);
     search.run()?;
     println!(
         "{:?} besides, unique {}, composite {}, {} statements: {} states, {} publishes, {} ended in a true duplicate",
@@ -27,13 +27,13 @@ fn search(model: Model) -> Result<Stats, String> {
     Ok(search.stats)
 }
 
-const UNIQUE: Model = Model {
+const UNIQUE: ModelCheckConfig = ModelCheckConfig {
     unique: true,
     composite: false,
     reconcile: true,
     barrier: true,
     rewrites: true,
-    beside: Beside::Nothing,
+    beside: ExtraAlterAction::Nothing,
     depth: 2,
 };
 
@@ -43,7 +43,7 @@ const UNIQUE: Model = Model {
 #[test]
 fn unique_index_is_consistent_in_every_interleaving() {
     for composite in [false, true] {
-        let stats = search(Model {
+        let stats = search(ModelCheckConfig {
             composite,
             depth: depth(2),
             ..UNIQUE
@@ -57,7 +57,7 @@ fn unique_index_is_consistent_in_every_interleaving() {
 #[test]
 fn non_unique_index_is_consistent_in_every_interleaving() {
     for composite in [false, true] {
-        let stats = search(Model {
+        let stats = search(ModelCheckConfig {
             unique: false,
             composite,
             depth: depth(2),
@@ -70,7 +70,7 @@ fn non_unique_index_is_consistent_in_every_interleaving() {
 
 #[test]
 fn checker_finds_a_violation_without_reconciliation() {
-    let error = search(Model {
+    let error = search(ModelCheckConfig {
         reconcile: false,
         ..UNIQUE
     })
@@ -81,7 +81,7 @@ fn checker_finds_a_violation_without_reconciliation() {
 
 #[test]
 fn checker_finds_a_violation_without_the_barrier() {
-    let error = search(Model {
+    let error = search(ModelCheckConfig {
         barrier: false,
         ..UNIQUE
     })
@@ -92,9 +92,9 @@ fn checker_finds_a_violation_without_the_barrier() {
 
 #[test]
 fn rewritten_rows_are_consistent_in_every_interleaving() {
-    for beside in [Beside::Modify, Beside::DropPrimaryKey] {
+    for beside in [ExtraAlterAction::Modify, ExtraAlterAction::DropPrimaryKey] {
         for unique in [false, true] {
-            let stats = search(Model {
+            let stats = search(ModelCheckConfig {
                 unique,
                 beside,
                 depth: depth(2),
@@ -108,8 +108,8 @@ fn rewritten_rows_are_consistent_in_every_interleaving() {
 
 #[test]
 fn checker_finds_a_violation_without_the_row_rewrite() {
-    for beside in [Beside::Modify, Beside::DropPrimaryKey] {
-        let error = search(Model {
+    for beside in [ExtraAlterAction::Modify, ExtraAlterAction::DropPrimaryKey] {
+        let error = search(ModelCheckConfig {
             rewrites: false,
             beside,
             ..UNIQUE
@@ -123,20 +123,20 @@ fn checker_finds_a_violation_without_the_row_rewrite() {
 #[test]
 fn index_stays_consistent_through_postpone_complete_drop_and_undo() {
     for unique in [false, true] {
-        let model = Model { unique, ..UNIQUE };
-        let committed = Search::new(model).afterwards(&versions(model)).unwrap();
+        let model = ModelCheckConfig { unique, ..UNIQUE };
+        let committed = ModelChecker::new(model).afterwards(&versions(model)).unwrap();
         assert!(committed > 100, "{committed}");
     }
 }
 
 #[test]
 fn checker_finds_a_violation_if_a_retained_index_is_not_maintained() {
-    let model = Model {
+    let model = ModelCheckConfig {
         unique: false,
         ..UNIQUE
     };
     let mut versions = versions(model);
     assert_eq!(versions[3].kept_indexes.drain(..).count(), 1);
-    let error = Search::new(model).afterwards(&versions).unwrap_err();
+    let error = ModelChecker::new(model).afterwards(&versions).unwrap_err();
     assert!(error.contains("PUBLISHED WRONG"), "{error}");
 }

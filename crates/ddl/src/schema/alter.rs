@@ -26,7 +26,7 @@ use super::kept::forget_kept;
 use super::order::in_order;
 use super::partition::check_action;
 use super::publish::publish_alter;
-use super::resolve::{Found, Refusal, resolve};
+use super::resolve::{ActionRejection, ResolvedIds, resolve};
 use super::retype::{begin_retype, end_retype};
 use super::row_keys::{begin_numbering, change_row_keys, cluster_by};
 use super::subjob::SubJob;
@@ -34,7 +34,7 @@ use super::uncluster::{changes_clustered_key, ends_clustered_key, forget_unmade,
 use super::{build_index, forbid_nulls, leaves_clustered_key, recompute_key_flags, remove_column};
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
-use crate::statement::{AlterAction, ForeignKeySpec, JobWarning, Reversible};
+use crate::statement::{AlterAction, ForeignKeySpec, JobWarning, ReversibleChange};
 
 /// Starts an ALTER TABLE. Validates the actions against the table that they produce, resolves names to ids,
 /// and adds the new columns (write-only), indexes (delete-only) and constraints to `table`. New foreign keys
@@ -48,7 +48,7 @@ pub fn begin_alter(
     actions: &[AlterAction],
     zone: &str,
 ) -> Result<(Vec<SubJob>, TableInfo)> {
-    let undone: Vec<Reversible> = actions.iter().filter_map(AlterAction::undone).cloned().collect();
+    let undone: Vec<ReversibleChange> = actions.iter().filter_map(AlterAction::undone).cloned().collect();
     let asked = |action: &AlterAction| match action {
         AlterAction::Undo(undo) => undo.action(table, &undone),
         action => Ok(action.clone()),
@@ -119,14 +119,14 @@ fn apply(
             add_objects(table, preview, &mut subjob, job)?;
             subjob
         }
-        Err(Refusal::Skip(error)) => {
+        Err(ActionRejection::Skip(error)) => {
             let note = JobWarning {
                 code: error.code(),
                 message: error.to_string(),
             };
-            SubJob::new(action.clone(), Found::default(), Some(note))
+            SubJob::new(action.clone(), ResolvedIds::default(), Some(note))
         }
-        Err(Refusal::Fail(error)) => return Err(error),
+        Err(ActionRejection::Fail(error)) => return Err(error),
     };
     publish_alter(preview, std::slice::from_ref(&subjob))?;
     // A dropped object leaves the preview immediately, so that later actions can reuse its name.

@@ -13,7 +13,7 @@ use super::leaves_clustered_key;
 use crate::error::Result;
 
 /// The work needed to change one column from its old definition to its new one.
-pub(super) struct Change<'t> {
+pub(super) struct ColumnDiff<'t> {
     pub old: ColumnInfo,
     pub new: &'t ColumnInfo,
     /// Whether existing rows must be validated, because some old values may not fit the new type.
@@ -23,16 +23,16 @@ pub(super) struct Change<'t> {
     pub copies: bool,
 }
 
-pub(super) struct Comparison<'t> {
+pub(super) struct TableColumnDiff<'t> {
     /// One entry per existing column that the table keeps.
-    pub changes: Vec<Change<'t>>,
+    pub changes: Vec<ColumnDiff<'t>>,
     /// The names of the columns for which expressions may produce different results after the change.
     pub differing: BTreeSet<String>,
 }
 
 /// Compares the table's current columns with its final columns, regardless of which actions cause the
 /// differences.
-pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Comparison<'t>> {
+pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<TableColumnDiff<'t>> {
     let pairs: Vec<_> = after
         .columns
         .iter()
@@ -61,7 +61,7 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Co
         let rewrites = !is_key && (!keeps_values(o, n) || !is.has_cells_of(&was));
         let looks = (n.is_not_null() && !o.is_not_null()) || !n.holds_all_of(o);
         let differs = differing.contains(&new.name.lower);
-        changes.push(Change {
+        changes.push(ColumnDiff {
             looks,
             copies: rewrites
                 || changes_key_prefix(before, after, old)
@@ -73,7 +73,7 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Co
             new,
         });
     }
-    Ok(Comparison { changes, differing })
+    Ok(TableColumnDiff { changes, differing })
 }
 
 /// Returns whether an index has a prefix of the column before the change, and the whole column after it.

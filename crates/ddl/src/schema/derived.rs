@@ -4,9 +4,11 @@
 //! This module resolves the column names in expressions, and prevents dropping or renaming a column that an
 //! expression depends on.
 
-use ilmenite_catalog::{CheckInfo, ColumnInfo, Generated, IndexInfo, Name, Present, SchemaState, TableInfo};
+use ilmenite_catalog::{
+    CheckInfo, ColumnInfo, GeneratedColumnInfo, GoSetMember, IndexInfo, Name, SchemaState, TableInfo,
+};
 use ilmenite_error::Error;
-use ilmenite_table::{Owner, TableExpr, newest_column};
+use ilmenite_table::{ExprOwner, TableExpr, newest_column};
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 use super::index::index_name;
@@ -71,7 +73,7 @@ fn final_columns(table: &TableInfo, remaining: &[AlterAction]) -> Vec<ColumnInfo
 }
 
 fn define_default(columns: &[ColumnInfo], column: &str, default: &str) -> Result<()> {
-    TableExpr::define(columns, default, Owner::Default(column))?;
+    TableExpr::define(columns, default, ExprOwner::Default(column))?;
     Ok(())
 }
 
@@ -82,10 +84,10 @@ pub(super) fn define_column(columns: &[ColumnInfo], column: &mut ColumnInfo) -> 
         define_default(columns, &column.name.original, default)?;
     }
     if column.is_generated() {
-        let owner = Owner::Column(&column.name.original);
+        let owner = ExprOwner::Column(&column.name.original);
         let made = TableExpr::define(columns, &column.generated.expression, owner)?;
         column.generated.reads = names_read(columns, &made)
-            .map(|name| (name, Present {}))
+            .map(|name| (name, GoSetMember {}))
             .collect();
     }
     Ok(())
@@ -109,7 +111,7 @@ pub(super) fn define_check(table: &TableInfo, check: &mut CheckInfo) -> Result<(
     if table.checks.find(&name).is_some() {
         return Err(Error::duplicate_check_name(name).into());
     }
-    let made = TableExpr::define(&table.columns, &check.condition, Owner::Check(&name))?;
+    let made = TableExpr::define(&table.columns, &check.condition, ExprOwner::Check(&name))?;
     if !made.expr.is_condition() {
         return Err(Error::check_is_no_condition(name).into());
     }
@@ -171,7 +173,7 @@ pub(super) fn hide_expressions(
         let Some(expression) = part.expression.take() else {
             continue;
         };
-        let made = TableExpr::define(&table.columns, &expression, Owner::Index(&name.original))?;
+        let made = TableExpr::define(&table.columns, &expression, ExprOwner::Index(&name.original))?;
         if made.is_column() {
             return Err(Error::index_expression_is_column().into());
         }
@@ -194,9 +196,9 @@ pub(super) fn hide_expressions(
             changing_type: None,
             changing_name: None,
             first_id: None,
-            generated: Generated {
+            generated: GeneratedColumnInfo {
                 reads: names_read(&table.columns, &made)
-                    .map(|name| (name, Present {}))
+                    .map(|name| (name, GoSetMember {}))
                     .collect(),
                 expression,
                 stored: false,
@@ -221,7 +223,7 @@ pub(super) fn retype_hidden_columns(table: &mut TableInfo, changed: &[String]) -
             continue;
         }
         // An expression that refers to a dropped column is reported later by `check_readers`.
-        if let Ok(made) = TableExpr::new(&table.columns, &column.generated.expression, Owner::Index("")) {
+        if let Ok(made) = TableExpr::new(&table.columns, &column.generated.expression, ExprOwner::Index("")) {
             table.columns[at].field_type = part_type(&made)?;
         }
     }
@@ -262,7 +264,7 @@ pub(super) fn condition_reads(table: &TableInfo, index: &IndexInfo) -> Result<im
     let names = match &index.condition[..] {
         "" => Vec::new(),
         condition => {
-            let made = TableExpr::new(&table.columns, condition, Owner::Index(&index.name.original))?;
+            let made = TableExpr::new(&table.columns, condition, ExprOwner::Index(&index.name.original))?;
             names_read(&table.columns, &made).collect()
         }
     };

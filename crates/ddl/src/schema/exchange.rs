@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ilmenite_catalog::{ColumnInfo, Generated, IndexInfo, Name, TableInfo};
+use ilmenite_catalog::{ColumnInfo, GeneratedColumnInfo, IndexInfo, Name, TableInfo};
 use ilmenite_error::Error;
 use ilmenite_types::{Collation, FieldFlags, FieldType};
 
@@ -46,7 +46,7 @@ pub(crate) fn check_exchange(table: &TableInfo, partition: &Name, other: &TableI
 }
 
 /// Returns the attributes that must be equal in two columns. As in MySQL, defaults and comments may differ.
-fn column_definition(column: &ColumnInfo) -> (&str, FieldType, &Generated) {
+fn column_definition(column: &ColumnInfo) -> (&str, FieldType, &GeneratedColumnInfo) {
     let mut ty = column.field_type.clone();
     ty.flags.set(FieldFlags::NO_DEFAULT_VALUE, false);
     // A table created by an older version can use older sort weights for the same collation.

@@ -2,8 +2,8 @@
 //! child and parent rows are looked up.
 
 use ilmenite_catalog::{
-    ColumnId, ColumnInfo, ForeignKey, IndexInfo, KeyOf, KeyPath, Name, ReferentialAction, Referral,
-    SchemaState, TableInfo,
+    ColumnId, ColumnInfo, ForeignKey, ForeignKeyBackReference, ForeignKeyTarget, IndexInfo, KeyPath, Name,
+    ReferentialAction, SchemaState, TableInfo,
 };
 use ilmenite_error::Error;
 use ilmenite_types::TypeCode;
@@ -211,7 +211,11 @@ fn public_column<'t>(table: &'t TableInfo, name: &Name) -> Option<&'t ColumnInfo
 /// Links a foreign key of `child` to `parent`, and returns the keys by which each table looks up the other's
 /// rows. This is the only place that decides whether a foreign key between two tables is valid. It runs when
 /// the foreign key is created and after every change to either table.
-pub fn tie(child: &TableInfo, key: &ForeignKey, parent: &TableInfo) -> Result<(KeyOf, Referral)> {
+pub fn tie(
+    child: &TableInfo,
+    key: &ForeignKey,
+    parent: &TableInfo,
+) -> Result<(ForeignKeyTarget, ForeignKeyBackReference)> {
     // The rows of a transaction-scoped temporary table are visible to only one transaction.
     if child.ends_with_transaction || parent.ends_with_transaction {
         return Err(Error::cannot_add_foreign_key().into());
@@ -251,8 +255,8 @@ pub fn tie(child: &TableInfo, key: &ForeignKey, parent: &TableInfo) -> Result<(K
         true => action,
         false => ReferentialAction::Restrict,
     };
-    let referral = Referral {
-        child: KeyOf {
+    let referral = ForeignKeyBackReference {
+        child: ForeignKeyTarget {
             table: child.id,
             path: child_path,
         },
@@ -261,7 +265,7 @@ pub fn tie(child: &TableInfo, key: &ForeignKey, parent: &TableInfo) -> Result<(K
         on_delete: action(key.on_delete),
         on_update: action(key.on_update),
     };
-    let parent = KeyOf {
+    let parent = ForeignKeyTarget {
         table: parent.id,
         path,
     };

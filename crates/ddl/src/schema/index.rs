@@ -1,8 +1,8 @@
 //! Builds an `IndexInfo` from an index specification and enforces MySQL's limits on indexes.
 
-use ilmenite_catalog::{ColumnInfo, Global, IndexColumn, IndexInfo, Name, SchemaState, TableInfo};
+use ilmenite_catalog::{ColumnInfo, GlobalIndexInfo, IndexColumn, IndexInfo, Name, SchemaState, TableInfo};
 use ilmenite_error::Error;
-use ilmenite_table::{Owner, TableExpr};
+use ilmenite_table::{ExprOwner, TableExpr};
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 use super::{MAX_KEY_BYTES, MAX_KEY_PARTS, MAX_KEYS, check_name};
@@ -79,10 +79,10 @@ pub(super) fn over_partitions(
     given: bool,
     unique: bool,
     columns: &[IndexColumn],
-) -> Global {
+) -> GlobalIndexInfo {
     let is_given = |part: &IndexColumn| table.columns[part.offset].field_type.is_not_null();
     let is_distinct = unique && columns.iter().all(is_given);
-    Global {
+    GlobalIndexInfo {
         given,
         version: u8::from(given && !table.has_clustered_key() && !is_distinct),
     }
@@ -96,7 +96,7 @@ fn index_condition(table: &TableInfo, spec: &IndexSpec, name: &Name) -> Result<S
     if spec.primary {
         return Err(DdlError::unsupported("WHERE clause on a primary key"));
     }
-    let made = TableExpr::define(&table.columns, condition, Owner::Index(&name.original))?;
+    let made = TableExpr::define(&table.columns, condition, ExprOwner::Index(&name.original))?;
     if !made.expr.is_condition() {
         return Err(DdlError::unsupported(format!(
             "WHERE clause of index '{name}': the expression must be a boolean condition"

@@ -1,11 +1,11 @@
-//! Decides which dropped indexes and columns are retained for an undo; see `KeptIndex` and `KeptColumn`.
+//! Decides which dropped indexes and columns are retained for an undo; see `RetainedIndex` and `RetainedColumn`.
 //!
 //! Queries never read a retained index, so it must not obstruct other schema changes. A change to the table's
 //! columns or row keys discards all retained indexes before it starts. Discarding needs no intermediate
 //! schema states: nodes that still know the index keep writing to it, other nodes do not, and its keys are
 //! deleted after the job has finished.
 
-use ilmenite_catalog::{IndexInfo, KeptColumn, KeptIndex, TableInfo};
+use ilmenite_catalog::{IndexInfo, RetainedColumn, RetainedIndex, TableInfo};
 use ilmenite_table::default_value_at;
 use ilmenite_types::FieldFlags;
 
@@ -13,7 +13,7 @@ use super::column::implicit_default;
 use super::index::PRIMARY;
 use super::subjob::SubJob;
 use crate::ids::JobId;
-use crate::statement::{AlterAction, Reversible};
+use crate::statement::{AlterAction, ReversibleChange};
 
 /// The maximum number of retained indexes per table. Each slows down writes as much as before its drop, so
 /// the oldest is discarded beyond this limit.
@@ -85,7 +85,7 @@ pub(crate) fn keep_dropped(table: &mut TableInfo, subjobs: &mut [SubJob], job: J
             .position(|index| Some(index.id) == subjob.index_id && can_be_kept(table, index));
         if let Some(at) = at {
             let index = table.indexes.remove(at);
-            table.kept_indexes.push(KeptIndex { index, job, until_ms });
+            table.kept_indexes.push(RetainedIndex { index, job, until_ms });
             subjob.keeps = true;
         }
     }
@@ -97,7 +97,7 @@ pub(crate) fn keep_dropped(table: &mut TableInfo, subjobs: &mut [SubJob], job: J
 /// time of the drop.
 pub(crate) fn keep_columns(
     table: &mut TableInfo,
-    changes: &[Reversible],
+    changes: &[ReversibleChange],
     (job, until_ms): (JobId, u64),
     (zone, now_ms): (&str, u64),
 ) {
@@ -105,13 +105,13 @@ pub(crate) fn keep_columns(
     let now = jiff::Timestamp::from_millisecond(now_ms as i64).unwrap_or_default();
     for change in changes {
         // A generated column is computed again when it is restored.
-        if let Reversible::DropColumn { column, .. } = change
+        if let ReversibleChange::DropColumn { column, .. } = change
             && !column.is_generated()
         {
             // A default such as UUID() has no single value, so new rows get NULL or the type's zero value.
             let default = default_value_at(column, &table.columns, now, &zone).unwrap_or_default();
             let zero = || implicit_default(&column.field_type).filter(|_| column.field_type.is_not_null());
-            table.kept_columns.push(KeptColumn {
+            table.kept_columns.push(RetainedColumn {
                 column: (**column).clone(),
                 fill: default.or_else(zero),
                 job,

@@ -9,29 +9,29 @@ use super::{MAX_KEYS, check_name, check_table_name};
 use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, ColumnPosition, IndexSpec};
 
-pub(super) enum Refusal {
+pub(super) enum ActionRejection {
     /// The action is skipped because of `IF [NOT] EXISTS`, and the error is reported as a note.
     Skip(DdlError),
     Fail(DdlError),
 }
 
-impl From<DdlError> for Refusal {
+impl From<DdlError> for ActionRejection {
     fn from(error: DdlError) -> Self {
-        Refusal::Fail(error)
+        ActionRejection::Fail(error)
     }
 }
 
-fn refuse<T>(lenient: bool, error: DdlError) -> Result<T, Refusal> {
+fn refuse<T>(lenient: bool, error: DdlError) -> Result<T, ActionRejection> {
     Err(if lenient {
-        Refusal::Skip(error)
+        ActionRejection::Skip(error)
     } else {
-        Refusal::Fail(error)
+        ActionRejection::Fail(error)
     })
 }
 
 /// The ids of the objects that an action refers to.
 #[derive(Default)]
-pub(super) struct Found {
+pub(super) struct ResolvedIds {
     pub index_id: Option<IndexId>,
     pub column_id: Option<ColumnId>,
     pub foreign_key_id: Option<i64>,
@@ -39,24 +39,24 @@ pub(super) struct Found {
     pub index_ids: Vec<IndexId>,
 }
 
-impl Found {
+impl ResolvedIds {
     fn index(id: IndexId) -> Self {
-        Found {
+        ResolvedIds {
             index_id: Some(id),
-            ..Found::default()
+            ..ResolvedIds::default()
         }
     }
 
     fn column(id: ColumnId) -> Self {
-        Found {
+        ResolvedIds {
             column_id: Some(id),
-            ..Found::default()
+            ..ResolvedIds::default()
         }
     }
 }
 
 /// Resolves the objects that an action refers to, and rejects the action if it is not valid for the table.
-pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Found, Refusal> {
+pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<ResolvedIds, ActionRejection> {
     match action {
         AlterAction::AddIndex(spec) => add_index(table, spec),
         AlterAction::DropIndex { name, if_exists } => drop_index(table, name, *if_exists),
@@ -67,7 +67,7 @@ pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Found, 
             if index.primary && *invisible {
                 return Err(DdlError::InvisiblePrimaryKey.into());
             }
-            Ok(Found::index(index.id))
+            Ok(ResolvedIds::index(index.id))
         }
         AlterAction::AddColumn {
             column,
@@ -85,12 +85,12 @@ pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Found, 
             check_column(column)?;
             check_modified(old, column)?;
             check_position(table, name, position.as_ref())?;
-            Ok(Found::column(old.id))
+            Ok(ResolvedIds::column(old.id))
         }
         AlterAction::RenameColumn { from, to } => {
             let old = find_public(table, from, &table.name.original)?;
             check_free_column_name(table, old, to)?;
-            Ok(Found::column(old.id))
+            Ok(ResolvedIds::column(old.id))
         }
         AlterAction::SetDefault {
             column,
@@ -99,24 +99,24 @@ pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Found, 
         } => Ok(set_default(table, column, default.as_deref(), *is_expr)?),
         AlterAction::DropDefault { column } => {
             let column = find_public(table, column, &table.name.original)?;
-            Ok(Found::column(column.id))
+            Ok(ResolvedIds::column(column.id))
         }
         // The referenced columns are checked later, together with the parent table.
-        AlterAction::AddForeignKey(_) => Ok(Found::default()),
+        AlterAction::AddForeignKey(_) => Ok(ResolvedIds::default()),
         AlterAction::DropForeignKey { name } => {
             let mut keys = table.foreign_keys.own.iter();
             let key = keys.find(|key| key.name.lower == name.lower);
             let missing = || DdlError::CannotDrop {
                 name: name.original.clone(),
             };
-            Ok(Found {
+            Ok(ResolvedIds {
                 foreign_key_id: Some(key.ok_or_else(missing)?.id),
-                ..Found::default()
+                ..ResolvedIds::default()
             })
         }
         AlterAction::DropCheck { name } | AlterAction::EnforceCheck { name, .. } => {
             match table.checks.find(&name.lower) {
-                Some(_) => Ok(Found::default()),
+                Some(_) => Ok(ResolvedIds::default()),
                 None => Err(DdlError::from(Error::check_missing(name)).into()),
             }
         }
@@ -127,7 +127,7 @@ pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Found, 
                 name: name.original.clone(),
             }
             .into()),
-            None => Ok(Found::index(*id)),
+            None => Ok(ResolvedIds::index(*id)),
         },
         AlterAction::Undo(_) => Err(DdlError::bug(
             "an undo action was not converted to an ALTER TABLE action before name resolution",
@@ -135,7 +135,7 @@ pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Found, 
         .into()),
         AlterAction::RenameTable(to) => {
             check_table_name(&to.table.original)?;
-            Ok(Found::default())
+            Ok(ResolvedIds::default())
         }
         AlterAction::AddCheck(_)
         | AlterAction::Comment(_)
@@ -143,22 +143,22 @@ pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Found, 
         | AlterAction::AutoIncrement(_)
         | AlterAction::AutoIdCache(_)
         | AlterAction::ForgetKept { .. }
-        | AlterAction::Charset { .. } => Ok(Found::default()),
+        | AlterAction::Charset { .. } => Ok(ResolvedIds::default()),
     }
 }
 
-fn add_index(table: &TableInfo, spec: &IndexSpec) -> Result<Found, Refusal> {
+fn add_index(table: &TableInfo, spec: &IndexSpec) -> Result<ResolvedIds, ActionRejection> {
     let named = spec.name.as_ref().filter(|_| !spec.primary);
     if let Some(name) = named.filter(|name| table.index(&name.original).is_some()) {
         let name = name.original.clone();
         return refuse(spec.if_not_exists, DdlError::DuplicateKeyName { name });
     }
-    Ok(Found::default())
+    Ok(ResolvedIds::default())
 }
 
-fn drop_index(table: &TableInfo, name: &Name, if_exists: bool) -> Result<Found, Refusal> {
+fn drop_index(table: &TableInfo, name: &Name, if_exists: bool) -> Result<ResolvedIds, ActionRejection> {
     match table.index(&name.original) {
-        Some(index) => Ok(Found::index(index.id)),
+        Some(index) => Ok(ResolvedIds::index(index.id)),
         None => {
             let name = name.original.clone();
             refuse(if_exists, DdlError::CannotDrop { name })
@@ -166,14 +166,14 @@ fn drop_index(table: &TableInfo, name: &Name, if_exists: bool) -> Result<Found, 
     }
 }
 
-fn drop_primary_key(table: &TableInfo) -> Result<Found> {
+fn drop_primary_key(table: &TableInfo) -> Result<ResolvedIds> {
     let missing = || DdlError::CannotDrop {
         name: "PRIMARY".into(),
     };
-    Ok(Found::index(table.primary_index().ok_or_else(missing)?.id))
+    Ok(ResolvedIds::index(table.primary_index().ok_or_else(missing)?.id))
 }
 
-fn rename_index(table: &TableInfo, from: &Name, to: &Name) -> Result<Found> {
+fn rename_index(table: &TableInfo, from: &Name, to: &Name) -> Result<ResolvedIds> {
     let id = find_index(table, from)?.id;
     let name = to.original.clone();
     check_name(&name, |name| DdlError::WrongIndexName { name })?;
@@ -183,7 +183,7 @@ fn rename_index(table: &TableInfo, from: &Name, to: &Name) -> Result<Found> {
     if table.index(&name).is_some_and(|other| other.id != id) {
         return Err(DdlError::DuplicateKeyName { name });
     }
-    Ok(Found::index(id))
+    Ok(ResolvedIds::index(id))
 }
 
 fn add_column(
@@ -191,29 +191,34 @@ fn add_column(
     column: &ColumnInfo,
     position: Option<&ColumnPosition>,
     if_not_exists: bool,
-) -> Result<Found, Refusal> {
+) -> Result<ResolvedIds, ActionRejection> {
     check_column(column)?;
     if table.column(&column.name.original).is_some() {
         let name = column.name.original.clone();
         return refuse(if_not_exists, DdlError::DuplicateColumn { name });
     }
     check_position(table, &column.name, position)?;
-    Ok(Found::default())
+    Ok(ResolvedIds::default())
 }
 
-fn drop_column(table: &TableInfo, name: &Name, if_exists: bool) -> Result<Found, Refusal> {
+fn drop_column(table: &TableInfo, name: &Name, if_exists: bool) -> Result<ResolvedIds, ActionRejection> {
     let Some(column) = table.public_columns().find(|c| c.name.lower == name.lower) else {
         let name = name.original.clone();
         return refuse(if_exists, DdlError::CannotDrop { name });
     };
     let index_ids = indexes_of_dropped(table, column);
-    Ok(Found {
+    Ok(ResolvedIds {
         index_ids,
-        ..Found::column(column.id)
+        ..ResolvedIds::column(column.id)
     })
 }
 
-fn set_default(table: &TableInfo, column: &Name, default: Option<&str>, is_expr: bool) -> Result<Found> {
+fn set_default(
+    table: &TableInfo,
+    column: &Name,
+    default: Option<&str>,
+    is_expr: bool,
+) -> Result<ResolvedIds> {
     let old = find_public(table, column, &table.name.original)?;
     if default.is_none() && old.field_type.is_not_null() {
         return Err(DdlError::InvalidDefault {
@@ -225,7 +230,7 @@ fn set_default(table: &TableInfo, column: &Name, default: Option<&str>, is_expr:
         default_is_expr: is_expr,
         ..old.clone()
     })?;
-    Ok(Found::column(old.id))
+    Ok(ResolvedIds::column(old.id))
 }
 
 fn find_index<'t>(table: &'t TableInfo, name: &Name) -> Result<&'t IndexInfo> {

@@ -1,7 +1,7 @@
 //! Plans column type changes.
 //!
 //! If the new type stores values in the same way, the change needs no work, or only a validation of every row
-//! if the new type is narrower ([`ilmenite_table::NewTypes`]).
+//! if the new type is narrower ([`ilmenite_table::TypeChangeValidator`]).
 //!
 //! Otherwise, or if the keys of an index on the column would change, the job adds a *shadow column* (called a
 //! copy in the code): an invisible column that is computed from the original and stored in every row. Each
@@ -14,16 +14,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ilmenite_catalog::{
-    CheckInfo, Checks, ColumnId, ColumnInfo, Generated, IndexColumn, IndexInfo, Present, SchemaState,
-    TableInfo,
+    CheckInfo, Checks, ColumnId, ColumnInfo, GeneratedColumnInfo, GoSetMember, IndexColumn, IndexInfo,
+    SchemaState, TableInfo,
 };
 use ilmenite_table::AS_IT_WAS;
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
-use super::compare::{Comparison, compare};
+use super::compare::{TableColumnDiff, compare};
 use super::derived::condition_reads;
 use super::index::{check_parts, over_partitions};
-use super::resolve::Found;
+use super::resolve::ResolvedIds;
 use super::subjob::SubJob;
 use super::{leaves_clustered_key, remove_column};
 use crate::error::{DdlError, Result};
@@ -45,7 +45,7 @@ pub(super) fn begin_retype(
         .indexes
         .iter()
         .try_for_each(|index| check_parts(after, index))?;
-    let Comparison { changes, differing } = compare(before, after)?;
+    let TableColumnDiff { changes, differing } = compare(before, after)?;
     super::partition::check_rows_stay(before, &differing)?;
     let mut copies = Vec::new();
     let mut copied = BTreeMap::new();
@@ -60,9 +60,9 @@ pub(super) fn begin_retype(
                     position: None,
                     if_not_exists: false,
                 },
-                Found {
+                ResolvedIds {
                     column_id: Some(copy.id),
-                    ..Found::default()
+                    ..ResolvedIds::default()
                 },
                 new.id,
             ));
@@ -78,7 +78,7 @@ pub(super) fn begin_retype(
     Ok(all)
 }
 
-fn stand_in(action: AlterAction, about: Found, of: i64) -> SubJob {
+fn stand_in(action: AlterAction, about: ResolvedIds, of: i64) -> SubJob {
     SubJob {
         stands_in_for: Some(of),
         ..SubJob::new(action, about, None)
@@ -138,10 +138,10 @@ fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) 
     }
     let generated = match new.is_generated() {
         true => new.generated.clone(),
-        false => Generated {
+        false => GeneratedColumnInfo {
             expression: converted(of, &field_type, zone)?,
             stored: true,
-            reads: [(of.name.lower.clone(), Present {})].into(),
+            reads: [(of.name.lower.clone(), GoSetMember {})].into(),
             hidden: false,
         },
     };
@@ -156,7 +156,7 @@ fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) 
         default_is_expr: false,
         origin_default: None,
         comment: String::new(),
-        generated: Generated {
+        generated: GeneratedColumnInfo {
             // Not marked hidden, because hidden columns are removed when no index uses them, and a shadow
             // column may have no index.
             hidden: false,
@@ -263,9 +263,9 @@ fn copy_indexes(
             before.max_idx_id += 1;
             index.id = before.max_idx_id;
         }
-        let about = Found {
+        let about = ResolvedIds {
             index_id: Some(index.id),
-            ..Found::default()
+            ..ResolvedIds::default()
         };
         let action = AlterAction::AddIndex(spec);
         copies.push(match known {

@@ -4,7 +4,7 @@ use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId};
 use ilmenite_types::FieldFlags;
 use serde::{Deserialize, Serialize};
 
-use super::resolve::Found;
+use super::resolve::ResolvedIds;
 use crate::statement::{AlterAction, JobWarning};
 
 /// One action of an ALTER TABLE, with its names resolved to ids.
@@ -36,7 +36,7 @@ pub struct SubJob {
 }
 
 impl SubJob {
-    pub(super) fn new(action: AlterAction, about: Found, skipped: Option<JobWarning>) -> Self {
+    pub(super) fn new(action: AlterAction, about: ResolvedIds, skipped: Option<JobWarning>) -> Self {
         SubJob {
             action,
             index_id: about.index_id,

@@ -10,8 +10,8 @@ use super::subjob::SubJob;
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
 use crate::statement::{
-    AlterAction, ColumnDefault, ColumnPosition, DdlStatement, IndexPart, IndexSpec, Reversible, TableName,
-    Undo,
+    AlterAction, ColumnDefault, ColumnPosition, DdlStatement, IndexPart, IndexSpec, ReversibleChange,
+    TableName, UndoRequest,
 };
 
 impl ColumnDefault {
@@ -30,7 +30,7 @@ pub(crate) fn reversible(
     after: &TableInfo,
     name: &TableName,
     subjobs: &[SubJob],
-) -> Option<Vec<Reversible>> {
+) -> Option<Vec<ReversibleChange>> {
     let dropped: Vec<ColumnId> = subjobs.iter().filter_map(SubJob::dropped_column).collect();
     let has_dropped = |index: &IndexInfo| {
         index
@@ -52,30 +52,30 @@ pub(crate) fn reversible(
         let id = subjob.index_id.unwrap_or_default();
         match &subjob.action {
             _ if subjob.stands_in_for.is_some() => None,
-            AlterAction::AddIndex(spec) if !spec.primary => Some(Reversible::AddIndex(id)),
+            AlterAction::AddIndex(spec) if !spec.primary => Some(ReversibleChange::AddIndex(id)),
             AlterAction::DropIndex { .. } => {
                 let index = before.index_by_id(id).filter(|index| !index.primary)?;
-                Some(Reversible::DropIndex(id, Box::new(spec_of(before, index)?)))
+                Some(ReversibleChange::DropIndex(id, Box::new(spec_of(before, index)?)))
             }
-            AlterAction::RenameIndex { to, .. } => Some(Reversible::RenameIndex {
+            AlterAction::RenameIndex { to, .. } => Some(ReversibleChange::RenameIndex {
                 id,
                 from: before.index_by_id(id)?.name.clone(),
                 to: to.clone(),
             }),
-            AlterAction::IndexVisibility { invisible, .. } => Some(Reversible::IndexVisibility {
+            AlterAction::IndexVisibility { invisible, .. } => Some(ReversibleChange::IndexVisibility {
                 id,
                 from: before.index_by_id(id)?.invisible,
                 to: *invisible,
             }),
             AlterAction::SetDefault { .. } | AlterAction::DropDefault { .. } => {
                 let column = subjob.column_id?;
-                Some(Reversible::Default {
+                Some(ReversibleChange::Default {
                     column,
                     from: ColumnDefault::of(before.column_by_id(column)?),
                     to: ColumnDefault::of(after.column_by_id(column)?),
                 })
             }
-            AlterAction::RenameTable(to) => Some(Reversible::RenameTable {
+            AlterAction::RenameTable(to) => Some(ReversibleChange::RenameTable {
                 from: name.clone(),
                 to: to.clone(),
             }),
@@ -89,7 +89,7 @@ pub(crate) fn reversible(
 
 /// Returns the changes that restore the dropped columns with their indexes and constraints. Returns `None` if a column was
 /// part of the primary key or had AUTO_INCREMENT, because rows inserted since would have no valid value for it.
-fn dropped_columns(before: &TableInfo, subjobs: &[SubJob]) -> Option<Vec<Reversible>> {
+fn dropped_columns(before: &TableInfo, subjobs: &[SubJob]) -> Option<Vec<ReversibleChange>> {
     let is_dropped = |column: &ColumnInfo| {
         subjobs
             .iter()
@@ -102,7 +102,7 @@ fn dropped_columns(before: &TableInfo, subjobs: &[SubJob]) -> Option<Vec<Reversi
         if flags.has(FieldFlags::PRI_KEY) || flags.has(FieldFlags::AUTO_INCREMENT) {
             return None;
         }
-        changes.push(Reversible::DropColumn {
+        changes.push(ReversibleChange::DropColumn {
             column: Box::new(column.clone()),
             after: before.columns[..column.offset]
                 .iter()
@@ -113,7 +113,7 @@ fn dropped_columns(before: &TableInfo, subjobs: &[SubJob]) -> Option<Vec<Reversi
         let is_about_it =
             |check: &&CheckInfo| matches!(&check.columns[..], [only] if only.lower == column.name.lower);
         let checks = before.checks.list.iter().filter(is_about_it);
-        changes.extend(checks.map(|check| Reversible::DropCheck(Box::new(check.clone()))));
+        changes.extend(checks.map(|check| ReversibleChange::DropCheck(Box::new(check.clone()))));
     }
     for index in before.indexes.iter().rev() {
         let is_named = |subjob: &SubJob| {
@@ -127,11 +127,18 @@ fn dropped_columns(before: &TableInfo, subjobs: &[SubJob]) -> Option<Vec<Reversi
         {
             continue;
         }
-        changes.push(Reversible::DropIndex(index.id, Box::new(spec_of(before, index)?)));
+        changes.push(ReversibleChange::DropIndex(
+            index.id,
+            Box::new(spec_of(before, index)?),
+        ));
         let rebuilds = subjobs
             .iter()
             .filter(|subjob| subjob.stands_in_for == Some(index.id));
-        changes.extend(rebuilds.filter_map(SubJob::added_index).map(Reversible::AddIndex));
+        changes.extend(
+            rebuilds
+                .filter_map(SubJob::added_index)
+                .map(ReversibleChange::AddIndex),
+        );
     }
     Some(changes)
 }
@@ -192,12 +199,12 @@ impl DdlStatement {
             return None;
         };
         let constraint = |action: &AlterAction| match action.undone()? {
-            Reversible::DropCheck(check) => Some(check.name.clone()),
-            Reversible::DropIndex(_, spec) if spec.unique => spec.name.clone(),
+            ReversibleChange::DropCheck(check) => Some(check.name.clone()),
+            ReversibleChange::DropIndex(_, spec) if spec.unique => spec.name.clone(),
             _ => None,
         };
         let restores_column =
-            |action: &AlterAction| matches!(action.undone(), Some(Reversible::DropColumn { .. }));
+            |action: &AlterAction| matches!(action.undone(), Some(ReversibleChange::DropColumn { .. }));
         let names: Vec<Name> = actions.iter().filter_map(constraint).collect();
         let statement = DdlStatement::AlterTable {
             table: table.clone(),
@@ -211,11 +218,11 @@ impl DdlStatement {
     }
 }
 
-impl Reversible {
+impl ReversibleChange {
     /// Returns whether this change can still be undone, which requires that its objects have not changed
     /// since the job. `all` lists all of the job's changes.
-    pub(crate) fn can_be_undone(&self, job: JobId, table: &TableInfo, all: &[Reversible]) -> bool {
-        let undo = Undo {
+    pub(crate) fn can_be_undone(&self, job: JobId, table: &TableInfo, all: &[ReversibleChange]) -> bool {
+        let undo = UndoRequest {
             job,
             table: table.id,
             change: self.clone(),
@@ -224,12 +231,12 @@ impl Reversible {
     }
 }
 
-impl Undo {
+impl UndoRequest {
     /// Returns the ALTER TABLE action that performs this undo on the current table. `all` lists all changes
     /// that are undone together.
-    pub(super) fn action(&self, table: &TableInfo, all: &[Reversible]) -> Result<AlterAction> {
+    pub(super) fn action(&self, table: &TableInfo, all: &[ReversibleChange]) -> Result<AlterAction> {
         let restored = all.iter().filter_map(|change| match change {
-            Reversible::DropColumn { column, .. } => Some(&**column),
+            ReversibleChange::DropColumn { column, .. } => Some(&**column),
             _ => None,
         });
         let restored: Vec<&ColumnInfo> = restored.collect();
@@ -253,11 +260,11 @@ impl Undo {
             refuse(format!("{what} '{name}' has been changed since the job ran"))
         };
         Ok(match &self.change {
-            Reversible::AddIndex(id) => AlterAction::DropIndex {
+            ReversibleChange::AddIndex(id) => AlterAction::DropIndex {
                 name: index(*id)?.name.clone(),
                 if_exists: false,
             },
-            Reversible::DropIndex(id, spec) => match table.kept_index(*id) {
+            ReversibleChange::DropIndex(id, spec) => match table.kept_index(*id) {
                 Some(kept) => AlterAction::RestoreIndex {
                     id: *id,
                     name: kept.index.name.clone(),
@@ -267,7 +274,7 @@ impl Undo {
                 }
                 None => AlterAction::AddIndex(by_present_names(spec, table, &restored).map_err(refuse)?),
             },
-            Reversible::RenameIndex { id, from, to } => {
+            ReversibleChange::RenameIndex { id, from, to } => {
                 if index(*id)?.name != *to {
                     return Err(changed("index", to));
                 }
@@ -276,7 +283,7 @@ impl Undo {
                     to: from.clone(),
                 }
             }
-            Reversible::IndexVisibility { id, from, to } => {
+            ReversibleChange::IndexVisibility { id, from, to } => {
                 let index = index(*id)?;
                 if index.invisible != *to {
                     return Err(changed("index", &index.name));
@@ -286,7 +293,7 @@ impl Undo {
                     invisible: *from,
                 }
             }
-            Reversible::Default { column, from, to } => {
+            ReversibleChange::Default { column, from, to } => {
                 let column = table.column_by_id(*column);
                 let column = column.ok_or_else(|| refuse("its column no longer exists".into()))?;
                 if ColumnDefault::of(column) != *to {
@@ -307,16 +314,16 @@ impl Undo {
                     },
                 }
             }
-            Reversible::RenameTable { from, to } => {
+            ReversibleChange::RenameTable { from, to } => {
                 if table.name != to.table {
                     return Err(refuse(format!("table '{to}' has been renamed since the job ran")));
                 }
                 AlterAction::RenameTable(from.clone())
             }
-            Reversible::DropColumn { column, after } => {
+            ReversibleChange::DropColumn { column, after } => {
                 restore_column(table, column, after, &restored).map_err(refuse)?
             }
-            Reversible::DropCheck(check) => AlterAction::AddCheck((**check).clone()),
+            ReversibleChange::DropCheck(check) => AlterAction::AddCheck((**check).clone()),
         })
     }
 }

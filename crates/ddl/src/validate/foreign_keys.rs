@@ -5,16 +5,16 @@
 
 use async_trait::async_trait;
 use ilmenite_store::{StoreRef, Timestamp};
-use ilmenite_table::Orphans;
+use ilmenite_table::OrphanRowFinder;
 use ilmenite_task::TaskError;
 
-use super::{RowCheck, Rows, Violation};
+use super::{RowCheck, StoredRowBatch, Violation};
 use crate::backfill::Backfill;
 use crate::backfill::meta::BuildMeta;
 use crate::error::DdlError;
 
 pub(super) struct ForeignKeysCheck {
-    orphans: Orphans,
+    orphans: OrphanRowFinder,
     store: StoreRef,
     snapshot: Timestamp,
     table: ilmenite_catalog::TableInfo,
@@ -23,7 +23,7 @@ pub(super) struct ForeignKeysCheck {
 }
 
 impl ForeignKeysCheck {
-    pub(super) fn new(orphans: Orphans, engine: &Backfill, meta: &BuildMeta) -> Self {
+    pub(super) fn new(orphans: OrphanRowFinder, engine: &Backfill, meta: &BuildMeta) -> Self {
         let view = engine.catalog().view();
         let of_import = meta.import.as_ref().map(|import| &import.table.schema);
         let schema = of_import.or(view.schema_of(meta.table.id).map(|schema| &schema.name));
@@ -39,7 +39,7 @@ impl ForeignKeysCheck {
 
 #[async_trait]
 impl RowCheck for ForeignKeysCheck {
-    async fn check(&mut self, rows: &Rows, _first: u64) -> Result<Option<Violation>, TaskError> {
+    async fn check(&mut self, rows: &StoredRowBatch, _first: u64) -> Result<Option<Violation>, TaskError> {
         let mut stored = Vec::with_capacity(rows.len());
         for at in 0..rows.len() {
             stored.push((rows.handle(at)?, rows.row(at)));

@@ -2,28 +2,28 @@
 
 use async_trait::async_trait;
 use ilmenite_catalog::TableInfo;
-use ilmenite_table::Extension;
+use ilmenite_table::RowExtender;
 use ilmenite_task::TaskError;
 
-use super::{RowCheck, Rows, Violation};
+use super::{RowCheck, StoredRowBatch, Violation};
 use crate::error::Result;
 
 pub(super) struct IndexPartsCheck {
-    extension: Extension,
+    extension: RowExtender,
     buffer: Vec<u8>,
 }
 
 impl IndexPartsCheck {
     /// Returns `None` if the new indexes contain only stored columns.
     pub(super) fn new(table: &TableInfo) -> Result<Option<Self>> {
-        let (extension, buffer) = (Extension::of_new_index_parts(table)?, Vec::new());
+        let (extension, buffer) = (RowExtender::of_new_index_parts(table)?, Vec::new());
         Ok((!extension.is_empty()).then_some(IndexPartsCheck { extension, buffer }))
     }
 }
 
 #[async_trait]
 impl RowCheck for IndexPartsCheck {
-    async fn check(&mut self, rows: &Rows, first: u64) -> Result<Option<Violation>, TaskError> {
+    async fn check(&mut self, rows: &StoredRowBatch, first: u64) -> Result<Option<Violation>, TaskError> {
         for at in 0..rows.len() {
             ilmenite_base::background::at(at);
             self.extension.at_row(first + at as u64);

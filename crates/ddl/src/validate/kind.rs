@@ -8,7 +8,7 @@ use ilmenite_task::{Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::Look;
+use super::RangeValidator;
 use crate::backfill::meta::{BuildMeta, ReadMeta, cancelled, parse, store_error, value};
 use crate::backfill::{Backfill, plan_read};
 
@@ -49,7 +49,7 @@ impl TaskKind for ValidateKind {
         let options = ilmenite_table::scan_options(batch_rows);
         let scan = self.0.store().scan(part.range.clone(), meta.snapshot, options);
         let mut scan = scan.map_err(store_error)?;
-        let mut look = Look::begin(&self.0, &context, &meta, part.range).await?;
+        let mut look = RangeValidator::begin(&self.0, &context, &meta, part.range).await?;
         let mut progress = Progress::default();
         let mut batch = KvBatch::new();
         while scan.next_batch(&mut batch).await.map_err(store_error)? {

@@ -4,25 +4,25 @@ use ilmenite_codec::key::{record_key, record_range};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
 use ilmenite_task::{SubtaskContext, TaskError};
 
-use super::rewrite::Rewriting;
-use super::{RowCheck, Rows, Violation, checks_of};
+use super::rewrite::RowRewriter;
+use super::{RowCheck, StoredRowBatch, Violation, checks_of};
 use crate::backfill::meta::{BuildFailure, BuildMeta, cancelled, store_error};
-use crate::backfill::{Backfill, Ingesting};
+use crate::backfill::{Backfill, IngestWriter};
 use crate::error::DdlError;
 use crate::job::Conflict;
 
-pub(crate) struct Look<'a> {
+pub(crate) struct RangeValidator<'a> {
     engine: &'a Backfill,
     context: &'a SubtaskContext,
     meta: &'a BuildMeta,
     range: KeyRange,
     rules: Vec<Box<dyn RowCheck>>,
-    rewriting: Option<(Rewriting, Ingesting<'a>)>,
+    rewriting: Option<(RowRewriter, IngestWriter<'a>)>,
     /// The number of rows validated so far.
     rows: u64,
 }
 
-impl<'a> Look<'a> {
+impl<'a> RangeValidator<'a> {
     /// Starts validating a range. Returns `None` if the rows need neither validation nor rewriting.
     pub(crate) async fn begin(
         engine: &'a Backfill,
@@ -31,28 +31,30 @@ impl<'a> Look<'a> {
         range: KeyRange,
     ) -> Result<Option<Self>, TaskError> {
         let rules = checks_of(engine, meta)?;
-        let rewriting = match Rewriting::new(meta)? {
+        let rewriting = match RowRewriter::new(meta)? {
             Some(rewriting) => {
-                let ingesting = Ingesting::begin(engine, context, meta, range.clone()).await?;
+                let ingesting = IngestWriter::begin(engine, context, meta, range.clone()).await?;
                 Some((rewriting, ingesting))
             }
             None => None,
         };
-        Ok((!rules.is_empty() || rewriting.is_some()).then_some(Look {
-            engine,
-            context,
-            meta,
-            range,
-            rules,
-            rewriting,
-            rows: 0,
-        }))
+        Ok(
+            (!rules.is_empty() || rewriting.is_some()).then_some(RangeValidator {
+                engine,
+                context,
+                meta,
+                range,
+                rules,
+                rewriting,
+                rows: 0,
+            }),
+        )
     }
 
     /// Validates and rewrites the next batch of the range. On return, `batch` holds the rows in their
     /// rewritten form.
     pub(crate) async fn at(&mut self, batch: &mut KvBatch) -> Result<(), TaskError> {
-        let rows = Rows::new(std::mem::take(batch));
+        let rows = StoredRowBatch::new(std::mem::take(batch));
         if self.first_violation(&rows, 1).await?.is_some() {
             return Err(self.failure(&rows).await?.into());
         }
@@ -74,7 +76,11 @@ impl<'a> Look<'a> {
     }
 
     /// Runs all checks on the batch and returns the violation in the earliest row.
-    async fn first_violation(&mut self, rows: &Rows, first: u64) -> Result<Option<Violation>, TaskError> {
+    async fn first_violation(
+        &mut self,
+        rows: &StoredRowBatch,
+        first: u64,
+    ) -> Result<Option<Violation>, TaskError> {
         let mut found: Option<Violation> = None;
         let rules = self.rules.iter_mut().map(|rule| &mut **rule as &mut dyn RowCheck);
         let rewriting = self.rewriting.as_mut();
@@ -90,7 +96,7 @@ impl<'a> Look<'a> {
     }
 
     /// Builds the job failure for a violation that was found in `rows`, the current batch.
-    async fn failure(&mut self, rows: &Rows) -> Result<BuildFailure, TaskError> {
+    async fn failure(&mut self, rows: &StoredRowBatch) -> Result<BuildFailure, TaskError> {
         // Error messages number rows within the table, not the range, so the checks are repeated with the
         // correct row number.
         let first = 1 + self.rows_before().await? + self.rows;

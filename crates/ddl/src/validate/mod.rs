@@ -9,7 +9,7 @@
 //! If rows lack a stored column that is computed from others (the shadow column of a type change, or a new
 //! generated column), the same scan rewrites them; see `rewrite`.
 //!
-//! If the job also builds indexes, validation happens during the backfill's scan ([`Look`]), so that
+//! If the job also builds indexes, validation happens during the backfill's scan ([`RangeValidator`]), so that
 //! rewritten rows are indexed without being read again.
 //!
 //! To add another kind of constraint:
@@ -37,7 +37,7 @@ use ilmenite_store::KvBatch;
 use ilmenite_task::TaskError;
 
 pub(crate) use kind::{VALIDATE_KIND, ValidateKind, ValidateOutput};
-pub(crate) use look::Look;
+pub(crate) use look::RangeValidator;
 
 use crate::backfill::Backfill;
 use crate::backfill::meta::BuildMeta;
@@ -49,7 +49,7 @@ use crate::error::{DdlError, Result};
 pub(crate) trait RowCheck: Send {
     /// Returns the first row of the batch that violates the constraint, if any. `first` is the 1-based number
     /// of the batch's first row in the table, for error messages.
-    async fn check(&mut self, rows: &Rows, first: u64) -> Result<Option<Violation>, TaskError>;
+    async fn check(&mut self, rows: &StoredRowBatch, first: u64) -> Result<Option<Violation>, TaskError>;
 }
 
 /// Returns the checks that the table's rows must pass, based on the schema states of its columns and
@@ -57,13 +57,13 @@ pub(crate) trait RowCheck: Send {
 fn checks_of(engine: &Backfill, meta: &BuildMeta) -> Result<Vec<Box<dyn RowCheck>>> {
     let mut checks: Vec<Box<dyn RowCheck>> = Vec::new();
     if !meta.only_foreign_keys {
-        if let Some(types) = ilmenite_table::NewTypes::of(&meta.table)? {
+        if let Some(types) = ilmenite_table::TypeChangeValidator::of(&meta.table)? {
             checks.push(Box::new(new_types::NewTypesCheck::new(types)));
         }
         if let Some(parts) = index_parts::IndexPartsCheck::new(&meta.table)? {
             checks.push(Box::new(parts));
         }
-        if let Some(new) = ilmenite_table::NewChecks::of(&meta.table)? {
+        if let Some(new) = ilmenite_table::CheckConstraintValidator::of(&meta.table)? {
             checks.push(Box::new(new));
         }
     }
@@ -71,7 +71,7 @@ fn checks_of(engine: &Backfill, meta: &BuildMeta) -> Result<Vec<Box<dyn RowCheck
         .import
         .as_ref()
         .is_some_and(|import| import.found.checks_foreign_keys);
-    if let Some(orphans) = ilmenite_table::Orphans::of(&meta.table, all)? {
+    if let Some(orphans) = ilmenite_table::OrphanRowFinder::of(&meta.table, all)? {
         checks.push(Box::new(foreign_keys::ForeignKeysCheck::new(
             orphans, engine, meta,
         )));
@@ -108,17 +108,17 @@ impl Violation {
 }
 
 /// A batch of rows in storage format. Slices of the rows share the batch's buffer instead of copying it.
-pub(crate) struct Rows {
+pub(crate) struct StoredRowBatch {
     data: Bytes,
     /// For each row, the offsets in `data` of the start of its key, the start of its value and the end of its
     /// value.
     entries: Vec<(u32, u32, u32)>,
 }
 
-impl Rows {
+impl StoredRowBatch {
     fn new(batch: KvBatch) -> Self {
         let (data, entries) = batch.into_parts();
-        Rows { data, entries }
+        StoredRowBatch { data, entries }
     }
 
     fn into_batch(self) -> KvBatch {

@@ -2,15 +2,15 @@
 
 use async_trait::async_trait;
 use ilmenite_error::Error;
-use ilmenite_table::NewChecks;
+use ilmenite_table::CheckConstraintValidator;
 use ilmenite_task::TaskError;
 
-use super::{RowCheck, Rows, Violation};
+use super::{RowCheck, StoredRowBatch, Violation};
 use crate::error::DdlError;
 
 #[async_trait]
-impl RowCheck for NewChecks {
-    async fn check(&mut self, rows: &Rows, _first: u64) -> Result<Option<Violation>, TaskError> {
+impl RowCheck for CheckConstraintValidator {
+    async fn check(&mut self, rows: &StoredRowBatch, _first: u64) -> Result<Option<Violation>, TaskError> {
         for at in 0..rows.len() {
             ilmenite_base::background::at(at);
             let broken = self.broken_by(&rows.row(at), rows.handle(at)?);

@@ -1,20 +1,20 @@
 //! Validates that the values in existing rows fit the new types of modified columns.
 
 use async_trait::async_trait;
-use ilmenite_table::NewTypes;
+use ilmenite_table::TypeChangeValidator;
 use ilmenite_task::TaskError;
 use ilmenite_types::Datum;
 
-use super::{RowCheck, Rows, Violation};
+use super::{RowCheck, StoredRowBatch, Violation};
 use crate::error::DdlError;
 
 pub(super) struct NewTypesCheck {
-    types: NewTypes,
+    types: TypeChangeValidator,
     values: Vec<Datum>,
 }
 
 impl NewTypesCheck {
-    pub(super) fn new(types: NewTypes) -> Self {
+    pub(super) fn new(types: TypeChangeValidator) -> Self {
         NewTypesCheck {
             types,
             values: Vec::new(),
@@ -24,7 +24,7 @@ impl NewTypesCheck {
 
 #[async_trait]
 impl RowCheck for NewTypesCheck {
-    async fn check(&mut self, rows: &Rows, first: u64) -> Result<Option<Violation>, TaskError> {
+    async fn check(&mut self, rows: &StoredRowBatch, first: u64) -> Result<Option<Violation>, TaskError> {
         for at in 0..rows.len() {
             ilmenite_base::background::at(at);
             let misfit = self

@@ -7,26 +7,26 @@
 
 use async_trait::async_trait;
 use ilmenite_store::KvBatch;
-use ilmenite_table::Extension;
+use ilmenite_table::RowExtender;
 use ilmenite_task::TaskError;
 
-use super::{RowCheck, Rows, Violation};
+use super::{RowCheck, StoredRowBatch, Violation};
 use crate::backfill::meta::BuildMeta;
 use crate::error::Result;
 
-pub(super) struct Rewriting {
-    extension: Extension,
+pub(super) struct RowRewriter {
+    extension: RowExtender,
     /// The rewritten form of the rows in the last batch that changed.
     pub written: KvBatch,
     longer: Vec<u8>,
 }
 
-impl Rewriting {
+impl RowRewriter {
     /// Returns `None` if the rows need no new columns.
     pub(super) fn new(meta: &BuildMeta) -> Result<Option<Self>> {
-        let extension = Extension::of_new_columns(&meta.table)?;
+        let extension = RowExtender::of_new_columns(&meta.table)?;
         Ok(
-            (!extension.is_empty() && !meta.only_foreign_keys).then(|| Rewriting {
+            (!extension.is_empty() && !meta.only_foreign_keys).then(|| RowRewriter {
                 extension,
                 written: KvBatch::new(),
                 longer: Vec::new(),
@@ -54,8 +54,8 @@ impl Rewriting {
 }
 
 #[async_trait]
-impl RowCheck for Rewriting {
-    async fn check(&mut self, rows: &Rows, first: u64) -> Result<Option<Violation>, TaskError> {
+impl RowCheck for RowRewriter {
+    async fn check(&mut self, rows: &StoredRowBatch, first: u64) -> Result<Option<Violation>, TaskError> {
         self.written.clear();
         for at in 0..rows.len() {
             ilmenite_base::background::at(at);

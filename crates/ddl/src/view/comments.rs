@@ -6,9 +6,9 @@ use ilmenite_task::RetryStatus;
 
 use super::BlockerRow;
 use crate::ids::JobId;
-use crate::job::{BuildCost, Job, JobState, Stage};
+use crate::job::{BuildCost, Job, JobStage, JobState};
 use crate::progress::JobProgress;
-use crate::statement::Verify;
+use crate::statement::VerifyLevel;
 
 const LAST_ERROR: &str = "last error";
 const BLOCKED: &str = "blocked by connection";
@@ -67,9 +67,9 @@ pub(super) fn comments(
             parts.push(format!("service_scope={}", job.reorg.target_scope));
         }
         match job.reorg.verify {
-            Verify::Full => {}
-            Verify::Sort => parts.push("verify=sort".into()),
-            Verify::Off => parts.push("verify=off".into()),
+            VerifyLevel::Full => {}
+            VerifyLevel::Sort => parts.push("verify=sort".into()),
+            VerifyLevel::Off => parts.push("verify=off".into()),
         }
     }
     if let Some(progress) = progress {
@@ -102,7 +102,7 @@ pub(super) fn comments(
         let ids: Vec<String> = blocked_by.iter().map(ToString::to_string).collect();
         parts.push(format!("waits for job {}", ids.join(", ")));
     }
-    if job.stage == Stage::Postponed {
+    if job.stage == JobStage::Postponed {
         parts.push(format!(
             "built and verified, ADMIN COMPLETE DDL JOBS {} makes it visible",
             job.id

@@ -4,7 +4,7 @@ use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
 
 use super::step::Step;
 use crate::error::Result;
-use crate::job::Stage;
+use crate::job::JobStage;
 use crate::schema::{
     SubJob, begin_alter, check_tied_values, drop_step, duplicate_indexes, gains_members, goes_through_rows,
     leaves_clustered_key, publish_alter,
@@ -59,9 +59,9 @@ impl Step<'_> {
         }
         self.names.update_table(self.txn, &schema, &table).await?;
         (self.job.schema_state, self.job.stage) = match adds_index {
-            true => (SchemaState::DeleteOnly, Stage::DeleteOnly),
-            false if self.job.validates => (SchemaState::WriteOnly, Stage::Validate),
-            false => (SchemaState::WriteOnly, Stage::Publish),
+            true => (SchemaState::DeleteOnly, JobStage::DeleteOnly),
+            false if self.job.validates => (SchemaState::WriteOnly, JobStage::Validate),
+            false => (SchemaState::WriteOnly, JobStage::Publish),
         };
         Ok(())
     }
@@ -128,7 +128,7 @@ impl Step<'_> {
             .any(|s| s.dropped_indexes().next().is_some() || s.dropped_column().is_some());
         let adds = self.job.adds();
         if drops && !alone {
-            self.job.stage = Stage::Dropping;
+            self.job.stage = JobStage::Dropping;
             self.job.schema_state = if adds {
                 SchemaState::Public
             } else {

@@ -6,7 +6,7 @@ use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{OwnerTerm, TableInfo};
 use ilmenite_error::{Error, code};
 use ilmenite_stats::IndexStatistics;
-use ilmenite_store::rows::{Stored, encode};
+use ilmenite_store::rows::{StoredMetadataRow, encode};
 use ilmenite_store::{Check, CommitOptions, EntryDigest, GcHold, Timestamp, Transaction};
 use ilmenite_task::{Task, TaskError, TaskSpec, TaskState, TaskStatus};
 use serde::de::DeserializeOwned;
@@ -14,16 +14,18 @@ use tokio_util::sync::CancellationToken;
 
 use super::Worker;
 use super::import::{begin_anew_without_writers, begins_anew_with_a_sort, note_read};
-use super::outcome::{Action, StepError, StepResult};
-use crate::backfill::distinct::{Distinct, KeyColumns};
+use super::outcome::{StepAction, StepError, StepResult};
+use crate::backfill::distinct::{DistinctCounts, KeyColumns};
 use crate::backfill::meta::{
     BACKFILL_KIND, BuildFailure, BuildMeta, COPIES, FINISH_KIND, FinishOutput, INGEST_STEP, IngestOutput,
     READ_STEP, RESOLVING_KIND, ReadOutput, SHUFFLING_KIND, VERIFY_STEP, VerifyPart, parse, value,
 };
 use crate::backfill::shuffle::{READ_LOST_STEP, ShuffleKind};
 use crate::error::DdlError;
-use crate::job::{Conflict, Job, JobState, Stage, Sweep, VerifiedIndex, hold_job, hold_prefix, sweep_key};
-use crate::statement::{DdlStatement, Verify};
+use crate::job::{
+    Conflict, Job, JobStage, JobState, ObjectSweep, VerifiedIndex, hold_job, hold_prefix, sweep_key,
+};
+use crate::statement::{DdlStatement, VerifyLevel};
 
 /// The interval at which to check that the node to which a task is pinned is still alive.
 const LOOK_AT_NODES: Duration = Duration::from_secs(1);
@@ -82,7 +84,7 @@ impl Worker {
             layout: job.layout.clone(),
             // A job that builds indexes validates all other constraints during the build, so only its foreign
             // keys remain.
-            only_foreign_keys: job.stage == Stage::Validating && job.builds_indexes(),
+            only_foreign_keys: job.stage == JobStage::Validating && job.builds_indexes(),
             partition: None,
         };
         Ok(value(&meta)?)
@@ -117,7 +119,7 @@ impl Worker {
         job: &mut Job,
         table: TableInfo,
     ) -> StepResult<()> {
-        job.stage = Stage::Verify;
+        job.stage = JobStage::Verify;
         self.submit(txn, job, table, job.finish_key(), FINISH_KIND, None)
             .await
     }
@@ -220,7 +222,7 @@ impl Worker {
                 _ => false,
             };
             if let Some(uri) = uri.as_ref().filter(|_| has_runs) {
-                let sweep = Sweep::new(status.task.id, uri.clone(), txn.start_ts().millis());
+                let sweep = ObjectSweep::new(status.task.id, uri.clone(), txn.start_ts().millis());
                 txn.put(sweep_key(sweep.task_id), encode(&sweep)?, Check::None)?;
             }
             self.tasks
@@ -297,11 +299,11 @@ impl Worker {
     /// Waits for the backfill task, checks its results and returns the job's next action.
     pub(super) async fn watch_backfill(
         &self,
-        stored: &Stored<Job>,
+        stored: &StoredMetadataRow<Job>,
         next: &mut Job,
         term: &OwnerTerm,
         interrupt: &CancellationToken,
-    ) -> StepResult<Action> {
+    ) -> StepResult<StepAction> {
         let key = stored.value.backfill_key();
         let watched = tokio::select! {
             biased;
@@ -327,17 +329,17 @@ impl Worker {
             // write that records this restart may still fail. For the same reason, the old task is stopped
             // only before the next one starts.
             next.begin_anew();
-            return Ok(Action::JobOnly);
+            return Ok(StepAction::JobOnly);
         };
         let task = match watched {
             Ok(Some(task)) => task,
-            Ok(None) => return Ok(Action::JobOnly),
-            // `MakeRows` returns this error for rows that cannot be imported in place.
+            Ok(None) => return Ok(StepAction::JobOnly),
+            // `ImportRowParser` returns this error for rows that cannot be imported in place.
             Err(StepError::Final(why))
                 if next.imports_in_place() && why.code() == code::import_precheck_failed =>
             {
                 begin_anew_without_writers(next, &why.to_string());
-                return Ok(Action::JobOnly);
+                return Ok(StepAction::JobOnly);
             }
             Err(error) => return Err(error),
         };
@@ -354,7 +356,7 @@ impl Worker {
         for &id in &meta.index_ids {
             let (read, written) = totals(id, &reads, &ingests);
             ingested += written.entries;
-            if meta.verify != Verify::Off && read != written {
+            if meta.verify != VerifyLevel::Off && read != written {
                 let detail = format!(
                     "entries read from the table: {} (hash {:032x}), ingested: {} (hash {:032x})",
                     read.entries, read.sum, written.entries, written.sum
@@ -372,15 +374,15 @@ impl Worker {
         }
         let unique = meta.indexes().any(|i| i.unique);
         if unique && ingested > 0 {
-            next.stage = Stage::Barrier;
-            return Ok(Action::Touch(Stage::Reconcile));
+            next.stage = JobStage::Barrier;
+            return Ok(StepAction::Touch(JobStage::Reconcile));
         }
         // No unique entries were ingested concurrently with DML, so every uniqueness check was exact and no
         // barrier is needed.
-        if meta.verify == Verify::Full {
-            Ok(Action::StartFinish)
+        if meta.verify == VerifyLevel::Full {
+            Ok(StepAction::StartFinish)
         } else {
-            Ok(Action::Publish)
+            Ok(StepAction::Publish)
         }
     }
 
@@ -407,7 +409,7 @@ impl Worker {
             let known = IndexStatistics {
                 id: index.id,
                 columns: parts.map(|part| meta.table.columns[part.offset].id).collect(),
-                distinct: Distinct::sum(&columns, ranges.collect()).counts,
+                distinct: DistinctCounts::sum(&columns, ranges.collect()).counts,
             };
             if known.distinct.is_empty() {
                 continue;
@@ -424,23 +426,23 @@ impl Worker {
     /// index.
     pub(super) async fn watch_finish(
         &self,
-        stored: &Stored<Job>,
+        stored: &StoredMetadataRow<Job>,
         next: &mut Job,
         term: &OwnerTerm,
         interrupt: &CancellationToken,
-    ) -> StepResult<Action> {
+    ) -> StepResult<StepAction> {
         let Some(task) = self
             .watch_task(next, &stored.value.finish_key(), term, interrupt)
             .await?
         else {
-            return Ok(Action::JobOnly);
+            return Ok(StepAction::JobOnly);
         };
         let meta: BuildMeta = parse(&task.meta)?;
         let outputs: Vec<FinishOutput> = self.outputs(&task, VERIFY_STEP).await?;
         next.verified.clear();
         if outputs.iter().any(|output| output.met_writers) {
             begin_anew_without_writers(next, "concurrent transactions accessed the imported keys");
-            return Ok(Action::JobOnly);
+            return Ok(StepAction::JobOnly);
         }
         for &id in &meta.index_ids {
             let mut sides = [EntryDigest::default(); 2];
@@ -454,20 +456,20 @@ impl Worker {
             let [table, index] = sides;
             let table = meta.import.as_ref().map_or(table, |import| import.found.made);
             if table != index && begins_anew_with_a_sort(next) {
-                return Ok(Action::JobOnly);
+                return Ok(StepAction::JobOnly);
             } else if table != index {
                 let ts = self.verified_at(&task).await?;
                 return Err(self.inconsistency(&meta, id, ts, [table, index]).await.into());
             }
             next.verified
-                .extend((meta.verify == Verify::Full).then(|| VerifiedIndex {
+                .extend((meta.verify == VerifyLevel::Full).then(|| VerifiedIndex {
                     name: meta.index_name(id),
                     entries: index.entries,
                     hash: format!("{:032x}", index.sum),
                 }));
         }
         self.add_taken_by_finish(next, &task).await?;
-        Ok(Action::Publish)
+        Ok(StepAction::Publish)
     }
 
     /// Returns the snapshot timestamp that verification read at, or the current timestamp if it had nothing

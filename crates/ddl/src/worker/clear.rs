@@ -12,7 +12,7 @@ use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::{IndexId, IndexInfo, TableId, TableRef};
 use ilmenite_codec::key::{decode_record_handle, decode_table_id, record_range};
 use ilmenite_store::{Check, KeyRange, KvBatch, Transaction, TxnMode};
-use ilmenite_table::{Extension, IndexCodec, Piece, cut_range};
+use ilmenite_table::{IndexCodec, RowExtender, SizedKeyRange, cut_range};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -35,7 +35,7 @@ const KEYS: RetryPolicy = RetryPolicy {
 };
 
 /// The state shared by the workers of one global index cleanup.
-struct Clearing<'j> {
+struct GlobalIndexCleanup<'j> {
     table: TableRef,
     indexes: Vec<IndexId>,
     gone: &'j [TableId],
@@ -67,10 +67,10 @@ impl Worker {
             let (start, end) = record_range(*id);
             let whole = KeyRange::new(start, end);
             let regions = self.store.regions(&whole).await?;
-            let pieces: Vec<Piece> = regions.into_iter().map(Piece::of).collect();
+            let pieces: Vec<SizedKeyRange> = regions.into_iter().map(SizedKeyRange::of).collect();
             ranges.extend(cut_range(&whole, &pieces, WORKERS as u32));
         }
-        let clearing = Clearing {
+        let clearing = GlobalIndexCleanup {
             table,
             indexes,
             gone: &job.gone_partitions,
@@ -84,9 +84,13 @@ impl Worker {
         Ok(cleared?.into_iter().sum())
     }
 
-    async fn clear_ranges(&self, clearing: &Clearing<'_>, interrupt: &CancellationToken) -> Result<u64> {
+    async fn clear_ranges(
+        &self,
+        clearing: &GlobalIndexCleanup<'_>,
+        interrupt: &CancellationToken,
+    ) -> Result<u64> {
         let table = &clearing.table;
-        let mut extension = Extension::for_indexes(table, &clearing.indexes)?;
+        let mut extension = RowExtender::for_indexes(table, &clearing.indexes)?;
         let (mut codecs, mut encoders) = (Vec::new(), Vec::new());
         let is_wanted = |index: &&IndexInfo| clearing.indexes.contains(&index.id);
         for index in table.indexes.iter().filter(is_wanted) {

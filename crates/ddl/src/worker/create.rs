@@ -5,7 +5,7 @@ use ilmenite_catalog::{SchemaInfo, SchemaState, TableInfo};
 use super::objects::unknown_table;
 use super::step::Step;
 use crate::error::{DdlError, Result};
-use crate::job::Stage;
+use crate::job::JobStage;
 use crate::schema::{build_table, duplicate_indexes, forget_row_keys};
 use crate::statement::{CreateTable, TableName};
 
@@ -47,7 +47,7 @@ impl Step<'_> {
             self.tie_new(&schema, &mut table).await?;
             self.names.create_table(self.txn, &schema, &table).await?;
             self.job.schema_state = SchemaState::WriteOnly;
-            self.job.stage = Stage::Publish;
+            self.job.stage = JobStage::Publish;
             return Ok(());
         }
         self.tie_new(&schema, &mut table).await?;

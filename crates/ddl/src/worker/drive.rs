@@ -4,19 +4,19 @@ use std::time::Duration;
 
 use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::{LockMode, OwnerTerm, SchemaState, SchemaVersion, TableId};
-use ilmenite_store::rows::{Stored, encode};
+use ilmenite_store::rows::{StoredMetadataRow, encode};
 use ilmenite_store::{Check, Timestamp, Transaction, TxnMode};
 use ilmenite_task::{TaskError, TaskState};
 use tokio_util::sync::CancellationToken;
 
-use super::failing::Failures;
-use super::names::Names;
-use super::outcome::{Action, StepError, StepResult};
+use super::failing::StepFailures;
+use super::names::StepCatalog;
+use super::outcome::{StepAction, StepError, StepResult};
 use super::step::Step;
-use super::{Live, Worker};
+use super::{RunningJob, Worker};
 use crate::error::DdlError;
 use crate::ids::JobId;
-use crate::job::{EventKind, Job, JobState, Stage, history_key, job_key, source_key, storage_key};
+use crate::job::{EventKind, Job, JobStage, JobState, history_key, job_key, source_key, storage_key};
 
 /// The retry policy for a step whose transaction conflicts with another. The step counts as failed only after
 /// these retries.
@@ -34,9 +34,9 @@ const OUTLASTED_PAUSE: Duration = Duration::from_millis(100);
 impl Worker {
     /// Runs a job's steps until the job finishes or pauses, or the owner's term ends. `untouched` means that
     /// the job bypassed the queue order, only to be paused or cancelled before its first step.
-    pub(super) async fn drive(&self, id: JobId, term: OwnerTerm, live: &Live, untouched: bool) {
+    pub(super) async fn drive(&self, id: JobId, term: OwnerTerm, live: &RunningJob, untouched: bool) {
         let mut waited_for = 0;
-        let mut failures = Failures::default();
+        let mut failures = StepFailures::default();
         loop {
             let interrupt = live.arm();
             if self.stop.is_cancelled() || !self.catalog.owner_term().is_some_and(|now| now == term) {
@@ -55,7 +55,7 @@ impl Worker {
             let job = &stored.value;
             live.status.lock().seen = job.state;
             if untouched
-                && job.stage == Stage::Begin
+                && job.stage == JobStage::Begin
                 && !matches!(job.state, JobState::Cancelling | JobState::Pausing)
             {
                 // The job was resumed in the meantime, so it must wait in the queue again.
@@ -65,8 +65,8 @@ impl Worker {
                 .round(&stored, &term, live, &mut waited_for, &interrupt)
                 .await
             {
-                Ok(Round::Next) => failures = Failures::default(),
-                Ok(Round::End) => return,
+                Ok(DriverControl::Next) => failures = StepFailures::default(),
+                Ok(DriverControl::End) => return,
                 Err(StepError::Interrupted) => {}
                 // If this write fails, the next iteration waits for the transactions again.
                 Err(StepError::Outlasted) => drop(self.outlasted(&stored, &term).await),
@@ -98,44 +98,44 @@ impl Worker {
     /// commits it.
     async fn round(
         &self,
-        stored: &Stored<Job>,
+        stored: &StoredMetadataRow<Job>,
         term: &OwnerTerm,
-        live: &Live,
+        live: &RunningJob,
         waited_for: &mut i64,
         interrupt: &CancellationToken,
-    ) -> StepResult<Round> {
+    ) -> StepResult<DriverControl> {
         let job = &stored.value;
         match job.state {
             JobState::Paused => {
                 self.give_up_snapshot(stored, term).await?;
-                return Ok(Round::End);
+                return Ok(DriverControl::End);
             }
             JobState::Pausing => {
                 self.pause(stored, term).await?;
-                return Ok(Round::End);
+                return Ok(DriverControl::End);
             }
-            JobState::Cancelling if job.stage == Stage::Begin => {
+            JobState::Cancelling if job.stage == JobStage::Begin => {
                 self.cancel_unstarted(stored, term).await?;
-                return Ok(Round::Next);
+                return Ok(DriverControl::Next);
             }
             // No data was written in the first schema state, so the rollback need not wait for any
             // transaction.
             JobState::Cancelling if self.is_first_state(job) => {
                 self.cancel_at_once(stored, term, interrupt).await?;
-                return Ok(Round::Next);
+                return Ok(DriverControl::Next);
             }
             _ => {}
         }
         let mut next = job.clone();
         // A resumed job is marked as running before it waits for anything.
-        let resumes = job.state == JobState::Queueing && job.stage != Stage::Begin;
+        let resumes = job.state == JobState::Queueing && job.stage != JobStage::Begin;
         if resumes {
             next.state = JobState::Running;
         }
         let has_window = !resumes && !job.reorg.window.is_empty();
         if resumes || (has_window && next.pause_outside_window(self.store.timestamp().await?)) {
-            self.write(stored, next, term, Action::JobOnly).await?;
-            return Ok(Round::Next);
+            self.write(stored, next, term, StepAction::JobOnly).await?;
+            return Ok(DriverControl::Next);
         }
         if job.last_schema_version > *waited_for && !job.skip_wait {
             self.wait_synced(job, job.last_schema_version, &job.changed_tables, live, interrupt)
@@ -146,8 +146,8 @@ impl Worker {
             next.error.get_or_insert(DdlError::JobCancelled);
             self.stop_tasks(job, &DdlError::JobCancelled, term, interrupt)
                 .await?;
-            self.write(stored, next, term, Action::BeginRollback).await?;
-            return Ok(Round::Next);
+            self.write(stored, next, term, StepAction::BeginRollback).await?;
+            return Ok(DriverControl::Next);
         }
         self.check_load_is_awaited(job).await?;
         next.retry = None;
@@ -155,60 +155,60 @@ impl Worker {
             next.real_start_ts = self.store.timestamp().await?;
         }
         let action = match job.stage {
-            Stage::Begin | Stage::Locked => self.make_ready(job, term, live, interrupt).await?,
-            Stage::DeleteOnly => Action::Advance(SchemaState::WriteOnly, Stage::WriteOnly),
-            Stage::Validate => {
+            JobStage::Begin | JobStage::Locked => self.make_ready(job, term, live, interrupt).await?,
+            JobStage::DeleteOnly => StepAction::Advance(SchemaState::WriteOnly, JobStage::WriteOnly),
+            JobStage::Validate => {
                 self.stop_earlier_rounds(job, term, interrupt).await?;
-                Action::StartValidation
+                StepAction::StartValidation
             }
-            Stage::Validating => self.watch_validation(stored, &mut next, term, interrupt).await?,
-            Stage::WriteOnly => {
+            JobStage::Validating => self.watch_validation(stored, &mut next, term, interrupt).await?,
+            JobStage::WriteOnly => {
                 self.stop_earlier_rounds(job, term, interrupt).await?;
                 let estimate = self.estimate_of_build(job).await;
                 next.estimated = estimate.as_ref().map(|estimate| estimate.cost);
                 next.layout = estimate.and_then(|estimate| estimate.layout);
-                Action::StartBuild
+                StepAction::StartBuild
             }
-            Stage::Backfill => self.watch_backfill(stored, &mut next, term, interrupt).await?,
-            Stage::Barrier => Action::Touch(Stage::Reconcile),
-            Stage::Reconcile => Action::StartFinish,
-            Stage::Verify => self.watch_finish(stored, &mut next, term, interrupt).await?,
-            Stage::Postponed => return Ok(Round::End),
-            Stage::Publish => Action::Publish,
-            Stage::Dropping => {
+            JobStage::Backfill => self.watch_backfill(stored, &mut next, term, interrupt).await?,
+            JobStage::Barrier => StepAction::Touch(JobStage::Reconcile),
+            JobStage::Reconcile => StepAction::StartFinish,
+            JobStage::Verify => self.watch_finish(stored, &mut next, term, interrupt).await?,
+            JobStage::Postponed => return Ok(DriverControl::End),
+            JobStage::Publish => StepAction::Publish,
+            JobStage::Dropping => {
                 next.row_count += self.clear_partitions(job, interrupt).await?;
-                Action::Drop
+                StepAction::Drop
             }
-            Stage::RollingBack => {
+            JobStage::RollingBack => {
                 let why = job.error.as_ref().unwrap_or(&DdlError::JobCancelled);
                 self.stop_tasks(job, why, term, interrupt).await?;
-                Action::RollBack
+                StepAction::RollBack
             }
-            Stage::Finish => {
+            JobStage::Finish => {
                 self.finish(stored, term).await?;
-                return Ok(Round::End);
+                return Ok(DriverControl::End);
             }
         };
         let action = match self.postponed(job, action).await? {
-            Action::Publish if job.foreign_keys_wait => Action::AddForeignKeys,
-            Action::Publish => self.copy_before_publish(&mut next, term, interrupt).await?,
+            StepAction::Publish if job.foreign_keys_wait => StepAction::AddForeignKeys,
+            StepAction::Publish => self.copy_before_publish(&mut next, term, interrupt).await?,
             action => action,
         };
         self.write(stored, next, term, action).await?;
-        Ok(Round::Next)
+        Ok(DriverControl::Next)
     }
 
-    async fn cancel_unstarted(&self, stored: &Stored<Job>, term: &OwnerTerm) -> StepResult<()> {
+    async fn cancel_unstarted(&self, stored: &StoredMetadataRow<Job>, term: &OwnerTerm) -> StepResult<()> {
         let mut next = stored.value.clone();
-        (next.state, next.stage) = (JobState::Cancelled, Stage::Finish);
+        (next.state, next.stage) = (JobState::Cancelled, JobStage::Finish);
         next.error.get_or_insert(DdlError::JobCancelled);
-        self.write(stored, next, term, Action::JobOnly).await?;
+        self.write(stored, next, term, StepAction::JobOnly).await?;
         Ok(())
     }
 
     async fn cancel_at_once(
         &self,
-        stored: &Stored<Job>,
+        stored: &StoredMetadataRow<Job>,
         term: &OwnerTerm,
         interrupt: &CancellationToken,
     ) -> StepResult<()> {
@@ -218,7 +218,7 @@ impl Worker {
             self.stop_tasks(&next, &DdlError::JobCancelled, term, interrupt)
                 .await?;
         }
-        self.write(stored, next, term, Action::RollBackAtOnce)
+        self.write(stored, next, term, StepAction::RollBackAtOnce)
             .await
             .map(drop)
     }
@@ -226,19 +226,19 @@ impl Worker {
     /// Returns whether the table is still compatible with the definition that transactions from before the
     /// job use, so that the job can roll back without waiting. For an import, this holds until the job ends.
     pub(super) fn is_first_state(&self, job: &Job) -> bool {
-        matches!(job.stage, Stage::Locked | Stage::DeleteOnly)
+        matches!(job.stage, JobStage::Locked | JobStage::DeleteOnly)
             || job.statement.imports()
-            || (job.stage == Stage::Publish && job.reorg.round == 0 && !job.is_reorg())
+            || (job.stage == JobStage::Publish && job.reorg.round == 0 && !job.is_reorg())
     }
 
     /// Commits one step, which performs the action, updates the job's row and bumps the schema version in one
     /// transaction. Transient errors are retried.
     pub(super) async fn write(
         &self,
-        stored: &Stored<Job>,
+        stored: &StoredMetadataRow<Job>,
         next: Job,
         term: &OwnerTerm,
-        action: Action,
+        action: StepAction,
     ) -> StepResult<Job> {
         let mut attempts = CONFLICT.begin();
         loop {
@@ -255,47 +255,49 @@ impl Worker {
 
     async fn try_write(
         &self,
-        stored: &Stored<Job>,
+        stored: &StoredMetadataRow<Job>,
         mut job: Job,
         term: &OwnerTerm,
-        action: Action,
+        action: StepAction,
     ) -> StepResult<Job> {
         crate::failpoint("ddl::step::before")?;
         let _versions = self.version_lock.lock().await;
-        if matches!(action, Action::StartValidation | Action::StartBuild) {
+        if matches!(action, StepAction::StartValidation | StepAction::StartBuild) {
             self.take_snapshot(&mut job).await?;
         }
         let needed = self.needed_locks(&job, action).await?;
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
-        let names = Names::new(&self.catalog, &job);
+        let names = StepCatalog::new(&self.catalog, &job);
         let mut step = Step::new(&mut txn, names, &mut job);
         let mut table = None;
         let gone = step.job.delete_ranges;
         match action {
             _ if !needed.is_empty() => step.lock(&needed).await?,
-            Action::Begin => step.begin().await?,
-            Action::Advance(state, stage) => {
+            StepAction::Begin => step.begin().await?,
+            StepAction::Advance(state, stage) => {
                 step.advance_indexes(state, stage).await?;
             }
-            Action::StartBuild if step.job.statement.imports() => table = Some(step.begin_filling().await?),
-            Action::StartBuild => {
+            StepAction::StartBuild if step.job.statement.imports() => {
+                table = Some(step.begin_filling().await?)
+            }
+            StepAction::StartBuild => {
                 table = Some(
-                    step.advance_indexes(SchemaState::WriteReorganization, Stage::Backfill)
+                    step.advance_indexes(SchemaState::WriteReorganization, JobStage::Backfill)
                         .await?
                         .1,
                 );
             }
-            Action::StartValidation | Action::StartFinish => table = Some(step.table_built().await?),
-            Action::Touch(stage) => step.touch_table(stage).await?,
-            Action::Postpone => step.postpone().await?,
-            Action::AddForeignKeys => step.add_waiting_foreign_keys().await?,
-            Action::LockForCopy => step.lock_for_copy().await?,
-            Action::Publish => step.publish().await?,
-            Action::Drop => step.drop_further().await?,
-            Action::BeginRollback => step.begin_rollback().await?,
-            Action::RollBack => step.roll_back_further().await?,
-            Action::RollBackAtOnce => step.roll_back_at_once().await?,
-            Action::JobOnly => {}
+            StepAction::StartValidation | StepAction::StartFinish => table = Some(step.table_built().await?),
+            StepAction::Touch(stage) => step.touch_table(stage).await?,
+            StepAction::Postpone => step.postpone().await?,
+            StepAction::AddForeignKeys => step.add_waiting_foreign_keys().await?,
+            StepAction::LockForCopy => step.lock_for_copy().await?,
+            StepAction::Publish => step.publish().await?,
+            StepAction::Drop => step.drop_further().await?,
+            StepAction::BeginRollback => step.begin_rollback().await?,
+            StepAction::RollBack => step.roll_back_further().await?,
+            StepAction::RollBackAtOnce => step.roll_back_at_once().await?,
+            StepAction::JobOnly => {}
         }
         if needed.is_empty() {
             // The required locks can depend on an auto-increment counter, which may have advanced since the
@@ -313,15 +315,15 @@ impl Worker {
             // until their nodes load it.
             let is_as_before = match job.statement.imports() {
                 true => job.state == JobState::RollbackDone,
-                false => action == Action::RollBackAtOnce && gone == 0,
+                false => action == StepAction::RollBackAtOnce && gone == 0,
             };
             job.skip_wait = is_as_before && !job.changed_tables.is_empty();
         }
         let submits = table.is_some();
         if let Some(table) = table {
             match action {
-                Action::StartValidation => self.submit_validation(&mut txn, &mut job, table).await?,
-                Action::StartBuild => self.submit_backfill(&mut txn, &mut job, table).await?,
+                StepAction::StartValidation => self.submit_validation(&mut txn, &mut job, table).await?,
+                StepAction::StartBuild => self.submit_backfill(&mut txn, &mut job, table).await?,
                 _ => self.submit_finish(&mut txn, &mut job, table).await?,
             }
         }
@@ -330,7 +332,7 @@ impl Worker {
         }
         if job.state == JobState::Paused && stored.value.state != JobState::Paused {
             job.announce(&mut txn, EventKind::Paused, Some(job.pause_reason.clone()))?;
-        } else if job.stage == Stage::Postponed && stored.value.stage != Stage::Postponed {
+        } else if job.stage == JobStage::Postponed && stored.value.stage != JobStage::Postponed {
             job.announce(&mut txn, EventKind::Postponed, None)?;
         }
         txn.put(stored.key.clone(), encode(&job)?, Check::None)?;
@@ -346,17 +348,17 @@ impl Worker {
     pub(super) async fn needed_locks(
         &self,
         job: &Job,
-        action: Action,
+        action: StepAction,
     ) -> StepResult<Vec<(TableId, LockMode)>> {
         if !may_lock(job, action) {
             return Ok(Vec::new());
         }
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
         let mut job = job.clone();
-        let names = Names::new(&self.catalog, &job);
+        let names = StepCatalog::new(&self.catalog, &job);
         let mut step = Step::new(&mut txn, names, &mut job);
         match action {
-            Action::Begin => step.begin().await?,
+            StepAction::Begin => step.begin().await?,
             _ => step.publish().await?,
         }
         Ok(step.names.locks.into_needed())
@@ -364,7 +366,12 @@ impl Worker {
 
     /// Commits a step, provided that the job's row is unchanged and that the owner's term and the node's
     /// lease are still valid.
-    async fn commit(&self, mut txn: Transaction, stored: &Stored<Job>, term: &OwnerTerm) -> StepResult<()> {
+    async fn commit(
+        &self,
+        mut txn: Transaction,
+        stored: &StoredMetadataRow<Job>,
+        term: &OwnerTerm,
+    ) -> StepResult<()> {
         for condition in [stored.unchanged(), term.guard()] {
             txn.require(condition.key, condition.value);
         }
@@ -384,7 +391,7 @@ impl Worker {
         job: &Job,
         version: SchemaVersion,
         tables: &[TableId],
-        live: &Live,
+        live: &RunningJob,
         interrupt: &CancellationToken,
     ) -> StepResult<()> {
         crate::failpoint("ddl::wait::before")?;
@@ -429,16 +436,16 @@ impl Worker {
         &self,
         job: &Job,
         term: &OwnerTerm,
-        live: &Live,
+        live: &RunningJob,
         interrupt: &CancellationToken,
-    ) -> StepResult<Action> {
+    ) -> StepResult<StepAction> {
         // An import that restarts passes through this stage a second time.
         self.stop_earlier_rounds(job, term, interrupt).await?;
-        if job.stage != Stage::Locked {
+        if job.stage != JobStage::Locked {
             self.wait_for_earlier(job, live, interrupt).await?;
         }
         self.check_coming_rows(job, interrupt).await?;
-        Ok(Action::Begin)
+        Ok(StepAction::Begin)
     }
 
     /// Waits until all nodes have the current version of the job's tables. A job that was cancelled in its
@@ -447,7 +454,7 @@ impl Worker {
     async fn wait_for_earlier(
         &self,
         job: &Job,
-        live: &Live,
+        live: &RunningJob,
         interrupt: &CancellationToken,
     ) -> StepResult<()> {
         self.catalog.refresh().await?;
@@ -479,7 +486,7 @@ impl Worker {
     }
 
     /// Moves the job to the history, and removes its tasks, garbage collection holds and auxiliary rows.
-    async fn finish(&self, stored: &Stored<Job>, term: &OwnerTerm) -> StepResult<()> {
+    async fn finish(&self, stored: &StoredMetadataRow<Job>, term: &OwnerTerm) -> StepResult<()> {
         crate::failpoint("ddl::finish::before")?;
         let mut job = stored.value.clone();
         if job.state == JobState::Done {
@@ -524,7 +531,7 @@ impl Worker {
     }
 
     /// Pauses the job and its tasks, keeping the build's progress.
-    async fn pause(&self, stored: &Stored<Job>, term: &OwnerTerm) -> StepResult<()> {
+    async fn pause(&self, stored: &StoredMetadataRow<Job>, term: &OwnerTerm) -> StepResult<()> {
         for status in self.job_tasks(&stored.value).await? {
             if !status.task.state.is_final() && status.task.state != TaskState::Paused {
                 let why = TaskError::new(ErrorClass::Cancelled, "the job was paused");
@@ -536,7 +543,7 @@ impl Worker {
                         let mut next = stored.value.clone();
                         next.state = JobState::Running;
                         next.pause_reason.clear();
-                        self.write(stored, next, term, Action::JobOnly).await?;
+                        self.write(stored, next, term, StepAction::JobOnly).await?;
                         return Ok(());
                     }
                     Err(error) => return Err(error.into()),
@@ -550,13 +557,13 @@ impl Worker {
         next.state = JobState::Paused;
         next.retry = None;
         next.paused_ts = self.store.timestamp().await?;
-        self.write(stored, next, term, Action::JobOnly).await?;
+        self.write(stored, next, term, StepAction::JobOnly).await?;
         Ok(())
     }
 
     /// Releases the snapshot of a build that has been paused too long. The build restarts when it is resumed.
     /// Entries that were already ingested are harmless, because the next snapshot is newer than all of them.
-    async fn give_up_snapshot(&self, stored: &Stored<Job>, term: &OwnerTerm) -> StepResult<()> {
+    async fn give_up_snapshot(&self, stored: &StoredMetadataRow<Job>, term: &OwnerTerm) -> StepResult<()> {
         let job = &stored.value;
         if !self.pause_is_over(job, self.store.timestamp().await?) {
             return Ok(());
@@ -567,14 +574,17 @@ impl Worker {
             if let Some(import) = next.statement.import_mut() {
                 import.found.pending_ts = None;
             }
-            return self.write(stored, next, term, Action::JobOnly).await.map(drop);
+            return self
+                .write(stored, next, term, StepAction::JobOnly)
+                .await
+                .map(drop);
         }
         next.begin_anew();
         next.pause_reason =
             "paused for too long to retain the build's snapshot; the build will restart from the beginning \
              when resumed"
                 .into();
-        let given_up = self.write(stored, next, term, Action::JobOnly).await?;
+        let given_up = self.write(stored, next, term, StepAction::JobOnly).await?;
         // The cleanup must follow the write, because a concurrent resume makes the write fail and still needs
         // the task and the snapshot. If the cleanup is interrupted, the build's next round completes it.
         self.stop_earlier_rounds(&given_up, term, &self.stop).await?;
@@ -583,7 +593,7 @@ impl Worker {
 }
 
 /// Completes when transactions have blocked the job for longer than its session's `lock_wait_timeout`.
-async fn transactions_outlast(job: &Job, live: &Live) {
+async fn transactions_outlast(job: &Job, live: &RunningJob) {
     let Some(seconds) = job.lock_wait_seconds.filter(|_| !job.told) else {
         return std::future::pending().await;
     };
@@ -595,11 +605,11 @@ async fn transactions_outlast(job: &Job, live: &Live) {
     }
 }
 
-enum Round {
+enum DriverControl {
     Next,
     End,
 }
 
-fn may_lock(job: &Job, action: Action) -> bool {
-    matches!(action, Action::Begin | Action::Publish) && job.needs_locks()
+fn may_lock(job: &Job, action: StepAction) -> bool {
+    matches!(action, StepAction::Begin | StepAction::Publish) && job.needs_locks()
 }

@@ -7,7 +7,7 @@
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{Meta, Name, SchemaInfo, SchemaState, TableId, TableInfo};
 use ilmenite_error::Error;
-use ilmenite_store::rows::{Change, Stored, encode};
+use ilmenite_store::rows::{ConditionalWrite, StoredMetadataRow, encode};
 use ilmenite_store::{Check, CommitOptions, KeyRange};
 use ilmenite_table::whole_tables;
 
@@ -15,7 +15,7 @@ use super::Worker;
 use super::step::Step;
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
-use crate::job::{DeleteRange, DroppedTable, JobType, Rows, delete_range_key, dropped_key};
+use crate::job::{DeleteRange, DroppedTable, JobStore, JobType, delete_range_key, dropped_key};
 use crate::schema::{check_database_name, check_table_name, rename_constraints};
 use crate::statement::{DdlStatement, JobWarning, NewDatabase, TableName};
 
@@ -131,7 +131,7 @@ impl Step<'_> {
     /// Restores a dropped table into `schema`. The caller must have checked that `name` is unused.
     async fn bring_back(
         &mut self,
-        dropped: Stored<DroppedTable>,
+        dropped: StoredMetadataRow<DroppedTable>,
         schema: &SchemaInfo,
         name: Name,
     ) -> Result<()> {
@@ -174,7 +174,7 @@ impl Step<'_> {
         {
             return Ok(());
         }
-        for mut row in Rows::new(self.txn.store().clone()).dropped_tables().await? {
+        for mut row in JobStore::new(self.txn.store().clone()).dropped_tables().await? {
             if row.value.schema.lower == name.lower && !row.value.name_reused {
                 row.value.name_reused = true;
                 self.txn.put(row.key, encode(&row.value)?, Check::Unchanged)?;
@@ -185,9 +185,9 @@ impl Step<'_> {
 
     /// Returns the dropped tables that the submitting user may recover. If `job` is given, only the tables
     /// that it dropped are returned.
-    async fn kept_tables(&self, job: Option<JobId>) -> Result<Vec<Stored<DroppedTable>>> {
+    async fn kept_tables(&self, job: Option<JobId>) -> Result<Vec<StoredMetadataRow<DroppedTable>>> {
         let now_ms = self.txn.start_ts().millis();
-        let mut rows = Rows::new(self.txn.store().clone()).dropped_tables().await?;
+        let mut rows = JobStore::new(self.txn.store().clone()).dropped_tables().await?;
         rows.retain(|row| row.value.until_ms > now_ms && job.is_none_or(|job| job == row.value.job));
         rows.retain(|row| !row.value.name_reused || self.job.by_administrator);
         Ok(rows)
@@ -197,7 +197,7 @@ impl Step<'_> {
         &self,
         name: Option<&TableName>,
         job: Option<JobId>,
-    ) -> Result<Stored<DroppedTable>> {
+    ) -> Result<StoredMetadataRow<DroppedTable>> {
         let is_it = |dropped: &DroppedTable| {
             let is_named = |name: &TableName| {
                 dropped.schema.lower == name.schema.lower && dropped.table.name.lower == name.table.lower
@@ -224,7 +224,7 @@ impl Worker {
                 continue;
             }
             let id = stored.value.table.id;
-            let mut change = Change::default();
+            let mut change = ConditionalWrite::default();
             change.remove(&stored);
             for (n, range) in (0..).zip(whole_tables(stored.value.table.ids_in_keys())) {
                 let what = format!("table {id}");

@@ -8,16 +8,16 @@ use std::time::Duration;
 
 use ilmenite_catalog::{IndexId, IndexInfo, TableInfo};
 use ilmenite_codec::key::{INDEX_PREFIX_LEN, record_range};
-use ilmenite_sort::{Forecast, RunSorter, Unsorted};
+use ilmenite_sort::{RunSorter, SortCostEstimate, SortWorkload};
 use ilmenite_store::{KeyRange, KvBatch, Region};
-use ilmenite_table::{Piece, cut_range};
+use ilmenite_table::{SizedKeyRange, cut_range};
 
 use super::Worker;
-use super::rates::Rates;
-use super::sample::{Entries, RowsKnown, Sample};
-use super::way::{Way, Workers};
-use crate::backfill::StorageAt;
-use crate::backfill::shuffle::{Layout, Owner, SampledIndex, Sorter};
+use super::rates::BuildHistory;
+use super::sample::{RowCountSource, SampledEntries, TableSample};
+use super::way::{AvailableWorkers, BuildStrategy};
+use crate::backfill::StorageLocation;
+use crate::backfill::shuffle::{RangeOwner, SampledIndex, ShuffleLayout, ShuffleNode};
 use crate::backfill::sizing::{MIN_INGEST_BYTES, ingest_target_bytes, merge_budget_bytes, sorters};
 use crate::error::{DdlError, Result};
 use crate::import::ImportInto;
@@ -39,14 +39,14 @@ const SURE_SHARE: f64 = 0.5;
 #[derive(Debug, Clone, PartialEq)]
 pub struct BuildEstimate {
     pub cost: BuildCost,
-    pub rows_known: RowsKnown,
+    pub rows_known: RowCountSource,
     pub indexes: Vec<EstimatedIndex>,
     /// Whether the sort uses object storage.
     pub through_storage: bool,
     /// An explanation of why the build uses the in-memory shuffle or not. It is `None` if the shuffle does
     /// not apply to this build.
     pub way: Option<String>,
-    pub(super) layout: Option<Layout>,
+    pub(super) layout: Option<ShuffleLayout>,
     /// The peak memory use on each participating node.
     pub memory_bytes: u64,
     /// The free disk space needed in the store and in the sort directory.
@@ -85,7 +85,7 @@ pub struct ImportEstimate {
 }
 
 /// The size of a table or partition according to the store's region statistics.
-struct Part {
+struct TablePartSize {
     regions: Vec<Region>,
     stored: u64,
     /// The number of read-index subtasks.
@@ -154,7 +154,7 @@ impl Worker {
         let parts = self.parts(table, &workers).await?;
         let added: Vec<IndexId> = job.subjobs.iter().filter_map(|s| s.added_index()).collect();
         let indexes: Vec<&IndexInfo> = table.indexes.iter().filter(|i| added.contains(&i.id)).collect();
-        let mut sample = Sample::new(table, &indexes)?;
+        let mut sample = TableSample::new(table, &indexes)?;
         let mut estimate = self
             .measure(job, table, &parts, &indexes, &mut sample, countable)
             .await?;
@@ -178,7 +178,11 @@ impl Worker {
                     .collect(),
             });
             let layout = self.layout(job, sampled.collect(), &workers, part.subtasks);
-            estimate.way = Some(layout.as_ref().map_or_else(String::clone, Layout::describe));
+            estimate.way = Some(
+                layout
+                    .as_ref()
+                    .map_or_else(String::clone, ShuffleLayout::describe),
+            );
             estimate.cost.is_shuffled = layout.is_ok();
             estimate.layout = layout.ok();
         }
@@ -192,18 +196,18 @@ impl Worker {
         &self,
         job: &Job,
         indexes: Vec<SampledIndex<'_>>,
-        workers: &Workers,
+        workers: &AvailableWorkers,
         parts: u64,
-    ) -> std::result::Result<Layout, String> {
+    ) -> std::result::Result<ShuffleLayout, String> {
         let sorters = &workers.sorters;
         let can_push = self.backfill.transport.get().is_some();
-        let is_reached = |sorter: &Sorter| can_push && !sorter.owner.status_address.is_empty();
+        let is_reached = |sorter: &ShuffleNode| can_push && !sorter.owner.status_address.is_empty();
         if !job.reorg.shuffles {
             return Err("ilmenite_ddl_shuffle is OFF".into());
         } else if workers.nodes > 1 && !sorters.iter().all(is_reached) {
             return Err("not all nodes have a status port".into());
         }
-        Layout::new(indexes, sorters, parts)
+        ShuffleLayout::new(indexes, sorters, parts)
     }
 
     /// Estimates an import whose files contain `times` times as many rows as the sample `first`, and are read
@@ -222,7 +226,7 @@ impl Worker {
             true => Vec::new(),
             false => self.parts(table, &workers).await?,
         };
-        let (mut old, mut new) = (Sample::filling(table)?, Sample::filling(table)?);
+        let (mut old, mut new) = (TableSample::filling(table)?, TableSample::filling(table)?);
         let mut build = self
             .measure(job, table, &parts, &[], &mut old, COUNTED_FOR_BUILDS)
             .await?;
@@ -237,7 +241,7 @@ impl Worker {
             ));
         };
         let of_all = |n: u64| (n as f64 * times).round() as u64;
-        let packed = |sample: &mut Entries, bytes: u64| match bytes {
+        let packed = |sample: &mut SampledEntries, bytes: u64| match bytes {
             0 => Ok(0.0),
             _ => sample.stored_share(0).map(|share| share * bytes as f64),
         };
@@ -253,7 +257,7 @@ impl Worker {
         build.cost.rows += new_rows;
         build.cost.row_bytes += made_bytes;
         parts.retain(|part| old_rows > 0 && part.stored > 0);
-        parts.push(Part {
+        parts.push(TablePartSize {
             regions: Vec::new(),
             stored: 0,
             subtasks: readers,
@@ -262,7 +266,7 @@ impl Worker {
         self.reckon(job, &parts, &workers, uri, &[], &mut build).await?;
         let is_counted = matches!(
             build.rows_known,
-            RowsKnown::Counted | RowsKnown::ByStatistics(..0.1)
+            RowCountSource::Counted | RowCountSource::ByStatistics(..0.1)
         );
         let known = [
             is_counted.then_some(old_packed),
@@ -278,16 +282,16 @@ impl Worker {
         })
     }
 
-    async fn parts(&self, table: &TableInfo, workers: &Workers) -> Result<Vec<Part>> {
+    async fn parts(&self, table: &TableInfo, workers: &AvailableWorkers) -> Result<Vec<TablePartSize>> {
         let mut parts = Vec::new();
         for id in table.physical_ids() {
             let (start, end) = record_range(id);
             let whole = KeyRange::new(start, end);
             let regions = self.store.regions(&whole).await?;
             let stored = regions.iter().map(|region| region.approximate_keys).sum();
-            let pieces: Vec<Piece> = regions.iter().cloned().map(Piece::of).collect();
+            let pieces: Vec<SizedKeyRange> = regions.iter().cloned().map(SizedKeyRange::of).collect();
             let subtasks = cut_range(&whole, &pieces, workers.slots).len() as u64;
-            parts.push(Part {
+            parts.push(TablePartSize {
                 regions,
                 stored,
                 subtasks,
@@ -302,15 +306,15 @@ impl Worker {
         &self,
         job: &Job,
         table: &TableInfo,
-        parts: &[Part],
+        parts: &[TablePartSize],
         indexes: &[&IndexInfo],
-        sample: &mut Sample,
+        sample: &mut TableSample,
         countable: u64,
     ) -> Result<BuildEstimate> {
         let regions: Vec<&Region> = parts.iter().flat_map(|part| &part.regions).collect();
         let is_whole = self.fill(sample, &regions).await?;
         let (rows, rows_known) = match is_whole {
-            true => (sample.rows, RowsKnown::Counted),
+            true => (sample.rows, RowCountSource::Counted),
             false => self.count_rows(table, &regions, countable).await?,
         };
         let rows = rows.max(sample.rows);
@@ -357,24 +361,24 @@ impl Worker {
     async fn reckon(
         &self,
         job: &Job,
-        parts: &[Part],
-        workers: &Workers,
+        parts: &[TablePartSize],
+        workers: &AvailableWorkers,
         uri: Option<&str>,
         indexes: &[&IndexInfo],
         estimate: &mut BuildEstimate,
     ) -> Result<()> {
         let storage = match uri {
-            Some(uri) => self.backfill.open_storage(StorageAt::Uri(uri))?,
+            Some(uri) => self.backfill.open_storage(StorageLocation::Uri(uri))?,
             None => self.backfill.scratch()?,
         };
-        let rates = Rates::read(&self.store).await?;
+        let rates = BuildHistory::read(&self.store).await?;
         let through_storage = estimate.through_storage;
         let slot_bytes = self.backfill.slot_budget_bytes();
         let least = RunSorter::min_budget_bytes(&storage) as u64;
         let (_, sorter_bytes) = sorters(slot_bytes, estimate.indexes.len(), least);
         let stored: u64 = parts.iter().map(|part| part.stored).sum();
         let subtasks: u64 = parts.iter().map(|part| part.subtasks).sum();
-        let (mut sorted, mut ranges) = (Forecast::default(), 0);
+        let (mut sorted, mut ranges) = (SortCostEstimate::default(), 0);
         for (at, index) in estimate.indexes.iter().enumerate() {
             estimate.cost.entries += index.entries;
             estimate.cost.bytes += index.bytes;
@@ -397,7 +401,7 @@ impl Worker {
                     .map_or(0, |_| entries * INDEX_PREFIX_LEN as u64);
                 let bytes = of_part(index.bytes).saturating_sub(prefixes);
                 let target = ingest_target_bytes(bytes, workers.slots, MIN_INGEST_BYTES);
-                let unsorted = Unsorted {
+                let unsorted = SortWorkload {
                     entries,
                     bytes,
                     sorters,
@@ -413,7 +417,7 @@ impl Worker {
             }
         }
         if let Some(layout) = &estimate.layout {
-            (sorted, ranges) = (Forecast::default(), layout.ranges.len() as u64);
+            (sorted, ranges) = (SortCostEstimate::default(), layout.ranges.len() as u64);
         } else if job.statement.import().is_some_and(ImportInto::resolves) {
             // Resolving duplicate keys writes all the data to sorted runs a second time.
             sorted += sorted;
@@ -425,7 +429,7 @@ impl Worker {
             // Each byte is uploaded once and downloaded once.
             cost.object_bytes = 2 * sorted.stored_bytes;
         }
-        let way = Way {
+        let way = BuildStrategy {
             reads: subtasks,
             made_bytes: parts.iter().map(|part| part.made_bytes).sum(),
             ranges,
@@ -447,12 +451,12 @@ impl Worker {
         Ok(())
     }
 
-    async fn workers(&self, job: &Job) -> Result<Workers> {
+    async fn workers(&self, job: &Job) -> Result<AvailableWorkers> {
         let (scope, here) = (&job.reorg.target_scope, self.catalog.local_id());
         // As in `submit_backfill`, a local sort is pinned to this node, because other nodes cannot read its
         // sorted runs.
         let only_here = !job.reorg.use_cloud_storage && !here.is_empty();
-        let mut workers = Workers {
+        let mut workers = AvailableWorkers {
             nodes: 0,
             slots: 0,
             threads: 0,
@@ -479,11 +483,11 @@ impl Worker {
                     told @ 1.. if node.id != self.catalog.node_id() => told.min(own_bytes),
                     _ => own_bytes,
                 };
-                let owner = Owner {
+                let owner = RangeOwner {
                     node_id: node.id,
                     status_address: node.status_address,
                 };
-                workers.sorters.push(Sorter {
+                workers.sorters.push(ShuffleNode {
                     owner,
                     threads,
                     budget_bytes,

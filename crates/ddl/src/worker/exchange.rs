@@ -6,9 +6,9 @@ use ilmenite_table::has_misplaced_row;
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
-use super::outcome::{Action, StepError, StepResult};
+use super::outcome::{StepAction, StepError, StepResult};
 use crate::error::DdlError;
-use crate::job::{Job, Stage};
+use crate::job::{Job, JobStage};
 use crate::schema::have_same_layout;
 use crate::statement::{DdlStatement, PartitionChange};
 
@@ -29,7 +29,7 @@ impl Worker {
         };
         // The check must wait until the tables are locked. If the job's session already holds the locks, the
         // job has none to take and can check immediately.
-        if job.stage != Stage::Locked && !self.needed_locks(job, Action::Begin).await?.is_empty() {
+        if job.stage != JobStage::Locked && !self.needed_locks(job, StepAction::Begin).await?.is_empty() {
             return Ok(());
         }
         let view = self.catalog.view();

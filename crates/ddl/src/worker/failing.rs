@@ -6,16 +6,16 @@ use std::time::Duration;
 use ilmenite_base::{ErrorClass, RetryPolicy, clock};
 use ilmenite_catalog::OwnerTerm;
 use ilmenite_error::Error;
-use ilmenite_store::rows::Stored;
+use ilmenite_store::rows::StoredMetadataRow;
 use ilmenite_task::{RetryStatus, TaskError, next_retry};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
-use super::outcome::{Action, StepError, StepResult};
+use super::outcome::{StepAction, StepError, StepResult};
 use crate::error::DdlError;
 use crate::ids::JobId;
-use crate::job::{Job, JobState, Stage};
+use crate::job::{Job, JobStage, JobState};
 use crate::statement::JobWarning;
 
 /// The backoff for a job row that cannot be read or written. It is unlimited, because the job cannot end
@@ -25,7 +25,10 @@ const UNREADABLE: RetryPolicy =
 
 /// Returns whether the job can still start a rollback.
 fn is_reversible(job: &Job) -> bool {
-    !matches!(job.stage, Stage::Dropping | Stage::RollingBack | Stage::Finish) && !job.state.is_finished()
+    !matches!(
+        job.stage,
+        JobStage::Dropping | JobStage::RollingBack | JobStage::Finish
+    ) && !job.state.is_finished()
 }
 
 impl Worker {
@@ -33,10 +36,10 @@ impl Worker {
     /// exit.
     pub(super) async fn failed(
         &self,
-        stored: &Stored<Job>,
+        stored: &StoredMetadataRow<Job>,
         term: &OwnerTerm,
         error: DdlError,
-        failures: &mut Failures,
+        failures: &mut StepFailures,
         interrupt: &CancellationToken,
     ) -> bool {
         let job = &stored.value;
@@ -45,7 +48,7 @@ impl Worker {
         }
         tracing::warn!(job = job.id, stage = ?job.stage, class = error.class().as_str(), %error, "a step of a DDL job failed");
         let status = self.retry_status(&error, failures, !is_reversible(job)).await;
-        let (mut next, action) = (job.clone(), Action::JobOnly);
+        let (mut next, action) = (job.clone(), StepAction::JobOnly);
         next.error_count += 1;
         match status {
             // Recording the retry status in the job's row is best effort.
@@ -68,7 +71,11 @@ impl Worker {
     /// Handles transactions that have blocked the job for longer than `lock_wait_timeout`. A reversible job
     /// is cancelled. A job that is irreversible or already rolling back continues in the background, and its
     /// outcome is reported to the client immediately.
-    pub(super) async fn outlasted(&self, stored: &Stored<Job>, term: &OwnerTerm) -> StepResult<Job> {
+    pub(super) async fn outlasted(
+        &self,
+        stored: &StoredMetadataRow<Job>,
+        term: &OwnerTerm,
+    ) -> StepResult<Job> {
         let mut next = stored.value.clone();
         next.retry = None;
         match next.state {
@@ -81,7 +88,7 @@ impl Worker {
                 next.error = Some(DdlError::LockWaitTimeout);
                 // The rollback is immediate unless new indexes must be removed state by state. That has to
                 // wait for the blocking transactions, so the client gets its error early.
-                next.told = next.stage != Stage::Begin && !self.is_first_state(&next);
+                next.told = next.stage != JobStage::Begin && !self.is_first_state(&next);
             }
             _ => {
                 let note = Error::ddl_outlasted(next.id);
@@ -92,22 +99,22 @@ impl Worker {
                 next.told = true;
             }
         }
-        self.write(stored, next, term, Action::JobOnly).await
+        self.write(stored, next, term, StepAction::JobOnly).await
     }
 
     /// Fails the job without further retries, and backs off if the failure cannot be recorded. Returns
     /// `false` if the worker is stopping.
     pub(super) async fn give_up(
         &self,
-        stored: &Stored<Job>,
+        stored: &StoredMetadataRow<Job>,
         term: &OwnerTerm,
         error: DdlError,
-        failures: &mut Failures,
+        failures: &mut StepFailures,
         interrupt: &CancellationToken,
     ) -> bool {
         match self.fail(stored, term, error).await {
             Ok(()) | Err(StepError::Lost | StepError::Interrupted | StepError::Outlasted) => {
-                *failures = Failures::default();
+                *failures = StepFailures::default();
                 true
             }
             Err(StepError::Failed(error) | StepError::Final(error)) => {
@@ -120,7 +127,7 @@ impl Worker {
     /// otherwise starts its rollback.
     pub(super) async fn fail(
         &self,
-        stored: &Stored<Job>,
+        stored: &StoredMetadataRow<Job>,
         term: &OwnerTerm,
         error: DdlError,
     ) -> StepResult<()> {
@@ -133,16 +140,16 @@ impl Worker {
             .get_or_insert(if cancelled { DdlError::JobCancelled } else { error })
             .clone();
         next.retry = None;
-        let action = if next.stage == Stage::Begin {
+        let action = if next.stage == JobStage::Begin {
             next.state = JobState::Cancelled;
-            next.stage = Stage::Finish;
-            Action::JobOnly
-        } else if next.stage == Stage::Locked {
-            Action::RollBackAtOnce
+            next.stage = JobStage::Finish;
+            StepAction::JobOnly
+        } else if next.stage == JobStage::Locked {
+            StepAction::RollBackAtOnce
         } else {
             self.stop_tasks(&stored.value, &why, term, &self.stop).await?;
             next.conflicts = self.collect_conflicts(&stored.value).await;
-            Action::BeginRollback
+            StepAction::BeginRollback
         };
         self.write(stored, next, term, action).await.map(|_| ())
     }
@@ -152,7 +159,7 @@ impl Worker {
     async fn retry_status(
         &self,
         error: &DdlError,
-        failures: &mut Failures,
+        failures: &mut StepFailures,
         endless: bool,
     ) -> Option<RetryStatus> {
         let now_ms = failures.now_ms();
@@ -188,7 +195,7 @@ impl Worker {
     /// stopping.
     pub(super) async fn back_off(
         &self,
-        failures: &mut Failures,
+        failures: &mut StepFailures,
         error: &DdlError,
         interrupt: &CancellationToken,
     ) -> bool {
@@ -216,7 +223,7 @@ impl Worker {
         };
         if matches!(
             stored.value.stage,
-            Stage::Dropping | Stage::RollingBack | Stage::Finish
+            JobStage::Dropping | JobStage::RollingBack | JobStage::Finish
         ) {
             // The job cannot roll back, so the dispatcher will retry it. Sleeping limits the retries to one
             // per poll interval.
@@ -237,7 +244,7 @@ impl Worker {
 }
 
 #[derive(Default)]
-pub(super) struct Failures {
+pub(super) struct StepFailures {
     last: Option<RetryStatus>,
     /// The time of the first failure, both in Unix milliseconds and on the monotonic clock.
     first: Option<(u64, Instant)>,
@@ -247,7 +254,7 @@ pub(super) struct Failures {
     unreadable: u32,
 }
 
-impl Failures {
+impl StepFailures {
     /// Returns the current time in Unix milliseconds, advanced by the monotonic clock. Retries have a time
     /// limit, which adjustments of the wall clock must not affect.
     fn now_ms(&mut self) -> u64 {

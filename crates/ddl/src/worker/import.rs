@@ -10,9 +10,9 @@ use super::step::Step;
 use crate::backfill::captured::{conflicts_table, last_captured_id};
 use crate::backfill::meta::ReadOutput;
 use crate::error::{DdlError, Result};
-use crate::import::{ImportInto, OnDuplicate, Remarks};
-use crate::job::{Job, Stage};
-use crate::statement::{JobWarning, TableName, Verify};
+use crate::import::{ImportDiagnostics, ImportInto, OnDuplicate};
+use crate::job::{Job, JobStage};
+use crate::statement::{JobWarning, TableName, VerifyLevel};
 
 /// Records the results of an import's read step in the job once all rows are ingested. The counts of skipped
 /// rows become the first warnings. Fails if more records were invalid than the import tolerates.
@@ -21,7 +21,7 @@ pub(super) fn note_read(job: &mut Job, reads: &[ReadOutput]) -> Result<()> {
     let Some(import) = job.statement.import_mut() else {
         return Ok(());
     };
-    let mut remarks = Remarks::default();
+    let mut remarks = ImportDiagnostics::default();
     reads.iter().for_each(|read| remarks.add(&read.remarks));
     let (skipped, tolerated) = (remarks.skipped, import.tolerated_errors);
     if skipped > tolerated {
@@ -101,7 +101,7 @@ pub(super) fn begin_anew_without_writers(job: &mut Job, why: &str) {
         (import.found.in_place, import.found.writers_wait) = (false, true);
     }
     job.begin_anew();
-    job.stage = Stage::Locked;
+    job.stage = JobStage::Locked;
 }
 
 /// Rejects an import that could replace rows referenced by foreign keys, because an import performs no
@@ -193,13 +193,13 @@ impl Step<'_> {
         }
         if in_place {
             // Only full verification detects imported keys that collide with existing rows.
-            self.job.reorg.verify = Verify::Full;
+            self.job.reorg.verify = VerifyLevel::Full;
         }
         // Presorted rows may bypass the sort only if there is no replica. A replica would keep the data
         // ingested by an abandoned attempt, and verification does not read replicas.
         let trusts_order = self.txn.store().exclusive()
             && self.txn.store().shipping().is_none()
-            && self.job.reorg.verify == Verify::Full
+            && self.job.reorg.verify == VerifyLevel::Full
             && self.job.reorg.max_write_speed == 0;
         if let Some(import) = self.job.statement.import_mut() {
             import.found.in_place = in_place;
@@ -209,7 +209,7 @@ impl Step<'_> {
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
         self.job.schema_state = SchemaState::WriteReorganization;
-        self.job.stage = Stage::WriteOnly;
+        self.job.stage = JobStage::WriteOnly;
         Ok(())
     }
 
@@ -274,7 +274,7 @@ impl Step<'_> {
         {
             import.found.conflicts_id = Some(self.names.new_id(self.txn).await?);
         }
-        self.job.stage = Stage::Backfill;
+        self.job.stage = JobStage::Backfill;
         Ok(filled)
     }
 

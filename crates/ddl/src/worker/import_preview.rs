@@ -8,18 +8,18 @@ use ilmenite_catalog::{IndexInfo, SchemaState, TableId, TableInfo};
 use ilmenite_codec::key::{TableKey, decode_record_handle, decode_table_key};
 use ilmenite_error::Error;
 use ilmenite_store::{KvBatch, Timestamp, Transaction, TxnMode};
-use ilmenite_table::Copier;
+use ilmenite_table::RepartitionCopier;
 use ilmenite_types::FieldFlags;
 
 use super::Worker;
 use super::estimate::ImportEstimate;
 use super::import::check_replacing;
-use super::names::Names;
+use super::names::StepCatalog;
 use super::sample::{SAMPLE_BYTES, SAMPLE_ROWS};
 use super::step::Step;
 use crate::backfill::{duplicate_under, file_groups};
 use crate::error::{DdlError, Result};
-use crate::import::{FirstRows, ImportInto};
+use crate::import::{ImportInto, ImportRowSample};
 use crate::job::Job;
 use crate::statement::JobRequest;
 
@@ -61,7 +61,7 @@ struct UniqueKey {
 }
 
 #[derive(Default)]
-struct Conflicts {
+struct SampledConflicts {
     with_table: u64,
     among: u64,
     first: Option<DdlError>,
@@ -71,7 +71,7 @@ impl Worker {
     pub(crate) async fn preview_import(
         &self,
         request: &JobRequest,
-        first: &FirstRows,
+        first: &ImportRowSample,
     ) -> Result<ImportPreview> {
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
         let (settings, ts) = (&request.settings, txn.start_ts());
@@ -80,7 +80,7 @@ impl Worker {
         if let Some(import) = job.statement.import_mut() {
             import.found.writers_wait = first.are_ahead;
         }
-        let names = Names::new(&self.catalog, &job);
+        let names = StepCatalog::new(&self.catalog, &job);
         let mut step = Step::new(&mut txn, names, &mut job);
         step.begin().await?;
         let mut table = step.own_table().await?.1;
@@ -141,8 +141,8 @@ impl Worker {
         table: &TableInfo,
         keys: &[UniqueKey],
         ts: Option<Timestamp>,
-    ) -> Result<Conflicts> {
-        let mut conflicts = Conflicts::default();
+    ) -> Result<SampledConflicts> {
+        let mut conflicts = SampledConflicts::default();
         let mut seen: BTreeSet<&[u8]> = BTreeSet::new();
         let mut counted = None;
         for some in keys.chunks(LOOKED_UP) {
@@ -174,7 +174,7 @@ impl Worker {
 /// Truncates `rows` to the row and byte limits of a table sample. Index entries count toward the byte limit,
 /// so a table with more indexes gets fewer rows.
 fn sample_of(table: &TableInfo, rows: &KvBatch) -> Result<KvBatch> {
-    let mut copier = Copier::filling(table)?;
+    let mut copier = RepartitionCopier::filling(table)?;
     let (mut sample, mut pairs, mut bytes) = (KvBatch::new(), KvBatch::new(), 0_usize);
     for (key, row) in rows.iter().take(SAMPLE_ROWS as usize) {
         sample.push(key, row);
@@ -225,7 +225,7 @@ fn unique_keys(
     let is_of_primary = |offset: usize| table.columns[offset].field_type.flags.has(FieldFlags::PRI_KEY);
     let handles_are_settled =
         table.has_clustered_key() && !(0..table.columns.len()).any(|at| is_of_primary(at) && is_open(at));
-    let mut copier = Copier::filling(table)?.only_unique();
+    let mut copier = RepartitionCopier::filling(table)?.only_unique();
     let (mut keys, mut without_place, mut pairs) = (Vec::new(), None, KvBatch::new());
     for (at, (record, row)) in rows.iter().enumerate() {
         let handle = decode_record_handle(record)?;

@@ -8,9 +8,9 @@ use ilmenite_store::{Check, Transaction};
 use super::Worker;
 use super::step::Step;
 use crate::error::Result;
-use crate::job::{Job, JobState, Undoable, history_key};
+use crate::job::{Job, JobState, UndoRecord, history_key};
 use crate::schema::{keep_columns, keep_dropped, reversible};
-use crate::statement::{Reversible, TableName};
+use crate::statement::{ReversibleChange, TableName};
 
 impl Step<'_> {
     /// Records how to undo the change that has just turned `before` into `table`, and retains the indexes and
@@ -30,7 +30,7 @@ impl Step<'_> {
                 table: before.name.clone(),
             };
             self.job.undo = reversible(before, table, &name, &self.job.subjobs)
-                .map(|changes| Undoable::new(changes, self.job.undo_seconds, self.txn.start_ts()));
+                .map(|changes| UndoRecord::new(changes, self.job.undo_seconds, self.txn.start_ts()));
         }
         let replaces = self.job.replaces();
         if let Some(undo) = &self.job.undo {
@@ -45,12 +45,12 @@ impl Step<'_> {
 
     pub(super) fn keep_rename(&mut self, renames: &[(TableName, TableName)]) {
         if let ([(from, to)], 1..) = (renames, self.job.undo_seconds) {
-            let change = Reversible::RenameTable {
+            let change = ReversibleChange::RenameTable {
                 from: from.clone(),
                 to: to.clone(),
             };
             let now = self.txn.start_ts();
-            self.job.undo = Some(Undoable::new(vec![change], self.job.undo_seconds, now));
+            self.job.undo = Some(UndoRecord::new(vec![change], self.job.undo_seconds, now));
         }
     }
 

@@ -16,17 +16,17 @@ use ilmenite_codec::{Handle, HandleRef};
 use ilmenite_error::Error;
 use ilmenite_store::{Check, KeyRange, KvBatch, Timestamp, Transaction, TxnMode};
 use ilmenite_table::{
-    Copier, RowConverter, check_table_at, has_misplaced_row, stored_scan_options, whole_tables,
+    RepartitionCopier, RowConverter, check_table_at, has_misplaced_row, stored_scan_options, whole_tables,
 };
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
-use super::locks::Locks;
-use super::outcome::{Action, StepError, StepResult};
+use super::locks::StepLocks;
+use super::outcome::{StepAction, StepError, StepResult};
 use super::row_keys::first_number;
 use super::step::Step;
 use crate::error::{DdlError, Result};
-use crate::job::{Job, LockedCopy, Stage};
+use crate::job::{Job, JobStage, LockedCopy};
 use crate::schema::{SubJob, finished_table, forget_row_keys};
 use crate::statement::{DdlStatement, PartitionChange};
 
@@ -59,13 +59,13 @@ impl Step<'_> {
         })?;
         copy.is_complete = false;
         let tables: Vec<_> = copy.locked.iter().map(|id| (*id, LockMode::Read)).collect();
-        self.job.stage = Stage::Publish;
+        self.job.stage = JobStage::Publish;
         self.lock(&tables).await
     }
 }
 
 /// The snapshot, owner term and cancellation token of one copy.
-struct Copying<'a> {
+struct CopyContext<'a> {
     worker: &'a Worker,
     ts: Timestamp,
     term: &'a OwnerTerm,
@@ -80,23 +80,23 @@ impl Worker {
         job: &mut Job,
         term: &OwnerTerm,
         interrupt: &CancellationToken,
-    ) -> StepResult<Action> {
+    ) -> StepResult<StepAction> {
         let Some(copy) = job.locked_copy.clone() else {
-            return Ok(Action::Publish);
+            return Ok(StepAction::Publish);
         };
-        let mut locks = Locks::new(self.catalog.view(), job);
+        let mut locks = StepLocks::new(self.catalog.view(), job);
         copy.locked.iter().for_each(|id| locks.need(*id, LockMode::Read));
         if locks.needs_more() {
-            return Ok(Action::LockForCopy);
+            return Ok(StepAction::LockForCopy);
         } else if copy.is_complete {
-            return Ok(Action::Publish);
+            return Ok(StepAction::Publish);
         }
         self.store
             .delete_ranges(whole_tables(copy.targets.clone()))
             .await?;
         // The open transaction protects the snapshot from garbage collection.
         let snapshot = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
-        let copying = Copying {
+        let copying = CopyContext {
             worker: self,
             ts: snapshot.start_ts(),
             term,
@@ -115,16 +115,16 @@ impl Worker {
             Err(_) if interrupt.is_cancelled() => return Err(StepError::Interrupted),
             copied => copied?,
         };
-        job.stage = Stage::Publish;
+        job.stage = JobStage::Publish;
         job.locked_copy = Some(LockedCopy {
             is_complete: true,
             ..copy
         });
-        Ok(Action::JobOnly)
+        Ok(StepAction::JobOnly)
     }
 }
 
-impl Copying<'_> {
+impl CopyContext<'_> {
     fn table(&self, id: TableId) -> Result<TableInfo> {
         let view = self.worker.catalog.view();
         let table = view
@@ -220,7 +220,7 @@ impl Copying<'_> {
         let store = &self.worker.store;
         let (start, end) = record_range(source);
         let mut scan = store.scan(KeyRange::new(start, end), self.ts, stored_scan_options())?;
-        let mut copier = Copier::filling(to)?;
+        let mut copier = RepartitionCopier::filling(to)?;
         let (mut batch, mut pairs, mut new_row, mut rows) = (KvBatch::new(), KvBatch::new(), Vec::new(), 0);
         while scan.next_batch(&mut batch).await? {
             for (key, row) in batch.iter() {

@@ -12,13 +12,13 @@ use ilmenite_catalog::{
 };
 use ilmenite_store::Transaction;
 
-use super::outcome::Action;
+use super::outcome::StepAction;
 use super::step::Step;
 use crate::error::{DdlError, Result};
-use crate::job::{Job, JobState, Stage};
+use crate::job::{Job, JobStage, JobState};
 use crate::statement::DdlStatement;
 
-pub(super) struct Locks {
+pub(super) struct StepLocks {
     view: Arc<SchemaView>,
     job: LockHolder,
     session: Option<LockHolder>,
@@ -33,9 +33,9 @@ pub(super) struct Locks {
     changed: bool,
 }
 
-impl Locks {
+impl StepLocks {
     pub(super) fn new(view: Arc<SchemaView>, job: &Job) -> Self {
-        Locks {
+        StepLocks {
             view,
             job: LockHolder::Job(job.id),
             session: job.session.clone().map(LockHolder::Session),
@@ -203,8 +203,8 @@ impl Step<'_> {
     /// for the transactions that already use the tables.
     pub(super) async fn lock(&mut self, tables: &[(TableId, LockMode)]) -> Result<()> {
         self.names.locks.take(self.txn, tables).await?;
-        if self.job.stage == Stage::Begin {
-            self.job.stage = Stage::Locked;
+        if self.job.stage == JobStage::Begin {
+            self.job.stage = JobStage::Locked;
             self.job.state = JobState::Running;
         }
         Ok(())
@@ -212,7 +212,7 @@ impl Step<'_> {
 
     /// Releases the job's locks at the end of a step. The locks are kept across steps that update only the
     /// job's row, but not across a pause. An import keeps at least a read lock until it ends.
-    pub(super) async fn settle_locks(&mut self, action: Action) -> Result<()> {
+    pub(super) async fn settle_locks(&mut self, action: StepAction) -> Result<()> {
         if self.job.statement.imports() && !self.job.state.is_finished() {
             let is_paused = self.job.state == JobState::Paused;
             return match is_paused {
@@ -220,8 +220,8 @@ impl Step<'_> {
                 false => Ok(()),
             };
         }
-        let only_row = action == Action::JobOnly && self.job.state != JobState::Paused;
-        if only_row || action == Action::LockForCopy || !self.job.needs_locks() {
+        let only_row = action == StepAction::JobOnly && self.job.state != JobState::Paused;
+        if only_row || action == StepAction::LockForCopy || !self.job.needs_locks() {
             return Ok(());
         }
         self.names.locks.settle(self.txn).await

@@ -44,8 +44,8 @@ mod way;
 pub use data_loss::{DataLoss, discarded_by_alter};
 pub use estimate::{BuildEstimate, EstimatedIndex, ImportEstimate};
 pub use import_preview::ImportPreview;
-pub use preview::{Preview, Work};
-pub use sample::RowsKnown;
+pub use preview::{ChangeWorkKind, DdlPreview};
+pub use sample::RowCountSource;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -53,7 +53,7 @@ use std::time::Duration;
 
 use ilmenite_base::{Notifier, RetryPolicy};
 use ilmenite_catalog::{Catalog, OwnerTerm, TableId, Topic};
-use ilmenite_store::rows::Stored;
+use ilmenite_store::rows::StoredMetadataRow;
 use ilmenite_store::{StoreRef, Timestamp};
 use ilmenite_task::Tasks;
 use parking_lot::Mutex;
@@ -61,7 +61,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
-use crate::job::{Job, JobState, Rows, Stage};
+use crate::job::{Job, JobStage, JobState, JobStore};
 
 /// The maximum number of concurrent jobs that change only metadata. `MAX_REORG_JOBS` is the limit for jobs
 /// that scan or write rows.
@@ -74,8 +74,8 @@ pub(crate) struct Worker {
     pub catalog: Arc<Catalog>,
     pub tasks: Arc<Tasks>,
     pub backfill: Arc<crate::backfill::Backfill>,
-    pub pacer: Arc<crate::pacer::Pacer>,
-    pub rows: Rows,
+    pub pacer: Arc<crate::pacer::BuildThrottler>,
+    pub rows: JobStore,
     pub retry: RetryPolicy,
     pub poll: Duration,
     /// How long a paused build retains its snapshot and the garbage collection hold on it.
@@ -88,7 +88,7 @@ pub(crate) struct Worker {
     pub to_reap: Mutex<BTreeSet<JobId>>,
     pub stop: CancellationToken,
     /// The jobs that this node is currently driving.
-    pub live: Mutex<BTreeMap<JobId, Arc<Live>>>,
+    pub live: Mutex<BTreeMap<JobId, Arc<RunningJob>>>,
     /// The version (`update_ts`) of each table that all nodes are known to have loaded.
     pub synced: Mutex<BTreeMap<TableId, u64>>,
     /// Serializes the steps of different jobs. Schema versions are allocated one at a time, so concurrent
@@ -98,21 +98,21 @@ pub(crate) struct Worker {
 
 /// The in-memory handle of a job that this node is driving.
 #[derive(Default)]
-pub(crate) struct Live {
+pub(crate) struct RunningJob {
     interrupt: Mutex<CancellationToken>,
-    pub status: Mutex<LiveStatus>,
+    pub status: Mutex<RunningJobStatus>,
 }
 
 /// The transient status of a job, known only to the node that drives it.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct LiveStatus {
+pub(crate) struct RunningJobStatus {
     /// The job state that the driver last read from the job's row.
     pub seen: JobState,
     /// The transactions and nodes that the job is waiting for.
     pub blockers: Vec<ilmenite_catalog::Blocker>,
 }
 
-impl Live {
+impl RunningJob {
     /// Interrupts the driver's current wait, so that it reads the job's row again.
     pub(crate) fn interrupt(&self) {
         self.interrupt.lock().cancel();
@@ -201,7 +201,7 @@ impl Worker {
             // Cancelling or pausing a job that has not started changes only the job's own row, so it need not
             // wait in the queue.
             let untouched =
-                job.stage == Stage::Begin && matches!(job.state, JobState::Cancelling | JobState::Pausing);
+                job.stage == JobStage::Begin && matches!(job.state, JobState::Cancelling | JobState::Pausing);
             if !untouched {
                 let view = self.catalog.view();
                 let waits_for = |other: &Job| {
@@ -229,8 +229,9 @@ impl Worker {
                 } else {
                     (MAX_GENERAL_JOBS, false)
                 };
-                let in_pool =
-                    |s: &&Stored<Job>| running.contains(&s.value.id) && s.value.is_reorg() == same_pool;
+                let in_pool = |s: &&StoredMetadataRow<Job>| {
+                    running.contains(&s.value.id) && s.value.is_reorg() == same_pool
+                };
                 if !leaves && jobs.iter().filter(in_pool).count() >= max {
                     continue;
                 }
@@ -243,7 +244,7 @@ impl Worker {
 
     /// Cancels a queued job that has waited for earlier jobs or table locks longer than its
     /// `lock_wait_timeout`.
-    async fn leave_queue(&self, stored: &Stored<Job>) -> Result<()> {
+    async fn leave_queue(&self, stored: &StoredMetadataRow<Job>) -> Result<()> {
         let mut next = stored.value.clone();
         next.state = JobState::Cancelling;
         next.error = Some(DdlError::LockWaitTimeout);
@@ -278,7 +279,7 @@ impl Worker {
     /// Spawns the driver of a job. `untouched` means that the job bypasses the queue order, only to be paused
     /// or cancelled before its first step.
     fn start(self: &Arc<Self>, id: JobId, term: OwnerTerm, untouched: bool) {
-        let live = Arc::new(Live::default());
+        let live = Arc::new(RunningJob::default());
         self.live.lock().insert(id, live.clone());
         let worker = self.clone();
         tokio::spawn(async move {

@@ -14,7 +14,7 @@ use ilmenite_store::Transaction;
 use ilmenite_table::{greatest_auto_id, row_handles};
 use ilmenite_types::FieldFlags;
 
-use super::locks::Locks;
+use super::locks::StepLocks;
 use crate::error::{DdlError, Result};
 use crate::job::Job;
 use crate::schema::SubJob;
@@ -25,21 +25,21 @@ use crate::statement::AlterAction;
 /// Names are resolved in this node's cached schema view, and objects are then read by id in the transaction.
 /// The view is recent enough, because jobs that share a name run serially and each finishes only after every
 /// node has loaded its changes.
-pub(super) struct Names {
+pub(super) struct StepCatalog {
     view: Arc<SchemaView>,
     /// The latest definition of each table that this step has written. `None` marks a dropped table.
     tables: BTreeMap<TableId, Option<(SchemaId, TableInfo)>>,
     changes: Vec<AffectedTable>,
     /// Whether this step has changed an AUTO_INCREMENT or row id counter.
     auto_ids: bool,
-    pub locks: Locks,
+    pub locks: StepLocks,
 }
 
-impl Names {
+impl StepCatalog {
     pub(super) fn new(catalog: &Catalog, job: &Job) -> Self {
         let view = catalog.view();
-        Names {
-            locks: Locks::new(view.clone(), job),
+        StepCatalog {
+            locks: StepLocks::new(view.clone(), job),
             view,
             tables: BTreeMap::new(),
             changes: Vec::new(),

@@ -14,13 +14,13 @@ use bytes::Bytes;
 use ilmenite_catalog::{ForeignKey, SchemaInfo, SchemaState, TableId, TableInfo};
 use ilmenite_codec::key::{decode_record_handle, record_range};
 use ilmenite_store::{KeyRange, KvBatch, Transaction, TxnMode};
-use ilmenite_table::{Orphans, stored_scan_options};
+use ilmenite_table::{OrphanRowFinder, stored_scan_options};
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
 use super::step::Step;
 use crate::error::{DdlError, Result};
-use crate::job::{Job, Stage};
+use crate::job::{Job, JobStage};
 use crate::schema::{SubJob, finished_table, tie};
 
 fn is_new(job: &Job, key: &ForeignKey) -> bool {
@@ -66,7 +66,7 @@ impl Worker {
             key.parent = Some(tie(&copy, key, parent)?.0);
         }
         copy.foreign_keys.own = keys;
-        let Some(mut orphans) = Orphans::of(&copy, true)? else {
+        let Some(mut orphans) = OrphanRowFinder::of(&copy, true)? else {
             return Ok(());
         };
         // The open transaction keeps garbage collection away from the snapshot.
@@ -104,7 +104,7 @@ impl Step<'_> {
         self.add_foreign_keys(&schema, &mut table).await?;
         self.names.update_table(self.txn, &schema, &table).await?;
         self.job.foreign_keys_wait = false;
-        self.job.stage = Stage::Validate;
+        self.job.stage = JobStage::Validate;
         Ok(())
     }
 

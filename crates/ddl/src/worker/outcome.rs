@@ -3,7 +3,7 @@
 use ilmenite_catalog::SchemaState;
 
 use crate::error::DdlError;
-use crate::job::Stage;
+use crate::job::JobStage;
 
 /// The reason why a step did not commit.
 #[derive(Debug)]
@@ -63,12 +63,12 @@ pub(super) type StepResult<T> = Result<T, StepError>;
 
 /// The change that a step's transaction makes to the job and the schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Action {
+pub(super) enum StepAction {
     Begin,
-    Advance(SchemaState, Stage),
+    Advance(SchemaState, JobStage),
     StartValidation,
     StartBuild,
-    Touch(Stage),
+    Touch(JobStage),
     StartFinish,
     /// Adds the foreign keys that were deferred until the indexes were built.
     AddForeignKeys,

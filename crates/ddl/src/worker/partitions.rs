@@ -3,7 +3,7 @@
 
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{
-    IndexInfo, LockMode, Meta, Name, NewDivision, SchemaState, TableInfo, Undone, doomed,
+    IndexInfo, LockMode, Meta, Name, NonUndoableJobs, RepartitionTarget, SchemaState, TableInfo, doomed,
 };
 use ilmenite_error::Error;
 use ilmenite_store::KeyRange;
@@ -11,7 +11,7 @@ use ilmenite_table::{greatest_auto_id, ranges_only_in};
 
 use super::step::Step;
 use crate::error::{DdlError, Result};
-use crate::job::{JobState, Rows, Stage};
+use crate::job::{JobStage, JobState, JobStore};
 use crate::schema::{change_partitions, check_exchange, divide, have_same_layout};
 use crate::statement::{PartitionChange, TableName};
 
@@ -46,7 +46,7 @@ impl Step<'_> {
             // The removed partitions' global index entries are deleted online, after the table is unlocked.
             self.job.gone_partitions = gone;
             self.job.state = JobState::Running;
-            self.job.stage = Stage::Dropping;
+            self.job.stage = JobStage::Dropping;
         }
         Ok(())
     }
@@ -71,7 +71,7 @@ impl Step<'_> {
         (self.job.schema_id, self.job.table_id) = (schema.id, table.id);
         let copy = self.job.locked_copy.take();
         if copy.is_none() && !have_same_layout(&table, &other) {
-            self.job.stage = Stage::Publish;
+            self.job.stage = JobStage::Publish;
             return self.plan_locked_copy(vec![table.id, other.id]).await;
         }
         // The data of dropped indexes may still await deletion, so neither table may reuse the other's index
@@ -119,7 +119,7 @@ impl Step<'_> {
         other.auto_inc_id = 0;
         // Jobs identify tables by id, and this id may have belonged to another table, so earlier jobs must
         // not be undone on it.
-        other.undone = Undone::all_before(self.job.id);
+        other.undone = NonUndoableJobs::all_before(self.job.id);
         // Older snapshots must not read either table, because each would show the other's rows.
         let now = now.0;
         (table.rows_since, other.rows_since) = (now, now);
@@ -162,7 +162,7 @@ impl Step<'_> {
             .await?;
         new.indexes.retain(|index| index.id > table.max_idx_id);
         table.max_idx_id = new.max_idx_id;
-        table.new_division = Some(Box::new(NewDivision {
+        table.new_division = Some(Box::new(RepartitionTarget {
             state: SchemaState::DeleteOnly,
             partition: new.partition,
             indexes: new.indexes,
@@ -171,14 +171,14 @@ impl Step<'_> {
         self.names.update_table(self.txn, &schema, &table).await?;
         self.job.copies_rows = true;
         self.job.schema_state = SchemaState::DeleteOnly;
-        self.job.stage = Stage::DeleteOnly;
+        self.job.stage = JobStage::DeleteOnly;
         Ok(())
     }
 
     /// Fails if any of `ranges` still awaits deletion. Removing partitioning reuses the table's original key
     /// range, whose old rows must be deleted before new rows are copied there.
     async fn check_cleared(&self, ranges: &[KeyRange]) -> Result<()> {
-        let rows = Rows::new(self.txn.store().clone());
+        let rows = JobStore::new(self.txn.store().clone());
         for stored in rows.delete_ranges().await? {
             let gone = &stored.value.range;
             let meets = |range: &KeyRange| gone.start < range.end && range.start < gone.end;

@@ -8,21 +8,21 @@ use ilmenite_error::Error;
 use ilmenite_store::Timestamp;
 
 use super::Worker;
-use super::outcome::{Action, StepResult};
+use super::outcome::{StepAction, StepResult};
 use super::step::Step;
 use crate::error::{DdlError, Result};
-use crate::job::{Job, Stage};
+use crate::job::{Job, JobStage};
 use crate::statement::JobWarning;
 
 impl Worker {
     /// Replaces `Publish` with `Postpone` if the job postpones publishing. Any other action is returned
     /// unchanged.
-    pub(super) async fn postponed(&self, job: &Job, action: Action) -> StepResult<Action> {
-        if action != Action::Publish || !job.postpones {
+    pub(super) async fn postponed(&self, job: &Job, action: StepAction) -> StepResult<StepAction> {
+        if action != StepAction::Publish || !job.postpones {
             return Ok(action);
         }
         self.release_holds(job, None).await?;
-        Ok(Action::Postpone)
+        Ok(StepAction::Postpone)
     }
 }
 
@@ -53,7 +53,7 @@ impl Step<'_> {
             }
         }
         self.names.update_table(self.txn, &schema, &table).await?;
-        self.job.stage = Stage::Postponed;
+        self.job.stage = JobStage::Postponed;
         self.job.snapshot = Timestamp::ZERO;
         // The client stops waiting. The job is detached from its session, so that session's table locks block
         // it like any others.

@@ -7,15 +7,15 @@ use ilmenite_store::{Transaction, TxnMode};
 use super::Worker;
 use super::data_loss::DataLoss;
 use super::estimate::{BuildEstimate, COUNTED_ON_REQUEST};
-use super::names::Names;
+use super::names::StepCatalog;
 use super::step::Step;
 use crate::error::Result;
-use crate::job::{Job, JobType, Stage};
+use crate::job::{Job, JobStage, JobType};
 use crate::statement::{JobRequest, JobWarning};
 
 /// The kind of work that a schema change requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Work {
+pub enum ChangeWorkKind {
     /// Only metadata changes.
     Schema,
     /// All rows are scanned for validation.
@@ -28,9 +28,9 @@ pub enum Work {
 
 /// The result of a schema change's dry run.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Preview {
+pub struct DdlPreview {
     pub kind: JobType,
-    pub work: Work,
+    pub work: ChangeWorkKind,
     /// The existing tables that the change involves.
     pub tables: Vec<TableId>,
     /// The minimum number of schema versions that the change creates. The job waits for all nodes after each
@@ -43,33 +43,33 @@ pub struct Preview {
 }
 
 impl Worker {
-    pub(crate) async fn preview(&self, request: &JobRequest) -> Result<Preview> {
+    pub(crate) async fn preview(&self, request: &JobRequest) -> Result<DdlPreview> {
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
         let (statement, settings) = (request.statement.clone(), &request.settings);
         let mut job = Job::new(0, statement, String::new(), settings, txn.start_ts());
         job.involve_relatives(&self.catalog.view());
-        let names = Names::new(&self.catalog, &job);
+        let names = StepCatalog::new(&self.catalog, &job);
         let mut step = Step::new(&mut txn, names, &mut job);
         step.begin().await?;
         let work = match step.job.stage {
-            _ if step.job.locked_copy.is_some() => Work::LockedCopy,
-            Stage::DeleteOnly => Work::Build,
-            _ if step.job.replaces() => Work::Build,
-            Stage::Validate => Work::Check,
-            _ => Work::Schema,
+            _ if step.job.locked_copy.is_some() => ChangeWorkKind::LockedCopy,
+            JobStage::DeleteOnly => ChangeWorkKind::Build,
+            _ if step.job.replaces() => ChangeWorkKind::Build,
+            JobStage::Validate => ChangeWorkKind::Check,
+            _ => ChangeWorkKind::Schema,
         };
         let table = match work {
-            Work::Schema | Work::LockedCopy => None,
+            ChangeWorkKind::Schema | ChangeWorkKind::LockedCopy => None,
             _ => Some(step.own_table().await?.1),
         };
         let mut schema_versions = match step.job.stage {
-            Stage::Finish | Stage::Dropping => 1,
+            JobStage::Finish | JobStage::Dropping => 1,
             // Delete-only, write-only, write-reorganization and public.
-            Stage::DeleteOnly => 4,
+            JobStage::DeleteOnly => 4,
             _ => 2,
         };
         schema_versions += u32::from(step.job.foreign_keys_wait);
-        while step.job.stage == Stage::Dropping {
+        while step.job.stage == JobStage::Dropping {
             step.drop_further().await?;
             schema_versions += 1;
         }
@@ -78,7 +78,7 @@ impl Worker {
             Some(name) => Vec::from_iter(view.table(&involved.schema, name)),
             None => Vec::from_iter(view.tables(&involved.schema)),
         });
-        let mut preview = Preview {
+        let mut preview = DdlPreview {
             kind: job.kind,
             work,
             tables: tables.map(|table| table.id).collect(),

@@ -50,20 +50,20 @@ const OTHER_WAY: f64 = 2.0;
 /// waited for their own writes, so only the smallest overhead among them is used.
 const MUCH_LARGER: f64 = 4.0;
 
-pub(super) type Steps = [f64; BUILD_STEPS.len()];
+pub(super) type StepSeconds = [f64; BUILD_STEPS.len()];
 
 /// The timings of recent builds, oldest first.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-pub(super) struct Rates {
-    builds: Vec<Build>,
+pub(super) struct BuildHistory {
+    builds: Vec<BuildRecord>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-struct Build {
+struct BuildRecord {
     through_storage: bool,
     /// The total modelled work, which serves as the build's size.
     work_seconds: f64,
-    step_seconds: Steps,
+    step_seconds: StepSeconds,
     beside_seconds: f64,
     /// The build's initial estimate, with the modelled times scaled to the actual row count. Records that
     /// store it under another field name used a different cost model and are ignored.
@@ -73,18 +73,18 @@ struct Build {
 
 /// A positive value observed in one build, with its weight in the average.
 #[derive(Clone, Copy)]
-struct Told {
+struct WeightedValue {
     value: f64,
     weight: f64,
 }
 
 /// Returns the weighted, trimmed geometric mean, or `None` if the total weight is 0.
-fn middle(mut told: Vec<Told>) -> Option<f64> {
+fn middle(mut told: Vec<WeightedValue>) -> Option<f64> {
     told.sort_by(|a, b| a.value.total_cmp(&b.value));
     let all: f64 = told.iter().map(|told| told.weight).sum();
     let (from, to) = (all * LEFT_OUT, all * (1.0 - LEFT_OUT));
     let (mut before, mut logs) = (0.0_f64, 0.0_f64);
-    for Told { value, weight } in told {
+    for WeightedValue { value, weight } in told {
         let within = (before + weight).min(to) - before.max(from);
         logs += within.max(0.0) * value.ln();
         before += weight;
@@ -94,9 +94,9 @@ fn middle(mut told: Vec<Told>) -> Option<f64> {
 
 /// Returns the ratio of measured to modelled work time. Work shorter than `TELLING_SECONDS` is padded with
 /// time that is assumed to match the model, and gets a lower weight.
-fn rate(worked_seconds: f64, supposed_seconds: f64) -> Told {
+fn rate(worked_seconds: f64, supposed_seconds: f64) -> WeightedValue {
     let lacking = (TELLING_SECONDS - supposed_seconds).max(0.0);
-    Told {
+    WeightedValue {
         value: (worked_seconds + lacking) / (supposed_seconds + lacking),
         weight: supposed_seconds / (supposed_seconds + lacking),
     }
@@ -120,22 +120,24 @@ fn has_runs(cost: &BuildCost) -> bool {
     !is_sorted_in_memory(cost) && !cost.is_shuffled
 }
 
-impl Rates {
-    pub(super) async fn read(store: &StoreRef) -> Result<Rates> {
+impl BuildHistory {
+    pub(super) async fn read(store: &StoreRef) -> Result<BuildHistory> {
         let row = rows::read(store, Bytes::from_static(KEY)).await?;
         Ok(row.map(|row| row.value).unwrap_or_default())
     }
 
     /// Adds the job's build to the history if it ran without interruption.
     pub(super) async fn learn(store: &StoreRef, options: CommitOptions, job: &Job) -> Result<()> {
-        let Some(build) = Build::of(job) else {
+        let Some(build) = BuildRecord::of(job) else {
             return Ok(());
         };
         run_txn(store, options, |txn| {
             let build = build.clone();
             Box::pin(async move {
                 let known = txn.get(KEY).await?;
-                let known = known.map(|raw| rows::decode::<Rates>(KEY, &raw)).transpose();
+                let known = known
+                    .map(|raw| rows::decode::<BuildHistory>(KEY, &raw))
+                    .transpose();
                 let mut rates = known?.unwrap_or_default();
                 rates.add(build);
                 txn.put(KEY, encode(&rates)?, Check::Unchanged)?;
@@ -145,7 +147,7 @@ impl Rates {
         .await
     }
 
-    fn add(&mut self, build: Build) {
+    fn add(&mut self, build: BuildRecord) {
         self.builds.push(build);
         let too_many = self.builds.len().saturating_sub(MAX_BUILDS);
         self.builds.drain(..too_many);
@@ -158,7 +160,7 @@ impl Rates {
 
     /// Returns the comparable builds, newest first. For builds that write no sorted runs, it does not matter
     /// whether object storage is configured.
-    fn of_kind(&self, through_storage: bool, with_runs: bool) -> impl Iterator<Item = &Build> + Clone {
+    fn of_kind(&self, through_storage: bool, with_runs: bool) -> impl Iterator<Item = &BuildRecord> + Clone {
         let builds = self.builds.iter().rev();
         let builds = builds.filter(|build| work_seconds(&build.reckoned) > 0.0);
         builds.filter(move |build| {
@@ -168,23 +170,25 @@ impl Rates {
 
     /// Predicts the work time of each step and the total overhead, in seconds. Returns `None` if no
     /// comparable build has been recorded.
-    pub(super) fn predict(&self, through_storage: bool, cost: &BuildCost) -> Option<(Steps, f64)> {
+    pub(super) fn predict(&self, through_storage: bool, cost: &BuildCost) -> Option<(StepSeconds, f64)> {
         let builds = self.of_kind(through_storage, has_runs(cost));
         if work_seconds(cost) <= 0.0 {
             let beside = builds.map(|build| build.beside_seconds);
-            return Some((Steps::default(), beside.min_by(f64::total_cmp)?));
+            return Some((StepSeconds::default(), beside.min_by(f64::total_cmp)?));
         }
         let (mut waits, mut rates) = (Vec::new(), BUILD_STEPS.map(|_| Vec::new()));
-        let is_larger = |build: &Build| build.times_as_large(cost) > MUCH_LARGER;
+        let is_larger = |build: &BuildRecord| build.times_as_large(cost) > MUCH_LARGER;
         let larger = builds.clone().filter(|build| is_larger(build));
-        let of_larger = larger.map(Build::idle_waits_seconds).fold(f64::MAX, f64::min);
+        let of_larger = larger
+            .map(BuildRecord::idle_waits_seconds)
+            .fold(f64::MAX, f64::min);
         for (age, build) in builds.enumerate() {
             let weight = WEIGHT_BY_AGE.powi(age as i32) * build.likeness(cost);
             let value = match is_larger(build) {
                 true => of_larger,
                 false => build.idle_waits_seconds(),
             };
-            waits.push(Told { value, weight });
+            waits.push(WeightedValue { value, weight });
             for (of_step, mut told) in rates.iter_mut().zip(build.rates()) {
                 told.weight *= weight;
                 of_step.push(told);
@@ -198,9 +202,9 @@ impl Rates {
     }
 }
 
-impl Build {
+impl BuildRecord {
     /// Extracts the timings of a finished job, or returns `None` if they are useless for predictions.
-    fn of(job: &Job) -> Option<Build> {
+    fn of(job: &Job) -> Option<BuildRecord> {
         let (mut reckoned, taken) = job.estimated.zip(job.taken)?;
         let seconds: f64 = taken.step_seconds.iter().sum();
         // A build with a write speed limit measures only that limit, even if the limit was removed later.
@@ -212,7 +216,7 @@ impl Build {
         // Scales the modelled times from the estimated row count to the actual one.
         let grown = taken.rows.max(1) as f64 / reckoned.rows.max(1) as f64;
         reckoned.supposed_seconds = reckoned.supposed_seconds.map(|supposed| supposed * grown);
-        Some(Build {
+        Some(BuildRecord {
             through_storage: job.reorg.use_cloud_storage,
             work_seconds: work_seconds(&reckoned),
             step_seconds: taken.step_seconds,
@@ -245,17 +249,17 @@ impl Build {
     /// Returns the ratio of measured to modelled time for each step, since some steps are disk-bound and
     /// others CPU-bound. The whole build's ratio is used for a step that did not run, and for all steps if
     /// the build ran different steps than predicted.
-    fn rates(&self) -> [Told; BUILD_STEPS.len()] {
+    fn rates(&self) -> [WeightedValue; BUILD_STEPS.len()] {
         let (taken, supposed) = (self.step_seconds, self.reckoned.supposed_seconds);
         let writing = match taken[INGEST_STEP] > 0.0 {
             true => INGEST_STEP,
             false => READ_STEP,
         };
-        let worked: Steps = std::array::from_fn(|at| {
+        let worked: StepSeconds = std::array::from_fn(|at| {
             let waits = if at == writing { WRITING_WAITS } else { STEP_WAITS };
             (taken[at] - waits * self.beside_seconds).max(taken[at] * LEAST_WORKED_SHARE)
         });
-        let were_there = |steps: Steps| steps.map(|seconds| seconds > 0.0);
+        let were_there = |steps: StepSeconds| steps.map(|seconds| seconds > 0.0);
         let was_foreseen = were_there(taken) == were_there(supposed);
         let mut of_all = rate(worked.iter().sum(), self.work_seconds);
         of_all.weight *= WEIGHT_OF_ALL;
@@ -279,10 +283,10 @@ impl Build {
 mod tests {
     use super::*;
 
-    const BY_RUNS: Steps = [2.0, 0.0, 1.0, 0.0, 1.0];
-    const IN_MEMORY: Steps = [3.0, 0.0, 0.0, 0.0, 1.0];
+    const BY_RUNS: StepSeconds = [2.0, 0.0, 1.0, 0.0, 1.0];
+    const IN_MEMORY: StepSeconds = [3.0, 0.0, 0.0, 0.0, 1.0];
 
-    fn cost(steps: Steps, size: f64) -> BuildCost {
+    fn cost(steps: StepSeconds, size: f64) -> BuildCost {
         BuildCost {
             entries: 1,
             bytes: 40,
@@ -293,8 +297,8 @@ mod tests {
     }
 
     /// Returns a build that took `rate` times its modelled time and had no overhead.
-    fn build(reckoned: BuildCost, rate: f64) -> Build {
-        Build {
+    fn build(reckoned: BuildCost, rate: f64) -> BuildRecord {
+        BuildRecord {
             through_storage: false,
             work_seconds: work_seconds(&reckoned),
             step_seconds: reckoned.supposed_seconds.map(|seconds| seconds * rate),
@@ -303,21 +307,21 @@ mod tests {
         }
     }
 
-    fn millis(rates: &Rates, through_storage: bool, cost: BuildCost) -> Option<[u64; 5]> {
+    fn millis(rates: &BuildHistory, through_storage: bool, cost: BuildCost) -> Option<[u64; 5]> {
         let (steps, _) = rates.predict(through_storage, &cost)?;
         Some(steps.map(|seconds| (seconds * 1000.0).round() as u64))
     }
 
     #[test]
     fn each_step_is_predicted_from_the_same_step_of_comparable_builds() {
-        let mut rates = Rates::default();
+        let mut rates = BuildHistory::default();
         assert_eq!(
             millis(&rates, false, cost(BY_RUNS, 1.0)),
             None,
             "nothing is made up"
         );
         let step_seconds = [2.0, 0.0, 5.0, 0.0, 1.0];
-        rates.add(Build {
+        rates.add(BuildRecord {
             step_seconds,
             ..build(cost(BY_RUNS, 1.0), 1.0)
         });
@@ -342,7 +346,7 @@ mod tests {
 
     /// Returns an in-memory build whose work matched the model, and whose job had `beside_seconds` of
     /// overhead outside its steps.
-    fn waiting(size: f64, beside_seconds: f64) -> Build {
+    fn waiting(size: f64, beside_seconds: f64) -> BuildRecord {
         let mut build = build(cost(IN_MEMORY, size), 1.0);
         build.step_seconds[0] += WRITING_WAITS * beside_seconds;
         build.step_seconds[4] += STEP_WAITS * beside_seconds;
@@ -350,8 +354,8 @@ mod tests {
         build
     }
 
-    fn whole_millis(builds: Vec<Build>, size: f64) -> u64 {
-        let rates = Rates { builds };
+    fn whole_millis(builds: Vec<BuildRecord>, size: f64) -> u64 {
+        let rates = BuildHistory { builds };
         let (steps, waits) = rates.predict(false, &cost(IN_MEMORY, size)).unwrap();
         ((steps.iter().sum::<f64>() + waits) * 1000.0).round() as u64
     }
@@ -391,7 +395,7 @@ mod tests {
             BuildCost { share: 0.25, ..usual },
         ] {
             let builds = vec![build(usual, 1.0), build(other, 2.0)];
-            let rates = Rates { builds };
+            let rates = BuildHistory { builds };
             let rate = |of: BuildCost| rates.predict(false, &of).unwrap().0[0] / of.supposed_seconds[0];
             assert!(rate(usual) < 1.1 && rate(other) > 1.8, "{other:?}");
         }
@@ -402,7 +406,7 @@ mod tests {
         let row = r#"{"builds": [{"through_storage": false, "work_seconds": 1.0,
             "step_seconds": [1.0, 0.0, 0.0, 0.0, 1.0], "beside_seconds": 0.1,
             "reckoned": {"supposed_seconds": [1.0, 0.0, 0.0, 0.0, 1.0], "share": 1.0}}]}"#;
-        let rates: Rates = serde_json::from_str(row).unwrap();
+        let rates: BuildHistory = serde_json::from_str(row).unwrap();
         assert_eq!(rates.predict(false, &cost(IN_MEMORY, 1.0)), None);
     }
 }

@@ -9,7 +9,7 @@ use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
 use ilmenite_task::Task;
 
 use super::Worker;
-use crate::backfill::StorageAt;
+use crate::backfill::StorageLocation;
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
 use crate::job::{delete_range_job, hold_job};
@@ -121,7 +121,10 @@ impl Worker {
         let now_ms = self.store.timestamp().await?.millis();
         for stored in sweeps.iter().filter(|s| s.value.next_look_ms <= now_ms) {
             let (task, looks) = (stored.value.task_id, stored.value.looks);
-            let swept = match self.backfill.open_storage(StorageAt::Uri(&stored.value.uri)) {
+            let swept = match self
+                .backfill
+                .open_storage(StorageLocation::Uri(&stored.value.uri))
+            {
                 Ok(storage) => self.backfill.delete_objects(&storage, task).await,
                 Err(error) => Err(error),
             };

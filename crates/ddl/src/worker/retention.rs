@@ -21,7 +21,7 @@ const SHORTAGE_GRACE: Duration = Duration::from_secs(30);
 
 /// A dropped table or index that is retained for an undo and occupies disk space.
 #[derive(Debug, Clone, PartialEq)]
-struct Retained {
+struct RetainedObject {
     until_ms: u64,
     bytes: u64,
     table: TableId,
@@ -32,7 +32,7 @@ struct Retained {
 
 /// Returns the oldest objects that together free `shortfall` bytes. Returns none if all of them together do not, because
 /// releasing them would lose data without making the store writable.
-fn to_release(mut retained: Vec<Retained>, shortfall: u64) -> Vec<Retained> {
+fn to_release(mut retained: Vec<RetainedObject>, shortfall: u64) -> Vec<RetainedObject> {
     retained.retain(|one| one.bytes > 0);
     retained.sort_by_key(|one| (one.until_ms, one.table));
     let mut freed = 0;
@@ -126,7 +126,7 @@ impl Worker {
     }
 
     /// Chooses the retained objects to release early because the disk is full, and logs a warning for each.
-    async fn released_for_space(&self, short_since: &mut Option<Instant>) -> Result<Vec<Retained>> {
+    async fn released_for_space(&self, short_since: &mut Option<Instant>) -> Result<Vec<RetainedObject>> {
         let shortfall = self.store.disk_shortfall();
         if shortfall == 0 {
             *short_since = None;
@@ -148,11 +148,11 @@ impl Worker {
         Ok(released)
     }
 
-    async fn retained(&self) -> Result<Vec<Retained>> {
+    async fn retained(&self) -> Result<Vec<RetainedObject>> {
         let mut all = Vec::new();
         for dropped in self.rows.dropped_tables().await? {
             let dropped = dropped.value;
-            all.push(Retained {
+            all.push(RetainedObject {
                 until_ms: dropped.until_ms,
                 bytes: self.bytes_in(whole_tables(dropped.table.ids_in_keys())).await?,
                 table: dropped.table.id,
@@ -167,7 +167,7 @@ impl Worker {
                     let (start, end) = index_range(id, kept.index.id);
                     KeyRange::new(start, end)
                 };
-                all.push(Retained {
+                all.push(RetainedObject {
                     until_ms: kept.until_ms,
                     bytes: self
                         .bytes_in(table.ids_of_index(&kept.index).into_iter().map(range).collect())
@@ -196,7 +196,7 @@ impl Worker {
 #[test]
 fn the_oldest_objects_that_suffice_are_released() {
     let released = |sizes: &[u64], shortfall| -> Vec<TableId> {
-        let retained = sizes.iter().enumerate().rev().map(|(at, bytes)| Retained {
+        let retained = sizes.iter().enumerate().rev().map(|(at, bytes)| RetainedObject {
             until_ms: at as u64,
             bytes: *bytes,
             table: at as TableId,

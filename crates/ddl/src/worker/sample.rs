@@ -5,7 +5,7 @@ use ilmenite_catalog::{IndexId, IndexInfo, TableInfo};
 use ilmenite_codec::key::{decode_record_handle, decode_table_id, record_range};
 use ilmenite_sort::after_key;
 use ilmenite_store::{KeyRange, KvBatch, Region, ScanOptions, Timestamp};
-use ilmenite_table::{Copier, Extension, IndexCodec};
+use ilmenite_table::{IndexCodec, RepartitionCopier, RowExtender};
 
 use super::Worker;
 use crate::error::{DdlError, Result};
@@ -26,7 +26,7 @@ const OVERCOUNT: u64 = 4;
 
 /// The source of a table's row count.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub enum RowsKnown {
+pub enum RowCountSource {
     Counted,
     /// The count comes from statistics. The value is its possible relative error, caused by writes since they
     /// were collected.
@@ -43,7 +43,7 @@ impl Worker {
         table: &TableInfo,
         regions: &[&Region],
         countable: u64,
-    ) -> Result<(u64, RowsKnown)> {
+    ) -> Result<(u64, RowCountSource)> {
         let stored: u64 = regions.iter().map(|region| region.approximate_keys).sum();
         let known = ilmenite_stats::read(&self.store, &[table.id])
             .await?
@@ -54,12 +54,12 @@ impl Worker {
                 let drift = stored.abs_diff(known.stored_rows) as f64 / known.stored_rows as f64;
                 (
                     known.rows_now(stored as f64) as u64,
-                    RowsKnown::ByStatistics(drift),
+                    RowCountSource::ByStatistics(drift),
                 )
             }
-            None => (stored, RowsKnown::ByStore),
+            None => (stored, RowCountSource::ByStore),
         };
-        let is_believed = matches!(known, RowsKnown::ByStatistics(drift) if drift <= MAX_DRIFT);
+        let is_believed = matches!(known, RowCountSource::ByStatistics(drift) if drift <= MAX_DRIFT);
         if is_believed || rows > OVERCOUNT * countable {
             return Ok((rows, known));
         }
@@ -80,11 +80,11 @@ impl Worker {
                 tokio::task::yield_now().await;
             }
         }
-        Ok((counted, RowsKnown::Counted))
+        Ok((counted, RowCountSource::Counted))
     }
 
     /// Fills the sample from the regions. Returns `true` if the sample contains the whole table.
-    pub(super) async fn fill(&self, sample: &mut Sample, regions: &[&Region]) -> Result<bool> {
+    pub(super) async fn fill(&self, sample: &mut TableSample, regions: &[&Region]) -> Result<bool> {
         let ts = self.store.timestamp().await?;
         let stored: u64 = regions.iter().map(|region| region.approximate_keys).sum();
         if stored <= SAMPLE_ROWS {
@@ -129,7 +129,7 @@ impl Worker {
     /// Adds up to `limit` rows of the range to the sample. Returns the number of rows and the last row's key.
     async fn read(
         &self,
-        sample: &mut Sample,
+        sample: &mut TableSample,
         range: KeyRange,
         ts: Timestamp,
         limit: usize,
@@ -179,25 +179,25 @@ fn spread(range: &KeyRange, places: u64) -> Vec<Bytes> {
 
 /// The index entries generated from a sample of rows. `entries` has one element per index, followed by one
 /// for the row copies if the job copies rows.
-pub(super) struct Sample {
-    extension: Extension,
+pub(super) struct TableSample {
+    extension: RowExtender,
     codecs: Vec<IndexCodec>,
-    copier: Option<Copier>,
+    copier: Option<RepartitionCopier>,
     pub rows: u64,
     pub row_bytes: u64,
-    pub entries: Vec<Entries>,
+    pub entries: Vec<SampledEntries>,
 }
 
 /// The sampled entries of one index.
 #[derive(Default, Clone)]
-pub(super) struct Entries {
+pub(super) struct SampledEntries {
     pub keys: Vec<(Vec<u8>, Vec<u8>)>,
     pub bytes: u64,
     /// The cumulative row count and byte count after each batch.
     marks: Vec<(u64, u64)>,
 }
 
-impl Entries {
+impl SampledEntries {
     fn add(&mut self, key: &[u8], value: &[u8]) {
         self.keys.push((key.to_vec(), value.to_vec()));
         self.bytes += (key.len() + value.len()) as u64;
@@ -229,24 +229,24 @@ impl Entries {
     }
 }
 
-impl Sample {
+impl TableSample {
     pub(super) fn new(table: &TableInfo, indexes: &[&IndexInfo]) -> Result<Self> {
-        Sample::with(table, indexes, Copier::of(table)?)
+        TableSample::with(table, indexes, RepartitionCopier::of(table)?)
     }
 
     /// Creates an empty sample that collects whole rows with all their index entries, as an import writes
     /// them.
     pub(super) fn filling(table: &TableInfo) -> Result<Self> {
-        Sample::with(table, &[], Some(Copier::filling(table)?))
+        TableSample::with(table, &[], Some(RepartitionCopier::filling(table)?))
     }
 
-    fn with(table: &TableInfo, indexes: &[&IndexInfo], copier: Option<Copier>) -> Result<Self> {
+    fn with(table: &TableInfo, indexes: &[&IndexInfo], copier: Option<RepartitionCopier>) -> Result<Self> {
         let ids: Vec<IndexId> = indexes.iter().map(|index| index.id).collect();
         let codecs = indexes.iter().map(|index| IndexCodec::new(table, index));
-        Ok(Sample {
-            extension: Extension::for_indexes(table, &ids)?,
+        Ok(TableSample {
+            extension: RowExtender::for_indexes(table, &ids)?,
             codecs: codecs.collect::<std::result::Result<_, _>>()?,
-            entries: vec![Entries::default(); indexes.len() + usize::from(copier.is_some())],
+            entries: vec![SampledEntries::default(); indexes.len() + usize::from(copier.is_some())],
             copier,
             rows: 0,
             row_bytes: 0,
@@ -299,9 +299,9 @@ mod tests {
     fn sampling_error_is_computed_from_the_variance_between_batches() {
         let error = |marks: &[(u64, u64)]| {
             let marks = marks.to_vec();
-            Entries {
+            SampledEntries {
                 marks,
-                ..Entries::default()
+                ..SampledEntries::default()
             }
             .error()
         };

@@ -5,10 +5,10 @@
 use ilmenite_catalog::{Meta, Name, SchemaInfo, SchemaState, SchemaVersion, TableId, TableInfo};
 use ilmenite_store::{KeyRange, Timestamp, Transaction};
 
-use super::names::Names;
+use super::names::StepCatalog;
 use super::objects::{TEMPORARY, check_kind, unknown_table};
 use crate::error::{DdlError, Result};
-use crate::job::{Job, JobState, Stage};
+use crate::job::{Job, JobStage, JobState};
 use crate::schema::{
     check_database_name, check_table_name, copy_table, drop_step, rollback_alter, rollback_step,
 };
@@ -17,12 +17,12 @@ use crate::statement::{DdlStatement, JobWarning, NewDatabase, PartitionChange, T
 /// A job step in progress, with its transaction.
 pub(super) struct Step<'a> {
     pub txn: &'a mut Transaction,
-    pub names: Names,
+    pub names: StepCatalog,
     pub job: &'a mut Job,
 }
 
 impl<'a> Step<'a> {
-    pub(super) fn new(txn: &'a mut Transaction, names: Names, job: &'a mut Job) -> Self {
+    pub(super) fn new(txn: &'a mut Transaction, names: StepCatalog, job: &'a mut Job) -> Self {
         Step { txn, names, job }
     }
 
@@ -159,7 +159,7 @@ impl<'a> Step<'a> {
     pub(super) fn done(&mut self, state: SchemaState) {
         self.job.schema_state = state;
         self.job.state = JobState::Done;
-        self.job.stage = Stage::Finish;
+        self.job.stage = JobStage::Finish;
     }
 
     /// Returns `error`, unless `lenient` is set for `IF [NOT] EXISTS`. In that case the error becomes a note,
@@ -276,7 +276,7 @@ impl<'a> Step<'a> {
     pub(super) async fn advance_indexes(
         &mut self,
         state: SchemaState,
-        stage: Stage,
+        stage: JobStage,
     ) -> Result<(SchemaInfo, TableInfo)> {
         let (schema, mut table) = self.own_table().await?;
         for index in &mut table.indexes {
@@ -295,7 +295,7 @@ impl<'a> Step<'a> {
 
     /// Writes a new version of the table with an unchanged definition, as a barrier. Once the job has waited
     /// for this version, every earlier transaction on the table has ended.
-    pub(super) async fn touch_table(&mut self, stage: Stage) -> Result<()> {
+    pub(super) async fn touch_table(&mut self, stage: JobStage) -> Result<()> {
         let (schema, table) = self.own_table().await?;
         self.names.update_table(self.txn, &schema, &table).await?;
         self.job.stage = stage;
@@ -418,7 +418,7 @@ impl<'a> Step<'a> {
         self.update_ties(&schema, &before, &mut table).await?;
         self.names.update_table(self.txn, &schema, &table).await?;
         self.job.state = JobState::RollingBack;
-        self.job.stage = Stage::RollingBack;
+        self.job.stage = JobStage::RollingBack;
         self.job.schema_state = SchemaState::DeleteOnly;
         Ok(())
     }
@@ -432,7 +432,7 @@ impl<'a> Step<'a> {
             self.names.update_table(self.txn, &schema, &table).await?;
         }
         self.job.state = JobState::RollingBack;
-        self.job.stage = Stage::RollingBack;
+        self.job.stage = JobStage::RollingBack;
         self.job.schema_state = reached.unwrap_or(SchemaState::None);
         if self.job.schema_state == SchemaState::None {
             self.end_rollback(&table)?;
@@ -447,7 +447,7 @@ impl<'a> Step<'a> {
         if self.job.statement.imports() {
             return self.give_up_import().await;
         }
-        if self.job.stage == Stage::Locked {
+        if self.job.stage == JobStage::Locked {
             // The job has only taken locks and has changed nothing.
             return self.end_rollback(None);
         }
@@ -478,7 +478,7 @@ impl<'a> Step<'a> {
         }
         self.job.schema_state = SchemaState::None;
         self.job.state = JobState::RollbackDone;
-        self.job.stage = Stage::Finish;
+        self.job.stage = JobStage::Finish;
         Ok(())
     }
 }

@@ -5,7 +5,7 @@ use ilmenite_task::{Subtask, Task};
 
 use super::Worker;
 use super::outcome::StepResult;
-use super::rates::Rates;
+use super::rates::BuildHistory;
 use crate::backfill::meta::{
     BuildMeta, COPIES, FINISH_KIND, IngestOutput, MERGE_STEP, MergeOutput, READ_STEP, ReadOutput,
 };
@@ -82,7 +82,7 @@ impl Worker {
     /// Records a finished job's timings for the estimates of later builds. Errors are only logged and do not
     /// fail the job.
     pub(super) async fn learn(&self, job: &Job) {
-        let learned = async { Rates::learn(&self.store, self.catalog.commit_options()?, job).await };
+        let learned = async { BuildHistory::learn(&self.store, self.catalog.commit_options()?, job).await };
         if let Err(error) = learned.await {
             tracing::info!(job = job.id, %error, "failed to record the build's timings; estimates of later builds will not use them");
         }

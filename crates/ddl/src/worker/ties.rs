@@ -2,7 +2,8 @@
 //! in one transaction and one schema version, so no node ever sees only one side of a link.
 
 use ilmenite_catalog::{
-    ColumnInfo, ForeignKey, IndexInfo, Name, Referral, SchemaInfo, SchemaState, TableId, TableInfo,
+    ColumnInfo, ForeignKey, ForeignKeyBackReference, IndexInfo, Name, SchemaInfo, SchemaState, TableId,
+    TableInfo,
 };
 
 use super::step::Step;
@@ -11,7 +12,7 @@ use crate::schema::{own_path, rename_constraints, tie};
 use crate::statement::TableName;
 
 /// A table, with its database, that is related by a foreign key to the table that the step changes.
-type Relative = (SchemaInfo, TableInfo);
+type RelatedTable = (SchemaInfo, TableInfo);
 
 impl Step<'_> {
     /// Returns whether a table that is about to be created references other tables. Transactions that delete
@@ -73,7 +74,7 @@ impl Step<'_> {
         key: &ForeignKey,
         before: &TableInfo,
         table: &TableInfo,
-        relatives: &mut Vec<Relative>,
+        relatives: &mut Vec<RelatedTable>,
     ) -> Result<Option<TableId>> {
         if key.ref_schema.lower == schema.name.lower && key.ref_table.lower == table.name.lower {
             return Ok(Some(table.id));
@@ -128,7 +129,7 @@ impl Step<'_> {
 
     /// Fails if a table that is not being dropped references one of the tables in `going`, unless
     /// `foreign_key_checks` is off.
-    pub(super) async fn check_unreferenced(&mut self, going: &[Relative]) -> Result<()> {
+    pub(super) async fn check_unreferenced(&mut self, going: &[RelatedTable]) -> Result<()> {
         if self.job.loose_foreign_keys {
             return Ok(());
         }
@@ -238,8 +239,8 @@ impl Step<'_> {
         schema: &SchemaInfo,
         before: &TableInfo,
         table: &mut TableInfo,
-    ) -> Result<Vec<Relative>> {
-        let mut relatives: Vec<Relative> = Vec::new();
+    ) -> Result<Vec<RelatedTable>> {
+        let mut relatives: Vec<RelatedTable> = Vec::new();
         if table.foreign_keys.is_empty() && before.foreign_keys.is_empty() {
             return Ok(relatives);
         }
@@ -258,7 +259,7 @@ impl Step<'_> {
         let id = table.id;
         for key in &before.foreign_keys.own {
             if table.foreign_keys.by_id(key.id).is_none() {
-                let gone = |r: &Referral| r.child.table == id && r.foreign_key == key.id;
+                let gone = |r: &ForeignKeyBackReference| r.child.table == id && r.foreign_key == key.id;
                 let others = relatives.iter_mut().map(|(_, relative)| relative);
                 for relative in others.chain([&mut *table]) {
                     relative.foreign_keys.referred_by.retain(|r| !gone(r));
@@ -287,8 +288,9 @@ impl Step<'_> {
                 Some((_, parent)) => &mut parent.foreign_keys.referred_by,
                 None => &mut table.foreign_keys.referred_by,
             };
-            let same =
-                |r: &Referral| r.child.table == referral.child.table && r.foreign_key == referral.foreign_key;
+            let same = |r: &ForeignKeyBackReference| {
+                r.child.table == referral.child.table && r.foreign_key == referral.foreign_key
+            };
             match referred_by.iter_mut().find(|r| same(r)) {
                 Some(known) => *known = referral,
                 None => referred_by.push(referral),

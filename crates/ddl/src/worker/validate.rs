@@ -2,14 +2,14 @@
 
 use ilmenite_catalog::{OwnerTerm, TableInfo};
 use ilmenite_store::Transaction;
-use ilmenite_store::rows::Stored;
+use ilmenite_store::rows::StoredMetadataRow;
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
-use super::outcome::{Action, StepResult};
+use super::outcome::{StepAction, StepResult};
 use crate::backfill::meta::{BuildMeta, parse};
-use crate::job::{Job, Stage};
-use crate::statement::Verify;
+use crate::job::{Job, JobStage};
+use crate::statement::VerifyLevel;
 use crate::validate::{VALIDATE_KIND, ValidateOutput};
 
 impl Worker {
@@ -19,7 +19,7 @@ impl Worker {
         job: &mut Job,
         table: TableInfo,
     ) -> StepResult<()> {
-        job.stage = Stage::Validating;
+        job.stage = JobStage::Validating;
         self.submit(txn, job, table, job.validate_key(), VALIDATE_KIND, None)
             .await
     }
@@ -27,22 +27,22 @@ impl Worker {
     /// Waits for the validation task and returns the job's next action.
     pub(super) async fn watch_validation(
         &self,
-        stored: &Stored<Job>,
+        stored: &StoredMetadataRow<Job>,
         next: &mut Job,
         term: &OwnerTerm,
         interrupt: &CancellationToken,
-    ) -> StepResult<Action> {
+    ) -> StepResult<StepAction> {
         let key = stored.value.validate_key();
         let Some(task) = self.watch_task(next, &key, term, interrupt).await? else {
-            return Ok(Action::JobOnly);
+            return Ok(StepAction::JobOnly);
         };
         let outputs: Vec<ValidateOutput> = self.outputs(&task, 0).await?;
         next.row_count = outputs.iter().map(|output| output.rows).sum();
         let meta: BuildMeta = parse(&task.meta)?;
         let has_rewritten = !meta.only_foreign_keys && ilmenite_table::rewrites_rows(&meta.table);
-        Ok(match has_rewritten && meta.verify == Verify::Full {
-            true => Action::StartFinish,
-            false => Action::Publish,
+        Ok(match has_rewritten && meta.verify == VerifyLevel::Full {
+            true => StepAction::StartFinish,
+            false => StepAction::Publish,
         })
     }
 }

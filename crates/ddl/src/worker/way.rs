@@ -1,12 +1,12 @@
 //! The cost model that predicts a build's duration from its sort strategy and the available workers.
 
-use ilmenite_sort::Forecast;
+use ilmenite_sort::SortCostEstimate;
 
-use super::rates::{Rates, Steps};
+use super::rates::{BuildHistory, StepSeconds};
 use crate::backfill::meta::{INGEST_STEP, READ_STEP};
-use crate::backfill::shuffle::Sorter;
+use crate::backfill::shuffle::ShuffleNode;
 use crate::job::BuildCost;
-use crate::statement::Verify;
+use crate::statement::VerifyLevel;
 
 /// The CPU time to scan one row, in nanoseconds. Rows are scanned for the build and again for verification.
 /// The constants in this file were measured on one machine, and except for tiny builds only their ratios
@@ -33,32 +33,37 @@ const RECONCILED_SHARE: f64 = 0.1;
 const LEAST_SHARE: f64 = 0.15;
 
 /// The nodes and threads available to a job.
-pub(super) struct Workers {
+pub(super) struct AvailableWorkers {
     pub nodes: u32,
     pub slots: u32,
     pub threads: u32,
     /// The highest thread count of any single node.
     pub threads_of_one: u32,
-    pub sorters: Vec<Sorter>,
+    pub sorters: Vec<ShuffleNode>,
 }
 
 /// The predicted execution strategy of a build.
-pub(super) struct Way {
+pub(super) struct BuildStrategy {
     /// The number of read-index subtasks. `ranges` is the number of write&ingest subtasks.
     pub reads: u64,
     pub ranges: u64,
     pub made_bytes: u64,
-    pub sorted: Forecast,
+    pub sorted: SortCostEstimate,
     pub through_storage: bool,
     pub is_shuffled: bool,
     pub is_unique: bool,
-    pub verify: Verify,
+    pub verify: VerifyLevel,
 }
 
-impl Way {
+impl BuildStrategy {
     /// Fills in the predicted times of `cost`. Returns the number of earlier builds on which the prediction
     /// is based.
-    pub(super) fn foretell(&self, cost: &mut BuildCost, workers: &Workers, rates: &Rates) -> usize {
+    pub(super) fn foretell(
+        &self,
+        cost: &mut BuildCost,
+        workers: &AvailableWorkers,
+        rates: &BuildHistory,
+    ) -> usize {
         cost.writing_nodes = u64::from(workers.nodes).min(self.writers()) as u32;
         cost.free_seconds = self.work_seconds(cost, workers);
         cost.supposed_seconds = self.by_steps(cost.free_seconds);
@@ -89,8 +94,8 @@ impl Way {
         self.sorted.objects == 0 && !self.is_shuffled
     }
 
-    fn by_steps(&self, work_seconds: Steps) -> Steps {
-        let mut steps = Steps::default();
+    fn by_steps(&self, work_seconds: StepSeconds) -> StepSeconds {
+        let mut steps = StepSeconds::default();
         for (work, seconds) in work_seconds.into_iter().enumerate() {
             steps[self.step_of(work)] += seconds;
         }
@@ -107,7 +112,7 @@ impl Way {
 
     /// Returns the modelled time of each step, like `BuildCost::supposed_seconds`, except that ingestion is
     /// always attributed to write&ingest.
-    fn work_seconds(&self, cost: &BuildCost, workers: &Workers) -> Steps {
+    fn work_seconds(&self, cost: &BuildCost, workers: &AvailableWorkers) -> StepSeconds {
         let read = cost.rows as f64 * ROW_NANOS + cost.row_bytes as f64 * ROW_BYTE_NANOS;
         let of_entries = |(each, byte): (f64, f64)| cost.entries as f64 * each + cost.bytes as f64 * byte;
         let packed_bytes = match self.through_storage && self.sorted.objects > 0 {
@@ -141,14 +146,14 @@ impl Way {
             false => 0.0,
         };
         let verifying = match self.verify {
-            Verify::Full => seconds(read + of_entries(VERIFIED_NANOS), at_once(self.reads)),
-            Verify::Sort | Verify::Off => 0.0,
+            VerifyLevel::Full => seconds(read + of_entries(VERIFIED_NANOS), at_once(self.reads)),
+            VerifyLevel::Sort | VerifyLevel::Off => 0.0,
         };
         [reading, merging, ingesting, reconciling, verifying]
     }
 }
 
-impl Workers {
+impl AvailableWorkers {
     /// Returns the average number of CPUs that `threads` build threads get. With a thread for every CPU, the
     /// build gets the capacity that statements leave idle. A single thread waits only while statements occupy
     /// all CPUs.
@@ -169,7 +174,7 @@ impl Workers {
 #[cfg(test)]
 #[test]
 fn step_times_reflect_parallelism_load_and_throttling() {
-    let workers = Workers {
+    let workers = AvailableWorkers {
         nodes: 1,
         slots: 2,
         threads: 2,
@@ -187,18 +192,18 @@ fn step_times_reflect_parallelism_load_and_throttling() {
             share,
             ..BuildCost::default()
         };
-        let way = Way {
+        let way = BuildStrategy {
             reads,
             made_bytes: 0,
             ranges: 1,
-            sorted: Forecast {
+            sorted: SortCostEstimate {
                 objects: reads - 1,
-                ..Forecast::default()
+                ..SortCostEstimate::default()
             },
             through_storage,
             is_shuffled: false,
             is_unique: true,
-            verify: Verify::Full,
+            verify: VerifyLevel::Full,
         };
         let seconds = way.by_steps(way.work_seconds(&cost, &workers));
         seconds.map(|seconds| (seconds * 1000.0).round() as u64)

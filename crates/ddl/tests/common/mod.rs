@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::{
-    Catalog, CatalogConfig, ColumnInfo, Name, Pinned, TableInfo, TableRef, TransactionPins,
+    Catalog, CatalogConfig, ColumnInfo, Name, PinOutcome, TableInfo, TableRef, TransactionPins,
 };
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_codec::{Handle, RowDecoder};
 use ilmenite_ddl::*;
-use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore, Unfinished};
+use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore, OpenResourceCounts};
 use ilmenite_expr::{EvalContext, StatementFacts};
 use ilmenite_node::NodeConfig;
 use ilmenite_sort::{MemoryBudget, ObjectStorage};
@@ -213,7 +213,7 @@ impl Node {
         let info = loop {
             let view = self.catalog.view();
             let id = view.table("test", name).expect("table").id;
-            if let Pinned::As(table) = pins.pin(&view, id, true) {
+            if let PinOutcome::As(table) = pins.pin(&view, id, true) {
                 break table;
             }
             // A job briefly holds an exclusive lock on the table.
@@ -387,7 +387,7 @@ impl Node {
                 left.push(format!("holds {holds:?}"));
             }
             let unfinished = self.embedded.unfinished();
-            if unfinished != Unfinished::default() {
+            if unfinished != OpenResourceCounts::default() {
                 left.push(format!("{unfinished:?}"));
             }
             for name in ["scratch", "bucket"] {

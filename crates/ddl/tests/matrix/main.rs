@@ -25,7 +25,7 @@ use cell::{Action, Cell, Counts, STATE_WRITES, Scenario, Size, cells, points, sa
 use futures::FutureExt;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use world::World;
+use world::MatrixFixture;
 
 /// The regression cells, which have exposed a bug and are run every time.
 const FOUND: [&str; 1] = [
@@ -169,20 +169,20 @@ fn failpoints_below(dir: &Path, found: &mut Vec<String>) {
 /// The matrix runner, which keeps one test fixture per table size.
 #[derive(Default)]
 struct Matrix {
-    worlds: Vec<World>,
+    worlds: Vec<MatrixFixture>,
 }
 
 impl Matrix {
     /// Returns the fixture for this table size. All other fixtures' nodes are stopped first, because they
     /// would hit the same failpoints.
-    async fn world(&mut self, size: Size) -> &mut World {
+    async fn world(&mut self, size: Size) -> &mut MatrixFixture {
         for other in self.worlds.iter_mut().filter(|w| w.size != size) {
             other.close().await;
         }
         let at = match self.worlds.iter().position(|w| w.size == size) {
             Some(at) => at,
             None => {
-                self.worlds.push(World::new(size).await);
+                self.worlds.push(MatrixFixture::new(size).await);
                 self.worlds.len() - 1
             }
         };
@@ -254,7 +254,7 @@ impl Matrix {
 }
 
 /// Stops the node of a failed cell, with a timeout because the node may hang.
-async fn abandon(mut world: World) {
+async fn abandon(mut world: MatrixFixture) {
     let closing = AssertUnwindSafe(world.close()).catch_unwind();
     if tokio::time::timeout(Duration::from_secs(30), closing)
         .await

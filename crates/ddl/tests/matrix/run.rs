@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 
 use crate::cell::{Action, Cell, Kind};
 use crate::common::Node;
-use crate::world::{World, cancel_if_asked, open, outcome, request, undisturbed, write_meanwhile};
+use crate::world::{MatrixFixture, cancel_if_asked, open, outcome, request, undisturbed, write_meanwhile};
 
 /// The number of times that a transient error is injected.
 const PASSING: u64 = 2;
@@ -45,7 +45,7 @@ pub(crate) struct Report {
 }
 
 /// The outcome of the job, as seen by its client.
-struct Ended {
+struct ObservedJobResult {
     result: Result<JobOutcome>,
     happened: bool,
     /// Whether an ADMIN CANCEL was issued and accepted. `None` if this is unknown because the command ran in
@@ -54,7 +54,7 @@ struct Ended {
     stopped_after: Option<Duration>,
 }
 
-pub(crate) async fn run(world: &mut World, cell: &Cell) -> Report {
+pub(crate) async fn run(world: &mut MatrixFixture, cell: &Cell) -> Report {
     world.prepare(cell.scenario.kind).await;
     let ended = match cell.action {
         Action::Kill => kill(world, cell).await,
@@ -89,7 +89,7 @@ pub(crate) async fn run(world: &mut World, cell: &Cell) -> Report {
 
 /// Checks that the job's result is plausible for the injected action, and that the table's state matches the
 /// result.
-fn check(world: &World, cell: &Cell, ended: &Ended) {
+fn check(world: &MatrixFixture, cell: &Cell, ended: &ObservedJobResult) {
     let result = &ended.result;
     assert_eq!(world.is_altered(), result.is_ok(), "{result:?}");
     let for_good = cell.action == Action::ErrorForGood && ended.happened;
@@ -136,7 +136,7 @@ fn is_one_of(point: &str, ops: &[StorageOp]) -> bool {
 }
 
 /// An armed failpoint, which returns errors or runs a callback when it is hit.
-struct Trap {
+struct ArmedFailpoint {
     point: &'static str,
     /// The number of errors that the failpoint is configured to return, or 0 if it runs a callback.
     returns: u64,
@@ -144,11 +144,11 @@ struct Trap {
     at: u64,
 }
 
-impl Trap {
-    fn returning(cell: &Cell, kind: &str, times: u64) -> Trap {
+impl ArmedFailpoint {
+    fn returning(cell: &Cell, kind: &str, times: u64) -> ArmedFailpoint {
         let text = format!("{}*off->{times}*return({kind})->off", cell.passage - 1);
         fail::cfg(cell.point, &text).unwrap();
-        Trap {
+        ArmedFailpoint {
             point: cell.point,
             returns: times,
             passed: Arc::default(),
@@ -157,12 +157,12 @@ impl Trap {
     }
 
     /// Arms the failpoint to call `hit` on every hit, with the 1-based number of the hit.
-    fn calling(cell: &Cell, hit: impl Fn(u64) + Send + Sync + 'static) -> Trap {
+    fn calling(cell: &Cell, hit: impl Fn(u64) + Send + Sync + 'static) -> ArmedFailpoint {
         let passed = Arc::new(AtomicU64::new(0));
         let counted = passed.clone();
         let called = move || hit(counted.fetch_add(1, Ordering::SeqCst) + 1);
         fail::cfg_callback(cell.point, called).unwrap();
-        Trap {
+        ArmedFailpoint {
             point: cell.point,
             returns: 0,
             passed,
@@ -193,7 +193,7 @@ fn returns_error(point: &str) -> bool {
     false
 }
 
-async fn disturbed(world: &World, cell: &Cell) -> Ended {
+async fn disturbed(world: &MatrixFixture, cell: &Cell) -> ObservedJobResult {
     let node = world.node();
     let asked = request(node, world.dir.path(), cell.scenario).await;
     let (submitted, id) = watch::channel(None);
@@ -217,11 +217,11 @@ async fn disturbed(world: &World, cell: &Cell) -> Ended {
         let result = tokio::select! {
             result = &mut over => result,
             _ = tokio::time::sleep_until(lifted), if cell.action == Action::ErrorForGood => {
-                happened = trap.take().is_some_and(Trap::disarm);
+                happened = trap.take().is_some_and(ArmedFailpoint::disarm);
                 over.await
             }
         };
-        if trap.as_ref().is_some_and(Trap::is_called) {
+        if trap.as_ref().is_some_and(ArmedFailpoint::is_called) {
             let ended = Instant::now();
             commanded = command.await.expect("no panic");
             if cell.action == Action::Cancel && commanded.as_ref().is_some_and(|c| c.taken) {
@@ -244,16 +244,16 @@ async fn disturbed(world: &World, cell: &Cell) -> Ended {
         never = writing => match never {},
     };
     let taken = commanded.as_ref().is_some_and(|c| c.taken);
-    Ended {
+    ObservedJobResult {
         result,
-        happened: trap.map_or(happened, Trap::disarm),
+        happened: trap.map_or(happened, ArmedFailpoint::disarm),
         cancelled: Some(cancelled_anyway || cell.action == Action::Cancel && taken),
         stopped_after: stopped_after.or(commanded.and_then(|c| c.paused_after)),
     }
 }
 
 /// The outcome of an ADMIN command that was issued at the failpoint.
-struct Commanded {
+struct AdminCommandOutcome {
     given: Instant,
     taken: bool,
     paused_after: Option<Duration>,
@@ -265,25 +265,25 @@ fn arm(
     node: &Node,
     cell: &Cell,
     mut id: watch::Receiver<Option<JobId>>,
-) -> (Option<Trap>, JoinHandle<Option<Commanded>>) {
+) -> (Option<ArmedFailpoint>, JoinHandle<Option<AdminCommandOutcome>>) {
     let at = cell.passage;
     let (hit, mut hits) = channel::unbounded_channel::<()>();
     let (command_given, waits_for_command) = mpsc::channel::<()>();
     let waits_for_command = Mutex::new(waits_for_command);
     let trap = match cell.action {
-        Action::Error => Trap::returning(cell, "transient", PASSING),
+        Action::Error => ArmedFailpoint::returning(cell, "transient", PASSING),
         Action::ErrorForGood if cell.point.starts_with("sort::") => {
-            Trap::returning(cell, "permission", LASTING)
+            ArmedFailpoint::returning(cell, "permission", LASTING)
         }
-        Action::ErrorForGood => Trap::returning(cell, "permanent", LASTING),
-        Action::Pause | Action::Cancel => Trap::calling(cell, move |n| {
+        Action::ErrorForGood => ArmedFailpoint::returning(cell, "permanent", LASTING),
+        Action::Pause | Action::Cancel => ArmedFailpoint::calling(cell, move |n| {
             if n == at {
                 let _ = hit.send(());
                 let waits = waits_for_command.lock().unwrap();
                 let _ = tokio::task::block_in_place(|| waits.recv_timeout(COMMAND_AT_POINT));
             }
         }),
-        Action::Delay => Trap::calling(cell, move |n| {
+        Action::Delay => ArmedFailpoint::calling(cell, move |n| {
             if (at..at + DELAYS).contains(&n) {
                 let millis = 50 + (n * 7919 + at * 104_729) % 250;
                 tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(millis)));
@@ -307,7 +307,7 @@ fn arm(
             Action::Pause if taken => paused(&ddl, id, given, cell.scenario.kind).await,
             _ => None,
         };
-        Some(Commanded {
+        Some(AdminCommandOutcome {
             given,
             taken,
             paused_after,
@@ -349,7 +349,7 @@ async fn paused(ddl: &Ddl, id: JobId, given: Instant, kind: Kind) -> Option<Dura
 }
 
 /// Runs the job in a child process that aborts at the failpoint, and then recovers the job in this process.
-async fn kill(world: &mut World, cell: &Cell) -> Ended {
+async fn kill(world: &mut MatrixFixture, cell: &Cell) -> ObservedJobResult {
     world.close().await;
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
@@ -377,7 +377,7 @@ async fn kill(world: &mut World, cell: &Cell) -> Ended {
         // The process crashed before the job was submitted, so submit it again as a client would.
         undisturbed(world.node(), world.dir.path(), cell.scenario).await
     };
-    Ended {
+    ObservedJobResult {
         result,
         happened: killed,
         cancelled: (cell.scenario.kind != Kind::Cancelled).then_some(false),
@@ -398,7 +398,7 @@ pub(crate) async fn die() {
 async fn run_until_killed(directory: &Path, cell: &Cell) {
     let node = open(directory, true).await;
     let at = cell.passage;
-    let trap = Trap::calling(cell, move |n| {
+    let trap = ArmedFailpoint::calling(cell, move |n| {
         if n == at {
             std::process::abort();
         }

@@ -36,7 +36,7 @@ const DROPPED: &[u8] = b"i/ddl/dropped/";
 /// The number of rows in the table `r`.
 const KEPT_ROWS: usize = 20;
 
-pub(crate) struct World {
+pub(crate) struct MatrixFixture {
     pub dir: TempDir,
     pub size: Size,
     node: Option<Node>,
@@ -50,13 +50,13 @@ pub(crate) struct World {
     withdraws: bool,
 }
 
-impl World {
-    pub(crate) async fn new(size: Size) -> World {
+impl MatrixFixture {
+    pub(crate) async fn new(size: Size) -> MatrixFixture {
         let dir = TempDir::new().unwrap();
         let node = open(dir.path(), false).await;
         fill(&node, size).await;
         node.assert_nothing_left(dir.path()).await;
-        let mut world = World {
+        let mut world = MatrixFixture {
             dir,
             size,
             node: Some(node),

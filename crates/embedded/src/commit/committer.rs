@@ -16,11 +16,11 @@ use super::write::{CommitAt, WriteRequest};
 use crate::core::Core;
 use crate::format;
 use crate::keyspaces::VersionedKeyspace;
-use crate::log::NewRecord;
+use crate::log::LogRecordBuilder;
 use crate::meta;
 use crate::metrics::{METRICS, count_conflict};
 use crate::read;
-use crate::space::Purpose;
+use crate::space::WritePurpose;
 use ilmenite_store::{Error, Result, Timestamp};
 
 /// The approximate size of a batch in the journal, excluding its requests.
@@ -55,7 +55,7 @@ pub(crate) fn write(core: &Core, requests: Vec<QueuedRequest>) {
 
 fn process(core: &Core, requests: Vec<QueuedRequest>) {
     let requests = refuse_without_space(core, requests);
-    let mut group = match Group::begin(core, &requests) {
+    let mut group = match GroupCommitBatch::begin(core, &requests) {
         Ok(group) => group,
         Err(e) => return reject_all(requests, &e),
     };
@@ -67,7 +67,7 @@ fn process(core: &Core, requests: Vec<QueuedRequest>) {
 
 /// Rejects the requests for which there is too little free disk space (see `space`), and returns the others.
 fn refuse_without_space(core: &Core, requests: Vec<QueuedRequest>) -> Vec<QueuedRequest> {
-    if core.check_space(Purpose::Data).is_ok() {
+    if core.check_space(WritePurpose::Data).is_ok() {
         return requests;
     }
     let mut accepted = Vec::with_capacity(requests.len());
@@ -81,7 +81,7 @@ fn refuse_without_space(core: &Core, requests: Vec<QueuedRequest>) -> Vec<Queued
 }
 
 /// A group commit batch under construction, with its accepted and deferred requests.
-struct Group<'c> {
+struct GroupCommitBatch<'c> {
     core: &'c Core,
     /// A guard that prevents keyspaces from being dropped until the batch is applied.
     pin: RwLockReadGuard<'c, ()>,
@@ -91,16 +91,16 @@ struct Group<'c> {
     new_bound: Option<Timestamp>,
     batch: OwnedWriteBatch,
     /// The replication log record with the same writes as the batch, if the log is enabled.
-    record: Option<NewRecord>,
+    record: Option<LogRecordBuilder>,
     sync: bool,
-    accepted: Vec<Accepted>,
+    accepted: Vec<AcceptedRequest>,
     put_off: Vec<QueuedRequest>,
     /// The keys that the batch writes. They are tracked only if a request in the batch has preconditions.
     written: Option<HashSet<Bytes, RandomState>>,
 }
 
 /// A request accepted into the batch.
-struct Accepted {
+struct AcceptedRequest {
     queued: QueuedRequest,
     commit_ts: Timestamp,
     keyspaces: Vec<Arc<VersionedKeyspace>>,
@@ -108,7 +108,7 @@ struct Accepted {
     entries: Vec<(UserKey, UserValue)>,
 }
 
-impl<'c> Group<'c> {
+impl<'c> GroupCommitBatch<'c> {
     /// Starts a batch for up to the given requests, and reserves their commit timestamps.
     fn begin(core: &'c Core, requests: &[QueuedRequest]) -> Result<Self> {
         let pin = core.keyspaces.pin();
@@ -121,7 +121,7 @@ impl<'c> Group<'c> {
         let entries = requests.iter().map(|queued| queued.request.entries());
         // Three extra entries hold the batch mark, the timestamp bound and the log position.
         let capacity = entries.sum::<usize>() + 3;
-        Ok(Group {
+        Ok(GroupCommitBatch {
             core,
             pin,
             next_ts: flight.as_ref().map_or(Timestamp::ZERO, |flight| flight.first),
@@ -163,7 +163,7 @@ impl<'c> Group<'c> {
         match self.targets(&queued.request) {
             Ok(targets) => {
                 let entries = self.insert(&mut queued.request, commit_ts, &targets);
-                self.accepted.push(Accepted {
+                self.accepted.push(AcceptedRequest {
                     queued,
                     commit_ts,
                     keyspaces: targets,
@@ -275,7 +275,7 @@ impl<'c> Group<'c> {
                 staged.applied(accepted.commit_ts);
             }
         }
-        self.accepted.iter().for_each(Accepted::write_to_caches);
+        self.accepted.iter().for_each(AcceptedRequest::write_to_caches);
         drop(self.pin);
         core.batches.applied(mark.number, self.sync);
         core.oracle.end_flight(self.new_bound);
@@ -292,7 +292,7 @@ impl<'c> Group<'c> {
     }
 }
 
-impl Accepted {
+impl AcceptedRequest {
     /// Applies the request's writes to the range caches.
     fn write_to_caches(&self) {
         debug_assert_eq!(

@@ -20,7 +20,7 @@ const MAX_BATCH_BYTES: usize = 16 << 20;
 const MAX_QUEUED_KIB: u32 = 128 << 10;
 
 /// A reservation of queue capacity for the bytes of one request.
-pub(crate) struct Room {
+pub(crate) struct QueueReservation {
     bytes: usize,
     _permit: OwnedSemaphorePermit,
 }
@@ -29,7 +29,7 @@ pub(crate) struct QueuedRequest {
     pub request: WriteRequest,
     /// The channel that reports the outcome to the submitter.
     done: oneshot::Sender<Result<Timestamp>>,
-    room: Room,
+    room: QueueReservation,
 }
 
 impl QueuedRequest {
@@ -67,7 +67,7 @@ struct State {
 }
 
 /// The result of pushing a request: it is either queued or handed back for the caller to write.
-pub(crate) enum Pushed {
+pub(crate) enum PushOutcome {
     /// The committer will write the request, even if the receiver is dropped. The receiver delivers the
     /// commit timestamp.
     Queued(oneshot::Receiver<Result<Timestamp>>),
@@ -91,10 +91,10 @@ impl Queue {
     }
 
     /// Waits until the queue has capacity for a request of `bytes` bytes, and reserves that capacity.
-    pub(crate) async fn room(&self, bytes: usize) -> Result<Room> {
+    pub(crate) async fn room(&self, bytes: usize) -> Result<QueueReservation> {
         let kib = (bytes / 1024 + 1).min(MAX_QUEUED_KIB as usize) as u32;
         let permit = self.room.clone().acquire_many_owned(kib).await;
-        Ok(Room {
+        Ok(QueueReservation {
             bytes,
             _permit: permit.map_err(|_| closed())?,
         })
@@ -105,7 +105,7 @@ impl Queue {
     ///
     /// A low-priority background thread never writes directly, because all other commits would have to wait
     /// while that thread waits for a CPU.
-    pub(crate) fn push(&self, request: WriteRequest, room: Room) -> Result<Pushed> {
+    pub(crate) fn push(&self, request: WriteRequest, room: QueueReservation) -> Result<PushOutcome> {
         let (done, outcome) = oneshot::channel();
         let queued = QueuedRequest { request, done, room };
         let mut state = self.state.lock();
@@ -114,13 +114,13 @@ impl Queue {
         }
         if !state.writing && !state.busy && state.requests.is_empty() && !background::entered() {
             state.writing = true;
-            return Ok(Pushed::Yours(queued, outcome));
+            return Ok(PushOutcome::Yours(queued, outcome));
         }
         state.requests.push_back(queued);
         if !state.writing {
             self.wake.notify_one();
         }
-        Ok(Pushed::Queued(outcome))
+        Ok(PushOutcome::Queued(outcome))
     }
 
     /// Reports that the current writer has written or rejected its requests, so that the next batch can
@@ -175,13 +175,13 @@ async fn background_thread_queues_its_commit_instead_of_writing_it() {
     let queue = Queue::new();
     let request = || WriteRequest::of_rows(Vec::new(), false, Box::new(|_, _| {}));
     let pushed = queue.push(request(), queue.room(0).await.unwrap());
-    assert!(matches!(pushed, Ok(Pushed::Yours(..))));
+    assert!(matches!(pushed, Ok(PushOutcome::Yours(..))));
     queue.written();
     let room = queue.room(0).await.unwrap();
     std::thread::scope(|scope| {
         scope.spawn(|| {
             background::enter();
-            assert!(matches!(queue.push(request(), room), Ok(Pushed::Queued(_))));
+            assert!(matches!(queue.push(request(), room), Ok(PushOutcome::Queued(_))));
         });
     });
     assert_eq!(queue.take().len(), 1);

@@ -5,7 +5,7 @@ use fjall::{UserKey, UserValue};
 
 use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::Keyspaces;
-use crate::space::Purpose;
+use crate::space::WritePurpose;
 use crate::staged::StagedCommit;
 use crate::transactions::Transactions;
 use crate::twophase::{LockKind, LockRecord};
@@ -95,7 +95,7 @@ pub(crate) enum CommitAt {
 }
 
 /// A callback that the committer runs after a request is applied and before the submitter is notified.
-pub(crate) type Applied = Box<dyn FnOnce(&Transactions, Timestamp) + Send>;
+pub(crate) type AppliedCallback = Box<dyn FnOnce(&Transactions, Timestamp) + Send>;
 
 /// A set of writes that the committer applies atomically.
 pub(crate) struct WriteRequest {
@@ -111,12 +111,12 @@ pub(crate) struct WriteRequest {
     /// Whether the request may use the last of the reserved disk space, because it is needed to finish a
     /// transaction.
     pub urgent: bool,
-    pub applied: Applied,
+    pub applied: AppliedCallback,
 }
 
 impl WriteRequest {
     /// Creates a request that writes only unversioned rows and needs no commit timestamp.
-    pub(crate) fn of_rows(rows: Vec<PlainWrite>, sync: bool, applied: Applied) -> WriteRequest {
+    pub(crate) fn of_rows(rows: Vec<PlainWrite>, sync: bool, applied: AppliedCallback) -> WriteRequest {
         WriteRequest {
             versions: Vec::new(),
             rows,
@@ -131,19 +131,19 @@ impl WriteRequest {
     }
 
     /// Classifies the request, which determines how much of the reserved disk space it may use.
-    pub(crate) fn purpose(&self, keyspaces: &Keyspaces) -> Purpose {
+    pub(crate) fn purpose(&self, keyspaces: &Keyspaces) -> WritePurpose {
         if self.urgent {
-            return Purpose::Upkeep;
+            return WritePurpose::Upkeep;
         }
         let versions = self.versions.iter();
         let versions = versions.map(|write| (&write.key[..], write.has_value()));
         let rows = self.rows.iter().map(|row| (&row.key[..], row.has_value()));
-        let mut purpose = Purpose::System;
+        let mut purpose = WritePurpose::System;
         for (key, has_value) in versions.chain(rows) {
             if !keyspaces.partition_of(key).is_empty() {
-                purpose = Purpose::Removal;
+                purpose = WritePurpose::Removal;
                 if has_value {
-                    return Purpose::Data;
+                    return WritePurpose::Data;
                 }
             }
         }

@@ -33,7 +33,7 @@ pub(super) const MANY_RUNS: usize = 8;
 const PAUSE: Duration = Duration::from_millis(2);
 const PAUSES: usize = 1000;
 
-pub(super) struct WriteOut<'a> {
+pub(super) struct IncrementalSstSync<'a> {
     keyspace: &'a Keyspace,
     /// The lowest SST id that can belong to the ingest. fjall does not expose the exact ids.
     first_table: u64,
@@ -47,10 +47,10 @@ pub(super) struct WriteOut<'a> {
     statements: u64,
 }
 
-impl<'a> WriteOut<'a> {
+impl<'a> IncrementalSstSync<'a> {
     /// Creates the syncer. It must be called before the ingestion is started.
     pub(super) fn new(keyspace: &'a Keyspace) -> Self {
-        WriteOut {
+        IncrementalSstSync {
             keyspace,
             first_table: keyspace.tree.next_table_id(),
             synced_bytes: BTreeMap::new(),
@@ -136,7 +136,7 @@ fn unfinished_sst_is_synced_before_the_ingest_ends() {
     let dir = tempfile::tempdir().unwrap();
     let db = fjall::Database::builder(dir.path()).open().unwrap();
     let keyspace = db.keyspace("a", fjall::KeyspaceCreateOptions::default).unwrap();
-    let mut out = WriteOut::new(&keyspace);
+    let mut out = IncrementalSstSync::new(&keyspace);
     let mut ingestion = keyspace.start_ingestion().unwrap();
     for number in 0..100_000u64 {
         let value = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -159,7 +159,7 @@ fn large_memtable_is_flushed_before_the_ingest_ends() {
     let dir = tempfile::tempdir().unwrap();
     let db = fjall::Database::builder(dir.path()).open().unwrap();
     let keyspace = db.keyspace("a", fjall::KeyspaceCreateOptions::default).unwrap();
-    let out = WriteOut::new(&keyspace);
+    let out = IncrementalSstSync::new(&keyspace);
     let mut ingestion = keyspace.start_ingestion().unwrap();
     ingestion.write("b", "ingested").unwrap();
     for (key, bytes, left) in [("a", 1, 1), ("c", LEAST_BYTES, 0)] {

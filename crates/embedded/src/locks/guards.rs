@@ -9,19 +9,19 @@ use super::{Holder, LockTable};
 use ilmenite_store::Timestamp;
 
 /// The locks that a request has newly acquired. Dropping the guard releases them, unless `keep` is called.
-pub(crate) struct Taken<'t> {
+pub(crate) struct AcquiredLocks<'t> {
     pub(crate) table: &'t LockTable,
     pub(crate) start_ts: Timestamp,
     pub(crate) keys: Vec<Bytes>,
 }
 
-impl Taken<'_> {
+impl AcquiredLocks<'_> {
     pub(crate) fn keep(mut self) {
         self.keys.clear();
     }
 }
 
-impl Drop for Taken<'_> {
+impl Drop for AcquiredLocks<'_> {
     fn drop(&mut self) {
         if !self.keys.is_empty() {
             self.table.unlock(self.start_ts, Some(&self.keys));
@@ -31,7 +31,7 @@ impl Drop for Taken<'_> {
 
 /// A guard for a key that is reserved for a transaction but not yet locked. Dropping the armed guard cancels
 /// the lock request.
-pub(crate) struct Reserved<'t> {
+pub(crate) struct LockReservation<'t> {
     pub(crate) table: &'t LockTable,
     pub(crate) start_ts: Timestamp,
     /// Whether the reservation is new. It is `false` when the request upgrades the transaction's shared lock.
@@ -41,7 +41,7 @@ pub(crate) struct Reserved<'t> {
     pub(crate) armed: bool,
 }
 
-impl Drop for Reserved<'_> {
+impl Drop for LockReservation<'_> {
     fn drop(&mut self) {
         if !self.armed {
             return;

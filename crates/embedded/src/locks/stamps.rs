@@ -17,11 +17,11 @@ const SLOTS: usize = 1 << 14;
 const KEYS_PER_COMMIT: usize = 64;
 
 /// A direct-mapped table of key hashes and commit timestamps, indexed by key hash.
-pub(super) struct Stamps(Vec<Mutex<(u64, Timestamp)>>);
+pub(super) struct LockHistory(Vec<Mutex<(u64, Timestamp)>>);
 
-impl Stamps {
+impl LockHistory {
     pub(super) fn new() -> Self {
-        Stamps((0..SLOTS).map(|_| Mutex::new((0, Timestamp::ZERO))).collect())
+        LockHistory((0..SLOTS).map(|_| Mutex::new((0, Timestamp::ZERO))).collect())
     }
 
     fn slot(&self, hash: u64) -> &Mutex<(u64, Timestamp)> {

@@ -14,7 +14,7 @@ fn spawn_lock(t: &Arc<LockTable>, ts: u64, k: &str, ms: u64) -> tokio::task::Joi
     tokio::spawn(async move {
         t.lock(Timestamp(ts), &[k], Duration::from_millis(ms), false)
             .await
-            .map(Taken::keep)
+            .map(AcquiredLocks::keep)
     })
 }
 
@@ -193,7 +193,7 @@ fn spawn_share(t: &Arc<LockTable>, ts: u64, k: &str, ms: u64) -> tokio::task::Jo
     tokio::spawn(async move {
         t.lock(Timestamp(ts), &[k], Duration::from_millis(ms), true)
             .await
-            .map(Taken::keep)
+            .map(AcquiredLocks::keep)
     })
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use fjall::{Keyspace, Readable, Snapshot};
 
-use super::Position;
-use super::record::NewRecord;
+use super::LogPosition;
+use super::record::LogRecordBuilder;
 use crate::core::Core;
 use crate::keyspaces::Keyspaces;
 use crate::meta;
@@ -24,8 +24,8 @@ const COPIED: [&[u8]; 6] = [
     meta::STAGED_COMMIT,
 ];
 
-pub struct Base {
-    pub position: Position,
+pub struct BaseBackupReader {
+    pub position: LogPosition,
     /// An upper bound on the commit timestamps in the base backup.
     pub ts: Timestamp,
     keyspaces: Arc<Keyspaces>,
@@ -35,14 +35,14 @@ pub struct Base {
     entries: Option<fjall::Iter>,
 }
 
-impl Base {
+impl BaseBackupReader {
     /// Takes a snapshot for a base backup. The caller must prevent logged changes during the call.
-    pub(super) fn of(core: &Core, position: Position) -> Base {
+    pub(super) fn of(core: &Core, position: LogPosition) -> BaseBackupReader {
         let keyspaces = core.keyspaces.clone();
         let own = keyspaces.two_phase.iter();
         let own = own.flat_map(|own| [own.locks.clone(), own.status.clone()]);
         let of_rows = keyspaces.all().into_iter().map(|of| of.inner.clone());
-        Base {
+        BaseBackupReader {
             position,
             left: of_rows.chain(own).chain([keyspaces.meta.clone()]).collect(),
             snapshot: keyspaces.db.snapshot(),
@@ -59,7 +59,7 @@ impl Base {
             && let Some(keyspace) = self.left.front()
         {
             let is_meta = keyspace.name() == self.keyspaces.meta.name();
-            let mut record = NewRecord::entries(self.left.len() as u64, keyspace);
+            let mut record = LogRecordBuilder::entries(self.left.len() as u64, keyspace);
             let entries = self.entries.get_or_insert_with(|| self.snapshot.iter(keyspace));
             let mut ended = true;
             for (at, entry) in entries.enumerate() {

@@ -32,13 +32,13 @@ use crate::keyspaces::Keyspaces;
 use crate::meta;
 use crate::options::LogOptions;
 use ilmenite_base::rng;
-use ilmenite_store::{Error, Result, Shipping};
+use ilmenite_store::{Error, LogShippingStatus, Result};
 
-pub use base::Base;
-pub use position::Position;
-pub(crate) use record::{NewRecord, Record};
+pub use base::BaseBackupReader;
+pub use position::LogPosition;
+pub(crate) use record::{LogRecordBuilder, Record};
 pub use replica::Replica;
-pub use shipping::{Records, StoreLog};
+pub use shipping::{LogRecords, StoreLog};
 use spool::Spool;
 
 const DIRECTORY: &str = "log";
@@ -49,16 +49,16 @@ const SHIP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause after each ingest batch while the spool is more than half full.
 const INGEST_REST: Duration = Duration::from_millis(100);
 
-impl Position {
+impl LogPosition {
     fn encode(self) -> [u8; 16] {
         (u128::from(self.timeline) << 64 | u128::from(self.offset)).to_be_bytes()
     }
 
-    fn stored(keyspaces: &Keyspaces) -> Result<Option<Position>> {
+    fn stored(keyspaces: &Keyspaces) -> Result<Option<LogPosition>> {
         let row = keyspaces.meta.get(meta::LOG_POSITION);
         let row = row.map_err(|e| keyspaces.map_error(e))?;
         let both = row.and_then(|row| Some(u128::from_be_bytes(row[..].try_into().ok()?)));
-        Ok(both.map(|both| Position {
+        Ok(both.map(|both| LogPosition {
             timeline: (both >> 64) as u64,
             offset: both as u64,
         }))
@@ -84,14 +84,14 @@ pub(crate) struct Log {
 
 struct State {
     spool: Spool,
-    end: Position,
+    end: LogPosition,
     /// The log offset at which the last applied batch ends. Crash recovery reads the spool from this offset.
     applied: u64,
     /// The log offset up to which records have been shipped.
     shipped: u64,
     /// Whether this timeline has a base backup, so that the store can be restored from the shipped data.
     has_base: bool,
-    shown: Shipping,
+    shown: LogShippingStatus,
 }
 
 fn is_replica(keyspaces: &Keyspaces) -> Result<bool> {
@@ -104,7 +104,7 @@ fn is_replica(keyspaces: &Keyspaces) -> Result<bool> {
 pub(crate) fn open(keyspaces: &Keyspaces, options: Option<LogOptions>) -> Result<Option<Log>> {
     let directory = keyspaces.path.join(DIRECTORY);
     let io = |e| map_io(&directory, &e);
-    let (applied, was_replica) = (Position::stored(keyspaces)?, is_replica(keyspaces)?);
+    let (applied, was_replica) = (LogPosition::stored(keyspaces)?, is_replica(keyspaces)?);
     if was_replica && applied.is_none() {
         let path = keyspaces.path.display();
         return Err(Error::Io(format!(
@@ -118,7 +118,7 @@ pub(crate) fn open(keyspaces: &Keyspaces, options: Option<LogOptions>) -> Result
         if applied.is_some() {
             batch.remove(&keyspaces.meta, meta::LOG_POSITION);
             batch.commit().map_err(|e| keyspaces.map_error(e))?;
-            Spool::begin(&directory, Position::of_new_timeline()).map_err(io)?;
+            Spool::begin(&directory, LogPosition::of_new_timeline()).map_err(io)?;
         }
         return Ok(None);
     };
@@ -138,9 +138,9 @@ pub(crate) fn open(keyspaces: &Keyspaces, options: Option<LogOptions>) -> Result
         )));
     }
     let (spool, end) = match recovered.zip(applied) {
-        Some(((spool, offset), at)) => (spool, Position { offset, ..at }),
+        Some(((spool, offset), at)) => (spool, LogPosition { offset, ..at }),
         None => {
-            let at = Position::of_new_timeline();
+            let at = LogPosition::of_new_timeline();
             (Spool::begin(&directory, at).map_err(io)?, at)
         }
     };
@@ -156,7 +156,7 @@ pub(crate) fn open(keyspaces: &Keyspaces, options: Option<LogOptions>) -> Result
             end,
             applied: end.offset,
             has_base: false,
-            shown: Shipping::default(),
+            shown: LogShippingStatus::default(),
         }),
         wanted: Notify::new(),
         progressed: Notify::new(),
@@ -175,7 +175,7 @@ impl Log {
     pub(crate) fn commit(
         &self,
         keyspaces: &Keyspaces,
-        record: NewRecord,
+        record: LogRecordBuilder,
         mut batch: OwnedWriteBatch,
         apply: impl FnOnce(OwnedWriteBatch) -> Result<()>,
     ) -> Result<()> {
@@ -191,7 +191,7 @@ impl Log {
     }
 
     /// Appends a record for an idempotent change that the store has already made.
-    pub(crate) fn append(&self, record: NewRecord) {
+    pub(crate) fn append(&self, record: LogRecordBuilder) {
         let record = record.finish();
         let _order = self.order.lock();
         let end = self.write(&record);
@@ -200,7 +200,7 @@ impl Log {
 
     /// Writes the record to the spool and returns the new end of the log. If the spool is full or the write
     /// fails, it starts a new timeline without the record. The caller must hold `order`.
-    fn write(&self, record: &[u8]) -> Position {
+    fn write(&self, record: &[u8]) -> LogPosition {
         let (place, mut end, waiting_bytes) = {
             let mut state = self.state.lock();
             let end = state.end;
@@ -226,7 +226,7 @@ impl Log {
     fn begin_anew(&self, reason: &dyn std::fmt::Display) {
         tracing::error!(%reason, "the replication log has a gap; later commits cannot be restored from it until a new base \
              backup is shipped");
-        let end = Position::of_new_timeline();
+        let end = LogPosition::of_new_timeline();
         // If the spool file cannot be created, use an empty spool. The next record retries the creation.
         let empty = |_| Spool::empty(&self.directory, end.timeline);
         let spool = Spool::begin(&self.directory, end).unwrap_or_else(empty);
@@ -306,13 +306,13 @@ pub(crate) struct LoggedIngest<'a> {
 }
 
 impl LoggedIngest<'_> {
-    pub(crate) fn record(&self, keyspace: &fjall::Keyspace) -> NewRecord {
-        NewRecord::entries(self.stream, keyspace)
+    pub(crate) fn record(&self, keyspace: &fjall::Keyspace) -> LogRecordBuilder {
+        LogRecordBuilder::entries(self.stream, keyspace)
     }
 
     /// Appends a record of ingested entries. If `may_rest` is set, which means that no commit is waiting for
     /// the ingest, it pauses when the spool is more than half full.
-    pub(crate) fn append(&self, record: NewRecord, may_rest: bool) {
+    pub(crate) fn append(&self, record: LogRecordBuilder, may_rest: bool) {
         self.log.append(record);
         let waiting_bytes = {
             let state = self.log.state.lock();

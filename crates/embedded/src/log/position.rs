@@ -5,23 +5,23 @@ use serde::{Deserialize, Serialize};
 
 /// A position between two records of the replication log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Position {
+pub struct LogPosition {
     /// The id of the timeline, which is chosen randomly when the timeline begins.
     pub timeline: u64,
     /// The number of record bytes that precede this position in the timeline.
     pub offset: u64,
 }
 
-impl Position {
-    pub(super) fn of_new_timeline() -> Position {
-        Position {
+impl LogPosition {
+    pub(super) fn of_new_timeline() -> LogPosition {
+        LogPosition {
             timeline: u64::from_le_bytes(rng::bytes()),
             offset: 0,
         }
     }
 
     /// Returns whether this position is at or after `other` on the same timeline.
-    pub fn has_reached(self, other: Position) -> bool {
+    pub fn has_reached(self, other: LogPosition) -> bool {
         self.timeline == other.timeline && self.offset >= other.offset
     }
 }

@@ -22,37 +22,37 @@ const DELETE_RANGE: u8 = 3;
 const SAFE_POINT: u8 = 4;
 
 /// A builder for one log record.
-pub(crate) struct NewRecord(Vec<u8>);
+pub(crate) struct LogRecordBuilder(Vec<u8>);
 
-impl NewRecord {
+impl LogRecordBuilder {
     fn of(kind: u8, number: Option<u64>) -> Self {
         let mut bytes = Vec::with_capacity(1 << 10);
         bytes.extend_from_slice(&[0; HEAD_BYTES]);
         bytes.push(kind);
         bytes.extend(number.iter().flat_map(|number| number.to_le_bytes()));
-        NewRecord(bytes)
+        LogRecordBuilder(bytes)
     }
 
     /// Starts a batch record. `ts` is an upper bound on the commit timestamps in the batch.
     pub(crate) fn batch(ts: Timestamp) -> Self {
-        NewRecord::of(BATCH, Some(ts.0))
+        LogRecordBuilder::of(BATCH, Some(ts.0))
     }
 
     /// Starts a record of sorted entries. Keys must ascend across all records with the same `stream` id.
     pub(crate) fn entries(stream: u64, keyspace: &fjall::Keyspace) -> Self {
-        let mut record = NewRecord::of(ENTRIES, Some(stream));
+        let mut record = LogRecordBuilder::of(ENTRIES, Some(stream));
         record.put(keyspace.name().as_bytes());
         record
     }
 
     pub(crate) fn delete_range(range: &KeyRange) -> Self {
-        let mut record = NewRecord::of(DELETE_RANGE, None);
+        let mut record = LogRecordBuilder::of(DELETE_RANGE, None);
         record.entry(&range.start, &range.end);
         record
     }
 
     pub(crate) fn safe_point(safe_point: Timestamp, oldest_status: Timestamp) -> Self {
-        let mut record = NewRecord::of(SAFE_POINT, Some(safe_point.0));
+        let mut record = LogRecordBuilder::of(SAFE_POINT, Some(safe_point.0));
         record.0.extend_from_slice(&oldest_status.0.to_le_bytes());
         record
     }
@@ -96,11 +96,11 @@ impl NewRecord {
 
 /// A decoded log record.
 pub(crate) enum Record<'a> {
-    Batch(Timestamp, Fields<'a>),
+    Batch(Timestamp, RecordFields<'a>),
     Entries {
         stream: u64,
         keyspace: &'a [u8],
-        entries: Fields<'a>,
+        entries: RecordFields<'a>,
     },
     DeleteRange(KeyRange),
     SafePoint {
@@ -124,7 +124,7 @@ impl<'a> Record<'a> {
         if head[4..] != (xxh3_64(body) as u32).to_le_bytes() {
             return None;
         }
-        let mut fields = Fields(body);
+        let mut fields = RecordFields(body);
         let record = match fields.byte()? {
             BATCH => Record::Batch(Timestamp(fields.number()?), fields),
             ENTRIES => Record::Entries {
@@ -152,9 +152,9 @@ type Write<'a> = (&'a [u8], &'a [u8], Option<&'a [u8]>);
 
 /// A reader over the remaining bytes of a record's body. Its methods return `None` if the bytes are
 /// malformed.
-pub(crate) struct Fields<'a>(&'a [u8]);
+pub(crate) struct RecordFields<'a>(&'a [u8]);
 
-impl<'a> Fields<'a> {
+impl<'a> RecordFields<'a> {
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use fjall::{Keyspace, PersistMode};
 
-use super::record::{Fields, Record};
-use super::{Position, is_replica};
+use super::record::{Record, RecordFields};
+use super::{LogPosition, is_replica};
 use crate::core::Core;
 use crate::delete_range::delete_range;
 use crate::options::EmbeddedOptions;
-use crate::space::Purpose;
+use crate::space::WritePurpose;
 use crate::{meta, open, staged, twophase};
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
@@ -24,14 +24,14 @@ const TABLE_BYTES: usize = 1 << 20;
 /// A directory that applies a primary store's replication log. Dropping the replica closes the directory.
 pub struct Replica {
     core: Arc<Core>,
-    position: Option<Position>,
+    position: Option<LogPosition>,
     /// The primary's latest GC safe point and oldest needed transaction status, if the replica has not yet
     /// collected garbage up to them.
     garbage: Option<(Timestamp, Timestamp)>,
 }
 
 /// The keyspace name and the buffered entries of each ingest or base backup stream, by stream id.
-type Streams<'a> = BTreeMap<u64, (&'a [u8], Vec<Fields<'a>>)>;
+type Streams<'a> = BTreeMap<u64, (&'a [u8], Vec<RecordFields<'a>>)>;
 
 impl Replica {
     /// Opens a replica, or creates one if the directory is missing or empty. Returns `Invalid` if the
@@ -63,12 +63,12 @@ impl Replica {
             keyspaces.meta.insert(meta::REPLICA, []).map_err(map_err)?;
             keyspaces.meta.remove(meta::LOG_POSITION).map_err(map_err)?;
         }
-        replica.position = Position::stored(&replica.core.keyspaces)?;
+        replica.position = LogPosition::stored(&replica.core.keyspaces)?;
         Ok(replica)
     }
 
     /// Returns the log position that the replica has reached, or `None` if it has no complete base backup.
-    pub fn position(&self) -> Option<Position> {
+    pub fn position(&self) -> Option<LogPosition> {
         self.position
     }
 
@@ -97,7 +97,7 @@ impl Replica {
     /// Applies records from a base backup or the log, stopping at the first batch whose timestamp is later
     /// than `until`. Returns the number of bytes applied. Applying the same records again changes nothing.
     pub fn apply(&mut self, records: &[u8], until: Timestamp) -> Result<usize> {
-        self.core.check_space(Purpose::Data)?;
+        self.core.check_space(WritePurpose::Data)?;
         let mut streams = Streams::new();
         let (mut rest, mut applied) = (records, 0);
         while !rest.is_empty() {
@@ -129,7 +129,7 @@ impl Replica {
 
     /// Durably records that all records before `position` are applied and that the primary's clock has
     /// reached `ts`.
-    pub fn reached(&mut self, position: Position, ts: Timestamp) -> Result<()> {
+    pub fn reached(&mut self, position: LogPosition, ts: Timestamp) -> Result<()> {
         let keyspaces = &self.core.keyspaces;
         self.core.oracle.pass(ts)?;
         let mut batch = keyspaces.db.batch();
@@ -159,7 +159,7 @@ impl Replica {
         twophase::forget(&self.core, oldest_status).map(drop)
     }
 
-    fn write(&self, ts: Timestamp, mut writes: Fields<'_>) -> Result<()> {
+    fn write(&self, ts: Timestamp, mut writes: RecordFields<'_>) -> Result<()> {
         let keyspaces = &self.core.keyspaces;
         let mut batch = keyspaces.db.batch();
         while !writes.is_empty() {
@@ -179,7 +179,7 @@ impl Replica {
         let map_err = |e| keyspaces.map_error(e);
         for (name, records) in streams.into_values() {
             let keyspace = self.keyspace(name, Timestamp::ZERO)?;
-            let mut ingestion = match records.iter().map(Fields::len).sum::<usize>() < TABLE_BYTES {
+            let mut ingestion = match records.iter().map(RecordFields::len).sum::<usize>() < TABLE_BYTES {
                 true => None,
                 false => Some(keyspace.start_ingestion().map_err(map_err)?),
             };

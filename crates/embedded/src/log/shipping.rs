@@ -5,14 +5,14 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use super::record::Record;
-use super::{Base, Log, Position, RECORDS_BYTES};
+use super::{BaseBackupReader, Log, LogPosition, RECORDS_BYTES};
 use crate::core::Core;
 use crate::store::EmbeddedStore;
-use ilmenite_store::{Result, Shipping, Timestamp};
+use ilmenite_store::{LogShippingStatus, Result, Timestamp};
 
 /// A run of consecutive log records.
-pub struct Records {
-    pub from: Position,
+pub struct LogRecords {
+    pub from: LogPosition,
     pub bytes: Vec<u8>,
     /// A timestamp up to which all commits are contained in these records or earlier ones. Zero means that
     /// the records give no such guarantee.
@@ -39,9 +39,9 @@ impl EmbeddedStore {
 }
 
 impl Log {
-    pub(crate) fn shipping(&self) -> Shipping {
+    pub(crate) fn shipping(&self) -> LogShippingStatus {
         let state = self.state.lock();
-        Shipping {
+        LogShippingStatus {
             is_sync: self.options.sync,
             waiting_bytes: state.end.offset - state.shipped,
             has_base: state.has_base,
@@ -53,7 +53,7 @@ impl Log {
 impl StoreLog {
     /// Resumes shipping from `at`, the end of the previously shipped log. It must be called before any write.
     /// If the local log cannot continue from that position, a new timeline begins.
-    pub fn go_on(&self, at: Position) {
+    pub fn go_on(&self, at: LogPosition) {
         let _order = self.log.order.lock();
         let mut state = self.log.state.lock();
         if state.end.has_reached(at) && state.spool.start() <= at.offset {
@@ -65,19 +65,23 @@ impl StoreLog {
         }
     }
 
-    pub fn end(&self) -> Position {
+    pub fn end(&self) -> LogPosition {
         self.log.state.lock().end
     }
 
     /// Reads the next unshipped records, if there are any. This call blocks.
-    pub fn read(&self) -> Result<Records> {
+    pub fn read(&self) -> Result<LogRecords> {
         loop {
             // Take the timestamp first, so that every commit up to it is already in the log.
             let now = self.core.oracle.timestamp()?;
             let (place, from, end) = {
                 let state = self.log.state.lock();
                 let (offset, end) = (state.shipped, state.end);
-                (state.spool.place(offset), Position { offset, ..end }, end.offset)
+                (
+                    state.spool.place(offset),
+                    LogPosition { offset, ..end },
+                    end.offset,
+                )
             };
             let read = match place.filter(|_| from.offset < end) {
                 Some(place) => place.read(RECORDS_BYTES, end.min(place.file_end) - from.offset),
@@ -87,7 +91,7 @@ impl StoreLog {
             match checked {
                 Ok((last, bytes)) => {
                     let more = from.offset + (bytes.len() as u64) < end;
-                    return Ok(Records {
+                    return Ok(LogRecords {
                         from,
                         bytes,
                         until: if more { last } else { now.max(last) },
@@ -107,7 +111,7 @@ impl StoreLog {
 
     /// Records that the log is shipped up to `end`, including all commits up to `until`, and deletes spool
     /// files that are no longer needed. This call blocks.
-    pub fn shipped(&self, end: Position, until: Timestamp) {
+    pub fn shipped(&self, end: LogPosition, until: Timestamp) {
         let mut state = self.log.state.lock();
         if state.end.timeline != end.timeline {
             return;
@@ -128,9 +132,9 @@ impl StoreLog {
     }
 
     /// Returns the position up to which the log has been shipped.
-    pub fn shipped_to(&self) -> Position {
+    pub fn shipped_to(&self) -> LogPosition {
         let state = self.log.state.lock();
-        Position {
+        LogPosition {
             offset: state.shipped,
             ..state.end
         }
@@ -138,9 +142,9 @@ impl StoreLog {
 
     /// Starts a base backup of the store's current state. Returns `None` while an ingest is running. This
     /// call blocks.
-    pub fn base(&self) -> Option<Base> {
+    pub fn base(&self) -> Option<BaseBackupReader> {
         let ingests = self.log.order.lock();
-        (*ingests == 0).then(|| Base::of(&self.core, self.end()))
+        (*ingests == 0).then(|| BaseBackupReader::of(&self.core, self.end()))
     }
 
     /// Records the timeline for which a base backup has been shipped. `None` means that there is no base
@@ -171,7 +175,7 @@ impl StoreLog {
     }
 
     /// Updates the shipping status that is shown to users, and returns the complete status.
-    pub fn show(&self, change: impl FnOnce(&mut Shipping)) -> Shipping {
+    pub fn show(&self, change: impl FnOnce(&mut LogShippingStatus)) -> LogShippingStatus {
         change(&mut self.log.state.lock().shown);
         self.log.shipping()
     }

@@ -9,7 +9,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::Position;
+use super::LogPosition;
 use super::record::{self, HEAD_BYTES, Record};
 
 /// The size at which a new spool file is started. A record never spans two files.
@@ -24,7 +24,7 @@ pub(super) struct Spool {
 
 impl Spool {
     /// Creates an empty spool that starts at position `at`, and deletes all existing spool files.
-    pub(super) fn begin(directory: &Path, at: Position) -> io::Result<Spool> {
+    pub(super) fn begin(directory: &Path, at: LogPosition) -> io::Result<Spool> {
         let mut spool = Spool::empty(directory, at.timeline);
         fs::create_dir_all(directory)?;
         for (timeline, offset) in names(directory)? {
@@ -44,7 +44,7 @@ impl Spool {
 
     /// Reopens the spool of a store whose last applied batch ends at `applied`. Returns the spool and the
     /// offset at which its records end, or `None` if records are missing.
-    pub(super) fn recover(directory: &Path, applied: Position) -> io::Result<Option<(Spool, u64)>> {
+    pub(super) fn recover(directory: &Path, applied: LogPosition) -> io::Result<Option<(Spool, u64)>> {
         let mut spool = Spool::empty(directory, applied.timeline);
         let names = names(directory)?.into_iter();
         for (_, offset) in names.filter(|(timeline, _)| *timeline == applied.timeline) {
@@ -92,10 +92,10 @@ impl Spool {
 
     /// Returns the file location that corresponds to the log offset `offset`, or `None` if the offset
     /// precedes the first file.
-    pub(super) fn place(&self, offset: u64) -> Option<Place> {
+    pub(super) fn place(&self, offset: u64) -> Option<SpoolLocation> {
         let (start, file) = self.files.range(..=offset).next_back()?;
         let next = self.files.range(offset + 1..).next();
-        Some(Place {
+        Some(SpoolLocation {
             file: file.clone(),
             at: offset - start,
             file_end: next.map_or(u64::MAX, |(next, _)| *next),
@@ -103,7 +103,7 @@ impl Spool {
     }
 
     /// Returns the file location for the next record, starting a new file if necessary.
-    pub(super) fn place_for(&mut self, end: u64) -> io::Result<Place> {
+    pub(super) fn place_for(&mut self, end: u64) -> io::Result<SpoolLocation> {
         if self.place(end).is_none_or(|place| place.at >= FILE_BYTES) {
             fs::create_dir_all(&self.directory)?;
             self.add_file(end)?;
@@ -123,14 +123,14 @@ impl Spool {
 }
 
 /// A location in a spool file.
-pub(super) struct Place {
+pub(super) struct SpoolLocation {
     file: Arc<File>,
     at: u64,
     /// The log offset at which the next spool file begins.
     pub file_end: u64,
 }
 
-impl Place {
+impl SpoolLocation {
     pub(super) fn write(&self, record: &[u8]) -> io::Result<()> {
         self.file.write_all_at(record, self.at)
     }

@@ -15,13 +15,13 @@ const AT_ONCE_BYTES: u64 = 512 << 20;
 
 /// References to all SSTs, which ensure that fjall never drops the last reference and deletes a file itself.
 #[derive(Default)]
-pub(super) struct Retired {
+pub(super) struct ObsoleteSsts {
     /// The SST references of each keyspace, by keyspace id.
-    kept: BTreeMap<u64, Kept>,
+    kept: BTreeMap<u64, KeyspaceSstRefs>,
 }
 
 #[derive(Default)]
-struct Kept {
+struct KeyspaceSstRefs {
     version: Option<u64>,
     current: Vec<Table>,
     /// The replaced SSTs, each with a sequence number at which it was no longer part of the current tree
@@ -29,7 +29,7 @@ struct Kept {
     retired: Vec<(SeqNo, Table)>,
 }
 
-impl Retired {
+impl ObsoleteSsts {
     pub(super) fn look(&mut self, db: &Database, all: &[Keyspace]) {
         let mut before = std::mem::take(&mut self.kept);
         for keyspace in all {
@@ -51,7 +51,7 @@ impl Retired {
     pub(super) fn delete(&mut self, all: &[Keyspace], unseen_before: SeqNo) {
         let mut bytes = 0;
         for keyspace in all {
-            if let Some(Kept { retired, .. }) = self.kept.get_mut(&keyspace.id())
+            if let Some(KeyspaceSstRefs { retired, .. }) = self.kept.get_mut(&keyspace.id())
                 && !retired.is_empty()
             {
                 let has_old = keyspace.tree.version_free_list_len() > 0;

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use super::{RANGE_BYTES, Rows};
-use crate::entries::Entries;
+use super::{CachedRows, RANGE_BYTES};
+use crate::entries::EntryIter;
 use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use crate::meta;
 use crate::metrics::METRICS;
 use crate::staged::View;
-use crate::tables::Reach;
+use crate::tables::ReadBounds;
 use ilmenite_store::{KvBatch, Result, Timestamp};
 
 /// The maximum number of entries scanned to fill one cached range.
@@ -46,7 +46,7 @@ pub(super) fn read(
     keyspace: &VersionedKeyspace,
     start: &[u8],
     limit: Option<Vec<u8>>,
-) -> Result<Option<Arc<Rows>>> {
+) -> Result<Option<Arc<CachedRows>>> {
     let thresholds = &keyspaces.thresholds;
     let mut pairs = KvBatch::with_capacity(thresholds.cache_range_rows, 2 * RANGE_BYTES);
     // The cached rows are not valid below the safe point. A scan can continue in its snapshot after the safe
@@ -57,7 +57,8 @@ pub(super) fn read(
     let mut decided: Option<Vec<u8>> = None;
     let mut passed = 0;
     let map_error = |e| keyspaces.map_error(e);
-    let mut iter = Entries::open(keyspaces, view, keyspace, Reach::onward(start)).map_err(map_error)?;
+    let mut iter =
+        EntryIter::open(keyspaces, view, keyspace, ReadBounds::onward(start)).map_err(map_error)?;
     for walked in 0.. {
         let Some((entry, raw)) = iter.next().map_err(map_error)? else {
             break;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use fjall::{Readable, Snapshot, UserKey, UserValue};
 
-use crate::entries::Entries;
+use crate::entries::EntryIter;
 use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
-use crate::range_cache::Rows;
+use crate::range_cache::CachedRows;
 use crate::segment::Segment;
-use crate::tables::Reach;
+use crate::tables::ReadBounds;
 use ilmenite_store::{Result, ScanOptions, Timestamp};
 
 /// A cursor over the rows of a segment. It reads either entries from fjall or rows from the range cache.
@@ -23,12 +23,12 @@ pub(super) struct Cursor {
     pub(super) segment: Segment,
     is_long: bool,
     /// The iterator of a forward scan. It is `None` while rows are read from `cached`.
-    pub(super) iter: Option<Entries>,
+    pub(super) iter: Option<EntryIter>,
     /// The iterator of a reverse scan. It is `None` if the segment is empty.
     backward: Option<fjall::Iter>,
     pub(super) started: bool,
     /// In a forward scan, the cached rows being read and the index of the next row.
-    pub(super) cached: Option<(Arc<Rows>, usize)>,
+    pub(super) cached: Option<(Arc<CachedRows>, usize)>,
 }
 
 impl Cursor {
@@ -62,18 +62,28 @@ impl Cursor {
     }
 
     /// Opens a forward iterator over the segment's entries, starting at `from`.
-    pub(super) fn entries(&self, keyspaces: &Keyspaces, snapshot: &Snapshot, from: &[u8]) -> Result<Entries> {
-        let reach = Reach {
+    pub(super) fn entries(
+        &self,
+        keyspaces: &Keyspaces,
+        snapshot: &Snapshot,
+        from: &[u8],
+    ) -> Result<EntryIter> {
+        let reach = ReadBounds {
             from,
             end: self.segment.end.as_deref(),
             is_long: self.is_long,
         };
-        Entries::open(keyspaces, snapshot, &self.segment.keyspace, reach).map_err(|e| keyspaces.map_error(e))
+        EntryIter::open(keyspaces, snapshot, &self.segment.keyspace, reach)
+            .map_err(|e| keyspaces.map_error(e))
     }
 
     /// Returns the cached rows that are visible at `ts` in the range containing `stored`, and the index of
     /// the first row at or after `stored`.
-    pub(super) fn cached(segment: &Segment, stored: &[u8], ts: Timestamp) -> Option<(Arc<Rows>, usize)> {
+    pub(super) fn cached(
+        segment: &Segment,
+        stored: &[u8],
+        ts: Timestamp,
+    ) -> Option<(Arc<CachedRows>, usize)> {
         let rows = segment.keyspace.cache.lookup(stored, ts)?;
         let next = rows.position(stored);
         Some((rows, next))

@@ -76,7 +76,7 @@ fn read(
         }
         let entries = scan.cursor.as_ref().and_then(|cursor| cursor.iter.as_ref());
         if let Some(entries) = entries {
-            in_tables = matches!(entries, Entries::Tables(_));
+            in_tables = matches!(entries, EntryIter::Tables(_));
         }
     }
     (rows, in_tables)

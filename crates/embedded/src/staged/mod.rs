@@ -38,13 +38,13 @@ use parking_lot::Mutex;
 use ilmenite_store::Timestamp;
 
 pub(crate) use rows::{FORMAT_WITH_PIECES, StagedCommit, forget, load};
-pub(crate) use under_way::Pending;
+pub(crate) use under_way::PendingIngestTable;
 pub(crate) use wait::lock;
 pub(crate) use write::EmbeddedStage;
 
 /// The status of a transaction that has staged pieces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum PieceStatus {
     Open,
     /// The commit is in progress, and only the committer can decide the outcome.
     Committing,
@@ -53,10 +53,10 @@ enum Fate {
 }
 
 #[derive(Debug, Clone)]
-struct Piece {
+struct StagedPiece {
     /// The start timestamp of the transaction that owns the piece.
     txn: Timestamp,
-    fate: Fate,
+    fate: PieceStatus,
     /// The prefixes of the partitions that contain versions of the piece.
     partitions: Arc<[Bytes]>,
     /// A token that is alive while a writer may still add versions to the piece.
@@ -64,28 +64,28 @@ struct Piece {
 }
 
 /// Staged pieces, by the timestamp at which their versions are stored.
-type Pieces = BTreeMap<Timestamp, Piece>;
+type Pieces = BTreeMap<Timestamp, StagedPiece>;
 
 #[derive(Default)]
-struct Known {
+struct PieceRegistryState {
     pieces: Pieces,
     /// The start timestamps of the active transactions that have pieces.
     open: Vec<Timestamp>,
 }
 
-impl Known {
-    fn of(pieces: Pieces) -> Known {
+impl PieceRegistryState {
+    fn of(pieces: Pieces) -> PieceRegistryState {
         let goes_on = pieces.values().filter(|piece| piece.goes_on());
         let mut open: Vec<_> = goes_on.map(|piece| piece.txn).collect();
         open.sort_unstable();
         open.dedup();
-        Known { pieces, open }
+        PieceRegistryState { pieces, open }
     }
 }
 
-impl Piece {
+impl StagedPiece {
     fn goes_on(&self) -> bool {
-        matches!(self.fate, Fate::Open | Fate::Committing)
+        matches!(self.fate, PieceStatus::Open | PieceStatus::Committing)
     }
 }
 
@@ -94,7 +94,7 @@ impl Piece {
 pub(crate) struct CommitTimes {
     /// The registered pieces. `None` means that there are no pieces, so every stored timestamp is a commit
     /// timestamp.
-    known: Option<Arc<Known>>,
+    known: Option<Arc<PieceRegistryState>>,
     /// The start timestamp of the reading transaction, which sees its own uncommitted pieces.
     reader: Timestamp,
 }
@@ -114,7 +114,7 @@ impl CommitTimes {
         match pieces.get(&ts) {
             None => Some(ts),
             Some(piece) => match piece.fate {
-                Fate::Committed(commit_ts) => Some(commit_ts),
+                PieceStatus::Committed(commit_ts) => Some(commit_ts),
                 _ if piece.goes_on() && piece.txn == self.reader => Some(Timestamp::ZERO),
                 _ => None,
             },
@@ -143,7 +143,7 @@ impl CommitTimes {
 
     pub(crate) fn is_rolled_back(&self, ts: Timestamp) -> bool {
         let piece = self.known.as_ref().and_then(|known| known.pieces.get(&ts));
-        piece.is_some_and(|piece| piece.fate == Fate::RolledBack)
+        piece.is_some_and(|piece| piece.fate == PieceStatus::RolledBack)
     }
 
     /// Returns whether the reader's transaction has uncommitted staged pieces.
@@ -177,14 +177,14 @@ impl Deref for View {
 
 /// The in-memory registry of staged pieces.
 #[derive(Default)]
-pub(crate) struct Staged {
+pub(crate) struct PieceRegistry {
     /// A change counter for the registry. An even value means that there are no pieces, so readers can skip
     /// the mutex.
     state: AtomicU64,
-    known: Mutex<Arc<Known>>,
+    known: Mutex<Arc<PieceRegistryState>>,
 }
 
-impl Staged {
+impl PieceRegistry {
     /// Takes a fjall snapshot through `snapshot` and pairs it with a consistent state of the registry.
     /// `reader` is the start timestamp of the reading transaction, or zero if there is none.
     pub(crate) fn view(&self, reader: Timestamp, snapshot: impl Fn() -> Snapshot) -> View {
@@ -198,7 +198,7 @@ impl Staged {
         }
     }
 
-    fn current(&self) -> (u64, Option<Arc<Known>>) {
+    fn current(&self) -> (u64, Option<Arc<PieceRegistryState>>) {
         let state = self.state.load(Ordering::SeqCst);
         if state.is_multiple_of(2) {
             return (state, None);
@@ -207,7 +207,7 @@ impl Staged {
         (self.state.load(Ordering::SeqCst), Some(known.clone()))
     }
 
-    fn piece(&self, ts: Timestamp) -> Option<Piece> {
+    fn piece(&self, ts: Timestamp) -> Option<StagedPiece> {
         self.current().1?.pieces.get(&ts).cloned()
     }
 
@@ -216,7 +216,7 @@ impl Staged {
         let mut pieces = known.pieces.clone();
         let outcome = change(&mut pieces);
         let next = (self.state.load(Ordering::SeqCst) | 1) + 1 + u64::from(!pieces.is_empty());
-        *known = Arc::new(Known::of(pieces));
+        *known = Arc::new(PieceRegistryState::of(pieces));
         self.state.store(next, Ordering::SeqCst);
         outcome
     }
@@ -224,7 +224,13 @@ impl Staged {
     /// Changes the status of the transaction's pieces from `from` to `to`, and returns whether any piece had
     /// the status `from`. `meanwhile` receives the partitions of those pieces, and no view can be taken until
     /// it returns.
-    fn decide(&self, txn: Timestamp, from: Fate, to: Fate, meanwhile: impl FnOnce(&[Bytes])) -> bool {
+    fn decide(
+        &self,
+        txn: Timestamp,
+        from: PieceStatus,
+        to: PieceStatus,
+        meanwhile: impl FnOnce(&[Bytes]),
+    ) -> bool {
         if !self.has_any(txn) {
             return false;
         }
@@ -248,7 +254,7 @@ impl Staged {
 
     /// Rolls back the transaction's pieces, unless the transaction has already ended or is committing.
     pub(crate) fn roll_back(&self, txn: Timestamp) {
-        self.decide(txn, Fate::Open, Fate::RolledBack, |_| ());
+        self.decide(txn, PieceStatus::Open, PieceStatus::RolledBack, |_| ());
     }
 
     /// Rolls back the given pieces of a transaction that remains active.
@@ -257,7 +263,7 @@ impl Staged {
             self.change(|pieces| {
                 for ts in undone {
                     if let Some(piece) = pieces.get_mut(&ts) {
-                        piece.fate = Fate::RolledBack;
+                        piece.fate = PieceStatus::RolledBack;
                     }
                 }
             });
@@ -271,11 +277,11 @@ impl Staged {
             return wanted;
         };
         let needed = known.pieces.values().filter(|piece| match piece.fate {
-            Fate::Open | Fate::Committing => true,
-            Fate::Committed(_) => false,
+            PieceStatus::Open | PieceStatus::Committing => true,
+            PieceStatus::Committed(_) => false,
             // A rolled-back piece blocks the safe point while it is still being written. Sweeps do not yet
             // treat it as garbage, and would mistake its versions for committed ones.
-            Fate::RolledBack => piece.writing.strong_count() > 0,
+            PieceStatus::RolledBack => piece.writing.strong_count() > 0,
         });
         needed.map(|piece| piece.txn).fold(wanted, Timestamp::min)
     }
@@ -286,7 +292,7 @@ impl Staged {
             return Vec::new();
         };
         let garbage = known.pieces.iter().filter(|(_, piece)| {
-            piece.fate == Fate::RolledBack
+            piece.fate == PieceStatus::RolledBack
                 && piece.writing.strong_count() == 0
                 && piece.partitions.iter().any(|prefix| **prefix == *partition)
         });

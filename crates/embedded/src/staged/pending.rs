@@ -15,14 +15,14 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use super::read_back::EmbeddedReadBack;
-use super::under_way::{Open, ended};
+use super::under_way::{OpenPendingIngest, ended};
 use super::wait::end_key;
-use super::{Fate, Piece, rows};
+use super::{PieceStatus, StagedPiece, rows};
 use crate::core::Core;
-use ilmenite_store::{Error, KeyRange, PendingIngests, ReadBack, Result, Timestamp};
+use ilmenite_store::{Error, KeyRange, PendingIngestScan, PendingIngests, Result, Timestamp};
 
 /// Activates a pending ingest. From then on, conflicting writers wait for it to end, and ingests can join it.
-fn go_on(core: &Core, ts: Timestamp, open: Open) -> Result<()> {
+fn go_on(core: &Core, ts: Timestamp, open: OpenPendingIngest) -> Result<()> {
     core.transactions.locks.try_lock(ts, &end_key(ts))?;
     core.keyspaces.staged.change(|pieces| {
         if let Some(piece) = pieces.get_mut(&ts) {
@@ -37,7 +37,7 @@ fn go_on(core: &Core, ts: Timestamp, open: Open) -> Result<()> {
 pub(crate) fn resume(core: &Core) -> Result<()> {
     let known = core.keyspaces.staged.current().1.unwrap_or_default();
     for ts in &known.open {
-        let open = Open {
+        let open = OpenPendingIngest {
             writing: Arc::new(()),
             spans: None,
         };
@@ -47,9 +47,9 @@ pub(crate) fn resume(core: &Core) -> Result<()> {
 }
 
 /// Returns the piece of the pending ingest at `ts`, or `Aborted` if the ingest is no longer open.
-fn open_piece(core: &Core, ts: Timestamp) -> Result<Piece> {
+fn open_piece(core: &Core, ts: Timestamp) -> Result<StagedPiece> {
     let piece = core.keyspaces.staged.piece(ts);
-    let piece = piece.filter(|piece| piece.txn == ts && piece.fate == Fate::Open);
+    let piece = piece.filter(|piece| piece.txn == ts && piece.fate == PieceStatus::Open);
     piece.ok_or_else(|| ended(ts))
 }
 
@@ -93,7 +93,7 @@ impl PendingIngests for Core {
         let writing = Arc::new(());
         rows::add(self, ts, ts, &partitions, &writing).await?;
         let spans = Some(BTreeMap::new());
-        go_on(self, ts, Open { writing, spans })
+        go_on(self, ts, OpenPendingIngest { writing, spans })
     }
 
     fn ranges(&self, ts: Timestamp) -> Vec<KeyRange> {
@@ -107,7 +107,7 @@ impl PendingIngests for Core {
         partitions.map(|prefix| KeyRange::prefix(prefix)).collect()
     }
 
-    async fn read_back(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn ReadBack>> {
+    async fn read_back(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn PendingIngestScan>> {
         self.check_open()?;
         open_piece(self, ts)?;
         Ok(Box::new(EmbeddedReadBack::open(self, &range, ts).await?))
@@ -118,14 +118,14 @@ impl PendingIngests for Core {
         let _turn = self.pending.turn.lock().await;
         self.keyspaces.staged.roll_back(ts);
         let piece = self.keyspaces.staged.piece(ts);
-        if piece.as_ref().is_some_and(Piece::goes_on) {
+        if piece.as_ref().is_some_and(StagedPiece::goes_on) {
             let said = format!("cannot abandon the pending ingest at {ts} because it is being published");
             return Err(Error::Unavailable(said));
         }
         self.transactions.end(ts);
         // Rewrite the piece's row only once, before a sweep can shrink its partition list. A replica sweeps
         // the partitions named in the row, regardless of which are already swept here.
-        if let Some(piece) = piece.filter(|piece| piece.txn == ts && piece.fate == Fate::RolledBack) {
+        if let Some(piece) = piece.filter(|piece| piece.txn == ts && piece.fate == PieceStatus::RolledBack) {
             // Assign the piece to a timestamp at which no transaction begins (see `Oracle::piece_timestamp`),
             // so that it can never be committed.
             let nobody = ts.next();

@@ -14,15 +14,15 @@ use bytes::Bytes;
 use ilmenite_base::background;
 
 use super::View;
-use crate::compaction::IngestFirst;
+use crate::compaction::IngestPriorityGuard;
 use crate::core::Core;
-use crate::entries::Entries;
+use crate::entries::EntryIter;
 use crate::format;
 use crate::keyspaces::Keyspaces;
 use crate::read;
 use crate::segment::{Segment, segments};
-use crate::tables::Reach;
-use ilmenite_store::{Clash, Error, KeyRange, KvBatch, ReadBack, Result, Timestamp};
+use crate::tables::ReadBounds;
+use ilmenite_store::{Error, IngestConflict, KeyRange, KvBatch, PendingIngestScan, Result, Timestamp};
 
 /// The maximum total time to wait for transactions that locked keys before those keys were ingested.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
@@ -37,15 +37,15 @@ pub(super) struct EmbeddedReadBack {
     /// The remaining segments. The first segment is being read.
     segments: VecDeque<Segment>,
     /// The iterator over the first segment, positioned at an entry that has not been processed yet.
-    entries: Option<Entries>,
+    entries: Option<EntryIter>,
     /// The ingested keys that other transactions still had locked when the wait ended.
     held: BTreeSet<Bytes>,
-    _compactions_wait: IngestFirst,
+    _compactions_wait: IngestPriorityGuard,
 }
 
 /// The state accumulated while scanning the versions of one key, newest first.
 #[derive(Default)]
-struct Versions {
+struct KeyVersionState {
     /// The stored key. It is empty until a version at or after the pending timestamp is found.
     key: Vec<u8>,
     /// Whether the pending ingest wrote this key. If so, the key's pair is the last pair in the batch.
@@ -58,15 +58,15 @@ struct Versions {
     committed: Option<Bytes>,
 }
 
-impl Versions {
+impl KeyVersionState {
     /// Finishes the current key: reports a conflict if the ingested key is not free, and resets the state.
     #[inline]
-    fn end(&mut self, batch: &KvBatch, held: &BTreeSet<Bytes>, clashes: &mut Vec<Clash>) {
+    fn end(&mut self, batch: &KvBatch, held: &BTreeSet<Bytes>, clashes: &mut Vec<IngestConflict>) {
         let committed = self.committed.take();
         if self.is_ingested {
             let (key, ingested) = (batch.key(batch.len() - 1), batch.value(batch.len() - 1));
             if self.is_contested || committed.is_some() || held.contains(key) {
-                clashes.push(Clash {
+                clashes.push(IngestConflict {
                     key: Bytes::copy_from_slice(key),
                     ingested: Bytes::copy_from_slice(ingested),
                     committed,
@@ -95,18 +95,18 @@ impl EmbeddedReadBack {
     }
 
     /// Reads all versions of the next keys in the first segment. Returns whether the segment has more keys.
-    fn read(&mut self, batch: &mut KvBatch, clashes: &mut Vec<Clash>) -> Result<bool> {
+    fn read(&mut self, batch: &mut KvBatch, clashes: &mut Vec<IngestConflict>) -> Result<bool> {
         let (keyspaces, segment, times) = (&self.keyspaces, &self.segments[0], &self.view.times);
         let map_error = |e| keyspaces.map_error(e);
         let entries = match &mut self.entries {
             Some(entries) => entries,
             None => {
-                let reach = Reach {
+                let reach = ReadBounds {
                     from: &segment.start,
                     end: segment.end.as_deref(),
                     is_long: true,
                 };
-                let entries = Entries::open(keyspaces, &self.view, &segment.keyspace, reach);
+                let entries = EntryIter::open(keyspaces, &self.view, &segment.keyspace, reach);
                 let entries = self.entries.insert(entries.map_err(map_error)?);
                 if !entries.advance().map_err(map_error)? {
                     return Ok(false);
@@ -114,7 +114,7 @@ impl EmbeddedReadBack {
                 entries
             }
         };
-        let (mut of_key, mut passed) = (Versions::default(), 0);
+        let (mut of_key, mut passed) = (KeyVersionState::default(), 0);
         while let Some((entry, raw)) = entries.entry() {
             background::at(passed);
             passed += 1;
@@ -183,8 +183,8 @@ async fn wait_for_locks(core: &Core, range: &KeyRange, ts: Timestamp) -> Result<
 }
 
 #[async_trait]
-impl ReadBack for EmbeddedReadBack {
-    async fn next_batch(&mut self, batch: &mut KvBatch, clashes: &mut Vec<Clash>) -> Result<bool> {
+impl PendingIngestScan for EmbeddedReadBack {
+    async fn next_batch(&mut self, batch: &mut KvBatch, clashes: &mut Vec<IngestConflict>) -> Result<bool> {
         batch.clear();
         clashes.clear();
         if self.segments.is_empty() {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 
 use super::under_way::ended;
-use super::{Fate, Piece, Pieces};
+use super::{PieceStatus, Pieces, StagedPiece};
 use crate::commit;
 use crate::commit::write::{PlainWrite, WriteRequest};
 use crate::core::Core;
@@ -66,9 +66,9 @@ pub(super) async fn add(
     partitions: &[Bytes],
     writing: &Arc<()>,
 ) -> Result<()> {
-    let piece = Piece {
+    let piece = StagedPiece {
         txn,
-        fate: Fate::Open,
+        fate: PieceStatus::Open,
         partitions: partitions.into(),
         writing: Arc::downgrade(writing),
     };
@@ -101,18 +101,20 @@ pub(crate) struct StagedCommit {
     keyspaces: Arc<Keyspaces>,
     txn: Timestamp,
     /// The status that the pieces get if the commit is rejected.
-    refused: Fate,
+    refused: PieceStatus,
     applied: bool,
 }
 
 impl StagedCommit {
     /// Marks the transaction's pieces as committing. Returns `None` if the transaction has no open pieces.
     pub(crate) fn begin(keyspaces: &Arc<Keyspaces>, txn: Timestamp) -> Option<StagedCommit> {
-        let has_pieces = keyspaces.staged.decide(txn, Fate::Open, Fate::Committing, |_| ());
+        let has_pieces = keyspaces
+            .staged
+            .decide(txn, PieceStatus::Open, PieceStatus::Committing, |_| ());
         has_pieces.then(|| StagedCommit {
             keyspaces: keyspaces.clone(),
             txn,
-            refused: Fate::RolledBack,
+            refused: PieceStatus::RolledBack,
             applied: false,
         })
     }
@@ -121,7 +123,7 @@ impl StagedCommit {
     /// rejected.
     pub(crate) fn of_pending(keyspaces: &Arc<Keyspaces>, ts: Timestamp) -> Result<StagedCommit> {
         let mut commit = StagedCommit::begin(keyspaces, ts).ok_or_else(|| ended(ts))?;
-        commit.refused = Fate::Open;
+        commit.refused = PieceStatus::Open;
         Ok(commit)
     }
 
@@ -135,7 +137,7 @@ impl StagedCommit {
         let undone = known
             .pieces
             .iter()
-            .filter(|(_, piece)| piece.txn == self.txn && piece.fate == Fate::RolledBack);
+            .filter(|(_, piece)| piece.txn == self.txn && piece.fate == PieceStatus::RolledBack);
         rows.extend(
             undone.map(|(ts, piece)| (piece_key(*ts), piece_row(Timestamp::ZERO, &piece.partitions))),
         );
@@ -145,10 +147,10 @@ impl StagedCommit {
     /// Marks the pieces as committed. It must be called after the commit row is written and before
     /// `commit_ts` becomes visible to readers.
     pub(crate) fn applied(mut self, commit_ts: Timestamp) {
-        self.end(Fate::Committed(commit_ts));
+        self.end(PieceStatus::Committed(commit_ts));
     }
 
-    fn end(&mut self, fate: Fate) {
+    fn end(&mut self, fate: PieceStatus) {
         self.applied = true;
         // Clear the range caches atomically with the status change. A transaction that finds a key free to
         // lock must not read a stale cached row, and later cache fills will see the new status.
@@ -160,7 +162,7 @@ impl StagedCommit {
         };
         self.keyspaces
             .staged
-            .decide(self.txn, Fate::Committing, fate, drop_copies);
+            .decide(self.txn, PieceStatus::Committing, fate, drop_copies);
     }
 }
 
@@ -173,7 +175,7 @@ impl Drop for StagedCommit {
         }
         match self.keyspaces.meta_u64(&commit_key(self.txn)) {
             Ok(None) => self.end(self.refused),
-            Ok(Some(commit_ts)) => self.end(Fate::Committed(Timestamp(commit_ts))),
+            Ok(Some(commit_ts)) => self.end(PieceStatus::Committed(Timestamp(commit_ts))),
             // The pieces stay invisible until the store is reopened.
             Err(e) => {
                 tracing::error!(error = %e, txn = %self.txn, "cannot determine whether a large transaction committed; its writes stay invisible until \
@@ -200,20 +202,22 @@ pub(crate) fn load(keyspaces: &Keyspaces, open_from: Timestamp) -> Result<()> {
         let (txn, partitions) = decode_piece_row(&row).ok_or_else(|| damaged("a metadata row"))?;
         let commit_ts = keyspaces.meta_u64(&commit_key(txn))?;
         let undecided = if txn < open_from && txn != ts {
-            Fate::RolledBack
+            PieceStatus::RolledBack
         } else {
-            Fate::Open
+            PieceStatus::Open
         };
-        let piece = Piece {
+        let piece = StagedPiece {
             txn,
-            fate: commit_ts.map_or(undecided, |ts| Fate::Committed(Timestamp(ts))),
+            fate: commit_ts.map_or(undecided, |ts| PieceStatus::Committed(Timestamp(ts))),
             partitions: partitions.into(),
             writing: Weak::new(),
         };
         pieces.insert(ts, piece);
     }
     if !pieces.is_empty() {
-        let rolled_back = pieces.values().filter(|piece| piece.fate == Fate::RolledBack);
+        let rolled_back = pieces
+            .values()
+            .filter(|piece| piece.fate == PieceStatus::RolledBack);
         let (all, rolled_back) = (pieces.len(), rolled_back.count());
         tracing::info!(all, rolled_back, "loaded the staged writes of large transactions");
     }
@@ -229,10 +233,10 @@ pub(crate) fn forget(core: &Core) -> Result<()> {
         return Ok(());
     };
     let safe_point = core.gc.safe_point();
-    let is_done = |piece: &Piece| match piece.fate {
-        Fate::Open | Fate::Committing => false,
-        Fate::Committed(commit_ts) => commit_ts <= safe_point,
-        Fate::RolledBack => {
+    let is_done = |piece: &StagedPiece| match piece.fate {
+        PieceStatus::Open | PieceStatus::Committing => false,
+        PieceStatus::Committed(commit_ts) => commit_ts <= safe_point,
+        PieceStatus::RolledBack => {
             let is_there = |prefix: &Bytes| keyspaces.lookup(prefix).is_some();
             // Keep the piece while its transaction can still commit, because the commit must tell replicas to
             // exclude the piece.
@@ -252,7 +256,7 @@ pub(crate) fn forget(core: &Core) -> Result<()> {
         // All committed pieces of a transaction are removed together, so the commit row can go too. A
         // rolled-back piece must not remove the commit row, because its transaction may be committing right
         // now.
-        if let Fate::Committed(_) = piece.fate {
+        if let PieceStatus::Committed(_) = piece.fate {
             batch.remove(&keyspaces.meta, commit_key(piece.txn));
         }
     }

@@ -6,34 +6,34 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::{Fate, Staged};
+use super::{PieceRegistry, PieceStatus};
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
 /// The process's state for open pending ingests, in addition to their entries in the piece registry.
 #[derive(Default)]
-pub(crate) struct Pending {
+pub(crate) struct PendingIngestTable {
     /// A mutex that is held while the metadata row of a pending ingest is written.
     pub(super) turn: tokio::sync::Mutex<()>,
     /// The open pending ingests whose metadata rows are durable, by timestamp.
-    pub(super) open: Mutex<BTreeMap<Timestamp, Open>>,
+    pub(super) open: Mutex<BTreeMap<Timestamp, OpenPendingIngest>>,
 }
 
-pub(super) struct Open {
-    /// The token that shows that versions may still be added. See `Piece::writing`.
+pub(super) struct OpenPendingIngest {
+    /// The token that shows that versions may still be added. See `StagedPiece::writing`.
     pub writing: Arc<()>,
     /// The key range ingested so far in each partition. `None` means that the ranges are unknown, because the
     /// ingest was opened before this process started.
     pub spans: Option<BTreeMap<Vec<u8>, KeyRange>>,
 }
 
-impl Pending {
+impl PendingIngestTable {
     /// Returns the token that an ingest at `ts` must hold while it writes, or `None` if `ts` is not a pending
     /// timestamp. Returns `Aborted` if the pending ingest has ended.
-    pub(crate) fn join(&self, staged: &Staged, ts: Timestamp) -> Result<Option<Arc<()>>> {
+    pub(crate) fn join(&self, staged: &PieceRegistry, ts: Timestamp) -> Result<Option<Arc<()>>> {
         let open = self.open.lock().get(&ts).map(|open| open.writing.clone());
         match staged.piece(ts).map(|piece| piece.fate) {
             None => Ok(None),
-            Some(Fate::Open) if open.is_some() => Ok(open),
+            Some(PieceStatus::Open) if open.is_some() => Ok(open),
             Some(_) => Err(ended(ts)),
         }
     }

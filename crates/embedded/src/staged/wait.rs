@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::View;
 use crate::core::Core;
-use crate::locks::Taken;
+use crate::locks::AcquiredLocks;
 use crate::read;
 use ilmenite_store::{Error, Result, Timestamp};
 
@@ -25,7 +25,7 @@ pub(crate) async fn lock<'c>(
     keys: &[Bytes],
     wait: Duration,
     shared: bool,
-) -> Result<(Taken<'c>, View)> {
+) -> Result<(AcquiredLocks<'c>, View)> {
     let locks = &core.transactions.locks;
     let began = Instant::now();
     let mut left = wait;

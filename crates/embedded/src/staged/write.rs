@@ -12,14 +12,14 @@ use super::wait::end_key;
 use crate::commit;
 use crate::core::Core;
 use crate::format;
-use crate::gap::Gap;
+use crate::gap::KeyGapCache;
 use crate::ingest::{EmbeddedIngest, MERGE_PAUSE, MERGE_PAUSES};
 use crate::keyspaces::VersionedKeyspace;
 use crate::read;
 use crate::scan::EmbeddedScan;
-use crate::space::Purpose;
+use crate::space::WritePurpose;
 use ilmenite_store::{
-    Check, Ingest, KeyRange, KvBatch, Mutation, Result, Scan, ScanOptions, Stage, Timestamp,
+    Check, Ingest, KeyRange, KvBatch, Mutation, Result, Scan, ScanOptions, StagedWrites, Timestamp,
 };
 
 /// The approximate size of each batch passed to the ingest.
@@ -67,7 +67,7 @@ impl EmbeddedStage {
         ts: Timestamp,
         prefix: &Bytes,
         of: &[Mutation],
-        purpose: Purpose,
+        purpose: WritePurpose,
         writing: &Arc<()>,
     ) -> Result<()> {
         let keyspaces = &self.core.keyspaces;
@@ -107,12 +107,16 @@ fn is_behind(keyspace: &VersionedKeyspace) -> bool {
 }
 
 #[async_trait]
-impl Stage for EmbeddedStage {
+impl StagedWrites for EmbeddedStage {
     async fn write(&mut self, mutations: Vec<Mutation>) -> Result<Vec<Mutation>> {
         let core = self.core.clone();
         core.check_open()?;
         let removes = mutations.iter().all(|m| m.value.is_none());
-        let purpose = if removes { Purpose::Removal } else { Purpose::Data };
+        let purpose = if removes {
+            WritePurpose::Removal
+        } else {
+            WritePurpose::Data
+        };
         core.check_space(purpose)?;
         let keyspaces = &core.keyspaces;
         let is_small = |m: &Mutation| keyspaces.partition_of(&m.key).is_empty();
@@ -131,7 +135,7 @@ impl Stage for EmbeddedStage {
             .take_for_commit(self.start_ts, checked.clone().map(|m| &m.key))
             .await?;
         let view = keyspaces.view_of(self.start_ts);
-        let mut gap = Gap::for_keys(mutations.len());
+        let mut gap = KeyGapCache::for_keys(mutations.len());
         for mutation in checked {
             commit::check(&core, self.start_ts, mutation, &view, &mut gap)?;
         }

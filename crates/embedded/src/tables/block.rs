@@ -156,16 +156,16 @@ impl Restarts {
 }
 
 /// A forward iterator over the entries of a data block.
-pub(super) struct Entries {
+pub(super) struct BlockEntryIter {
     pub data: Slice,
     /// The offset to add to each entry's sequence number, which is the SST's global sequence number.
     base: SeqNo,
     restarts: Restarts,
-    place: Place,
+    place: BlockPosition,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Place {
+struct BlockPosition {
     at: usize,
     /// The index of the next restart point, and the number of entries before it. All fields are word-sized,
     /// because copying the padding next to a recently written byte causes a store-forwarding stall.
@@ -175,7 +175,7 @@ struct Place {
     shared: usize,
 }
 
-impl Place {
+impl BlockPosition {
     /// Decodes the entry at this position and advances past it. `base` is added to the entry's sequence
     /// number.
     #[inline(always)]
@@ -208,13 +208,13 @@ impl Place {
     }
 }
 
-impl Entries {
-    pub(super) fn new(block: Block, base: SeqNo) -> Entries {
-        Entries {
+impl BlockEntryIter {
+    pub(super) fn new(block: Block, base: SeqNo) -> BlockEntryIter {
+        BlockEntryIter {
             restarts: Restarts::of(&block.data),
             data: block.data,
             base,
-            place: Place::default(),
+            place: BlockPosition::default(),
         }
     }
 
@@ -253,7 +253,7 @@ impl Entries {
     /// Decodes the entry that the iterator passed last, which begins at offset `at`.
     pub(super) fn passed(&self, at: usize) -> Option<Item> {
         let interval = self.restarts.interval;
-        let mut place = Place {
+        let mut place = BlockPosition {
             at,
             // This is zero if the entry is a restart point.
             left: (self.place.left + 1) % interval,
@@ -276,10 +276,10 @@ impl Entries {
                 false => restarts.at,
             };
             fetch(data, (at..end).step_by(LINE_BYTES));
-            self.place = Place {
+            self.place = BlockPosition {
                 at,
                 restart: behind - 1,
-                ..Place::default()
+                ..BlockPosition::default()
             };
         }
         self.pass_while(|data, item| item.is_before(data, to));
@@ -287,7 +287,7 @@ impl Entries {
 }
 
 /// A forward iterator over the block handles in an index block.
-pub(super) struct Handles {
+pub(super) struct IndexBlockIter {
     data: Slice,
     restarts: Restarts,
     next: usize,
@@ -295,11 +295,11 @@ pub(super) struct Handles {
     last_key: Span,
 }
 
-impl Handles {
-    pub(super) fn new(block: Block) -> Handles {
+impl IndexBlockIter {
+    pub(super) fn new(block: Block) -> IndexBlockIter {
         let restarts = Restarts::of(&block.data);
         assert_eq!(restarts.interval, 1, "keys of an index are whole");
-        Handles {
+        IndexBlockIter {
             data: block.data,
             restarts,
             next: 0,

@@ -1,13 +1,13 @@
 //! The fast path of forward scans: a tight loop that copies rows from an SST block to a result batch. It
 //! handles the common case in which each row has one version.
 
-use super::TableIter;
+use super::SstIter;
 use super::source::is_joined;
 use crate::format;
 use ilmenite_store::{KvBatch, Timestamp};
 
 /// The parameters of a bulk copy of rows from one partition.
-pub(crate) struct RowsWanted<'r> {
+pub(crate) struct RowCopyOptions<'r> {
     /// The partition prefix, which is prepended to each key.
     pub prefix: &'r [u8],
     /// The exclusive end bound, as a stored key.
@@ -18,7 +18,7 @@ pub(crate) struct RowsWanted<'r> {
     pub batch_bytes: usize,
 }
 
-impl TableIter {
+impl SstIter {
     /// Copies the rows that follow the current entry in its block to the batch, and returns their number. The
     /// current entry must be the batch's last row.
     ///
@@ -28,7 +28,7 @@ impl TableIter {
     #[inline(never)]
     pub(crate) fn copy_rows(
         &mut self,
-        wanted: &RowsWanted<'_>,
+        wanted: &RowCopyOptions<'_>,
         sees: impl Fn(Timestamp) -> bool,
         batch: &mut KvBatch,
     ) -> usize {

@@ -13,31 +13,31 @@ use lsm_tree::{
     UserKey, UserValue, ValueType,
 };
 
-use super::block::{Entries, Handles, Item};
-use super::{Reach, Run, is_beyond};
+use super::block::{BlockEntryIter, IndexBlockIter, Item};
+use super::{ReadBounds, Run, is_beyond};
 
 /// An iterator over one sorted run or memtable. It returns, in key order, the newest entry of each key below
 /// a sequence number.
 pub(crate) struct Source {
     seqno: SeqNo,
-    rest: Rest,
+    rest: SourceIter,
     /// The current entry and its full key.
     head: Item,
     key: Vec<u8>,
     ended: bool,
 }
 
-enum Rest {
+enum SourceIter {
     Blocks(Box<Blocks>),
-    Memtable(Recent),
+    Memtable(MemtableIter),
 }
 
-impl Rest {
+impl SourceIter {
     #[inline]
     fn next(&mut self) -> Result<Option<Item>> {
         match self {
-            Rest::Blocks(blocks) => blocks.next(),
-            Rest::Memtable(recent) => Ok(recent.next()),
+            SourceIter::Blocks(blocks) => blocks.next(),
+            SourceIter::Memtable(recent) => Ok(recent.next()),
         }
     }
 
@@ -45,8 +45,8 @@ impl Rest {
     #[inline]
     fn data(&self) -> &[u8] {
         match self {
-            Rest::Blocks(blocks) => blocks.entries.as_ref().map_or(&[], |entries| &entries.data),
-            Rest::Memtable(recent) => &recent.data,
+            SourceIter::Blocks(blocks) => blocks.entries.as_ref().map_or(&[], |entries| &entries.data),
+            SourceIter::Memtable(recent) => &recent.data,
         }
     }
 }
@@ -57,7 +57,7 @@ impl Source {
     pub(super) fn of_tables(
         run: Run,
         tree: &AnyTree,
-        reach: Reach<'_>,
+        reach: ReadBounds<'_>,
         seqno: SeqNo,
     ) -> Result<Option<Source>> {
         debug_assert!(
@@ -73,7 +73,7 @@ impl Source {
         let blocks = Blocks {
             tree: tree.id(),
             files: tree.tree_config().descriptor_table.clone(),
-            long: reach.is_long.then(Room::default),
+            long: reach.is_long.then(CacheAdmission::default),
             run,
             left: first..first + wanted,
             from: reach.from.to_vec(),
@@ -81,20 +81,20 @@ impl Source {
             entries: None,
             in_a_row: 0,
         };
-        Source::new(Rest::Blocks(Box::new(blocks)), seqno)
+        Source::new(SourceIter::Blocks(Box::new(blocks)), seqno)
     }
 
     /// Creates a source for the part of a memtable that is within `reach`. Returns `None` if that part is
     /// empty.
     pub(super) fn of_memtable(
         memtable: Arc<Memtable>,
-        reach: Reach<'_>,
+        reach: ReadBounds<'_>,
         seqno: SeqNo,
     ) -> Result<Option<Source>> {
         if memtable.is_empty() {
             return Ok(None);
         }
-        let recent = Recent {
+        let recent = MemtableIter {
             memtable,
             behind: (reach.from.to_vec(), SeqNo::MAX),
             end: reach.end.map(UserKey::from),
@@ -104,10 +104,10 @@ impl Source {
             items: VecDeque::new(),
             value: UserValue::empty(),
         };
-        Source::new(Rest::Memtable(recent), seqno)
+        Source::new(SourceIter::Memtable(recent), seqno)
     }
 
-    fn new(rest: Rest, seqno: SeqNo) -> Result<Option<Source>> {
+    fn new(rest: SourceIter, seqno: SeqNo) -> Result<Option<Source>> {
         let mut source = Source {
             seqno,
             rest,
@@ -129,8 +129,8 @@ impl Source {
     pub(super) fn value(&self) -> &[u8] {
         let (start, end) = self.head.value;
         match &self.rest {
-            Rest::Blocks(_) => &self.rest.data()[start..end],
-            Rest::Memtable(recent) => &recent.value,
+            SourceIter::Blocks(_) => &self.rest.data()[start..end],
+            SourceIter::Memtable(recent) => &recent.value,
         }
     }
 
@@ -167,7 +167,7 @@ impl Source {
     /// previous entry.
     #[inline(always)]
     pub(super) fn pass_while(&mut self, limit: Option<&[u8]>, mut take: impl FnMut(&[u8], &Item) -> bool) {
-        let Rest::Blocks(blocks) = &mut self.rest else {
+        let SourceIter::Blocks(blocks) = &mut self.rest else {
             return;
         };
         let limit = limit.filter(|limit| !blocks.block_ends_before(limit));
@@ -197,8 +197,8 @@ impl Source {
             return Ok(());
         }
         match &mut self.rest {
-            Rest::Blocks(blocks) => blocks.seek(to),
-            Rest::Memtable(recent) => recent.seek(to),
+            SourceIter::Blocks(blocks) => blocks.seek(to),
+            SourceIter::Memtable(recent) => recent.seek(to),
         }
         self.advance().map(drop)
     }
@@ -221,12 +221,12 @@ const MAX_AHEAD: usize = 64;
 const AHEAD_GROWTH: usize = 8;
 
 /// An iterator over a memtable. It copies entries in chunks, because the memtable changes concurrently.
-struct Recent {
+struct MemtableIter {
     memtable: Arc<Memtable>,
     /// The position after which the next chunk starts: the last copied entry, or a position just before the
     /// seek target.
     behind: (Vec<u8>, SeqNo),
-    /// The end hint of the read (see `Reach`). It avoids scanning the millions of invisible entries that a
+    /// The end hint of the read (see `ReadBounds`). It avoids scanning the millions of invisible entries that a
     /// concurrent bulk load may have added after the range.
     end: Option<UserKey>,
     ahead: usize,
@@ -241,7 +241,7 @@ struct Recent {
     value: UserValue,
 }
 
-impl Recent {
+impl MemtableIter {
     fn seek(&mut self, to: &[u8]) {
         let before = self
             .items
@@ -305,7 +305,7 @@ struct Blocks {
     tree: TreeId,
     files: Files,
     /// The block cache admission state of a long scan. It is `None` for other reads.
-    long: Option<Room>,
+    long: Option<CacheAdmission>,
     run: Run,
     /// The indexes of the run's SSTs that remain to be read.
     left: Range<usize>,
@@ -313,7 +313,7 @@ struct Blocks {
     from: Vec<u8>,
     table: Option<OpenTable>,
     /// The iterator over the current data block.
-    entries: Option<Entries>,
+    entries: Option<BlockEntryIter>,
     /// The number of consecutive blocks opened since the last seek to another block.
     in_a_row: u8,
 }
@@ -323,9 +323,9 @@ type Files = Option<Arc<DescriptorTable>>;
 
 struct OpenTable {
     file: TableFile,
-    index: Handles,
+    index: IndexBlockIter,
     /// The current second-level index block, if the SST has a two-level index.
-    second: Option<Handles>,
+    second: Option<IndexBlockIter>,
 }
 
 impl Blocks {
@@ -358,7 +358,7 @@ impl Blocks {
     #[inline]
     fn next(&mut self) -> Result<Option<Item>> {
         loop {
-            if let Some(item) = self.entries.as_mut().and_then(Entries::next) {
+            if let Some(item) = self.entries.as_mut().and_then(BlockEntryIter::next) {
                 return Ok(Some(item));
             }
             self.entries = self.next_block()?;
@@ -368,7 +368,7 @@ impl Blocks {
         }
     }
 
-    fn next_block(&mut self) -> Result<Option<Entries>> {
+    fn next_block(&mut self) -> Result<Option<BlockEntryIter>> {
         loop {
             let Some(open) = &mut self.table else {
                 let Some(table) = self.left.next().map(|at| &self.run[at]) else {
@@ -388,7 +388,7 @@ impl Blocks {
             };
             if let Some(handle) = open.next_handle(&self.from)? {
                 let block = open.file.block(handle, BlockType::Data, self.long.as_mut())?;
-                let mut entries = Entries::new(block, open.file.table.global_seqno());
+                let mut entries = BlockEntryIter::new(block, open.file.table.global_seqno());
                 match self.in_a_row {
                     0 => entries.seek(&self.from),
                     // Do not prefetch the second block, because a short range may extend only slightly into
@@ -426,13 +426,13 @@ impl OpenTable {
 
 /// The admission check that lets a long scan cache its blocks only while the block cache has free space.
 #[derive(Default)]
-struct Room {
+struct CacheAdmission {
     /// The number of further blocks for which the cache is assumed to be full. This avoids querying the
     /// cache's size, which locks every shard.
     full_for: u8,
 }
 
-impl Room {
+impl CacheAdmission {
     fn is_left(&mut self, cache: &Cache, bytes: u32) -> bool {
         if self.full_for > 0 {
             self.full_for -= 1;
@@ -452,13 +452,13 @@ struct TableFile {
 }
 
 impl TableFile {
-    fn index_block(&self, at: BlockHandle) -> Result<Handles> {
-        self.block(at, BlockType::Index, None).map(Handles::new)
+    fn index_block(&self, at: BlockHandle) -> Result<IndexBlockIter> {
+        self.block(at, BlockType::Index, None).map(IndexBlockIter::new)
     }
 
     /// Returns a block from the block cache, or reads it from the file and caches it. A long scan caches the
     /// block only if the cache has free space.
-    fn block(&self, at: BlockHandle, of: BlockType, long: Option<&mut Room>) -> Result<Block> {
+    fn block(&self, at: BlockHandle, of: BlockType, long: Option<&mut CacheAdmission>) -> Result<Block> {
         let (cache, metadata) = (&self.table.cache, &self.table.metadata);
         if let Some(block) = cache.get_block(self.id, at.offset()) {
             return Ok(block);

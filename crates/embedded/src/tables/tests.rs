@@ -31,12 +31,12 @@ fn in_engine(keyspace: &Keyspace, snapshot: &Snapshot, from: &[u8]) -> Pairs {
 struct Tables<'t> {
     db: &'t Database,
     keyspace: &'t Keyspace,
-    seen: &'t Seen,
+    seen: &'t SstVersionTracker,
     snapshot: Snapshot,
 }
 
 impl<'t> Tables<'t> {
-    fn now(db: &'t Database, keyspace: &'t Keyspace, seen: &'t Seen) -> Self {
+    fn now(db: &'t Database, keyspace: &'t Keyspace, seen: &'t SstVersionTracker) -> Self {
         let snapshot = db.snapshot();
         Tables {
             db,
@@ -47,23 +47,24 @@ impl<'t> Tables<'t> {
     }
 
     /// Takes a snapshot once fjall has no pending flushes or compactions.
-    fn at_rest(db: &'t Database, keyspace: &'t Keyspace, seen: &'t Seen) -> Self {
+    fn at_rest(db: &'t Database, keyspace: &'t Keyspace, seen: &'t SstVersionTracker) -> Self {
         let tries = (0..1000).map(|_| {
             let tables = Tables::now(db, keyspace, seen);
             std::thread::sleep(std::time::Duration::from_millis(50));
             tables
         });
-        let rests =
-            |tables: &Tables<'_>| db.active_compactions() == 0 && tables.open(Reach::onward(b"~")).is_some();
+        let rests = |tables: &Tables<'_>| {
+            db.active_compactions() == 0 && tables.open(ReadBounds::onward(b"~")).is_some()
+        };
         tries.into_iter().find(rests).unwrap()
     }
 
-    fn open(&self, reach: Reach<'_>) -> Option<TableIter> {
-        TableIter::open(self.db, self.keyspace, self.seen, &self.snapshot, reach).unwrap()
+    fn open(&self, reach: ReadBounds<'_>) -> Option<SstIter> {
+        SstIter::open(self.db, self.keyspace, self.seen, &self.snapshot, reach).unwrap()
     }
 }
 
-fn rest_of(mut iter: TableIter) -> Pairs {
+fn rest_of(mut iter: SstIter) -> Pairs {
     let mut pairs = Vec::new();
     while iter.advance().unwrap() {
         let (key, value) = iter.entry().unwrap();
@@ -78,7 +79,7 @@ fn look_up(tables: &Tables<'_>, random: &mut StdRng) {
     let all = in_engine(tables.keyspace, &tables.snapshot, &[]);
     let mut places: Vec<_> = (0..10).map(|_| key(random.random_range(0..70))).collect();
     places.sort();
-    let Some(mut iter) = tables.open(Reach::onward(&[])) else {
+    let Some(mut iter) = tables.open(ReadBounds::onward(&[])) else {
         return;
     };
     let mut last = Vec::new();
@@ -114,7 +115,7 @@ fn run(seed: u64) -> usize {
     let dir = tempfile::tempdir().unwrap();
     let db = Database::builder(dir.path()).open().unwrap();
     let keyspace = db.keyspace("k", || options(seed)).unwrap();
-    let seen = Seen::default();
+    let seen = SstVersionTracker::default();
     let (mut snapshots, mut begun) = (Vec::new(), Vec::new());
     let mut read = 0;
     for step in 0..120u32 {
@@ -146,7 +147,7 @@ fn run(seed: u64) -> usize {
                 }
                 let from = key(random.random_range(0..KEYS));
                 for tables in &snapshots {
-                    let open = || tables.open(Reach::onward(&from));
+                    let open = || tables.open(ReadBounds::onward(&from));
                     if let (Some(now), Some(later)) = (open(), open()) {
                         let expected = in_engine(&keyspace, &tables.snapshot, &from);
                         assert_eq!(rest_of(now), expected, "seed {seed}, step {step}");
@@ -184,7 +185,7 @@ fn two_level_indexes_are_read_correctly() {
         }
         ingestion.finish().unwrap();
         let in_two_levels = |table: &Table| table.regions.index.is_some();
-        let seen = Seen::default();
+        let seen = SstVersionTracker::default();
         let tables = Tables::at_rest(&db, &keyspace, &seen);
         let two_levels = keyspace.tree.current_version().iter_tables().all(in_two_levels);
         assert_eq!(two_levels, seed >= 2, "seed {seed}");
@@ -194,12 +195,12 @@ fn two_level_indexes_are_read_correctly() {
             .chain(middle)
         {
             for from in [from.clone(), [&from[..], b"!"].concat()] {
-                let found = rest_of(tables.open(Reach::onward(&from)).unwrap());
+                let found = rest_of(tables.open(ReadBounds::onward(&from)).unwrap());
                 assert_eq!(found, in_engine(&keyspace, &tables.snapshot, &from));
             }
         }
         for step in [1, 2, 7, 300] {
-            let mut iter = tables.open(Reach::onward(&[])).unwrap();
+            let mut iter = tables.open(ReadBounds::onward(&[])).unwrap();
             for key in keys.iter().step_by(step) {
                 iter.seek(key).unwrap();
                 assert!(iter.advance().unwrap());
@@ -218,7 +219,7 @@ fn blocks_larger_than_64_kib_are_read_correctly() {
     let keyspace = db.keyspace("k", options).unwrap();
     (0..70).for_each(|i| keyspace.insert(key(i), vec![i as u8; 20_000]).unwrap());
     keyspace.rotate_memtable_and_wait().unwrap();
-    let (seen, random) = (Seen::default(), &mut StdRng::seed_from_u64(0));
+    let (seen, random) = (SstVersionTracker::default(), &mut StdRng::seed_from_u64(0));
     let tables = Tables::at_rest(&db, &keyspace, &seen);
     (0..10).for_each(|_| look_up(&tables, random));
 }
@@ -236,14 +237,14 @@ fn iterator_stops_at_tombstones_after_the_end_bound() {
     keyspace.insert(entry(5), "last").unwrap();
     keyspace.rotate_memtable_and_wait().unwrap();
     keyspace.insert(entry(6), "later").unwrap();
-    let seen = Seen::default();
+    let seen = SstVersionTracker::default();
     let tables = Tables::at_rest(&db, &keyspace, &seen);
     let count = |end| {
         rest_of(
             tables
-                .open(Reach {
+                .open(ReadBounds {
                     end,
-                    ..Reach::onward(&[])
+                    ..ReadBounds::onward(&[])
                 })
                 .unwrap(),
         )
@@ -259,7 +260,7 @@ fn corrupt_block_returns_an_error() {
     let keyspace = db.keyspace("k", KeyspaceCreateOptions::default).unwrap();
     (0..100).for_each(|i| keyspace.insert(key(i), "value").unwrap());
     keyspace.rotate_memtable_and_wait().unwrap();
-    let seen = Seen::default();
+    let seen = SstVersionTracker::default();
     let tables = Tables::at_rest(&db, &keyspace, &seen);
     let path = keyspace
         .tree
@@ -271,7 +272,7 @@ fn corrupt_block_returns_an_error() {
         .clone();
     let file = std::fs::OpenOptions::new().write(true).open(&*path).unwrap();
     std::os::unix::fs::FileExt::write_at(&file, b"?", 100).unwrap();
-    let found = TableIter::open(&db, &keyspace, &seen, &tables.snapshot, Reach::onward(&[]));
+    let found = SstIter::open(&db, &keyspace, &seen, &tables.snapshot, ReadBounds::onward(&[]));
     assert!(found.is_err());
 }
 
@@ -284,9 +285,9 @@ fn a_long_memtable_is_flushed() {
     for i in 0..keys {
         keyspace.insert(key(i), "v").unwrap();
     }
-    let seen = Seen::default();
+    let seen = SstVersionTracker::default();
     let before = Tables::now(&db, &keyspace, &seen)
-        .open(Reach::onward(&[]))
+        .open(ReadBounds::onward(&[]))
         .unwrap();
     seal_long_memtables(std::iter::once(&keyspace), MAX_MEMTABLE_ENTRIES);
     let tables = Tables::at_rest(&db, &keyspace, &seen);
@@ -297,5 +298,5 @@ fn a_long_memtable_is_flushed() {
     let expected = in_engine(&keyspace, &tables.snapshot, b"");
     assert_eq!(expected.len(), keys as usize);
     assert_eq!(rest_of(before), expected);
-    assert_eq!(rest_of(tables.open(Reach::onward(&[])).unwrap()), expected);
+    assert_eq!(rest_of(tables.open(ReadBounds::onward(&[])).unwrap()), expected);
 }

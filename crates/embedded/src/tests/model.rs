@@ -6,7 +6,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
-use ilmenite_store::Stage;
+use ilmenite_store::StagedWrites;
 
 /// Returns one of 12 keys in three partitions and the default keyspace. Some keys contain zero bytes, to
 /// exercise escaping.
@@ -266,7 +266,7 @@ async fn read_during(s: &EmbeddedStore, model: &Model) {
 /// Checks that the transaction sees its start snapshot together with its own staged writes, although those
 /// have later timestamps.
 async fn check_own(
-    stage: &dyn Stage,
+    stage: &dyn StagedWrites,
     model: &Model,
     start_ts: Timestamp,
     written: &[(Writes, Vec<Mutation>)],

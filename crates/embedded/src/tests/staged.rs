@@ -121,7 +121,7 @@ async fn lock_on_a_staged_key_waits_for_the_transaction_to_end() {
         [Some(b("new"))]
     );
     s.unlock(other, None).await.unwrap();
-    assert_eq!(s.unfinished(), crate::Unfinished::default());
+    assert_eq!(s.unfinished(), crate::OpenResourceCounts::default());
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ const RESOLVE_KEYS: usize = 4096;
 
 /// The commit timestamp of a committed transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Committed(pub Timestamp);
+pub struct CommittedAt(pub Timestamp);
 
 impl TwoPhase {
     /// Converts the transaction's prewrite locks on the keys into versions. The first successful call decides
@@ -30,7 +30,7 @@ impl TwoPhase {
         start_ts: Timestamp,
         keys: &[Bytes],
         commit_ts: Timestamp,
-    ) -> TxnResult<Committed> {
+    ) -> TxnResult<CommittedAt> {
         self.core.check_open()?;
         if commit_ts <= start_ts || commit_ts > self.core.oracle.last() {
             return Err(aborted(format!(
@@ -67,7 +67,7 @@ impl TwoPhase {
         }
         self.finish(start_ts, keys, FinalStatus::Committed(commit_ts), status, latch)
             .await?;
-        Ok(Committed(commit_ts))
+        Ok(CommittedAt(commit_ts))
     }
 
     /// Rolls back the transaction's locks on the keys and marks the transaction as rolled back, so that a
@@ -219,11 +219,11 @@ impl TwoPhase {
         key: &Bytes,
         start_ts: Timestamp,
         now: Option<Timestamp>,
-    ) -> TxnResult<Option<Committed>> {
+    ) -> TxnResult<Option<CommittedAt>> {
         self.core.check_open()?;
         let latch = self.latch(start_ts).await;
         if let Some(FinalStatus::Committed(ts)) = self.final_status(start_ts)? {
-            return Ok(Some(Committed(ts)));
+            return Ok(Some(CommittedAt(ts)));
         }
         if let (Some(lock), Some(now)) = (self.index().own(key, start_ts), now)
             && !lock.expired(now)

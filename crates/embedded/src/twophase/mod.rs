@@ -47,13 +47,13 @@ use index::LockIndex;
 
 pub use crate::locks::LockWait;
 pub use error::{Assertion, ConflictReason, TxnError, TxnResult};
-pub use finish::Committed;
+pub use finish::CommittedAt;
 pub use pessimistic::{LockedKey, PessimisticLock};
-pub use prewrite::{Op, PessimisticAction, Prewrite, PrewriteMutation, Prewritten};
+pub use prewrite::{Op, PessimisticAction, Prewrite, PrewriteMutation, PrewriteResult};
 pub use read::{Pair, ReadOptions, ScannedPair, VersionKind};
 pub use record::{LockInfo, LockKind, LockRecord};
 pub(crate) use recover::{forget, load};
-pub use status::{CheckStatus, TxnStatus};
+pub use status::{CheckStatusRequest, TxnStatus};
 pub use stored::FinalStatus;
 
 /// The maximum time that a request waits for other in-progress requests on its keys. Such requests normally

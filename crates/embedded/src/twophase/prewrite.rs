@@ -98,20 +98,20 @@ impl Prewrite {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Prewritten {
+pub enum PrewriteResult {
     Locked,
     /// The transaction is committed, either by this request in one phase or by an earlier attempt.
     Committed(Timestamp),
 }
 
 /// A mutation that passed its checks, with the lock to write for it.
-struct Accepted<'m> {
+struct AcceptedMutation<'m> {
     key: &'m Bytes,
     value: &'m [u8],
     lock: LockRecord,
 }
 
-impl Accepted<'_> {
+impl AcceptedMutation<'_> {
     fn version(&self, keyspaces: &Keyspaces) -> VersionWrite {
         let raw = match self.lock.kind {
             LockKind::Put => format::encode_value(Some(self.value)),
@@ -125,7 +125,7 @@ impl Accepted<'_> {
 impl TwoPhase {
     /// Durably locks all the request's keys with their new values, or none of them. Conflicts and failed
     /// checks are returned in the inner `Err`.
-    pub async fn prewrite(&self, request: &Prewrite) -> TxnResult<Result<Prewritten, Vec<TxnError>>> {
+    pub async fn prewrite(&self, request: &Prewrite) -> TxnResult<Result<PrewriteResult, Vec<TxnError>>> {
         self.core.check_open()?;
         check_sizes(self.core.options.max_transaction_bytes, request)?;
         let start_ts = request.start_ts;
@@ -136,7 +136,7 @@ impl TwoPhase {
             // transactions that share one start timestamp and have disjoint keys. An earlier commit at this
             // timestamp must therefore not end the request.
             Some(FinalStatus::Committed(_)) if request.skip_checks => {}
-            Some(FinalStatus::Committed(ts)) => return Ok(Ok(Prewritten::Committed(ts))),
+            Some(FinalStatus::Committed(ts)) => return Ok(Ok(PrewriteResult::Committed(ts))),
             Some(FinalStatus::RolledBack) => {
                 return Ok(Err(vec![TxnError::WriteConflict {
                     key: request.primary.clone(),
@@ -170,7 +170,7 @@ impl TwoPhase {
         let mut failed_assertion = None;
         for mutation in &request.mutations {
             match self.check(request, mutation, &snapshot) {
-                Ok(Outcome::Write(lock)) => accepted.push(Accepted {
+                Ok(Outcome::Write(lock)) => accepted.push(AcceptedMutation {
                     key: &mutation.key,
                     value: &mutation.value,
                     lock,
@@ -192,17 +192,17 @@ impl TwoPhase {
         if one_phase {
             match self.commit_now(request, &accepted, &guard).await {
                 Err(TxnError::Store(Error::CommitTooLate { .. })) => {}
-                outcome => return outcome.map(|ts| Ok(Prewritten::Committed(ts))),
+                outcome => return outcome.map(|ts| Ok(PrewriteResult::Committed(ts))),
             }
         }
         self.store_locks(accepted, guard).await?;
-        Ok(Ok(Prewritten::Locked))
+        Ok(Ok(PrewriteResult::Locked))
     }
 
     async fn commit_now(
         &self,
         request: &Prewrite,
-        accepted: &[Accepted<'_>],
+        accepted: &[AcceptedMutation<'_>],
         guard: &Arc<Guard>,
     ) -> TxnResult<Timestamp> {
         let start_ts = request.start_ts;
@@ -228,7 +228,7 @@ impl TwoPhase {
         Ok(commit::submit(&self.core, request).await?)
     }
 
-    async fn store_locks(&self, accepted: Vec<Accepted<'_>>, guard: Arc<Guard>) -> TxnResult<()> {
+    async fn store_locks(&self, accepted: Vec<AcceptedMutation<'_>>, guard: Arc<Guard>) -> TxnResult<()> {
         if accepted.is_empty() {
             return Ok(());
         }

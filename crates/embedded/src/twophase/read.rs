@@ -34,14 +34,14 @@ pub struct ReadOptions {
 }
 
 /// The action that a reader takes when it encounters a lock.
-enum Meets {
+enum LockAction {
     Nothing,
     Block,
     ReadThrough,
 }
 
 impl ReadOptions {
-    fn meets(&self, key: &[u8], lock: &LockRecord) -> Meets {
+    fn meets(&self, key: &[u8], lock: &LockRecord) -> LockAction {
         let passes = lock.start_ts > self.ts
             || matches!(lock.kind, LockKind::Lock | LockKind::Pessimistic)
             || lock.min_commit_ts > self.ts
@@ -50,11 +50,11 @@ impl ReadOptions {
             // proves that its transaction has not committed.
             || (self.ts == Timestamp::MAX && lock.primary == key);
         if passes {
-            Meets::Nothing
+            LockAction::Nothing
         } else if self.read_through.contains(&lock.start_ts.0) {
-            Meets::ReadThrough
+            LockAction::ReadThrough
         } else {
-            Meets::Block
+            LockAction::Block
         }
     }
 }
@@ -141,9 +141,9 @@ impl TwoPhase {
             lock: (*lock).clone(),
         };
         match options.meets(key, &lock) {
-            Meets::Nothing => Ok(None),
-            Meets::ReadThrough => Ok(Some(info())),
-            Meets::Block => Err(TxnError::Locked(info().into())),
+            LockAction::Nothing => Ok(None),
+            LockAction::ReadThrough => Ok(Some(info())),
+            LockAction::Block => Err(TxnError::Locked(info().into())),
         }
     }
 
@@ -201,7 +201,7 @@ impl TwoPhase {
     ) -> TxnResult<()> {
         self.core.check_open()?;
         let mut range = range.clone();
-        let mut answer = Answer {
+        let mut answer = ScanOutput {
             limit,
             reverse,
             key_only,
@@ -228,10 +228,10 @@ impl TwoPhase {
         &self,
         range: &KeyRange,
         options: &ReadOptions,
-        answer: &mut Answer<'_>,
+        answer: &mut ScanOutput<'_>,
     ) -> TxnResult<Option<Bytes>> {
         let (limit, reverse) = (answer.limit, answer.reverse);
-        let met = |key: &Bytes, lock: &LockRecord| !matches!(options.meets(key, lock), Meets::Nothing);
+        let met = |key: &Bytes, lock: &LockRecord| !matches!(options.meets(key, lock), LockAction::Nothing);
         let (locks, next) = if options.ignore_locks || self.index().is_clear() {
             (Vec::new(), None)
         } else {
@@ -250,7 +250,7 @@ impl TwoPhase {
         let mut overlay = Vec::with_capacity(locks.len());
         let mut bypass_cache = options.bypass_cache;
         for info in locks {
-            if let Meets::ReadThrough = options.meets(&info.key, &info.lock) {
+            if let LockAction::ReadThrough = options.meets(&info.key, &info.lock) {
                 match self.locked_value(&snapshot, &info)? {
                     Some(value) => overlay.push((info.key, Ok(value))),
                     None => bypass_cache = true,
@@ -311,7 +311,7 @@ fn behind(key: &Bytes) -> Bytes {
 }
 
 /// The output state of a scan, which passes results to a callback and counts them.
-struct Answer<'f> {
+struct ScanOutput<'f> {
     limit: usize,
     reverse: bool,
     key_only: bool,
@@ -321,7 +321,7 @@ struct Answer<'f> {
     bytes: usize,
 }
 
-impl Answer<'_> {
+impl ScanOutput<'_> {
     fn give(&mut self, pair: ScannedPair<'_>) {
         self.pairs += 1;
         (self.found)(pair);

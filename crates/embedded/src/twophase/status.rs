@@ -11,7 +11,7 @@ use super::stored::FinalStatus;
 use ilmenite_store::Timestamp;
 
 #[derive(Debug, Clone)]
-pub struct CheckStatus {
+pub struct CheckStatusRequest {
     pub primary: Bytes,
     pub start_ts: Timestamp,
     /// The reader's timestamp. If possible, the transaction is pushed to commit after it.
@@ -45,9 +45,9 @@ pub enum TxnStatus {
 }
 
 impl TwoPhase {
-    pub async fn check_status(&self, request: &CheckStatus) -> TxnResult<TxnStatus> {
+    pub async fn check_status(&self, request: &CheckStatusRequest) -> TxnResult<TxnStatus> {
         self.core.check_open()?;
-        let CheckStatus { start_ts, now, .. } = *request;
+        let CheckStatusRequest { start_ts, now, .. } = *request;
         let primary = &request.primary;
         let keys = std::slice::from_ref(primary);
         let latch = self.latch(start_ts).await;
@@ -101,7 +101,7 @@ impl TwoPhase {
     /// Pushes an active transaction's `min_commit_ts` above the caller's timestamp, if the transaction tracks
     /// `min_commit_ts`. The push is not persisted, because recovery pushes primary locks above all timestamps
     /// allocated before the restart.
-    fn push(&self, request: &CheckStatus, lock: &Arc<LockRecord>) -> TxnStatus {
+    fn push(&self, request: &CheckStatusRequest, lock: &Arc<LockRecord>) -> TxnStatus {
         let caller = request.caller_start_ts;
         let mut lock = LockRecord::clone(lock);
         let may_push = lock.min_commit_ts > Timestamp::ZERO && caller < Timestamp::MAX;

@@ -16,7 +16,7 @@ use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader, RowGroupMe
 use parquet::file::reader::{ChunkReader, Length};
 use parquet::file::serialized_reader::SerializedPageReader;
 
-use super::values::{Meaning, Reading};
+use super::values::{LogicalValueType, ParquetValueDecoder};
 use crate::{Error, Result};
 
 /// The read-ahead size for all columns together. `COLUMN_AHEAD_BYTES` bounds each column's share.
@@ -36,7 +36,7 @@ pub trait ReadAt: Send + Sync + 'static {
 
 /// A section of the file that is read sequentially with read-ahead.
 #[derive(Clone)]
-struct Window {
+struct ReadAheadWindow {
     file: Arc<dyn ReadAt>,
     end: u64,
     ahead_bytes: u64,
@@ -44,7 +44,7 @@ struct Window {
     held: Arc<Mutex<(u64, Bytes)>>,
 }
 
-impl Window {
+impl ReadAheadWindow {
     /// Returns the buffered bytes from offset `start`, fetching more if fewer than `least` bytes are
     /// available.
     fn from(&self, start: u64, least: u64) -> io::Result<Bytes> {
@@ -59,7 +59,7 @@ impl Window {
     }
 }
 
-struct WindowRead(Window, u64, Bytes);
+struct WindowRead(ReadAheadWindow, u64, Bytes);
 
 impl io::Read for WindowRead {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
@@ -74,13 +74,13 @@ impl io::Read for WindowRead {
     }
 }
 
-impl Length for Window {
+impl Length for ReadAheadWindow {
     fn len(&self) -> u64 {
         self.file.bytes()
     }
 }
 
-impl ChunkReader for Window {
+impl ChunkReader for ReadAheadWindow {
     type T = WindowRead;
 
     fn get_read(&self, start: u64) -> std::result::Result<WindowRead, ParquetError> {
@@ -97,13 +97,13 @@ impl ChunkReader for Window {
 pub struct ParquetFile {
     file: Arc<dyn ReadAt>,
     meta: ParquetMetaData,
-    meanings: Vec<Meaning>,
+    meanings: Vec<LogicalValueType>,
 }
 
 impl ParquetFile {
     /// Reads the footer. Fails if a column has a type that no SQL column can store.
     pub fn open(file: Arc<dyn ReadAt>) -> Result<ParquetFile> {
-        let whole = Window {
+        let whole = ReadAheadWindow {
             end: file.bytes(),
             file: file.clone(),
             ahead_bytes: 0,
@@ -112,7 +112,7 @@ impl ParquetFile {
         let meta = ParquetMetaDataReader::new().parse_and_finish(&whole)?;
         let columns = meta.file_metadata().schema_descr().columns().iter();
         let meanings = columns
-            .map(|column| Meaning::of(column))
+            .map(|column| LogicalValueType::of(column))
             .collect::<Result<Vec<_>>>()?;
         let groups = meta.row_groups().iter();
         if meanings.is_empty() || groups.clone().any(|group| group.num_rows() < 0) {
@@ -148,7 +148,7 @@ impl ParquetFile {
         ParquetRows {
             expected: groups.iter().map(|(_, group)| group.num_rows() as u64).sum(),
             groups: groups.into_iter().map(|(at, _)| at).collect(),
-            reading: Reading::new(self.meta.file_metadata(), zone),
+            reading: ParquetValueDecoder::new(self.meta.file_metadata(), zone),
             file: self,
             readers: Vec::new(),
             left: 0,
@@ -161,7 +161,7 @@ pub struct ParquetRows {
     /// The total number of rows in the selected row groups.
     pub expected: u64,
     file: ParquetFile,
-    reading: Reading,
+    reading: ParquetValueDecoder,
     groups: VecDeque<usize>,
     /// The column readers of the current row group.
     readers: Vec<ColumnReader>,
@@ -184,7 +184,7 @@ impl ParquetRows {
         self.readers.clear();
         for column in group.columns() {
             let (start, length) = column.byte_range();
-            let window = Window {
+            let window = ReadAheadWindow {
                 file: self.file.file.clone(),
                 end: start.saturating_add(length),
                 ahead_bytes: ahead_bytes.clamp(COLUMN_AHEAD_BYTES.start, COLUMN_AHEAD_BYTES.end),
@@ -217,13 +217,13 @@ impl ParquetRows {
                 ColumnReader::Int32ColumnReader(r) => fill(r, rows, |v| of.int32(*meaning, v)),
                 ColumnReader::Int64ColumnReader(r) => fill(r, rows, |v| of.integer(*meaning, v)),
                 ColumnReader::Int96ColumnReader(r) => fill(r, rows, |v| of.int96(v.data())),
-                ColumnReader::FloatColumnReader(r) => fill(r, rows, |v| Reading::real(v.into())),
-                ColumnReader::DoubleColumnReader(r) => fill(r, rows, Reading::real),
+                ColumnReader::FloatColumnReader(r) => fill(r, rows, |v| ParquetValueDecoder::real(v.into())),
+                ColumnReader::DoubleColumnReader(r) => fill(r, rows, ParquetValueDecoder::real),
                 ColumnReader::ByteArrayColumnReader(r) => {
-                    fill(r, rows, |v| Reading::bytes(*meaning, v.data()))
+                    fill(r, rows, |v| ParquetValueDecoder::bytes(*meaning, v.data()))
                 }
                 ColumnReader::FixedLenByteArrayColumnReader(r) => {
-                    fill(r, rows, |v| Reading::bytes(*meaning, v.data()))
+                    fill(r, rows, |v| ParquetValueDecoder::bytes(*meaning, v.data()))
                 }
             };
             read.map_err(|error| Error(format!("column '{}': {error}", self.file.columns()[at])))?;

@@ -20,7 +20,7 @@ const EPOCH_DAY: i128 = 2_440_588;
 
 /// The logical interpretation of a column's physical values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Meaning {
+pub(super) enum LogicalValueType {
     Themselves,
     Unsigned,
     Decimal { scale: usize },
@@ -31,10 +31,10 @@ pub(super) enum Meaning {
     Float16,
 }
 
-impl Meaning {
+impl LogicalValueType {
     /// Determines the interpretation from the column's logical type, or from the legacy converted type if it
     /// has no logical type.
-    pub(super) fn of(column: &ColumnDescriptor) -> Result<Meaning> {
+    pub(super) fn of(column: &ColumnDescriptor) -> Result<LogicalValueType> {
         use ConvertedType as C;
         let refused = |what: &dyn std::fmt::Debug| {
             let name = column.path().parts().join(".");
@@ -50,39 +50,39 @@ impl Meaning {
             TimeUnit::MICROS => 1000,
             TimeUnit::NANOS => 1,
         };
-        let instant = |unit_nanos| Meaning::Timestamp {
+        let instant = |unit_nanos| LogicalValueType::Timestamp {
             unit_nanos,
             is_instant: true,
         };
         Ok(match (column.logical_type_ref(), column.converted_type()) {
-            (Some(LogicalType::Timestamp(of)), _) => Meaning::Timestamp {
+            (Some(LogicalType::Timestamp(of)), _) => LogicalValueType::Timestamp {
                 unit_nanos: nanos(&of.unit),
                 is_instant: of.is_adjusted_to_u_t_c,
             },
-            (Some(LogicalType::Time(of)), _) => Meaning::Time {
+            (Some(LogicalType::Time(of)), _) => LogicalValueType::Time {
                 unit_nanos: nanos(&of.unit),
             },
-            (Some(LogicalType::Integer(of)), _) if !of.is_signed => Meaning::Unsigned,
+            (Some(LogicalType::Integer(of)), _) if !of.is_signed => LogicalValueType::Unsigned,
             (Some(LogicalType::Decimal(_)), _) | (None, C::DECIMAL) => {
                 match usize::try_from(column.type_scale()) {
-                    Ok(scale) if scale <= 100 => Meaning::Decimal { scale },
+                    Ok(scale) if scale <= 100 => LogicalValueType::Decimal { scale },
                     _ => return refused(&format_args!("a decimal of scale {}", column.type_scale())),
                 }
             }
-            (Some(LogicalType::Date), _) | (None, C::DATE) => Meaning::Date,
-            (Some(LogicalType::Uuid), _) => Meaning::Uuid,
-            (Some(LogicalType::Float16), _) => Meaning::Float16,
+            (Some(LogicalType::Date), _) | (None, C::DATE) => LogicalValueType::Date,
+            (Some(LogicalType::Uuid), _) => LogicalValueType::Uuid,
+            (Some(LogicalType::Float16), _) => LogicalValueType::Float16,
             (Some(LogicalType::String | LogicalType::Enum | LogicalType::Json), _)
             | (Some(LogicalType::Integer(_) | LogicalType::Unknown), _)
             | (None, C::NONE | C::UTF8 | C::ENUM | C::JSON | C::INT_8 | C::INT_16 | C::INT_32 | C::INT_64) => {
-                Meaning::Themselves
+                LogicalValueType::Themselves
             }
             (Some(other), _) => return refused(other),
-            (None, C::UINT_8 | C::UINT_16 | C::UINT_32 | C::UINT_64) => Meaning::Unsigned,
-            (None, C::TIME_MILLIS) => Meaning::Time {
+            (None, C::UINT_8 | C::UINT_16 | C::UINT_32 | C::UINT_64) => LogicalValueType::Unsigned,
+            (None, C::TIME_MILLIS) => LogicalValueType::Time {
                 unit_nanos: 1_000_000,
             },
-            (None, C::TIME_MICROS) => Meaning::Time { unit_nanos: 1000 },
+            (None, C::TIME_MICROS) => LogicalValueType::Time { unit_nanos: 1000 },
             (None, C::TIMESTAMP_MILLIS) => instant(1_000_000),
             (None, C::TIMESTAMP_MICROS) => instant(1000),
             (None, other) => return refused(&other),
@@ -91,7 +91,7 @@ impl Meaning {
 }
 
 /// Converts the values of one file, using the session's time zone and the calendar of the file's writer.
-pub(super) struct Reading {
+pub(super) struct ParquetValueDecoder {
     /// Whether the writer used the legacy hybrid calendar, which encodes early dates in the Julian calendar
     /// and early times in an unrecorded time zone.
     has_old_calendar: bool,
@@ -99,8 +99,8 @@ pub(super) struct Reading {
     pub lost_nanoseconds: Cell<bool>,
 }
 
-impl Reading {
-    pub(super) fn new(file: &FileMetaData, zone: TimeZone) -> Reading {
+impl ParquetValueDecoder {
+    pub(super) fn new(file: &FileMetaData, zone: TimeZone) -> ParquetValueDecoder {
         let find = |key: &str| file.key_value_metadata()?.iter().find(|pair| pair.key == key);
         let spark = find("org.apache.spark.version").and_then(|pair| pair.value.as_deref());
         let spark = spark.and_then(|version| version.split('.').next()?.parse::<u32>().ok());
@@ -109,7 +109,7 @@ impl Reading {
         let is_of_java = file.created_by().is_some_and(|by| by.starts_with("parquet-mr"));
         let is_proleptic =
             find("writer.date.proleptic").is_some_and(|pair| pair.value.as_deref() == Some("true"));
-        Reading {
+        ParquetValueDecoder {
             has_old_calendar: find("org.apache.spark.legacyDateTime").is_some()
                 || find("org.apache.spark.legacyINT96").is_some()
                 || spark.map_or(is_of_java && !is_proleptic, |major| major < 3),
@@ -118,23 +118,23 @@ impl Reading {
         }
     }
 
-    pub(super) fn int32(&self, meaning: Meaning, value: i32) -> Result<Datum> {
+    pub(super) fn int32(&self, meaning: LogicalValueType, value: i32) -> Result<Datum> {
         match meaning {
-            Meaning::Unsigned => Ok(Datum::UInt((value as u32).into())),
+            LogicalValueType::Unsigned => Ok(Datum::UInt((value as u32).into())),
             _ => self.integer(meaning, value.into()),
         }
     }
 
-    pub(super) fn integer(&self, meaning: Meaning, value: i64) -> Result<Datum> {
+    pub(super) fn integer(&self, meaning: LogicalValueType, value: i64) -> Result<Datum> {
         let nanos = |unit_nanos: i64| i128::from(value) * i128::from(unit_nanos);
         Ok(match meaning {
-            Meaning::Unsigned => Datum::UInt(value as u64),
-            Meaning::Decimal { scale } => decimal(value.into(), scale),
-            Meaning::Date => {
+            LogicalValueType::Unsigned => Datum::UInt(value as u64),
+            LogicalValueType::Decimal { scale } => decimal(value.into(), scale),
+            LogicalValueType::Date => {
                 let day = self.civil(i128::from(value) * DAY_NANOS, date(1582, 10, 15).into())?;
                 Datum::text(day.date().to_string())
             }
-            Meaning::Time { unit_nanos } if (0..=DAY_NANOS).contains(&nanos(unit_nanos)) => {
+            LogicalValueType::Time { unit_nanos } if (0..=DAY_NANOS).contains(&nanos(unit_nanos)) => {
                 let micros = self.micros(nanos(unit_nanos));
                 let (seconds, fraction) = (micros / 1_000_000, micros % 1_000_000);
                 let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
@@ -143,12 +143,16 @@ impl Reading {
                     seconds % 60
                 ))
             }
-            Meaning::Time { .. } => return Err(Error(format!("{value} is not a valid time of day"))),
-            Meaning::Timestamp {
+            LogicalValueType::Time { .. } => {
+                return Err(Error(format!("{value} is not a valid time of day")));
+            }
+            LogicalValueType::Timestamp {
                 unit_nanos,
                 is_instant,
             } => self.timestamp(nanos(unit_nanos), is_instant)?,
-            Meaning::Themselves | Meaning::Uuid | Meaning::Float16 => Datum::Int(value),
+            LogicalValueType::Themselves | LogicalValueType::Uuid | LogicalValueType::Float16 => {
+                Datum::Int(value)
+            }
         })
     }
 
@@ -171,18 +175,18 @@ impl Reading {
         }
     }
 
-    pub(super) fn bytes(meaning: Meaning, bytes: &[u8]) -> Result<Datum> {
+    pub(super) fn bytes(meaning: LogicalValueType, bytes: &[u8]) -> Result<Datum> {
         match (meaning, bytes) {
-            (Meaning::Decimal { scale }, [first, ..]) if bytes.len() <= 32 => {
+            (LogicalValueType::Decimal { scale }, [first, ..]) if bytes.len() <= 32 => {
                 let mut all = [if *first >= 0x80 { 0xff } else { 0 }; 32];
                 all[32 - bytes.len()..].copy_from_slice(bytes);
                 Ok(decimal(I256::from_be_bytes(all), scale))
             }
-            (Meaning::Uuid, _) if bytes.len() == 16 => {
+            (LogicalValueType::Uuid, _) if bytes.len() == 16 => {
                 let groups = [0..4, 4..6, 6..8, 8..10, 10..16].map(|group| hex::encode(&bytes[group]));
                 Ok(Datum::text(groups.join("-")))
             }
-            (Meaning::Float16, [low, high]) => {
+            (LogicalValueType::Float16, [low, high]) => {
                 let (exponent, fraction) = (
                     i32::from(high >> 2 & 0x1f),
                     f64::from(u16::from_le_bytes([*low, high & 3])),
@@ -192,9 +196,9 @@ impl Reading {
                     31 => f64::NAN,
                     _ => (1024.0 + fraction) * 2f64.powi(exponent - 25),
                 };
-                Reading::real(if *high >= 0x80 { -size } else { size })
+                ParquetValueDecoder::real(if *high >= 0x80 { -size } else { size })
             }
-            (Meaning::Themselves, _) => Ok(Datum::Bytes(Bytes::copy_from_slice(bytes))),
+            (LogicalValueType::Themselves, _) => Ok(Datum::Bytes(Bytes::copy_from_slice(bytes))),
             _ => Err(Error(format!(
                 "a value of {} bytes is not a valid {meaning:?}",
                 bytes.len()

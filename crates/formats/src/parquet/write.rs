@@ -29,7 +29,7 @@ use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::Type;
 
-use crate::file::{Column, Compression, Content};
+use crate::file::{Column, Compression, FileSchema};
 use crate::{Error, Result};
 
 /// The memory size of the buffered values at which a row group is closed.
@@ -101,7 +101,7 @@ fn shape(field_type: &FieldType) -> (i32, i32) {
 }
 
 impl ParquetWriter {
-    pub(crate) fn new(content: &Content, compression: Option<Compression>) -> Result<ParquetWriter> {
+    pub(crate) fn new(content: &FileSchema, compression: Option<Compression>) -> Result<ParquetWriter> {
         let (mut fields, mut buffers) = (Vec::new(), Vec::<Buffer>::new());
         for (at, column) in content.columns.iter().enumerate() {
             if content.columns[..at]

@@ -13,15 +13,15 @@ use std::time::Duration;
 use clap::Args;
 use ilmenite_catalog::{MetaReader, SchemaState};
 use ilmenite_store::{Store, StoreRef, Timestamp};
-use ilmenite_table::{Checking, compare_table_at};
+use ilmenite_table::{TableCheckContext, compare_table_at};
 use ilmenite_tikv::{TikvOptions, TikvStore};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::Security;
+use crate::config::ClusterTlsArgs;
 use crate::logging::{self, LogFormat};
 use progress::Progress;
-use report::{Outcome, Report, Verdict};
-use subject::{Part, Subject};
+use report::{Report, TableCheckOutcome, TableCheckVerdict};
+use subject::{CheckUnit, TableToCheck};
 
 /// Arguments of `ilmenite check`.
 #[derive(Debug, Clone, Args)]
@@ -31,7 +31,7 @@ pub(crate) struct CheckArgs {
     store: String,
 
     #[command(flatten)]
-    security: Security,
+    security: ClusterTlsArgs,
 
     /// Check only this table; can be repeated [default: all]
     #[arg(long = "table", value_name = "DB.TABLE")]
@@ -92,7 +92,7 @@ async fn check(store: &Arc<TikvStore>, args: &CheckArgs) -> Result<Report, Strin
     store.register().await.map_err(|e| e.to_string())?;
     let shared: StoreRef = store.clone();
     let subjects = subjects(&shared, ts, &args.tables).await?;
-    let mut checking = Checking::new(CancellationToken::new());
+    let mut checking = TableCheckContext::new(CancellationToken::new());
     checking.named = args.differences.max(1);
     checking.workers = args.threads.map_or(checking.workers, usize::from);
     checking.limiter.set_rate(args.read_limit);
@@ -103,9 +103,9 @@ async fn check(store: &Arc<TikvStore>, args: &CheckArgs) -> Result<Report, Strin
         progress.begins(&subject.name);
         let verdict = match subject.parts {
             Ok(parts) => judge(&shared, &parts, ts, &checking).await,
-            Err(why) => Verdict::Unknown(why),
+            Err(why) => TableCheckVerdict::Unknown(why),
         };
-        outcomes.push(Outcome {
+        outcomes.push(TableCheckOutcome {
             table: subject.name,
             verdict,
             left_out: subject.left_out,
@@ -116,19 +116,24 @@ async fn check(store: &Arc<TikvStore>, args: &CheckArgs) -> Result<Report, Strin
     Ok(report)
 }
 
-async fn judge(store: &StoreRef, parts: &[Part], ts: Timestamp, checking: &Arc<Checking>) -> Verdict {
+async fn judge(
+    store: &StoreRef,
+    parts: &[CheckUnit],
+    ts: Timestamp,
+    checking: &Arc<TableCheckContext>,
+) -> TableCheckVerdict {
     let mut indexes = Vec::new();
     for part in parts {
         match compare_table_at(store, &part.table, None, ts, checking).await {
             Ok(reports) => indexes.extend(reports.into_iter().map(|report| (part.partition.clone(), report))),
-            Err(error) => return Verdict::Unknown(error.to_string()),
+            Err(error) => return TableCheckVerdict::Unknown(error.to_string()),
         }
     }
-    Verdict::Compared(indexes)
+    TableCheckVerdict::Compared(indexes)
 }
 
 /// Returns the tables to check, ordered by name. Fails if a table listed in `named` does not exist.
-async fn subjects(store: &StoreRef, ts: Timestamp, named: &[String]) -> Result<Vec<Subject>, String> {
+async fn subjects(store: &StoreRef, ts: Timestamp, named: &[String]) -> Result<Vec<TableToCheck>, String> {
     let meta = MetaReader::at(store, ts);
     let mut schemas = meta.schemas().await.map_err(|e| e.to_string())?;
     if schemas.is_empty() {
@@ -146,7 +151,7 @@ async fn subjects(store: &StoreRef, ts: Timestamp, named: &[String]) -> Result<V
             let has_rows = table.view.is_none() && table.sequence.is_none() && !table.ends_with_transaction;
             let is_wanted = wanted.is_empty() || wanted.contains(&lower);
             if table.state == SchemaState::Public && has_rows && is_wanted {
-                subjects.push(Subject::new(
+                subjects.push(TableToCheck::new(
                     format!("{}.{}", schema.name, table.name),
                     table,
                     collates,

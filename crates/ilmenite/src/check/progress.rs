@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use ilmenite_table::Checking;
+use ilmenite_table::TableCheckContext;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
 struct State {
-    checking: Arc<Checking>,
+    checking: Arc<TableCheckContext>,
     began: Instant,
     tables: usize,
     begun: AtomicUsize,
@@ -25,21 +25,21 @@ pub(super) struct Progress {
 
 /// The total amount of data that the check has read, and the elapsed time.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Read {
+pub(super) struct CheckReadTotals {
     pub pairs: u64,
     pub bytes: u64,
     pub seconds: f64,
 }
 
-impl Read {
+impl CheckReadTotals {
     pub(super) fn pairs_per_second(&self) -> f64 {
         self.pairs as f64 / self.seconds.max(1e-3)
     }
 }
 
 impl State {
-    fn read(&self) -> Read {
-        Read {
+    fn read(&self) -> CheckReadTotals {
+        CheckReadTotals {
             pairs: self.checking.pairs.load(Ordering::Relaxed),
             bytes: self.checking.bytes.load(Ordering::Relaxed),
             seconds: self.began.elapsed().as_secs_f64(),
@@ -61,7 +61,7 @@ impl State {
 }
 
 impl Progress {
-    pub(super) fn start(checking: Arc<Checking>, tables: usize) -> Progress {
+    pub(super) fn start(checking: Arc<TableCheckContext>, tables: usize) -> Progress {
         let state = Arc::new(State {
             checking,
             began: Instant::now(),
@@ -84,7 +84,7 @@ impl Progress {
         table.clone_into(&mut self.state.name.lock());
     }
 
-    pub(super) fn end(self) -> Read {
+    pub(super) fn end(self) -> CheckReadTotals {
         self.teller.abort();
         self.state.read()
     }

@@ -6,52 +6,54 @@ use ilmenite_store::Timestamp;
 use ilmenite_table::IndexReport;
 use serde_json::{Value, json};
 
-use super::progress::Read;
+use super::progress::CheckReadTotals;
 
-pub(super) enum Verdict {
+pub(super) enum TableCheckVerdict {
     /// One report per index, with the partition name if the index is local to a partition.
     Compared(Vec<(Option<String>, IndexReport)>),
     /// The table could not be checked, for the given reason.
     Unknown(String),
 }
 
-pub(super) struct Outcome {
+pub(super) struct TableCheckOutcome {
     pub table: String,
-    pub verdict: Verdict,
+    pub verdict: TableCheckVerdict,
     pub left_out: Vec<String>,
 }
 
 pub(super) struct Report {
     ts: Timestamp,
-    outcomes: Vec<Outcome>,
-    read: Read,
+    outcomes: Vec<TableCheckOutcome>,
+    read: CheckReadTotals,
 }
 
-impl Outcome {
+impl TableCheckOutcome {
     fn state(&self) -> &'static str {
         match &self.verdict {
-            Verdict::Compared(indexes) if indexes.iter().any(|(_, index)| !index.differences.is_empty()) => {
+            TableCheckVerdict::Compared(indexes)
+                if indexes.iter().any(|(_, index)| !index.differences.is_empty()) =>
+            {
                 "different"
             }
-            Verdict::Compared(_) if self.left_out.is_empty() => "equal",
-            Verdict::Compared(_) => "equal as far as checked",
-            Verdict::Unknown(_) => "not checked",
+            TableCheckVerdict::Compared(_) if self.left_out.is_empty() => "equal",
+            TableCheckVerdict::Compared(_) => "equal as far as checked",
+            TableCheckVerdict::Unknown(_) => "not checked",
         }
     }
 
     /// Returns the reasons why the table, or some of its indexes, could not be checked.
     fn unknown(&self) -> impl Iterator<Item = &String> {
         let whole = match &self.verdict {
-            Verdict::Unknown(why) => Some(why),
-            Verdict::Compared(_) => None,
+            TableCheckVerdict::Unknown(why) => Some(why),
+            TableCheckVerdict::Compared(_) => None,
         };
         whole.into_iter().chain(&self.left_out)
     }
 
     fn json(&self) -> Value {
         let indexes = match &self.verdict {
-            Verdict::Compared(indexes) => indexes.as_slice(),
-            Verdict::Unknown(_) => &[],
+            TableCheckVerdict::Compared(indexes) => indexes.as_slice(),
+            TableCheckVerdict::Unknown(_) => &[],
         };
         let indexes = indexes.iter().map(|(partition, index)| {
             let differences = index.differences.iter();
@@ -69,11 +71,11 @@ impl Outcome {
 }
 
 impl Report {
-    pub(super) fn new(ts: Timestamp, outcomes: Vec<Outcome>, read: Read) -> Report {
+    pub(super) fn new(ts: Timestamp, outcomes: Vec<TableCheckOutcome>, read: CheckReadTotals) -> Report {
         Report { ts, outcomes, read }
     }
 
-    fn count(&self, of: impl Fn(&Outcome) -> bool) -> usize {
+    fn count(&self, of: impl Fn(&TableCheckOutcome) -> bool) -> usize {
         self.outcomes.iter().filter(|outcome| of(outcome)).count()
     }
 
@@ -96,7 +98,7 @@ impl Report {
 
     pub(super) fn json(&self) -> Value {
         json!({
-            "timestamp": self.ts.0, "tables": self.outcomes.iter().map(Outcome::json).collect::<Vec<_>>(),
+            "timestamp": self.ts.0, "tables": self.outcomes.iter().map(TableCheckOutcome::json).collect::<Vec<_>>(),
             "different": self.different(), "not_checked": self.unknown(),
             "rows_and_entries": self.read.pairs, "bytes": self.read.bytes, "seconds": self.read.seconds,
         })
@@ -109,7 +111,7 @@ impl fmt::Display for Report {
             for why in outcome.unknown() {
                 writeln!(f, "{}: not checked: {why}", outcome.table)?;
             }
-            let Verdict::Compared(indexes) = &outcome.verdict else {
+            let TableCheckVerdict::Compared(indexes) = &outcome.verdict else {
                 continue;
             };
             for (partition, index) in indexes.iter().filter(|(_, index)| !index.differences.is_empty()) {

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use ilmenite_catalog::{
-    IndexInfo, MetaReader, PartitionDefinition, Reach, SchemaInfo, SchemaState, TableInfo,
+    IndexInfo, MetaReader, PartitionDefinition, SchemaInfo, SchemaState, TableInfo, UnsupportedScope,
 };
 use ilmenite_codec::RowDecoder;
 use ilmenite_codec::key::{decode_record_handle, record_range};
@@ -11,10 +11,10 @@ use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
 use ilmenite_table::{handle_layout, row_column};
 use ilmenite_types::Datum;
 
-pub(super) struct Subject {
+pub(super) struct TableToCheck {
     pub name: String,
     /// The units to check, or the reason why the table cannot be checked.
-    pub parts: Result<Vec<Part>, String>,
+    pub parts: Result<Vec<CheckUnit>, String>,
     /// One message per index that is skipped although the rest of the table can be checked. The message gives
     /// the reason.
     pub left_out: Vec<String>,
@@ -22,23 +22,23 @@ pub(super) struct Subject {
 
 /// A unit of checking: an unpartitioned table, one partition with its local indexes, or a whole partitioned
 /// table with its global indexes.
-pub(super) struct Part {
+pub(super) struct CheckUnit {
     pub partition: Option<String>,
     /// The table definition, with the physical id under which this unit's rows and index entries are stored.
     pub table: TableInfo,
 }
 
-impl Subject {
+impl TableToCheck {
     /// Prepares `table` for checking. `collates` says whether index keys use collation sort keys; see
     /// `has_collations`.
-    pub(super) fn new(name: String, mut table: TableInfo, collates: bool) -> Subject {
+    pub(super) fn new(name: String, mut table: TableInfo, collates: bool) -> TableToCheck {
         let mut left_out = Vec::new();
         let clustered = table.is_common_handle;
         table.indexes.retain(|index| {
             let obstacle = index
                 .obstacles()
                 .into_iter()
-                .find(|found| found.reach > Reach::Use);
+                .find(|found| found.reach > UnsupportedScope::Use);
             match obstacle {
                 _ if index.state != SchemaState::Public => false,
                 Some(obstacle) if !(clustered && index.primary) => {
@@ -49,7 +49,7 @@ impl Subject {
             }
         });
         let parts = parts(table, collates);
-        Subject {
+        TableToCheck {
             name,
             parts,
             left_out,
@@ -57,15 +57,15 @@ impl Subject {
     }
 }
 
-fn parts(mut table: TableInfo, collates: bool) -> Result<Vec<Part>, String> {
+fn parts(mut table: TableInfo, collates: bool) -> Result<Vec<CheckUnit>, String> {
     let mut obstacles = table.obstacles();
     obstacles.extend(
         table
             .obstacle
             .take()
-            .filter(|found| found.reach == Reach::Everything),
+            .filter(|found| found.reach == UnsupportedScope::Everything),
     );
-    if let Some(obstacle) = obstacles.iter().find(|found| found.reach > Reach::Use) {
+    if let Some(obstacle) = obstacles.iter().find(|found| found.reach > UnsupportedScope::Use) {
         return Err(obstacle.why.to_string());
     }
     let keyed = table.indexes.iter().flat_map(|index| &index.columns);
@@ -78,7 +78,7 @@ fn parts(mut table: TableInfo, collates: bool) -> Result<Vec<Part>, String> {
         );
     }
     let Some(partition) = table.partition.clone() else {
-        return Ok(vec![Part {
+        return Ok(vec![CheckUnit {
             partition: None,
             table,
         }]);
@@ -93,7 +93,7 @@ fn parts(mut table: TableInfo, collates: bool) -> Result<Vec<Part>, String> {
     table.partition = None;
     table.indexes.retain(|index| !is_global(index));
     let definitions = partition.definitions.into_iter();
-    let part = |one: PartitionDefinition| Part {
+    let part = |one: PartitionDefinition| CheckUnit {
         partition: Some(one.name.original),
         table: TableInfo {
             id: one.id,
@@ -101,7 +101,7 @@ fn parts(mut table: TableInfo, collates: bool) -> Result<Vec<Part>, String> {
         },
     };
     // Global indexes are compared with the rows of all partitions.
-    let whole = has_global.then_some(Part {
+    let whole = has_global.then_some(CheckUnit {
         partition: None,
         table: whole,
     });

@@ -41,7 +41,7 @@ pub(crate) struct TakeOverArgs {
     server: ClientArgs,
 }
 
-struct TakeOver {
+struct DatabaseMigration {
     there: Conn,
     here: Conn,
     /// The number of objects that were not migrated or differ from the source.
@@ -51,7 +51,7 @@ struct TakeOver {
 pub(crate) async fn run(args: TakeOverArgs) -> Result<(), String> {
     let from = Opts::from_url(&args.from).map_err(|e| format!("--from: {e}"))?;
     let there = Conn::new(OptsBuilder::from_opts(from).prefer_socket(Some(false))).await;
-    let mut work = TakeOver {
+    let mut work = DatabaseMigration {
         there: there.map_err(|e| format!("--from: {}", text(e)))?,
         here: args.server.connect(None).await?,
         missing: 0,
@@ -79,7 +79,7 @@ pub(crate) async fn run(args: TakeOverArgs) -> Result<(), String> {
     }
 }
 
-impl TakeOver {
+impl DatabaseMigration {
     fn say(&mut self, database: &str, object: &str, outcome: Result<String, String>) {
         self.missing += usize::from(outcome.is_err());
         let said = outcome.unwrap_or_else(|error| format!("NOT MIGRATED: {error}"));

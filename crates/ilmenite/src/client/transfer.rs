@@ -36,10 +36,10 @@ pub(crate) struct BackupArgs {
     snapshot: Option<String>,
 
     #[command(flatten)]
-    how: How,
+    how: BackupOptionArgs,
 
     #[command(flatten)]
-    what: What,
+    what: TableSelectionArgs,
 
     #[command(flatten)]
     server: ClientArgs,
@@ -66,17 +66,17 @@ pub(crate) struct RestoreArgs {
     until: Option<String>,
 
     #[command(flatten)]
-    how: How,
+    how: BackupOptionArgs,
 
     #[command(flatten)]
-    what: What,
+    what: TableSelectionArgs,
 
     #[command(flatten)]
     server: ClientArgs,
 }
 
 #[derive(Debug, Clone, Args)]
-struct What {
+struct TableSelectionArgs {
     /// Include only this database; can be repeated
     #[arg(long, value_name = "NAME", conflicts_with = "table")]
     database: Vec<String>,
@@ -87,7 +87,7 @@ struct What {
 }
 
 #[derive(Debug, Clone, Args)]
-struct How {
+struct BackupOptionArgs {
     /// Also include accounts, global variables and SQL plan bindings
     #[arg(long)]
     with_settings: bool,
@@ -108,7 +108,7 @@ pub(crate) struct ImportArgs {
     from: String,
 
     #[command(flatten)]
-    with: With,
+    with: FileFormatArgs,
 
     #[command(flatten)]
     server: ClientArgs,
@@ -126,17 +126,17 @@ pub(crate) struct ExportArgs {
     query: Option<String>,
 
     #[command(flatten)]
-    what: What,
+    what: TableSelectionArgs,
 
     #[command(flatten)]
-    with: With,
+    with: FileFormatArgs,
 
     #[command(flatten)]
     server: ClientArgs,
 }
 
 #[derive(Debug, Clone, Args)]
-struct With {
+struct FileFormatArgs {
     /// File format [default: from the file extension, otherwise csv]
     #[arg(long, value_parser = ["csv", "sql", "parquet"])]
     format: Option<String>,
@@ -146,7 +146,7 @@ struct With {
     with: Option<String>,
 }
 
-impl With {
+impl FileFormatArgs {
     fn options(&self) -> String {
         clause("FORMAT", self.format.as_deref().map(quoted)) + &clause("WITH", self.with.as_ref())
     }
@@ -169,7 +169,7 @@ fn path(path: &str) -> String {
     }
 }
 
-impl What {
+impl TableSelectionArgs {
     fn names(&self) -> String {
         let list = |names: &[String], name: fn(&str) -> String| {
             names.iter().map(|one| name(one)).collect::<Vec<_>>().join(", ")
@@ -182,7 +182,7 @@ impl What {
     }
 }
 
-impl How {
+impl BackupOptionArgs {
     fn options(&self) -> String {
         let rate = self.mb_per_second.map(|n| format!("{n} MB/SECOND"));
         clause("RATE_LIMIT =", rate) + &clause("WITH_SYS_TABLE =", self.with_settings.then_some("TRUE"))
@@ -201,7 +201,15 @@ pub(crate) async fn backup(args: BackupArgs) -> Result<(), String> {
         + &clause("SNAPSHOT =", args.snapshot.as_deref().map(quoted));
     let sql = format!("BACKUP {} TO {}{options}", args.what.names(), quoted(&args.uri));
     let conn = args.server.connect(None).await?;
-    print_backup(&run(&args.server, conn, &sql, Watched::Task("SHOW BACKUPS")).await?);
+    print_backup(
+        &run(
+            &args.server,
+            conn,
+            &sql,
+            TransferProgressSource::Task("SHOW BACKUPS"),
+        )
+        .await?,
+    );
     Ok(())
 }
 
@@ -229,7 +237,15 @@ pub(crate) async fn restore(args: RestoreArgs) -> Result<(), String> {
         quoted(&args.uri)
     );
     let conn = args.server.connect(None).await?;
-    print_backup(&run(&args.server, conn, &sql, Watched::Task("SHOW RESTORES")).await?);
+    print_backup(
+        &run(
+            &args.server,
+            conn,
+            &sql,
+            TransferProgressSource::Task("SHOW RESTORES"),
+        )
+        .await?,
+    );
     Ok(())
 }
 
@@ -241,7 +257,13 @@ pub(crate) async fn export(args: ExportArgs) -> Result<(), String> {
     let what = query.unwrap_or_else(|| args.what.names());
     let sql = format!("EXPORT {what} TO {}{}", quoted(&args.uri), args.with.options());
     let conn = args.server.connect(None).await?;
-    let row = run(&args.server, conn, &sql, Watched::Task("SHOW EXPORTS")).await?;
+    let row = run(
+        &args.server,
+        conn,
+        &sql,
+        TransferProgressSource::Task("SHOW EXPORTS"),
+    )
+    .await?;
     let [place, rows, files, bytes] = ["Destination", "Rows", "Files", "Size"].map(|name| cell(&row, name));
     println!("{place}: {rows} rows in {files} files, {bytes} bytes");
     Ok(())
@@ -260,7 +282,7 @@ pub(crate) async fn import(args: ImportArgs) -> Result<(), String> {
         quoted(&args.from),
         args.with.options()
     );
-    let rows = match answer(&args.server, conn, &sql, Watched::Import(&table)).await? {
+    let rows = match answer(&args.server, conn, &sql, TransferProgressSource::Import(&table)).await? {
         // The import is detached and continues in the background.
         (Some(row), _) if cell(&row, "Status") != "finished" => {
             println!(
@@ -292,14 +314,19 @@ fn pieces(mut file: std::fs::File) -> impl Stream<Item = std::io::Result<Bytes>>
 
 /// The SHOW statement that reports the progress of a running transfer.
 #[derive(Clone, Copy)]
-enum Watched<'a> {
+enum TransferProgressSource<'a> {
     Task(&'a str),
     /// The SHOW IMPORT JOBS row for this target table.
     Import(&'a str),
 }
 
 /// Runs `sql` and returns its first result row. Fails if the statement returns no row.
-async fn run(server: &ClientArgs, conn: Conn, sql: &str, watched: Watched<'_>) -> Result<Row, String> {
+async fn run(
+    server: &ClientArgs,
+    conn: Conn,
+    sql: &str,
+    watched: TransferProgressSource<'_>,
+) -> Result<Row, String> {
     let (row, _) = answer(server, conn, sql, watched).await?;
     row.ok_or_else(|| "the server returned no result row for the statement".into())
 }
@@ -310,7 +337,7 @@ async fn answer(
     server: &ClientArgs,
     mut conn: Conn,
     sql: &str,
-    watched: Watched<'_>,
+    watched: TransferProgressSource<'_>,
 ) -> Result<(Option<Row>, u64), String> {
     let id = conn.id();
     let watching = async {
@@ -338,10 +365,10 @@ async fn answer(
 
 /// Polls the progress of the statement that connection `id` is running, and redraws the percentage on one
 /// line of stderr.
-async fn watch(mut conn: Conn, watched: Watched<'_>, id: u32) {
+async fn watch(mut conn: Conn, watched: TransferProgressSource<'_>, id: u32) {
     let (show, own, state, percent) = match watched {
-        Watched::Task(show) => (show, ("Connection", id.to_string()), "State", "Progress"),
-        Watched::Import(table) => (
+        TransferProgressSource::Task(show) => (show, ("Connection", id.to_string()), "State", "Progress"),
+        TransferProgressSource::Import(table) => (
             "SHOW IMPORT JOBS",
             ("Target_Table", table.to_owned()),
             "Status",

@@ -19,7 +19,7 @@ type Key = (i64, i32);
 
 /// The statistics and acknowledged writes of one workload connection.
 #[derive(Default)]
-pub(super) struct Tally {
+pub(super) struct DemoClientStats {
     pub statements: u64,
     pub retried: u64,
     /// The last acknowledged quantity of each row that this connection wrote, or `None` if it deleted the
@@ -29,20 +29,25 @@ pub(super) struct Tally {
     pub latencies: Vec<(Instant, u32)>,
 }
 
-pub(super) struct Load {
+pub(super) struct DemoWorkload {
     stop: CancellationToken,
-    tallies: Vec<Arc<Mutex<Tally>>>,
+    tallies: Vec<Arc<Mutex<DemoClientStats>>>,
     tasks: tokio::task::JoinSet<Result<(), String>>,
 }
 
-impl Load {
-    pub(super) async fn start(opts: &Opts, writers: u32, readers: u32, orders: i64) -> Result<Load, String> {
+impl DemoWorkload {
+    pub(super) async fn start(
+        opts: &Opts,
+        writers: u32,
+        readers: u32,
+        orders: i64,
+    ) -> Result<DemoWorkload, String> {
         let stop = CancellationToken::new();
         let mut tallies = Vec::new();
         let mut tasks = tokio::task::JoinSet::new();
         for n in 0..writers + readers {
             let conn = Conn::new(opts.clone()).await.map_err(|e| e.to_string())?;
-            let tally = Arc::new(Mutex::new(Tally::default()));
+            let tally = Arc::new(Mutex::new(DemoClientStats::default()));
             tallies.push(tally.clone());
             let client = Client {
                 conn,
@@ -58,7 +63,7 @@ impl Load {
                 tasks.spawn(client.read(stop));
             }
         }
-        Ok(Load { stop, tallies, tasks })
+        Ok(DemoWorkload { stop, tallies, tasks })
     }
 
     pub(super) fn statements(&self) -> u64 {
@@ -82,7 +87,7 @@ impl Load {
         all
     }
 
-    pub(super) async fn stop(mut self) -> Result<Vec<Tally>, String> {
+    pub(super) async fn stop(mut self) -> Result<Vec<DemoClientStats>, String> {
         self.stop.cancel();
         while let Some(done) = self.tasks.join_next().await {
             done.map_err(|e| e.to_string())??;
@@ -97,7 +102,7 @@ impl Load {
 
 struct Client {
     conn: Conn,
-    tally: Arc<Mutex<Tally>>,
+    tally: Arc<Mutex<DemoClientStats>>,
     rng: StdRng,
     n: i64,
     orders: i64,
@@ -204,7 +209,10 @@ impl Client {
 
 /// Verifies all acknowledged writes against the table. Returns the number of rows checked and the number that
 /// differ.
-pub(super) async fn lost_writes(conn: &mut Conn, tallies: &[Tally]) -> Result<(usize, usize), String> {
+pub(super) async fn lost_writes(
+    conn: &mut Conn,
+    tallies: &[DemoClientStats],
+) -> Result<(usize, usize), String> {
     let (mut checked, mut lost) = (0, 0);
     let statement = conn
         .prep("SELECT CAST(l_quantity AS SIGNED) FROM lineitem WHERE l_orderkey = ? AND l_linenumber = ?")

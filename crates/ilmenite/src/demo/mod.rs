@@ -203,7 +203,7 @@ impl<'a> Demo<'a> {
             .query_first("SELECT MAX(l_orderkey) FROM lineitem")
             .await
             .map_err(text)?;
-        let load = load::Load::start(&self.opts, WRITERS, READERS, orders.unwrap_or(1)).await?;
+        let load = load::DemoWorkload::start(&self.opts, WRITERS, READERS, orders.unwrap_or(1)).await?;
         println!("{WRITERS} writers and {READERS} readers are running against lineitem.\n");
         let warm_up = Instant::now();
         tokio::time::sleep(WARM_UP).await;
@@ -317,7 +317,7 @@ impl<'a> Demo<'a> {
     }
 
     /// Runs one ALTER statement and shows its progress.
-    async fn alter(&self, ddl: &str, load: &load::Load) -> Result<(), String> {
+    async fn alter(&self, ddl: &str, load: &load::DemoWorkload) -> Result<(), String> {
         let mut conn = self.connect().await?;
         let began = Instant::now();
         let (mut statements, mut looked) = (load.statements(), began);

@@ -8,10 +8,10 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row, Value};
 
-use super::load::Tally;
+use super::load::DemoClientStats;
 
 /// A progress indicator: a bar on a terminal, or periodic lines of text otherwise.
-pub(super) struct Bar {
+pub(super) struct DemoProgressBar {
     bar: ProgressBar,
     plain: bool,
     what: &'static str,
@@ -20,7 +20,7 @@ pub(super) struct Bar {
 
 const PLAIN_EVERY: Duration = Duration::from_secs(2);
 
-pub(super) fn bar(length: u64, what: &'static str) -> Bar {
+pub(super) fn bar(length: u64, what: &'static str) -> DemoProgressBar {
     let plain = !std::io::stderr().is_terminal();
     let bar = ProgressBar::with_draw_target(Some(length), ProgressDrawTarget::stderr());
     if let Ok(style) = ProgressStyle::with_template("  {prefix}{wide_bar:.cyan/dim} {percent:>3}% {msg}") {
@@ -31,7 +31,7 @@ pub(super) fn bar(length: u64, what: &'static str) -> Bar {
     } else {
         format!("{what} ")
     });
-    Bar {
+    DemoProgressBar {
         bar,
         plain,
         what,
@@ -39,7 +39,7 @@ pub(super) fn bar(length: u64, what: &'static str) -> Bar {
     }
 }
 
-impl Bar {
+impl DemoProgressBar {
     pub(super) fn at(&self, position: u64, message: String) {
         if !self.plain {
             self.bar.set_position(position);
@@ -96,7 +96,7 @@ fn percentile(sorted: &[u32], p: f64) -> f64 {
 
 /// Prints the workload's throughput and latency before, during and after the builds. Each period consists of
 /// its sorted latencies in microseconds and its duration.
-pub(super) fn print_load(periods: &[(Vec<u32>, Duration); 3], tallies: &[Tally]) {
+pub(super) fn print_load(periods: &[(Vec<u32>, Duration); 3], tallies: &[DemoClientStats]) {
     println!("\nThe application          before      during       after the builds");
     let [before, during, after] = periods
         .each_ref()
@@ -113,13 +113,13 @@ pub(super) fn print_load(periods: &[(Vec<u32>, Duration); 3], tallies: &[Tally])
 }
 
 /// The plan, execution time and result of a query.
-pub(super) struct Measured {
+pub(super) struct QueryMeasurement {
     plan: Vec<String>,
     time: Duration,
     pub answer: String,
 }
 
-pub(super) async fn measure_query(conn: &mut Conn, sql: &str) -> Result<Measured, String> {
+pub(super) async fn measure_query(conn: &mut Conn, sql: &str) -> Result<QueryMeasurement, String> {
     let rows: Vec<Row> = conn
         .query(format!("EXPLAIN {sql}"))
         .await
@@ -128,14 +128,14 @@ pub(super) async fn measure_query(conn: &mut Conn, sql: &str) -> Result<Measured
     let began = Instant::now();
     let answer: Vec<Row> = conn.query(sql).await.map_err(|e| e.to_string())?;
     let time = began.elapsed();
-    Ok(Measured {
+    Ok(QueryMeasurement {
         plan,
         time,
         answer: answer.iter().map(|row| cells(row).join(", ")).collect(),
     })
 }
 
-pub(super) fn print_query(sql: &str, without: &Measured, with: &Measured) {
+pub(super) fn print_query(sql: &str, without: &QueryMeasurement, with: &QueryMeasurement) {
     println!("{sql}");
     for (name, measured) in [("without an index", without), ("with the index", with)] {
         println!(

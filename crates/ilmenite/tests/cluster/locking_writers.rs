@@ -17,15 +17,15 @@ const JOBS_AT_ONCE: usize = 4;
 const LOCK_RECORDS: usize = 8;
 
 /// A kind of job to test. In its SQL, `{t}` stands for the table and `{d}` for a backup directory.
-struct Kind {
+struct LockingJobCase {
     before: &'static [&'static str],
     job: &'static str,
     /// A SQL condition that must hold for every row after the job.
     invariant: &'static str,
 }
 
-const fn kind(before: &'static [&'static str], job: &'static str, invariant: &'static str) -> Kind {
-    Kind {
+const fn kind(before: &'static [&'static str], job: &'static str, invariant: &'static str) -> LockingJobCase {
+    LockingJobCase {
         before,
         job,
         invariant,
@@ -33,7 +33,7 @@ const fn kind(before: &'static [&'static str], job: &'static str, invariant: &'s
 }
 
 const BY_HASH: &str = "ALTER TABLE {t} PARTITION BY HASH (id) PARTITIONS 3";
-const KINDS: [Kind; 12] = [
+const KINDS: [LockingJobCase; 12] = [
     kind(&[], "ALTER TABLE {t} ADD INDEX i (u)", "TRUE"),
     kind(&[], "ALTER TABLE {t} ADD UNIQUE INDEX i (u)", "TRUE"),
     kind(
@@ -248,7 +248,7 @@ async fn write_until(mut conn: Conn, table: String, seed: u64, stop: Arc<AtomicB
 /// name and its invariant.
 async fn run_job(
     cluster: &Cluster,
-    kind: &Kind,
+    kind: &LockingJobCase,
     number: u64,
     seed: u64,
     backups: &Path,

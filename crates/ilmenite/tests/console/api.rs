@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 
 use crate::slow_build;
 use crate::support::cluster::Cluster;
-use crate::support::http::{Answer, Visitor, request};
+use crate::support::http::{ConsoleClient, TestHttpResponse, request};
 use crate::support::{Server, job, rows, run, value, wait_until};
 
 /// Sends an API request. `account` is `user:password`, or empty for no credentials. `header` replaces the
 /// default header of the same name.
-async fn send(server: &Server, account: &str, line: &str, header: &str, body: &str) -> Answer {
+async fn send(server: &Server, account: &str, line: &str, header: &str, body: &str) -> TestHttpResponse {
     let basic = format!("Basic {}", STANDARD.encode(account));
     let mut headers = vec![("Content-Type", "application/json")];
     headers.extend((!account.is_empty()).then_some(("Authorization", &*basic)));
@@ -215,7 +215,9 @@ async fn hostile_requests_are_refused_and_change_nothing() {
         .replace("$CONNECTION", &conn.id().to_string())
         .replace(
             "$COOKIE",
-            &Visitor::login(server.status_address(), "root", "").await.cookie,
+            &ConsoleClient::login(server.status_address(), "root", "")
+                .await
+                .cookie,
         )
         .replace("$DEEP", &"[".repeat(100_000))
         .replace("$HUGE", &" ".repeat(1 << 20));
@@ -263,7 +265,7 @@ async fn oversized_credentials_are_bounded_and_sessions_end_with_their_account()
         format!("DROP USER s; {create}"),
         "CREATE USER s@'127.0.0.1' ACCOUNT LOCK".into(),
     ] {
-        let visitor = Visitor::login(server.status_address(), "s", "p").await;
+        let visitor = ConsoleClient::login(server.status_address(), "s", "p").await;
         assert_eq!(visitor.get("/tables").await.status, 200);
         run(&mut conn, &change).await;
         assert_ne!(visitor.get("/tables").await.status, 200, "{change}");
@@ -309,7 +311,7 @@ async fn dropped_table_can_be_recovered_from_its_job_page() {
         run(&mut conn, sql).await;
     }
     let id = job::newest(&mut conn).await.id;
-    let root = Visitor::login(server.status_address(), "root", "").await;
+    let root = ConsoleClient::login(server.status_address(), "root", "").await;
     let page = root.get(&format!("/jobs/{id}")).await.body;
     assert!(page.contains("Bring its rows back"), "{page}");
     let kept = "can be recovered for 24 h, 1 table is retained until then and uses about";
@@ -348,10 +350,10 @@ async fn flashback_database_in_the_console_requires_privileges_on_its_tables() {
         run(&mut conn, sql).await;
     }
     let id = job::newest(&mut conn).await.id;
-    let ann = Visitor::login(server.status_address(), "ann", "a").await;
+    let ann = ConsoleClient::login(server.status_address(), "ann", "a").await;
     let taking = [("statement", "FLASHBACK DATABASE d TO hers"), ("act", "run")];
     assert_ne!(ann.post("/change", &taking).await.status, 303);
-    let root = Visitor::login(server.status_address(), "root", "").await;
+    let root = ConsoleClient::login(server.status_address(), "root", "").await;
     let page = root.get(&format!("/jobs/{id}")).await.body;
     assert!(page.contains(&format!("DATABASE+%60d%60+BY+JOB+{id}")), "{page}");
     let flashback = format!("FLASHBACK DATABASE `d` BY JOB {id}");
@@ -377,10 +379,10 @@ async fn privileges_on_a_recreated_database_do_not_cover_its_dropped_tables() {
         run(&mut conn, sql).await;
     }
     let recover = [("statement", "RECOVER TABLE d.salaries"), ("act", "run")];
-    let ann = Visitor::login(server.status_address(), "ann", "a").await;
+    let ann = ConsoleClient::login(server.status_address(), "ann", "a").await;
     assert!(!ann.get("/").await.body.contains("salaries"));
     assert_ne!(ann.post("/change", &recover).await.status, 303);
-    let root = Visitor::login(server.status_address(), "root", "").await;
+    let root = ConsoleClient::login(server.status_address(), "root", "").await;
     assert!(root.get("/").await.body.contains("salaries"));
     assert_eq!(root.post("/change", &recover).await.status, 303);
     assert_eq!(value(&mut conn, "SELECT a FROM d.salaries").await, "7");
@@ -397,7 +399,7 @@ async fn truncate_job_page_recovers_the_rows_of_that_job_only() {
     run(&mut conn, "INSERT INTO t VALUES (8)").await;
     run(&mut conn, "TRUNCATE t").await;
     let later = job::newest(&mut conn).await.id;
-    let root = Visitor::login(server.status_address(), "root", "").await;
+    let root = ConsoleClient::login(server.status_address(), "root", "").await;
     let page = root.get(&format!("/jobs/{id}")).await.body;
     assert!(page.contains(&format!("%60t%60+BY+JOB+{id}+TO+")), "{page}");
     run(&mut conn, &format!("FLASHBACK TABLE t BY JOB {id} TO t_before")).await;
@@ -466,7 +468,7 @@ async fn check_violation_shows_the_row_as_literals_and_not_as_a_duplicate() {
         r"a=7, s='x\', y=\n', b=x'FF00', f=b'101', e='NULL'"
     );
     let id = job::newest(&mut conn).await.id;
-    let root = Visitor::login(server.status_address(), "root", "").await;
+    let root = ConsoleClient::login(server.status_address(), "root", "").await;
     let page = root.get(&format!("/jobs/{id}")).await.body;
     assert!(
         page.contains("Values that do not fit") && !page.contains("not unique"),
@@ -490,7 +492,7 @@ async fn settings_show_startup_flags_and_differences_between_nodes() {
     assert_eq!(found("slots").await, vec![json!(["2", "flag", "NO"]); 2]);
     assert_eq!(found("service-scope").await, [json!(["far", "flag", "YES"])]);
     assert!(found("version").await.is_empty());
-    let root = Visitor::login(near.status_address(), "root", "").await;
+    let root = ConsoleClient::login(near.status_address(), "root", "").await;
     let page = root.get("/settings?search=slots").await.body;
     assert!(page.contains("one per CPU core"), "{page}");
     run(

@@ -6,7 +6,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use crate::read_until;
-use crate::support::http::Visitor;
+use crate::support::http::ConsoleClient;
 use crate::support::{Server, error, rows, run, value, within};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -25,14 +25,14 @@ async fn job_lookup_by_id_matches_the_full_job_list() {
     assert_eq!(rows(&mut conn, &by_number).await, with_its_parts);
     let none = "SELECT * FROM information_schema.ddl_jobs WHERE JOB_ID = -1";
     assert!(rows(&mut conn, none).await.is_empty());
-    let root = Visitor::login(server.status_address(), "root", "").await;
+    let root = ConsoleClient::login(server.status_address(), "root", "").await;
     let page = root.get(&format!("/jobs/{id}")).await.body;
     assert!(page.contains("Values that do not fit"), "{page}");
     assert!(page.contains("id=1, a=7") && page.contains("id=2, a=7"), "{page}");
 }
 
 /// Opens the server-sent event stream for `path`, as the script of an open page does.
-async fn follow(server: &Server, visitor: &Visitor, path: &str) -> TcpStream {
+async fn follow(server: &Server, visitor: &ConsoleClient, path: &str) -> TcpStream {
     let (to, cookie) = (server.status_address(), &visitor.cookie);
     let get =
         format!("GET {path} HTTP/1.1\r\nHost: {to}\r\nCookie: {cookie}\r\nAccept: text/event-stream\r\n\r\n");
@@ -51,10 +51,10 @@ async fn viewers_share_page_rendering_but_not_tokens_or_privileges() {
     let id = value(&mut conn, "SELECT MAX(JOB_ID) FROM information_schema.ddl_jobs").await;
     let (to, path) = (server.status_address(), format!("/jobs/{id}"));
     let roots = [
-        Visitor::login(to, "root", "").await,
-        Visitor::login(to, "root", "").await,
+        ConsoleClient::login(to, "root", "").await,
+        ConsoleClient::login(to, "root", "").await,
     ];
-    let ann = Visitor::login(to, "ann", "a").await;
+    let ann = ConsoleClient::login(to, "ann", "a").await;
     let mut pages = Vec::new();
     for nth in 0..200 {
         pages.push(follow(&server, &roots[nth % 2], &path).await);
@@ -85,7 +85,7 @@ async fn live_page_honours_revoke_and_ends_when_the_account_is_locked() {
     ] {
         run(&mut conn, sql).await;
     }
-    let ann = Visitor::login(server.status_address(), "ann", "a").await;
+    let ann = ConsoleClient::login(server.status_address(), "ann", "a").await;
     let mut page = follow(&server, &ann, "/?search=mine").await;
     within(90, "the pages", async {
         let mut seen = Vec::new();
@@ -105,7 +105,7 @@ async fn live_page_honours_revoke_and_ends_when_the_account_is_locked() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rendering_of_different_live_pages_is_rate_limited() {
     let server = Server::start().await;
-    let root = Visitor::login(server.status_address(), "root", "").await;
+    let root = ConsoleClient::login(server.status_address(), "root", "").await;
     let began = Instant::now();
     let mut pages = Vec::new();
     for nth in 0..6 {
@@ -133,7 +133,7 @@ async fn truncated_table_list_shows_complete_indexes_and_supports_search() {
         )
         .await;
     }
-    let root = Visitor::login(server.status_address(), "root", "").await;
+    let root = ConsoleClient::login(server.status_address(), "root", "").await;
     let page = root.get("/tables?database=test").await.body;
     assert!(page.len() < 100_000, "{} bytes", page.len());
     assert!(

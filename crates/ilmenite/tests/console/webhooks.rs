@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::slow_build;
 use crate::support::{Server, error, job, rows, run, value, within};
 
-struct Call {
+struct ReceivedWebhookCall {
     uri: Uri,
     headers: HeaderMap,
     body: String,
@@ -16,7 +16,7 @@ struct Call {
 }
 
 struct Receiver {
-    calls: mpsc::UnboundedReceiver<Call>,
+    calls: mpsc::UnboundedReceiver<ReceivedWebhookCall>,
     /// The ids of events that got a final response and should not be retried.
     settled: Vec<Value>,
 }
@@ -30,7 +30,7 @@ impl Receiver {
         let (called, calls) = mpsc::unbounded_channel();
         let handler = move |uri: Uri, headers: HeaderMap, body: String| async move {
             let (answer, status) = oneshot::channel();
-            let _ = called.send(Call {
+            let _ = called.send(ReceivedWebhookCall {
                 uri,
                 headers,
                 body,

@@ -9,9 +9,9 @@ use tonic::transport::Channel;
 /// TiKV reads the safe point from PD every ten seconds.
 const SAFE_POINT_DELAY: Duration = Duration::from_secs(12);
 
-/// The request of `debugpb.Debug/Compact`.
+/// The request of `debugpb.Debug/DebugCompactRequest`.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Compact {
+struct DebugCompactRequest {
     /// The database to compact; 1 is the key-value database.
     #[prost(int32, tag = "1")]
     db: i32,
@@ -62,14 +62,14 @@ pub(crate) async fn collect_garbage(pd_address: &str, ts: u64) {
         let endpoint = Channel::from_shared(format!("http://{}", store.address)).expect("an address");
         let mut client = tonic::client::Grpc::new(endpoint.connect().await.expect("a store"));
         client.ready().await.expect("a connection");
-        let request = tonic::Request::new(Compact {
+        let request = tonic::Request::new(DebugCompactRequest {
             db: 1,
             column_family: "write".into(),
             threads: 1,
             bottommost: 1,
         });
         let path = PathAndQuery::from_static("/debugpb.Debug/Compact");
-        let codec = tonic_prost::ProstCodec::<Compact, ()>::default();
+        let codec = tonic_prost::ProstCodec::<DebugCompactRequest, ()>::default();
         client.unary(request, path, codec).await.expect("a compaction");
     }
 }

@@ -8,13 +8,13 @@ use tokio::net::TcpSocket;
 use super::within;
 
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct TestHttpResponse {
     pub status: u16,
     head: String,
     pub body: String,
 }
 
-impl Answer {
+impl TestHttpResponse {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         let pairs = self.head.lines().filter_map(|line| line.split_once(": "));
         let mut named = pairs.filter(|(known, _)| known.eq_ignore_ascii_case(name));
@@ -29,7 +29,7 @@ pub(crate) async fn request_from(
     line: &str,
     headers: &[(&str, &str)],
     body: &str,
-) -> Answer {
+) -> TestHttpResponse {
     let mut request = format!("{line} HTTP/1.1\r\nConnection: close\r\n");
     if !headers.iter().any(|(name, _)| *name == "Host") {
         request += &format!("Host: {to}\r\n");
@@ -57,14 +57,19 @@ pub(crate) async fn request_from(
     let answer = within(30, line, work).await.expect("the status port answers");
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-    Answer {
+    TestHttpResponse {
         status: status.unwrap_or_else(|| panic!("{line}: no answer: {answer:?}")),
         head: head.to_owned(),
         body: body.to_owned(),
     }
 }
 
-pub(crate) async fn request(to: SocketAddr, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+pub(crate) async fn request(
+    to: SocketAddr,
+    line: &str,
+    headers: &[(&str, &str)],
+    body: &str,
+) -> TestHttpResponse {
     request_from([127, 0, 0, 1].into(), to, line, headers, body).await
 }
 
@@ -84,14 +89,14 @@ pub(crate) fn form(fields: &[(&str, &str)]) -> String {
 }
 
 /// A logged-in console session, with its cookie and CSRF token.
-pub(crate) struct Visitor {
+pub(crate) struct ConsoleClient {
     to: SocketAddr,
     pub cookie: String,
     pub token: String,
 }
 
-impl Visitor {
-    pub(crate) async fn login(to: SocketAddr, user: &str, password: &str) -> Visitor {
+impl ConsoleClient {
+    pub(crate) async fn login(to: SocketAddr, user: &str, password: &str) -> ConsoleClient {
         let fields = form(&[("user", user), ("password", password), ("next", "/settings")]);
         let answer = request(to, "POST /login", &[], &fields).await;
         assert_eq!(answer.status, 303, "{answer:?}");
@@ -102,7 +107,7 @@ impl Visitor {
             "{cookie}"
         );
         let (cookie, _) = cookie.split_once(';').expect("attributes");
-        let mut visitor = Visitor {
+        let mut visitor = ConsoleClient {
             to,
             cookie: cookie.to_owned(),
             token: String::new(),
@@ -113,12 +118,12 @@ impl Visitor {
         visitor
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Answer {
+    pub(crate) async fn get(&self, path: &str) -> TestHttpResponse {
         request(self.to, &format!("GET {path}"), &[("Cookie", &self.cookie)], "").await
     }
 
     /// Submits a form as the console's own pages do, with the session cookie, CSRF token and Origin header.
-    pub(crate) async fn post(&self, path: &str, fields: &[(&str, &str)]) -> Answer {
+    pub(crate) async fn post(&self, path: &str, fields: &[(&str, &str)]) -> TestHttpResponse {
         let mut all = vec![("token", self.token.as_str())];
         all.extend(fields);
         let origin = format!("http://{}", self.to);

@@ -33,7 +33,7 @@ const LOST_NODE: [u16; 3] = [1053, 8027, 1836];
 /// The statement timeout, after which the node is assumed to be frozen or dead.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The time allowed for determining an unacknowledged statement's outcome. It must cover the expiry of a dead
-/// node's locks and any ordinary outage. Longer outages are added through `Pace::outage`.
+/// node's locks and any ordinary outage. Longer outages are added through `WorkloadTiming::outage`.
 const FIND_OUT: Duration = Duration::from_secs(60);
 
 /// Returns whether `error` is transient, meaning that the node or its store is unavailable.
@@ -80,7 +80,7 @@ pub(crate) async fn create(conn: &mut Conn, count: i64) {
 }
 
 /// A writer's next statement or transaction, with its expected effect on the rows.
-struct Work {
+struct WorkloadOperation {
     statements: Vec<Statement>,
     changes: Vec<(i64, Option<Row>)>,
     rolled_back: bool,
@@ -88,7 +88,7 @@ struct Work {
 
 /// The timing settings of a workload's writers.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Pace {
+pub(crate) struct WorkloadTiming {
     /// The pause between two statements or transactions.
     pub rest: Duration,
     /// The longest store outage that the writers must tolerate.
@@ -109,7 +109,7 @@ pub(crate) struct Writer {
     /// The changes of unacknowledged statements that had not been applied when the writer checked. A node may
     /// still apply them later.
     given_up: Vec<Vec<(i64, Option<Row>)>>,
-    pace: Pace,
+    pace: WorkloadTiming,
     pub acknowledged: u64,
     pub retried: u64,
 }
@@ -129,7 +129,7 @@ impl Writer {
             next_id,
             pending: Vec::new(),
             given_up: Vec::new(),
-            pace: Pace::default(),
+            pace: WorkloadTiming::default(),
             acknowledged: 0,
             retried: 0,
         }
@@ -175,10 +175,10 @@ impl Writer {
         }
     }
 
-    fn work(&mut self) -> Work {
+    fn work(&mut self) -> WorkloadOperation {
         let kind = self.rng.random_range(0..100);
         let (a, b) = (self.pick(), self.pick());
-        let one = |statement: Statement, id: i64, row: Option<Row>| Work {
+        let one = |statement: Statement, id: i64, row: Option<Row>| WorkloadOperation {
             statements: vec![statement],
             changes: vec![(id, row)],
             rolled_back: false,
@@ -229,7 +229,7 @@ impl Writer {
                     set_u(b, row_a.u, None),
                     set_u(a, row_b.u, None),
                 ];
-                Work {
+                WorkloadOperation {
                     statements,
                     changes: vec![(a, Some(new_a)), (b, Some(new_b))],
                     rolled_back: false,
@@ -240,7 +240,7 @@ impl Writer {
                 let id = self.vacant_id();
                 let new = self.new_row(row_a.u);
                 let statements = vec![delete(a), insert(id, &new)];
-                Work {
+                WorkloadOperation {
                     statements,
                     changes: vec![(a, None), (id, Some(new))],
                     rolled_back: false,
@@ -257,7 +257,7 @@ impl Writer {
                     insert(id, &new),
                     update(b, &new),
                 ];
-                Work {
+                WorkloadOperation {
                     statements,
                     changes: Vec::new(),
                     rolled_back: true,
@@ -296,7 +296,12 @@ impl Writer {
         }
     }
 
-    async fn perform(&mut self, conn: &mut Conn, work: &Work, in_transaction: bool) -> Result<(), Error> {
+    async fn perform(
+        &mut self,
+        conn: &mut Conn,
+        work: &WorkloadOperation,
+        in_transaction: bool,
+    ) -> Result<(), Error> {
         if in_transaction {
             conn.query_drop("BEGIN").await?;
         }
@@ -428,22 +433,22 @@ impl Writer {
 }
 
 /// A set of writers that can be started, stopped and restarted.
-pub(crate) struct Load {
+pub(crate) struct WriteWorkload {
     writers: Vec<Writer>,
     running: Vec<tokio::task::JoinHandle<Writer>>,
     stop: Arc<AtomicBool>,
     pub acknowledged: Arc<AtomicU64>,
 }
 
-impl Load {
+impl WriteWorkload {
     /// Creates writers for a table that `create` filled with `count` rows.
-    pub(crate) fn new(writers: i64, count: i64, seed: u64) -> Load {
+    pub(crate) fn new(writers: i64, count: i64, seed: u64) -> WriteWorkload {
         let writers = (0..writers).map(|number| {
             let ids = (1..=count).filter(|id| id % writers == number);
             let rows = ids.map(|id| (id, Row::initial(id))).collect();
             Writer::new(number, writers, seed, rows)
         });
-        Load {
+        WriteWorkload {
             writers: writers.collect(),
             running: Vec::new(),
             stop: Arc::default(),
@@ -451,7 +456,7 @@ impl Load {
         }
     }
 
-    pub(crate) fn at_pace(mut self, pace: Pace) -> Load {
+    pub(crate) fn at_pace(mut self, pace: WorkloadTiming) -> WriteWorkload {
         self.writers.iter_mut().for_each(|writer| writer.pace = pace);
         self
     }

@@ -11,38 +11,38 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 const CAPABILITIES: u32 = 1 | 1 << 9 | 1 << 13 | 1 << 15 | 1 << 19;
 const ANSWER: Duration = Duration::from_secs(20);
 
-pub(crate) struct Raw {
+pub(crate) struct RawMysqlClient {
     pub socket: TcpStream,
 }
 
-impl Raw {
+impl RawMysqlClient {
     /// Connects and reads the server's greeting, without sending anything.
-    pub(crate) async fn greeted(address: SocketAddr) -> Raw {
-        Raw::greeted_from(address.ip(), address).await
+    pub(crate) async fn greeted(address: SocketAddr) -> RawMysqlClient {
+        RawMysqlClient::greeted_from(address.ip(), address).await
     }
 
     /// Like `greeted`, but connects from the local address `from`.
-    pub(crate) async fn greeted_from(from: IpAddr, address: SocketAddr) -> Raw {
+    pub(crate) async fn greeted_from(from: IpAddr, address: SocketAddr) -> RawMysqlClient {
         let socket = TcpSocket::new_v4().expect("a socket");
         socket.bind((from, 0).into()).expect("an address of this machine");
         let socket = socket.connect(address).await.expect("the server listens");
-        let mut raw = Raw { socket };
+        let mut raw = RawMysqlClient { socket };
         let (sequence, greeting) = raw.read().await.expect("a greeting");
         assert_eq!((sequence, greeting[0]), (0, 10), "protocol version 10");
         raw
     }
 
     /// Connects and logs in as root, which has no password.
-    pub(crate) async fn logged_in(address: SocketAddr) -> Raw {
-        let (raw, answer) = Raw::log_in(address, "root", 0).await;
+    pub(crate) async fn logged_in(address: SocketAddr) -> RawMysqlClient {
+        let (raw, answer) = RawMysqlClient::log_in(address, "root", 0).await;
         assert_eq!(answer[0], 0, "logged in: {answer:?}");
         raw
     }
 
     /// Logs in as `user` without a password, with the additional capability flags `more`. Returns the client
     /// and the server's response.
-    pub(crate) async fn log_in(address: SocketAddr, user: &str, more: u32) -> (Raw, Vec<u8>) {
-        let mut raw = Raw::greeted(address).await;
+    pub(crate) async fn log_in(address: SocketAddr, user: &str, more: u32) -> (RawMysqlClient, Vec<u8>) {
+        let mut raw = RawMysqlClient::greeted(address).await;
         let mut hello = Vec::new();
         hello.extend_from_slice(&(CAPABILITIES | more).to_le_bytes());
         hello.extend_from_slice(&(16u32 << 20).to_le_bytes());
@@ -107,13 +107,13 @@ impl Raw {
 }
 
 /// A TCP proxy for one connection, which can be cut to simulate a network failure.
-pub(crate) struct Wire {
+pub(crate) struct CuttableProxy {
     pub address: SocketAddr,
     task: tokio::task::JoinHandle<()>,
 }
 
-impl Wire {
-    pub(crate) async fn to(server: SocketAddr) -> Wire {
+impl CuttableProxy {
+    pub(crate) async fn to(server: SocketAddr) -> CuttableProxy {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("an address");
         let task = tokio::spawn(async move {
@@ -121,7 +121,7 @@ impl Wire {
             let mut server = TcpStream::connect(server).await.expect("the server listens");
             drop(tokio::io::copy_bidirectional(&mut client, &mut server).await);
         });
-        Wire { address, task }
+        CuttableProxy { address, task }
     }
 
     /// Closes the connection to both the client and the server.

@@ -24,13 +24,13 @@ pub(crate) const BUCKET: &str = "bucket";
 
 /// Adds S3 behaviour that s3s-fs lacks: a bucket must exist, operations can be denied, and a suffix range
 /// that is longer than the object returns the whole object.
-struct Rights {
+struct TestBucketPolicy {
     root: PathBuf,
     denied: &'static [&'static str],
 }
 
 #[async_trait::async_trait]
-impl S3Access for Rights {
+impl S3Access for TestBucketPolicy {
     async fn check(&self, context: &mut S3AccessContext<'_>) -> S3Result<()> {
         if context.credentials().is_none() || self.denied.contains(&context.s3_op().name()) {
             return Err(s3_error!(
@@ -97,7 +97,7 @@ impl S3 {
         std::fs::create_dir(root.path().join(BUCKET)).expect("a bucket");
         let mut builder = S3ServiceBuilder::new(s3s_fs::FileSystem::new(root.path()).expect("an S3 service"));
         builder.set_auth(SimpleAuth::from_single(KEY_ID, SECRET));
-        builder.set_access(Rights {
+        builder.set_access(TestBucketPolicy {
             root: root.path().to_path_buf(),
             denied,
         });

@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::support::cluster::Cluster;
-use super::support::raw::Raw;
+use super::support::raw::RawMysqlClient;
 use super::support::{Server, error, files_below, rows, run, value, within};
 use super::{connect_as, refused};
 
@@ -208,8 +208,8 @@ async fn audit_log_records_user_statement_and_outcome() {
 /// Logs in with a wrong password and returns the server's packets up to the final error, with their variable
 /// parts removed.
 async fn answers(server: &Server, user: &str) -> Vec<Vec<u8>> {
-    let mut raw = Raw::greeted(server.address()).await;
-    // Build the same handshake response as `Raw::logged_in`, but with a password.
+    let mut raw = RawMysqlClient::greeted(server.address()).await;
+    // Build the same handshake response as `RawMysqlClient::logged_in`, but with a password.
     let capabilities: u32 = 1 | 1 << 9 | 1 << 13 | 1 << 15 | 1 << 19;
     let mut hello = capabilities.to_le_bytes().to_vec();
     hello.extend_from_slice(&(16u32 << 20).to_le_bytes());
@@ -351,7 +351,7 @@ async fn is_let_in_by_chance(from: IpAddr, address: SocketAddr, user: &str, rng:
         1 => hello.truncate(at),
         _ => {}
     }
-    let mut raw = Raw::greeted_from(from, address).await;
+    let mut raw = RawMysqlClient::greeted_from(from, address).await;
     raw.send(1, &hello).await;
     while let Some((sequence, answer)) = raw.read().await {
         match answer[..] {

@@ -2,7 +2,7 @@
 //! error 1421 match MySQL 8.0.
 
 use super::support::Server;
-use super::support::raw::Raw;
+use super::support::raw::RawMysqlClient;
 
 const DEPRECATE_EOF: u32 = 1 << 24;
 const AUTOCOMMIT: u16 = 0x02;
@@ -14,14 +14,14 @@ const ENDED: u16 = AUTOCOMMIT | LAST_ROW_SENT;
 /// A raw client for prepared statements with one column and no parameters. Errors are returned as their error
 /// codes.
 struct Client {
-    raw: Raw,
+    raw: RawMysqlClient,
     has_eof: bool,
 }
 
 impl Client {
     /// Logs in and creates a table `t` with the rows 1, 2 and 3.
     async fn new(server: &Server, capabilities: u32) -> Client {
-        let (mut raw, answer) = Raw::log_in(server.address(), "root", capabilities).await;
+        let (mut raw, answer) = RawMysqlClient::log_in(server.address(), "root", capabilities).await;
         assert_eq!(answer[0], 0);
         for text in [
             "USE test",

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use mysql_async::{Conn, Error, Params, prelude::Queryable};
 
-use super::support::raw::Raw;
+use super::support::raw::RawMysqlClient;
 use super::support::{Server, rows, run, value, within};
 use super::{connect_as, number, refused};
 
@@ -434,30 +434,30 @@ async fn global_limits_are_enforced_across_connections() {
 async fn stalled_clients_are_disconnected_after_their_timeouts() {
     let server = Server::start().await;
     let mut root = server.connect().await;
-    let ends = async |mut raw: Raw| {
+    let ends = async |mut raw: RawMysqlClient| {
         let began = Instant::now();
         raw.read_to_end().await;
         began.elapsed()
     };
     run(&mut root, "SET GLOBAL connect_timeout = 2").await;
-    let took = ends(Raw::greeted(server.address()).await).await;
+    let took = ends(RawMysqlClient::greeted(server.address()).await).await;
     assert!(took < Duration::from_secs(8), "a login that never came: {took:?}");
     run(&mut root, "SET GLOBAL connect_timeout = DEFAULT").await;
 
     run(&mut root, "SET GLOBAL net_read_timeout = 1").await;
-    let mut half_said = Raw::logged_in(server.address()).await;
+    let mut half_said = RawMysqlClient::logged_in(server.address()).await;
     half_said.send_bytes(&[20, 0, 0, 0, 3, b'S']).await;
     let took = ends(half_said).await;
     assert!(took < Duration::from_secs(15), "half a packet: {took:?}");
 
     run(&mut root, "SET GLOBAL wait_timeout = 1").await;
-    let took = ends(Raw::logged_in(server.address()).await).await;
+    let took = ends(RawMysqlClient::logged_in(server.address()).await).await;
     assert!(took < Duration::from_secs(15), "no command: {took:?}");
     run(&mut root, "SET GLOBAL wait_timeout = DEFAULT").await;
 
     // A client that does not read its result is disconnected too.
     run(&mut root, "SET GLOBAL net_write_timeout = 1").await;
-    let mut deaf = Raw::logged_in(server.address()).await;
+    let mut deaf = RawMysqlClient::logged_in(server.address()).await;
     deaf.send(0, b"\x03SELECT REPEAT('x', 60000000)").await;
     let began = Instant::now();
     while number(&mut root, "SELECT COUNT(*) FROM information_schema.processlist").await > 1 {

@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use super::support::raw::Raw;
+use super::support::raw::RawMysqlClient;
 use super::support::{Server, run, seed, within};
 
 /// Returns how long each randomized test runs.
@@ -21,7 +21,7 @@ fn time() -> Duration {
 
 /// The shape of the server's response to a command.
 #[derive(Clone, Copy)]
-enum Answer {
+enum ResponseShape {
     Nothing,
     One,
     /// Column definitions and an EOF packet, then rows and another EOF packet.
@@ -30,13 +30,13 @@ enum Answer {
     Fields,
 }
 
-async fn answer(raw: &mut Raw, form: Answer) -> Vec<Vec<u8>> {
+async fn answer(raw: &mut RawMysqlClient, form: ResponseShape) -> Vec<Vec<u8>> {
     let mut packets = Vec::new();
     let mut eofs = match form {
-        Answer::Nothing => return packets,
-        Answer::One => 0_i32,
-        Answer::Rows => 2,
-        Answer::Fields => 1,
+        ResponseShape::Nothing => return packets,
+        ResponseShape::One => 0_i32,
+        ResponseShape::Rows => 2,
+        ResponseShape::Fields => 1,
     };
     loop {
         let (_, packet) = raw.read().await.expect("an answer");
@@ -60,14 +60,14 @@ fn with_header(sequence: u8, payload: &[u8]) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_work_when_split_at_any_byte() {
-    use Answer::*;
+    use ResponseShape::*;
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(&mut root, "CREATE TABLE t (a INT)").await;
     run(&mut root, "INSERT INTO t VALUES (1), (2)").await;
     let mut execute = b"\x17\x01\0\0\0\0\x01\0\0\0\0\x01\xfe\0".to_vec();
     execute.extend_from_slice(b"\x03abc");
-    let commands: &[(&[u8], Answer)] = &[
+    let commands: &[(&[u8], ResponseShape)] = &[
         (b"\x02test", One),
         (b"\x03SELECT * FROM t", Rows),
         (b"\x03SELEKT", One),
@@ -86,7 +86,7 @@ async fn commands_work_when_split_at_any_byte() {
         (b"\x1f", One),
         (b"\x7f", One),
     ];
-    let mut whole = Raw::logged_in(server.address()).await;
+    let mut whole = RawMysqlClient::logged_in(server.address()).await;
     let mut expected = Vec::new();
     for (command, form) in commands {
         whole.send(0, command).await;
@@ -101,7 +101,7 @@ async fn commands_work_when_split_at_any_byte() {
     }
     let longest = commands.iter().map(|(command, _)| command.len() + 4).max();
     for cut in 1..longest.expect("commands") {
-        let mut torn = Raw::logged_in(server.address()).await;
+        let mut torn = RawMysqlClient::logged_in(server.address()).await;
         for ((command, form), expected) in commands.iter().zip(&expected) {
             let packet = with_header(0, command);
             let (first, rest) = packet.split_at(cut.min(packet.len()));
@@ -132,8 +132,8 @@ async fn random_packets_affect_only_their_own_connection() {
     let mut sent = 0;
     while Instant::now() < until {
         let mut raw = match rng.random_ratio(1, 4) {
-            true => Raw::greeted(server.address()).await,
-            false => Raw::logged_in(server.address()).await,
+            true => RawMysqlClient::greeted(server.address()).await,
+            false => RawMysqlClient::logged_in(server.address()).await,
         };
         for _ in 0..rng.random_range(1..20) {
             let length = rng.random_range(0..64);
@@ -263,11 +263,11 @@ const TYPES: &[&str] = &[
 ];
 
 /// Generates random SQL statements that are valid or nearly valid.
-struct Author {
+struct FuzzSqlGenerator {
     rng: StdRng,
 }
 
-impl Author {
+impl FuzzSqlGenerator {
     fn one<'t>(&mut self, of: &[&'t str]) -> &'t str {
         of.choose(&mut self.rng).expect("something to choose from")
     }
@@ -420,7 +420,7 @@ async fn prepare_tables(conn: &mut Conn) {
 #[tokio::test(flavor = "multi_thread")]
 async fn random_statements_never_cause_an_internal_error() {
     let server = Server::start().await;
-    let mut author = Author {
+    let mut author = FuzzSqlGenerator {
         rng: StdRng::seed_from_u64(seed("statements")),
     };
     let mut conn = server.connect().await;

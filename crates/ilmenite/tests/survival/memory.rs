@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error};
 
-use super::support::raw::Raw;
+use super::support::raw::RawMysqlClient;
 use super::support::{Server, rows, run, value, within};
 use super::{connect_as, number, refused};
 
@@ -268,7 +268,7 @@ async fn user_variables_and_packets_count_against_the_memory_limit() {
     }
     // When long data for many prepared statements exceeds the limit, the affected statements fail on
     // execution.
-    let mut raw = Raw::logged_in(server.address()).await;
+    let mut raw = RawMysqlClient::logged_in(server.address()).await;
     let chunk = vec![b'x'; 15 << 20];
     let mut codes = Vec::new();
     let mut ids = Vec::new();

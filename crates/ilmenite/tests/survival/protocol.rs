@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 
-use super::support::raw::Raw;
+use super::support::raw::RawMysqlClient;
 use super::support::{Server, rows, run, wait_until};
 use super::{connect_as, number};
 
@@ -242,7 +242,7 @@ async fn stalled_handshakes_do_not_block_other_logins() {
 #[tokio::test(flavor = "multi_thread")]
 async fn status_flags_report_no_backslash_escapes() {
     let server = Server::start().await;
-    let mut raw = Raw::logged_in(server.address()).await;
+    let mut raw = RawMysqlClient::logged_in(server.address()).await;
     const NO_BACKSLASH_ESCAPES: u16 = 0x200;
     let mut flags = async |text: &str| {
         let mut command = vec![3];
@@ -289,7 +289,7 @@ async fn require_secure_transport_is_enforced() {
 #[tokio::test(flavor = "multi_thread")]
 async fn long_data_is_never_silently_truncated() {
     let server = Server::start().await;
-    let mut raw = Raw::logged_in(server.address()).await;
+    let mut raw = RawMysqlClient::logged_in(server.address()).await;
     raw.send(0, b"\x16SELECT LENGTH(?)").await;
     let (_, prepared) = raw.read().await.expect("prepared");
     let id = prepared[1..5].to_vec();
@@ -336,7 +336,7 @@ async fn long_data_is_never_silently_truncated() {
 async fn killing_a_statement_while_it_sends_rows_keeps_the_connection_usable() {
     let server = Server::start().await;
     let mut root = server.connect().await;
-    let mut raw = Raw::logged_in(server.address()).await;
+    let mut raw = RawMysqlClient::logged_in(server.address()).await;
     let text = "SELECT REPEAT('a', 10000000) FROM information_schema.collations";
     raw.send(0, format!("\x03{text}").as_bytes()).await;
     // The statement blocks while sending rows, because the client does not read them.
@@ -371,7 +371,7 @@ async fn killed_connection_rolls_back_and_releases_its_locks() {
     run(&mut root, "CREATE TABLE t (a INT PRIMARY KEY)").await;
     let unread = "SELECT REPEAT('a', 10000000) FROM information_schema.collations";
     for text in ["DO SLEEP(600)", unread] {
-        let mut raw = Raw::logged_in(server.address()).await;
+        let mut raw = RawMysqlClient::logged_in(server.address()).await;
         assert_eq!(raw.query("BEGIN").await, 0);
         assert_eq!(raw.query("INSERT INTO test.t VALUES (1)").await, 0);
         raw.send(0, format!("\x03{text}").as_bytes()).await;
@@ -395,7 +395,7 @@ async fn load_data_local_times_out_if_the_client_sends_no_file() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(&mut root, "CREATE TABLE t (a INT); SET GLOBAL local_infile = ON").await;
-    let (mut raw, _) = Raw::log_in(server.address(), "root", CLIENT_LOCAL_FILES).await;
+    let (mut raw, _) = RawMysqlClient::log_in(server.address(), "root", CLIENT_LOCAL_FILES).await;
     assert_eq!(raw.query("SET net_read_timeout = 1").await, 0);
     raw.send(0, b"\x03LOAD DATA LOCAL INFILE 'f' INTO TABLE test.t")
         .await;
@@ -470,7 +470,7 @@ async fn parameters_keep_their_type_and_precision() {
             .await;
         assert_eq!(found.ok(), Some(vec![amount.to_owned()]), "{condition}");
     }
-    let mut raw = Raw::logged_in(server.address()).await;
+    let mut raw = RawMysqlClient::logged_in(server.address()).await;
     assert_eq!(raw.query("SET time_zone = '+00:00'").await, 0);
     raw.send(0, b"\x16UPDATE test.t SET b = REVERSE(?), at = ?").await;
     let (_, prepared) = raw.read().await.expect("prepared");
@@ -491,7 +491,7 @@ async fn parameters_keep_their_type_and_precision() {
 async fn failed_change_user_and_connection_reset_clear_session_state() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
-    let mut raw = Raw::logged_in(server.address()).await;
+    let mut raw = RawMysqlClient::logged_in(server.address()).await;
     assert_eq!(raw.query("DO GET_LOCK('x', 0)").await, 0);
     raw.send(0, b"\x11root\0\x40a").await;
     assert_eq!(number(&mut conn, "SELECT GET_LOCK('x', 30)").await, 1);

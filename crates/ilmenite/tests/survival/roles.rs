@@ -3,7 +3,7 @@
 use mysql_async::prelude::Queryable;
 
 use super::support::cluster::StoreProcess;
-use super::support::raw::Raw;
+use super::support::raw::RawMysqlClient;
 use super::support::{Server, code, rows, run, value, wait_until};
 use super::{connect_as, refused};
 
@@ -361,9 +361,9 @@ async fn expired_password_must_be_changed_before_other_statements() {
         "CREATE USER u IDENTIFIED WITH mysql_native_password PASSWORD EXPIRE",
     )
     .await;
-    let (_, refusal) = Raw::log_in(server.address(), "u", 0).await;
+    let (_, refusal) = RawMysqlClient::log_in(server.address(), "u", 0).await;
     assert_eq!(refusal[..3], [0xff, 70, 7], "1862: {refusal:?}");
-    let (mut raw, answer) = Raw::log_in(server.address(), "u", CHANGES_EXPIRED_PASSWORD).await;
+    let (mut raw, answer) = RawMysqlClient::log_in(server.address(), "u", CHANGES_EXPIRED_PASSWORD).await;
     assert_eq!(answer[0], 0, "{answer:?}");
     for text in [
         "SELECT 1",

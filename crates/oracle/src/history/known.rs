@@ -2,7 +2,7 @@
 //! both servers.
 
 use super::pair::succeeded;
-use super::shape::{Column, Shape};
+use super::shape::{Column, ParsedTableDefinition};
 use crate::client::Outcome;
 
 /// Explains a statement that Ilmenite rejects by design. The reference server skips the statement, and the
@@ -18,7 +18,7 @@ pub(super) fn our_refusal(code: u16) -> Option<&'static str> {
 /// definition after the statement.
 pub(super) fn different_outcome(
     sql: &str,
-    table: &Shape,
+    table: &ParsedTableDefinition,
     ours: &Outcome,
     theirs: &Outcome,
 ) -> Option<&'static str> {

@@ -14,9 +14,9 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::client::{Client, Place};
+use crate::client::{Client, ServerEndpoint};
 use crate::server::Server;
-use pair::{Pair, Stop};
+use pair::{ComparedServers, HistoryStopReason};
 use statements::Generator;
 use steps::History;
 
@@ -51,7 +51,7 @@ pub struct HistorySettings {
 }
 
 #[derive(Default)]
-struct Tally {
+struct HistoryStats {
     statements: usize,
     explained: BTreeMap<&'static str, usize>,
     differences: Vec<String>,
@@ -69,7 +69,7 @@ pub async fn histories(settings: HistorySettings) -> Result<Vec<String>, String>
         .run("SET GLOBAL innodb_file_per_table = ON")
         .await;
     let backups = tempfile::tempdir().map_err(|e| format!("cannot create a temporary directory: {e}"))?;
-    let tally = RefCell::new(Tally::default());
+    let tally = RefCell::new(HistoryStats::default());
     for first in settings.seeds.clone().step_by(HISTORIES_PER_SERVER) {
         let servers = start(program, &settings.store).await?;
         // With several nodes, the two connections go to different nodes.
@@ -109,7 +109,13 @@ async fn start(program: &Path, store: &HistoryStore) -> Result<Vec<Server>, Stri
     })
 }
 
-async fn run_one(seed: u64, nodes: &[Place; 2], reference: &Place, backups: &Path, tally: &RefCell<Tally>) {
+async fn run_one(
+    seed: u64,
+    nodes: &[ServerEndpoint; 2],
+    reference: &ServerEndpoint,
+    backups: &Path,
+    tally: &RefCell<HistoryStats>,
+) {
     let mut generator = Generator::new(seed);
     let zone = generator.chance.pick(&["+00:00", "+05:00"]);
     let database = format!("history_{seed}");
@@ -118,12 +124,12 @@ async fn run_one(seed: u64, nodes: &[Place; 2], reference: &Place, backups: &Pat
         format!("CREATE DATABASE IF NOT EXISTS {database} COLLATE utf8mb4_0900_ai_ci"),
         format!("USE {database}"),
     ];
-    let connect = |place: &Place| {
+    let connect = |place: &ServerEndpoint| {
         let mut client = Client::new(place.clone()).with_patience(PATIENCE);
         client.greet(greeting.clone());
         client
     };
-    let pair = Pair {
+    let pair = ComparedServers {
         ours: connect(&nodes[0]),
         reference: connect(reference),
         log: vec![format!("{};", greeting[0])],
@@ -145,8 +151,8 @@ async fn run_one(seed: u64, nodes: &[Place; 2], reference: &Place, backups: &Pat
     tally.statements += pair.log.len();
     match result {
         Ok(()) => {}
-        Err(Stop::Explained(reason)) => pair.refusals.push(reason),
-        Err(Stop::Difference(what)) => tally
+        Err(HistoryStopReason::Explained(reason)) => pair.refusals.push(reason),
+        Err(HistoryStopReason::Difference(what)) => tally
             .differences
             .push(format!("{}\nseed {seed}: {what}\n", pair.log.join("\n"))),
     }

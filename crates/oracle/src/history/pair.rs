@@ -2,23 +2,23 @@
 //! tables.
 
 use super::known;
-use super::shape::Shape;
+use super::shape::ParsedTableDefinition;
 use crate::client::{Client, Outcome, Row};
 
 /// The reason that a history ends early.
-pub(super) enum Stop {
+pub(super) enum HistoryStopReason {
     Difference(String),
     /// The tables have diverged for a reason in [`known`].
     Explained(&'static str),
 }
 
-pub(super) type Checked<T = ()> = Result<T, Stop>;
+pub(super) type HistoryResult<T = ()> = Result<T, HistoryStopReason>;
 
 /// The error codes that always indicate a bug: an internal error, and an index or value that fails
 /// verification.
 const FAULTS: [u16; 2] = [1105, 8223];
 
-pub(super) struct Pair {
+pub(super) struct ComparedServers {
     pub ours: Client,
     pub reference: Client,
     /// All statements executed so far, for the failure report.
@@ -39,45 +39,48 @@ pub(super) fn succeeded(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Rows(_) | Outcome::Done { .. })
 }
 
-async fn rows(client: &mut Client, sql: &str) -> Checked<Vec<Row>> {
+async fn rows(client: &mut Client, sql: &str) -> HistoryResult<Vec<Row>> {
     match client.run(sql).await {
         Outcome::Rows(rows) => Ok(rows),
         Outcome::Done { .. } => Ok(Vec::new()),
-        failed => Err(Stop::Difference(format!("{sql}: {}", describe(&failed)))),
+        failed => Err(HistoryStopReason::Difference(format!(
+            "{sql}: {}",
+            describe(&failed)
+        ))),
     }
 }
 
-async fn create_table(client: &mut Client, table: &str) -> Checked<String> {
+async fn create_table(client: &mut Client, table: &str) -> HistoryResult<String> {
     let shown = rows(client, &format!("SHOW CREATE TABLE {table}")).await?;
     Ok(shown.into_iter().flatten().flatten().nth(1).unwrap_or_default())
 }
 
-impl Pair {
+impl ComparedServers {
     /// Runs a statement only on the server under test, where it must succeed.
-    pub(super) async fn on_ours(&mut self, sql: &str) -> Checked<Vec<Row>> {
+    pub(super) async fn on_ours(&mut self, sql: &str) -> HistoryResult<Vec<Row>> {
         self.log.push(format!("{sql}; -- Ilmenite only"));
         rows(&mut self.ours, sql).await
     }
 
-    pub(super) async fn our_create_table(&mut self) -> Checked<String> {
+    pub(super) async fn our_create_table(&mut self) -> HistoryResult<String> {
         create_table(&mut self.ours, "t").await
     }
 
     /// Runs a statement on both servers, and returns whether it succeeded.
-    pub(super) async fn on_both(&mut self, sql: &str) -> Checked<bool> {
+    pub(super) async fn on_both(&mut self, sql: &str) -> HistoryResult<bool> {
         let outcome = self.ours.run(sql).await;
         self.follow(sql, outcome).await
     }
 
     /// Replays a statement on the reference server, given its outcome `ours` on the server under test. It
     /// must succeed on both servers or fail on both.
-    pub(super) async fn follow(&mut self, sql: &str, ours: Outcome) -> Checked<bool> {
+    pub(super) async fn follow(&mut self, sql: &str, ours: Outcome) -> HistoryResult<bool> {
         self.log.push(format!("{sql}; -- {}", describe(&ours)));
         match &ours {
             Outcome::Error { code, .. } if FAULTS.contains(code) => {
-                return Err(Stop::Difference(describe(&ours)));
+                return Err(HistoryStopReason::Difference(describe(&ours)));
             }
-            Outcome::Broken(text) => return Err(Stop::Difference(text.clone())),
+            Outcome::Broken(text) => return Err(HistoryStopReason::Difference(text.clone())),
             Outcome::Error { code, .. } => {
                 if let Some(reason) = known::our_refusal(*code) {
                     self.refusals.push(reason);
@@ -92,10 +95,10 @@ impl Pair {
         }
         // Check consistency first, because a known difference never excuses an inconsistent table.
         rows(&mut self.ours, "ADMIN CHECK TABLE t").await?;
-        let table = Shape::parse(&self.our_create_table().await?);
+        let table = ParsedTableDefinition::parse(&self.our_create_table().await?);
         Err(match known::different_outcome(sql, &table, &ours, &theirs) {
-            Some(reason) => Stop::Explained(reason),
-            None => Stop::Difference(format!(
+            Some(reason) => HistoryStopReason::Explained(reason),
+            None => HistoryStopReason::Difference(format!(
                 "Ilmenite: {}; reference: {}",
                 describe(&ours),
                 describe(&theirs)
@@ -104,9 +107,9 @@ impl Pair {
     }
 
     /// Compares a table's definition and rows between the servers, and checks its indexes and constraints.
-    pub(super) async fn compare(&mut self, table: &str) -> Checked<Shape> {
-        let ours = Shape::parse(&create_table(&mut self.ours, table).await?);
-        let theirs = Shape::parse(&create_table(&mut self.reference, table).await?);
+    pub(super) async fn compare(&mut self, table: &str) -> HistoryResult<ParsedTableDefinition> {
+        let ours = ParsedTableDefinition::parse(&create_table(&mut self.ours, table).await?);
+        let theirs = ParsedTableDefinition::parse(&create_table(&mut self.reference, table).await?);
         same("definitions", &ours.comparable, &theirs.comparable)?;
         let all = format!("SELECT * FROM {table}");
         let mut both = [
@@ -120,7 +123,7 @@ impl Pair {
     }
 }
 
-fn same<T: PartialEq + std::fmt::Debug>(what: &str, ours: &[T], theirs: &[T]) -> Checked {
+fn same<T: PartialEq + std::fmt::Debug>(what: &str, ours: &[T], theirs: &[T]) -> HistoryResult {
     let only_in = |one: &[T], other: &[T]| {
         format!(
             "{:?}",
@@ -131,7 +134,7 @@ fn same<T: PartialEq + std::fmt::Debug>(what: &str, ours: &[T], theirs: &[T]) ->
     };
     match ours == theirs {
         true => Ok(()),
-        false => Err(Stop::Difference(format!(
+        false => Err(HistoryStopReason::Difference(format!(
             "the {what} differ; only Ilmenite has {}, only the reference has {}",
             only_in(ours, theirs),
             only_in(theirs, ours)

@@ -22,7 +22,7 @@ impl Column {
 }
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Shape {
+pub(super) struct ParsedTableDefinition {
     pub columns: Vec<Column>,
     pub indexes: Vec<String>,
     /// The names of all indexed columns.
@@ -45,9 +45,9 @@ static NOISE: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(noise).unwrap_or_else(|error| unreachable!("{error}"))
 });
 
-impl Shape {
-    pub(super) fn parse(create_table: &str) -> Shape {
-        let mut shape = Shape::default();
+impl ParsedTableDefinition {
+    pub(super) fn parse(create_table: &str) -> ParsedTableDefinition {
+        let mut shape = ParsedTableDefinition::default();
         let plain = |line: &str| NOISE.replace_all(&line.to_lowercase(), "").into_owned();
         let (body, options) = create_table.split_once("\n)").unwrap_or((create_table, ""));
         let mut keys = Vec::new();
@@ -104,7 +104,7 @@ impl Shape {
 #[test]
 fn normalization_keeps_only_semantic_differences() {
     let shape = |lines: &str| {
-        Shape::parse(&format!(
+        ParsedTableDefinition::parse(&format!(
             "CREATE TABLE `t` (\n  `a` int,\n{lines}\n) ENGINE=InnoDB"
         ))
         .comparable

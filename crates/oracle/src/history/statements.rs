@@ -4,16 +4,16 @@
 //! The column `id` is never dropped or renamed. It always receives an explicit value, because the servers
 //! leave different gaps in generated IDs.
 
-use super::shape::{Column, Shape};
-use crate::chance::Chance;
+use super::shape::{Column, ParsedTableDefinition};
+use crate::chance::OracleRng;
 
 /// A group of column types between which most values can be converted, with sample values.
-struct Family {
+struct ConvertibleTypes {
     types: &'static [&'static str],
     values: &'static [&'static str],
 }
 
-const NUMBERS: Family = Family {
+const NUMBERS: ConvertibleTypes = ConvertibleTypes {
     types: &[
         "int",
         "tinyint",
@@ -27,7 +27,7 @@ const NUMBERS: Family = Family {
         "1", "2", "3", "0", "4", "5", "6", "100", "2.25", "1.23456", "-1", "300",
     ],
 };
-const TEXTS: Family = Family {
+const TEXTS: ConvertibleTypes = ConvertibleTypes {
     types: &[
         "varchar(20)",
         "varchar(4)",
@@ -50,7 +50,7 @@ const TEXTS: Family = Family {
         "'2020-01-02'",
     ],
 };
-const MEMBERS: Family = Family {
+const MEMBERS: ConvertibleTypes = ConvertibleTypes {
     types: &[
         "enum('a','b','c')",
         "set('a','b','c')",
@@ -60,7 +60,7 @@ const MEMBERS: Family = Family {
     ],
     values: &["'c'", "'a'", "'b'", "'a,b'"],
 };
-const TIMES: Family = Family {
+const TIMES: ConvertibleTypes = ConvertibleTypes {
     types: &["date", "datetime", "datetime(2)", "timestamp"],
     values: &[
         "'2020-01-02'",
@@ -69,11 +69,11 @@ const TIMES: Family = Family {
         "'2050-01-01'",
     ],
 };
-const YEARS: Family = Family {
+const YEARS: ConvertibleTypes = ConvertibleTypes {
     types: &["year"],
     values: &["2020", "1999", "2155"],
 };
-const FAMILIES: [&Family; 8] = [
+const FAMILIES: [&ConvertibleTypes; 8] = [
     &NUMBERS, &TEXTS, &MEMBERS, &NUMBERS, &TEXTS, &TIMES, &NUMBERS, &YEARS,
 ];
 
@@ -85,9 +85,9 @@ pub(super) const PARENT: [&str; 2] = [
     "INSERT INTO parent VALUES (0), (1), (2), (3), (4), (5), (6)",
 ];
 
-fn family_of(column: &Column) -> &'static Family {
+fn family_of(column: &Column) -> &'static ConvertibleTypes {
     let name = |definition: &'static str| definition.split([' ', '(']).next().unwrap_or_default();
-    let has = |family: &&Family| {
+    let has = |family: &&ConvertibleTypes| {
         family
             .types
             .iter()
@@ -117,7 +117,7 @@ fn changed_object(clause: &str) -> Option<&str> {
 }
 
 pub(super) struct Generator {
-    pub chance: Chance,
+    pub chance: OracleRng,
     /// The counter used to name new columns, indexes and constraints.
     names: usize,
 }
@@ -125,7 +125,7 @@ pub(super) struct Generator {
 impl Generator {
     pub(super) fn new(seed: u64) -> Self {
         Generator {
-            chance: Chance::new(seed),
+            chance: OracleRng::new(seed),
             names: 0,
         }
     }
@@ -143,7 +143,7 @@ impl Generator {
     }
 
     /// Picks a random column other than `id`.
-    fn column(&mut self, shape: &Shape) -> Column {
+    fn column(&mut self, shape: &ParsedTableDefinition) -> Column {
         let others: Vec<&Column> = shape
             .columns
             .iter()
@@ -158,7 +158,7 @@ impl Generator {
         }
     }
 
-    fn definition(&mut self, family: &Family) -> String {
+    fn definition(&mut self, family: &ConvertibleTypes) -> String {
         let ty = self.chance.pick(family.types);
         let default = self.chance.pick_early(family.values);
         match self.chance.below(8) {
@@ -194,7 +194,7 @@ impl Generator {
         }
     }
 
-    pub(super) fn insert(&mut self, shape: &Shape) -> String {
+    pub(super) fn insert(&mut self, shape: &ParsedTableDefinition) -> String {
         let (mut names, mut values) = (vec!["id"], vec![self.chance.between(1, MAX_ID).to_string()]);
         for column in shape.stored_columns().filter(|column| column.name != "id") {
             if self.chance.percent(85) {
@@ -216,7 +216,7 @@ impl Generator {
         format!("DELETE FROM t WHERE id = {}", self.chance.between(1, MAX_ID))
     }
 
-    pub(super) fn write(&mut self, shape: &Shape) -> String {
+    pub(super) fn write(&mut self, shape: &ParsedTableDefinition) -> String {
         let column = self.column(shape);
         let rows = format!("id % 3 = {}", self.chance.below(3));
         match self.chance.below(10) {
@@ -231,7 +231,7 @@ impl Generator {
     }
 
     /// Generates statements that lock rows or keys of `t` without changing them.
-    pub(super) fn lock_only(&mut self, shape: &Shape) -> Vec<String> {
+    pub(super) fn lock_only(&mut self, shape: &ParsedTableDefinition) -> Vec<String> {
         match self.chance.below(3) {
             0 => vec!["SELECT id FROM t FOR UPDATE".into()],
             1 => vec!["UPDATE t SET id = id".into()],
@@ -239,7 +239,7 @@ impl Generator {
         }
     }
 
-    pub(super) fn alter(&mut self, shape: &Shape) -> String {
+    pub(super) fn alter(&mut self, shape: &ParsedTableDefinition) -> String {
         if self.chance.percent(8) {
             return format!("ALTER TABLE t {}", self.partitioning(shape));
         }
@@ -256,7 +256,7 @@ impl Generator {
         format!("ALTER TABLE t {}", clauses.join(", "))
     }
 
-    fn partitioning(&mut self, shape: &Shape) -> &'static str {
+    fn partitioning(&mut self, shape: &ParsedTableDefinition) -> &'static str {
         match self.chance.below(3) {
             0 if shape.is_partitioned => "REMOVE PARTITIONING",
             1 => "PARTITION BY HASH (id) PARTITIONS 2",
@@ -266,7 +266,7 @@ impl Generator {
         }
     }
 
-    fn clause(&mut self, shape: &Shape) -> String {
+    fn clause(&mut self, shape: &ParsedTableDefinition) -> String {
         let column = self.column(shape);
         let name = &column.name;
         let has_room = shape.columns.len() < MAX_COLUMNS;
@@ -342,7 +342,7 @@ impl Generator {
         }
     }
 
-    fn key_part(&mut self, shape: &Shape) -> String {
+    fn key_part(&mut self, shape: &ParsedTableDefinition) -> String {
         let column = self.column(shape);
         let is_long = ["text", "varchar(20)"]
             .iter()
@@ -353,7 +353,7 @@ impl Generator {
         }
     }
 
-    fn add_index(&mut self, shape: &Shape) -> String {
+    fn add_index(&mut self, shape: &ParsedTableDefinition) -> String {
         let is_unique = self.chance.percent(35);
         let mut parts = vec![self.key_part(shape)];
         if self.chance.percent(30) || is_unique && shape.is_partitioned {
@@ -363,7 +363,7 @@ impl Generator {
         format!("ADD {kind} {} ({})", self.name("i"), parts.join(", "))
     }
 
-    fn primary_key(&mut self, shape: &Shape) -> String {
+    fn primary_key(&mut self, shape: &ParsedTableDefinition) -> String {
         let key = match self.chance.percent(50) {
             true => "id".into(),
             false => format!("id, {}", self.key_part(shape)),
@@ -376,7 +376,7 @@ impl Generator {
     }
 
     /// Generates a schema change that ADMIN UNDO DDL JOBS can revert.
-    pub(super) fn undoable(&mut self, shape: &Shape) -> String {
+    pub(super) fn undoable(&mut self, shape: &ParsedTableDefinition) -> String {
         let clause = match self.chance.below(4) {
             0 if !shape.indexes.is_empty() => format!("DROP INDEX {}", self.one_of(&shape.indexes)),
             1 if !shape.has_implicit_index() => {

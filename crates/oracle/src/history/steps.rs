@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::pair::{Checked, Pair, Stop, succeeded};
-use super::shape::Shape;
+use super::pair::{ComparedServers, HistoryResult, HistoryStopReason, succeeded};
+use super::shape::ParsedTableDefinition;
 use super::statements::{Generator, PARENT};
 use crate::client::{Client, Outcome};
 
@@ -14,7 +14,7 @@ const OVERLAP: Duration = Duration::from_millis(5);
 const CANNOT_UNDO: &str = "[ddl:8290]";
 
 pub(super) struct History<'a> {
-    pub pair: Pair,
+    pub pair: ComparedServers,
     /// A second connection to the server under test.
     pub other: Client,
     pub generator: Generator,
@@ -23,7 +23,7 @@ pub(super) struct History<'a> {
 }
 
 impl History<'_> {
-    pub(super) async fn run(&mut self) -> Checked {
+    pub(super) async fn run(&mut self) -> HistoryResult {
         for sql in PARENT.into_iter().chain(["CREATE TABLE log (n int)"]) {
             self.pair.on_both(sql).await?;
         }
@@ -49,7 +49,7 @@ impl History<'_> {
         Ok(())
     }
 
-    async fn writes(&mut self, shape: &Shape, count: usize) -> Checked {
+    async fn writes(&mut self, shape: &ParsedTableDefinition, count: usize) -> HistoryResult {
         for _ in 0..count {
             self.pair.on_both(&self.generator.write(shape)).await?;
         }
@@ -58,7 +58,7 @@ impl History<'_> {
 
     /// Runs a transaction that begins before an ALTER and commits while the ALTER waits. The reference server
     /// runs the transaction first and the ALTER afterwards.
-    async fn alter_during_transaction(&mut self, shape: &Shape) -> Checked {
+    async fn alter_during_transaction(&mut self, shape: &ParsedTableDefinition) -> HistoryResult {
         let alter = self.generator.alter(shape);
         for sql in ["BEGIN", "SELECT id FROM t FOR UPDATE"] {
             self.pair.on_both(sql).await?;
@@ -89,7 +89,7 @@ impl History<'_> {
 
     /// Runs an ALTER while other transactions repeatedly lock rows and commit. The transactions do not change
     /// the table, so the reference server skips them.
-    async fn alter_under_lock_only_transactions(&mut self, shape: &Shape) -> Checked {
+    async fn alter_under_lock_only_transactions(&mut self, shape: &ParsedTableDefinition) -> HistoryResult {
         let alter = self.generator.alter(shape);
         let locks = self.generator.lock_only(shape);
         self.pair
@@ -121,7 +121,7 @@ impl History<'_> {
 
     /// Recreates the table from its SHOW CREATE TABLE output and its rows, using the session settings of a
     /// dump.
-    async fn dump_and_reload(&mut self, shape: &Shape) -> Checked {
+    async fn dump_and_reload(&mut self, shape: &ParsedTableDefinition) -> HistoryResult {
         let create = self.pair.our_create_table().await?;
         let names: Vec<&str> = shape
             .stored_columns()
@@ -149,7 +149,7 @@ impl History<'_> {
         Ok(())
     }
 
-    async fn backup_and_restore(&mut self, step: usize) -> Checked {
+    async fn backup_and_restore(&mut self, step: usize) -> HistoryResult {
         let place = format!("'file://{}/{step}'", self.backups.display());
         for sql in [
             &format!("BACKUP TABLE t TO {place}"),
@@ -161,14 +161,14 @@ impl History<'_> {
         Ok(())
     }
 
-    async fn drop_and_recover(&mut self) -> Checked {
+    async fn drop_and_recover(&mut self) -> HistoryResult {
         self.pair.on_ours("DROP TABLE t").await?;
         self.pair.on_ours("RECOVER TABLE t").await.map(drop)
     }
 
     /// Runs a schema change, a DELETE, and then an undo of the schema change. The reference server runs only
     /// the DELETE.
-    async fn change_and_undo(&mut self, shape: &Shape) -> Checked {
+    async fn change_and_undo(&mut self, shape: &ParsedTableDefinition) -> HistoryResult {
         let change = self.generator.undoable(shape);
         let changed = self.pair.ours.run(&change).await;
         if !succeeded(&changed) {
@@ -200,12 +200,12 @@ impl History<'_> {
         } else if answer.contains(CANNOT_UNDO) {
             self.pair.follow(&change, changed).await.map(drop)
         } else {
-            Err(Stop::Difference(format!("{undo}: {answer}")))
+            Err(HistoryStopReason::Difference(format!("{undo}: {answer}")))
         }
     }
 
     /// Exchanges a partition with a new table of the same definition, and usually exchanges it back.
-    async fn exchange(&mut self) -> Checked {
+    async fn exchange(&mut self) -> HistoryResult {
         const EXCHANGE: &str = "ALTER TABLE t EXCHANGE PARTITION p0 WITH TABLE x";
         if self.pair.on_both("CREATE TABLE x LIKE t").await? {
             self.pair.on_both("ALTER TABLE x REMOVE PARTITIONING").await?;
@@ -225,7 +225,7 @@ impl History<'_> {
 
     /// Checks that the next AUTO_INCREMENT value is greater than every ID in the table. Generated IDs are not
     /// compared between the servers.
-    async fn check_next_id(&mut self, shape: &Shape) -> Checked {
+    async fn check_next_id(&mut self, shape: &ParsedTableDefinition) -> HistoryResult {
         if !shape
             .columns
             .iter()
@@ -244,7 +244,7 @@ impl History<'_> {
         ours.run("ROLLBACK").await;
         match reused {
             Outcome::Rows(rows) if !inserted || rows.is_empty() => Ok(()),
-            _ => Err(Stop::Difference(
+            _ => Err(HistoryStopReason::Difference(
                 "AUTO_INCREMENT generated an ID that is not greater than all IDs in the table".into(),
             )),
         }

@@ -2,10 +2,10 @@
 //! rows are processed, because ORDER BY is added wherever the order matters.
 
 use super::schema::names;
-use super::{Maker, Seen, Table};
+use super::{SqlGenerator, Table, VisibleExpression};
 use crate::tree::{Kind, Tree};
 
-impl Maker {
+impl SqlGenerator {
     pub(crate) fn change(&mut self) -> Tree {
         self.begin();
         let table = self.any_table();
@@ -31,7 +31,7 @@ impl Maker {
 
     /// Pushes a scope with the table's columns, qualified by the table name.
     pub(super) fn see(&mut self, table: &Table) {
-        let seen = table.columns.iter().map(|column| Seen {
+        let seen = table.columns.iter().map(|column| VisibleExpression {
             tree: Tree::leaf(Tree::text(format!("{}.{}", table.name, column.name))),
             class: column.ty.class,
             is_loose: false,

@@ -1,56 +1,71 @@
 //! Generates generated columns and expression indexes. Queries refer to both.
 
 use super::schema::Column;
-use super::types::Class;
-use super::{Dialect, Maker};
+use super::types::SqlTypeClass;
+use super::{Dialect, SqlGenerator};
 use crate::tree::Tree;
 
 /// A generated column or indexed expression that queries may refer to. `$` in `form` stands for the table
 /// name or alias.
 #[derive(Debug, Clone)]
-pub(crate) struct Computed {
+pub(crate) struct ComputedExpression {
     pub(super) form: String,
-    pub(super) class: Class,
+    pub(super) class: SqlTypeClass,
 }
 
 /// The expression templates, as (input type class, expression, SQL type of the generated column, result type
 /// class).
-const FORMS: &[(Class, &str, &str, Class)] = &[
-    (Class::Int, "$ % 3", "INT", Class::Int),
-    (Class::Int, "$ DIV 2", "DECIMAL(20,0)", Class::Decimal),
-    (Class::Int, "IF($ > 1, $, NULL)", "DECIMAL(20,0)", Class::Decimal),
-    (Class::Decimal, "ROUND($)", "INT", Class::Int),
-    (Class::Decimal, "$ * 2", "DECIMAL(10,3)", Class::Decimal),
-    (Class::Double, "$ IS NULL", "TINYINT", Class::Int),
+const FORMS: &[(SqlTypeClass, &str, &str, SqlTypeClass)] = &[
+    (SqlTypeClass::Int, "$ % 3", "INT", SqlTypeClass::Int),
     (
-        Class::Text,
+        SqlTypeClass::Int,
+        "$ DIV 2",
+        "DECIMAL(20,0)",
+        SqlTypeClass::Decimal,
+    ),
+    (
+        SqlTypeClass::Int,
+        "IF($ > 1, $, NULL)",
+        "DECIMAL(20,0)",
+        SqlTypeClass::Decimal,
+    ),
+    (SqlTypeClass::Decimal, "ROUND($)", "INT", SqlTypeClass::Int),
+    (
+        SqlTypeClass::Decimal,
+        "$ * 2",
+        "DECIMAL(10,3)",
+        SqlTypeClass::Decimal,
+    ),
+    (SqlTypeClass::Double, "$ IS NULL", "TINYINT", SqlTypeClass::Int),
+    (
+        SqlTypeClass::Text,
         "LOWER(LEFT($, 4))",
         "VARCHAR(20) COLLATE utf8mb4_bin",
-        Class::Text,
+        SqlTypeClass::Text,
     ),
     (
-        Class::Text,
+        SqlTypeClass::Text,
         "LEFT($, 1)",
         "CHAR(1) COLLATE utf8mb4_general_ci",
-        Class::Text,
+        SqlTypeClass::Text,
     ),
-    (Class::Text, "CHAR_LENGTH($)", "INT", Class::Int),
-    (Class::Binary, "LENGTH($)", "INT", Class::Int),
-    (Class::Date, "YEAR($)", "SMALLINT", Class::Int),
-    (Class::Date, "LAST_DAY($)", "DATE", Class::Date),
-    (Class::Datetime, "DATE($)", "DATE", Class::Date),
-    (Class::Time, "HOUR($)", "INT", Class::Int),
-    (Class::Enum, "$ + 0", "INT", Class::Int),
-    (Class::Json, "JSON_LENGTH($)", "INT", Class::Int),
+    (SqlTypeClass::Text, "CHAR_LENGTH($)", "INT", SqlTypeClass::Int),
+    (SqlTypeClass::Binary, "LENGTH($)", "INT", SqlTypeClass::Int),
+    (SqlTypeClass::Date, "YEAR($)", "SMALLINT", SqlTypeClass::Int),
+    (SqlTypeClass::Date, "LAST_DAY($)", "DATE", SqlTypeClass::Date),
+    (SqlTypeClass::Datetime, "DATE($)", "DATE", SqlTypeClass::Date),
+    (SqlTypeClass::Time, "HOUR($)", "INT", SqlTypeClass::Int),
+    (SqlTypeClass::Enum, "$ + 0", "INT", SqlTypeClass::Int),
+    (SqlTypeClass::Json, "JSON_LENGTH($)", "INT", SqlTypeClass::Int),
     (
-        Class::Json,
+        SqlTypeClass::Json,
         "CAST(JSON_TYPE($) AS CHAR(20))",
         "VARCHAR(20) COLLATE utf8mb4_bin",
-        Class::Text,
+        SqlTypeClass::Text,
     ),
 ];
 
-impl Maker {
+impl SqlGenerator {
     /// Generates a generated column or an expression index over the column `of`, with its CREATE TABLE
     /// clause. Appends the name of its index to `keys`.
     pub(super) fn computed(
@@ -58,7 +73,7 @@ impl Maker {
         of: &Column,
         nth: usize,
         keys: &mut Vec<String>,
-    ) -> Option<(Computed, Tree)> {
+    ) -> Option<(ComputedExpression, Tree)> {
         // Skip TIMESTAMP columns, because Ilmenite evaluates these expressions in UTC and MySQL in the
         // writing session's time zone.
         let fitting = FORMS
@@ -80,6 +95,6 @@ impl Maker {
                 (format!("$.g{nth}"), Tree::fixed(&column, vec![key]))
             }
         };
-        Some((Computed { form, class }, tree))
+        Some((ComputedExpression { form, class }, tree))
     }
 }

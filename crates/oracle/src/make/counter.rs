@@ -2,7 +2,7 @@
 //! unspecified, so the IDs are not compared. Only their order and the row that `LAST_INSERT_ID()` identifies
 //! are compared.
 
-use super::{Made, Maker};
+use super::{GeneratedQuery, SqlGenerator};
 use crate::tree::Tree;
 
 /// The statement templates. `$k` and `$l` are keys that may already exist, `$n` and `$m` are unused keys, and
@@ -28,7 +28,7 @@ const CHANGES: &[&str] = &[
 /// The number of keys that statements reuse, so that conflicts occur.
 const KEYS: usize = 8;
 
-impl Maker {
+impl SqlGenerator {
     pub(crate) fn counted_table(&mut self) -> Tree {
         let ty = *self
             .chance
@@ -61,9 +61,9 @@ impl Maker {
     }
 }
 
-impl Made {
-    pub(crate) fn counted_rows() -> Made {
-        Made {
+impl GeneratedQuery {
+    pub(crate) fn counted_rows() -> GeneratedQuery {
+        GeneratedQuery {
             tree: Tree::text("SELECT k, id = LAST_INSERT_ID() FROM counted ORDER BY id"),
             outputs: Vec::new(),
             is_ordered: true,

@@ -1,34 +1,40 @@
 //! Generates random expressions. Most operands have the expected type, but some deliberately have an
 //! arbitrary type.
 
-use super::functions::{AGGREGATES, CONDITIONS, FUNCTIONS, Function, Letter, NOT_MARIADBS, WINDOWS};
+use super::functions::{AGGREGATES, CONDITIONS, FUNCTIONS, Function, NOT_MARIADBS, TypeCodeLetter, WINDOWS};
 use super::query::is_strict;
-use super::types::{CLASSES, Class, literal};
-use super::{Dialect, Maker, Seen};
+use super::types::{CLASSES, SqlTypeClass, literal};
+use super::{Dialect, SqlGenerator, VisibleExpression};
 use crate::tree::Tree;
 
-fn fits(letter: Letter, class: Class) -> bool {
+fn fits(letter: TypeCodeLetter, class: SqlTypeClass) -> bool {
     match letter {
-        'i' => matches!(class, Class::Int | Class::Year | Class::Bit),
-        'n' => matches!(class, Class::Int | Class::Decimal | Class::Double | Class::Year),
-        't' => matches!(class, Class::Text | Class::Enum | Class::Set | Class::Binary),
-        'd' => matches!(class, Class::Date | Class::Datetime),
-        'h' => matches!(class, Class::Time | Class::Datetime),
-        'j' => class == Class::Json,
-        'e' => matches!(class, Class::Enum | Class::Set),
+        'i' => matches!(class, SqlTypeClass::Int | SqlTypeClass::Year | SqlTypeClass::Bit),
+        'n' => matches!(
+            class,
+            SqlTypeClass::Int | SqlTypeClass::Decimal | SqlTypeClass::Double | SqlTypeClass::Year
+        ),
+        't' => matches!(
+            class,
+            SqlTypeClass::Text | SqlTypeClass::Enum | SqlTypeClass::Set | SqlTypeClass::Binary
+        ),
+        'd' => matches!(class, SqlTypeClass::Date | SqlTypeClass::Datetime),
+        'h' => matches!(class, SqlTypeClass::Time | SqlTypeClass::Datetime),
+        'j' => class == SqlTypeClass::Json,
+        'e' => matches!(class, SqlTypeClass::Enum | SqlTypeClass::Set),
         _ => true,
     }
 }
 
 /// Returns the type class for a result type code.
-fn class_of(letter: Letter) -> Class {
+fn class_of(letter: TypeCodeLetter) -> SqlTypeClass {
     match letter {
-        'i' | 's' | 'b' => Class::Int,
-        'n' => Class::Decimal,
-        'd' => Class::Datetime,
-        'h' => Class::Time,
-        'j' => Class::Json,
-        _ => Class::Text,
+        'i' | 's' | 'b' => SqlTypeClass::Int,
+        'n' => SqlTypeClass::Decimal,
+        'd' => SqlTypeClass::Datetime,
+        'h' => SqlTypeClass::Time,
+        'j' => SqlTypeClass::Json,
+        _ => SqlTypeClass::Text,
     }
 }
 
@@ -41,8 +47,8 @@ fn name(form: &str) -> &str {
     }
 }
 
-impl Maker {
-    pub(super) fn function(&mut self, of: &[Function], result: Letter) -> Option<Function> {
+impl SqlGenerator {
+    pub(super) fn function(&mut self, of: &[Function], result: TypeCodeLetter) -> Option<Function> {
         let is_on = |form: &str| self.is_on(name(form));
         let fitting = of
             .iter()
@@ -52,7 +58,7 @@ impl Maker {
     }
 
     /// Picks a visible column or expression that matches the type code, usually from the innermost query.
-    pub(super) fn seen(&mut self, letter: Letter, may_be_loose: bool) -> Option<Seen> {
+    pub(super) fn seen(&mut self, letter: TypeCodeLetter, may_be_loose: bool) -> Option<VisibleExpression> {
         let last = self.scopes.len().checked_sub(1)?;
         let level = match self.chance.percent(80) {
             true => last,
@@ -61,18 +67,18 @@ impl Maker {
         let fitting = self.scopes[level]
             .iter()
             .filter(|seen| fits(letter, seen.class) && (may_be_loose || !seen.is_loose));
-        let fitting: Vec<Seen> = fitting.cloned().collect();
+        let fitting: Vec<VisibleExpression> = fitting.cloned().collect();
         (!fitting.is_empty()).then(|| self.chance.pick(&fitting).clone())
     }
 
     /// Picks a column of the given type class from the innermost query.
-    pub(super) fn seen_of(&mut self, class: Class) -> Option<Tree> {
+    pub(super) fn seen_of(&mut self, class: SqlTypeClass) -> Option<Tree> {
         let fitting = self.scopes.last()?.iter().filter(|seen| seen.class == class);
         let fitting: Vec<Tree> = fitting.map(|seen| seen.tree.clone()).collect();
         (!fitting.is_empty()).then(|| self.chance.pick(&fitting).clone())
     }
 
-    pub(super) fn atom(&mut self, letter: Letter, may_be_loose: bool) -> Tree {
+    pub(super) fn atom(&mut self, letter: TypeCodeLetter, may_be_loose: bool) -> Tree {
         if letter == 's' {
             let number = *self.chance.pick(&["0", "1", "2", "3", "5", "-1", "16", "10"]);
             return Tree::leaf(Tree::text(number));
@@ -85,7 +91,7 @@ impl Maker {
         self.constant(letter)
     }
 
-    fn constant(&mut self, letter: Letter) -> Tree {
+    fn constant(&mut self, letter: TypeCodeLetter) -> Tree {
         if self.chance.percent(6) {
             return Tree::leaf(Tree::text("NULL"));
         }
@@ -94,11 +100,11 @@ impl Maker {
         if !variables.is_empty() && self.may("user variable", 5) {
             return Tree::leaf(Tree::text(self.chance.pick(&variables).clone()));
         }
-        let fitting: Vec<Class> = CLASSES
+        let fitting: Vec<SqlTypeClass> = CLASSES
             .iter()
             .copied()
             .filter(|class| {
-                fits(letter, *class) && (self.dialect != Dialect::MariaDb || *class != Class::Json)
+                fits(letter, *class) && (self.dialect != Dialect::MariaDb || *class != SqlTypeClass::Json)
             })
             .collect();
         let class = *self.chance.pick(&fitting);
@@ -106,7 +112,7 @@ impl Maker {
     }
 
     /// Generates an expression that matches the type code, or occasionally an expression of any type.
-    pub(super) fn value(&mut self, letter: Letter, depth: usize) -> Tree {
+    pub(super) fn value(&mut self, letter: TypeCodeLetter, depth: usize) -> Tree {
         if letter == 'e' {
             return self.atom(letter, false);
         }
@@ -147,7 +153,7 @@ impl Maker {
     }
 
     /// Generates an aggregate call and returns it with its type class.
-    pub(super) fn aggregate(&mut self, depth: usize) -> (Tree, Class) {
+    pub(super) fn aggregate(&mut self, depth: usize) -> (Tree, SqlTypeClass) {
         let function = self.function(AGGREGATES, 'a').unwrap_or(AGGREGATES[0]);
         let call = self.of_own_rows(|maker| maker.call(function, depth));
         (call, class_of(function.2))
@@ -155,12 +161,12 @@ impl Maker {
 
     /// Generates a window function over the current query's rows. Returns `None` if no column is suitable for
     /// ORDER BY.
-    pub(super) fn windowed(&mut self) -> Option<(Tree, Class)> {
+    pub(super) fn windowed(&mut self) -> Option<(Tree, SqlTypeClass)> {
         let function = self.function(WINDOWS, 'a')?;
         let (form, arguments, result) = function;
         let rows = self.scopes.last()?;
         let sorting = rows.iter().filter(|seen| is_strict(seen.class) && !seen.is_loose);
-        let sorting: Vec<Seen> = sorting.cloned().collect();
+        let sorting: Vec<VisibleExpression> = sorting.cloned().collect();
         if sorting.is_empty() {
             return None;
         }
@@ -185,7 +191,7 @@ impl Maker {
     /// Runs `make` with only the innermost query's columns in scope, to generate an aggregate's arguments. An
     /// aggregate over only outer columns would belong to the outer query, and would behave differently in
     /// that query's WHERE clause and select list.
-    pub(super) fn of_own_rows<T>(&mut self, make: impl FnOnce(&mut Maker) -> T) -> T {
+    pub(super) fn of_own_rows<T>(&mut self, make: impl FnOnce(&mut SqlGenerator) -> T) -> T {
         let own = self.scopes.split_off(self.scopes.len().saturating_sub(1));
         let around = std::mem::replace(&mut self.scopes, own);
         let made = make(self);
@@ -195,7 +201,7 @@ impl Maker {
     }
 
     /// Generates an expression of any type and returns it with its type class.
-    pub(super) fn any_value(&mut self, depth: usize) -> (Tree, Class) {
+    pub(super) fn any_value(&mut self, depth: usize) -> (Tree, SqlTypeClass) {
         if (depth == 0 || self.chance.percent(60))
             && let Some(seen) = self.seen('a', false)
         {
@@ -246,7 +252,7 @@ impl Maker {
             false => (letter, class),
         };
         let same = left.clone();
-        let other = |maker: &mut Maker| {
+        let other = |maker: &mut SqlGenerator| {
             let value = match depth {
                 0 if maker.chance.percent(50) => match class {
                     Some(class) => literal(&mut maker.chance, class),
@@ -294,7 +300,7 @@ impl Maker {
     }
 }
 
-fn letter_of(class: Class) -> Letter {
+fn letter_of(class: SqlTypeClass) -> TypeCodeLetter {
     let letters = ['i', 'n', 't', 'd', 'h', 'j'];
     letters
         .into_iter()
@@ -312,7 +318,7 @@ mod tests {
         let without = ["scalar subquery".to_owned(), "subquery".to_owned()];
         let mut choices = 0;
         for seed in 0..1000 {
-            let (tree, class) = Maker::new(seed, Dialect::Ilmenite, &without).any_value(1);
+            let (tree, class) = SqlGenerator::new(seed, Dialect::Ilmenite, &without).any_value(1);
             let sql = tree.sql(Style::Plain);
             if sql.starts_with("CASE WHEN ") && sql.contains(" ELSE ") {
                 choices += 1;

@@ -2,8 +2,8 @@
 //! functions need a total order, so their ORDER BY ends with the primary key.
 
 use super::schema::Column;
-use super::types::Class;
-use super::{Dialect, Made, Maker, Table};
+use super::types::SqlTypeClass;
+use super::{Dialect, GeneratedQuery, SqlGenerator, Table};
 use crate::tree::{Kind, Tree};
 
 /// The order-independent aggregates over a frame, as (template, argument type code).
@@ -39,9 +39,9 @@ const INTERVALS: &[&str] = &[
     "INTERVAL 21 YEAR",
 ];
 
-impl Maker {
+impl SqlGenerator {
     /// Generates a query with one to three window functions over one table.
-    pub(super) fn framed(&mut self) -> Made {
+    pub(super) fn framed(&mut self) -> GeneratedQuery {
         let table = self.any_table();
         self.see(&table);
         let mut limits = String::new();
@@ -59,7 +59,7 @@ impl Maker {
         let key = Tree::optional(Tree::text(key.collect::<String>()));
         let parts = vec![key, calls, Tree::Keys(table.keys.clone()), condition];
         let form = format!("SELECT {{}}{{}} FROM {}{{}} WHERE {{}}{limits}", table.name);
-        Made::of(Tree::form(Kind::Query, &form, parts), false)
+        GeneratedQuery::of(Tree::form(Kind::Query, &form, parts), false)
     }
 
     /// Generates one window function call. Appends any filters that the call requires to `limits`.
@@ -86,8 +86,8 @@ impl Maker {
                 // Restrict the value range. If a frame bound overflows its type, MySQL's frame does not even
                 // contain the current row.
                 let within = match order.ty.class {
-                    Class::Date | Class::Datetime => Some("'1000-01-01' AND '9000-01-01'"),
-                    Class::Time => Some("TIME'-25:00:00' AND TIME'25:00:00'"),
+                    SqlTypeClass::Date | SqlTypeClass::Datetime => Some("'1000-01-01' AND '9000-01-01'"),
+                    SqlTypeClass::Time => Some("TIME'-25:00:00' AND TIME'25:00:00'"),
                     _ => None,
                 };
                 let name = &order.name;
@@ -107,7 +107,7 @@ impl Maker {
         // frame.
         let argument = self
             .seen(letter, false)
-            .filter(|seen| letter == 'a' || seen.class != Class::Double);
+            .filter(|seen| letter == 'a' || seen.class != SqlTypeClass::Double);
         let argument = argument.map_or_else(|| Tree::leaf(Tree::text("2")), |seen| seen.tree);
         let call = Tree::fixed(form, vec![argument.clone(), argument]);
         let partition = match self.chance.percent(50) {
@@ -124,10 +124,10 @@ impl Maker {
     /// Returns the possible offsets for a RANGE frame ordered by this column.
     fn offsets(&self, order: &Column) -> &'static [&'static str] {
         match order.ty.class {
-            Class::Int | Class::Decimal => &["0", "1", "2", "1.5", "100"],
-            Class::Double => &["0", "1", "300"],
-            Class::Date | Class::Datetime if self.dialect != Dialect::MariaDb => INTERVALS,
-            Class::Time if self.dialect != Dialect::MariaDb => &INTERVALS[..3],
+            SqlTypeClass::Int | SqlTypeClass::Decimal => &["0", "1", "2", "1.5", "100"],
+            SqlTypeClass::Double => &["0", "1", "300"],
+            SqlTypeClass::Date | SqlTypeClass::Datetime if self.dialect != Dialect::MariaDb => INTERVALS,
+            SqlTypeClass::Time if self.dialect != Dialect::MariaDb => &INTERVALS[..3],
             _ => &[],
         }
     }

@@ -1,19 +1,19 @@
 //! Generates FROM clauses: tables, derived tables, and nested joins of every type.
 
-use super::{Dialect, Maker, Seen};
+use super::{Dialect, SqlGenerator, VisibleExpression};
 use crate::tree::{Kind, Tree};
 
 /// One side of a join.
 pub(super) struct Source {
     tree: Tree,
-    seen: Vec<Seen>,
+    seen: Vec<VisibleExpression>,
     /// The column names, if this source is a single table or derived table. The list is empty for a join.
     names: Vec<String>,
 }
 
-impl Maker {
+impl SqlGenerator {
     /// Generates a FROM clause and returns it with the columns that it brings into scope.
-    pub(super) fn from(&mut self, depth: usize) -> (Tree, Vec<Seen>) {
+    pub(super) fn from(&mut self, depth: usize) -> (Tree, Vec<VisibleExpression>) {
         let joins = *self.chance.pick(&[0, 0, 0, 1, 1, 1, 2, 2, 3]);
         let first = self.joined(joins.min(depth + 1), depth);
         if !self.may("comma join", 8) {
@@ -99,7 +99,7 @@ impl Maker {
         // join.
         let half = scope.len() / 2;
         let left = scope[self.chance.below(half)].clone();
-        let same: Vec<&Seen> = scope[half..]
+        let same: Vec<&VisibleExpression> = scope[half..]
             .iter()
             .filter(|seen| seen.class == left.class)
             .collect();
@@ -152,7 +152,7 @@ impl Maker {
 
 impl Source {
     fn of(tree: Tree, alias: &str, outputs: Vec<super::Output>) -> Source {
-        let seen = outputs.iter().map(|output| Seen {
+        let seen = outputs.iter().map(|output| VisibleExpression {
             tree: Tree::leaf(Tree::text(format!("{alias}.{}", output.name))),
             class: output.class,
             is_loose: output.is_loose,

@@ -12,10 +12,10 @@
 /// - `j`: JSON
 /// - `s`: small integer literal
 /// - `e`: ENUM or SET value
-pub(crate) type Letter = char;
+pub(crate) type TypeCodeLetter = char;
 
 /// A function template, as (SQL with `{}` placeholders, argument type codes, result type code).
-pub(crate) type Function = (&'static str, &'static str, Letter);
+pub(crate) type Function = (&'static str, &'static str, TypeCodeLetter);
 
 /// The functions that both MySQL and MariaDB support.
 pub(super) const FUNCTIONS: &[Function] = &[

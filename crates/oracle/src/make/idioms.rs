@@ -2,9 +2,9 @@
 //! aggregates over outer columns, operators without parentheses, and IDs passed as strings.
 
 use super::schema::Column;
-use super::types::Class;
-use super::{Made, Maker};
-use crate::chance::Chance;
+use super::types::SqlTypeClass;
+use super::{GeneratedQuery, SqlGenerator};
+use crate::chance::OracleRng;
 use crate::tree::{Kind, Tree};
 
 /// The query templates. `$t` is a table, `$a` and `$b` are its columns, `$v` is a value of `$a` as a string,
@@ -56,7 +56,7 @@ const OPERATORS: &[&str] = &[
 ];
 
 /// Picks a column that satisfies `fits`, or any column if none does.
-fn one_of<'c>(chance: &mut Chance, columns: &'c [Column], fits: impl Fn(&Column) -> bool) -> &'c Column {
+fn one_of<'c>(chance: &mut OracleRng, columns: &'c [Column], fits: impl Fn(&Column) -> bool) -> &'c Column {
     let fitting: Vec<&Column> = columns.iter().filter(|column| fits(column)).collect();
     match fitting.get(chance.below(fitting.len())).copied() {
         Some(column) => column,
@@ -64,7 +64,7 @@ fn one_of<'c>(chance: &mut Chance, columns: &'c [Column], fits: impl Fn(&Column)
     }
 }
 
-impl Maker {
+impl SqlGenerator {
     /// Generates a chain of operators without parentheses, to test precedence. Other generated expressions
     /// are always parenthesized.
     fn chain(&mut self) -> Tree {
@@ -76,20 +76,22 @@ impl Maker {
         Tree::form(Kind::Query, "SELECT {}2", vec![links])
     }
 
-    pub(super) fn idiom(&mut self) -> Made {
+    pub(super) fn idiom(&mut self) -> GeneratedQuery {
         let tree = match self.may("operator chain", 30) {
             true => self.chain(),
             false => self.form_over_columns(),
         };
-        Made::of(tree, true)
+        GeneratedQuery::of(tree, true)
     }
 
     /// Generates a query that aggregates the large table, grouped by a column of a small table. With
     /// statistics available, the planner pushes the aggregation below the join.
-    pub(crate) fn report(&mut self) -> Made {
+    pub(crate) fn report(&mut self) -> GeneratedQuery {
         let (many, few) = (&self.tables[0], &self.tables[self.tables.len() - 1]);
-        let is_number = |column: &Column| matches!(column.ty.class, Class::Int | Class::Decimal);
-        let is_date = |column: &Column| matches!(column.ty.class, Class::Date | Class::Datetime);
+        let is_number =
+            |column: &Column| matches!(column.ty.class, SqlTypeClass::Int | SqlTypeClass::Decimal);
+        let is_date =
+            |column: &Column| matches!(column.ty.class, SqlTypeClass::Date | SqlTypeClass::Datetime);
         let key = one_of(&mut self.chance, &many.columns, |column| {
             !column.is_key && (is_number(column) || is_date(column))
         });
@@ -117,7 +119,7 @@ impl Maker {
             self.chance.pick(&few.columns).name,
         );
         let calls = Tree::list(calls.collect(), ", ", 1);
-        Made::of(Tree::form(Kind::Query, &form, vec![calls]), true)
+        GeneratedQuery::of(Tree::form(Kind::Query, &form, vec![calls]), true)
     }
 
     fn form_over_columns(&mut self) -> Tree {

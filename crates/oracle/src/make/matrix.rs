@@ -2,17 +2,17 @@
 //! queries rarely produce.
 
 use super::functions::{COMPARISONS, CONDITIONS, FUNCTIONS, NOT_MARIADBS};
-use super::types::{CLASSES, Class, Type, literal};
-use super::{Dialect, Made, Maker, Table};
+use super::types::{CLASSES, SqlTypeClass, Type, literal};
+use super::{Dialect, GeneratedQuery, SqlGenerator, Table};
 use crate::tree::{Kind, Tree};
 
-impl Maker {
+impl SqlGenerator {
     /// Generates a table with one column of each type class.
     pub(crate) fn wide_table(&mut self) -> (Table, Tree) {
-        let classes: Vec<Class> = CLASSES
+        let classes: Vec<SqlTypeClass> = CLASSES
             .iter()
             .copied()
-            .filter(|class| self.dialect != Dialect::MariaDb || *class != Class::Json)
+            .filter(|class| self.dialect != Dialect::MariaDb || *class != SqlTypeClass::Json)
             .collect();
         let types = classes
             .iter()
@@ -22,7 +22,7 @@ impl Maker {
     }
 
     /// Generates a query that evaluates one function on the wide table's columns, for each pair of rows.
-    pub(crate) fn call_of_columns(&mut self) -> Made {
+    pub(crate) fn call_of_columns(&mut self) -> GeneratedQuery {
         self.begin();
         let table = self.tables[0].clone();
         let functions = match self.chance.below(10) {
@@ -53,6 +53,6 @@ impl Maker {
             "SELECT {{}} AS x0 FROM {name} AS {one}, {name} AS {other}",
             name = table.name
         );
-        Made::of(Tree::form(Kind::Query, &from, vec![call]), false)
+        GeneratedQuery::of(Tree::form(Kind::Query, &from, vec![call]), false)
     }
 }

@@ -22,15 +22,15 @@ mod times;
 mod types;
 
 pub(crate) use functions::{FUNCTION_TABLES, Function};
-pub(crate) use query::Made;
+pub(crate) use query::GeneratedQuery;
 use query::Output;
 pub(crate) use schema::Table;
 pub(crate) use settings::DEFAULT_SETTINGS;
 pub(crate) use ties::TIED_TABLES;
 
-use crate::chance::Chance;
+use crate::chance::OracleRng;
 use crate::tree::{Style, Tree};
-use types::{CLASSES, Class, literal};
+use types::{CLASSES, SqlTypeClass, literal};
 
 /// The server whose SQL dialect the generated statements must be valid in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,20 +42,20 @@ pub(crate) enum Dialect {
 
 /// A column or expression in scope, which a generated expression may refer to.
 #[derive(Debug, Clone)]
-struct Seen {
+struct VisibleExpression {
     tree: Tree,
-    class: Class,
+    class: SqlTypeClass,
     is_loose: bool,
 }
 
-pub(crate) struct Maker {
-    pub(crate) chance: Chance,
+pub(crate) struct SqlGenerator {
+    pub(crate) chance: OracleRng,
     dialect: Dialect,
     /// The names of the disabled functions and constructs.
     without: Vec<String>,
-    classes: Vec<Class>,
+    classes: Vec<SqlTypeClass>,
     /// The columns visible in each enclosing query, with the innermost query last.
-    scopes: Vec<Vec<Seen>>,
+    scopes: Vec<Vec<VisibleExpression>>,
     /// The tables available to queries, with their columns and keys.
     pub(crate) tables: Vec<Table>,
     /// The views and their output columns.
@@ -63,7 +63,7 @@ pub(crate) struct Maker {
     /// The CTEs of the statement being generated.
     named: Vec<(String, Vec<Output>)>,
     /// The user variables that are set on all connections.
-    variables: Vec<(String, Class)>,
+    variables: Vec<(String, SqlTypeClass)>,
     /// The number of expressions generated so far whose type may differ from the requested type.
     mixes: usize,
     /// Whether a subquery is allowed at the current position.
@@ -81,17 +81,17 @@ pub(crate) struct Maker {
     aliases: usize,
 }
 
-impl Maker {
-    pub(crate) fn new(seed: u64, dialect: Dialect, without: &[String]) -> Maker {
-        let mut chance = Chance::new(seed);
-        let is_on = |class: &Class| {
+impl SqlGenerator {
+    pub(crate) fn new(seed: u64, dialect: Dialect, without: &[String]) -> SqlGenerator {
+        let mut chance = OracleRng::new(seed);
+        let is_on = |class: &SqlTypeClass| {
             !without
                 .iter()
                 .any(|name| name.eq_ignore_ascii_case(&format!("{class:?}")))
         };
-        let mut classes: Vec<Class> = CLASSES.iter().copied().filter(is_on).collect();
+        let mut classes: Vec<SqlTypeClass> = CLASSES.iter().copied().filter(is_on).collect();
         // MariaDB treats JSON as text.
-        classes.retain(|class| dialect != Dialect::MariaDb || *class != Class::Json);
+        classes.retain(|class| dialect != Dialect::MariaDb || *class != SqlTypeClass::Json);
         // Use few types per round, so that columns of the same type are often combined.
         let types = chance.between(2, 5);
         while classes.len() > types {
@@ -99,11 +99,11 @@ impl Maker {
         }
         // Favour strings and integers, which are the most common column types in practice.
         classes.extend(
-            [Class::Text, Class::Int]
+            [SqlTypeClass::Text, SqlTypeClass::Int]
                 .into_iter()
                 .filter(|class| chance.percent(40) && is_on(class)),
         );
-        Maker {
+        SqlGenerator {
             chance,
             dialect,
             without: without.to_vec(),
@@ -126,11 +126,11 @@ impl Maker {
     /// Generates statements that set user variables of several types.
     pub(crate) fn set_variables(&mut self) -> Vec<String> {
         let classes = [
-            Class::Int,
-            Class::Decimal,
-            Class::Double,
-            Class::Text,
-            Class::Text,
+            SqlTypeClass::Int,
+            SqlTypeClass::Decimal,
+            SqlTypeClass::Double,
+            SqlTypeClass::Text,
+            SqlTypeClass::Text,
         ];
         let values = classes.iter().enumerate().map(|(at, class)| {
             let name = format!("@v{at}");

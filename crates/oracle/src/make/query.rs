@@ -1,36 +1,36 @@
 //! Generates random queries with GROUP BY, HAVING, DISTINCT, ORDER BY, LIMIT, set operations, CTEs and
 //! subqueries.
 
-use super::types::{Class, literal};
-use super::{Dialect, Maker, Seen};
+use super::types::{SqlTypeClass, literal};
+use super::{Dialect, SqlGenerator, VisibleExpression};
 use crate::tree::{Kind, Tree};
 
 /// An output column of a query.
 #[derive(Debug, Clone)]
 pub(crate) struct Output {
     pub(super) name: String,
-    pub(super) class: Class,
+    pub(super) class: SqlTypeClass,
     pub(super) is_loose: bool,
 }
 
 /// A generated query, with the properties that determine how its result is compared.
 #[derive(Debug, Clone)]
-pub(crate) struct Made {
+pub(crate) struct GeneratedQuery {
     pub(crate) tree: Tree,
     pub(super) outputs: Vec<Output>,
     /// Whether the row order is fully determined.
     pub(crate) is_ordered: bool,
 }
 
-impl Made {
+impl GeneratedQuery {
     /// Wraps a top-level query whose row order is unspecified.
-    pub(super) fn of(tree: Tree, is_loose: bool) -> Made {
+    pub(super) fn of(tree: Tree, is_loose: bool) -> GeneratedQuery {
         let output = Output {
             name: "x0".into(),
-            class: Class::Text,
+            class: SqlTypeClass::Text,
             is_loose,
         };
-        Made {
+        GeneratedQuery {
             tree,
             outputs: vec![output],
             is_ordered: false,
@@ -43,13 +43,16 @@ impl Made {
 }
 
 /// Returns whether distinct values of this type class never tie in the sort order.
-pub(super) fn is_strict(class: Class) -> bool {
-    !matches!(class, Class::Text | Class::Json | Class::Double)
+pub(super) fn is_strict(class: SqlTypeClass) -> bool {
+    !matches!(
+        class,
+        SqlTypeClass::Text | SqlTypeClass::Json | SqlTypeClass::Double
+    )
 }
 
-impl Maker {
+impl SqlGenerator {
     /// Generates a top-level query.
-    pub(crate) fn statement(&mut self) -> Made {
+    pub(crate) fn statement(&mut self) -> GeneratedQuery {
         self.begin();
         if self.may("idiom", 10) {
             return self.idiom();
@@ -81,7 +84,7 @@ impl Maker {
         let word = if is_recursive { "WITH RECURSIVE" } else { "WITH" };
         let with = Tree::fixed(&format!("{word} {{}} "), vec![Tree::list(names, ", ", 1)]);
         let tree = Tree::form(Kind::Query, "{}{}", vec![Tree::optional(with), made.tree]);
-        Made { tree, ..made }
+        GeneratedQuery { tree, ..made }
     }
 
     /// Generates a CREATE VIEW statement and makes the view available to later queries.
@@ -100,7 +103,7 @@ impl Maker {
         let column = self.chance.pick(&table.columns).clone();
         let (name, next) = (self.alias("n"), self.alias("a"));
         let (table, read) = (&table.name, &column.name);
-        let seen = |tree: String, class: Class| Seen {
+        let seen = |tree: String, class: SqlTypeClass| VisibleExpression {
             tree: Tree::leaf(Tree::text(tree)),
             class,
             is_loose: false,
@@ -114,13 +117,15 @@ impl Maker {
         let condition = self.condition(1);
         self.may_nest = may_nest;
         self.scopes.pop();
-        let output = |name: &str, class: Class| Output {
+        let output = |name: &str, class: SqlTypeClass| Output {
             name: name.to_owned(),
             class,
-            is_loose: matches!(class, Class::Text | Class::Json),
+            is_loose: matches!(class, SqlTypeClass::Text | SqlTypeClass::Json),
         };
-        self.named
-            .push((name.clone(), vec![output("x0", class), output("x1", Class::Int)]));
+        self.named.push((
+            name.clone(),
+            vec![output("x0", class), output("x1", SqlTypeClass::Int)],
+        ));
         let form = format!(
             "{name} AS (SELECT {read} AS x0, 1 AS x1 FROM {table} UNION SELECT {next}.{read}, {name}.x1 + 1 \
              FROM {name} JOIN {table} AS {next} ON {{}} WHERE {name}.x1 < 3)"
@@ -142,7 +147,7 @@ impl Maker {
 
     /// Generates a query block or a set operation. The query has `width` columns, or a random number if
     /// `width` is `None`.
-    pub(super) fn query(&mut self, depth: usize, width: Option<usize>) -> Made {
+    pub(super) fn query(&mut self, depth: usize, width: Option<usize>) -> GeneratedQuery {
         if depth == 0 || !self.may("UNION", 8) {
             return self.block(depth, width);
         }
@@ -158,9 +163,9 @@ impl Maker {
             };
             for (own, other) in made.outputs.iter_mut().zip(&other.outputs) {
                 if own.class != other.class {
-                    own.class = Class::Text;
+                    own.class = SqlTypeClass::Text;
                 }
-                own.is_loose |= other.is_loose || own.class == Class::Text;
+                own.is_loose |= other.is_loose || own.class == SqlTypeClass::Text;
             }
             let form = format!("({{}}) {word} ({{}})");
             made.tree = Tree::form(Kind::Query, &form, vec![made.tree, other.tree]);
@@ -169,7 +174,7 @@ impl Maker {
         made
     }
 
-    fn block(&mut self, depth: usize, width: Option<usize>) -> Made {
+    fn block(&mut self, depth: usize, width: Option<usize>) -> GeneratedQuery {
         let (from, seen) = self.from(depth);
         self.scopes.push(seen);
         let condition = match self.chance.percent(65) {
@@ -203,7 +208,7 @@ impl Maker {
             .map(|(at, (_, class, is_loose))| Output {
                 name: format!("x{at}"),
                 class: *class,
-                is_loose: *is_loose || distinct && matches!(class, Class::Text | Class::Json),
+                is_loose: *is_loose || distinct && matches!(class, SqlTypeClass::Text | SqlTypeClass::Json),
             })
             .collect();
         let items = values.into_iter().zip(&outputs);
@@ -216,7 +221,7 @@ impl Maker {
             false => Tree::none(),
         };
         let parts = vec![Tree::Order, word, items, from, condition, group, order];
-        Made {
+        GeneratedQuery {
             tree: Tree::form(Kind::Query, "SELECT {}{}{} FROM {}{}{}{}", parts),
             outputs,
             is_ordered,
@@ -225,33 +230,33 @@ impl Maker {
 
     /// Generates the select list and the GROUP BY and HAVING clauses of a grouped query. Each selected
     /// expression has a single value per group.
-    fn grouped(&mut self, width: usize, depth: usize) -> (Vec<(Tree, Class, bool)>, Tree) {
-        let keys: Vec<(Tree, Class)> = (0..self.chance.below(3))
+    fn grouped(&mut self, width: usize, depth: usize) -> (Vec<(Tree, SqlTypeClass, bool)>, Tree) {
+        let keys: Vec<(Tree, SqlTypeClass)> = (0..self.chance.below(3))
             .filter_map(|_| self.seen('a', true))
             .map(|seen| (seen.tree, seen.class))
             .collect();
         // Skip ROLLUP on MariaDB, which has no GROUPING function and orders the super-aggregate rows
         // differently.
         let has_levels = !keys.is_empty() && self.dialect != Dialect::MariaDb && self.may("ROLLUP", 12);
-        let mut seen: Vec<Seen> = keys
+        let mut seen: Vec<VisibleExpression> = keys
             .iter()
-            .map(|(tree, class)| Seen {
+            .map(|(tree, class)| VisibleExpression {
                 tree: tree.clone(),
                 class: *class,
-                is_loose: matches!(class, Class::Text | Class::Json),
+                is_loose: matches!(class, SqlTypeClass::Text | SqlTypeClass::Json),
             })
             .collect();
         if has_levels {
             let key = self.chance.pick(&keys).0.clone();
-            seen.push(Seen {
+            seen.push(VisibleExpression {
                 tree: Tree::value("GROUPING({})", vec![key]),
-                class: Class::Int,
+                class: SqlTypeClass::Int,
                 is_loose: false,
             });
         }
         for _ in 0..self.chance.between(1, 3) {
             let (tree, class) = self.aggregate(depth.min(1));
-            seen.push(Seen {
+            seen.push(VisibleExpression {
                 tree,
                 class,
                 is_loose: false,

@@ -1,8 +1,8 @@
 //! Generates random tables with all column types and key kinds, and rows with many boundary values and NULLs.
 
-use super::computed::Computed;
-use super::types::{Class, Type};
-use super::{Dialect, Maker, Seen};
+use super::computed::ComputedExpression;
+use super::types::{SqlTypeClass, Type};
+use super::{Dialect, SqlGenerator, VisibleExpression};
 use crate::tree::Tree;
 
 #[derive(Debug, Clone)]
@@ -20,7 +20,7 @@ pub(crate) struct Table {
     pub(crate) number: usize,
     pub(crate) name: String,
     pub(crate) columns: Vec<Column>,
-    computed: Vec<Computed>,
+    computed: Vec<ComputedExpression>,
     /// The index names that an index hint may use.
     pub(crate) keys: Vec<String>,
     /// The positions of the columns that uniquely identify a row.
@@ -42,8 +42,8 @@ impl Column {
 
 impl Table {
     /// Returns the table's generated columns and indexed expressions, qualified with `alias`.
-    pub(super) fn computed_as(&self, alias: &str) -> impl Iterator<Item = Seen> {
-        self.computed.iter().map(move |computed| Seen {
+    pub(super) fn computed_as(&self, alias: &str) -> impl Iterator<Item = VisibleExpression> {
+        self.computed.iter().map(move |computed| VisibleExpression {
             tree: Tree::leaf(Tree::text(computed.form.replace('$', alias))),
             class: computed.class,
             is_loose: false,
@@ -73,7 +73,7 @@ pub(super) fn names(table: &Table) -> Tree {
     Tree::list(names.collect(), ", ", 1)
 }
 
-impl Maker {
+impl SqlGenerator {
     /// Generates a table and its CREATE TABLE statement.
     pub(crate) fn table(&mut self, number: usize) -> (Table, Tree) {
         let count = self.chance.between(2, 6);
@@ -149,7 +149,7 @@ impl Maker {
 
     fn column(&mut self, name: String, ty: Type) -> Column {
         // TIMESTAMP columns get no default, because the value could fall into a daylight saving gap.
-        let may_have_default = !ty.is_long && ty.class != Class::Json && !ty.sql.contains("TIMESTAMP");
+        let may_have_default = !ty.is_long && ty.class != SqlTypeClass::Json && !ty.sql.contains("TIMESTAMP");
         Column {
             name,
             default: (may_have_default && self.chance.percent(25)).then(|| ty.value(&mut self.chance)),
@@ -191,8 +191,8 @@ impl Maker {
         let mut column = self.column(name, ty);
         // Make a date column without a default nullable, because strict mode does not allow filling existing
         // rows with zero dates.
-        column.may_be_null |=
-            column.default.is_none() && matches!(column.ty.class, Class::Date | Class::Datetime);
+        column.may_be_null |= column.default.is_none()
+            && matches!(column.ty.class, SqlTypeClass::Date | SqlTypeClass::Datetime);
         let place = self
             .chance
             .pick(&["".into(), " FIRST".into(), format!(" AFTER {}", old.name)])
@@ -225,7 +225,7 @@ impl Maker {
             let at = columns.len();
             columns.push(Column {
                 name: "id".into(),
-                ty: Type::any(&mut self.chance, &[Class::Int], self.dialect),
+                ty: Type::any(&mut self.chance, &[SqlTypeClass::Int], self.dialect),
                 may_be_null: false,
                 is_key: true,
                 default: None,
@@ -258,7 +258,7 @@ impl Maker {
         for _ in 0..self.chance.between(1, 3) {
             let at = self.chance.below(columns.len());
             let column = &columns[at];
-            let is_json = column.ty.class == Class::Json;
+            let is_json = column.ty.class == SqlTypeClass::Json;
             if is_json || parts.iter().any(|(other, _)| *other == at) {
                 continue;
             }

@@ -1,7 +1,7 @@
 //! Generates session settings that change how a query is planned and executed, but must not change its
 //! result.
 
-use super::Maker;
+use super::SqlGenerator;
 use crate::tree::Tree;
 
 const SWITCHES: &[&str] = &[
@@ -22,7 +22,7 @@ const SWITCHES: &[&str] = &[
 pub(crate) const DEFAULT_SETTINGS: &str = "SET optimizer_switch = DEFAULT, ilmenite_vectorized_min_rows = DEFAULT, \
     tidb_executor_concurrency = DEFAULT, tidb_mem_quota_query = DEFAULT";
 
-impl Maker {
+impl SqlGenerator {
     /// Generates five SET statements:
     /// - all optimizations and index joins disabled
     /// - some optimizations and hash joins disabled

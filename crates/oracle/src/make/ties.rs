@@ -1,14 +1,14 @@
 //! Generates three tables linked by foreign keys with every referential action, and writes to those tables.
 //! The keys have few distinct values, so references often match.
 
-use super::Maker;
+use super::SqlGenerator;
 use crate::tree::Tree;
 
 const ACTIONS: &[&str] = &["CASCADE", "CASCADE", "SET NULL", "RESTRICT", "NO ACTION"];
 pub(crate) const TIED_TABLES: usize = 3;
 const VALUES: usize = 6;
 
-impl Maker {
+impl SqlGenerator {
     /// Generates a table whose columns `a`, `b` and `u` may reference `id` or `u` of an earlier table.
     pub(crate) fn tied_table(&mut self, number: usize) -> Tree {
         let referring: &[&str] = if number == 0 { &[] } else { &["a", "b", "u"] };

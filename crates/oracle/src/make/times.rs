@@ -1,7 +1,7 @@
 //! Generates a table of dates and times, and expressions over it with every interval unit and format
 //! specifier. Most values are near a month end, a year end or a daylight saving transition.
 
-use super::{Dialect, Made, Maker};
+use super::{Dialect, GeneratedQuery, SqlGenerator};
 use crate::tree::{Kind, Tree};
 use crate::zones::{self, ZONES};
 
@@ -90,7 +90,7 @@ const FORMS: &[&str] = &[
     "$s < $s, $s = $s, ts",
 ];
 
-impl Maker {
+impl SqlGenerator {
     /// Generates the statements that create and populate the table.
     pub(crate) fn times_table(&mut self) -> [Tree; 2] {
         let [dt, ts, t] = [(); 3].map(|()| *self.chance.pick(&[0, 0, 3, 6]));
@@ -175,7 +175,7 @@ impl Maker {
         format!("INTERVAL '{parts}' {}", self.chance.pick(COMPOSITE_UNITS))
     }
 
-    pub(crate) fn call_of_times(&mut self) -> Made {
+    pub(crate) fn call_of_times(&mut self) -> GeneratedQuery {
         let mut pieces = self.chance.pick(FORMS).split('$');
         let mut text = pieces.next().unwrap_or_default().to_owned();
         let readable = format!(
@@ -210,7 +210,7 @@ impl Maker {
             };
             text += rest;
         }
-        Made::of(
+        GeneratedQuery::of(
             Tree::form(Kind::Query, "SELECT {} FROM times", vec![calls_in(&text)]),
             false,
         )

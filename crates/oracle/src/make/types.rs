@@ -1,12 +1,12 @@
 //! Generates column types and their boundary values.
 
 use super::Dialect;
-use crate::chance::Chance;
+use crate::chance::OracleRng;
 use crate::tree::Tree;
 
 /// A group of column types that functions and comparisons treat alike.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Class {
+pub(crate) enum SqlTypeClass {
     Int,
     Decimal,
     Double,
@@ -22,25 +22,25 @@ pub(crate) enum Class {
     Json,
 }
 
-pub(crate) const CLASSES: &[Class] = &[
-    Class::Int,
-    Class::Decimal,
-    Class::Double,
-    Class::Text,
-    Class::Binary,
-    Class::Date,
-    Class::Datetime,
-    Class::Time,
-    Class::Year,
-    Class::Bit,
-    Class::Enum,
-    Class::Set,
-    Class::Json,
+pub(crate) const CLASSES: &[SqlTypeClass] = &[
+    SqlTypeClass::Int,
+    SqlTypeClass::Decimal,
+    SqlTypeClass::Double,
+    SqlTypeClass::Text,
+    SqlTypeClass::Binary,
+    SqlTypeClass::Date,
+    SqlTypeClass::Datetime,
+    SqlTypeClass::Time,
+    SqlTypeClass::Year,
+    SqlTypeClass::Bit,
+    SqlTypeClass::Enum,
+    SqlTypeClass::Set,
+    SqlTypeClass::Json,
 ];
 
 #[derive(Debug, Clone)]
 pub(crate) struct Type {
-    pub(crate) class: Class,
+    pub(crate) class: SqlTypeClass,
     /// The type as written in CREATE TABLE.
     pub(crate) sql: String,
     /// Whether an index on this type requires a prefix length.
@@ -249,7 +249,7 @@ const COLLATIONS: &[&str] = &[
 ];
 
 impl Type {
-    fn new(class: Class, sql: impl Into<String>, values: Vec<String>) -> Type {
+    fn new(class: SqlTypeClass, sql: impl Into<String>, values: Vec<String>) -> Type {
         Type {
             class,
             sql: sql.into(),
@@ -259,19 +259,19 @@ impl Type {
         }
     }
 
-    pub(crate) fn any(chance: &mut Chance, classes: &[Class], dialect: Dialect) -> Type {
+    pub(crate) fn any(chance: &mut OracleRng, classes: &[SqlTypeClass], dialect: Dialect) -> Type {
         let class = *chance.pick(classes);
         match class {
-            Class::Int => {
+            SqlTypeClass::Int => {
                 let (name, least, most) = *chance.pick(INTEGERS);
                 let fitting = INTS.iter().filter(|n| (least..=most).contains(*n));
                 Type::new(class, name, fitting.map(ToString::to_string).collect())
             }
-            Class::Decimal => {
+            SqlTypeClass::Decimal => {
                 let sql = *chance.pick(&["DECIMAL(4,2)", "DECIMAL(10,0)", "DECIMAL(20,5)", "DECIMAL(65,30)"]);
                 Type::new(class, sql, DECIMALS.iter().map(ToString::to_string).collect())
             }
-            Class::Double => {
+            SqlTypeClass::Double => {
                 let sql = *chance.pick(&[
                     "DOUBLE",
                     "DOUBLE",
@@ -282,15 +282,15 @@ impl Type {
                 ]);
                 Type::new(class, sql, DOUBLES.iter().map(ToString::to_string).collect())
             }
-            Class::Text => Type::text(chance),
-            Class::Binary => {
+            SqlTypeClass::Text => Type::text(chance),
+            SqlTypeClass::Binary => {
                 let sql = *chance.pick(&["VARBINARY(10)", "BINARY(3)", "BLOB", "VARBINARY(300)"]);
                 let mut ty = Type::new(class, sql, BINARIES.iter().map(ToString::to_string).collect());
                 (ty.is_long, ty.chars) = (sql == "BLOB", 3);
                 ty
             }
-            Class::Date => Type::new(class, "DATE", quoted(DATES)),
-            Class::Datetime => {
+            SqlTypeClass::Date => Type::new(class, "DATE", quoted(DATES)),
+            SqlTypeClass::Datetime => {
                 let name = *chance.pick(&["DATETIME", "DATETIME", "TIMESTAMP"]);
                 let fraction = *chance.pick(&["", "", "(3)", "(6)"]);
                 let mut values = quoted(DATETIMES);
@@ -304,20 +304,20 @@ impl Type {
                 }
                 Type::new(class, format!("{name}{fraction}"), values)
             }
-            Class::Time => {
+            SqlTypeClass::Time => {
                 let sql = *chance.pick(&["TIME", "TIME", "TIME(1)", "TIME(6)"]);
                 Type::new(class, sql, quoted(TIMES))
             }
-            Class::Year => {
+            SqlTypeClass::Year => {
                 let years = ["1901", "1970", "2000", "2002", "2020", "2155", "0"];
                 Type::new(class, "YEAR", years.iter().map(ToString::to_string).collect())
             }
-            Class::Bit => {
+            SqlTypeClass::Bit => {
                 let (sql, bits) = *chance.pick(&[("BIT", 1), ("BIT(8)", 8), ("BIT(64)", 64)]);
                 let values: &[u64] = if bits == 1 { &[0, 1] } else { &[0, 1, 2, 97, 255] };
                 Type::new(class, sql, values.iter().map(|n| format!("b'{n:b}'")).collect())
             }
-            Class::Enum => {
+            SqlTypeClass::Enum => {
                 let members = "'b','a','','1','C','x y'";
                 Type::new(
                     class,
@@ -325,16 +325,16 @@ impl Type {
                     quoted(&["b", "a", "", "1", "C", "x y"]),
                 )
             }
-            Class::Set => Type::new(
+            SqlTypeClass::Set => Type::new(
                 class,
                 "SET('b','a','1','C')",
                 quoted(&["b", "a", "", "1", "a,b", "C,a", "b,a,1,C"]),
             ),
-            Class::Json => Type::new(class, "JSON", quoted(DOCUMENTS)),
+            SqlTypeClass::Json => Type::new(class, "JSON", quoted(DOCUMENTS)),
         }
     }
 
-    fn text(chance: &mut Chance) -> Type {
+    fn text(chance: &mut OracleRng) -> Type {
         let sql = *chance.pick(&[
             "VARCHAR(20)",
             "VARCHAR(20)",
@@ -352,30 +352,30 @@ impl Type {
         let fitting: Vec<&str> = fitting.copied().collect();
         let set = collation.split('_').next().unwrap_or_default();
         let sql_type = format!("{sql} CHARACTER SET {set} COLLATE {collation}");
-        let mut ty = Type::new(Class::Text, sql_type, quoted(&fitting));
+        let mut ty = Type::new(SqlTypeClass::Text, sql_type, quoted(&fitting));
         (ty.is_long, ty.chars) = (sql.contains("TEXT"), 6);
         ty
     }
 
     /// Picks a sample value uniformly, because key columns need distinct values.
-    pub(super) fn any_value(&self, chance: &mut Chance) -> String {
+    pub(super) fn any_value(&self, chance: &mut OracleRng) -> String {
         chance.pick(&self.values).clone()
     }
 
-    pub(crate) fn value(&self, chance: &mut Chance) -> String {
+    pub(crate) fn value(&self, chance: &mut OracleRng) -> String {
         chance.pick_early(&self.values).clone()
     }
 }
 
 /// Generates a literal of the given type class.
-pub(crate) fn literal(chance: &mut Chance, class: Class) -> Tree {
+pub(crate) fn literal(chance: &mut OracleRng, class: SqlTypeClass) -> Tree {
     Tree::leaf(bare_literal(chance, class))
 }
 
-fn bare_literal(chance: &mut Chance, class: Class) -> Tree {
-    let pick = |chance: &mut Chance, of: &[&str]| chance.pick_early(of).to_string();
+fn bare_literal(chance: &mut OracleRng, class: SqlTypeClass) -> Tree {
+    let pick = |chance: &mut OracleRng, of: &[&str]| chance.pick_early(of).to_string();
     match class {
-        Class::Int | Class::Bit | Class::Year => {
+        SqlTypeClass::Int | SqlTypeClass::Bit | SqlTypeClass::Year => {
             let number = *chance.pick_early(INTS);
             // A negative number cannot become a parameter, because its minus sign is parsed as an operator.
             match number < 0 {
@@ -383,18 +383,20 @@ fn bare_literal(chance: &mut Chance, class: Class) -> Tree {
                 false => Tree::Literal(number.to_string()),
             }
         }
-        Class::Decimal => Tree::text(format!("({})", pick(chance, DECIMALS))),
-        Class::Double => Tree::text(format!("({})", pick(chance, DOUBLES))),
-        Class::Text | Class::Enum | Class::Set => Tree::Literal(format!("'{}'", pick(chance, TEXTS))),
-        Class::Binary => Tree::text(pick(chance, BINARIES)),
-        Class::Date if chance.percent(50) => Tree::text(format!("DATE'{}'", pick(chance, DATES))),
-        Class::Date => Tree::Literal(format!("'{}'", pick(chance, DATES))),
-        Class::Datetime if chance.percent(50) => {
+        SqlTypeClass::Decimal => Tree::text(format!("({})", pick(chance, DECIMALS))),
+        SqlTypeClass::Double => Tree::text(format!("({})", pick(chance, DOUBLES))),
+        SqlTypeClass::Text | SqlTypeClass::Enum | SqlTypeClass::Set => {
+            Tree::Literal(format!("'{}'", pick(chance, TEXTS)))
+        }
+        SqlTypeClass::Binary => Tree::text(pick(chance, BINARIES)),
+        SqlTypeClass::Date if chance.percent(50) => Tree::text(format!("DATE'{}'", pick(chance, DATES))),
+        SqlTypeClass::Date => Tree::Literal(format!("'{}'", pick(chance, DATES))),
+        SqlTypeClass::Datetime if chance.percent(50) => {
             Tree::text(format!("TIMESTAMP'{}'", pick(chance, DATETIMES)))
         }
-        Class::Datetime => Tree::Literal(format!("'{}'", pick(chance, DATETIMES))),
-        Class::Time if chance.percent(50) => Tree::text(format!("TIME'{}'", pick(chance, TIMES))),
-        Class::Time => Tree::Literal(format!("'{}'", pick(chance, TIMES))),
-        Class::Json => Tree::text(format!("CAST('{}' AS JSON)", pick(chance, DOCUMENTS))),
+        SqlTypeClass::Datetime => Tree::Literal(format!("'{}'", pick(chance, DATETIMES))),
+        SqlTypeClass::Time if chance.percent(50) => Tree::text(format!("TIME'{}'", pick(chance, TIMES))),
+        SqlTypeClass::Time => Tree::Literal(format!("'{}'", pick(chance, TIMES))),
+        SqlTypeClass::Json => Tree::text(format!("CAST('{}' AS JSON)", pick(chance, DOCUMENTS))),
     }
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::buffer::{SortBuffer, entries_held};
-use crate::forecast::Unsorted;
+use crate::forecast::SortWorkload;
 
 const RANGES: u64 = 2;
 
@@ -21,7 +21,7 @@ async fn compare(entries: u64, sorters: u64, sorter_bytes: usize, reader_bytes: 
     }
     let bytes: u64 = runs.iter().map(RunMeta::raw_bytes).sum();
     let stored: u64 = runs.iter().map(|run| run.stored_bytes).sum();
-    let unsorted = Unsorted {
+    let unsorted = SortWorkload {
         entries,
         bytes,
         sorters,
@@ -95,7 +95,7 @@ fn buffer_capacity_estimate_is_exact() {
 #[test]
 fn in_memory_sort_is_estimated_to_use_no_storage() {
     let (_dir, storage) = directory();
-    let unsorted = Unsorted {
+    let unsorted = SortWorkload {
         entries: 1000,
         bytes: 20_000,
         sorters: 1,
@@ -107,12 +107,12 @@ fn in_memory_sort_is_estimated_to_use_no_storage() {
         stored_share: 1.0,
     };
     assert_eq!(unsorted.forecast(&storage), Default::default());
-    let several = Unsorted {
+    let several = SortWorkload {
         sorters: 2,
         ..unsorted
     };
     assert_eq!(several.forecast(&storage).objects, 2);
-    let nothing = Unsorted {
+    let nothing = SortWorkload {
         entries: 0,
         bytes: 0,
         ..several

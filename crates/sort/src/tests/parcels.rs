@@ -8,19 +8,21 @@ fn shuffled(entries: &[Entry], policy: DuplicatePolicy) -> (Vec<Entry>, Duplicat
     sample.sort_unstable();
     let points = split_points(&sample, 5);
     assert!(points.len() < 5 && points.is_sorted_by(|a, b| a < b));
-    let mut ranges: Vec<Vec<Parcel>> = (0..=points.len()).map(|_| vec![Parcel::default()]).collect();
+    let mut ranges: Vec<Vec<ShuffleBatch>> = (0..=points.len())
+        .map(|_| vec![ShuffleBatch::default()])
+        .collect();
     for (key, value) in entries {
         let parcels = &mut ranges[points.partition_point(|point| point[..] <= key[..])];
         if !parcels.last().unwrap().has_room(key, value, 4096) {
-            parcels.push(Parcel::default());
+            parcels.push(ShuffleBatch::default());
         }
         parcels.last_mut().unwrap().push(key, value);
     }
     let (mut all, mut found, mut batch) = (Vec::new(), Duplicates::default(), KvBatch::new());
     for parcels in ranges {
-        let sent = |parcel: Parcel| Parcel::from_bytes(parcel.into_bytes()).unwrap();
-        let mut parcels: Vec<Parcel> = parcels.into_iter().map(sent).collect();
-        let memory_bytes: usize = parcels.iter_mut().map(Parcel::settle).sum();
+        let sent = |parcel: ShuffleBatch| ShuffleBatch::from_bytes(parcel.into_bytes()).unwrap();
+        let mut parcels: Vec<ShuffleBatch> = parcels.into_iter().map(sent).collect();
+        let memory_bytes: usize = parcels.iter_mut().map(ShuffleBatch::settle).sum();
         let (mut sorted, duplicates) = sort_parcels(parcels, policy);
         assert!(sorted.memory_bytes() <= memory_bytes);
         while sorted.next_batch(&mut batch, 10_000) {
@@ -54,12 +56,12 @@ fn concatenated_ranges_contain_all_entries_in_order() {
 
 #[test]
 fn truncated_shuffle_batch_is_rejected() {
-    let mut parcel = Parcel::default();
+    let mut parcel = ShuffleBatch::default();
     parcel.push(b"key", b"value");
     parcel.push(b"", b"");
     let bytes = parcel.into_bytes();
     let entries =
-        |end: usize| Parcel::from_bytes(bytes[..end].to_vec()).map(|parcel| (end, parcel.entries()));
+        |end: usize| ShuffleBatch::from_bytes(bytes[..end].to_vec()).map(|parcel| (end, parcel.entries()));
     assert_eq!(
         (0..=bytes.len()).filter_map(entries).collect::<Vec<_>>(),
         [(0, 0), (16, 1), (24, 2)]
@@ -76,7 +78,7 @@ fn keys_with_a_long_common_prefix_and_one_outlier_are_sorted() {
             let key = |row: u8| [value(row % 2), vec![row.wrapping_mul(37)]].concat();
             let mut keys: Vec<Vec<u8>> = (0..200).map(key).collect();
             keys.insert(place, [&value(1)[..at], end].concat());
-            let mut parcel = Parcel::default();
+            let mut parcel = ShuffleBatch::default();
             keys.iter().for_each(|key| parcel.push(key, b""));
             let (sorted, _) = sort_parcels(vec![parcel], DuplicatePolicy::Allow);
             keys.sort();

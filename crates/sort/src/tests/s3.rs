@@ -18,13 +18,13 @@ const KEY_ID: &str = "AKIDOFTHETESTS";
 const SECRET: &str = "very/secret+key&with=signs";
 
 /// Adds the checks that `s3s-fs` lacks: buckets must exist, and operations can be denied.
-struct Rights {
+struct S3AccessPolicy {
     root: PathBuf,
     denied: &'static [&'static str],
 }
 
 #[async_trait::async_trait]
-impl S3Access for Rights {
+impl S3Access for S3AccessPolicy {
     async fn check(&self, context: &mut S3AccessContext<'_>) -> S3Result<()> {
         if context.credentials().is_none() || self.denied.contains(&context.s3_op().name()) {
             return Err(s3_error!(
@@ -53,7 +53,7 @@ impl Server {
         std::fs::create_dir(root.path().join("bucket")).unwrap();
         let mut builder = S3ServiceBuilder::new(s3s_fs::FileSystem::new(root.path()).unwrap());
         builder.set_auth(SimpleAuth::from_single(KEY_ID, SECRET));
-        builder.set_access(Rights {
+        builder.set_access(S3AccessPolicy {
             root: root.path().to_path_buf(),
             denied,
         });

@@ -11,7 +11,7 @@ mod warning;
 use std::fmt;
 
 use ilmenite_base::ErrorClass;
-use ilmenite_base::memory::{Exhausted, Room};
+use ilmenite_base::memory::{MemoryExhausted, MemoryLimitKind};
 
 pub use codes::{CODES, CodeInfo, code};
 pub use warning::{Warning, WarningLevel};
@@ -114,11 +114,11 @@ impl From<ilmenite_store::Error> for Error {
     }
 }
 
-impl From<Exhausted> for Error {
-    fn from(Exhausted { owner, what }: Exhausted) -> Self {
+impl From<MemoryExhausted> for Error {
+    fn from(MemoryExhausted { owner, what }: MemoryExhausted) -> Self {
         match what {
-            Room::Quota => Error::query_memory_exceeded(owner),
-            Room::Process => Error::server_memory_exceeded(owner),
+            MemoryLimitKind::Quota => Error::query_memory_exceeded(owner),
+            MemoryLimitKind::Process => Error::server_memory_exceeded(owner),
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::result::Row;
 use crate::statement::{LONG_BYTES, compute_aside};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateState, Comparer, EvalContext, Expr, append_group_key};
-use ilmenite_planner::{Aggregate, Needs};
+use ilmenite_planner::{Aggregate, EvalRequirements};
 
 const PARTS: usize = 16;
 /// The maximum depth of recursive repartitioning. Beyond it, hashing is assumed not to separate the keys, and
@@ -36,7 +36,7 @@ pub(crate) struct AggregateExecutor<'p> {
     node: &'p Aggregate,
     input: Option<Box<dyn Executor + 'p>>,
     comparers: Vec<Comparer>,
-    needs: Needs,
+    needs: EvalRequirements,
     done: std::vec::IntoIter<Group>,
     memory: Option<MemoryGuard>,
     /// The spilled partitions that remain to be aggregated, each with its repartitioning depth.
@@ -45,7 +45,7 @@ pub(crate) struct AggregateExecutor<'p> {
 }
 
 /// The state of one aggregation pass, over either the operator's input or one spilled partition.
-struct Round {
+struct AggregationPass {
     table: AHashMap<Vec<u8>, u32>,
     groups: Vec<Group>,
     /// The spill partitions for rows of new groups. They are created when memory runs out.
@@ -55,7 +55,7 @@ struct Round {
     states_bytes: u64,
     /// The spillable set of DISTINCT values. It is created when the aggregate states can no longer hold their
     /// values in memory.
-    values: Option<distinct::Values>,
+    values: Option<distinct::SpilledDistinctValues>,
 }
 
 impl<'p> AggregateExecutor<'p> {
@@ -67,7 +67,7 @@ impl<'p> AggregateExecutor<'p> {
                 .iter()
                 .map(|key| Comparer::for_type(key.field_type()))
                 .collect(),
-            needs: Needs::of(evaluated(node)),
+            needs: EvalRequirements::of(evaluated(node)),
             node,
             done: Vec::new().into_iter(),
             memory: None,
@@ -76,8 +76,8 @@ impl<'p> AggregateExecutor<'p> {
         })
     }
 
-    fn new_round(depth: u32) -> Round {
-        Round {
+    fn new_round(depth: u32) -> AggregationPass {
+        AggregationPass {
             table: AHashMap::new(),
             groups: Vec::new(),
             parts: None,
@@ -92,7 +92,7 @@ impl<'p> AggregateExecutor<'p> {
 
     async fn add(
         &mut self,
-        round: &mut Round,
+        round: &mut AggregationPass,
         row: Row,
         memory: &mut MemoryGuard,
         rt: &Runtime<'_>,
@@ -174,7 +174,7 @@ impl<'p> AggregateExecutor<'p> {
                 memory.shrink_to(kept);
                 let uncounted = kept - memory.bytes();
                 memory.grow(uncounted)?;
-                round.values = Some(distinct::Values::of(&mut round.groups, calls, rt).await?);
+                round.values = Some(distinct::SpilledDistinctValues::of(&mut round.groups, calls, rt).await?);
             }
             round.states_bytes = 0;
         }
@@ -182,7 +182,7 @@ impl<'p> AggregateExecutor<'p> {
     }
 
     /// Ends a pass: queues its groups for output and its spilled partitions for later passes.
-    async fn end(&mut self, mut round: Round, rt: &Runtime<'_>) -> Result<()> {
+    async fn end(&mut self, mut round: AggregationPass, rt: &Runtime<'_>) -> Result<()> {
         if let Some(values) = round.values.take() {
             values.finish(&mut round.groups, &self.node.calls, rt).await?;
         }

@@ -22,12 +22,12 @@ const PARTS: usize = 16;
 const MAX_DEPTH: u32 = 4;
 
 /// Writes rows to spill partitions by the hash of their key.
-pub(crate) struct Aside {
+pub(crate) struct SpillPartitioner {
     parts: Vec<SpillWriter>,
     hasher: RandomState,
 }
 
-impl Aside {
+impl SpillPartitioner {
     /// Creates the spill files. `depth` is the number of times the rows have already been partitioned. Fails
     /// with error 8175 (out of memory) if it exceeds `MAX_DEPTH`.
     pub(crate) fn new(depth: u32, rt: &Runtime<'_>) -> Result<Self> {
@@ -35,7 +35,7 @@ impl Aside {
             return Err(Error::query_memory_exceeded(rt.env.settings.connection_id));
         }
         let part = |_| SpillWriter::new(rt.env.spill_dir);
-        Ok(Aside {
+        Ok(SpillPartitioner {
             parts: (0..PARTS).map(part).collect::<Result<_>>()?,
             // Each depth uses a different hash seed. Otherwise all rows of a partition would hash to the same
             // sub-partition.
@@ -58,19 +58,19 @@ impl Aside {
 
     /// Finishes the partitioner of the given `depth`, if there is one, and returns its non-empty partitions,
     /// each paired with `depth + 1`.
-    pub(crate) fn deeper(aside: Option<Aside>, depth: u32) -> Result<Vec<(Part, u32)>> {
-        let parts = aside.map_or_else(|| Ok(Vec::new()), Aside::finish)?;
+    pub(crate) fn deeper(aside: Option<SpillPartitioner>, depth: u32) -> Result<Vec<(SpillPartition, u32)>> {
+        let parts = aside.map_or_else(|| Ok(Vec::new()), SpillPartitioner::finish)?;
         let parts = parts.into_iter().filter(|part| !part.is_empty());
         Ok(parts.map(|part| (part, depth + 1)).collect())
     }
 
     /// Finishes writing and returns the partitions, each with its rows in insertion order. All partitioners
     /// of the same depth map a given key to the same partition index.
-    pub(crate) fn finish(self) -> Result<Vec<Part>> {
+    pub(crate) fn finish(self) -> Result<Vec<SpillPartition>> {
         let parts = self.parts.into_iter();
         parts
             .map(|part| {
-                Ok(Part {
+                Ok(SpillPartition {
                     rows: part.rows(),
                     reader: part.finish()?,
                 })
@@ -80,19 +80,19 @@ impl Aside {
 }
 
 /// A row with its key and sequence number.
-type Numbered = (Option<Vec<u8>>, Row, u64);
+type SequencedRow = (Option<Vec<u8>>, Row, u64);
 
-pub(crate) struct Part {
+pub(crate) struct SpillPartition {
     reader: SpillReader,
     rows: u64,
 }
 
-impl Part {
+impl SpillPartition {
     pub(crate) fn is_empty(&self) -> bool {
         self.rows == 0
     }
 
-    pub(crate) fn next(&mut self) -> Result<Option<Numbered>> {
+    pub(crate) fn next(&mut self) -> Result<Option<SequencedRow>> {
         let Some(mut row) = self.reader.next()? else {
             return Ok(None);
         };
@@ -118,11 +118,11 @@ fn pop_number(row: &mut Row) -> Result<u64> {
 }
 
 /// The output rows of one partition, spilled in ascending order of sequence number.
-pub(crate) struct Given(SpillWriter);
+pub(crate) struct PartitionOutput(SpillWriter);
 
-impl Given {
+impl PartitionOutput {
     pub(crate) fn new(rt: &Runtime<'_>) -> Result<Self> {
-        SpillWriter::new(rt.env.spill_dir).map(Given)
+        SpillWriter::new(rt.env.spill_dir).map(PartitionOutput)
     }
 
     pub(crate) fn put(&mut self, mut row: Row, number: u64) -> Result<()> {
@@ -134,7 +134,7 @@ impl Given {
 /// Merges the outputs of all partitions by sequence number. A sequence number never occurs in more than one
 /// partition.
 #[derive(Default)]
-pub(crate) struct Merged {
+pub(crate) struct PartitionMerger {
     parts: Vec<SpillReader>,
     /// The next row of each partition that is not exhausted.
     next: Vec<Row>,
@@ -142,8 +142,8 @@ pub(crate) struct Merged {
     order: BinaryHeap<Reverse<(u64, usize)>>,
 }
 
-impl Merged {
-    pub(crate) fn add(&mut self, given: Given) -> Result<()> {
+impl PartitionMerger {
+    pub(crate) fn add(&mut self, given: PartitionOutput) -> Result<()> {
         if given.0.rows() == 0 {
             return Ok(());
         }

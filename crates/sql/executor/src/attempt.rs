@@ -6,16 +6,17 @@ use std::time::Duration;
 use ilmenite_error::Result;
 use ilmenite_expr::EvalContext;
 use ilmenite_planner::{
-    DeletePlan, InsertPlan, InsertSource, Needs, Node, Planned, PlannedKind, QueryPlan, ResultColumn,
-    TargetTable, UpdatePlan,
+    DeletePlan, EvalRequirements, InsertPlan, InsertSource, Node, PlannedStatement, PlannedStatementKind,
+    QueryPlan, ResultColumn, TargetTable, UpdatePlan,
 };
 use ilmenite_store::{Timestamp, Transaction, TxnMode};
 use ilmenite_types::FieldType;
 
-use crate::cte::KeptRows;
+use crate::cte::MaterializedRows;
 use crate::env::StatementEnv;
 use crate::insert::{
-    Collision, Inserted, OnDuplicate, WRITE_ROWS, literal_rows, query_rows, value_rows, write_rows,
+    DuplicateKeyAction, InsertSummary, OnDuplicate, WRITE_ROWS, literal_rows, query_rows, value_rows,
+    write_rows,
 };
 use crate::query;
 use crate::result::{ResultSink, Row, StatementOutcome};
@@ -24,12 +25,12 @@ use crate::runtime::{
 };
 use crate::scan::TableAccess;
 use crate::tables::WritableTable;
-use crate::update::{Updated, delete_rows, meets_rows_once, update_rows, with_new_values};
+use crate::update::{UpdateCounts, delete_rows, meets_rows_once, update_rows, with_new_values};
 use crate::write::{WriteContext, check_row, derived};
 
 /// The result of a successful attempt.
-pub enum Done {
-    Insert(Inserted),
+pub enum AttemptResult {
+    Insert(InsertSummary),
     Update {
         matched: u64,
         changed: u64,
@@ -46,7 +47,7 @@ pub enum Done {
 
 /// How an attempt reads the latest committed data, as opposed to the transaction's snapshot.
 #[derive(Debug, Clone, Copy)]
-pub struct Newest {
+pub struct CurrentReadOptions {
     pub as_of: Timestamp,
     /// Whether a statement that accesses a single row by key locks the row before reading it, even if the row
     /// is then not written.
@@ -57,14 +58,14 @@ pub struct Newest {
 /// the caller must roll it back to its state before the attempt.
 pub async fn attempt(
     env: &StatementEnv<'_>,
-    planned: &Planned,
+    planned: &PlannedStatement,
     rows: Arc<SubqueryRows>,
     eval: &EvalContext,
     transaction: &mut Transaction,
-    newest: Newest,
-) -> Result<Done> {
+    newest: CurrentReadOptions,
+) -> Result<AttemptResult> {
     let runner = SubqueryRunner::new(planned.subqueries(), rows);
-    let work = Work {
+    let work = AttemptContext {
         runner: &runner,
         write: WriteContext {
             env,
@@ -72,7 +73,7 @@ pub async fn attempt(
             for_update_ts: newest.as_of,
             locks_first: newest.locks_first,
             partitions: match &planned.kind {
-                PlannedKind::Insert(plan) => plan.partitions.as_deref(),
+                PlannedStatementKind::Insert(plan) => plan.partitions.as_deref(),
                 _ => None,
             },
         },
@@ -84,27 +85,27 @@ pub async fn attempt(
         }
     }
     match &planned.kind {
-        PlannedKind::Query { plan, .. } => {
+        PlannedStatementKind::Query { plan, .. } => {
             let (rows, found) = query::read_and_lock(plan, &work, transaction).await?;
-            Ok(Done::Locked {
+            Ok(AttemptResult::Locked {
                 columns: plan.columns.clone(),
                 rows,
                 found,
             })
         }
-        PlannedKind::Insert(plan) => work.insert(plan, transaction).await,
-        PlannedKind::Update(plan) => work.update(plan, transaction).await,
-        PlannedKind::Delete(plan) => work.delete(plan, transaction).await,
+        PlannedStatementKind::Insert(plan) => work.insert(plan, transaction).await,
+        PlannedStatementKind::Update(plan) => work.update(plan, transaction).await,
+        PlannedStatementKind::Delete(plan) => work.delete(plan, transaction).await,
     }
 }
 
 /// The context of an attempt, apart from its transaction.
-pub(crate) struct Work<'a> {
+pub(crate) struct AttemptContext<'a> {
     runner: &'a SubqueryRunner<'a>,
     pub write: WriteContext<'a>,
 }
 
-impl Work<'_> {
+impl AttemptContext<'_> {
     /// Returns a runtime in which operators read the latest committed rows, overlaid with the transaction's
     /// own writes.
     pub(crate) fn reading<'t>(&'t self, transaction: &'t Transaction) -> Runtime<'t> {
@@ -142,12 +143,12 @@ impl Work<'_> {
         let (rows, _) = query::read_and_lock(plan, self, transaction).await?;
         let mut memory = MemoryGuard::new(&self.reading(transaction));
         memory.grow(rows.iter().map(|row| row_bytes(row)).sum())?;
-        self.runner.keep(id, KeptRows::Memory(rows, memory))
+        self.runner.keep(id, MaterializedRows::Memory(rows, memory))
     }
 
-    async fn update(&self, plan: &UpdatePlan, transaction: &mut Transaction) -> Result<Done> {
+    async fn update(&self, plan: &UpdatePlan, transaction: &mut Transaction) -> Result<AttemptResult> {
         let tables = self.tables(&plan.targets)?;
-        let mut updated = Updated::default();
+        let mut updated = UpdateCounts::default();
         let locked = self.lock_first(&plan.rows, self.lock_wait(), transaction).await?;
         if !locked && transaction.is_read_only() && meets_rows_once(&plan.targets, &plan.rows) {
             let rt = self.reading_before();
@@ -168,13 +169,13 @@ impl Work<'_> {
             update_rows(plan, &tables, rows, transaction, &self.write, &mut updated).await?;
             drop(memory);
         }
-        Ok(Done::Update {
+        Ok(AttemptResult::Update {
             matched: updated.matched,
             changed: updated.changed,
         })
     }
 
-    async fn delete(&self, plan: &DeletePlan, transaction: &mut Transaction) -> Result<Done> {
+    async fn delete(&self, plan: &DeletePlan, transaction: &mut Transaction) -> Result<AttemptResult> {
         let tables = self.tables(&plan.targets)?;
         let once = meets_rows_once(&plan.targets, &plan.rows);
         let locked = self.lock_first(&plan.rows, self.lock_wait(), transaction).await?;
@@ -182,7 +183,7 @@ impl Work<'_> {
             let (rows, memory) = collect(&plan.rows, &self.reading(transaction), usize::MAX).await?;
             let deleted = delete_rows(plan, &tables, &rows, once, transaction, &self.write).await?;
             drop(memory);
-            return Ok(Done::Delete(deleted));
+            return Ok(AttemptResult::Delete(deleted));
         }
         let rt = self.reading_before();
         let mut executor = build(&plan.rows)?;
@@ -193,7 +194,7 @@ impl Work<'_> {
             deleted += delete_rows(plan, &tables, &batch, once, transaction, &self.write).await?;
             self.wrote(deleted, transaction).await?;
         }
-        Ok(Done::Delete(deleted))
+        Ok(AttemptResult::Delete(deleted))
     }
 
     /// Locks the row before it is read, if the statement accesses a single row by key. This takes one request
@@ -241,9 +242,9 @@ impl Work<'_> {
             .collect()
     }
 
-    async fn insert(&self, plan: &InsertPlan, transaction: &mut Transaction) -> Result<Done> {
+    async fn insert(&self, plan: &InsertPlan, transaction: &mut Transaction) -> Result<AttemptResult> {
         let table = self.write.env.tables.writable(&plan.table.info)?;
-        let mut inserted = Inserted::default();
+        let mut inserted = InsertSummary::default();
         match &plan.source {
             InsertSource::Values(rows, literals) => {
                 let (literals, width) = (literals.as_deref(), plan.columns.len().max(1));
@@ -278,7 +279,7 @@ impl Work<'_> {
                     .await?;
             }
         }
-        Ok(Done::Insert(inserted))
+        Ok(AttemptResult::Insert(inserted))
     }
 
     async fn insert_query(
@@ -287,7 +288,7 @@ impl Work<'_> {
         query: &QueryPlan,
         table: &WritableTable,
         transaction: &mut Transaction,
-        inserted: &mut Inserted,
+        inserted: &mut InsertSummary,
     ) -> Result<()> {
         let types: Vec<_> = query.columns.iter().map(|c| c.field_type.clone()).collect();
         if transaction.is_read_only() {
@@ -326,7 +327,7 @@ impl Work<'_> {
         given: Vec<Row>,
         types: &[FieldType],
         transaction: &mut Transaction,
-        inserted: &mut Inserted,
+        inserted: &mut InsertSummary,
     ) -> Result<()> {
         let mut beyond = Vec::new();
         let first = inserted.records;
@@ -342,26 +343,26 @@ impl Work<'_> {
         mut rows: Vec<Row>,
         mut beyond: Vec<Row>,
         transaction: &mut Transaction,
-        inserted: &mut Inserted,
+        inserted: &mut InsertSummary,
     ) -> Result<()> {
         if !plan.checks.is_empty() {
             (rows, beyond) = self.checked(plan, table, rows, beyond, transaction).await?;
         }
         let collision = match (&plan.on_duplicate, plan.replace, plan.ignore) {
-            (Some(plan), ..) => Collision::Update(OnDuplicate {
+            (Some(plan), ..) => DuplicateKeyAction::Update(OnDuplicate {
                 plan,
                 work: self,
                 beyond: &beyond,
             }),
-            (None, true, _) => Collision::Replace,
-            (None, false, true) => Collision::Skip,
-            _ => Collision::Fail,
+            (None, true, _) => DuplicateKeyAction::Replace,
+            (None, false, true) => DuplicateKeyAction::Skip,
+            _ => DuplicateKeyAction::Fail,
         };
         write_rows(table, rows, collision, transaction, &self.write, inserted).await
     }
 }
 
-impl Work<'_> {
+impl AttemptContext<'_> {
     /// Enforces the target view's WITH CHECK OPTION. Returns the rows that pass, and their extra query
     /// columns from `beyond`. A failing row is an error, or is skipped with a warning under IGNORE.
     async fn checked(
@@ -373,7 +374,7 @@ impl Work<'_> {
         transaction: &Transaction,
     ) -> Result<(Vec<Row>, Vec<Row>)> {
         let (rt, eval) = (self.reading(transaction), self.write.eval);
-        let needs = Needs::of(plan.checks.iter().map(|check| &check.condition));
+        let needs = EvalRequirements::of(plan.checks.iter().map(|check| &check.condition));
         let (mut kept, mut beyond) = ((Vec::new(), Vec::new()), beyond.into_iter());
         for row in rows {
             let (mut whole, beyond) = (row.clone(), beyond.next());
@@ -397,7 +398,7 @@ impl Work<'_> {
     }
 }
 
-impl Done {
+impl AttemptResult {
     /// Sends the rows of a locking read and returns the statement's outcome for the client. `set` is the
     /// argument of LAST_INSERT_ID(n), if the statement called it.
     pub async fn outcome(
@@ -408,7 +409,7 @@ impl Done {
         sink: &mut dyn ResultSink,
     ) -> Result<StatementOutcome> {
         Ok(match self {
-            Done::Insert(inserted) => {
+            AttemptResult::Insert(inserted) => {
                 let told = inserted.told_id(set);
                 let (records, duplicates) = (inserted.records, inserted.duplicates);
                 StatementOutcome {
@@ -423,17 +424,17 @@ impl Done {
                     ..StatementOutcome::default()
                 }
             }
-            Done::Update { matched, changed } => StatementOutcome {
+            AttemptResult::Update { matched, changed } => StatementOutcome {
                 affected: if env.settings.found_rows { matched } else { changed },
                 last_insert_id: set.unwrap_or_default(),
                 info: format!("Rows matched: {matched}  Changed: {changed}  Warnings: {warnings}"),
                 ..StatementOutcome::default()
             },
-            Done::Delete(deleted) => StatementOutcome {
+            AttemptResult::Delete(deleted) => StatementOutcome {
                 affected: deleted,
                 ..StatementOutcome::default()
             },
-            Done::Locked { columns, rows, found } => {
+            AttemptResult::Locked { columns, rows, found } => {
                 sink.columns(&columns).await?;
                 let sent = rows.len() as u64;
                 for batch in rows.chunks(BATCH_ROWS) {

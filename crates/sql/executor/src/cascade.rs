@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use ilmenite_catalog::{KeyPath, ReferentialAction, Referral, TableId};
+use ilmenite_catalog::{ForeignKeyBackReference, KeyPath, ReferentialAction, TableId};
 use ilmenite_codec::{Handle, key};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, Timestamp, Transaction};
@@ -29,15 +29,15 @@ const MAX_DEPTH: usize = 15;
 
 /// The path by which a cascade reached a table.
 #[derive(Clone, Default)]
-struct Way {
+struct CascadePath {
     depth: usize,
     /// The tables that the cascade has already updated. It must not update them again.
     updated: Vec<TableId>,
 }
 
 /// The child rows that reference a deleted or updated parent row through one foreign key.
-struct Followers<'a> {
-    referral: &'a Referral,
+struct CascadeChildRows<'a> {
+    referral: &'a ForeignKeyBackReference,
     child: Arc<WritableTable>,
     /// The codec of the index used to find the child rows, or `None` if they are found by their record keys.
     codec: Option<IndexCodec>,
@@ -49,7 +49,7 @@ struct Followers<'a> {
 }
 
 /// An applied change and the previously stored value of its row.
-type Changed<'c> = (&'c RowChange<'c>, &'c Bytes);
+type AppliedRowChange<'c> = (&'c RowChange<'c>, &'c Bytes);
 
 fn changes_others(table: &WritableTable) -> bool {
     let mut referrals = table.info().foreign_keys.referred_by.iter();
@@ -71,7 +71,7 @@ impl WriteContext<'_> {
         }
         if !self.eval.ignores() {
             return self
-                .apply_tied(table, txn, changes, options, Way::default())
+                .apply_tied(table, txn, changes, options, CascadePath::default())
                 .await;
         }
         let mut outcomes = Vec::with_capacity(changes.len());
@@ -79,7 +79,10 @@ impl WriteContext<'_> {
             // A skipped row must be rolled back together with all its cascaded changes.
             let before = txn.savepoint();
             let one = std::slice::from_ref(change);
-            match self.apply_tied(table, txn, one, options, Way::default()).await {
+            match self
+                .apply_tied(table, txn, one, options, CascadePath::default())
+                .await
+            {
                 Ok(one) => {
                     if matches!(one[..], [RowOutcome::Referenced { .. }]) {
                         txn.rollback_to(before);
@@ -171,7 +174,7 @@ impl WriteContext<'_> {
         txn: &'f mut Transaction,
         changes: &'f [RowChange<'f>],
         options: WriteOptions<'f>,
-        way: Way,
+        way: CascadePath,
     ) -> BoxFuture<'f, Result<Vec<RowOutcome>>> {
         Box::pin(async move {
             if way.depth >= MAX_DEPTH {
@@ -203,7 +206,7 @@ impl WriteContext<'_> {
         txn: &mut Transaction,
         changes: &[RowChange<'_>],
         options: WriteOptions<'_>,
-        way: &Way,
+        way: &CascadePath,
     ) -> Result<Vec<RowOutcome>> {
         self.env.statement.turn().await?;
         // Save the old row values first, because child rows are looked up by them.
@@ -224,7 +227,7 @@ impl WriteContext<'_> {
         }
         let mut outcomes = self.apply_alone(table, txn, changes, options).await?;
         let turns = self.turns(table);
-        let mut written: Vec<Changed<'_>> = Vec::with_capacity(changes.len());
+        let mut written: Vec<AppliedRowChange<'_>> = Vec::with_capacity(changes.len());
         for ((change, stored), outcome) in changes.iter().zip(&olds).zip(&mut outcomes) {
             let Some(stored) = stored else { continue };
             let is_kept = change.new.is_none() && matches!(outcome, RowOutcome::Referenced { .. });
@@ -273,9 +276,9 @@ impl WriteContext<'_> {
         table: &WritableTable,
         txn: &mut Transaction,
         turns: &[usize],
-        (change, stored): Changed<'_>,
+        (change, stored): AppliedRowChange<'_>,
         options: WriteOptions<'_>,
-        way: &Way,
+        way: &CascadePath,
     ) -> Result<RowOutcome> {
         let old = change
             .old
@@ -313,8 +316,8 @@ impl WriteContext<'_> {
         table: &WritableTable,
         txn: &mut Transaction,
         turns: &[usize],
-        changed: &[Changed<'_>],
-        way: &Way,
+        changed: &[AppliedRowChange<'_>],
+        way: &CascadePath,
     ) -> Result<()> {
         for &at in turns {
             let referral = &table.info().foreign_keys.referred_by[at];
@@ -358,7 +361,7 @@ impl WriteContext<'_> {
         Ok(())
     }
 
-    fn followers<'a>(&self, referral: &'a Referral) -> Result<Followers<'a>> {
+    fn followers<'a>(&self, referral: &'a ForeignKeyBackReference) -> Result<CascadeChildRows<'a>> {
         let child = self.tied(referral.child.table)?;
         let info = child.info();
         let codec = match referral.child.path {
@@ -380,7 +383,7 @@ impl WriteContext<'_> {
                 info.name
             )));
         }
-        Ok(Followers {
+        Ok(CascadeChildRows {
             referral,
             codec,
             columns,
@@ -427,12 +430,12 @@ impl WriteContext<'_> {
     /// holds their new foreign key values, or is `None` to delete them.
     async fn find_followers(
         &self,
-        followers: &mut Followers<'_>,
+        followers: &mut CascadeChildRows<'_>,
         txn: &mut Transaction,
         begins: Bytes,
         set: Option<Vec<Datum>>,
         updates: bool,
-        way: &Way,
+        way: &CascadePath,
     ) -> Result<()> {
         let ts = self.env.store.timestamp().await?;
         let mut scan = txn.scan_at(KeyRange::prefix(&begins), ts, ScanOptions::default())?;
@@ -467,9 +470,9 @@ impl WriteContext<'_> {
 
     async fn write_followers(
         &self,
-        followers: &mut Followers<'_>,
+        followers: &mut CascadeChildRows<'_>,
         txn: &mut Transaction,
-        way: &Way,
+        way: &CascadePath,
     ) -> Result<()> {
         let mut pending = std::mem::take(&mut followers.pending);
         // If the referenced key is not unique, a child row can be found through several parents. Only the
@@ -483,13 +486,13 @@ impl WriteContext<'_> {
         let keys: Vec<Bytes> = pending.iter().map(|(key, _)| key.clone()).collect();
         let wait = self.env.settings.lock_wait_timeout;
         let stored = txn.lock(keys, self.for_update_ts, wait).await?;
-        let mut way = Way {
+        let mut way = CascadePath {
             depth: way.depth + 1,
             updated: way.updated.clone(),
         };
         // A child row's handle and stored value, and its new handle and values unless it is deleted.
-        type Followed = (Handle, Bytes, Option<(Handle, Vec<Datum>)>);
-        let mut rows: Vec<Followed> = Vec::with_capacity(pending.len());
+        type ChildRowChange = (Handle, Bytes, Option<(Handle, Vec<Datum>)>);
+        let mut rows: Vec<ChildRowChange> = Vec::with_capacity(pending.len());
         for ((key, set), stored) in pending.into_iter().zip(stored) {
             // Another cascade path may already have deleted the row.
             let Some(stored) = stored else { continue };
@@ -541,7 +544,7 @@ impl WriteContext<'_> {
     }
 }
 
-impl Followers<'_> {
+impl CascadeChildRows<'_> {
     /// Returns the record key of the row that a scanned entry belongs to.
     fn row_key(&self, entry: &[u8], value: &Bytes) -> Result<Bytes> {
         Ok(match &self.codec {
@@ -596,7 +599,11 @@ fn holds(ty: &FieldType, value: &Datum) -> bool {
 }
 
 /// Returns a parent row's values in the referenced columns.
-fn referred_values(table: &WritableTable, referral: &Referral, datums: &[Datum]) -> Vec<Datum> {
+fn referred_values(
+    table: &WritableTable,
+    referral: &ForeignKeyBackReference,
+    datums: &[Datum],
+) -> Vec<Datum> {
     let columns = referral
         .columns
         .iter()

@@ -11,15 +11,15 @@ use ilmenite_error::Result;
 
 /// The materialized rows of a CTE, retained until the statement ends, or the rows of one iteration of a
 /// recursive CTE.
-pub(crate) enum KeptRows {
+pub(crate) enum MaterializedRows {
     Memory(Vec<Row>, #[allow(dead_code)] MemoryGuard),
     File(SpilledRows),
 }
 
-impl KeptRows {
+impl MaterializedRows {
     /// Runs `node` to completion and materializes its rows.
-    pub(crate) async fn of(node: &Node, rt: &Runtime<'_>) -> Result<KeptRows> {
-        let (mut executor, mut keeper, mut batch) = (build(node)?, Keeper::new(rt), Vec::new());
+    pub(crate) async fn of(node: &Node, rt: &Runtime<'_>) -> Result<MaterializedRows> {
+        let (mut executor, mut keeper, mut batch) = (build(node)?, RowMaterializer::new(rt), Vec::new());
         while executor.next(rt, &mut batch).await? {
             rt.env.statement.turn().await?;
             keeper.keep(std::mem::take(&mut batch), rt).await?;
@@ -30,15 +30,15 @@ impl KeptRows {
 
 /// Accumulates rows for materialization. When they exceed the statement's memory quota, all rows, including
 /// the earlier ones, move to a spill file.
-pub(crate) struct Keeper {
+pub(crate) struct RowMaterializer {
     rows: Vec<Row>,
     memory: MemoryGuard,
     file: Option<SpillWriter>,
 }
 
-impl Keeper {
-    pub(crate) fn new(rt: &Runtime<'_>) -> Keeper {
-        Keeper {
+impl RowMaterializer {
+    pub(crate) fn new(rt: &Runtime<'_>) -> RowMaterializer {
+        RowMaterializer {
             rows: Vec::new(),
             memory: MemoryGuard::new(rt),
             file: None,
@@ -65,38 +65,38 @@ impl Keeper {
         Ok(())
     }
 
-    pub(crate) fn finish(self) -> Result<KeptRows> {
+    pub(crate) fn finish(self) -> Result<MaterializedRows> {
         Ok(match self.file {
-            Some(writer) => KeptRows::File(writer.keep()?),
-            None => KeptRows::Memory(self.rows, self.memory),
+            Some(writer) => MaterializedRows::File(writer.keep()?),
+            None => MaterializedRows::Memory(self.rows, self.memory),
         })
     }
 }
 
 /// A read cursor over materialized rows.
 #[derive(Default)]
-pub(crate) struct KeptReader {
+pub(crate) struct MaterializedRowReader {
     /// The number of in-memory rows read so far.
     read: usize,
     file: Option<SpillReader>,
 }
 
-impl KeptReader {
+impl MaterializedRowReader {
     /// Reads the next batch, with the same contract as [`Executor::next`].
     pub(crate) async fn next(
         &mut self,
-        kept: &KeptRows,
+        kept: &MaterializedRows,
         rt: &Runtime<'_>,
         out: &mut Vec<Row>,
     ) -> Result<bool> {
         out.clear();
         match kept {
-            KeptRows::Memory(rows, _) => {
+            MaterializedRows::Memory(rows, _) => {
                 let end = rows.len().min(self.read + BATCH_ROWS);
                 out.extend_from_slice(&rows[self.read..end]);
                 self.read = end;
             }
-            KeptRows::File(rows) => {
+            MaterializedRows::File(rows) => {
                 let reader = self.file.get_or_insert_with(|| rows.read());
                 let mut bytes = 0;
                 while out.len() < BATCH_ROWS && bytes < BATCH_BYTES {
@@ -114,12 +114,12 @@ impl KeptReader {
 pub(crate) struct CteExecutor {
     /// The ID of the subquery whose materialized rows are read.
     subquery: usize,
-    reader: KeptReader,
+    reader: MaterializedRowReader,
 }
 
 impl CteExecutor {
     pub(crate) fn new(subquery: usize) -> Self {
-        let reader = KeptReader::default();
+        let reader = MaterializedRowReader::default();
         CteExecutor { subquery, reader }
     }
 }

@@ -8,18 +8,18 @@ use ilmenite_store::Transaction;
 use ilmenite_table::{OldRow, Row as WriteRow, RowChange, RowId, RowOutcome};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
-use super::attempt::Work;
+use super::attempt::AttemptContext;
 use super::runtime::Runtime;
 use super::tables::WritableTable;
-use super::update::{Assigning, changed};
+use super::update::{RowAssigner, changed};
 use super::write::{
-    Placed, RowNumbers, WriteContext, changed_handle, column_value, constant_default, default_value, derived,
-    follow, id_of, number_rows, positive,
+    GeneratedRowIds, RowInsertOutcome, WriteContext, changed_handle, column_value, constant_default,
+    default_value, derived, follow, id_of, number_rows, positive,
 };
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, Expr};
-use ilmenite_planner::{InsertPlan, Needs, OnDuplicatePlan};
+use ilmenite_planner::{EvalRequirements, InsertPlan, OnDuplicatePlan};
 
 /// The number of rows that are encoded, locked and written as one batch.
 pub(crate) const WRITE_ROWS: usize = 1024;
@@ -29,7 +29,7 @@ const MAX_COLLISIONS: usize = 70;
 
 /// The counters and AUTO_INCREMENT state of an INSERT, REPLACE or LOAD DATA statement.
 #[derive(Debug, Clone, Default)]
-pub struct Inserted {
+pub struct InsertSummary {
     pub affected: u64,
     /// The number of input rows, whether or not they were inserted.
     pub records: u64,
@@ -56,7 +56,7 @@ pub struct Inserted {
     pub(crate) are_of_query: bool,
 }
 
-impl Inserted {
+impl InsertSummary {
     /// Returns the insert ID to report to the client. `set` is the argument of LAST_INSERT_ID(n), if the
     /// statement called it.
     pub(crate) fn told_id(&self, set: Option<u64>) -> Option<u64> {
@@ -65,7 +65,7 @@ impl Inserted {
     }
 
     /// Records that a row was inserted. `numbers` holds the IDs generated for it.
-    fn written(&mut self, table: &WritableTable, row: &[Datum], numbers: &RowNumbers) {
+    fn written(&mut self, table: &WritableTable, row: &[Datum], numbers: &GeneratedRowIds) {
         self.affected += 1;
         self.wrote = true;
         self.met(table, row);
@@ -85,7 +85,7 @@ impl Inserted {
 
 /// How to handle a new row that conflicts with an existing row on a unique key.
 #[derive(Clone, Copy)]
-pub(crate) enum Collision<'p> {
+pub(crate) enum DuplicateKeyAction<'p> {
     Fail,
     /// Skip the new row with a warning.
     Skip,
@@ -98,7 +98,7 @@ pub(crate) enum Collision<'p> {
 pub(crate) struct OnDuplicate<'p> {
     pub plan: &'p OnDuplicatePlan,
     /// The statement's execution context, which runs any subqueries in the assignments.
-    pub work: &'p Work<'p>,
+    pub work: &'p AttemptContext<'p>,
     /// For each row of INSERT … SELECT, the extra query columns that the assignments reference. It is empty
     /// if they reference none.
     pub beyond: &'p [Row],
@@ -134,7 +134,7 @@ pub(crate) async fn value_rows(
         for (column, expr) in plan.columns.iter().zip(exprs) {
             row[*column] = match expr {
                 Some(expr) => {
-                    let needs = Needs::of([expr]);
+                    let needs = EvalRequirements::of([expr]);
                     let value = rt
                         .evaluate(&needs, &row, || expr.eval_exact(&row, &rt.eval))
                         .await?;
@@ -237,10 +237,10 @@ pub(crate) async fn query_rows(
 pub(crate) async fn write_rows(
     table: &WritableTable,
     mut rows: Vec<Row>,
-    collision: Collision<'_>,
+    collision: DuplicateKeyAction<'_>,
     txn: &mut Transaction,
     write: &WriteContext<'_>,
-    inserted: &mut Inserted,
+    inserted: &mut InsertSummary,
 ) -> Result<()> {
     let mut numbers = number_rows(table, &mut rows, write, inserted).await?;
     let zone = Some(&write.eval.time_zone);
@@ -268,12 +268,12 @@ pub(crate) async fn write_rows(
         .map(|(datums, handle)| WriteRow { handle, datums })
         .collect();
     match collision {
-        Collision::Fail | Collision::Skip => {
+        DuplicateKeyAction::Fail | DuplicateKeyAction::Skip => {
             let outcomes = table.writer.insert(txn, &batch, write.options()).await?;
             for ((row, numbers), outcome) in rows.iter().zip(&numbers).zip(outcomes) {
                 match write.refusal(table, &outcome, row)? {
                     Some(error) => {
-                        if matches!(collision, Collision::Fail) {
+                        if matches!(collision, DuplicateKeyAction::Fail) {
                             return Err(error);
                         }
                         inserted.duplicates += 1;
@@ -284,7 +284,7 @@ pub(crate) async fn write_rows(
                 }
             }
         }
-        Collision::Replace | Collision::Update(..) => {
+        DuplicateKeyAction::Replace | DuplicateKeyAction::Update(..) => {
             // Conflicts are rare, so try the whole batch first. On a conflict, redo it row by row, because
             // each row must see the effects of the previous rows.
             let before = txn.savepoint();
@@ -299,7 +299,7 @@ pub(crate) async fn write_rows(
             for (row, numbers) in batch.iter().zip(&numbers) {
                 write.env.statement.turn().await?;
                 let is_new = match collision {
-                    Collision::Update(update) => {
+                    DuplicateKeyAction::Update(update) => {
                         let beyond = update
                             .beyond
                             .get(numbers.at)
@@ -339,7 +339,7 @@ async fn replace(
     row: &WriteRow<'_>,
     txn: &mut Transaction,
     write: &WriteContext<'_>,
-    inserted: &mut Inserted,
+    inserted: &mut InsertSummary,
 ) -> Result<bool> {
     let info = table.info();
     let keys = info.indexes.iter().filter(|index| index.unique).count() + usize::from(info.pk_is_handle);
@@ -350,9 +350,9 @@ async fn replace(
             .insert(txn, std::slice::from_ref(row), write.options())
             .await?;
         let existing = match write.placed(table, outcomes, row.datums)? {
-            Placed::Written => return Ok(true),
-            Placed::LeftOut => return Ok(false),
-            Placed::Taken(existing) => existing,
+            RowInsertOutcome::Written => return Ok(true),
+            RowInsertOutcome::LeftOut => return Ok(false),
+            RowInsertOutcome::Taken(existing) => existing,
         };
         let stored = write.stored(txn, &existing).await?;
         if is_by_itself
@@ -396,7 +396,7 @@ async fn insert_or_update(
     beyond: &[Datum],
     OnDuplicate { plan, work, .. }: OnDuplicate<'_>,
     txn: &mut Transaction,
-    inserted: &mut Inserted,
+    inserted: &mut InsertSummary,
 ) -> Result<bool> {
     let write = &work.write;
     let outcomes = table
@@ -404,9 +404,9 @@ async fn insert_or_update(
         .insert(txn, std::slice::from_ref(row), write.options())
         .await?;
     let existing = match write.placed(table, outcomes, row.datums)? {
-        Placed::Written => return Ok(true),
-        Placed::LeftOut => return Ok(false),
-        Placed::Taken(existing) => existing,
+        RowInsertOutcome::Written => return Ok(true),
+        RowInsertOutcome::LeftOut => return Ok(false),
+        RowInsertOutcome::Taken(existing) => existing,
     };
     let stored = write.stored(txn, &existing).await?;
     let old = table.decode(existing.handle.as_ref(), &stored, None)?;
@@ -417,7 +417,7 @@ async fn insert_or_update(
     working.extend(row.datums[..table.public].iter().cloned());
     working.extend(beyond.iter().cloned());
     working.resize(plan.width.max(working.len()), Datum::Null);
-    let mut assigning = Assigning::new(table, &plan.assignments, &plan.checks, 0);
+    let mut assigning = RowAssigner::new(table, &plan.assignments, &plan.checks, 0);
     // MySQL tolerates NULL for a NOT NULL column here only with multi-row VALUES, not with INSERT … SELECT.
     assigning.refuses_null = !inserted.several || inserted.are_of_query;
     let (new, failed) = assigning.apply(&working, &old, &work.reading(txn)).await?;

@@ -16,17 +16,17 @@ const KEY_BYTES: usize = 48;
 const SHARE: u64 = 4;
 
 /// The record keys of the rows that may match.
-pub(crate) struct Candidates {
+pub(crate) struct IntersectedRowKeys {
     keys: AHashSet<Vec<u8>>,
     memory: MemoryGuard,
 }
 
-impl Candidates {
+impl IntersectedRowKeys {
     /// Intersects the scan's additional indexes. Returns `None` if they do not restrict the rows.
-    pub(crate) async fn of(scan: &TableScan, rt: &Runtime<'_>) -> Result<Option<Candidates>> {
+    pub(crate) async fn of(scan: &TableScan, rt: &Runtime<'_>) -> Result<Option<IntersectedRowKeys>> {
         let mut all = None;
         for other in &scan.intersected {
-            all = Box::pin(Candidates::within(other, all.as_ref(), rt))
+            all = Box::pin(IntersectedRowKeys::within(other, all.as_ref(), rt))
                 .await?
                 .or(all);
         }
@@ -37,9 +37,9 @@ impl Candidates {
     /// keys or the bounds cannot be evaluated.
     async fn within(
         index: &TableScan,
-        before: Option<&Candidates>,
+        before: Option<&IntersectedRowKeys>,
         rt: &Runtime<'_>,
-    ) -> Result<Option<Candidates>> {
+    ) -> Result<Option<IntersectedRowKeys>> {
         // Discard errors and warnings here. The scan's filter reports them if a row reaches it.
         let warnings = rt.eval.warnings.mark();
         let ranges = TableAccess::new(index).ranges(&[], &rt.eval);
@@ -47,7 +47,7 @@ impl Candidates {
         let (Ok(ranges), Some(reader)) = (ranges, &index.readers.entries) else {
             return Ok(None);
         };
-        let mut found = Candidates {
+        let mut found = IntersectedRowKeys {
             keys: AHashSet::new(),
             memory: MemoryGuard::new(rt),
         };

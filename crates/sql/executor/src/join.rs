@@ -18,18 +18,18 @@ use ilmenite_types::Datum;
 
 use super::runtime::{BATCH_ROWS, Executor, Runtime, build as build_node, holds};
 use super::simple::{group_key, values};
-use crate::aside::Merged;
+use crate::aside::PartitionMerger;
 use crate::cte::CteExecutor;
-use crate::members::Members;
+use crate::members::SubqueryValueSet;
 use crate::once::Distinct;
 use crate::result::Row;
 use hash::HashJoin;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, SubqueryId};
-use ilmenite_planner::{Join, JoinKind, JoinMethod, Needs, SemiJoin, Slot, Wanted};
+use ilmenite_planner::{EvalRequirements, Join, JoinKind, JoinMethod, SemiJoin, Slot, SubqueryResultMode};
 use index::IndexJoin;
 use merge::MergeJoin;
-use parts::Sides;
+use parts::GraceJoinPartitioner;
 
 pub(crate) fn build<'p>(join: &'p Join) -> Result<Box<dyn Executor + 'p>> {
     Ok(match &join.method {
@@ -37,31 +37,31 @@ pub(crate) fn build<'p>(join: &'p Join) -> Result<Box<dyn Executor + 'p>> {
         JoinMethod::Hash { keys } => Box::new(HashJoin::new(join, keys)?),
         JoinMethod::Merge { keys } => Box::new(MergeJoin::new(join, keys)?),
         JoinMethod::Loop => Box::new(HashJoin::new(join, &[])?),
-        JoinMethod::Apply { subquery, columns } => Box::new(Apply {
+        JoinMethod::Apply { subquery, columns } => Box::new(ApplyExecutor {
             subquery: [SubqueryId(*subquery)],
             columns,
             left: build_node(&join.left)?,
             lefts: Vec::new().into_iter(),
             enough: if join.few_wanted { 1 } else { BATCH_ROWS },
-            matching: Matching::new(join),
+            matching: JoinMatcher::new(join),
         }),
     })
 }
 
 /// The logic that all joins share for combining a left row with candidate right rows.
-struct Matching<'p> {
+struct JoinMatcher<'p> {
     kind: JoinKind,
     conditions: &'p [Expr],
-    needs: Needs,
+    needs: EvalRequirements,
     right_slots: &'p [Slot],
 }
 
-impl<'p> Matching<'p> {
+impl<'p> JoinMatcher<'p> {
     fn new(join: &'p Join) -> Self {
-        Matching {
+        JoinMatcher {
             kind: join.kind,
             conditions: &join.conditions,
-            needs: Needs::of(&join.conditions),
+            needs: EvalRequirements::of(&join.conditions),
             right_slots: &join.right_slots,
         }
     }
@@ -80,7 +80,7 @@ impl<'p> Matching<'p> {
 }
 
 /// The apply operator, which runs a correlated subquery for each left row.
-struct Apply<'p> {
+struct ApplyExecutor<'p> {
     subquery: [SubqueryId; 1],
     columns: &'p [(usize, Slot)],
     left: Box<dyn Executor + 'p>,
@@ -88,11 +88,11 @@ struct Apply<'p> {
     lefts: std::vec::IntoIter<Row>,
     /// The number of output rows after which a batch is returned without running the subquery again.
     enough: usize,
-    matching: Matching<'p>,
+    matching: JoinMatcher<'p>,
 }
 
 #[async_trait]
-impl Executor for Apply<'_> {
+impl Executor for ApplyExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         let pairs = self.matching.kind.gives_pairs();
@@ -137,10 +137,10 @@ impl Executor for Apply<'_> {
 pub(crate) struct SemiJoinExecutor<'p> {
     join: &'p SemiJoin,
     input: Box<dyn Executor + 'p>,
-    left_needs: Needs,
-    members: Option<Arc<Members>>,
+    left_needs: EvalRequirements,
+    members: Option<Arc<SubqueryValueSet>>,
     /// The join result, if the subquery's rows did not fit in memory and both sides were joined on disk.
-    joined: Option<Merged>,
+    joined: Option<PartitionMerger>,
     batch: Vec<Row>,
 }
 
@@ -149,7 +149,7 @@ impl<'p> SemiJoinExecutor<'p> {
         Ok(SemiJoinExecutor {
             join,
             input: build_node(&join.input)?,
-            left_needs: Needs::of(&join.left),
+            left_needs: EvalRequirements::of(&join.left),
             members: None,
             joined: None,
             batch: Vec::new(),
@@ -157,16 +157,16 @@ impl<'p> SemiJoinExecutor<'p> {
     }
 
     /// Runs the semi-join as a partitioned hash join, because the subquery's rows did not fit in memory.
-    async fn by_parts(&mut self, rt: &Runtime<'_>) -> Result<Merged> {
+    async fn by_parts(&mut self, rt: &Runtime<'_>) -> Result<PartitionMerger> {
         let join = self.join;
-        let Wanted::Members(comparers) = &rt.subqueries.plan(join.subquery)?.wanted else {
+        let SubqueryResultMode::Members(comparers) = &rt.subqueries.plan(join.subquery)?.wanted else {
             return Err(Error::bug("the subquery of a semi-join has no value set"));
         };
         let key_of = |row: &[Datum]| match row.contains(&Datum::Null) {
             true => Ok(None),
             false => group_key(row, comparers, &rt.eval).map(Some),
         };
-        let (mut sides, mut is_empty) = (Sides::new(0, rt)?, true);
+        let (mut sides, mut is_empty) = (GraceJoinPartitioner::new(0, rt)?, true);
         let mut members = Distinct::new(Box::new(CteExecutor::new(join.subquery)), comparers);
         while members.next(rt, &mut self.batch).await? {
             is_empty = false;
@@ -175,7 +175,7 @@ impl<'p> SemiJoinExecutor<'p> {
                 match key_of(&row)? {
                     Some(key) => sides.put_right(key, Row::new())?,
                     // NOT IN is never true when the subquery contains NULL.
-                    None if join.negated => return Ok(Merged::default()),
+                    None if join.negated => return Ok(PartitionMerger::default()),
                     None => {}
                 }
             }
@@ -194,14 +194,14 @@ impl<'p> SemiJoinExecutor<'p> {
                 }
             }
         }
-        let matching = Matching {
+        let matching = JoinMatcher {
             kind: if join.negated {
                 JoinKind::Anti
             } else {
                 JoinKind::Semi
             },
             conditions: &[],
-            needs: Needs::default(),
+            needs: EvalRequirements::default(),
             right_slots: &[],
         };
         sides.join(&matching, rt).await

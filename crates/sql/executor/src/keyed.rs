@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ahash::AHashMap;
-use ilmenite_planner::{KeyOfRows, KeyedPlan, Needs, Node};
+use ilmenite_planner::{CorrelationKey, DecorrelatedPlan, EvalRequirements, Node};
 use ilmenite_types::Datum;
 use tokio::sync::OnceCell;
 
@@ -22,7 +22,7 @@ use ilmenite_expr::{Expr, Op, append_group_key};
 
 /// The execution state of one subquery that is correlated by key.
 #[derive(Default)]
-pub(crate) struct Keyed {
+pub(crate) struct DecorrelatedSubquery {
     runs: AtomicU64,
     /// The materialized rows, or `None` inside the cell if materialization failed.
     rows: OnceCell<Option<KeyedRows>>,
@@ -35,23 +35,23 @@ struct KeyedRows {
 }
 
 /// The result of looking up an outer row in the materialized subquery.
-pub(crate) enum Answer {
+pub(crate) enum SubqueryLookup {
     Rows(Vec<Row>),
     /// The result is that of the aggregates over an empty input, which is the same for every outer row.
     OfNothing,
     Unknown,
 }
 
-impl Keyed {
+impl DecorrelatedSubquery {
     pub(crate) async fn answer(
         &self,
-        plan: &KeyedPlan,
+        plan: &DecorrelatedPlan,
         outer: &[Datum],
         most: usize,
         rt: &Runtime<'_>,
-    ) -> Result<Answer> {
+    ) -> Result<SubqueryLookup> {
         if self.runs.fetch_add(1, Ordering::Relaxed) < plan.worth_after {
-            return Ok(Answer::Unknown);
+            return Ok(SubqueryLookup::Unknown);
         }
         let rows = self.rows.get_or_init(|| async {
             // Give up on materializing if memory runs out or any row raises an error or a warning. The query
@@ -67,7 +67,7 @@ impl Keyed {
         });
         match rows.await {
             Some(rows) => rows.answer(plan, outer, most, rt),
-            None => Ok(Answer::Unknown),
+            None => Ok(SubqueryLookup::Unknown),
         }
     }
 }
@@ -75,20 +75,20 @@ impl Keyed {
 /// The state of a lazily evaluated IN subquery (see `Wanted::OnDemand`). The filter is evaluated at most once
 /// per row, so this never costs much more than evaluating the whole subquery.
 #[derive(Default)]
-pub(crate) struct OnDemand {
+pub(crate) struct LazyInSubquery {
     /// The unfiltered rows and cached results, or `None` inside the cell if materialization failed.
-    kept: OnceCell<Option<(KeyedRows, Decided)>>,
+    kept: OnceCell<Option<(KeyedRows, MembershipCache)>>,
 }
 
 /// The cached membership result of each value, stored at the index of the first row with that value.
-type Decided = Vec<OnceLock<bool>>;
+type MembershipCache = Vec<OnceLock<bool>>;
 
-impl OnDemand {
+impl LazyInSubquery {
     /// Returns the single-value row `outer` if that value is in the subquery `whole`, and no rows otherwise.
     pub(crate) async fn rows(
         &self,
         whole: usize,
-        key: &KeyOfRows,
+        key: &CorrelationKey,
         outer: &[Datum],
         rt: &Runtime<'_>,
     ) -> Result<Vec<Row>> {
@@ -121,7 +121,7 @@ impl OnDemand {
         if let Some(is_member) = known.get() {
             return Ok(answer(*is_member));
         }
-        let (needs, mut is_member) = (Needs::of(conditions), false);
+        let (needs, mut is_member) = (EvalRequirements::of(conditions), false);
         for (tried, at) in found.iter().enumerate() {
             rt.env.statement.turn_at(tried).await?;
             is_member = holds(conditions, &needs, &kept.rows[*at as usize], rt).await?;
@@ -134,7 +134,7 @@ impl OnDemand {
 }
 
 impl KeyedRows {
-    async fn of(root: &Node, keys: &[KeyOfRows], rt: &Runtime<'_>) -> Result<KeyedRows> {
+    async fn of(root: &Node, keys: &[CorrelationKey], rt: &Runtime<'_>) -> Result<KeyedRows> {
         let (rows, mut memory) = collect(root, rt, usize::MAX).await?;
         let mut by_key: AHashMap<Vec<u8>, Vec<u32>> = AHashMap::new();
         let mut key = Vec::new();
@@ -162,10 +162,16 @@ impl KeyedRows {
         })
     }
 
-    fn answer(&self, plan: &KeyedPlan, outer: &[Datum], most: usize, rt: &Runtime<'_>) -> Result<Answer> {
+    fn answer(
+        &self,
+        plan: &DecorrelatedPlan,
+        outer: &[Datum],
+        most: usize,
+        rt: &Runtime<'_>,
+    ) -> Result<SubqueryLookup> {
         let nothing = || match plan.groups_all {
-            true => Answer::OfNothing,
-            false => Answer::Rows(Vec::new()),
+            true => SubqueryLookup::OfNothing,
+            false => SubqueryLookup::Rows(Vec::new()),
         };
         let computes = |expr: &Expr| !matches!(expr.op, Op::Outer { .. });
         let around = if !plan.conditions.is_empty() || plan.keys.iter().any(|part| computes(&part.outer)) {
@@ -198,9 +204,9 @@ impl KeyedRows {
                 rows.push(row[..plan.width].to_vec());
             }
         }
-        Ok(Answer::Rows(rows))
+        Ok(SubqueryLookup::Rows(rows))
     }
 }
 
 /// The cached result of a subquery's aggregates over an empty input.
-pub(crate) type OfNothing = OnceCell<Arc<Vec<Row>>>;
+pub(crate) type EmptyAggregateCache = OnceCell<Arc<Vec<Row>>>;

@@ -53,13 +53,13 @@ mod update;
 mod window;
 mod write;
 
-pub use attempt::{Done, Newest, attempt};
+pub use attempt::{AttemptResult, CurrentReadOptions, attempt};
 pub use env::{PinnedTables, Settings, StatementEnv, VirtualFilter, VirtualRows};
-pub use insert::Inserted;
-pub use load::{Format, Loaded, StoredRows, load};
-pub use profile::{Measured, Profile};
+pub use insert::InsertSummary;
+pub use load::{Format, LoadDataSummary, StoredRows, load};
+pub use profile::{OperatorStatistics, Profile};
 pub use progress::Progress;
-pub use query::{Sent, send};
+pub use query::{SentRowCounts, send};
 pub use result::{OkInfo, ResultSink, Row, SessionStatus, StatementOutcome};
 pub use retry::Retries;
 pub use runtime::{ReadView, SubqueryRows};

@@ -17,7 +17,7 @@ use ilmenite_store::{Transaction, TxnMode};
 use tokio::io::AsyncReadExt;
 
 use crate::env::StatementEnv;
-use crate::insert::{Collision, Inserted, WRITE_ROWS, write_rows};
+use crate::insert::{DuplicateKeyAction, InsertSummary, WRITE_ROWS, write_rows};
 use crate::result::{ResultSink, Row};
 use crate::retry::Retries;
 use crate::tables::WritableTable;
@@ -33,8 +33,8 @@ const WRITE_BYTES: usize = 8 << 20;
 
 /// The result of loading a file.
 #[derive(Debug, Default)]
-pub struct Loaded {
-    pub inserted: Inserted,
+pub struct LoadDataSummary {
+    pub inserted: InsertSummary,
     /// The number of records that were skipped because they could not be converted to rows.
     pub skipped: u64,
 }
@@ -49,7 +49,7 @@ pub async fn load(
     eval: &EvalContext,
     transaction: &mut Transaction,
     sink: &mut dyn ResultSink,
-) -> Result<Loaded> {
+) -> Result<LoadDataSummary> {
     let format = Format::for_plan(load, plan)?;
     let table = env.tables.writable(&plan.table.info)?;
     let mut input = Input::open(load, path, sink).await?;
@@ -61,7 +61,7 @@ pub async fn load(
         transaction,
         rows: Vec::with_capacity(WRITE_ROWS),
         bytes: 0,
-        loaded: Loaded::default(),
+        loaded: LoadDataSummary::default(),
     };
     let mut text = TextRows::new(&format, load, plan, table.clone(), eval);
     loop {
@@ -128,7 +128,7 @@ struct Loader<'a> {
     rows: Vec<Row>,
     /// The total size of the fields in `rows`, in bytes.
     bytes: usize,
-    loaded: Loaded,
+    loaded: LoadDataSummary,
 }
 
 impl Loader<'_> {
@@ -152,11 +152,11 @@ impl Loader<'_> {
             return Ok(());
         }
         let collision = if self.plan.replace {
-            Collision::Replace
+            DuplicateKeyAction::Replace
         } else if self.plan.ignore {
-            Collision::Skip
+            DuplicateKeyAction::Skip
         } else {
-            Collision::Fail
+            DuplicateKeyAction::Fail
         };
         let rows = std::mem::take(&mut self.rows);
         self.bytes = 0;

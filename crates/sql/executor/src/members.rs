@@ -10,7 +10,7 @@ use ilmenite_types::Datum;
 
 use crate::result::Row;
 
-pub(crate) struct Members {
+pub(crate) struct SubqueryValueSet {
     comparers: Vec<Comparer>,
     keys: AHashSet<Vec<u8>>,
     /// The distinct rows.
@@ -19,9 +19,9 @@ pub(crate) struct Members {
     partly_null: Vec<usize>,
 }
 
-impl Members {
-    pub(crate) fn new(comparers: &[Comparer]) -> Members {
-        Members {
+impl SubqueryValueSet {
+    pub(crate) fn new(comparers: &[Comparer]) -> SubqueryValueSet {
+        SubqueryValueSet {
             comparers: comparers.to_vec(),
             keys: AHashSet::new(),
             rows: Arc::default(),

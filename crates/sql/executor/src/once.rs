@@ -4,7 +4,7 @@
 use ahash::AHashSet;
 use async_trait::async_trait;
 
-use super::aside::{Aside, Given, Merged, Part};
+use super::aside::{PartitionMerger, PartitionOutput, SpillPartition, SpillPartitioner};
 use super::runtime::{Executor, MemoryGuard, Runtime};
 use super::simple::group_key;
 use crate::result::Row;
@@ -15,17 +15,17 @@ use ilmenite_expr::Comparer;
 pub(crate) const SET_ENTRY_BYTES: u64 = 48;
 
 /// The keys seen in one deduplication pass.
-struct Keys {
+struct DeduplicationPass {
     seen: AHashSet<Vec<u8>>,
     memory: MemoryGuard,
     /// The spill partitions for rows with unseen keys. They are created when memory runs out.
-    aside: Option<Aside>,
+    aside: Option<SpillPartitioner>,
     depth: u32,
 }
 
-impl Keys {
+impl DeduplicationPass {
     fn new(depth: u32, rt: &Runtime<'_>) -> Self {
-        Keys {
+        DeduplicationPass {
             seen: AHashSet::new(),
             memory: MemoryGuard::new(rt),
             aside: None,
@@ -39,7 +39,7 @@ impl Keys {
             return Ok(None);
         }
         if self.aside.is_none() && !self.memory.take(key.len() as u64 + SET_ENTRY_BYTES) {
-            self.aside = Some(Aside::new(self.depth, rt)?);
+            self.aside = Some(SpillPartitioner::new(self.depth, rt)?);
         }
         if let Some(aside) = &mut self.aside {
             aside.put(Some(key), row, number)?;
@@ -50,25 +50,25 @@ impl Keys {
     }
 
     /// Returns the spilled partitions, each with its repartitioning depth.
-    fn finish(self) -> Result<Vec<(Part, u32)>> {
-        Aside::deeper(self.aside, self.depth)
+    fn finish(self) -> Result<Vec<(SpillPartition, u32)>> {
+        SpillPartitioner::deeper(self.aside, self.depth)
     }
 }
 
 #[derive(Default)]
-pub(crate) struct Once {
-    keys: Option<Keys>,
+pub(crate) struct RowDeduplicator {
+    keys: Option<DeduplicationPass>,
     number: u64,
     /// The deduplicated spilled rows, available after the input has ended.
-    rest: Option<Merged>,
+    rest: Option<PartitionMerger>,
 }
 
-impl Once {
+impl RowDeduplicator {
     /// Returns the row if it is the first with its key. Returns `None` if it is a duplicate or was spilled
     /// for lack of memory.
     pub(crate) fn first(&mut self, key: Vec<u8>, row: Row, rt: &Runtime<'_>) -> Result<Option<Row>> {
         self.number += 1;
-        let keys = self.keys.get_or_insert_with(|| Keys::new(0, rt));
+        let keys = self.keys.get_or_insert_with(|| DeduplicationPass::new(0, rt));
         keys.first(key, row, self.number, rt)
     }
 
@@ -77,9 +77,9 @@ impl Once {
     pub(crate) async fn rest(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         if let Some(keys) = self.keys.take() {
             let mut parts = keys.finish()?;
-            let mut rest = Merged::default();
+            let mut rest = PartitionMerger::default();
             while let Some((mut part, depth)) = parts.pop() {
-                let (mut keys, mut given) = (Keys::new(depth, rt), Given::new(rt)?);
+                let (mut keys, mut given) = (DeduplicationPass::new(depth, rt), PartitionOutput::new(rt)?);
                 let mut count = 0usize;
                 while let Some((key, row, number)) = part.next()? {
                     count += 1;
@@ -103,7 +103,7 @@ impl Once {
 pub(crate) struct Distinct<'p> {
     input: Box<dyn Executor + 'p>,
     keys: &'p [Comparer],
-    once: Once,
+    once: RowDeduplicator,
     batch: Vec<Row>,
 }
 
@@ -112,7 +112,7 @@ impl<'p> Distinct<'p> {
         Distinct {
             input,
             keys,
-            once: Once::default(),
+            once: RowDeduplicator::default(),
             batch: Vec::new(),
         }
     }

@@ -16,21 +16,21 @@ const PIECE_BYTES: u64 = 1 << 20;
 const PIECES_READ: usize = 8;
 
 /// Collects the rows of a window partition, and spills them if memory runs out.
-pub(crate) struct Gathered {
+pub(crate) struct WindowPartitionBuilder {
     rows: Vec<Row>,
     memory: MemoryGuard,
-    file: Option<(SpillWriter, Vec<Piece>)>,
+    file: Option<(SpillWriter, Vec<SpillBlockStart>)>,
 }
 
 /// The first row number and the byte offset of a block in the spill file.
-struct Piece {
+struct SpillBlockStart {
     row: usize,
     at: u64,
 }
 
-impl Gathered {
+impl WindowPartitionBuilder {
     pub(crate) fn new(rt: &Runtime<'_>) -> Self {
-        Gathered {
+        WindowPartitionBuilder {
             rows: Vec::new(),
             memory: MemoryGuard::new(rt),
             file: None,
@@ -61,11 +61,11 @@ impl Gathered {
         Ok(match self.file {
             None => Partition {
                 len: self.rows.len(),
-                rows: Rows::Memory(self.rows, self.memory),
+                rows: WindowPartitionRows::Memory(self.rows, self.memory),
             },
             Some((writer, pieces)) => Partition {
                 len: writer.rows() as usize,
-                rows: Rows::File {
+                rows: WindowPartitionRows::File {
                     rows: writer.keep()?,
                     pieces,
                     read: VecDeque::new(),
@@ -75,25 +75,29 @@ impl Gathered {
     }
 }
 
-fn write(writer: &mut SpillWriter, pieces: &mut Vec<Piece>, row: &[ilmenite_types::Datum]) -> Result<()> {
+fn write(
+    writer: &mut SpillWriter,
+    pieces: &mut Vec<SpillBlockStart>,
+    row: &[ilmenite_types::Datum],
+) -> Result<()> {
     let (next, at) = (writer.rows() as usize, writer.bytes());
-    let full = |piece: &Piece| next - piece.row >= PIECE_ROWS || at - piece.at >= PIECE_BYTES;
+    let full = |piece: &SpillBlockStart| next - piece.row >= PIECE_ROWS || at - piece.at >= PIECE_BYTES;
     if pieces.last().is_none_or(full) {
-        pieces.push(Piece { row: next, at });
+        pieces.push(SpillBlockStart { row: next, at });
     }
     writer.write(row)
 }
 
 pub(crate) struct Partition {
     len: usize,
-    rows: Rows,
+    rows: WindowPartitionRows,
 }
 
-enum Rows {
+enum WindowPartitionRows {
     Memory(Vec<Row>, #[allow(dead_code)] MemoryGuard),
     File {
         rows: SpilledRows,
-        pieces: Vec<Piece>,
+        pieces: Vec<SpillBlockStart>,
         /// An LRU cache of blocks by block number, with the most recently used block last.
         read: VecDeque<(usize, Vec<Row>)>,
     },
@@ -107,8 +111,8 @@ impl Partition {
     pub(crate) fn row(&mut self, at: usize) -> Result<&Row> {
         let missing = || Error::bug("a row index is outside its window partition");
         match &mut self.rows {
-            Rows::Memory(rows, _) => rows.get(at).ok_or_else(missing),
-            Rows::File { rows, pieces, read } => {
+            WindowPartitionRows::Memory(rows, _) => rows.get(at).ok_or_else(missing),
+            WindowPartitionRows::File { rows, pieces, read } => {
                 let number = pieces.partition_point(|piece| piece.row <= at).saturating_sub(1);
                 let first = pieces.get(number).ok_or_else(missing)?.row;
                 if read.back().is_none_or(|(last, _)| *last != number) {

@@ -22,12 +22,12 @@ tokio::task_local! {
 #[derive(Default)]
 pub struct Profile {
     plan: Mutex<Vec<ExplainRow>>,
-    operators: Mutex<AHashMap<NodeId, Arc<Operator>>>,
+    operators: Mutex<AHashMap<NodeId, Arc<OperatorCounters>>>,
 }
 
 /// The counters of one operator, summed over all its executions.
 #[derive(Default)]
-pub(crate) struct Operator {
+pub(crate) struct OperatorCounters {
     rows: AtomicU64,
     left_out: AtomicU64,
     spilled_bytes: AtomicU64,
@@ -38,7 +38,7 @@ pub(crate) struct Operator {
 
 /// A snapshot of one operator's statistics.
 #[derive(Debug, Clone, Copy)]
-pub struct Measured {
+pub struct OperatorStatistics {
     pub rows: u64,
     /// The number of rows dropped by runtime filters.
     pub left_out: u64,
@@ -73,10 +73,10 @@ impl Profile {
     }
 
     /// Returns the statistics of `node`, or `None` if it never ran.
-    pub fn measured(&self, node: NodeId) -> Option<Measured> {
+    pub fn measured(&self, node: NodeId) -> Option<OperatorStatistics> {
         let operators = self.operators.lock();
         let operator = operators.get(&node)?;
-        let measured = Measured {
+        let measured = OperatorStatistics {
             rows: operator.rows.load(Ordering::Relaxed),
             left_out: operator.left_out.load(Ordering::Relaxed),
             spilled_bytes: operator.spilled_bytes.load(Ordering::Relaxed),
@@ -89,12 +89,12 @@ impl Profile {
 }
 
 /// Returns the counters for `node`, or `None` if the statement is not being profiled.
-pub(crate) fn operator_of(node: &Node) -> Option<Arc<Operator>> {
+pub(crate) fn operator_of(node: &Node) -> Option<Arc<OperatorCounters>> {
     let of = |profile: &Arc<Profile>| profile.operators.lock().entry(node.id()).or_default().clone();
     PROFILE.try_with(of).ok()
 }
 
-impl Operator {
+impl OperatorCounters {
     pub(crate) fn begin(&self, loops: usize) {
         self.loops.fetch_add(loops as u64, Ordering::Relaxed);
     }
@@ -117,20 +117,23 @@ impl Operator {
 }
 
 /// Wraps an executor and records its rows, time and spilled bytes.
-pub(crate) struct Counted<'p> {
+pub(crate) struct ProfiledExecutor<'p> {
     inner: Box<dyn Executor + 'p>,
-    operator: Arc<Operator>,
+    operator: Arc<OperatorCounters>,
 }
 
-impl<'p> Counted<'p> {
-    pub(crate) fn new(inner: Box<dyn Executor + 'p>, operator: Arc<Operator>) -> Counted<'p> {
+impl<'p> ProfiledExecutor<'p> {
+    pub(crate) fn new(
+        inner: Box<dyn Executor + 'p>,
+        operator: Arc<OperatorCounters>,
+    ) -> ProfiledExecutor<'p> {
         operator.begin(1);
-        Counted { inner, operator }
+        ProfiledExecutor { inner, operator }
     }
 }
 
 #[async_trait]
-impl Executor for Counted<'_> {
+impl Executor for ProfiledExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         let began = Instant::now();
         let (more, spilled) = counting_spills(self.inner.next(rt, out)).await;

@@ -11,7 +11,7 @@ use super::runtime::{
     MemoryGuard, ReadView, Runtime, SubqueryRows, SubqueryRunner, build, collect, row_bytes,
 };
 use super::simple::limit_values;
-use crate::attempt::Work;
+use crate::attempt::AttemptContext;
 use crate::env::StatementEnv;
 use crate::result::{ResultSink, Row};
 use crate::write::WriteContext;
@@ -19,28 +19,28 @@ use ilmenite_error::Result;
 use ilmenite_expr::EvalContext;
 use ilmenite_planner::{LockWait, QueryPlan, SubqueryPlan};
 
-pub struct Sent {
+pub struct SentRowCounts {
     pub rows: u64,
     /// The value for FOUND_ROWS().
     pub found: u64,
 }
 
 /// The OFFSET and LIMIT that are applied to a result as it is sent.
-struct Window {
+struct ResultLimit {
     skip: u64,
     count: u64,
     /// Whether to keep counting rows after the limit (SQL_CALC_FOUND_ROWS).
     count_on: bool,
 }
 
-impl Window {
-    fn of(plan: &QueryPlan, env: &StatementEnv<'_>, eval: &EvalContext) -> Result<Window> {
+impl ResultLimit {
+    fn of(plan: &QueryPlan, env: &StatementEnv<'_>, eval: &EvalContext) -> Result<ResultLimit> {
         let (count, skip) = match &plan.calc_limit {
             Some(limit) => limit_values(limit, eval)?,
             None if plan.has_limit => (u64::MAX, 0),
             None => (env.settings.select_limit, 0),
         };
-        Ok(Window {
+        Ok(ResultLimit {
             skip,
             count,
             count_on: plan.calc_found_rows,
@@ -70,7 +70,7 @@ pub async fn send(
     eval: &EvalContext,
     view: ReadView<'_>,
     sink: &mut dyn ResultSink,
-) -> Result<Sent> {
+) -> Result<SentRowCounts> {
     let runner = SubqueryRunner::new(subqueries, rows);
     let rt = Runtime {
         env,
@@ -79,8 +79,8 @@ pub async fn send(
         subqueries: &runner,
     };
     let mut executor = build(&plan.root)?;
-    let mut window = Window::of(plan, env, eval)?;
-    let mut sent = Sent { rows: 0, found: 0 };
+    let mut window = ResultLimit::of(plan, env, eval)?;
+    let mut sent = SentRowCounts { rows: 0, found: 0 };
     let mut batch = Vec::new();
     // Fetch the first batch before sending the column definitions, so that an early failure is a plain error
     // and not an aborted result set.
@@ -114,7 +114,7 @@ pub async fn send(
 /// because a conflict with another transaction can restart the statement.
 pub(crate) async fn read_and_lock(
     plan: &QueryPlan,
-    work: &Work<'_>,
+    work: &AttemptContext<'_>,
     transaction: &mut Transaction,
 ) -> Result<(Vec<Row>, u64)> {
     let wait = plan.lock.map(|lock| lock.wait);
@@ -137,7 +137,7 @@ pub(crate) async fn read_and_lock(
     }
     let (mut rows, memory) = collect(&plan.root, &work.reading(transaction), usize::MAX).await?;
     let found = rows.len() as u64;
-    let mut window = Window::of(plan, env, eval)?;
+    let mut window = ResultLimit::of(plan, env, eval)?;
     window.cut(&mut rows);
     if locks {
         let mut keys: Vec<Bytes> = rows.iter().flat_map(|row| lock_keys(plan, row)).collect();
@@ -156,7 +156,7 @@ pub(crate) async fn read_and_lock(
 /// when LIMIT is reached.
 async fn lock_free_rows(
     plan: &QueryPlan,
-    work: &Work<'_>,
+    work: &AttemptContext<'_>,
     transaction: &mut Transaction,
 ) -> Result<(Vec<Row>, u64)> {
     let WriteContext {
@@ -165,7 +165,7 @@ async fn lock_free_rows(
         for_update_ts,
         ..
     } = work.write;
-    let mut window = Window::of(plan, env, eval)?;
+    let mut window = ResultLimit::of(plan, env, eval)?;
     let mut executor = build(&plan.root)?;
     let mut memory = MemoryGuard::new(&work.reading(transaction));
     let mut kept = Vec::new();

@@ -4,30 +4,30 @@ use std::sync::Arc;
 
 use ahash::AHashSet;
 use async_trait::async_trait;
-use ilmenite_planner::Recursive;
+use ilmenite_planner::RecursiveCtePlan;
 use ilmenite_types::Datum;
 
-use super::cte::{Keeper, KeptReader, KeptRows};
+use super::cte::{MaterializedRowReader, MaterializedRows, RowMaterializer};
 use super::runtime::{Executor, MemoryGuard, Runtime, build};
 use super::simple::group_key;
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
 
 pub(crate) struct RecursiveExecutor<'p> {
-    node: &'p Recursive,
+    node: &'p RecursiveCtePlan,
     current: Box<dyn Executor + 'p>,
     steps: u64,
     /// The rows that the current iteration has produced, if any.
-    given: Option<Keeper>,
+    given: Option<RowMaterializer>,
     /// The working table: the previous iteration's rows, which the current iteration reads.
-    working: Option<Arc<KeptRows>>,
+    working: Option<Arc<MaterializedRows>>,
     /// The keys of the rows already emitted, for UNION DISTINCT.
     seen: AHashSet<Vec<u8>>,
     seen_memory: Option<MemoryGuard>,
 }
 
 impl<'p> RecursiveExecutor<'p> {
-    pub(crate) fn new(node: &'p Recursive) -> Result<Self> {
+    pub(crate) fn new(node: &'p RecursiveCtePlan) -> Result<Self> {
         Ok(RecursiveExecutor {
             node,
             current: build(&node.seeds)?,
@@ -105,7 +105,7 @@ impl Executor for RecursiveExecutor<'_> {
             self.without_signs(out)?;
             self.only_new(out, rt)?;
             if !out.is_empty() {
-                let given = self.given.get_or_insert_with(|| Keeper::new(rt));
+                let given = self.given.get_or_insert_with(|| RowMaterializer::new(rt));
                 given.keep(out.clone(), rt).await?;
                 return Ok(true);
             }
@@ -114,20 +114,20 @@ impl Executor for RecursiveExecutor<'_> {
 }
 
 /// Scans the working table, for a recursive CTE's reference to itself.
-pub(crate) struct Working {
+pub(crate) struct WorkingTableScan {
     subquery: usize,
-    reader: KeptReader,
+    reader: MaterializedRowReader,
 }
 
-impl Working {
+impl WorkingTableScan {
     pub(crate) fn new(subquery: usize) -> Self {
-        let reader = KeptReader::default();
-        Working { subquery, reader }
+        let reader = MaterializedRowReader::default();
+        WorkingTableScan { subquery, reader }
     }
 }
 
 #[async_trait]
-impl Executor for Working {
+impl Executor for WorkingTableScan {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         let kept = rt.subqueries.working(self.subquery)?;
         self.reader.next(&kept, rt, out).await

@@ -15,20 +15,20 @@ use ilmenite_types::Datum;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
-use super::cte::KeptRows;
-use super::keyed::{Answer, Keyed, OfNothing, OnDemand};
+use super::cte::MaterializedRows;
+use super::keyed::{DecorrelatedSubquery, EmptyAggregateCache, LazyInSubquery, SubqueryLookup};
 use crate::env::StatementEnv;
-use crate::members::{Members, extremes};
-use crate::profile::{Counted, operator_of};
+use crate::members::{SubqueryValueSet, extremes};
+use crate::profile::{ProfiledExecutor, operator_of};
 use crate::result::Row;
 use crate::spill::SpillWriter;
 use crate::statement::{LONG_BYTES, compute_aside};
 pub(crate) use guard::MemoryGuard;
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Calls, Comparer, EvalContext, Expr, Subqueries, SubqueryId};
-use ilmenite_planner::{Needs, Node, NodeKind, SemiJoin, SubqueryPlan, Wanted};
+use ilmenite_expr::{Comparer, EvalContext, Expr, RecordedCalls, Subqueries, SubqueryId};
+use ilmenite_planner::{EvalRequirements, Node, NodeKind, SemiJoin, SubqueryPlan, SubqueryResultMode};
 pub use runs::SubqueryRows;
-use runs::{CACHED_ROWS, Run, RunCache};
+use runs::{CACHED_ROWS, SubqueryResult, SubqueryResultCache};
 
 /// The target number of rows in a batch.
 pub(crate) const BATCH_ROWS: usize = 1024;
@@ -84,7 +84,7 @@ impl Runtime<'_> {
     /// `eval` is run again afterwards, so it must be repeatable.
     pub(crate) async fn evaluate<T>(
         &self,
-        needs: &Needs,
+        needs: &EvalRequirements,
         row: &[Datum],
         eval: impl Fn() -> Result<T>,
     ) -> Result<T> {
@@ -115,7 +115,7 @@ impl Runtime<'_> {
     /// such a subquery, runs it, and then restarts.
     async fn evaluate_in_steps<T>(
         &self,
-        needs: &Needs,
+        needs: &EvalRequirements,
         row: &[Datum],
         eval: impl Fn() -> Result<T>,
     ) -> Result<T> {
@@ -133,7 +133,7 @@ impl Runtime<'_> {
                 eval()
             }
         };
-        let mut calls = Calls::default();
+        let mut calls = RecordedCalls::default();
         loop {
             let warned = self.eval.warnings.mark();
             let at = {
@@ -202,7 +202,7 @@ pub(crate) fn build_rows(node: &Node) -> Result<Box<dyn Executor + '_>> {
 }
 
 fn build_as(node: &Node, in_columns: bool) -> Result<Box<dyn Executor + '_>> {
-    use super::recursive::{RecursiveExecutor, Working};
+    use super::recursive::{RecursiveExecutor, WorkingTableScan};
     use super::{agg, columns, cte, join, once, scan, sets, simple, sort, window};
     if in_columns && let Some(executor) = columns::build(node) {
         return Ok(executor);
@@ -211,13 +211,13 @@ fn build_as(node: &Node, in_columns: bool) -> Result<Box<dyn Executor + '_>> {
         NodeKind::Dual { width } => Box::new(simple::Dual::new(*width)),
         NodeKind::Empty => Box::new(simple::Empty),
         NodeKind::Table(table) => Box::new(scan::TableExecutor::new(table)),
-        NodeKind::Virtual(table) => Box::new(simple::Virtual::new(table)),
-        NodeKind::Derived(derived) => Box::new(simple::Derived::new(derived)?),
+        NodeKind::Virtual(table) => Box::new(simple::VirtualTableExecutor::new(table)),
+        NodeKind::Derived(derived) => Box::new(simple::DerivedTableExecutor::new(derived)?),
         NodeKind::Cte(scan) => Box::new(cte::CteExecutor::new(scan.subquery)),
         NodeKind::Recursive(node) => Box::new(RecursiveExecutor::new(node)?),
         NodeKind::JsonTable { document, table } => Box::new(simple::JsonRows::new(document, table)),
-        NodeKind::Working { subquery } => Box::new(Working::new(*subquery)),
-        NodeKind::Expand { input, keys } => Box::new(simple::Expand::new(build(input)?, *keys)),
+        NodeKind::Working { subquery } => Box::new(WorkingTableScan::new(*subquery)),
+        NodeKind::Expand { input, keys } => Box::new(simple::RollupExpandExecutor::new(build(input)?, *keys)),
         NodeKind::Values { rows } => Box::new(simple::Values::new(rows)),
         NodeKind::Filter { input, conditions } => Box::new(simple::Filter::new(build(input)?, conditions)),
         NodeKind::Join(node) => join::build(node)?,
@@ -235,14 +235,21 @@ fn build_as(node: &Node, in_columns: bool) -> Result<Box<dyn Executor + '_>> {
             keys,
             limit,
             of_groups,
-        } => Box::new(sort::Leading::new(build(input)?, keys, limit, *of_groups)),
-        NodeKind::Cut { input, width } => Box::new(simple::Cut::new(build(input)?, *width)),
+        } => Box::new(sort::SortedPrefixLimit::new(
+            build(input)?,
+            keys,
+            limit,
+            *of_groups,
+        )),
+        NodeKind::Cut { input, width } => {
+            Box::new(simple::TruncateColumnsExecutor::new(build(input)?, *width))
+        }
         NodeKind::SetOp(node) => Box::new(sets::SetOpExecutor::new(node)?),
         NodeKind::Union(node) | NodeKind::IndexMerge(node) => Box::new(sets::UnionExecutor::new(node)),
     };
     Ok(match operator_of(node) {
         None => executor,
-        Some(operator) => Box::new(Counted::new(executor, operator)),
+        Some(operator) => Box::new(ProfiledExecutor::new(executor, operator)),
     })
 }
 
@@ -285,26 +292,26 @@ impl MemoryGuard {
 pub(crate) struct SubqueryRunner<'a> {
     plans: &'a [SubqueryPlan],
     rows: Arc<SubqueryRows>,
-    caches: Mutex<Vec<RunCache>>,
+    caches: Mutex<Vec<SubqueryResultCache>>,
     /// The materialized rows of each subquery. A CTE is materialized on first read, and an IN subquery is
     /// stored here if it was spilled.
-    kept: Vec<OnceCell<KeptRows>>,
-    keyed: Vec<(Keyed, OfNothing)>,
-    on_demand: Vec<OnDemand>,
+    kept: Vec<OnceCell<MaterializedRows>>,
+    keyed: Vec<(DecorrelatedSubquery, EmptyAggregateCache)>,
+    on_demand: Vec<LazyInSubquery>,
     /// The working table (the previous iteration's rows) of each running recursive CTE.
-    working: Mutex<Vec<(usize, Weak<KeptRows>)>>,
+    working: Mutex<Vec<(usize, Weak<MaterializedRows>)>>,
 }
 
 impl<'a> SubqueryRunner<'a> {
     pub(crate) fn new(plans: &'a [SubqueryPlan], rows: Arc<SubqueryRows>) -> Self {
-        let caches = plans.iter().map(|_| RunCache::default()).collect();
+        let caches = plans.iter().map(|_| SubqueryResultCache::default()).collect();
         SubqueryRunner {
             plans,
             rows,
             caches: Mutex::new(caches),
             kept: plans.iter().map(|_| OnceCell::new()).collect(),
             keyed: plans.iter().map(|_| Default::default()).collect(),
-            on_demand: plans.iter().map(|_| OnDemand::default()).collect(),
+            on_demand: plans.iter().map(|_| LazyInSubquery::default()).collect(),
             working: Mutex::default(),
         }
     }
@@ -320,7 +327,7 @@ impl<'a> SubqueryRunner<'a> {
     }
 
     /// Returns the value set of an uncorrelated IN subquery, running the subquery if necessary.
-    pub(crate) async fn members(&self, rt: &Runtime<'_>, id: usize) -> Result<Arc<Members>> {
+    pub(crate) async fn members(&self, rt: &Runtime<'_>, id: usize) -> Result<Arc<SubqueryValueSet>> {
         let id = SubqueryId(id);
         self.prepare(rt, &[id], &[]).await?;
         self.ready(id)?;
@@ -336,7 +343,7 @@ impl<'a> SubqueryRunner<'a> {
         &self,
         rt: &Runtime<'_>,
         join: &SemiJoin,
-    ) -> Result<Option<Arc<Members>>> {
+    ) -> Result<Option<Arc<SubqueryValueSet>>> {
         let (id, plan) = (join.subquery, self.plan(join.subquery)?);
         if self.kept[id].initialized() {
             return Ok(None);
@@ -345,7 +352,7 @@ impl<'a> SubqueryRunner<'a> {
         // any partition.
         let may_be_parted = !plan.volatile && (!join.negated || join.left.len() == 1);
         let has_run = self.caches.lock()[id].runs.values().any(|run| run.rows.is_ok());
-        if let (Wanted::Members(comparers), true) = (&plan.wanted, may_be_parted && !has_run) {
+        if let (SubqueryResultMode::Members(comparers), true) = (&plan.wanted, may_be_parted && !has_run) {
             let (run, rest) = gather_members(&plan.plan.root, comparers, true, rt).await?;
             if let Some(mut file) = rest {
                 let first = run.rows.clone()?;
@@ -353,7 +360,7 @@ impl<'a> SubqueryRunner<'a> {
                     rt.env.statement.turn_at(at).await?;
                     file.write(row)?;
                 }
-                self.keep(id, KeptRows::File(file.keep()?))?;
+                self.keep(id, MaterializedRows::File(file.keep()?))?;
                 return Ok(None);
             }
             self.caches.lock()[id].keep(Vec::new(), run);
@@ -361,13 +368,13 @@ impl<'a> SubqueryRunner<'a> {
         self.members(rt, id).await.map(Some)
     }
 
-    pub(crate) fn set_working(&self, id: usize, rows: &Arc<KeptRows>) {
+    pub(crate) fn set_working(&self, id: usize, rows: &Arc<MaterializedRows>) {
         let mut working = self.working.lock();
         working.retain(|(other, _)| *other != id);
         working.push((id, Arc::downgrade(rows)));
     }
 
-    pub(crate) fn working(&self, id: usize) -> Result<Arc<KeptRows>> {
+    pub(crate) fn working(&self, id: usize) -> Result<Arc<MaterializedRows>> {
         let working = self.working.lock();
         let found = working.iter().find(|(other, _)| *other == id);
         found.and_then(|(_, rows)| rows.upgrade()).ok_or_else(|| {
@@ -376,15 +383,15 @@ impl<'a> SubqueryRunner<'a> {
     }
 
     /// Returns the rows of a CTE, materializing them on first use.
-    pub(crate) async fn kept(&self, rt: &Runtime<'_>, id: usize) -> Result<&KeptRows> {
+    pub(crate) async fn kept(&self, rt: &Runtime<'_>, id: usize) -> Result<&MaterializedRows> {
         let plan = self.plan(id)?;
         self.kept[id]
-            .get_or_try_init(|| KeptRows::of(&plan.plan.root, rt))
+            .get_or_try_init(|| MaterializedRows::of(&plan.plan.root, rt))
             .await
     }
 
     /// Stores the rows of a subquery that was run in advance.
-    pub(crate) fn keep(&self, id: usize, rows: KeptRows) -> Result<()> {
+    pub(crate) fn keep(&self, id: usize, rows: MaterializedRows) -> Result<()> {
         self.kept[id]
             .set(rows)
             .map_err(|_| Error::bug("a subquery's rows were materialized before they were locked"))
@@ -414,7 +421,7 @@ impl<'a> SubqueryRunner<'a> {
 
     async fn prepare_one(&self, rt: &Runtime<'_>, id: usize, row: &[Datum]) -> Result<()> {
         let plan = self.plan(id)?;
-        let nested = Needs::of(&plan.outer).subqueries;
+        let nested = EvalRequirements::of(&plan.outer).subqueries;
         if !nested.is_empty() {
             self.prepare(rt, &nested, row).await?;
         }
@@ -439,7 +446,7 @@ impl<'a> SubqueryRunner<'a> {
             None => {
                 rt.env.statement.turn().await?;
                 if let Some(rows) = self.by_key(rt, id, &outer).await? {
-                    self.rows.set(id, Some(Run::of(Ok(rows))));
+                    self.rows.set(id, Some(SubqueryResult::of(Ok(rows))));
                     return Ok(());
                 }
                 // Errors and warnings are deferred, and are reported only if the expression uses the
@@ -448,7 +455,7 @@ impl<'a> SubqueryRunner<'a> {
                 let mut run = self
                     .run(rt, plan, &outer)
                     .await
-                    .unwrap_or_else(|e| Run::of(Err(e)));
+                    .unwrap_or_else(|e| SubqueryResult::of(Err(e)));
                 run.warnings = rt.eval.warnings.withhold(&warned).map(Arc::new);
                 if rt.env.statement.cancel.is_cancelled() {
                     return Err(rt.env.statement.stop_error());
@@ -476,16 +483,16 @@ impl<'a> SubqueryRunner<'a> {
         };
         let (keyed, of_nothing) = &self.keyed[id];
         Ok(match keyed.answer(by_key, outer, plan.wanted.most(), rt).await? {
-            Answer::Unknown => None,
-            Answer::Rows(rows) => Some(Arc::new(rows)),
-            Answer::OfNothing => {
+            SubqueryLookup::Unknown => None,
+            SubqueryLookup::Rows(rows) => Some(Arc::new(rows)),
+            SubqueryLookup::OfNothing => {
                 let run = || async { self.run(rt, plan, outer).await?.rows };
                 Some(of_nothing.get_or_try_init(run).await?.clone())
             }
         })
     }
 
-    async fn run(&self, rt: &Runtime<'_>, plan: &SubqueryPlan, outer: &[Datum]) -> Result<Run> {
+    async fn run(&self, rt: &Runtime<'_>, plan: &SubqueryPlan, outer: &[Datum]) -> Result<SubqueryResult> {
         let inner = Runtime {
             env: rt.env,
             view: rt.view,
@@ -494,25 +501,27 @@ impl<'a> SubqueryRunner<'a> {
         };
         let root = &plan.plan.root;
         match &plan.wanted {
-            Wanted::Members(comparers) => Ok(gather_members(root, comparers, false, &inner).await?.0),
-            Wanted::Extremes(comparer) => {
+            SubqueryResultMode::Members(comparers) => {
+                Ok(gather_members(root, comparers, false, &inner).await?.0)
+            }
+            SubqueryResultMode::Extremes(comparer) => {
                 let (mut executor, mut batch, mut rows) = (build(root)?, Vec::new(), Vec::new());
                 while executor.next(&inner, &mut batch).await? {
                     rt.env.statement.turn().await?;
                     rows = extremes(rows.into_iter().chain(batch.drain(..)), comparer, &rt.eval)?;
                 }
                 rows.iter_mut().for_each(|row| detach(row));
-                Ok(Run::of(Ok(Arc::new(rows))))
+                Ok(SubqueryResult::of(Ok(Arc::new(rows))))
             }
-            Wanted::OnDemand { whole, key } => {
+            SubqueryResultMode::OnDemand { whole, key } => {
                 let rows = Box::pin(self.on_demand[*whole].rows(*whole, key, outer, &inner)).await?;
-                Ok(Run::of(Ok(Arc::new(rows))))
+                Ok(SubqueryResult::of(Ok(Arc::new(rows))))
             }
-            Wanted::All | Wanted::First(_) => {
+            SubqueryResultMode::All | SubqueryResultMode::First(_) => {
                 let (rows, memory) = collect(root, &inner, plan.wanted.most()).await?;
-                Ok(Run {
+                Ok(SubqueryResult {
                     memory: Some(Arc::new(memory)),
-                    ..Run::of(Ok(Arc::new(rows)))
+                    ..SubqueryResult::of(Ok(Arc::new(rows)))
                 })
             }
         }
@@ -526,9 +535,9 @@ async fn gather_members(
     comparers: &[Comparer],
     may_spill: bool,
     rt: &Runtime<'_>,
-) -> Result<(Run, Option<SpillWriter>)> {
+) -> Result<(SubqueryResult, Option<SpillWriter>)> {
     let (mut executor, mut batch, mut memory) = (build(node)?, Vec::new(), MemoryGuard::new(rt));
-    let mut members = Members::new(comparers);
+    let mut members = SubqueryValueSet::new(comparers);
     let mut rest: Option<SpillWriter> = None;
     while executor.next(rt, &mut batch).await? {
         rt.env.statement.turn().await?;
@@ -549,7 +558,7 @@ async fn gather_members(
             }
         }
     }
-    let run = Run {
+    let run = SubqueryResult {
         rows: Ok(members.rows.clone()),
         members: Some(Arc::new(members)),
         memory: Some(Arc::new(memory)),
@@ -582,7 +591,7 @@ fn append_exact(value: &Datum, out: &mut Vec<u8>) {
 /// Returns whether all conditions are true for the row.
 pub(crate) async fn holds(
     conditions: &[Expr],
-    needs: &Needs,
+    needs: &EvalRequirements,
     row: &[Datum],
     rt: &Runtime<'_>,
 ) -> Result<bool> {

@@ -10,12 +10,12 @@ use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
 
 use super::runtime::{Executor, MemoryGuard, Runtime, detach, holds};
-use crate::intersect::Candidates;
+use crate::intersect::IntersectedRowKeys;
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::EvalContext;
-use ilmenite_planner::{BytesRange, EntryReader, Path, Skip, TableScan};
-use ilmenite_table::Extension;
+use ilmenite_planner::{AccessPath, BytesRange, EntryReader, SkipScanSpec, TableScan};
+use ilmenite_table::RowExtender;
 
 /// The initial number of rows that an index scan fetches per request. It starts small and grows to
 /// `MAX_FETCH`, because a LIMIT often ends the scan early.
@@ -34,11 +34,11 @@ pub(crate) struct TableAccess<'p> {
     pub scan: &'p TableScan,
     /// A reusable buffer for decoded columns before they are moved to their slots.
     scratch: Vec<Datum>,
-    extension: Extension,
+    extension: RowExtender,
     /// Whether the index is multi-valued, so that one row can have several entries.
     multi_valued: bool,
     /// The result of an index intersection. If it is set, only these rows are fetched.
-    candidates: Option<Box<Candidates>>,
+    candidates: Option<Box<IntersectedRowKeys>>,
 }
 
 impl<'p> TableAccess<'p> {
@@ -49,8 +49,8 @@ impl<'p> TableAccess<'p> {
             candidates: None,
             extension: scan.readers.extension.clone(),
             multi_valued: match &scan.path {
-                Path::Table { .. } => false,
-                Path::Index { index, .. } => {
+                AccessPath::Table { .. } => false,
+                AccessPath::Index { index, .. } => {
                     let index = scan.table.index_by_id(*index);
                     index.is_some_and(|index| index.multi_valued)
                 }
@@ -127,7 +127,7 @@ impl<'p> TableAccess<'p> {
     /// Returns whether the ranges may contain several entries for one row. In a multi-valued index they may,
     /// unless they select a single array element.
     fn may_repeat(&self, ranges: &[BytesRange]) -> bool {
-        let (Path::Table { bounds, .. } | Path::Index { bounds, .. }) = &self.scan.path;
+        let (AccessPath::Table { bounds, .. } | AccessPath::Index { bounds, .. }) = &self.scan.path;
         let is_array = |column: usize| self.scan.table.columns[column].field_type.array;
         let of_one =
             matches!(ranges, [only] if only.point) && bounds.iter().any(|bound| is_array(bound.column));
@@ -143,12 +143,12 @@ impl<'p> TableAccess<'p> {
     }
 
     fn covering(&self) -> bool {
-        matches!(self.scan.path, Path::Index { covering: true, .. })
+        matches!(self.scan.path, AccessPath::Index { covering: true, .. })
     }
 
     /// Returns the key ranges to scan for the outer row `row`.
     pub(crate) fn ranges(&self, row: &[Datum], eval: &EvalContext) -> Result<Vec<BytesRange>> {
-        let (Path::Table { bounds, .. } | Path::Index { bounds, .. }) = &self.scan.path;
+        let (AccessPath::Table { bounds, .. } | AccessPath::Index { bounds, .. }) = &self.scan.path;
         let ranges = self.scan.readers.ranges(bounds, row, eval)?;
         match &self.scan.partitions {
             None => Ok(ranges),
@@ -270,12 +270,12 @@ impl<'p> TableAccess<'p> {
             Err(_) => format!("{key:02x?}"),
         };
         let index = match &self.scan.path {
-            Path::Index { index, .. } => self
+            AccessPath::Index { index, .. } => self
                 .scan
                 .table
                 .index_by_id(*index)
                 .map_or("", |i| &i.name.original),
-            Path::Table { .. } => "PRIMARY",
+            AccessPath::Table { .. } => "PRIMARY",
         };
         let detail = format!("handle: {handle}, index-values:\"(entry)\" != record-values:\"(no row)\"");
         Error::data_inconsistent(&self.scan.table.name, index, detail)
@@ -307,7 +307,7 @@ impl<'p> TableAccess<'p> {
                     self.keep(row, rt, out).await?;
                 }
                 Some(reader) if !reader.is_read(&key, &value)? => {}
-                Some(reader) if matches!(self.scan.path, Path::Index { covering: true, .. }) => {
+                Some(reader) if matches!(self.scan.path, AccessPath::Index { covering: true, .. }) => {
                     let (row, _) = self.read_entry(reader, left, &key, &value, &zone)?;
                     self.keep(row, rt, out).await?;
                 }
@@ -363,12 +363,12 @@ fn row_over(left: Option<&[Datum]>, width: usize) -> Row {
 
 /// The record keys already fetched, used to deduplicate the entries of a multi-valued index.
 #[derive(Default)]
-struct Seen {
+struct FetchedRowKeys {
     keys: HashSet<Bytes>,
     memory: Option<MemoryGuard>,
 }
 
-impl Seen {
+impl FetchedRowKeys {
     fn leave_new(&mut self, keys: &mut Vec<Bytes>, rt: &Runtime<'_>) -> Result<()> {
         keys.retain(|key| self.keys.insert(key.clone()));
         let taken: usize = keys.iter().map(|key| key.len() + SEEN_KEY_BYTES).sum();
@@ -378,14 +378,14 @@ impl Seen {
 }
 
 /// The cursor of a running scan.
-pub(crate) struct Position {
+pub(crate) struct TableScanCursor {
     ranges: VecDeque<BytesRange>,
     points: bool,
     open: Option<Box<dyn Scan>>,
     /// The record keys found in the index whose rows have not been fetched yet.
     pending: VecDeque<Bytes>,
     /// The record keys already fetched, if the index can return a row more than once.
-    seen: Option<Seen>,
+    seen: Option<FetchedRowKeys>,
     fetch: usize,
     /// The number of key-value pairs that remain of the scan's limit. A scan has a limit only if no filter
     /// discards rows.
@@ -394,11 +394,11 @@ pub(crate) struct Position {
     options: ScanOptions,
 }
 
-impl Position {
+impl TableScanCursor {
     pub(crate) fn new(access: &TableAccess<'_>, ranges: Vec<BytesRange>, left: Option<Row>) -> Self {
         let scan = access.scan;
         let points = access.is_point() && ranges.iter().all(|range| range.point);
-        let seen = access.may_repeat(&ranges).then(Seen::default);
+        let seen = access.may_repeat(&ranges).then(FetchedRowKeys::default);
         let mut ranges: VecDeque<BytesRange> = ranges.into();
         if scan.reverse {
             ranges = ranges.into_iter().rev().collect();
@@ -408,7 +408,7 @@ impl Position {
             && scan.raw_slot.is_none()
             && scan.filter.is_empty()
             && scan.index_filter.is_empty()
-            && matches!(scan.path, Path::Table { .. });
+            && matches!(scan.path, AccessPath::Table { .. });
         let options = ScanOptions {
             reverse: scan.reverse,
             key_only,
@@ -420,7 +420,7 @@ impl Position {
             },
             bypass_cache: false,
         };
-        Position {
+        TableScanCursor {
             ranges,
             points,
             open: None,
@@ -438,7 +438,7 @@ impl Position {
     async fn first_of_group(
         &mut self,
         mut range: BytesRange,
-        skip: Skip,
+        skip: SkipScanSpec,
         access: &mut TableAccess<'_>,
         rt: &Runtime<'_>,
         out: &mut Vec<Row>,
@@ -554,7 +554,7 @@ impl Position {
 /// The operator for a standalone table or index scan.
 pub(crate) struct TableExecutor<'p> {
     access: TableAccess<'p>,
-    position: Option<Position>,
+    position: Option<TableScanCursor>,
 }
 
 impl<'p> TableExecutor<'p> {
@@ -571,8 +571,8 @@ impl Executor for TableExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         if self.position.is_none() {
             let ranges = self.access.ranges_for(&[], rt).await?;
-            self.access.candidates = Candidates::of(self.access.scan, rt).await?.map(Box::new);
-            self.position = Some(Position::new(&self.access, ranges, None));
+            self.access.candidates = IntersectedRowKeys::of(self.access.scan, rt).await?.map(Box::new);
+            self.position = Some(TableScanCursor::new(&self.access, ranges, None));
         }
         match &mut self.position {
             Some(position) => position.next(&mut self.access, rt, out).await,

@@ -3,8 +3,8 @@
 use ahash::AHashMap;
 use async_trait::async_trait;
 
-use super::aside::{Aside, Given, Merged, Part};
-use super::once::{Once, SET_ENTRY_BYTES};
+use super::aside::{PartitionMerger, PartitionOutput, SpillPartition, SpillPartitioner};
+use super::once::{RowDeduplicator, SET_ENTRY_BYTES};
 use super::runtime::{Executor, MemoryGuard, Runtime, build};
 use super::simple::group_key;
 use crate::result::Row;
@@ -17,7 +17,7 @@ pub(crate) struct UnionExecutor<'p> {
     /// The input that is being read. `at` is its index.
     input: Option<Box<dyn Executor + 'p>>,
     at: usize,
-    once: Once,
+    once: RowDeduplicator,
     batch: Vec<Row>,
 }
 
@@ -27,7 +27,7 @@ impl<'p> UnionExecutor<'p> {
             union,
             input: None,
             at: 0,
-            once: Once::default(),
+            once: RowDeduplicator::default(),
             batch: Vec::new(),
         }
     }
@@ -70,19 +70,19 @@ impl Executor for UnionExecutor<'_> {
 
 /// The number of occurrences of each right-side row. After memory runs out, rows with new keys from both
 /// sides are spilled.
-struct Counts {
+struct SetOpCounts {
     seen: AHashMap<Vec<u8>, u64>,
     memory: MemoryGuard,
-    aside: Option<Aside>,
+    aside: Option<SpillPartitioner>,
     depth: u32,
 }
 
 /// The sequence number that marks a right-side row. Left rows are numbered from 1.
 const RIGHT: u64 = 0;
 
-impl Counts {
-    fn new(depth: u32, rt: &Runtime<'_>) -> Counts {
-        Counts {
+impl SetOpCounts {
+    fn new(depth: u32, rt: &Runtime<'_>) -> SetOpCounts {
+        SetOpCounts {
             seen: AHashMap::new(),
             memory: MemoryGuard::new(rt),
             aside: None,
@@ -111,7 +111,7 @@ impl Counts {
         }
         let is_kept = number == RIGHT || (is_except && !set.all);
         if is_kept && self.aside.is_none() && !self.memory.take(key.len() as u64 + SET_ENTRY_BYTES) {
-            self.aside = Some(Aside::new(self.depth, rt)?);
+            self.aside = Some(SpillPartitioner::new(self.depth, rt)?);
         }
         if let Some(aside) = &mut self.aside {
             aside.put(Some(key), row, number)?;
@@ -124,15 +124,15 @@ impl Counts {
     }
 
     /// Returns the spilled partitions, each with its repartitioning depth.
-    fn parts(self) -> Result<Vec<(Part, u32)>> {
-        Aside::deeper(self.aside, self.depth)
+    fn parts(self) -> Result<Vec<(SpillPartition, u32)>> {
+        SpillPartitioner::deeper(self.aside, self.depth)
     }
 
     /// Processes the spilled partitions and returns their result rows.
-    async fn rest(self, set: &SetOp, rt: &Runtime<'_>) -> Result<Merged> {
-        let (mut parts, mut rest) = (self.parts()?, Merged::default());
+    async fn rest(self, set: &SetOp, rt: &Runtime<'_>) -> Result<PartitionMerger> {
+        let (mut parts, mut rest) = (self.parts()?, PartitionMerger::default());
         while let Some((mut part, depth)) = parts.pop() {
-            let (mut counts, mut given) = (Counts::new(depth, rt), Given::new(rt)?);
+            let (mut counts, mut given) = (SetOpCounts::new(depth, rt), PartitionOutput::new(rt)?);
             for at in 0.. {
                 rt.env.statement.turn_at(at).await?;
                 let Some((key, row, number)) = part.next()? else {
@@ -153,9 +153,9 @@ pub(crate) struct SetOpExecutor<'p> {
     set: &'p SetOp,
     /// The inputs that are not yet exhausted: the left side, then the right side, which is read first.
     sides: Vec<Box<dyn Executor + 'p>>,
-    counts: Option<Counts>,
+    counts: Option<SetOpCounts>,
     lefts: u64,
-    rest: Merged,
+    rest: PartitionMerger,
 }
 
 impl<'p> SetOpExecutor<'p> {
@@ -165,7 +165,7 @@ impl<'p> SetOpExecutor<'p> {
             sides: vec![build(&set.left)?, build(&set.right)?],
             counts: None,
             lefts: 0,
-            rest: Merged::default(),
+            rest: PartitionMerger::default(),
         })
     }
 }
@@ -181,7 +181,7 @@ impl Executor for SetOpExecutor<'_> {
                 self.sides.pop();
                 continue;
             }
-            let counts = self.counts.get_or_insert_with(|| Counts::new(0, rt));
+            let counts = self.counts.get_or_insert_with(|| SetOpCounts::new(0, rt));
             for (at, row) in batch.drain(..).enumerate() {
                 rt.env.statement.turn_at(at).await?;
                 let key = group_key(&row, &self.set.keys, &rt.eval)?;

@@ -12,7 +12,7 @@ use crate::result::Row;
 use crate::statement::compute_aside;
 use ilmenite_error::Result;
 use ilmenite_expr::{Comparer, EvalContext, Expr, JsonTable, Op, append_group_key};
-use ilmenite_planner::{DerivedScan, Limit, Needs, Slot, VirtualScan, limit_number};
+use ilmenite_planner::{DerivedScan, EvalRequirements, Limit, Slot, VirtualScan, limit_number};
 
 pub(crate) struct Dual {
     row: Option<Row>,
@@ -46,24 +46,24 @@ impl Executor for Empty {
 }
 
 /// Scans a virtual table, such as a table of `information_schema`.
-pub(crate) struct Virtual<'p> {
+pub(crate) struct VirtualTableExecutor<'p> {
     scan: &'p VirtualScan,
-    needs: Needs,
+    needs: EvalRequirements,
     rows: Option<VecDeque<Row>>,
 }
 
-impl<'p> Virtual<'p> {
+impl<'p> VirtualTableExecutor<'p> {
     pub(crate) fn new(scan: &'p VirtualScan) -> Self {
-        Virtual {
+        VirtualTableExecutor {
             scan,
-            needs: Needs::of(&scan.filter),
+            needs: EvalRequirements::of(&scan.filter),
             rows: None,
         }
     }
 }
 
 #[async_trait]
-impl Executor for Virtual<'_> {
+impl Executor for VirtualTableExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         if self.rows.is_none() {
@@ -108,27 +108,27 @@ fn spread(from: &mut Row, columns: &[(usize, Slot)], width: usize) -> Row {
     row
 }
 
-pub(crate) struct Derived<'p> {
+pub(crate) struct DerivedTableExecutor<'p> {
     scan: &'p DerivedScan,
     input: Box<dyn Executor + 'p>,
-    needs: Needs,
+    needs: EvalRequirements,
     batch: Vec<Row>,
 }
 
-impl<'p> Derived<'p> {
+impl<'p> DerivedTableExecutor<'p> {
     pub(crate) fn new(scan: &'p DerivedScan) -> Result<Self> {
         let input = build(&scan.query.root)?;
-        Ok(Derived {
+        Ok(DerivedTableExecutor {
             scan,
             input,
-            needs: Needs::of(&scan.filter),
+            needs: EvalRequirements::of(&scan.filter),
             batch: Vec::new(),
         })
     }
 }
 
 #[async_trait]
-impl Executor for Derived<'_> {
+impl Executor for DerivedTableExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         while out.is_empty() {
@@ -163,7 +163,7 @@ impl Executor for Values<'_> {
         out.clear();
         for (at, exprs) in self.rows.by_ref().take(BATCH_ROWS).enumerate() {
             rt.env.statement.turn_at(at).await?;
-            let needs = Needs::of(exprs);
+            let needs = EvalRequirements::of(exprs);
             let row = rt.evaluate(&needs, &[], || values(exprs, &[], &rt.eval));
             out.push(row.await?);
         }
@@ -193,7 +193,7 @@ impl Executor for JsonRows<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         if self.rows.is_none() {
-            let needs = Needs::of([self.document]);
+            let needs = EvalRequirements::of([self.document]);
             let document = rt
                 .evaluate(&needs, &[], || self.document.eval(&[], &rt.eval))
                 .await?;
@@ -212,7 +212,7 @@ pub(crate) struct Filter<'p> {
     input: Box<dyn Executor + 'p>,
     /// Groups of conditions that are evaluated together, with their requirements. If any condition has a side
     /// effect, each is its own group, so it runs only after the earlier ones are true.
-    parts: Vec<(&'p [Expr], Needs)>,
+    parts: Vec<(&'p [Expr], EvalRequirements)>,
     /// Whether to return one row per call, so that no side effect occurs before the previous row has been
     /// consumed.
     one_by_one: bool,
@@ -227,7 +227,7 @@ impl<'p> Filter<'p> {
         let parts = conditions.chunks(if one_by_one { 1 } else { usize::MAX });
         Filter {
             input,
-            parts: parts.map(|part| (part, Needs::of(part))).collect(),
+            parts: parts.map(|part| (part, EvalRequirements::of(part))).collect(),
             one_by_one,
             batch: Vec::new(),
             at: 0,
@@ -266,10 +266,10 @@ impl Executor for Filter<'_> {
 pub(crate) struct Project<'p> {
     input: Box<dyn Executor + 'p>,
     exprs: &'p [Expr],
-    needs: Needs,
+    needs: EvalRequirements,
     /// The requirements of each expression, if they must be evaluated in order because a subquery may depend
     /// on an earlier volatile expression.
-    each_needs: Option<Vec<Needs>>,
+    each_needs: Option<Vec<EvalRequirements>>,
     /// The number of input rows that may still be reused in place, when the projection only selects columns.
     /// It is limited because their spare capacity is not counted as memory usage.
     to_reuse: usize,
@@ -280,7 +280,7 @@ pub(crate) struct Project<'p> {
 
 impl<'p> Project<'p> {
     pub(crate) fn new(input: Box<dyn Executor + 'p>, exprs: &'p [Expr]) -> Self {
-        let needs = Needs::of(exprs);
+        let needs = EvalRequirements::of(exprs);
         let is_in_turn = !needs.subqueries.is_empty() && exprs.iter().any(Expr::is_volatile);
         let only_picks = exprs.iter().all(|expr| slot_of(expr).is_some())
             && exprs.is_sorted_by(|a, b| slot_of(a) < slot_of(b));
@@ -289,7 +289,7 @@ impl<'p> Project<'p> {
             exprs,
             to_reuse: if only_picks { BATCH_ROWS } else { 0 },
             needs,
-            each_needs: is_in_turn.then(|| exprs.iter().map(|expr| Needs::of([expr])).collect()),
+            each_needs: is_in_turn.then(|| exprs.iter().map(|expr| EvalRequirements::of([expr])).collect()),
             batch: Vec::new(),
             at: 0,
         }
@@ -358,7 +358,7 @@ fn pick(columns: &[Expr], row: &mut Row) -> bool {
 }
 
 /// Implements WITH ROLLUP by emitting one copy of each row for every grouping level.
-pub(crate) struct Expand<'p> {
+pub(crate) struct RollupExpandExecutor<'p> {
     input: Box<dyn Executor + 'p>,
     keys: usize,
     batch: VecDeque<Row>,
@@ -366,9 +366,9 @@ pub(crate) struct Expand<'p> {
     level: usize,
 }
 
-impl<'p> Expand<'p> {
+impl<'p> RollupExpandExecutor<'p> {
     pub(crate) fn new(input: Box<dyn Executor + 'p>, keys: usize) -> Self {
-        Expand {
+        RollupExpandExecutor {
             input,
             keys,
             batch: VecDeque::new(),
@@ -378,7 +378,7 @@ impl<'p> Expand<'p> {
 }
 
 #[async_trait]
-impl Executor for Expand<'_> {
+impl Executor for RollupExpandExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         if self.batch.is_empty() {
@@ -482,19 +482,19 @@ impl Executor for LimitExecutor<'_> {
     }
 }
 
-pub(crate) struct Cut<'p> {
+pub(crate) struct TruncateColumnsExecutor<'p> {
     input: Box<dyn Executor + 'p>,
     width: usize,
 }
 
-impl<'p> Cut<'p> {
+impl<'p> TruncateColumnsExecutor<'p> {
     pub(crate) fn new(input: Box<dyn Executor + 'p>, width: usize) -> Self {
-        Cut { input, width }
+        TruncateColumnsExecutor { input, width }
     }
 }
 
 #[async_trait]
-impl Executor for Cut<'_> {
+impl Executor for TruncateColumnsExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         let more = self.input.next(rt, out).await?;
         out.iter_mut().for_each(|row| row.truncate(self.width));

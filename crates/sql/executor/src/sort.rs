@@ -25,10 +25,10 @@ pub(crate) struct SortExecutor<'p> {
     input: Box<dyn Executor + 'p>,
     keys: &'p [SortKey],
     limit: Option<&'p Limit>,
-    sorted: Option<Sorted>,
+    sorted: Option<SortedOutput>,
 }
 
-enum Sorted {
+enum SortedOutput {
     Memory(std::vec::IntoIter<Row>, #[allow(dead_code)] MemoryGuard),
     Runs(Merge),
 }
@@ -43,7 +43,7 @@ impl<'p> SortExecutor<'p> {
         }
     }
 
-    async fn sort(&mut self, rt: &Runtime<'_>) -> Result<Sorted> {
+    async fn sort(&mut self, rt: &Runtime<'_>) -> Result<SortedOutput> {
         let top = match self.limit {
             Some(limit) => {
                 let (count, offset) = limit_values(limit, &rt.eval)?;
@@ -84,13 +84,15 @@ impl<'p> SortExecutor<'p> {
         }
         if runs.is_empty() {
             sort_rows(&mut rows, self.keys, rt).await?;
-            return Ok(Sorted::Memory(rows.into_iter(), memory));
+            return Ok(SortedOutput::Memory(rows.into_iter(), memory));
         }
         if !rows.is_empty() {
             runs.push(spill(&mut rows, self.keys, rt).await?);
         }
         drop(memory);
-        Ok(Sorted::Runs(Merge::new(merge_down(runs, self.keys, rt).await?)?))
+        Ok(SortedOutput::Runs(Merge::new(
+            merge_down(runs, self.keys, rt).await?,
+        )?))
     }
 }
 
@@ -274,8 +276,8 @@ impl Executor for SortExecutor<'_> {
         }
         rt.env.statement.turn().await?;
         match &mut self.sorted {
-            Some(Sorted::Memory(rows, _)) => out.extend(rows.take(BATCH_ROWS)),
-            Some(Sorted::Runs(merge)) => {
+            Some(SortedOutput::Memory(rows, _)) => out.extend(rows.take(BATCH_ROWS)),
+            Some(SortedOutput::Runs(merge)) => {
                 let mut bytes = 0;
                 while out.len() < BATCH_ROWS && bytes < BATCH_BYTES {
                     rt.env.statement.turn_at(out.len()).await?;
@@ -294,7 +296,7 @@ impl Executor for SortExecutor<'_> {
 
 /// Stops reading an input that is sorted by a prefix of the ORDER BY keys, as soon as no remaining row can
 /// fall within the LIMIT.
-pub(crate) struct Leading<'p> {
+pub(crate) struct SortedPrefixLimit<'p> {
     /// The input operator, or `None` after the cutoff is reached.
     input: Option<Box<dyn Executor + 'p>>,
     keys: &'p [SortKey],
@@ -305,14 +307,14 @@ pub(crate) struct Leading<'p> {
     counted: u64,
 }
 
-impl<'p> Leading<'p> {
+impl<'p> SortedPrefixLimit<'p> {
     pub(crate) fn new(
         input: Box<dyn Executor + 'p>,
         keys: &'p [SortKey],
         limit: &'p Limit,
         of_groups: bool,
     ) -> Self {
-        Leading {
+        SortedPrefixLimit {
             input: Some(input),
             keys,
             limit,
@@ -324,7 +326,7 @@ impl<'p> Leading<'p> {
 }
 
 #[async_trait]
-impl Executor for Leading<'_> {
+impl Executor for SortedPrefixLimit<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         let Some(input) = &mut self.input else {

@@ -132,7 +132,7 @@ pub(crate) struct SpilledRows {
 
 /// Reads spilled rows in the order in which they were written.
 pub(crate) struct SpillReader {
-    file: BufReader<Place>,
+    file: BufReader<SpillFileCursor>,
     rows: u64,
     /// The encoded size of the file's longest row, in bytes.
     pub longest: usize,
@@ -140,12 +140,12 @@ pub(crate) struct SpillReader {
 }
 
 /// One reader's position in a file that other readers may share.
-struct Place {
+struct SpillFileCursor {
     file: Arc<CountedFile>,
     at: u64,
 }
 
-impl Read for Place {
+impl Read for SpillFileCursor {
     fn read(&mut self, into: &mut [u8]) -> std::io::Result<usize> {
         let read = self.file.file.read_at(into, self.at)?;
         self.at += read as u64;
@@ -241,7 +241,7 @@ impl SpilledRows {
 
     /// Returns a reader for `rows` rows, starting at byte offset `at`.
     pub(crate) fn read_from(&self, at: u64, rows: u64) -> SpillReader {
-        let place = Place {
+        let place = SpillFileCursor {
             file: self.file.clone(),
             at,
         };

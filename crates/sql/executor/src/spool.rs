@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ilmenite_base::memory::{Held, Tracker};
+use ilmenite_base::memory::{MemoryReservation, MemoryTracker};
 use ilmenite_error::{Error, Result};
 use ilmenite_types::Datum;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
@@ -38,7 +38,7 @@ pub struct Spool {
     dir: Arc<SpillDir>,
     files: SpoolFiles,
     /// The memory reservation for the buffered rows, or for the file buffer after spilling.
-    held: Held,
+    held: MemoryReservation,
     rows: VecDeque<Bytes>,
     writer: Option<SpillWriter>,
     reader: Option<SpillReader>,
@@ -48,7 +48,7 @@ pub struct Spool {
 }
 
 impl Spool {
-    pub fn new(dir: &Arc<SpillDir>, files: &SpoolFiles, memory: &Arc<Tracker>) -> Self {
+    pub fn new(dir: &Arc<SpillDir>, files: &SpoolFiles, memory: &Arc<MemoryTracker>) -> Self {
         Spool {
             dir: dir.clone(),
             files: files.clone(),
@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn spool_preserves_row_order_and_bounds_memory() {
         for (count, is_in_file) in [(0u32, false), (100, false), (100_000, true)] {
-            let memory = Arc::new(Tracker::default());
+            let memory = Arc::new(MemoryTracker::default());
             let dir = SpillDir::new(std::env::temp_dir(), None, None);
             let mut spool = Spool::new(&dir, &SpoolFiles::default(), &memory);
             for n in 0..count {

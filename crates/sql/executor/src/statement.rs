@@ -5,10 +5,10 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use ilmenite_base::lanes::{self, Lane};
-use ilmenite_base::memory::Tracker;
+use ilmenite_base::memory::MemoryTracker;
 use ilmenite_base::{clock, off_the_runtime};
 use ilmenite_error::{Error, Result};
-use ilmenite_planner::Planned;
+use ilmenite_planner::PlannedStatement;
 use ilmenite_types::Datum;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_util::sync::CancellationToken;
@@ -40,7 +40,7 @@ pub struct StatementContext {
     pub cancel: CancellationToken,
     stop_reason: AtomicU8,
     /// The memory tracker of the statement's session.
-    pub memory: Arc<Tracker>,
+    pub memory: Arc<MemoryTracker>,
     /// The progress of a writing statement.
     pub progress: Progress,
     plan: OnceLock<Weak<RunningPlan>>,
@@ -118,14 +118,14 @@ fn now() -> jiff::Timestamp {
 
 /// The plan and parameters of a running statement, for EXPLAIN FOR CONNECTION.
 pub struct RunningPlan {
-    pub plan: Arc<dyn AsRef<Planned> + Send + Sync>,
+    pub plan: Arc<dyn AsRef<PlannedStatement> + Send + Sync>,
     pub params: Vec<Datum>,
 }
 
 impl StatementContext {
     /// Makes the plan visible to other sessions for as long as the returned handle lives. Single-key reads
     /// are skipped, because they finish before they could be inspected.
-    pub fn show_plan<P: AsRef<Planned> + Send + Sync + 'static>(
+    pub fn show_plan<P: AsRef<PlannedStatement> + Send + Sync + 'static>(
         &self,
         plan: &Arc<P>,
         params: &[Datum],
@@ -144,7 +144,7 @@ impl StatementContext {
         self.plan.get()?.upgrade()
     }
 
-    pub fn new(text: Arc<str>, memory: Arc<Tracker>) -> Self {
+    pub fn new(text: Arc<str>, memory: Arc<MemoryTracker>) -> Self {
         StatementContext {
             now: now(),
             text,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ahash::AHashMap;
 use ilmenite_catalog::{ColumnInfo, TableId, TableInfo, TableRef};
 use ilmenite_codec::{Handle, HandleRef, RowColumn, RowDecoder};
-use ilmenite_table::{Extension, HandleMaker, TableWriter};
+use ilmenite_table::{HandleMaker, RowExtender, TableWriter};
 use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
 use parking_lot::Mutex;
@@ -44,7 +44,7 @@ pub(crate) struct WritableTable {
     /// Decodes all columns, including the non-public columns of a running schema change.
     decoder: RowDecoder,
     /// Computes the values of all virtual generated columns.
-    extension: Extension,
+    extension: RowExtender,
     handles: HandleMaker,
     /// The offset of the AUTO_INCREMENT column.
     pub auto_increment: Option<usize>,
@@ -66,7 +66,7 @@ impl WritableTable {
         Ok(WritableTable {
             writer: TableWriter::new(table.clone())?,
             decoder: RowDecoder::new(&columns, &layout)?,
-            extension: Extension::new(table, ColumnInfo::is_virtual)?,
+            extension: RowExtender::new(table, ColumnInfo::is_virtual)?,
             handles: HandleMaker::new(table)?,
             auto_increment,
             public: table.public_columns().count(),

@@ -21,11 +21,11 @@ use crate::result::Row;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, Op};
 use ilmenite_planner::{
-    AssignmentPlan, DeletePlan, Needs, Node, NodeKind, RowCheck, TargetTable, UpdatePlan,
+    AssignmentPlan, DeletePlan, EvalRequirements, Node, NodeKind, RowCheck, TargetTable, UpdatePlan,
 };
 
 #[derive(Debug, Default)]
-pub(crate) struct Updated {
+pub(crate) struct UpdateCounts {
     /// The number of rows that the statement has read.
     pub read: u64,
     pub matched: u64,
@@ -46,21 +46,21 @@ pub(crate) fn changed(old: &[Datum], new: &[Datum]) -> bool {
 }
 
 /// Applies the assignments of UPDATE or ON DUPLICATE KEY UPDATE to the rows of one target table.
-pub(crate) struct Assigning<'p> {
+pub(crate) struct RowAssigner<'p> {
     table: &'p WritableTable,
     assignments: &'p [AssignmentPlan],
     checks: &'p [RowCheck],
     target: usize,
-    needs: Needs,
+    needs: EvalRequirements,
     /// Whether assigning NULL to a NOT NULL column is an error even outside strict mode.
     pub refuses_null: bool,
 }
 
 /// The new row as it will be stored (TIMESTAMP values in UTC), and the error if it violates a view's CHECK
 /// OPTION.
-type Assigned = (Vec<Datum>, Option<Error>);
+type AssignedRow = (Vec<Datum>, Option<Error>);
 
-impl<'p> Assigning<'p> {
+impl<'p> RowAssigner<'p> {
     pub(crate) fn new(
         table: &'p WritableTable,
         assignments: &'p [AssignmentPlan],
@@ -71,8 +71,8 @@ impl<'p> Assigning<'p> {
             .iter()
             .filter(|a| a.target == target)
             .map(|a| &a.value);
-        Assigning {
-            needs: Needs::of(values.chain(checks.iter().map(|check| &check.condition))),
+        RowAssigner {
+            needs: EvalRequirements::of(values.chain(checks.iter().map(|check| &check.condition))),
             table,
             assignments,
             checks,
@@ -90,7 +90,7 @@ impl<'p> Assigning<'p> {
 
     /// Computes the new row. The expressions are evaluated on `read`, and each sees the results of the
     /// earlier assignments. `old` is the stored row.
-    pub(crate) async fn apply(&self, read: &Row, old: &[Datum], rt: &Runtime<'_>) -> Result<Assigned> {
+    pub(crate) async fn apply(&self, read: &Row, old: &[Datum], rt: &Runtime<'_>) -> Result<AssignedRow> {
         if !self.needs.subqueries.is_empty() {
             return Box::pin(self.apply_one_by_one(read, old, rt)).await;
         }
@@ -106,7 +106,7 @@ impl<'p> Assigning<'p> {
 
     /// Evaluates each assignment separately. Subqueries run before their expression is evaluated, and they
     /// too must see the earlier assignments.
-    async fn apply_one_by_one(&self, read: &Row, old: &[Datum], rt: &Runtime<'_>) -> Result<Assigned> {
+    async fn apply_one_by_one(&self, read: &Row, old: &[Datum], rt: &Runtime<'_>) -> Result<AssignedRow> {
         let mut rows = (read.clone(), old.to_vec());
         for assignment in self.own(false) {
             let one = || {
@@ -114,10 +114,12 @@ impl<'p> Assigning<'p> {
                 self.assign(assignment, &mut working, &mut new, &rt.eval)?;
                 Ok((working, new))
             };
-            rows = rt.evaluate(&Needs::of([&assignment.value]), &rows.0, one).await?;
+            rows = rt
+                .evaluate(&EvalRequirements::of([&assignment.value]), &rows.0, one)
+                .await?;
         }
         let (working, new) = &rows;
-        let needs = Needs::of(self.checks.iter().map(|check| &check.condition));
+        let needs = EvalRequirements::of(self.checks.iter().map(|check| &check.condition));
         let finish = || self.finish(working.clone(), old, new.clone(), &rt.eval);
         rt.evaluate(&needs, working, finish).await
     }
@@ -154,7 +156,7 @@ impl<'p> Assigning<'p> {
         old: &[Datum],
         mut new: Vec<Datum>,
         eval: &EvalContext,
-    ) -> Result<Assigned> {
+    ) -> Result<AssignedRow> {
         if changed(old, &new) {
             for assignment in self.own(true) {
                 self.assign(assignment, &mut working, &mut new, eval)?;
@@ -192,7 +194,7 @@ fn value_of(
 }
 
 /// A row to update or delete, with its handle and stored value.
-struct Found {
+struct StoredTargetRow {
     /// The ID of the table or partition that holds the row.
     table: TableId,
     handle: Handle,
@@ -201,10 +203,10 @@ struct Found {
 }
 
 /// Extracts the target table's row from an input row. Returns `None` if an outer join found no match.
-fn found(row: &[Datum], target: &TargetTable) -> Result<Option<Found>> {
+fn found(row: &[Datum], target: &TargetTable) -> Result<Option<StoredTargetRow>> {
     match (&row[target.key_slot], &row[target.raw_slot]) {
         (Datum::Bytes(key), Datum::Bytes(stored)) => match key::decode_table_key(key)? {
-            TableKey::Record { table_id, handle } => Ok(Some(Found {
+            TableKey::Record { table_id, handle } => Ok(Some(StoredTargetRow {
                 table: table_id,
                 handle: handle.to_owned(),
                 stored: stored.clone(),
@@ -225,7 +227,7 @@ pub(crate) async fn update_rows(
     rows: Vec<ChangedRow>,
     txn: &mut Transaction,
     write: &WriteContext<'_>,
-    updated: &mut Updated,
+    updated: &mut UpdateCounts,
 ) -> Result<()> {
     updated.read += rows.len() as u64;
     for (at, (target, table)) in plan.targets.iter().zip(tables).enumerate() {
@@ -242,7 +244,7 @@ pub(crate) async fn update_rows(
         let sets_id = assigned.any(|a| Some(a.column) == table.auto_increment);
         for chunk in rows.chunks(WRITE_ROWS) {
             write.env.statement.turn().await?;
-            let mut changes: Vec<(Found, Handle, Vec<Datum>)> = Vec::with_capacity(chunk.len());
+            let mut changes: Vec<(StoredTargetRow, Handle, Vec<Datum>)> = Vec::with_capacity(chunk.len());
             let mut unchanged: Vec<Bytes> = Vec::new();
             for (number, (row, news)) in chunk.iter().enumerate() {
                 write.env.statement.turn_at(number).await?;
@@ -311,10 +313,10 @@ async fn changed_before(
     at: usize,
     table: &WritableTable,
     txn: &Transaction,
-    found: Found,
+    found: StoredTargetRow,
     new: &[Datum],
     write: &WriteContext<'_>,
-) -> Result<(Found, Vec<Datum>, Vec<Datum>)> {
+) -> Result<(StoredTargetRow, Vec<Datum>, Vec<Datum>)> {
     let eval = write.eval;
     let moved = || {
         Error::not_supported_yet("updating a row that the same statement has already moved to another key")
@@ -325,7 +327,7 @@ async fn changed_before(
         None => Some(found.stored.clone()),
     };
     let stored = stored.ok_or_else(moved)?;
-    let found = Found { stored, ..found };
+    let found = StoredTargetRow { stored, ..found };
     let old = table.decode(found.handle.as_ref(), &found.stored, None)?;
     let mut now = old.clone();
     // Automatic assignments (ON UPDATE CURRENT_TIMESTAMP) come last in the list.
@@ -372,7 +374,7 @@ pub(crate) async fn with_new_values(
 ) -> Result<Vec<ChangedRow>> {
     let mut targets = Vec::with_capacity(tables.len());
     for (at, table) in tables.iter().enumerate() {
-        targets.push(Assigning::new(table, &plan.assignments, &plan.checks, at));
+        targets.push(RowAssigner::new(table, &plan.assignments, &plan.checks, at));
     }
     // A target row that is joined to several rows is updated only once.
     let several = !meets_rows_once(&plan.targets, &plan.rows);

@@ -8,13 +8,13 @@ use std::collections::VecDeque;
 use async_trait::async_trait;
 use ilmenite_types::Datum;
 
-use super::partition::{Gathered, Partition};
+use super::partition::{Partition, WindowPartitionBuilder};
 use super::runtime::{Executor, MemoryGuard, Runtime, build};
 use crate::result::Row;
 use ilmenite_error::Result;
 use ilmenite_expr::{
-    AggregateCall, AggregateKind, AggregateState, Bound, Comparer, EvalContext, WindowCall, WindowFunction,
-    frame_rows,
+    AggregateCall, AggregateKind, AggregateState, Comparer, EvalContext, FrameBound, WindowCall,
+    WindowFunction, frame_rows,
 };
 use ilmenite_planner::{SortKey, Window};
 
@@ -27,22 +27,22 @@ pub(crate) struct WindowExecutor<'p> {
     /// The rows that have been read but not yet added to a partition.
     ahead: VecDeque<Row>,
     ended: bool,
-    open: Option<Open<'p>>,
+    open: Option<ActiveWindowPartition<'p>>,
 }
 
 /// The partition whose results are being computed.
-struct Open<'p> {
+struct ActiveWindowPartition<'p> {
     rows: Partition,
     next: usize,
     /// The index range of the current row's peers, which are the rows with equal ORDER BY keys. `group`
     /// counts the peer groups so far.
     peers: (usize, usize),
     group: u64,
-    works: Vec<Work<'p>>,
+    works: Vec<WindowFunctionState<'p>>,
 }
 
 /// The state of one window function within a partition.
-struct Work<'p> {
+struct WindowFunctionState<'p> {
     call: &'p WindowCall,
     /// The function's constant integer argument, if it has one, such as the offset of LAG.
     count: usize,
@@ -50,7 +50,7 @@ struct Work<'p> {
     reach: (usize, usize),
     /// The index range of the previous row's frame. It is initially empty.
     frame: (usize, usize),
-    over: Over,
+    over: FrameAggregate,
     /// The cached result for `frame`.
     result: Option<Datum>,
     /// The memory reservation for the aggregate state in `over`.
@@ -58,7 +58,7 @@ struct Work<'p> {
 }
 
 /// The incremental aggregate state of a frame.
-enum Over {
+enum FrameAggregate {
     State(AggregateState),
     /// The monotonic queue for MIN and MAX: each value that no later value supersedes, with its row index.
     Extremes(VecDeque<(usize, Datum)>),
@@ -78,7 +78,7 @@ impl<'p> WindowExecutor<'p> {
 
     /// Buffers the rows of the next partition. Returns `false` if none remains.
     async fn gather(&mut self, rt: &Runtime<'_>) -> Result<bool> {
-        let mut gathered = Gathered::new(rt);
+        let mut gathered = WindowPartitionBuilder::new(rt);
         let mut keys: Option<Row> = None;
         let mut batch = Vec::new();
         'rows: loop {
@@ -108,8 +108,12 @@ impl<'p> WindowExecutor<'p> {
         if keys.is_none() {
             return Ok(false);
         }
-        let works = self.node.calls.iter().map(|call| Work::new(call, rt));
-        self.open = Some(Open {
+        let works = self
+            .node
+            .calls
+            .iter()
+            .map(|call| WindowFunctionState::new(call, rt));
+        self.open = Some(ActiveWindowPartition {
             rows: gathered.finish()?,
             next: 0,
             peers: (0, 0),
@@ -156,7 +160,7 @@ fn equal(keys: &[SortKey], values: &[Datum], row: &[Datum], eval: &EvalContext) 
     Ok(true)
 }
 
-impl Open<'_> {
+impl ActiveWindowPartition<'_> {
     async fn next_row(&mut self, order: &[SortKey], rt: &Runtime<'_>) -> Result<Row> {
         let at = self.next;
         self.next += 1;
@@ -181,18 +185,18 @@ impl Open<'_> {
     }
 }
 
-impl<'p> Work<'p> {
+impl<'p> WindowFunctionState<'p> {
     fn new(call: &'p WindowCall, rt: &Runtime<'_>) -> Result<Self> {
         let eval = &rt.eval;
-        let reach = |bound: &Bound| match bound {
-            Bound::Rows { count, .. } => frame_rows(&count.eval(&[], eval)?),
+        let reach = |bound: &FrameBound| match bound {
+            FrameBound::Rows { count, .. } => frame_rows(&count.eval(&[], eval)?),
             _ => Ok(0),
         };
         let over = match &call.function {
-            WindowFunction::Aggregate(call) => Over::new(call),
-            _ => Over::Nothing,
+            WindowFunction::Aggregate(call) => FrameAggregate::new(call),
+            _ => FrameAggregate::Nothing,
         };
-        Ok(Work {
+        Ok(WindowFunctionState {
             call,
             count: call.count(eval)?,
             reach: (reach(&call.frame.start)?, reach(&call.frame.end)?),
@@ -261,19 +265,19 @@ impl<'p> Work<'p> {
     ) -> Result<(usize, usize)> {
         let frame = &self.call.frame;
         let start = match &frame.start {
-            Bound::Unbounded => 0,
-            Bound::Current if frame.by_rows => at,
-            Bound::Current => peers.0,
-            Bound::Rows { following: true, .. } => at.saturating_add(self.reach.0),
-            Bound::Rows { .. } => at.saturating_sub(self.reach.0),
+            FrameBound::Unbounded => 0,
+            FrameBound::Current if frame.by_rows => at,
+            FrameBound::Current => peers.0,
+            FrameBound::Rows { following: true, .. } => at.saturating_add(self.reach.0),
+            FrameBound::Rows { .. } => at.saturating_sub(self.reach.0),
             bound => first_not(bound, Ordering::is_lt, self.frame.0, at, rows, rt).await?,
         };
         let end = match &frame.end {
-            Bound::Unbounded => rows.len(),
-            Bound::Current if frame.by_rows => at + 1,
-            Bound::Current => peers.1,
-            Bound::Rows { following: true, .. } => (at + 1).saturating_add(self.reach.1),
-            Bound::Rows { .. } => (at + 1).saturating_sub(self.reach.1),
+            FrameBound::Unbounded => rows.len(),
+            FrameBound::Current if frame.by_rows => at + 1,
+            FrameBound::Current => peers.1,
+            FrameBound::Rows { following: true, .. } => (at + 1).saturating_add(self.reach.1),
+            FrameBound::Rows { .. } => (at + 1).saturating_sub(self.reach.1),
             bound => first_not(bound, Ordering::is_le, self.frame.1, at, rows, rt).await?,
         };
         let end = end.min(rows.len());
@@ -299,7 +303,7 @@ impl<'p> Work<'p> {
         while kept.start < frame.0 && !kept.is_empty() {
             if !self.over.take_back(call, kept.start, rows, eval)? {
                 kept = frame.0..frame.0;
-                self.over = Over::new(call);
+                self.over = FrameAggregate::new(call);
                 self.memory.reset();
                 break;
             }
@@ -316,9 +320,11 @@ impl<'p> Work<'p> {
         }
         self.frame = frame;
         let result = match &self.over {
-            Over::State(state) => state.clone().finish_over_window(call, eval)?,
-            Over::Extremes(values) => values.front().map_or(Datum::Null, |(_, value)| value.clone()),
-            Over::Nothing => Datum::Null,
+            FrameAggregate::State(state) => state.clone().finish_over_window(call, eval)?,
+            FrameAggregate::Extremes(values) => {
+                values.front().map_or(Datum::Null, |(_, value)| value.clone())
+            }
+            FrameAggregate::Nothing => Datum::Null,
         };
         self.result = Some(result.clone());
         Ok(result)
@@ -328,14 +334,14 @@ impl<'p> Work<'p> {
 /// Finds a RANGE frame boundary for row `at`. Scans forward from `from` and returns the first row whose
 /// comparison with the bound's value does not satisfy `passed`.
 async fn first_not(
-    bound: &Bound,
+    bound: &FrameBound,
     passed: fn(Ordering) -> bool,
     from: usize,
     at: usize,
     rows: &mut Partition,
     rt: &Runtime<'_>,
 ) -> Result<usize> {
-    let Bound::Value {
+    let FrameBound::Value {
         value,
         limit,
         comparer,
@@ -376,22 +382,22 @@ fn bucket(at: usize, rows: usize, buckets: usize) -> usize {
     }
 }
 
-impl Over {
+impl FrameAggregate {
     fn memory_bytes(&self) -> u64 {
         let bytes = match self {
-            Over::State(state) => state.memory_bytes(),
-            Over::Extremes(values) => values.len() * std::mem::size_of::<(usize, Datum)>(),
-            Over::Nothing => 0,
+            FrameAggregate::State(state) => state.memory_bytes(),
+            FrameAggregate::Extremes(values) => values.len() * std::mem::size_of::<(usize, Datum)>(),
+            FrameAggregate::Nothing => 0,
         };
         bytes as u64
     }
 
-    fn new(call: &AggregateCall) -> Over {
+    fn new(call: &AggregateCall) -> FrameAggregate {
         match call.kind {
             AggregateKind::Min | AggregateKind::Max if call.args[0].is_ordered_as_key() => {
-                Over::Extremes(VecDeque::new())
+                FrameAggregate::Extremes(VecDeque::new())
             }
-            _ => Over::State(call.new_state()),
+            _ => FrameAggregate::State(call.new_state()),
         }
     }
 
@@ -404,8 +410,8 @@ impl Over {
     ) -> Result<()> {
         let row = rows.row(at)?;
         match self {
-            Over::State(state) => state.update(call, row, eval)?,
-            Over::Extremes(values) => {
+            FrameAggregate::State(state) => state.update(call, row, eval)?,
+            FrameAggregate::Extremes(values) => {
                 let value = call.args[0].eval(row, eval)?;
                 if value == Datum::Null {
                     return Ok(());
@@ -422,7 +428,7 @@ impl Over {
                 }
                 values.push_back((at, value));
             }
-            Over::Nothing => {}
+            FrameAggregate::Nothing => {}
         }
         Ok(())
     }
@@ -437,14 +443,14 @@ impl Over {
         eval: &EvalContext,
     ) -> Result<bool> {
         match self {
-            Over::State(state) => state.take_back(call, rows.row(at)?, eval),
-            Over::Extremes(values) => {
+            FrameAggregate::State(state) => state.take_back(call, rows.row(at)?, eval),
+            FrameAggregate::Extremes(values) => {
                 if values.front().is_some_and(|(first, _)| *first == at) {
                     values.pop_front();
                 }
                 Ok(true)
             }
-            Over::Nothing => Ok(true),
+            FrameAggregate::Nothing => Ok(true),
         }
     }
 }

@@ -10,7 +10,7 @@ use ilmenite_table::{Partitioner, RowId, RowOutcome, WriteOptions};
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 use jiff::tz::TimeZone;
 
-use super::insert::Inserted;
+use super::insert::InsertSummary;
 use super::tables::WritableTable;
 use crate::env::StatementEnv;
 use crate::result::Row;
@@ -102,14 +102,14 @@ impl WriteContext<'_> {
         table: &WritableTable,
         outcomes: Vec<RowOutcome>,
         datums: &[Datum],
-    ) -> Result<Placed> {
+    ) -> Result<RowInsertOutcome> {
         let Some(outcome) = outcomes.into_iter().next() else {
-            return Ok(Placed::Written);
+            return Ok(RowInsertOutcome::Written);
         };
         match (self.refusal(table, &outcome, datums)?, outcome) {
-            (None, _) => Ok(Placed::Written),
-            (_, RowOutcome::Duplicate { existing, .. }) => Ok(Placed::Taken(existing)),
-            (Some(error), _) => self.forgive(error).map(|()| Placed::LeftOut),
+            (None, _) => Ok(RowInsertOutcome::Written),
+            (_, RowOutcome::Duplicate { existing, .. }) => Ok(RowInsertOutcome::Taken(existing)),
+            (Some(error), _) => self.forgive(error).map(|()| RowInsertOutcome::LeftOut),
         }
     }
 
@@ -147,7 +147,7 @@ impl WriteContext<'_> {
 }
 
 /// The outcome of inserting a single row.
-pub(crate) enum Placed {
+pub(crate) enum RowInsertOutcome {
     Written,
     /// The row violated a constraint and was skipped under IGNORE.
     LeftOut,
@@ -268,7 +268,7 @@ pub(crate) fn derived(
 
 /// The IDs generated for a new row.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct RowNumbers {
+pub(crate) struct GeneratedRowIds {
     /// The row's index in its input batch.
     pub at: usize,
     /// The hidden row ID, for a table without a clustered primary key.
@@ -284,11 +284,11 @@ pub(crate) async fn number_rows(
     table: &WritableTable,
     rows: &mut [Row],
     write: &WriteContext<'_>,
-    inserted: &mut Inserted,
-) -> Result<Vec<RowNumbers>> {
+    inserted: &mut InsertSummary,
+) -> Result<Vec<GeneratedRowIds>> {
     let places = 0..rows.len();
-    let mut numbers: Vec<RowNumbers> = places
-        .map(|at| RowNumbers {
+    let mut numbers: Vec<GeneratedRowIds> = places
+        .map(|at| GeneratedRowIds {
             at,
             ..Default::default()
         })
@@ -365,7 +365,7 @@ pub(crate) fn number_on_trial(
     table: &WritableTable,
     rows: &mut [Row],
     eval: &EvalContext,
-) -> Result<Vec<RowNumbers>> {
+) -> Result<Vec<GeneratedRowIds>> {
     let from = FieldType::new(TypeCode::LongLong);
     let mut all = Vec::with_capacity(rows.len());
     for (at, row) in rows.iter_mut().enumerate() {
@@ -377,7 +377,7 @@ pub(crate) fn number_on_trial(
             row[column] =
                 convert_for_column(Datum::UInt(1), &from, &info.field_type, &info.name.original, eval)?;
         }
-        all.push(RowNumbers {
+        all.push(GeneratedRowIds {
             at,
             handle: table.generates_handles().then_some(at as i64 + 1),
             auto_id: lacking.map(|_| 1),

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ilmenite_base::memory::{LARGE_VALUE_BYTES, Tracker};
+use ilmenite_base::memory::{LARGE_VALUE_BYTES, MemoryTracker};
 use ilmenite_base::rng;
 use ilmenite_error::{Error, Result, Warning, WarningLevel};
 use ilmenite_types::{Collation, Datum, FieldType};
@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use crate::mode::SqlMode;
 use crate::types;
 use crate::value::text_of;
-use crate::wait::Waits;
+use crate::wait::BlockingCalls;
 
 /// Collects the warnings of a statement. Stores at most `max_error_count` warnings, but counts all of them.
 #[derive(Debug)]
@@ -61,11 +61,11 @@ impl WarningSink {
     }
 
     /// Removes and returns the warnings raised since `mark` was taken. Returns `None` if there are none.
-    pub fn withhold(self: &Arc<Self>, mark: &(usize, u64)) -> Option<Withheld> {
+    pub fn withhold(self: &Arc<Self>, mark: &(usize, u64)) -> Option<DeferredWarnings> {
         let count = self.count().checked_sub(mark.1).filter(|count| *count > 0)?;
         let list: Vec<Warning> = self.kept.lock().iter().skip(mark.0).cloned().collect();
         self.back_to(mark);
-        Some(Withheld {
+        Some(DeferredWarnings {
             sink: self.clone(),
             warnings: Mutex::new((list, count)),
         })
@@ -93,13 +93,13 @@ impl Default for WarningSink {
 }
 
 /// Warnings from a speculative evaluation, deferred until its result is known to be needed.
-pub struct Withheld {
+pub struct DeferredWarnings {
     sink: Arc<WarningSink>,
     /// The stored warnings, and the total number raised.
     warnings: Mutex<(Vec<Warning>, u64)>,
 }
 
-impl Withheld {
+impl DeferredWarnings {
     /// Adds the deferred warnings to the statement. Later calls have no effect.
     pub fn give(&self) {
         let (list, count) = std::mem::take(&mut *self.warnings.lock());
@@ -177,14 +177,14 @@ pub trait UserLocks: Send + Sync {
 
 /// Access to sequence objects. Each sequence is identified by its database and its name.
 pub trait Sequences: Send + Sync {
-    fn next(self: Arc<Self>, name: [String; 2]) -> SequenceValue;
+    fn next(self: Arc<Self>, name: [String; 2]) -> SequenceFuture;
     /// Returns the last value that this session took from the sequence, or NULL if it has taken none.
     fn last(&self, name: [String; 2]) -> Result<Datum>;
     /// Advances the sequence to `value`. Returns NULL if the sequence is already past that value.
-    fn set(self: Arc<Self>, name: [String; 2], value: i64) -> SequenceValue;
+    fn set(self: Arc<Self>, name: [String; 2], value: i64) -> SequenceFuture;
 }
 
-pub type SequenceValue = Pin<Box<dyn Future<Output = Result<Datum>> + Send>>;
+pub type SequenceFuture = Pin<Box<dyn Future<Output = Result<Datum>> + Send>>;
 
 pub type LockWait<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 
@@ -250,7 +250,7 @@ pub struct StatementFacts {
     pub warnings: Arc<WarningSink>,
     pub cancel: CancellationToken,
     /// The tracker of the client connection's memory, to which large values are charged.
-    pub memory: Arc<Tracker>,
+    pub memory: Arc<MemoryTracker>,
     /// The session's variables. Set after planning, because they are copied only if the statement refers to a
     /// variable.
     pub variables: OnceLock<Arc<dyn Variables>>,
@@ -261,7 +261,7 @@ pub struct StatementFacts {
     /// The 1-based number of the row being written, for error messages.
     pub row_number: AtomicU64,
     /// The state of blocking function calls. Like `random`, it is empty when the statement starts.
-    pub waits: Waits,
+    pub waits: BlockingCalls,
     /// The generator state for `RAND(n)`.
     pub random: Mutex<RandomState>,
     /// The lazily created context that [`EvalContext::of_tables`] returns.
@@ -328,7 +328,7 @@ impl Default for StatementFacts {
             sequences: None,
             subqueries: OnceLock::new(),
             row_number: AtomicU64::new(1),
-            waits: Waits::default(),
+            waits: BlockingCalls::default(),
             random: Mutex::new(RandomState::default()),
             of_tables: OnceLock::new(),
         }

@@ -10,7 +10,7 @@ use crate::typing::cast::{to_json_document, to_json_value};
 /// A necessary condition for a predicate: `array` must contain any of `elements`, or all of them if `all` is
 /// set. Whenever the predicate is true, at least one element is present in the array.
 #[derive(Debug, Clone)]
-pub struct ElementsAsked<'e> {
+pub struct RequiredElements<'e> {
     pub array: &'e Expr,
     /// A JSON document: either an array of the required elements, or a single element.
     pub elements: Expr,
@@ -20,11 +20,11 @@ pub struct ElementsAsked<'e> {
 impl Expr {
     /// Returns the element requirements of a `MEMBER OF`, `JSON_CONTAINS` or `JSON_OVERLAPS` predicate.
     /// `JSON_OVERLAPS` is symmetric, so it yields one requirement for each operand.
-    pub fn elements_asked(&self) -> Vec<ElementsAsked<'_>> {
+    pub fn elements_asked(&self) -> Vec<RequiredElements<'_>> {
         let Op::Func(def) = &self.op else {
             return Vec::new();
         };
-        let asked = |array, elements, all| ElementsAsked { array, elements, all };
+        let asked = |array, elements, all| RequiredElements { array, elements, all };
         match (def.name, &self.args[..]) {
             (MEMBER_OF, [element, array]) => {
                 let element = match element.ty.tp {

@@ -1,7 +1,7 @@
 //! `JSON_TABLE`: turns the values at a path in a JSON document into rows.
 
 use ilmenite_base::ErrorClass;
-use ilmenite_base::memory::Held;
+use ilmenite_base::memory::MemoryReservation;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_types::{Collation, Datum, FieldType, Json, JsonKind, JsonPath, JsonRef, TypeCode};
 use sqlparser::ast::{
@@ -18,11 +18,11 @@ use crate::value::{self, json};
 #[derive(Debug)]
 pub struct JsonTable {
     path: JsonPath,
-    columns: Vec<Column>,
+    columns: Vec<JsonTableOutputColumn>,
 }
 
 #[derive(Debug)]
-enum Column {
+enum JsonTableOutputColumn {
     Ordinality,
     Exists {
         path: JsonPath,
@@ -32,8 +32,8 @@ enum Column {
         name: String,
         path: JsonPath,
         ty: FieldType,
-        on_empty: Otherwise,
-        on_error: Otherwise,
+        on_empty: JsonFallback,
+        on_error: JsonFallback,
     },
     /// A `NESTED PATH` clause, which has its own columns.
     Nested(JsonTable),
@@ -42,7 +42,7 @@ enum Column {
 /// The action of an ON EMPTY or ON ERROR clause, which applies when a value is missing or cannot be
 /// converted.
 #[derive(Debug)]
-pub(crate) enum Otherwise {
+pub(crate) enum JsonFallback {
     Null,
     Error,
     /// A default value, already converted to the column's type.
@@ -69,22 +69,22 @@ impl JsonTable {
             Ok(match column {
                 JsonTableColumn::ForOrdinality(name) => {
                     named.push((name.value.clone(), types::uint(20)));
-                    Column::Ordinality
+                    JsonTableOutputColumn::Ordinality
                 }
                 JsonTableColumn::Nested(nested) => {
-                    Column::Nested(JsonTable::new(&nested.path.value, &nested.columns, named)?)
+                    JsonTableOutputColumn::Nested(JsonTable::new(&nested.path.value, &nested.columns, named)?)
                 }
                 JsonTableColumn::Named(column) => {
                     let ty = column_type(&column.r#type)?;
                     let (name, path) = (column.name.value.clone(), path_of(literal(&column.path.value)?)?);
                     named.push((name.clone(), ty.clone()));
                     if column.exists {
-                        Column::Exists { path, ty }
+                        JsonTableOutputColumn::Exists { path, ty }
                     } else {
                         let otherwise = |given: &Option<JsonTableColumnErrorHandling>| {
-                            Otherwise::new(given.as_ref(), &ty, &name)
+                            JsonFallback::new(given.as_ref(), &ty, &name)
                         };
-                        Column::Value {
+                        JsonTableOutputColumn::Value {
                             on_empty: otherwise(&column.on_empty)?,
                             on_error: otherwise(&column.on_error)?,
                             name,
@@ -102,15 +102,20 @@ impl JsonTable {
     }
 
     fn width(&self) -> usize {
-        let width = |column: &Column| match column {
-            Column::Nested(table) => table.width(),
+        let width = |column: &JsonTableOutputColumn| match column {
+            JsonTableOutputColumn::Nested(table) => table.width(),
             _ => 1,
         };
         self.columns.iter().map(width).sum()
     }
 
     /// Returns the rows for `document`, and charges their memory to `held`. A NULL document gives no rows.
-    pub fn rows(&self, document: &Datum, held: &mut Held, ctx: &EvalContext) -> Result<Vec<Vec<Datum>>> {
+    pub fn rows(
+        &self,
+        document: &Datum,
+        held: &mut MemoryReservation,
+        ctx: &EvalContext,
+    ) -> Result<Vec<Vec<Datum>>> {
         let parsed;
         let document = match document {
             Datum::Null => return Ok(Vec::new()),
@@ -144,7 +149,7 @@ impl JsonTable {
         row: &mut Vec<Datum>,
         first: usize,
         rows: &mut Vec<Vec<Datum>>,
-        held: &mut Held,
+        held: &mut MemoryReservation,
         ctx: &EvalContext,
     ) -> Result<()> {
         for (nth, element) in node.extract(&self.path).into_iter().enumerate() {
@@ -152,7 +157,7 @@ impl JsonTable {
             let mut at = first;
             for column in &self.columns {
                 match column {
-                    Column::Nested(table) => at += table.width(),
+                    JsonTableOutputColumn::Nested(table) => at += table.width(),
                     _ => {
                         row[at] = column.value(element, nth, rows.len(), ctx)?;
                         at += 1;
@@ -164,7 +169,7 @@ impl JsonTable {
             let before = rows.len();
             let mut at = first;
             for column in &self.columns {
-                let Column::Nested(table) = column else {
+                let JsonTableOutputColumn::Nested(table) = column else {
                     at += 1;
                     continue;
                 };
@@ -181,15 +186,15 @@ impl JsonTable {
     }
 }
 
-impl Column {
+impl JsonTableOutputColumn {
     fn value(&self, element: JsonRef<'_>, nth: usize, row: usize, ctx: &EvalContext) -> Result<Datum> {
         match self {
-            Column::Ordinality => Ok(Datum::UInt(nth as u64 + 1)),
-            Column::Exists { path, ty } => {
+            JsonTableOutputColumn::Ordinality => Ok(Datum::UInt(nth as u64 + 1)),
+            JsonTableOutputColumn::Exists { path, ty } => {
                 let there = Datum::Int((!element.extract(path).is_empty()).into());
                 convert_for_column(there, &types::int(1), ty, "", ctx)
             }
-            Column::Value {
+            JsonTableOutputColumn::Value {
                 name,
                 path,
                 ty,
@@ -205,33 +210,33 @@ impl Column {
                     value => value,
                 }
             }
-            Column::Nested(_) => Err(Error::bug(
+            JsonTableOutputColumn::Nested(_) => Err(Error::bug(
                 "a NESTED PATH clause of JSON_TABLE was evaluated as a single column",
             )),
         }
     }
 }
 
-impl Otherwise {
-    fn new(given: Option<&JsonTableColumnErrorHandling>, ty: &FieldType, name: &str) -> Result<Otherwise> {
+impl JsonFallback {
+    fn new(given: Option<&JsonTableColumnErrorHandling>, ty: &FieldType, name: &str) -> Result<JsonFallback> {
         Ok(match given {
-            None | Some(JsonTableColumnErrorHandling::Null) => Otherwise::Null,
-            Some(JsonTableColumnErrorHandling::Error) => Otherwise::Error,
+            None | Some(JsonTableColumnErrorHandling::Null) => JsonFallback::Null,
+            Some(JsonTableColumnErrorHandling::Error) => JsonFallback::Error,
             Some(JsonTableColumnErrorHandling::Default(value)) => {
                 let text = literal(&value.value)?;
                 let document = json::parse(text.as_bytes())
                     .map_err(|f| Error::invalid_json_text_in_param(1, NAME, f.detail, f.position))?;
                 let value = typed(&[document.root()], ty, name, 0, &strict(&EvalContext::default()));
-                Otherwise::Default(value.map_err(|_| Error::invalid_default(name))?)
+                JsonFallback::Default(value.map_err(|_| Error::invalid_default(name))?)
             }
         })
     }
 
     pub(crate) fn give(&self, error: impl FnOnce() -> Error) -> Result<Datum> {
         match self {
-            Otherwise::Null => Ok(Datum::Null),
-            Otherwise::Error => Err(error()),
-            Otherwise::Default(value) => Ok(value.clone()),
+            JsonFallback::Null => Ok(Datum::Null),
+            JsonFallback::Error => Err(error()),
+            JsonFallback::Default(value) => Ok(value.clone()),
         }
     }
 }

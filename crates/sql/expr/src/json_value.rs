@@ -5,7 +5,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::{Collation, Datum, FieldType, Json, JsonKind, JsonPath};
 
 use crate::context::EvalContext;
-use crate::json_table::{Otherwise, path_of, strict, typed};
+use crate::json_table::{JsonFallback, path_of, strict, typed};
 use crate::kernel::assign::convert_for_column;
 use crate::node::{Expr, Op};
 use crate::types::{self, EvalType};
@@ -16,8 +16,8 @@ use crate::value::{self, json};
 pub struct JsonValue {
     path: JsonPath,
     ty: FieldType,
-    on_empty: Otherwise,
-    on_error: Otherwise,
+    on_empty: JsonFallback,
+    on_error: JsonFallback,
 }
 
 const NAME: &str = "json_value";
@@ -28,14 +28,16 @@ impl JsonValue {
     pub(crate) fn new(path: &[u8], ty: FieldType, otherwise: [Option<Expr>; 2]) -> Result<JsonValue> {
         let ctx = EvalContext::default();
         let value = |default: Option<Expr>| match default {
-            None => Ok(Otherwise::Error),
+            None => Ok(JsonFallback::Error),
             Some(Expr {
                 op: Op::Const { value, .. },
                 ty: from,
                 ..
             }) => match value {
-                Datum::Null => Ok(Otherwise::Null),
-                value => convert_for_column(value, &from, &ty, NAME, &strict(&ctx)).map(Otherwise::Default),
+                Datum::Null => Ok(JsonFallback::Null),
+                value => {
+                    convert_for_column(value, &from, &ty, NAME, &strict(&ctx)).map(JsonFallback::Default)
+                }
             },
             Some(other) => Err(Error::syntax(format!("'{other}'"))),
         };

@@ -54,13 +54,13 @@ mod window;
 pub use agg::{call::AggregateCall, call::AggregateKind, key::append_group_key, state::AggregateState};
 pub use build::{ExprBuilder, words_of_call};
 pub use context::{
-    EvalContext, LockWait, SequenceValue, Sequences, StatementFacts, Subqueries, SubqueryId, UserLocks,
-    UserNames, UserVariable, Variables, Withheld,
+    DeferredWarnings, EvalContext, LockWait, SequenceFuture, Sequences, StatementFacts, Subqueries,
+    SubqueryId, UserLocks, UserNames, UserVariable, Variables,
 };
-pub use elements::ElementsAsked;
+pub use elements::RequiredElements;
 pub use json_table::JsonTable;
 pub use kernel::assign::convert_for_column;
-pub use kernel::assign::plain::PlainText;
+pub use kernel::assign::plain::FastTextConverter;
 pub use kernel::compare::{CmpOp, Comparer};
 pub use mode::SqlMode;
 pub use node::{Coercibility, Expr, Op, SubqueryUse};
@@ -70,5 +70,5 @@ pub use typing::cast::coerced;
 pub use typing::collation::common_type;
 pub use typing::compare::comparison;
 pub use value::text_of;
-pub use wait::Calls;
-pub use window::{Bound, Frame, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows};
+pub use wait::RecordedCalls;
+pub use window::{Frame, FrameBound, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows};

@@ -13,7 +13,7 @@ use crate::kernel::arith::{ArithOp, BitOp, NumberKind};
 use crate::kernel::cast::CastTarget;
 use crate::kernel::compare::{CmpOp, Comparer, InSet};
 use crate::kernel::like::LikePattern;
-use crate::kernel::time_unit::Unit;
+use crate::kernel::time_unit::IntervalUnit;
 use crate::options::BuildOptions;
 use crate::{types, value};
 
@@ -44,7 +44,7 @@ pub enum Coercibility {
 
 /// The origin of a constant, for cases where it affects conversions and cannot be seen from the value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Written {
+pub enum ConstantOrigin {
     Value,
     /// A `0x…`, `x'…'` or `b'…'` literal. It is a string, but acts as a number in numeric context.
     Hex,
@@ -77,7 +77,7 @@ pub enum SubqueryUse {
 pub enum Op {
     Const {
         value: Datum,
-        written: Written,
+        written: ConstantOrigin,
     },
     Param(usize),
     Column {
@@ -186,11 +186,11 @@ pub enum Op {
         has_effect: bool,
     },
     DateArith {
-        unit: Unit,
+        unit: IntervalUnit,
         subtract: bool,
     },
-    Extract(Unit),
-    TimestampDiff(Unit),
+    Extract(IntervalUnit),
+    TimestampDiff(IntervalUnit),
     JsonValue(Arc<JsonValue>),
     Func(&'static FuncDef),
 }
@@ -304,7 +304,7 @@ impl Expr {
         let expr = Expr::new(
             Op::Const {
                 value,
-                written: Written::Value,
+                written: ConstantOrigin::Value,
             },
             Vec::new(),
             ty,
@@ -325,7 +325,7 @@ impl Expr {
         let mut expr = Expr::constant(Datum::Int(value.into()), types::boolean());
         expr.op = Op::Const {
             value: Datum::Int(value.into()),
-            written: Written::Truth,
+            written: ConstantOrigin::Truth,
         };
         expr
     }
@@ -405,7 +405,7 @@ impl Expr {
         match &self.op {
             Op::Const {
                 value: Datum::Bytes(bytes),
-                written: Written::Hex,
+                written: ConstantOrigin::Hex,
             } => Some(value::bits_of_bytes(bytes)),
             _ => None,
         }
@@ -434,7 +434,7 @@ impl Expr {
     /// was a string. In numeric context, the result converts like a temporal value.
     pub(crate) fn is_moment_as_text(&self) -> bool {
         let is_moment = match &self.op {
-            Op::Const { written, .. } => *written == Written::Moment,
+            Op::Const { written, .. } => *written == ConstantOrigin::Moment,
             Op::DateArith { .. } => true,
             Op::Func(def) => matches!(def.name, "ADDTIME" | "SUBTIME") || self.is_extreme_of_dates(),
             _ => false,
@@ -453,7 +453,7 @@ impl Expr {
     /// elsewhere.
     pub fn is_condition(&self) -> bool {
         match &self.op {
-            Op::Const { written, .. } => *written == Written::Truth,
+            Op::Const { written, .. } => *written == ConstantOrigin::Truth,
             Op::Subquery { usage, .. } => *usage != SubqueryUse::Scalar,
             Op::Func(def) => PREDICATES.contains(&def.name),
             Op::Let | Op::Selected(_) => self.args.last().is_some_and(Expr::is_condition),
@@ -509,7 +509,7 @@ impl Expr {
             Op::Func(def) => def.name == "FROM_UNIXTIME" || def.name == "WEEK" && self.args.len() == 1,
             Op::Cast { target, .. } => of_time && matches!(**target, CastTarget::Year | CastTarget::FullYear),
             Op::DateArith { .. } => of_time && self.ty.tp != TypeCode::Duration,
-            Op::Extract(Unit::Week) => true,
+            Op::Extract(IntervalUnit::Week) => true,
             Op::Extract(_) | Op::TimestampDiff(_) | Op::Compare(_, Comparer::Time) => of_time,
             _ => false,
         }

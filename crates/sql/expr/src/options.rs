@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ilmenite_base::memory::Tracker;
+use ilmenite_base::memory::MemoryTracker;
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Charset, Collation};
 
@@ -22,7 +22,7 @@ pub struct BuildOptions {
     pub div_precision_increment: u8,
     pub max_allowed_packet: u64,
     /// The tracker of the client connection's memory, to which large constants are charged.
-    pub memory: Arc<Tracker>,
+    pub memory: Arc<MemoryTracker>,
     /// The bytes used so far by copied operands, summed over all expressions compiled with these options.
     pub copied_bytes: Arc<std::sync::atomic::AtomicU64>,
 }

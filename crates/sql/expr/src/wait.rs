@@ -1,7 +1,7 @@
 //! Supports functions that block (`SLEEP`, `GET_LOCK`) or yield (`BENCHMARK`) inside synchronous evaluation,
 //! which can do neither.
 //!
-//! Such a call aborts the evaluation and leaves a [`Wait`] future behind. The driver,
+//! Such a call aborts the evaluation and leaves a [`PendingCall`] future behind. The driver,
 //! [`EvalContext::waiting`], awaits the future and evaluates the expression again, and this time the call
 //! returns the future's result. Volatile calls and calls with side effects replay their recorded results, so
 //! the second evaluation takes the same path to the same call. A call is identified by the address of its
@@ -22,31 +22,31 @@ use crate::context::EvalContext;
 
 /// The future that a blocked call waits for. It yields the call's value, or `None` if the call only yielded
 /// and must be resumed.
-pub(crate) type Wait = Pin<Box<dyn Future<Output = Result<Option<Datum>>> + Send>>;
+pub(crate) type PendingCall = Pin<Box<dyn Future<Output = Result<Option<Datum>>> + Send>>;
 
 /// The state of a statement's blocking calls, including the results of the calls already made for the current
 /// row.
 #[derive(Default)]
-pub struct Waits {
+pub struct BlockingCalls {
     /// Whether the statement has evaluated anything that may block. Most statements never do, and this flag
     /// lets them skip the lock.
     any: AtomicBool,
-    state: Mutex<State>,
+    state: Mutex<BlockingCallState>,
 }
 
 #[derive(Default)]
-struct State {
+struct BlockingCallState {
     /// Whether evaluation is running under `waiting`, which can await a future and evaluate again.
     resumable: bool,
-    made: Vec<(usize, Made)>,
-    wait: Option<(usize, Wait)>,
+    made: Vec<(usize, CallProgress)>,
+    wait: Option<(usize, PendingCall)>,
 }
 
 /// The recorded call results of a suspended evaluation, saved while other evaluations run.
 #[derive(Default)]
-pub struct Calls(Vec<(usize, Made)>);
+pub struct RecordedCalls(Vec<(usize, CallProgress)>);
 
-enum Made {
+enum CallProgress {
     Value(Datum),
     /// The number of iterations that a `BENCHMARK` call has completed.
     Rounds(i64),
@@ -61,17 +61,17 @@ impl EvalContext {
     /// the same each time. The call results stay recorded, so later evaluations of the same calls for this
     /// row reuse them.
     pub async fn waiting<T>(&self, eval: impl Fn() -> Result<T>) -> Result<T> {
-        self.waiting_after(Calls::default(), eval).await
+        self.waiting_after(RecordedCalls::default(), eval).await
     }
 
     /// Removes and returns the recorded call results of the last evaluation, for
     /// [`EvalContext::waiting_after`].
-    pub fn take_calls(&self) -> Calls {
-        Calls(std::mem::take(&mut self.waits.state.lock().made))
+    pub fn take_calls(&self) -> RecordedCalls {
+        RecordedCalls(std::mem::take(&mut self.waits.state.lock().made))
     }
 
     /// Works like [`EvalContext::waiting`], but resumes an earlier evaluation that has already made `calls`.
-    pub async fn waiting_after<T>(&self, calls: Calls, eval: impl Fn() -> Result<T>) -> Result<T> {
+    pub async fn waiting_after<T>(&self, calls: RecordedCalls, eval: impl Fn() -> Result<T>) -> Result<T> {
         let waits = &self.waits;
         waits.any.store(true, Ordering::Relaxed);
         waits.state.lock().made = calls.0;
@@ -91,13 +91,13 @@ impl EvalContext {
             // Discard this attempt's warnings, because the next attempt raises them again.
             self.warnings.back_to(&warned);
             if let Some(value) = wait.await? {
-                waits.state.lock().made.push((place, Made::Value(value)));
+                waits.state.lock().made.push((place, CallProgress::Value(value)));
             }
         }
     }
 }
 
-impl Waits {
+impl BlockingCalls {
     /// Runs a volatile or side-effecting call, or replays its recorded result if the row is being evaluated
     /// again after a wait.
     pub(crate) fn once(&self, call: usize, make: impl FnOnce() -> Result<Datum>) -> Result<Datum> {
@@ -105,7 +105,7 @@ impl Waits {
             return make();
         }
         let known = self.state.lock().made.iter().find_map(|(at, made)| match made {
-            Made::Value(value) if *at == call => Some(value.clone()),
+            CallProgress::Value(value) if *at == call => Some(value.clone()),
             _ => None,
         });
         if let Some(value) = known {
@@ -114,24 +114,24 @@ impl Waits {
         let value = make()?;
         let mut state = self.state.lock();
         if state.resumable {
-            state.made.push((call, Made::Value(value.clone())));
+            state.made.push((call, CallProgress::Value(value.clone())));
         }
         Ok(value)
     }
 }
 
-impl State {
+impl BlockingCallState {
     /// Returns the index of the progress entry for the `BENCHMARK` call at `place`, and its completed
     /// iteration count. Creates the entry if necessary.
     fn rounds(&mut self, place: usize) -> (usize, i64) {
         for (index, (at, made)) in self.made.iter().enumerate() {
-            if let Made::Rounds(rounds) = made
+            if let CallProgress::Rounds(rounds) = made
                 && *at == place
             {
                 return (index, *rounds);
             }
         }
-        self.made.push((place, Made::Rounds(0)));
+        self.made.push((place, CallProgress::Rounds(0)));
         (self.made.len() - 1, 0)
     }
 }
@@ -165,13 +165,13 @@ impl EvalContext {
             let evaluated = eval();
             let mut state = state.lock();
             if let Err(e) = evaluated {
-                state.made[index].1 = Made::Rounds(round);
+                state.made[index].1 = CallProgress::Rounds(round);
                 return Err(e);
             }
             // Drop the recorded results, so that the next iteration makes its calls again.
             state.made.truncate(index + 1);
             if round % ROUNDS_PER_LOOK == 0 && began.elapsed() >= TURN {
-                state.made[index].1 = Made::Rounds(round + 1);
+                state.made[index].1 = CallProgress::Rounds(round + 1);
                 drop(state);
                 self.check_cancelled()?;
                 return Err(self.wait(call, async {

@@ -67,7 +67,7 @@ impl WindowFunction {
 
 /// The start or end of a window frame.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Bound {
+pub enum FrameBound {
     /// The start or end of the partition.
     Unbounded,
     /// The current row. In a RANGE frame, the bound includes the row's peers.
@@ -89,16 +89,16 @@ pub enum Bound {
 /// A window frame: the rows of a partition over which a function is computed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Frame {
-    pub start: Bound,
-    pub end: Bound,
+    pub start: FrameBound,
+    pub end: FrameBound,
     /// Whether this is a ROWS frame, in which the current row does not include its peers.
     pub by_rows: bool,
 }
 
 impl Frame {
     pub(crate) const WHOLE: Frame = Frame {
-        start: Bound::Unbounded,
-        end: Bound::Unbounded,
+        start: FrameBound::Unbounded,
+        end: FrameBound::Unbounded,
         by_rows: false,
     };
 }
@@ -134,7 +134,7 @@ impl WindowCall {
             [&mut self.frame.start, &mut self.frame.end]
                 .into_iter()
                 .flat_map(|bound| match bound {
-                    Bound::Value { value, limit, .. } => vec![value, limit],
+                    FrameBound::Value { value, limit, .. } => vec![value, limit],
                     _ => Vec::new(),
                 });
         let order = self.order.iter_mut().map(|(expr, _)| expr);

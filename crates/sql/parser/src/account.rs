@@ -3,7 +3,7 @@
 use sqlparser::tokenizer::Token;
 
 use super::ast::*;
-use super::cursor::{Cursor, Parse, Stop};
+use super::cursor::{Cursor, Parse, ParseFailure};
 use super::{password, role};
 use ilmenite_error::Error;
 
@@ -101,7 +101,7 @@ fn tls_requirement(c: &mut Cursor) -> Parse<TlsRequirement> {
 /// Parses the options after the user list. Restrictions that the server would not enforce are rejected.
 fn user_options(c: &mut Cursor) -> Parse<UserOptions> {
     let mut options = UserOptions::default();
-    let refused = |what: &str| Err(Stop::Error(Error::not_supported_yet(what)));
+    let refused = |what: &str| Err(ParseFailure::Error(Error::not_supported_yet(what)));
     while !c.at_end() {
         if c.words(&["ACCOUNT", "LOCK"]) {
             options.locked = Some(true);

@@ -4,7 +4,7 @@ use ilmenite_base::ErrorClass;
 use sqlparser::tokenizer::Token;
 
 use super::ast::*;
-use super::cursor::{Cursor, Parse, Stop};
+use super::cursor::{Cursor, Parse, ParseFailure};
 use ilmenite_error::Error;
 
 pub(crate) fn admin(c: &mut Cursor) -> Parse<Statement> {
@@ -91,7 +91,7 @@ fn alter_job(c: &mut Cursor) -> Parse<Admin> {
         };
         c.expect_token(&Token::Eq)?;
         if slot.is_some() {
-            return Err(Stop::Error(Error::other(
+            return Err(ParseFailure::Error(Error::other(
                 ErrorClass::User,
                 "an option of ADMIN ALTER DDL JOBS is specified more than once",
             )));

@@ -4,8 +4,8 @@
 use ilmenite_error::Error;
 use sqlparser::tokenizer::Token;
 
-use super::ast::{AnalyzeOnly, AnalyzeOptions, Maintenance};
-use super::cursor::{Cursor, Parse, Stop};
+use super::ast::{AnalyzeOptions, AnalyzeSelection, Maintenance};
+use super::cursor::{Cursor, Parse, ParseFailure};
 
 /// The default and maximum number of histogram buckets, as in MySQL.
 const BUCKETS: u64 = 100;
@@ -20,9 +20,9 @@ pub(crate) fn options(c: &mut Cursor, is_of_one_table: bool) -> Parse<Maintenanc
         return update_histogram(c);
     }
     let only = if is_of_one_table && c.word("COLUMNS") {
-        Some(AnalyzeOnly::Columns(c.list(Cursor::identifier)?))
+        Some(AnalyzeSelection::Columns(c.list(Cursor::identifier)?))
     } else if is_of_one_table && c.word("INDEX") {
-        Some(AnalyzeOnly::Indexes(index_names(c)?))
+        Some(AnalyzeSelection::Indexes(index_names(c)?))
     } else {
         // ALL COLUMNS is the default.
         c.words(&["ALL", "COLUMNS"]);
@@ -37,7 +37,7 @@ pub(crate) fn options(c: &mut Cursor, is_of_one_table: bool) -> Parse<Maintenanc
     }
     if options.samples.is_some() && options.sample_rate.is_some() {
         let said = "ANALYZE TABLE: SAMPLES and SAMPLERATE cannot be used together";
-        return Err(Stop::Error(Error::wrong_arguments(said)));
+        return Err(ParseFailure::Error(Error::wrong_arguments(said)));
     }
     no_more(c)?;
     Ok(Maintenance::Analyze(options))
@@ -57,7 +57,7 @@ fn index_names(c: &mut Cursor) -> Parse<Vec<String>> {
 fn option(c: &mut Cursor, options: &mut AnalyzeOptions) -> Parse<()> {
     if c.peek_word_at(1, "SAMPLERATE") {
         let rate: f64 = match &c.parser.peek_token_ref().token {
-            Token::Number(digits, _) => digits.parse().map_err(|_| Stop::At(c.offset()))?,
+            Token::Number(digits, _) => digits.parse().map_err(|_| ParseFailure::At(c.offset()))?,
             _ => return c.stop(),
         };
         if rate <= 0.0 || rate > 1.0 {
@@ -102,7 +102,7 @@ fn histogram_columns(c: &mut Cursor) -> Parse<Vec<String>> {
         .windows(2)
         .find(|pair| pair[0].to_lowercase() == pair[1].to_lowercase());
     if let Some(pair) = twice {
-        return Err(Stop::Error(Error::duplicate_column(&pair[1])));
+        return Err(ParseFailure::Error(Error::duplicate_column(&pair[1])));
     }
     Ok(names)
 }
@@ -111,10 +111,10 @@ fn no_more(c: &Cursor) -> Parse<()> {
     if c.at_end() { Ok(()) } else { Err(refused()) }
 }
 
-fn refused() -> Stop {
-    Stop::Error(Error::not_supported_yet("this option of ANALYZE TABLE"))
+fn refused() -> ParseFailure {
+    ParseFailure::Error(Error::not_supported_yet("this option of ANALYZE TABLE"))
 }
 
-fn out_of_range(what: &str) -> Stop {
-    Stop::Error(Error::value_out_of_range(what, "ANALYZE TABLE"))
+fn out_of_range(what: &str) -> ParseFailure {
+    ParseFailure::Error(Error::value_out_of_range(what, "ANALYZE TABLE"))
 }

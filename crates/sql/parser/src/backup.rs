@@ -3,8 +3,8 @@
 use sqlparser::tokenizer::Token;
 
 use super::ast::*;
-use super::cursor::{Cursor, Parse, Stop};
-use super::with_options::{With, format, options};
+use super::cursor::{Cursor, Parse, ParseFailure};
+use super::with_options::{WithOption, format, options};
 use ilmenite_error::Error;
 
 pub(crate) fn backup(c: &mut Cursor) -> Parse<Statement> {
@@ -12,11 +12,11 @@ pub(crate) fn backup(c: &mut Cursor) -> Parse<Statement> {
     let of = tables(c)?;
     let to = match (restores && c.word("TO"), &of) {
         (false, _) => None,
-        (true, BackupOf::Databases(names)) if names.len() == 1 => Some(TableName {
+        (true, BackupSelection::Databases(names)) if names.len() == 1 => Some(TableName {
             database: None,
             name: c.identifier()?,
         }),
-        (true, BackupOf::Tables(tables)) if tables.len() == 1 => Some(c.table_name()?),
+        (true, BackupSelection::Tables(tables)) if tables.len() == 1 => Some(c.table_name()?),
         (true, _) => return c.stop(),
     };
     c.expect_word(if restores { "FROM" } else { "TO" })?;
@@ -40,14 +40,14 @@ pub(crate) fn backup(c: &mut Cursor) -> Parse<Statement> {
     Ok(Statement::Backup(Box::new(backup)))
 }
 
-fn tables(c: &mut Cursor) -> Parse<BackupOf> {
+fn tables(c: &mut Cursor) -> Parse<BackupSelection> {
     if c.any_word(&["DATABASE", "SCHEMA"]).is_none() {
         c.expect_word("TABLE")?;
-        return Ok(BackupOf::Tables(c.table_names()?));
+        return Ok(BackupSelection::Tables(c.table_names()?));
     }
     match c.token(&Token::Mul) {
-        true => Ok(BackupOf::Everything),
-        false => Ok(BackupOf::Databases(c.list(Cursor::identifier)?)),
+        true => Ok(BackupSelection::Everything),
+        false => Ok(BackupSelection::Databases(c.list(Cursor::identifier)?)),
     }
 }
 
@@ -55,7 +55,7 @@ fn option(c: &mut Cursor, backup: &mut Backup) -> Parse<()> {
     if c.word("SEND_CREDENTIALS_TO_TIKV") {
         let statement = if backup.restores { "RESTORE" } else { "BACKUP" };
         let refused = Error::not_supported_yet(format!("SEND_CREDENTIALS_TO_TIKV in {statement}"));
-        return Err(Stop::Error(refused));
+        return Err(ParseFailure::Error(refused));
     }
     let own: &[&str] = match backup.restores {
         true => &["UNTIL"],
@@ -84,18 +84,18 @@ fn option(c: &mut Cursor, backup: &mut Backup) -> Parse<()> {
         "CONCURRENCY" => backup.concurrency = count(c)?,
         "SNAPSHOT" => backup.snapshot = Some(moment(c)?),
         "LAST_BACKUP" => backup.former = Some(moment(c)?),
-        "INCREMENTAL" => backup.former = Some(Moment::Newest),
+        "INCREMENTAL" => backup.former = Some(PointInTimeSpec::Newest),
         "KEEP" => backup.keep = Some(count(c)?),
         "CHECKSUM" => backup.checksum = switch(c)?,
         "WITH_SYS_TABLE" => backup.with_settings = switch(c)?,
-        _ if c.word("END") => backup.until = Some(Moment::Newest),
+        _ if c.word("END") => backup.until = Some(PointInTimeSpec::Newest),
         _ => {
             c.expect_word("TIMESTAMP")?;
             backup.until = Some(moment(c)?);
         }
     }
     match backup.keep == Some(0) || (backup.until.is_some() && backup.snapshot.is_some()) {
-        true => Err(Stop::At(at)),
+        true => Err(ParseFailure::At(at)),
         false => Ok(()),
     }
 }
@@ -107,36 +107,36 @@ fn switch(c: &mut Cursor) -> Parse<bool> {
     }
 }
 
-fn moment(c: &mut Cursor) -> Parse<Moment> {
+fn moment(c: &mut Cursor) -> Parse<PointInTimeSpec> {
     if c.peek_string() {
         return Ok(moment_of_text(c.string()?));
     }
     let number = c.unsigned()?;
     let unit_seconds = match c.any_word(&["SECOND", "MINUTE", "HOUR", "DAY"]) {
-        None => return Ok(Moment::Timestamp(number)),
+        None => return Ok(PointInTimeSpec::Timestamp(number)),
         Some("SECOND") => 1,
         Some("MINUTE") => 60,
         Some("HOUR") => 3600,
         Some(_) => 24 * 3600,
     };
     c.expect_word("AGO")?;
-    Ok(Moment::SecondsAgo(number.saturating_mul(unit_seconds)))
+    Ok(PointInTimeSpec::SecondsAgo(number.saturating_mul(unit_seconds)))
 }
 
 /// Interprets a string as a point in time. A number with more than 14 digits is a store timestamp, because a
 /// date and time has at most 14.
-fn moment_of_text(text: String) -> Moment {
+fn moment_of_text(text: String) -> PointInTimeSpec {
     match text.parse() {
-        Ok(timestamp) if text.len() > 14 => Moment::Timestamp(timestamp),
-        _ => Moment::Time(text),
+        Ok(timestamp) if text.len() > 14 => PointInTimeSpec::Timestamp(timestamp),
+        _ => PointInTimeSpec::Time(text),
     }
 }
 
 pub(crate) fn export(c: &mut Cursor) -> Parse<Statement> {
     c.expect_word("EXPORT")?;
     let of = match c.word("QUERY") {
-        true => ExportOf::Query(c.string()?),
-        false => ExportOf::Tables(tables(c)?),
+        true => ExportSelection::Query(c.string()?),
+        false => ExportSelection::Tables(tables(c)?),
     };
     c.expect_word("TO")?;
     let mut export = Export {
@@ -153,7 +153,7 @@ pub(crate) fn export(c: &mut Cursor) -> Parse<Statement> {
     Ok(Statement::Export(Box::new(export)))
 }
 
-fn export_option(export: &mut Export, with: &With) -> Result<(), Error> {
+fn export_option(export: &mut Export, with: &WithOption) -> Result<(), Error> {
     let (csv, name) = (&mut export.csv, with.name.as_str());
     match name {
         "fields_terminated_by" => csv.fields_terminated_by = Some(with.text(1..)?),
@@ -165,12 +165,14 @@ fn export_option(export: &mut Export, with: &With) -> Result<(), Error> {
         "escape_formulas" => csv.escape_formulas = with.flag()?,
         "compression" => export.compression = Some(with.one_of(&["gzip", "zstd"])?),
         "file_size" => export.file_bytes = Some(with.bytes()?),
-        "thread" | "snapshot" if matches!(export.of, ExportOf::Query(_)) => {
+        "thread" | "snapshot" if matches!(export.of, ExportSelection::Query(_)) => {
             return Err(Error::import_option_unsupported(name, "EXPORT QUERY"));
         }
         "thread" => export.concurrency = u32::try_from(with.number(1)?).unwrap_or(u32::MAX),
         "snapshot" => {
-            let timestamp = with.number(1).map(|number| Moment::Timestamp(number as u64));
+            let timestamp = with
+                .number(1)
+                .map(|number| PointInTimeSpec::Timestamp(number as u64));
             export.snapshot = Some(timestamp.or_else(|_| with.text(1..).map(moment_of_text))?);
         }
         unknown => return Err(Error::import_option_unknown(unknown)),

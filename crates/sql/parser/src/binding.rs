@@ -13,7 +13,7 @@ use sqlparser::ast::{
 
 use crate::ast::{BindingStatement, Statement};
 use crate::changes::is_delete_ignore;
-use crate::cursor::{Cursor, Parse, Stop};
+use crate::cursor::{Cursor, Parse, ParseFailure};
 use crate::lexer::lossy;
 
 /// Parses a binding statement. Returns `None` if the statement is of another kind.
@@ -31,7 +31,7 @@ pub(crate) fn binding(c: &mut Cursor, text: &[u8]) -> Parse<Option<Statement>> {
             hinted: piece(c, text),
         }
     } else if is_at(c, 1) || (is_at(c, 2) && c.peek_word_at(1, "SESSION")) {
-        return Err(Stop::Error(Error::not_supported_yet(
+        return Err(ParseFailure::Error(Error::not_supported_yet(
             "bindings that are not GLOBAL",
         )));
     } else {
@@ -62,7 +62,7 @@ pub struct Hints {
 impl Hints {
     /// Replaces the statement's hints with these, and returns its previous hints.
     pub fn exchange(&self, statement: &mut sql::Statement) -> Hints {
-        let mut exchange = Exchange {
+        let mut exchange = HintExchanger {
             given: self,
             taken: Hints::default(),
         };
@@ -71,7 +71,7 @@ impl Hints {
     }
 }
 
-struct Exchange<'h> {
+struct HintExchanger<'h> {
     given: &'h Hints,
     taken: Hints,
 }
@@ -81,7 +81,7 @@ fn exchange<T: Clone>(own: &mut Vec<T>, given: &[Vec<T>], taken: &mut Vec<Vec<T>
     taken.push(std::mem::replace(own, given));
 }
 
-impl VisitorMut for Exchange<'_> {
+impl VisitorMut for HintExchanger<'_> {
     type Break = ();
 
     fn pre_visit_statement(&mut self, statement: &mut sql::Statement) -> ControlFlow<()> {

@@ -5,11 +5,11 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use ahash::RandomState;
-use ilmenite_base::memory::{Held, Tracker};
+use ilmenite_base::memory::{MemoryReservation, MemoryTracker};
 use parking_lot::Mutex;
 
-use super::heads::Heads;
-use super::{LexMode, Parsed, Statement, parse_within, values};
+use super::heads::InsertPrefixCache;
+use super::{LexMode, ParsedStatement, Statement, parse_within, values};
 use ilmenite_error::Result;
 
 /// The maximum size of a cached text. Longer texts are mostly bulk data and rarely repeat.
@@ -25,40 +25,40 @@ const GENERATION_TEXT_BYTES: usize = 512 << 10;
 /// The parsed statements of one SQL text.
 #[derive(Debug)]
 pub struct Statements {
-    all: Vec<Parsed>,
+    all: Vec<ParsedStatement>,
     /// The memory reservation for a long text's statements, held for as long as they are in use.
-    _held: Option<Held>,
+    _held: Option<MemoryReservation>,
 }
 
 impl Deref for Statements {
-    type Target = [Parsed];
+    type Target = [ParsedStatement];
 
-    fn deref(&self) -> &[Parsed] {
+    fn deref(&self) -> &[ParsedStatement] {
         &self.all
     }
 }
 
-type Texts = HashMap<(LexMode, Box<[u8]>), Arc<Statements>, RandomState>;
+type StatementsByText = HashMap<(LexMode, Box<[u8]>), Arc<Statements>, RandomState>;
 
 /// A two-generation approximation of an LRU cache. A hit moves the entry to the young generation. When the
 /// young generation is full, it replaces the old one.
 #[derive(Default)]
 struct Generations {
-    young: Texts,
+    young: StatementsByText,
     young_text_bytes: usize,
-    old: Texts,
+    old: StatementsByText,
 }
 
 #[derive(Default)]
 pub struct ParseCache {
     generations: Mutex<Generations>,
-    heads: Heads,
+    heads: InsertPrefixCache,
 }
 
 impl ParseCache {
     /// Returns the statements of `text`, from the cache if possible. Texts that fail to parse are not cached.
     /// A long text is charged to the caller's `memory`.
-    pub fn parse(&self, text: &[u8], mode: LexMode, memory: &Arc<Tracker>) -> Result<Arc<Statements>> {
+    pub fn parse(&self, text: &[u8], mode: LexMode, memory: &Arc<MemoryTracker>) -> Result<Arc<Statements>> {
         if text.len() > MAX_CACHED_TEXT_BYTES {
             let mut held = memory.hold(text.len() as u64 * TEXT_COPIES)?;
             return Ok(Arc::new(Statements {
@@ -81,13 +81,13 @@ impl ParseCache {
             all: parse_within(
                 text,
                 mode,
-                &mut Arc::<Tracker>::default().holder(),
+                &mut Arc::<MemoryTracker>::default().holder(),
                 Some(&self.heads),
             )?,
             _held: None,
         });
         if let [
-            Parsed {
+            ParsedStatement {
                 statement: Statement::Query(query),
                 ..
             },

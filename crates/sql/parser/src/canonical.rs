@@ -7,12 +7,12 @@ use sqlparser::ast::{BinaryOperator as Op, Expr, UnaryOperator};
 
 /// Returns the canonical text of an expression.
 pub fn expression_text(expr: &Expr) -> String {
-    let mut text = Text { out: String::new() };
+    let mut text = CanonicalPrinter { out: String::new() };
     text.expr(expr);
     text.out
 }
 
-struct Text {
+struct CanonicalPrinter {
     out: String,
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn without_parentheses(mut expr: &Expr) -> &Expr {
     expr
 }
 
-impl Text {
+impl CanonicalPrinter {
     fn push(&mut self, text: &str) {
         self.out.push_str(text);
     }

@@ -4,7 +4,7 @@ use sqlparser::tokenizer::Token;
 
 use super::ast::*;
 use super::canonical::expression_text;
-use super::cursor::{Cursor, Parse, Stop};
+use super::cursor::{Cursor, Parse, ParseFailure};
 use super::foreign_key::references;
 use ilmenite_error::Error;
 
@@ -77,7 +77,7 @@ fn attribute(c: &mut Cursor, column: &mut ColumnDef) -> Parse<bool> {
     } else if engine_attribute(c)? || c.word("VISIBLE") {
         // An engine attribute only produces a warning, and VISIBLE is the default.
     } else if c.word("INVISIBLE") {
-        return Err(Stop::Error(Error::not_supported_yet("invisible columns")));
+        return Err(ParseFailure::Error(Error::not_supported_yet("invisible columns")));
     } else if c.words(&["GENERATED", "ALWAYS", "AS"]) || c.word("AS") {
         column.generated = Some(GeneratedDef {
             expression: in_parentheses(c)?,

@@ -21,12 +21,12 @@ pub(crate) struct SelectList {
 }
 
 /// A select list whose end has not been reached yet.
-struct Open {
+struct OpenSelectList {
     list: SelectList,
     item: Option<Range<usize>>,
 }
 
-impl Open {
+impl OpenSelectList {
     fn end_item(&mut self) {
         self.list.items.extend(self.item.take());
     }
@@ -36,7 +36,7 @@ impl Open {
 pub(crate) fn select_lists(tokens: &[TokenWithSpan]) -> Vec<SelectList> {
     let mut lists = Vec::new();
     // One entry for the top level, plus one for each open parenthesis.
-    let mut open: Vec<Option<Open>> = vec![None];
+    let mut open: Vec<Option<OpenSelectList>> = vec![None];
     for token in tokens {
         let start = (token.span.start.column as usize).saturating_sub(1);
         let end = (token.span.end.column as usize).saturating_sub(1);
@@ -51,7 +51,7 @@ pub(crate) fn select_lists(tokens: &[TokenWithSpan]) -> Vec<SelectList> {
         if word == Keyword::SELECT {
             let (select, items) = (token.span.start.column, Vec::new());
             let list = SelectList { select, items };
-            lists.extend(level.replace(Open { list, item: None }).map(ended));
+            lists.extend(level.replace(OpenSelectList { list, item: None }).map(ended));
         } else if ends_list(word) || token.token == Token::SemiColon {
             lists.extend(level.take().map(ended));
         } else if let Some(reading) = level {
@@ -73,7 +73,7 @@ pub(crate) fn select_lists(tokens: &[TokenWithSpan]) -> Vec<SelectList> {
     lists
 }
 
-fn ended(mut open: Open) -> SelectList {
+fn ended(mut open: OpenSelectList) -> SelectList {
     open.end_item();
     open.list
 }
@@ -114,16 +114,16 @@ fn ends_list(word: Keyword) -> bool {
 /// Gives an alias to every unnamed expression in the statement's select lists, including those of subqueries.
 pub(crate) fn name_columns(statement: &mut sql::Statement, text: &[u8], lists: &[SelectList]) {
     if !lists.is_empty() {
-        let _ = statement.visit(&mut Naming { text, lists });
+        let _ = statement.visit(&mut ColumnNamer { text, lists });
     }
 }
 
-struct Naming<'a> {
+struct ColumnNamer<'a> {
     text: &'a [u8],
     lists: &'a [SelectList],
 }
 
-impl VisitorMut for Naming<'_> {
+impl VisitorMut for ColumnNamer<'_> {
     type Break = ();
 
     fn pre_visit_select(&mut self, select: &mut sql::Select) -> ControlFlow<()> {

@@ -5,7 +5,7 @@ use sqlparser::tokenizer::Token;
 use super::account;
 use super::ast::*;
 use super::column;
-use super::cursor::{Cursor, Parse, Stop};
+use super::cursor::{Cursor, Parse, ParseFailure};
 use super::features::refused_statement;
 use super::foreign_key::foreign_key;
 use super::index::{create_index, index_name, key, online_options, starts_key};
@@ -66,8 +66,8 @@ pub(crate) fn create(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
     };
     loop {
         match refused_statement(c, "CREATE ") {
-            Some(name) => return Err(Stop::Error(Error::not_supported_yet(name))),
-            None if left == 0 => return Err(Stop::At(place)),
+            Some(name) => return Err(ParseFailure::Error(Error::not_supported_yet(name))),
+            None if left == 0 => return Err(ParseFailure::At(place)),
             None => c.parser.advance_token(),
         }
         left -= 1;
@@ -84,7 +84,7 @@ fn ends_with_transaction(c: &mut Cursor, table: &CreateTable) -> Parse<()> {
         Some(_) => "ON COMMIT PRESERVE ROWS",
         None => return c.stop(),
     };
-    Err(Stop::Error(Error::not_supported_yet(refused)))
+    Err(ParseFailure::Error(Error::not_supported_yet(refused)))
 }
 
 fn create_table(c: &mut Cursor, text: &[u8], temporary: bool) -> Parse<CreateTable> {

@@ -17,7 +17,7 @@ use ilmenite_error::Error;
 /// The reason why parsing failed. `At` is a syntax error at a byte offset in the text. Like MySQL, the parser
 /// does not report the expected tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Stop {
+pub(crate) enum ParseFailure {
     At(usize),
     /// The statement is nested too deeply.
     TooDeep,
@@ -25,7 +25,7 @@ pub(crate) enum Stop {
     Error(Error),
 }
 
-pub(crate) type Parse<T> = std::result::Result<T, Stop>;
+pub(crate) type Parse<T> = std::result::Result<T, ParseFailure>;
 
 static DIALECT: std::sync::LazyLock<Mysql> = std::sync::LazyLock::new(Mysql::default);
 
@@ -85,7 +85,7 @@ impl Cursor {
         self.sql(|p| p.parse_query())?;
         let what = "non-UTF-8 string literals in the query of this statement; write them as x'..' instead";
         String::from_utf8(text[start..self.taken_to()].to_vec())
-            .map_err(|_| Stop::Error(Error::not_supported_yet(what)))
+            .map_err(|_| ParseFailure::Error(Error::not_supported_yet(what)))
     }
 
     /// Returns the byte offset of the end of the last consumed token.
@@ -97,20 +97,20 @@ impl Cursor {
 
     /// Fails with a syntax error at the next token.
     pub(crate) fn stop<T>(&self) -> Parse<T> {
-        Err(Stop::At(self.offset()))
+        Err(ParseFailure::At(self.offset()))
     }
 
-    /// Converts a sqlparser error into a `Stop`, extracting the position from its message.
-    fn stopped_at(&self, error: ParserError) -> Stop {
+    /// Converts a sqlparser error into a `ParseFailure`, extracting the position from its message.
+    fn stopped_at(&self, error: ParserError) -> ParseFailure {
         match error {
-            ParserError::RecursionLimitExceeded => Stop::TooDeep,
+            ParserError::RecursionLimitExceeded => ParseFailure::TooDeep,
             ParserError::ParserError(message) | ParserError::TokenizerError(message) => {
                 let place = message
                     .rfind("Column: ")
                     .and_then(|at| message[at + 8..].trim().parse::<usize>().ok());
                 match place {
-                    Some(column) if column > 0 => Stop::At(column - 1),
-                    _ => Stop::At(self.offset()),
+                    Some(column) if column > 0 => ParseFailure::At(column - 1),
+                    _ => ParseFailure::At(self.offset()),
                 }
             }
         }
@@ -222,12 +222,12 @@ impl Cursor {
             {
                 let name = word.value.clone();
                 if name.is_empty() {
-                    return Err(Stop::At(offset));
+                    return Err(ParseFailure::At(offset));
                 }
                 self.parser.advance_token();
                 Ok(name)
             }
-            _ => Err(Stop::At(offset)),
+            _ => Err(ParseFailure::At(offset)),
         }
     }
 
@@ -287,8 +287,8 @@ impl Cursor {
     /// Parses a string, which may also be written as a hexadecimal literal. Its bytes must be valid UTF-8.
     pub(crate) fn string_or_hex(&mut self) -> Parse<String> {
         if let Token::HexStringLiteral(digits) | NotText(digits) = &self.parser.peek_token_ref().token {
-            let bytes = hex::decode(digits).map_err(|_| Stop::At(self.offset()))?;
-            let text = String::from_utf8(bytes).map_err(|_| Stop::At(self.offset()))?;
+            let bytes = hex::decode(digits).map_err(|_| ParseFailure::At(self.offset()))?;
+            let text = String::from_utf8(bytes).map_err(|_| ParseFailure::At(self.offset()))?;
             self.parser.advance_token();
             return Ok(text);
         }
@@ -322,7 +322,7 @@ impl Cursor {
     pub(crate) fn unsigned(&mut self) -> Parse<u64> {
         match &self.parser.peek_token_ref().token {
             Token::Number(digits, _) => {
-                let number = digits.parse().map_err(|_| Stop::At(self.offset()))?;
+                let number = digits.parse().map_err(|_| ParseFailure::At(self.offset()))?;
                 self.parser.advance_token();
                 Ok(number)
             }
@@ -333,7 +333,7 @@ impl Cursor {
     pub(crate) fn signed(&mut self) -> Parse<i64> {
         let offset = self.offset();
         let negative = self.token(&Token::Minus);
-        let number = i64::try_from(self.unsigned()?).map_err(|_| Stop::At(offset))?;
+        let number = i64::try_from(self.unsigned()?).map_err(|_| ParseFailure::At(offset))?;
         Ok(if negative { -number } else { number })
     }
 

@@ -17,7 +17,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::ParserError;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::cursor::{Parse, Stop};
+use super::cursor::{Parse, ParseFailure};
 use super::lexer::NotText;
 
 /// Trees up to this depth need no balancing or checking.
@@ -87,7 +87,7 @@ pub(crate) fn with_stack<T>(bound: usize, parse: impl FnOnce() -> Parse<T>) -> P
         return parse();
     }
     if bound > MAX_OPERATORS {
-        return Err(Stop::TooDeep);
+        return Err(ParseFailure::TooDeep);
     }
     stacker::grow(BASE_BYTES + bound * LEVEL_BYTES, parse)
 }
@@ -95,7 +95,7 @@ pub(crate) fn with_stack<T>(bound: usize, parse: impl FnOnce() -> Parse<T>) -> P
 /// Clones a freshly parsed operand, which may be arbitrarily deep. Grows the stack first, because `clone`
 /// uses much stack per level.
 pub(crate) fn copy_of(operand: &sql::Expr) -> Result<sql::Expr, ParserError> {
-    let mut levels = Levels::default();
+    let mut levels = DepthCounter::default();
     if sql::Visit::visit(operand, &mut levels).is_break() {
         return Err(ParserError::RecursionLimitExceeded);
     }
@@ -104,12 +104,12 @@ pub(crate) fn copy_of(operand: &sql::Expr) -> Result<sql::Expr, ParserError> {
 }
 
 #[derive(Default)]
-struct Levels {
+struct DepthCounter {
     now: usize,
     most: usize,
 }
 
-impl Levels {
+impl DepthCounter {
     fn enter(&mut self, levels: usize) -> ControlFlow<()> {
         self.now += levels;
         self.most = self.most.max(self.now);
@@ -136,15 +136,15 @@ impl Levels {
     }
 }
 
-impl sql::Visitor for Levels {
+impl sql::Visitor for DepthCounter {
     type Break = ();
 
     fn pre_visit_query(&mut self, query: &sql::Query) -> ControlFlow<()> {
-        self.enter(Levels::of(query))
+        self.enter(DepthCounter::of(query))
     }
 
     fn post_visit_query(&mut self, query: &sql::Query) -> ControlFlow<()> {
-        self.leave(Levels::of(query))
+        self.leave(DepthCounter::of(query))
     }
 
     fn pre_visit_table_factor(&mut self, _: &sql::TableFactor) -> ControlFlow<()> {
@@ -169,17 +169,17 @@ pub(crate) fn settle(bound: usize, tree: &mut impl VisitMut) -> Parse<()> {
     if bound <= SHALLOW {
         return Ok(());
     }
-    match tree.visit(&mut Settle { depth: 0 }) {
+    match tree.visit(&mut TreeBalancer { depth: 0 }) {
         ControlFlow::Continue(()) => Ok(()),
-        ControlFlow::Break(()) => Err(Stop::TooDeep),
+        ControlFlow::Break(()) => Err(ParseFailure::TooDeep),
     }
 }
 
-struct Settle {
+struct TreeBalancer {
     depth: usize,
 }
 
-impl VisitorMut for Settle {
+impl VisitorMut for TreeBalancer {
     type Break = ();
 
     fn pre_visit_query(&mut self, query: &mut sql::Query) -> ControlFlow<()> {

@@ -11,11 +11,11 @@ use sqlparser::tokenizer::Token;
 use super::depth::copy_of;
 use super::dialect::{Mysql, SIGN};
 
-type Parsed<T> = Result<T, ParserError>;
+type SqlparserResult<T> = Result<T, ParserError>;
 
 /// Parses the special expression that starts with the next token, whose keyword is `word`. Returns `None` to
 /// leave the expression to sqlparser.
-pub(crate) fn parse(parser: &mut Parser, word: Keyword) -> Option<Parsed<Expr>> {
+pub(crate) fn parse(parser: &mut Parser, word: Keyword) -> Option<SqlparserResult<Expr>> {
     match word {
         Keyword::BINARY => return Some(binary(parser)),
         Keyword::INTERVAL => return Some(interval(parser)),
@@ -45,7 +45,7 @@ pub(crate) fn parse(parser: &mut Parser, word: Keyword) -> Option<Parsed<Expr>> 
 
 /// Parses `UTC_DATE`, `UTC_TIME` or `UTC_TIMESTAMP` without parentheses as a function call. They are column
 /// names only when qualified by a table.
-fn without_parentheses(parser: &mut Parser) -> Option<Parsed<Expr>> {
+fn without_parentheses(parser: &mut Parser) -> Option<SqlparserResult<Expr>> {
     let Token::Word(word) = &parser.peek_token_ref().token else {
         return None;
     };
@@ -60,7 +60,7 @@ fn without_parentheses(parser: &mut Parser) -> Option<Parsed<Expr>> {
 
 /// Parses NOT EXISTS with the normal precedence of NOT, so that `NOT EXISTS (…) IS NULL` negates the whole IS
 /// NULL test.
-fn not_exists(parser: &mut Parser) -> Parsed<Expr> {
+fn not_exists(parser: &mut Parser) -> SqlparserResult<Expr> {
     parser.advance_token();
     Ok(
         match parser.parse_subexpr(Mysql::default().prec_value(Precedence::UnaryNot))? {
@@ -77,7 +77,7 @@ fn not_exists(parser: &mut Parser) -> Parsed<Expr> {
 }
 
 /// Parses `NEXT VALUE FOR sequence`.
-fn next_value(parser: &mut Parser) -> Option<Parsed<Expr>> {
+fn next_value(parser: &mut Parser) -> Option<SqlparserResult<Expr>> {
     if !parser.parse_keywords(&[Keyword::NEXT, Keyword::VALUE, Keyword::FOR]) {
         return None;
     }
@@ -89,7 +89,7 @@ fn next_value(parser: &mut Parser) -> Option<Parsed<Expr>> {
 }
 
 /// Parses `BINARY x` as a cast to a binary string.
-fn binary(parser: &mut Parser) -> Parsed<Expr> {
+fn binary(parser: &mut Parser) -> SqlparserResult<Expr> {
     parser.advance_token();
     Ok(cast_to(parser.parse_subexpr(SIGN)?, DataType::Binary(None)))
 }
@@ -104,7 +104,7 @@ fn cast_to(expr: Expr, data_type: DataType) -> Expr {
 }
 
 /// Parses `@x := value`, where the value is the entire expression to the right.
-fn assignment(parser: &mut Parser) -> Option<Parsed<Expr>> {
+fn assignment(parser: &mut Parser) -> Option<SqlparserResult<Expr>> {
     let Token::Word(variable) = &parser.peek_token_ref().token else {
         return None;
     };
@@ -122,7 +122,7 @@ fn assignment(parser: &mut Parser) -> Option<Parsed<Expr>> {
 }
 
 /// Parses `INTERVAL value UNIT` or the function `INTERVAL(a, b, …)`.
-fn interval(parser: &mut Parser) -> Parsed<Expr> {
+fn interval(parser: &mut Parser) -> SqlparserResult<Expr> {
     parser.advance_token();
     let in_parens = parser.peek_token_ref().token == Token::LParen
         && !matches!(&parser.peek_nth_token_ref(1).token, Token::Word(word)
@@ -201,7 +201,7 @@ fn converted(expr: Expr, data_type: Option<DataType>, charset: Charset) -> Expr 
 }
 
 /// Parses `CHAR(n, … [USING charset])`. USING becomes a conversion of the resulting bytes.
-fn char_function(parser: &mut Parser) -> Parsed<Expr> {
+fn char_function(parser: &mut Parser) -> SqlparserResult<Expr> {
     parser.advance_token();
     parser.expect_token(&Token::LParen)?;
     let args = parser.parse_comma_separated(Parser::parse_expr)?;
@@ -215,19 +215,19 @@ fn char_function(parser: &mut Parser) -> Parsed<Expr> {
 }
 
 /// Parses `[USING charset]`.
-fn using(parser: &mut Parser) -> Parsed<Charset> {
+fn using(parser: &mut Parser) -> SqlparserResult<Charset> {
     if !parser.parse_keyword(Keyword::USING) {
         return Ok(None);
     }
     charset_name(parser).map(Some)
 }
 
-fn charset_name(parser: &mut Parser) -> Parsed<sql::ObjectName> {
+fn charset_name(parser: &mut Parser) -> SqlparserResult<sql::ObjectName> {
     Ok(sql::ObjectName::from(vec![parser.parse_identifier()?]))
 }
 
 /// Parses `CAST(x AS type)`.
-fn cast(parser: &mut Parser) -> Parsed<Expr> {
+fn cast(parser: &mut Parser) -> SqlparserResult<Expr> {
     parser.advance_token();
     parser.expect_token(&Token::LParen)?;
     let expr = parser.parse_expr()?;
@@ -236,7 +236,7 @@ fn cast(parser: &mut Parser) -> Parsed<Expr> {
 }
 
 /// Parses `CONVERT(x, type)` or `CONVERT(x USING charset)`.
-fn convert(parser: &mut Parser) -> Parsed<Expr> {
+fn convert(parser: &mut Parser) -> SqlparserResult<Expr> {
     parser.advance_token();
     parser.expect_token(&Token::LParen)?;
     let expr = parser.parse_expr()?;
@@ -249,7 +249,7 @@ fn convert(parser: &mut Parser) -> Parsed<Expr> {
 }
 
 /// Parses the end of a cast: `type [ARRAY]` and the closing parenthesis.
-fn cast_end(parser: &mut Parser, expr: Expr) -> Parsed<Expr> {
+fn cast_end(parser: &mut Parser, expr: Expr) -> SqlparserResult<Expr> {
     let (mut data_type, charset) = cast_type(parser)?;
     if parser.parse_keyword(Keyword::ARRAY) {
         data_type = DataType::Array(sql::ArrayElemTypeDef::Qualified(Box::new(data_type), None));
@@ -270,7 +270,7 @@ const FLOAT_BITS: u64 = 24;
 
 /// Parses the target type of a cast, which allows fewer types than a column definition. Also returns the
 /// character set of a string type.
-fn cast_type(parser: &mut Parser) -> Parsed<(DataType, Charset)> {
+fn cast_type(parser: &mut Parser) -> SqlparserResult<(DataType, Charset)> {
     let data_type = match word(parser).as_str() {
         "SIGNED" => {
             let _ = parser.parse_one_of_keywords(&[Keyword::INT, Keyword::INTEGER]);
@@ -326,13 +326,13 @@ fn named(charset: &str) -> Charset {
     Some(sql::ObjectName::from(vec![sql::Ident::new(charset)]))
 }
 
-fn text_length(parser: &mut Parser) -> Parsed<Option<CharacterLength>> {
+fn text_length(parser: &mut Parser) -> SqlparserResult<Option<CharacterLength>> {
     let length = parser.parse_optional_precision()?;
     Ok(length.map(|length| CharacterLength::IntegerLength { length, unit: None }))
 }
 
 /// Parses `[CHARACTER SET name | CHARSET name | ASCII | UNICODE | BYTE]`.
-fn charset(parser: &mut Parser) -> Parsed<Charset> {
+fn charset(parser: &mut Parser) -> SqlparserResult<Charset> {
     if parser.parse_keywords(&[Keyword::CHARACTER, Keyword::SET]) || parser.parse_keyword(Keyword::CHARSET) {
         return charset_name(parser).map(Some);
     }
@@ -350,7 +350,7 @@ fn charset(parser: &mut Parser) -> Parsed<Charset> {
 }
 
 /// Parses `TRIM([[BOTH | LEADING | TRAILING] [characters] FROM] text)`.
-fn trim(parser: &mut Parser) -> Parsed<Expr> {
+fn trim(parser: &mut Parser) -> SqlparserResult<Expr> {
     parser.advance_token();
     parser.expect_token(&Token::LParen)?;
     let side = match parser.parse_one_of_keywords(&[Keyword::BOTH, Keyword::LEADING, Keyword::TRAILING]) {
@@ -387,7 +387,7 @@ pub(crate) fn at_sounds_like(parser: &Parser) -> bool {
 }
 
 /// Parses `left SOUNDS LIKE right` as a comparison of SOUNDEX values.
-pub(crate) fn sounds_like(parser: &mut Parser, left: &Expr, precedence: u8) -> Parsed<Expr> {
+pub(crate) fn sounds_like(parser: &mut Parser, left: &Expr, precedence: u8) -> SqlparserResult<Expr> {
     parser.advance_token();
     parser.advance_token();
     let right = parser.parse_subexpr(precedence)?;
@@ -401,7 +401,7 @@ pub(crate) fn sounds_like(parser: &mut Parser, left: &Expr, precedence: u8) -> P
 
 /// Parses `left > ALL ((SELECT …) UNION …)` and `left IN ((SELECT …), …)`. sqlparser misparses these, because
 /// it decides between a subquery and a list from the first word after the parenthesis.
-pub(crate) fn beside_queries(parser: &mut Parser, left: &Expr) -> Option<Parsed<Expr>> {
+pub(crate) fn beside_queries(parser: &mut Parser, left: &Expr) -> Option<SqlparserResult<Expr>> {
     let keyword = |at: usize| match &parser.peek_nth_token_ref(at).token {
         Token::Word(word) if word.quote_style.is_none() => word.keyword,
         _ => Keyword::NoKeyword,
@@ -449,7 +449,7 @@ pub(crate) fn beside_queries(parser: &mut Parser, left: &Expr) -> Option<Parsed<
 
 /// Parses the subquery or value list of `left [NOT] IN (…)`. `words` is the number of keywords before the
 /// parenthesis.
-fn in_parentheses(parser: &mut Parser, left: &Expr, words: usize, negated: bool) -> Parsed<Expr> {
+fn in_parentheses(parser: &mut Parser, left: &Expr, words: usize, negated: bool) -> SqlparserResult<Expr> {
     (0..=words).for_each(|_| parser.advance_token());
     let expr = Box::new(copy_of(left)?);
     let query = parser.maybe_parse(|parser| {
@@ -470,7 +470,7 @@ fn in_parentheses(parser: &mut Parser, left: &Expr, words: usize, negated: bool)
 }
 
 /// Parses the special functions whose names are not sqlparser keywords.
-fn by_name(parser: &mut Parser) -> Option<Parsed<Expr>> {
+fn by_name(parser: &mut Parser) -> Option<SqlparserResult<Expr>> {
     let Token::Word(name) = &parser.peek_token_ref().token else {
         return None;
     };
@@ -485,7 +485,7 @@ fn by_name(parser: &mut Parser) -> Option<Parsed<Expr>> {
 
 /// Parses `POSITION(part IN whole)`. sqlparser retries a failed parse as an ordinary call, which takes
 /// exponential time for nested calls.
-fn position(parser: &mut Parser) -> Parsed<Expr> {
+fn position(parser: &mut Parser) -> SqlparserResult<Expr> {
     parser.advance_token();
     parser.expect_token(&Token::LParen)?;
     let expr = Box::new(parser.parse_subexpr(Mysql::default().prec_value(Precedence::Between))?);
@@ -496,7 +496,7 @@ fn position(parser: &mut Parser) -> Parsed<Expr> {
 }
 
 /// Parses `WEIGHT_STRING(x [AS {CHAR | BINARY}(n)])`. The AS clause pads or truncates `x` to length `n`.
-fn weight_string(parser: &mut Parser) -> Parsed<Expr> {
+fn weight_string(parser: &mut Parser) -> SqlparserResult<Expr> {
     parser.advance_token();
     parser.expect_token(&Token::LParen)?;
     let mut text = parser.parse_expr()?;
@@ -522,7 +522,7 @@ fn blank() -> Expr {
 
 /// Parses `JSON_VALUE(document, path [RETURNING type] [{NULL | ERROR | DEFAULT value} ON EMPTY] [{…} ON
 /// ERROR])` into a call with five arguments. The type is represented as a cast of NULL.
-fn json_value(parser: &mut Parser) -> Parsed<Expr> {
+fn json_value(parser: &mut Parser) -> SqlparserResult<Expr> {
     parser.advance_token();
     parser.expect_token(&Token::LParen)?;
     let document = parser.parse_expr()?;
@@ -557,7 +557,7 @@ fn null() -> Expr {
 
 /// Parses an optional ON EMPTY or ON ERROR clause and returns its fallback value. ERROR is represented by the
 /// identifier `ERROR`.
-fn json_otherwise(parser: &mut Parser, when: Keyword) -> Parsed<Expr> {
+fn json_otherwise(parser: &mut Parser, when: Keyword) -> SqlparserResult<Expr> {
     for word in [Keyword::NULL, Keyword::ERROR, Keyword::DEFAULT] {
         let found = parser.maybe_parse(|parser| {
             parser.expect_keyword(word)?;

@@ -4,7 +4,7 @@ use sqlparser::tokenizer::Token;
 
 use super::account::account_name;
 use super::ast::*;
-use super::cursor::{Cursor, Parse, Stop};
+use super::cursor::{Cursor, Parse, ParseFailure};
 use super::role::{begins_role, role_name};
 use ilmenite_error::Error;
 
@@ -108,14 +108,14 @@ pub(crate) fn grant_or_revoke(c: &mut Cursor) -> Parse<Statement> {
     }
     let if_exists = !grant && c.if_exists();
     if c.peek_word("PROXY") && c.peek_word_at(1, "ON") {
-        return Err(Stop::Error(Error::not_supported_yet("GRANT PROXY")));
+        return Err(ParseFailure::Error(Error::not_supported_yet("GRANT PROXY")));
     }
     let entries = c.list(entry)?;
     let offset = c.offset();
     let to = if grant { "TO" } else { "FROM" };
     if c.word("ON") {
         let privileges: Option<Vec<_>> = entries.into_iter().map(Entry::privilege).collect();
-        let privileges = privileges.ok_or(Stop::At(offset))?;
+        let privileges = privileges.ok_or(ParseFailure::At(offset))?;
         let level = level(c)?;
         c.expect_word(to)?;
         return finish(c, grant, if_exists, privileges, level);
@@ -137,7 +137,7 @@ pub(crate) fn grant_or_revoke(c: &mut Cursor) -> Parse<Statement> {
         }));
     }
     let roles: Option<Vec<_>> = entries.into_iter().map(Entry::role).collect();
-    let roles = roles.ok_or(Stop::At(offset))?;
+    let roles = roles.ok_or(ParseFailure::At(offset))?;
     let users = c.list(account_name)?;
     Ok(Statement::Account(if grant {
         Account::GrantRoles {

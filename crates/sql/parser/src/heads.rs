@@ -19,9 +19,9 @@ const MAX_HEADS: usize = 512;
 type Statements = HashMap<(LexMode, Box<[u8]>), Statement, RandomState>;
 
 #[derive(Default)]
-pub(crate) struct Heads(Mutex<Statements>);
+pub(crate) struct InsertPrefixCache(Mutex<Statements>);
 
-impl Heads {
+impl InsertPrefixCache {
     pub(crate) fn get(&self, head: &[u8], mode: LexMode) -> Option<Statement> {
         if head.len() > MAX_HEAD_BYTES {
             return None;

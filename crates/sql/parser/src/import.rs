@@ -4,9 +4,9 @@ use ilmenite_error::Error;
 use sqlparser::tokenizer::Token;
 
 use super::ast::*;
-use super::cursor::{Cursor, Parse, Stop};
+use super::cursor::{Cursor, Parse, ParseFailure};
 use super::load_data::{load_into, targets};
-use super::with_options::{With, format, options};
+use super::with_options::{WithOption, format, options};
 
 pub(crate) fn import_into(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
     c.expect_words(&["IMPORT", "INTO"])?;
@@ -37,12 +37,12 @@ pub(crate) fn import_into(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
     options(c, |with| option(&mut import, with))?;
     if import.detached && import.source != ImportSource::Uri {
         let refused = Error::import_option_unsupported("detached", "an import from a query or a LOCAL file");
-        return Err(Stop::Error(refused));
+        return Err(ParseFailure::Error(refused));
     }
     Ok(Statement::ImportInto(Box::new(import)))
 }
 
-fn option(import: &mut ImportInto, with: &With) -> Result<(), Error> {
+fn option(import: &mut ImportInto, with: &WithOption) -> Result<(), Error> {
     if csv_option(&mut import.load, with)? {
         import.csv_option = Some(with.name.clone());
         return Ok(());
@@ -78,7 +78,7 @@ fn option(import: &mut ImportInto, with: &With) -> Result<(), Error> {
 }
 
 /// Applies the option if it is a CSV option, and returns whether it was.
-fn csv_option(load: &mut LoadData, with: &With) -> Result<bool, Error> {
+fn csv_option(load: &mut LoadData, with: &WithOption) -> Result<bool, Error> {
     match with.name.as_str() {
         "character_set" => load.charset = Some(with.text(1..)?),
         "fields_terminated_by" => load.fields_terminated_by = with.text(1..)?,

@@ -6,7 +6,7 @@ use sqlparser::tokenizer::Token;
 use super::ast::*;
 use super::canonical::expression_text;
 use super::column;
-use super::cursor::{Cursor, Parse, Stop};
+use super::cursor::{Cursor, Parse, ParseFailure};
 use ilmenite_error::Error;
 
 pub(crate) fn starts_key(c: &Cursor) -> bool {
@@ -190,7 +190,7 @@ pub(crate) fn online_option(c: &mut Cursor, options: &mut OnlineOptions) -> Pars
         &["DEFAULT", "NONE", "SHARED", "EXCLUSIVE"]
     };
     if !known.contains(&value.as_str()) {
-        return Err(Stop::Error(if algorithm {
+        return Err(ParseFailure::Error(if algorithm {
             Error::unknown_alter_algorithm(value)
         } else {
             Error::unknown_alter_lock(value)

@@ -1,7 +1,7 @@
 //! Parses MySQL's SQL dialect into statements. The crate has its own lexer, uses sqlparser for queries and
 //! DML, and has a hand-written grammar for all other statements.
 //!
-//! [`parse`] splits SQL text into [`Parsed`] statements, and a [`ParseCache`] (`cache`) caches the results
+//! [`parse`] splits SQL text into [`ParsedStatement`] statements, and a [`ParseCache`] (`cache`) caches the results
 //! for frequently used texts. Parsing takes these steps:
 //!
 //! 1. `lexer` turns bytes into sqlparser tokens, following MySQL's rules and the relevant `sql_mode` flags.
@@ -27,7 +27,7 @@
 //!   literal expression.
 //!
 //! A syntax error is reported as error 1064, which quotes the text from the position of the failure
-//! (`cursor::Stop`).
+//! (`cursor::ParseFailure`).
 //!
 //! The tests are golden files of SQL texts and their trees in `tests/golden`, and random mutations of them.
 //! See `tests/statements/main.rs`.
@@ -92,12 +92,12 @@ pub use binding::Hints;
 pub use cache::{ParseCache, Statements};
 pub use canonical::expression_text;
 pub use changes::{is_delete_ignore, with_before};
-use cursor::{Cursor, Stop};
+use cursor::{Cursor, ParseFailure};
 pub use digest::Digest;
 pub use features::{Feature, FeatureKind, Support, all_features};
-use heads::Heads;
+use heads::InsertPrefixCache;
 pub use hint::{Hint, hints};
-use ilmenite_base::memory::{Held, Tracker};
+use ilmenite_base::memory::{MemoryReservation, MemoryTracker};
 use ilmenite_error::{Error, Result};
 pub use lexer::{LexMode, lossy};
 pub use literal::literal_value;
@@ -115,12 +115,17 @@ const TOKEN_BYTES: u64 = 400;
 /// Parses the semicolon-separated statements in `text`. Empty statements are skipped, and a text without any
 /// statement fails with error 1065. If a statement after the first fails to parse, the earlier ones are still
 /// returned, followed by an `Unreadable` statement.
-pub fn parse(text: &[u8], mode: LexMode) -> Result<Vec<Parsed>> {
-    parse_within(text, mode, &mut Arc::<Tracker>::default().holder(), None)
+pub fn parse(text: &[u8], mode: LexMode) -> Result<Vec<ParsedStatement>> {
+    parse_within(text, mode, &mut Arc::<MemoryTracker>::default().holder(), None)
 }
 
 /// Works like `parse`, but charges the memory for a long text to `held` and reuses cached INSERT prefixes.
-fn parse_within(text: &[u8], mode: LexMode, held: &mut Held, heads: Option<&Heads>) -> Result<Vec<Parsed>> {
+fn parse_within(
+    text: &[u8],
+    mode: LexMode,
+    held: &mut MemoryReservation,
+    heads: Option<&InsertPrefixCache>,
+) -> Result<Vec<ParsedStatement>> {
     let mut full = None;
     let mut more = || {
         let taken = held.grow(lexer::TOKENS_AT_ONCE as u64 * TOKEN_BYTES);
@@ -142,7 +147,7 @@ fn parse_within(text: &[u8], mode: LexMode, held: &mut Held, heads: Option<&Head
                 let one = parse_one(text, start..stop, std::mem::take(&mut gathered), mode, None);
                 start = stop + 1;
                 let one = one.map(|one| {
-                    one.map(|parsed| Parsed {
+                    one.map(|parsed| ParsedStatement {
                         next_at: start,
                         ..parsed
                     })
@@ -172,7 +177,7 @@ fn parse_within(text: &[u8], mode: LexMode, held: &mut Held, heads: Option<&Head
 }
 
 /// Appends the result of parsing one statement, and returns whether to continue with the next.
-fn add(statements: &mut Vec<Parsed>, one: Result<Option<Parsed>>) -> Result<bool> {
+fn add(statements: &mut Vec<ParsedStatement>, one: Result<Option<ParsedStatement>>) -> Result<bool> {
     match one {
         Err(error) if !statements.is_empty() => {
             // Omit the text, because it may contain secrets that cannot be located without parsing it.
@@ -186,8 +191,8 @@ fn add(statements: &mut Vec<Parsed>, one: Result<Option<Parsed>>) -> Result<bool
     }
 }
 
-fn bare(text: Arc<str>, statement: Statement) -> Parsed {
-    Parsed {
+fn bare(text: Arc<str>, statement: Statement) -> ParsedStatement {
+    ParsedStatement {
         text,
         next_at: 0,
         statement,
@@ -215,9 +220,9 @@ pub fn parse_roles(text: &str) -> Result<Vec<AccountName>> {
         Ok(roles)
     });
     parsed.map_err(|stop| match stop {
-        Stop::At(offset) => wrong(offset),
-        Stop::TooDeep => Error::stack_overrun(),
-        Stop::Error(error) => error,
+        ParseFailure::At(offset) => wrong(offset),
+        ParseFailure::TooDeep => Error::stack_overrun(),
+        ParseFailure::Error(error) => error,
     })
 }
 
@@ -233,14 +238,14 @@ pub fn parse_expression(text: &str) -> Result<sqlparser::ast::Expr> {
         Ok(expr)
     });
     parsed.map_err(|stop| match stop {
-        Stop::At(offset) => wrong(offset),
-        Stop::TooDeep => Error::stack_overrun(),
-        Stop::Error(error) => error,
+        ParseFailure::At(offset) => wrong(offset),
+        ParseFailure::TooDeep => Error::stack_overrun(),
+        ParseFailure::Error(error) => error,
     })
 }
 
 /// Parses a text that must contain exactly one statement. Fails with error 1064 if it contains several.
-pub fn parse_single(text: &[u8], mode: LexMode) -> Result<Parsed> {
+pub fn parse_single(text: &[u8], mode: LexMode) -> Result<ParsedStatement> {
     let mut statements = parse(text, mode)?;
     // A trailing comment does not count as a statement.
     statements.pop_if(|last| last.statement == Statement::Do(Vec::new()) && last.warnings.is_empty());
@@ -260,8 +265,8 @@ fn parse_one(
     place: Range<usize>,
     mut tokens: Vec<TokenWithSpan>,
     mode: LexMode,
-    heads: Option<&Heads>,
-) -> Result<Option<Parsed>> {
+    heads: Option<&InsertPrefixCache>,
+) -> Result<Option<ParsedStatement>> {
     let Range { start, end } = place;
     let (Some(first), Some(last)) = (tokens.first(), tokens.last()) else {
         // A lone comment is a no-op statement. White space alone is not a statement.
@@ -282,7 +287,8 @@ fn parse_one(
     if let Some((heads, head)) = head
         && let Some(insert) = heads.get(head, mode)
     {
-        return with_rows(insert, rows, &text[from..to]).map(|parsed| Some(Parsed { digest, ..parsed }));
+        return with_rows(insert, rows, &text[from..to])
+            .map(|parsed| Some(ParsedStatement { digest, ..parsed }));
     }
     let aside = modifiers::take(&mut tokens);
     let tokens = rewrite::columns_before_query(rewrite::before_parsing(tokens));
@@ -322,9 +328,9 @@ fn parse_one(
         return Err(Error::view_select_clause("INTO"));
     }
     let statement = parsed.map_err(|stop| match stop {
-        Stop::At(offset) => syntax_error(text, offset.min(end)),
-        Stop::TooDeep => Error::stack_overrun(),
-        Stop::Error(error) => error,
+        ParseFailure::At(offset) => syntax_error(text, offset.min(end)),
+        ParseFailure::TooDeep => Error::stack_overrun(),
+        ParseFailure::Error(error) => error,
     })?;
     if params > usize::from(u16::MAX) {
         return Err(Error::too_many_placeholders());
@@ -338,7 +344,7 @@ fn parse_one(
     };
     let mut warnings = aside.warnings;
     warnings.append(&mut cursor.warnings);
-    Ok(Some(Parsed {
+    Ok(Some(ParsedStatement {
         text,
         next_at: 0,
         digest,
@@ -380,7 +386,11 @@ fn number_placeholders(tokens: &mut [TokenWithSpan]) -> usize {
 }
 
 /// Builds an INSERT from a cached parse of its prefix and the rows of this text.
-fn with_rows(mut insert: sqlparser::ast::Statement, rows: values::Rows, text: &[u8]) -> Result<Parsed> {
+fn with_rows(
+    mut insert: sqlparser::ast::Statement,
+    rows: values::ExtractedLiteralRows,
+    text: &[u8],
+) -> Result<ParsedStatement> {
     values::add_rows(&mut insert, rows)?;
     let text = lexer::lossy(text).trim_end().into();
     Ok(bare(text, Statement::Query(Box::new(insert))))
@@ -389,7 +399,7 @@ fn with_rows(mut insert: sqlparser::ast::Statement, rows: values::Rows, text: &[
 /// Returns whether the statement reads the diagnostics area, as SHOW WARNINGS and SHOW ERRORS do.
 fn is_diagnostic(statement: &Statement) -> bool {
     matches!(statement, Statement::Show(show)
-        if matches!(show.what, ShowWhat::Warnings { .. } | ShowWhat::WarningCount { .. }))
+        if matches!(show.what, ShowTarget::Warnings { .. } | ShowTarget::WarningCount { .. }))
 }
 
 /// Creates syntax error 1064, which quotes the text from `offset` on.

@@ -13,7 +13,7 @@ const MAX_WARNINGS: usize = 1024;
 
 /// The modifiers and hints that were extracted from a statement's tokens.
 #[derive(Debug, Default)]
-pub(crate) struct Aside {
+pub(crate) struct StatementModifiers {
     /// One warning for each ignored modifier or hint.
     pub warnings: Vec<Error>,
     /// The value of a SELECT's `/*+ MAX_EXECUTION_TIME(n) */` hint.
@@ -27,8 +27,8 @@ pub(crate) struct Aside {
 }
 
 /// Reads the hints, and removes the modifiers that the grammar for queries and DML does not need.
-pub(crate) fn take(tokens: &mut Vec<TokenWithSpan>) -> Aside {
-    let mut aside = Aside::default();
+pub(crate) fn take(tokens: &mut Vec<TokenWithSpan>) -> StatementModifiers {
+    let mut aside = StatementModifiers::default();
     let start = start_of_explained(tokens).unwrap_or(0);
     for at in 0..tokens.len() {
         match &tokens[at].token {
@@ -64,7 +64,7 @@ fn verb_before(tokens: &[TokenWithSpan]) -> Option<Keyword> {
     }
 }
 
-fn take_modifiers(tokens: &mut Vec<TokenWithSpan>, aside: &mut Aside) {
+fn take_modifiers(tokens: &mut Vec<TokenWithSpan>, aside: &mut StatementModifiers) {
     let mut verb = Keyword::NoKeyword;
     let mut update_ignore = false;
     tokens.retain(|token| {
@@ -147,7 +147,7 @@ fn text(token: Option<&TokenWithSpan>) -> &str {
 /// Processes the hints in one comment. `of_the_statement` is whether the comment follows the statement's
 /// first keyword. `verb` is the SELECT, UPDATE or DELETE directly before the comment, if any, which planner
 /// hints require.
-fn read_hints(comment: &str, of_the_statement: bool, verb: Option<Keyword>, aside: &mut Aside) {
+fn read_hints(comment: &str, of_the_statement: bool, verb: Option<Keyword>, aside: &mut StatementModifiers) {
     let of_select = verb == Some(Keyword::SELECT);
     for hint in hints(comment).take(MAX_WARNINGS - aside.warnings.len().min(MAX_WARNINGS)) {
         let hint = match hint {

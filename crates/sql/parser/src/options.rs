@@ -4,7 +4,7 @@ use sqlparser::tokenizer::Token;
 
 use super::ast::*;
 use super::column::charset_words;
-use super::cursor::{Cursor, Parse, Stop};
+use super::cursor::{Cursor, Parse, ParseFailure};
 use super::features::ignored_table_options;
 use ilmenite_error::Error;
 
@@ -62,7 +62,7 @@ fn encryption(c: &mut Cursor) -> Parse<()> {
     if c.string()?.eq_ignore_ascii_case("N") {
         return Ok(());
     }
-    Err(Stop::Error(Error::not_supported_yet("ENCRYPTION='Y'")))
+    Err(ParseFailure::Error(Error::not_supported_yet("ENCRYPTION='Y'")))
 }
 
 fn starts_option(c: &Cursor, at: usize) -> bool {
@@ -114,7 +114,7 @@ fn table_option(c: &mut Cursor, options: &mut TableOptions) -> Parse<bool> {
         encryption(c)?;
     } else if c.word("UNION") {
         c.token(&Token::Eq);
-        return Err(Stop::Error(Error::not_supported_yet("MERGE tables")));
+        return Err(ParseFailure::Error(Error::not_supported_yet("MERGE tables")));
     } else if let Some(option) =
         ignored_table_options().find(|option| c.words(&option.split(' ').collect::<Vec<_>>()))
     {

@@ -4,7 +4,7 @@ use sqlparser::tokenizer::Token;
 
 use super::ast::*;
 use super::canonical::expression_text;
-use super::cursor::{Cursor, Parse, Stop};
+use super::cursor::{Cursor, Parse, ParseFailure};
 use super::statement::how_thoroughly;
 use ilmenite_error::Error;
 
@@ -54,7 +54,7 @@ pub(crate) fn partition_by(c: &mut Cursor) -> Parse<PartitionBy> {
         found.count = Some(c.unsigned()?);
     }
     if c.peek_word("SUBPARTITION") {
-        return Err(Stop::Error(Error::not_supported_yet("SUBPARTITION BY")));
+        return Err(ParseFailure::Error(Error::not_supported_yet("SUBPARTITION BY")));
     }
     if c.peek_token(&Token::LParen) && c.peek_word_at(1, "PARTITION") {
         found.partitions = definitions(c)?;
@@ -111,21 +111,21 @@ fn update_indexes(c: &mut Cursor) -> Parse<Vec<(String, bool)>> {
     Ok(found)
 }
 
-fn expression(c: &mut Cursor) -> Parse<PartitionOf> {
+fn expression(c: &mut Cursor) -> Parse<PartitionKeyDef> {
     c.expect_token(&Token::LParen)?;
     let expr = c.expr()?;
     c.expect_token(&Token::RParen)?;
-    Ok(PartitionOf::Expression(expression_text(&expr)))
+    Ok(PartitionKeyDef::Expression(expression_text(&expr)))
 }
 
-fn columns(c: &mut Cursor) -> Parse<PartitionOf> {
+fn columns(c: &mut Cursor) -> Parse<PartitionKeyDef> {
     c.expect_token(&Token::LParen)?;
     if c.token(&Token::RParen) {
-        return Ok(PartitionOf::Columns(Vec::new()));
+        return Ok(PartitionKeyDef::Columns(Vec::new()));
     }
     let columns = c.list(Cursor::identifier)?;
     c.expect_token(&Token::RParen)?;
-    Ok(PartitionOf::Columns(columns))
+    Ok(PartitionKeyDef::Columns(columns))
 }
 
 /// Parses `(PARTITION p VALUES …, …)`.
@@ -165,7 +165,7 @@ fn definition(c: &mut Cursor) -> Parse<PartitionDef> {
     };
     while option(c, &mut found)? {}
     if c.peek_token(&Token::LParen) {
-        return Err(Stop::Error(Error::not_supported_yet("SUBPARTITION BY")));
+        return Err(ParseFailure::Error(Error::not_supported_yet("SUBPARTITION BY")));
     }
     Ok(found)
 }

@@ -1,7 +1,7 @@
 //! Parses the password options of CREATE USER and ALTER USER: expiry and locking after failed logins.
 
 use super::ast::{LockTime, PasswordLifetime, PasswordOptions};
-use super::cursor::{Cursor, Parse, Stop};
+use super::cursor::{Cursor, Parse, ParseFailure};
 use ilmenite_error::Error;
 
 /// Parses one password option, and returns whether there was one.
@@ -37,7 +37,7 @@ pub(crate) fn option(c: &mut Cursor, options: &mut PasswordOptions) -> Parse<boo
 fn number(c: &mut Cursor, max: u16) -> Parse<u16> {
     let offset = c.offset();
     let number = u16::try_from(c.unsigned()?).ok().filter(|number| *number <= max);
-    number.ok_or(Stop::At(offset))
+    number.ok_or(ParseFailure::At(offset))
 }
 
 /// Parses PASSWORD HISTORY, REUSE INTERVAL and REQUIRE CURRENT. These policies are not implemented, so only
@@ -54,7 +54,7 @@ fn remembered(c: &mut Cursor) -> Parse<()> {
     if holds {
         return Ok(());
     }
-    Err(Stop::Error(Error::not_supported_yet(
+    Err(ParseFailure::Error(Error::not_supported_yet(
         "PASSWORD HISTORY, REUSE INTERVAL and REQUIRE CURRENT",
     )))
 }

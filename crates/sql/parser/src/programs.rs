@@ -2,7 +2,7 @@
 //! program does not exist.
 
 use super::ast::{Statement, TableName};
-use super::cursor::{Cursor, Parse, Stop};
+use super::cursor::{Cursor, Parse, ParseFailure};
 use ilmenite_error::Error;
 
 const KINDS: &[&str] = &["PROCEDURE", "FUNCTION", "TRIGGER", "EVENT"];
@@ -21,13 +21,13 @@ fn missing(kind: &str, TableName { database, name }: TableName) -> Error {
 
 /// Parses the name after CALL, and fails because the procedure does not exist.
 pub(crate) fn call<T>(c: &mut Cursor) -> Parse<T> {
-    Err(Stop::Error(missing("PROCEDURE", c.table_name()?)))
+    Err(ParseFailure::Error(missing("PROCEDURE", c.table_name()?)))
 }
 
 /// Parses a stored program's type and name after SHOW CREATE, and fails because the program does not exist.
 pub(crate) fn show<T>(c: &mut Cursor) -> Parse<T> {
     match c.any_word(KINDS) {
-        Some(kind) => Err(Stop::Error(missing(kind, c.table_name()?))),
+        Some(kind) => Err(ParseFailure::Error(missing(kind, c.table_name()?))),
         None => c.stop(),
     }
 }
@@ -41,7 +41,7 @@ pub(crate) fn drop(c: &mut Cursor) -> Parse<Option<Statement>> {
     let if_exists = c.if_exists();
     let missing = missing(kind, c.table_name()?);
     if !if_exists {
-        return Err(Stop::Error(missing));
+        return Err(ParseFailure::Error(missing));
     }
     c.warnings.push(missing);
     Ok(Some(Statement::Do(Vec::new())))

@@ -4,14 +4,14 @@ use sqlparser::tokenizer::Token;
 
 use super::account::account_name;
 use super::ast::*;
-use super::cursor::{Cursor, Parse, Stop};
+use super::cursor::{Cursor, Parse, ParseFailure};
 
 /// Parses `role` or `'role'@'host'`. CURRENT_USER is not allowed.
 pub(crate) fn role_name(c: &mut Cursor) -> Parse<AccountName> {
     let offset = c.offset();
     let name = account_name(c)?;
     if name.current || name.user.is_empty() {
-        return Err(Stop::At(offset));
+        return Err(ParseFailure::At(offset));
     }
     Ok(name)
 }

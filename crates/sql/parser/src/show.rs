@@ -45,9 +45,9 @@ fn in_table(c: &mut Cursor) -> Parse<TableName> {
     Ok(table)
 }
 
-fn what(c: &mut Cursor) -> Parse<ShowWhat> {
+fn what(c: &mut Cursor) -> Parse<ShowTarget> {
     if c.any_word(&["DATABASES", "SCHEMAS"]).is_some() {
-        return Ok(ShowWhat::Databases);
+        return Ok(ShowTarget::Databases);
     }
     if c.word("EXTENDED") {
         c.ignore("EXTENDED");
@@ -57,31 +57,31 @@ fn what(c: &mut Cursor) -> Parse<ShowWhat> {
     }
     let full = c.word("FULL");
     if c.word("TABLES") {
-        return Ok(ShowWhat::Tables {
+        return Ok(ShowTarget::Tables {
             database: in_database(c)?,
             full,
         });
     }
     if c.any_word(&["COLUMNS", "FIELDS"]).is_some() {
-        return Ok(ShowWhat::Columns {
+        return Ok(ShowTarget::Columns {
             table: in_table(c)?,
             full,
             column: None,
         });
     }
     if c.word("PROCESSLIST") {
-        return Ok(ShowWhat::ProcessList { full });
+        return Ok(ShowTarget::ProcessList { full });
     }
     if full {
         return c.stop();
     }
     if c.words(&["TABLE", "STATUS"]) {
-        return Ok(ShowWhat::TableStatus {
+        return Ok(ShowTarget::TableStatus {
             database: in_database(c)?,
         });
     }
     if c.words(&["OPEN", "TABLES"]) {
-        return Ok(ShowWhat::OpenTables {
+        return Ok(ShowTarget::OpenTables {
             database: in_database(c)?,
         });
     }
@@ -93,10 +93,10 @@ fn what(c: &mut Cursor) -> Parse<ShowWhat> {
             None
         };
         c.expect_word("REGIONS")?;
-        return Ok(ShowWhat::Regions { table, index });
+        return Ok(ShowTarget::Regions { table, index });
     }
     if c.any_word(&["INDEX", "INDEXES", "KEYS"]).is_some() {
-        return Ok(ShowWhat::Indexes { table: in_table(c)? });
+        return Ok(ShowTarget::Indexes { table: in_table(c)? });
     }
     if c.word("CREATE") {
         return create(c);
@@ -108,24 +108,24 @@ fn what(c: &mut Cursor) -> Parse<ShowWhat> {
         return Ok(found);
     }
     if let Some(view) = statistics(c) {
-        return Ok(ShowWhat::Statistics(view));
+        return Ok(ShowTarget::Statistics(view));
     }
     if c.word("IMPORT") {
         return imports(c);
     }
     if c.words(&["STORAGE", "ENGINES"]) || c.word("ENGINES") {
-        return Ok(ShowWhat::Engines);
+        return Ok(ShowTarget::Engines);
     }
     if c.words(&["ENGINE", "INNODB", "STATUS"]) {
-        return Ok(ShowWhat::EngineStatus);
+        return Ok(ShowTarget::EngineStatus);
     }
     if charset_words(c) {
-        return Ok(ShowWhat::Charset);
+        return Ok(ShowTarget::Charset);
     }
     match c.any_word(&["COLLATION", "PLUGINS", "PRIVILEGES"]) {
-        Some("COLLATION") => return Ok(ShowWhat::Collation),
-        Some("PLUGINS") => return Ok(ShowWhat::Plugins),
-        Some(_) => return Ok(ShowWhat::Privileges),
+        Some("COLLATION") => return Ok(ShowTarget::Collation),
+        Some("PLUGINS") => return Ok(ShowTarget::Plugins),
+        Some(_) => return Ok(ShowTarget::Privileges),
         None => {}
     }
     if c.word("GRANTS") {
@@ -139,16 +139,16 @@ fn what(c: &mut Cursor) -> Parse<ShowWhat> {
         } else {
             Vec::new()
         };
-        return Ok(ShowWhat::Grants { account, using });
+        return Ok(ShowTarget::Grants { account, using });
     }
     empty(c)
 }
 
-fn transfers(c: &mut Cursor) -> Option<ShowWhat> {
+fn transfers(c: &mut Cursor) -> Option<ShowTarget> {
     if c.words(&["BACKUP", "LOGS", "STATUS"]) {
-        return Some(ShowWhat::BackupLogs);
+        return Some(ShowTarget::BackupLogs);
     }
-    Some(ShowWhat::Transfers(
+    Some(ShowTarget::Transfers(
         match c.any_word(&["BACKUPS", "RESTORES", "EXPORTS"])? {
             "BACKUPS" => Transfer::Backup,
             "RESTORES" => Transfer::Restore,
@@ -157,44 +157,44 @@ fn transfers(c: &mut Cursor) -> Option<ShowWhat> {
     ))
 }
 
-fn imports(c: &mut Cursor) -> Parse<ShowWhat> {
+fn imports(c: &mut Cursor) -> Parse<ShowTarget> {
     if c.word("GROUPS") {
-        return Ok(ShowWhat::ImportGroups(None));
+        return Ok(ShowTarget::ImportGroups(None));
     }
     if c.word("GROUP") {
-        return Ok(ShowWhat::ImportGroups(Some(c.string()?)));
+        return Ok(ShowTarget::ImportGroups(Some(c.string()?)));
     }
     if c.word("JOBS") {
-        return Ok(ShowWhat::Imports(None));
+        return Ok(ShowTarget::Imports(None));
     }
     c.expect_word("JOB")?;
-    Ok(ShowWhat::Imports(Some(c.signed()?)))
+    Ok(ShowTarget::Imports(Some(c.signed()?)))
 }
 
-fn create(c: &mut Cursor) -> Parse<ShowWhat> {
+fn create(c: &mut Cursor) -> Parse<ShowTarget> {
     if c.word("TABLE") {
-        return Ok(ShowWhat::CreateTable(c.table_name()?));
+        return Ok(ShowTarget::CreateTable(c.table_name()?));
     }
     if c.word("VIEW") {
-        return Ok(ShowWhat::CreateView(c.table_name()?));
+        return Ok(ShowTarget::CreateView(c.table_name()?));
     }
     if c.word("SEQUENCE") {
-        return Ok(ShowWhat::CreateSequence(c.table_name()?));
+        return Ok(ShowTarget::CreateSequence(c.table_name()?));
     }
     if c.any_word(&["DATABASE", "SCHEMA"]).is_some() {
         let if_not_exists = c.if_not_exists();
-        return Ok(ShowWhat::CreateDatabase {
+        return Ok(ShowTarget::CreateDatabase {
             name: c.identifier()?,
             if_not_exists,
         });
     }
     if c.word("USER") {
-        return Ok(ShowWhat::CreateUser(account::account_name(c)?));
+        return Ok(ShowTarget::CreateUser(account::account_name(c)?));
     }
     programs::show(c)
 }
 
-fn variables_and_status(c: &mut Cursor) -> Option<ShowWhat> {
+fn variables_and_status(c: &mut Cursor) -> Option<ShowTarget> {
     for (scope, global) in [
         (Some("GLOBAL"), true),
         (Some("SESSION"), false),
@@ -208,9 +208,9 @@ fn variables_and_status(c: &mut Cursor) -> Option<ShowWhat> {
             };
             if found {
                 return Some(if is_status {
-                    ShowWhat::Status { global }
+                    ShowTarget::Status { global }
                 } else {
-                    ShowWhat::Variables { global }
+                    ShowTarget::Variables { global }
                 });
             }
         }
@@ -231,7 +231,7 @@ fn statistics(c: &mut Cursor) -> Option<StatisticsView> {
     found.map(|(_, view)| view)
 }
 
-fn diagnostics(c: &mut Cursor) -> Parse<Option<ShowWhat>> {
+fn diagnostics(c: &mut Cursor) -> Parse<Option<ShowTarget>> {
     if let Some(word) = c.any_word(&["WARNINGS", "ERRORS"]) {
         let mut limit = None;
         if c.word("LIMIT") {
@@ -244,7 +244,7 @@ fn diagnostics(c: &mut Cursor) -> Parse<Option<ShowWhat>> {
                 (0, first)
             });
         }
-        return Ok(Some(ShowWhat::Warnings {
+        return Ok(Some(ShowTarget::Warnings {
             errors_only: word == "ERRORS",
             limit,
         }));
@@ -254,7 +254,7 @@ fn diagnostics(c: &mut Cursor) -> Parse<Option<ShowWhat>> {
         c.expect_token(&Token::Mul)?;
         c.expect_token(&Token::RParen)?;
         return match c.any_word(&["WARNINGS", "ERRORS"]) {
-            Some(word) => Ok(Some(ShowWhat::WarningCount {
+            Some(word) => Ok(Some(ShowTarget::WarningCount {
                 errors_only: word == "ERRORS",
             })),
             None => c.stop(),
@@ -263,7 +263,7 @@ fn diagnostics(c: &mut Cursor) -> Parse<Option<ShowWhat>> {
     Ok(None)
 }
 
-fn empty(c: &mut Cursor) -> Parse<ShowWhat> {
+fn empty(c: &mut Cursor) -> Parse<ShowTarget> {
     use EmptyShow::*;
     let found = if c.word("TRIGGERS") {
         in_database(c)?;
@@ -297,5 +297,5 @@ fn empty(c: &mut Cursor) -> Parse<ShowWhat> {
     } else {
         return c.stop();
     };
-    Ok(ShowWhat::Empty(found))
+    Ok(ShowTarget::Empty(found))
 }

@@ -4,7 +4,7 @@ use sqlparser::ast as sql;
 use sqlparser::tokenizer::Token;
 
 use super::ast::*;
-use super::cursor::{Cursor, Parse, Stop};
+use super::cursor::{Cursor, Parse, ParseFailure};
 use super::{
     account, admin, alter, analyze, backup, changes, column_names, create, features, grant, import,
     load_data, programs, set, show,
@@ -35,7 +35,7 @@ fn one(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         return Ok(statement);
     }
     if let Some(name) = features::refused_statement(c, "") {
-        return Err(Stop::Error(Error::not_supported_yet(name)));
+        return Err(ParseFailure::Error(Error::not_supported_yet(name)));
     }
     match keyword.as_str() {
         "EXPLAIN" | "DESCRIBE" | "DESC" => explain(c, text),
@@ -100,7 +100,7 @@ fn one(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
 /// Parses a query or DML statement with sqlparser, and names its result columns as MySQL does.
 pub(crate) fn query(c: &mut Cursor, text: &[u8]) -> Parse<Box<sql::Statement>> {
     let statement = c.sql(|p| p.parse_statement())?;
-    let mut statement = changes::behind_with(statement).map_err(Stop::Error)?;
+    let mut statement = changes::behind_with(statement).map_err(ParseFailure::Error)?;
     match &statement {
         sql::Statement::Query(_)
         | sql::Statement::Insert(_)
@@ -145,8 +145,8 @@ fn explain(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
             "candidates" => ExplainFormat::Candidates,
             "dot" => ExplainFormat::Dot,
             "json" | "tidb_json" => ExplainFormat::Json,
-            "" => return Err(Stop::At(offset)),
-            other => return Err(Stop::Error(Error::unknown_explain_format(other))),
+            "" => return Err(ParseFailure::At(offset)),
+            other => return Err(ParseFailure::Error(Error::unknown_explain_format(other))),
         };
     } else if c.any_word(&["EXTENDED", "PARTITIONS"]).is_some() {
         // These legacy keywords request output that EXPLAIN always includes.
@@ -186,7 +186,7 @@ fn explain(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
             (Some(c.identifier()?), None)
         };
         return Ok(Statement::Show(Box::new(Show {
-            what: ShowWhat::Columns {
+            what: ShowTarget::Columns {
                 table,
                 full: false,
                 column,
@@ -370,7 +370,7 @@ fn flush(c: &mut Cursor) -> Parse<Statement> {
         }
         if !c.at_end() {
             c.expect_words(&["FOR", "EXPORT"])?;
-            return Err(Stop::Error(Error::not_supported_yet(
+            return Err(ParseFailure::Error(Error::not_supported_yet(
                 "FLUSH TABLES ... FOR EXPORT",
             )));
         }

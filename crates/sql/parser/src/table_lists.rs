@@ -37,12 +37,12 @@ impl Level {
 /// An edit that inserts tokens before the token at index `at`, and removes that token if `replaces` is set.
 struct Edit {
     at: usize,
-    put: &'static [Put],
+    put: &'static [InsertedToken],
     replaces: bool,
 }
 
 #[derive(Clone, Copy)]
-enum Put {
+enum InsertedToken {
     On,
     True,
     Cross,
@@ -51,15 +51,15 @@ enum Put {
     Close,
 }
 
-impl Put {
+impl InsertedToken {
     fn token(self) -> Token {
         match self {
-            Put::On => Token::make_word("ON", None),
-            Put::True => Token::make_word("TRUE", None),
-            Put::Cross => Token::make_word("CROSS", None),
-            Put::Join => Token::make_word("JOIN", None),
-            Put::Open => Token::LParen,
-            Put::Close => Token::RParen,
+            InsertedToken::On => Token::make_word("ON", None),
+            InsertedToken::True => Token::make_word("TRUE", None),
+            InsertedToken::Cross => Token::make_word("CROSS", None),
+            InsertedToken::Join => Token::make_word("JOIN", None),
+            InsertedToken::Open => Token::LParen,
+            InsertedToken::Close => Token::RParen,
         }
     }
 }
@@ -215,7 +215,7 @@ fn conditions(tokens: &[TokenWithSpan], edits: &mut Vec<Edit>) {
     let mut end = |waiting: Vec<Option<usize>>| {
         edits.extend(waiting.into_iter().flatten().map(|at| Edit {
             at,
-            put: &[Put::On, Put::True],
+            put: &[InsertedToken::On, InsertedToken::True],
             replaces: false,
         }));
     };
@@ -272,16 +272,16 @@ fn is_join(token: &Token) -> bool {
 /// parenthesis.
 fn joined(elements: &[Element], end: usize, edits: &mut Vec<Edit>) {
     for (number, element) in elements.iter().enumerate().skip(1) {
-        let put: &[Put] = if element.joins {
+        let put: &[InsertedToken] = if element.joins {
             let next = elements.get(number + 1);
             edits.push(Edit {
                 at: next.map_or(end, |next| next.start - 1),
-                put: &[Put::Close],
+                put: &[InsertedToken::Close],
                 replaces: false,
             });
-            &[Put::Cross, Put::Join, Put::Open]
+            &[InsertedToken::Cross, InsertedToken::Join, InsertedToken::Open]
         } else {
-            &[Put::Cross, Put::Join]
+            &[InsertedToken::Cross, InsertedToken::Join]
         };
         edits.push(Edit {
             at: element.start - 1,

@@ -20,7 +20,7 @@ pub struct Template {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Part {
+enum TemplateClause {
     /// A clause whose literals must stay, because they name result columns or determine the plan.
     Other,
     Set,
@@ -40,15 +40,15 @@ impl Template {
             text: Vec::with_capacity(text.len()),
             values: Vec::new(),
         };
-        let (mut rest, mut part, mut depth, mut before) = (text, Part::Other, 0, &b""[..]);
+        let (mut rest, mut part, mut depth, mut before) = (text, TemplateClause::Other, 0, &b""[..]);
         while !rest.is_empty() {
             let this = token(rest)?;
             rest = &rest[this.len()..];
             let is_place = match part {
-                Part::Where => before == b"=",
-                Part::Set => before == b"=" && depth == 0,
-                Part::Values => matches!(before, b"(" | b",") && depth == 1,
-                Part::Other => false,
+                TemplateClause::Where => before == b"=",
+                TemplateClause::Set => before == b"=" && depth == 0,
+                TemplateClause::Values => matches!(before, b"(" | b",") && depth == 1,
+                TemplateClause::Other => false,
             };
             match (is_place && ends_value(rest)).then(|| value(this)).flatten() {
                 Some(value) => {
@@ -62,11 +62,11 @@ impl Template {
                 b")" => depth -= 1,
                 [space] if space.is_ascii_whitespace() => continue,
                 _ if depth > 0 || before == b"." => {}
-                _ if is_any(this, &["WHERE"]) => part = Part::Where,
-                _ if is_any(this, &["SET"]) => part = Part::Set,
-                _ if is_any(this, &["VALUES"]) && template.values.is_empty() => part = Part::Values,
+                _ if is_any(this, &["WHERE"]) => part = TemplateClause::Where,
+                _ if is_any(this, &["SET"]) => part = TemplateClause::Set,
+                _ if is_any(this, &["VALUES"]) && template.values.is_empty() => part = TemplateClause::Values,
                 _ if is_any(this, &["ON", "GROUP", "HAVING", "ORDER", "LIMIT", "SELECT"]) => {
-                    part = Part::Other
+                    part = TemplateClause::Other
                 }
                 _ => {}
             }

@@ -124,7 +124,7 @@ fn pack_rest(tokens: &[TokenWithSpan], start: usize, end: usize) -> Option<(usiz
 }
 
 #[derive(Default)]
-pub(crate) struct Rows {
+pub(crate) struct ExtractedLiteralRows {
     rows: Vec<Parens<Vec<Expr>>>,
     /// The number of rows in the tree that precede these rows.
     behind: usize,
@@ -135,9 +135,9 @@ pub(crate) struct Rows {
 
 /// Removes and parses the rows of an INSERT if all of them, or all but the first, contain only literals. If
 /// the first row is removed, an empty row takes its place in the tokens.
-pub(crate) fn take_rows(tokens: &mut Vec<TokenWithSpan>) -> Rows {
+pub(crate) fn take_rows(tokens: &mut Vec<TokenWithSpan>) -> ExtractedLiteralRows {
     let Some((start, end, has_first)) = literal_rows(tokens) else {
-        return Rows::default();
+        return ExtractedLiteralRows::default();
     };
     let is_rest = has_first && end == tokens.len();
     let end_of_head = is_rest.then(|| tokens[start].span.start.column as usize - 1);
@@ -186,7 +186,7 @@ pub(crate) fn take_rows(tokens: &mut Vec<TokenWithSpan>) -> Rows {
     }
     rows.extend(packed);
     let behind = usize::from(!has_first);
-    Rows {
+    ExtractedLiteralRows {
         rows,
         behind,
         end_of_head,
@@ -274,7 +274,7 @@ fn literal_row(tokens: &[TokenWithSpan], mut at: usize) -> Option<usize> {
 }
 
 /// Adds the extracted rows back to the parsed statement.
-pub(crate) fn add_rows(statement: &mut Statement, rows: Rows) -> Result<()> {
+pub(crate) fn add_rows(statement: &mut Statement, rows: ExtractedLiteralRows) -> Result<()> {
     if rows.rows.is_empty() {
         return Ok(());
     }

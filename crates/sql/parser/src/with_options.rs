@@ -6,7 +6,7 @@ use sqlparser::ast as sql;
 use sqlparser::tokenizer::Token;
 
 use super::ast::DataFormat;
-use super::cursor::{Cursor, Parse, Stop};
+use super::cursor::{Cursor, Parse, ParseFailure};
 use super::literal::literal_value;
 
 pub(crate) fn format(c: &mut Cursor) -> Parse<Option<DataFormat>> {
@@ -15,11 +15,11 @@ pub(crate) fn format(c: &mut Cursor) -> Parse<Option<DataFormat>> {
     }
     let name = c.string()?;
     let known = DataFormat::by_name(&name).map(Some);
-    known.ok_or_else(|| Stop::Error(Error::import_format_unsupported(name)))
+    known.ok_or_else(|| ParseFailure::Error(Error::import_format_unsupported(name)))
 }
 
 /// Parses the WITH options and passes each to `take`. A repeated option fails with error 8165.
-pub(crate) fn options(c: &mut Cursor, mut take: impl FnMut(&With) -> Result<(), Error>) -> Parse<()> {
+pub(crate) fn options(c: &mut Cursor, mut take: impl FnMut(&WithOption) -> Result<(), Error>) -> Parse<()> {
     let mut said: Vec<String> = Vec::new();
     let mut goes_on = c.word("WITH");
     while goes_on {
@@ -29,10 +29,10 @@ pub(crate) fn options(c: &mut Cursor, mut take: impl FnMut(&With) -> Result<(), 
             false => None,
         };
         if said.contains(&name) {
-            return Err(Stop::Error(Error::import_option_twice(name)));
+            return Err(ParseFailure::Error(Error::import_option_twice(name)));
         }
-        let option = With { name, value };
-        take(&option).map_err(Stop::Error)?;
+        let option = WithOption { name, value };
+        take(&option).map_err(ParseFailure::Error)?;
         said.push(option.name);
         goes_on = c.comma();
     }
@@ -40,13 +40,13 @@ pub(crate) fn options(c: &mut Cursor, mut take: impl FnMut(&With) -> Result<(), 
 }
 
 /// One WITH option. Its accessors fail with error 8164 if the value is invalid.
-pub(crate) struct With {
+pub(crate) struct WithOption {
     /// The option's name in lowercase.
     pub name: String,
     pub value: Option<sql::Expr>,
 }
 
-impl With {
+impl WithOption {
     pub(crate) fn wrong(&self) -> Error {
         Error::import_option_value(&self.name)
     }

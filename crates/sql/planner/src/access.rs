@@ -13,27 +13,27 @@ use std::cell::OnceCell;
 use ilmenite_catalog::{IndexInfo, SchemaState, TableInfo};
 use ilmenite_types::TypeCode;
 
-use super::binder::{Binder, Block, Source};
+use super::binder::{Binder, QueryBlock, Source};
 use super::candidates::{Candidate, best_of};
 use super::condition::{is_volatile, walk};
 use super::cost;
-use super::estimate::Estimate;
+use super::estimate::SelectivityEstimator;
 use super::partitions::PartitionedScan;
-use super::ranges::{ColumnBound, Matched, match_condition, pinned};
-use super::{EntryReader, Path, Readers, Slot, TableScan, TableUse};
+use super::ranges::{ColumnBound, RangeMatch, match_condition, pinned};
+use super::{AccessPath, EntryReader, ResolvedTable, ScanDecoders, Slot, TableScan};
 use crate::switches::Optimization;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, SubqueryUse};
 use ilmenite_table::Partitioner;
-use key::{Key, KeyColumn, order_given};
-pub(crate) use merge::Paths;
+use key::{AccessKey, KeyColumn, order_given};
+pub(crate) use merge::TableAccessPlan;
 
 /// A requested sort order of a table's rows, as (column position, descending) pairs.
 pub(crate) type WantedOrder = [(usize, bool)];
 
 /// The input to access path selection for one table: its predicates, the requested order and the row limit.
 #[derive(Clone, Copy)]
-pub(crate) struct Request<'r> {
+pub(crate) struct AccessRequest<'r> {
     pub level: usize,
     pub source: usize,
     /// The predicates on this table. They may also reference the tables in `available`, but no other tables.
@@ -48,10 +48,10 @@ pub(crate) struct Request<'r> {
     pub about: bool,
 }
 
-impl<'r> Request<'r> {
+impl<'r> AccessRequest<'r> {
     /// Creates a request for a standalone scan of the source, with no outer tables, order or limit.
     pub(crate) fn alone(level: usize, source: usize, conditions: &'r [Expr]) -> Self {
-        Request {
+        AccessRequest {
             level,
             source,
             conditions,
@@ -63,8 +63,8 @@ impl<'r> Request<'r> {
     }
 }
 
-pub(crate) struct Choice {
-    pub path: Path,
+pub(crate) struct CostedAccessPath {
+    pub path: AccessPath,
     pub partitions: Option<Box<PartitionedScan>>,
     /// Whether the predicates restrict the range of any usable key of the table, even one that this path does
     /// not use.
@@ -73,8 +73,8 @@ pub(crate) struct Choice {
     pub index_filter: Vec<Expr>,
     /// The additional index paths of an index intersection, each with the estimated number of entries it
     /// reads. See `TableScan::intersected`.
-    pub intersected: Vec<(Path, f64)>,
-    /// Tighter key bounds for each branch of an OR predicate, for keyset pagination. See `Readers::branches`.
+    pub intersected: Vec<(AccessPath, f64)>,
+    /// Tighter key bounds for each branch of an OR predicate, for keyset pagination. See `ScanDecoders::branches`.
     pub branches: Vec<Vec<ColumnBound>>,
     pub scan_rows: f64,
     /// The estimated number of rows after all filters.
@@ -87,15 +87,15 @@ pub(crate) struct Choice {
     pub candidates: Vec<Candidate>,
 }
 
-impl Choice {
-    fn as_candidate(&self, alias: &str, key: &Key<'_>, request: &Request<'_>) -> Candidate {
+impl CostedAccessPath {
+    fn as_candidate(&self, alias: &str, key: &AccessKey<'_>, request: &AccessRequest<'_>) -> Candidate {
         let name = key
             .index
             .map_or(alias.into(), |index| format!("{alias} by index {}", index.name));
         let remarks = [
             (self.path.bounds().is_empty(), ", full scan"),
             (
-                matches!(self.path, Path::Index { covering: true, .. }),
+                matches!(self.path, AccessPath::Index { covering: true, .. }),
                 ", covering",
             ),
             (!request.order.is_empty() && self.ordered, ", in order"),
@@ -113,7 +113,7 @@ impl Choice {
 
 impl Binder<'_> {
     /// Returns the cheapest access path for the request.
-    pub(crate) fn choose_path(&self, request: &Request<'_>) -> Result<Choice> {
+    pub(crate) fn choose_path(&self, request: &AccessRequest<'_>) -> Result<CostedAccessPath> {
         // Check for cancellation here, because planning a join of many tables calls this function thousands
         // of times, and each call examines all predicates.
         self.env.eval.check_cancelled()?;
@@ -122,18 +122,18 @@ impl Binder<'_> {
         let table = source.table().ok_or_else(|| {
             Error::bug("cannot choose an access path for a source that is not a base table")
         })?;
-        let mut access = Access {
+        let mut access = AccessPathSelector {
             binder: self,
             request,
             block,
             source,
             table,
-            estimate: Estimate::new(source, self.env),
+            estimate: SelectivityEstimator::new(source, self.env),
             rows_left: OnceCell::new(),
             partitions: None,
         };
         access.partitions = access.partitioned()?;
-        let mut best: Option<(Key<'_>, Choice)> = None;
+        let mut best: Option<(AccessKey<'_>, CostedAccessPath)> = None;
         let (mut by_key, mut candidates, mut chosen) = (false, Vec::new(), 0);
         for key in access.keys() {
             let Some(choice) = access.by_key(&key) else {
@@ -156,7 +156,7 @@ impl Binder<'_> {
         let (key, mut best) =
             best.ok_or_else(|| Error::bug(format!("found no access path for table {}", table.info.name)))?;
         access.intersect(&key, &mut best);
-        Ok(Choice {
+        Ok(CostedAccessPath {
             by_key,
             branches: access.bounds_of_branches(&key, &best),
             partitions: access.partitions,
@@ -166,7 +166,12 @@ impl Binder<'_> {
     }
 
     /// Builds the scan operator that reads a source's table by the chosen access path.
-    pub(crate) fn table_scan(&self, level: usize, source_at: usize, choice: Choice) -> Result<TableScan> {
+    pub(crate) fn table_scan(
+        &self,
+        level: usize,
+        source_at: usize,
+        choice: CostedAccessPath,
+    ) -> Result<TableScan> {
         let block = &self.blocks[level];
         let source = &block.sources[source_at];
         let table = source
@@ -175,7 +180,7 @@ impl Binder<'_> {
         let columns = block.used_columns(source_at);
         let named = &source.hints.partitions;
         let filter = &choice.filter;
-        let mut readers = Readers::new(&table.info, &choice.path, named, &columns, block.width, filter)?;
+        let mut readers = ScanDecoders::new(&table.info, &choice.path, named, &columns, block.width, filter)?;
         readers.branches = choice.branches;
         // A global index has a single key range for all partitions, so it is not scanned partition by
         // partition.
@@ -208,19 +213,19 @@ impl Binder<'_> {
 }
 
 /// The state of access path selection for one table and one request.
-struct Access<'a> {
+struct AccessPathSelector<'a> {
     binder: &'a Binder<'a>,
-    request: &'a Request<'a>,
-    block: &'a Block,
+    request: &'a AccessRequest<'a>,
+    block: &'a QueryBlock,
     source: &'a Source,
-    table: &'a TableUse,
-    estimate: Option<Estimate<'a>>,
+    table: &'a ResolvedTable,
+    estimate: Option<SelectivityEstimator<'a>>,
     rows_left: OnceCell<f64>,
     partitions: Option<Box<PartitionedScan>>,
 }
 
 /// The result of matching predicates against the columns of a key.
-struct Bounded {
+struct KeyPredicateMatch {
     /// The bounds on the leading columns of the key.
     bounds: Vec<ColumnBound>,
     /// The predicates that the bounds do not fully enforce. Each has a flag that is true if the row estimate
@@ -231,7 +236,7 @@ struct Bounded {
     points: bool,
 }
 
-impl<'a> Access<'a> {
+impl<'a> AccessPathSelector<'a> {
     /// Derives the partition pruning bounds from the predicates. Returns `None` if the table is not
     /// partitioned.
     fn partitioned(&self) -> Result<Option<Box<PartitionedScan>>> {
@@ -240,7 +245,7 @@ impl<'a> Access<'a> {
             return Ok(None);
         };
         let columns = partitioner.columns().iter();
-        let key = Key {
+        let key = AccessKey {
             index: None,
             columns: columns.map(|column| KeyColumn::ascending(*column)).collect(),
             unique: false,
@@ -255,7 +260,7 @@ impl<'a> Access<'a> {
 
     /// Returns the keys that may be used, given index hints, index visibility and the statement's snapshot.
     /// The table's clustered key comes first.
-    fn keys(&self) -> Vec<Key<'a>> {
+    fn keys(&self) -> Vec<AccessKey<'a>> {
         let info: &TableInfo = &self.table.info;
         let hints = &self.source.hints;
         let mut keys = Vec::new();
@@ -266,7 +271,7 @@ impl<'a> Access<'a> {
             None => true,
         };
         if row_allowed {
-            keys.push(Key::of_rows(info));
+            keys.push(AccessKey::of_rows(info));
         }
         let usable = |index: &&IndexInfo| {
             let hinted = match &hints.only {
@@ -283,23 +288,20 @@ impl<'a> Access<'a> {
                 && hinted
                 && !hints.ignore.contains(&index.name.lower)
         };
-        keys.extend(
-            info.indexes
-                .iter()
-                .filter(usable)
-                .map(|index| Key::of_index(info, index, self.binder.env.may(Optimization::IndexExtensions))),
-        );
+        keys.extend(info.indexes.iter().filter(usable).map(|index| {
+            AccessKey::of_index(info, index, self.binder.env.may(Optimization::IndexExtensions))
+        }));
         // If the hinted indexes are not readable yet, or no longer readable, fall back to a table scan.
         if keys.is_empty() {
-            keys.push(Key::of_rows(info));
+            keys.push(AccessKey::of_rows(info));
         }
         keys
     }
 
     /// Builds and costs the access path that uses `key`. Returns `None` for an unhinted index that restricts
     /// no range, is not covering and does not provide the requested order.
-    fn by_key(&self, key: &Key<'_>) -> Option<Choice> {
-        let Bounded {
+    fn by_key(&self, key: &AccessKey<'_>) -> Option<CostedAccessPath> {
+        let KeyPredicateMatch {
             mut bounds,
             residual,
             points,
@@ -337,8 +339,8 @@ impl<'a> Access<'a> {
         let within = self.rows_in(key, &bounds);
         let scan_rows = (within * part_read).max(within.min(1.0));
         let path = match key.index {
-            None => Path::Table { bounds, point },
-            Some(index) => Path::Index {
+            None => AccessPath::Table { bounds, point },
+            Some(index) => AccessPath::Index {
                 index: index.id,
                 bounds,
                 point,
@@ -358,7 +360,7 @@ impl<'a> Access<'a> {
         let conditions =
             |filter: Vec<(Expr, bool)>| filter.into_iter().map(|(condition, _)| condition).collect();
         let cost = self.cost(&path, scan_rows, left_by_index, left, wanted_satisfied);
-        Some(Choice {
+        Some(CostedAccessPath {
             partitions: None,
             rows: (scan_rows * left).max(if point { 0.5 } else { 0.0 }),
             by_key: !path.bounds().is_empty(),
@@ -379,7 +381,7 @@ impl<'a> Access<'a> {
     ///
     /// If `by_subqueries` is set, a bound may also use a subquery that runs before the table is read, either
     /// once or for each outer row of the join.
-    fn bounded(&self, key: &Key<'_>, conditions: &[Expr], by_subqueries: bool) -> Bounded {
+    fn bounded(&self, key: &AccessKey<'_>, conditions: &[Expr], by_subqueries: bool) -> KeyPredicateMatch {
         let fixed = |expr: &Expr| self.is_known(expr, by_subqueries);
         let mut used = vec![false; conditions.len()];
         let mut counted = vec![false; conditions.len()];
@@ -408,7 +410,7 @@ impl<'a> Access<'a> {
             let mut all = Vec::new();
             let mut tied = false;
             for (at, condition) in conditions.iter().enumerate() {
-                let Some(Matched { union, exact }) =
+                let Some(RangeMatch { union, exact }) =
                     match_condition(condition, slot, ty, &fixed, &self.binder.env.eval)
                 else {
                     continue;
@@ -443,7 +445,7 @@ impl<'a> Access<'a> {
             .zip(&counted)
             .zip(&used)
             .filter(|(_, used)| !**used);
-        Bounded {
+        KeyPredicateMatch {
             residual: left
                 .map(|((condition, counted), _)| (condition.clone(), *counted))
                 .collect(),
@@ -464,7 +466,7 @@ impl<'a> Access<'a> {
                     .get(*slot)
                     .is_some_and(|owner| self.request.available & (1 << owner) != 0),
                 Op::Subquery { fixed, usage, .. } => {
-                    let Request { level, available, .. } = *self.request;
+                    let AccessRequest { level, available, .. } = *self.request;
                     let is_of_others = || self.binder.sources_of(level, node) & !available == 0;
                     by_subqueries
                         && match available {
@@ -480,7 +482,7 @@ impl<'a> Access<'a> {
     }
 
     /// Returns the slots of the columns whose full values are stored in every entry of the key.
-    fn slots_held(&self, key: &Key<'_>) -> Vec<Slot> {
+    fn slots_held(&self, key: &AccessKey<'_>) -> Vec<Slot> {
         let own = key.index.map_or(key.columns.len(), |index| index.columns.len());
         let whole = key.columns[..own].iter().filter(|column| column.whole);
         whole
@@ -511,7 +513,7 @@ impl<'a> Access<'a> {
         decided && !condition.may_wait()
     }
 
-    fn rows_in(&self, key: &Key<'_>, bounds: &[ColumnBound]) -> f64 {
+    fn rows_in(&self, key: &AccessKey<'_>, bounds: &[ColumnBound]) -> f64 {
         let stats = self.table.stats();
         if bounds.is_empty() {
             return stats.rows;
@@ -560,7 +562,7 @@ impl<'a> Access<'a> {
     /// Returns the cost of a path, including a sort if the path does not provide the requested order.
     /// `left_by_index` is the selectivity of the index filter, and `left` is the selectivity of all filters
     /// together.
-    fn cost(&self, path: &Path, scan_rows: f64, left_by_index: f64, left: f64, ordered: bool) -> f64 {
+    fn cost(&self, path: &AccessPath, scan_rows: f64, left_by_index: f64, left: f64, ordered: bool) -> f64 {
         let needed = match self.request.limit {
             Some(limit) if ordered => (limit as f64 / left.max(1e-6)).min(scan_rows),
             _ => scan_rows,

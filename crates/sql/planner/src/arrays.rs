@@ -2,10 +2,10 @@
 
 use ilmenite_catalog::IndexInfo;
 use ilmenite_error::Result;
-use ilmenite_expr::{ElementsAsked, Expr, Op};
-use ilmenite_table::{Owner, TableExpr};
+use ilmenite_expr::{Expr, Op, RequiredElements};
+use ilmenite_table::{ExprOwner, TableExpr};
 
-use super::binder::{Binder, Block};
+use super::binder::{Binder, QueryBlock};
 use super::indexed::{is_indexed, is_same};
 use super::ranges::Interval;
 
@@ -19,7 +19,7 @@ pub(crate) struct IndexedArray {
 }
 
 impl Binder<'_> {
-    /// Records the indexed JSON arrays of the block's tables in `Block::arrays`.
+    /// Records the indexed JSON arrays of the block's tables in `QueryBlock::arrays`.
     pub(super) fn find_arrays(&mut self, level: usize) -> Result<()> {
         let block = &mut self.blocks[level];
         block.arrays.clear();
@@ -28,7 +28,7 @@ impl Binder<'_> {
             let info = &table.info;
             for column in info.columns.iter().filter(|column| column.field_type.array) {
                 if is_indexed(info, column) {
-                    let owner = Owner::Column(&column.name.original);
+                    let owner = ExprOwner::Column(&column.name.original);
                     block.arrays.push(IndexedArray {
                         source: at,
                         column: column.offset,
@@ -41,7 +41,7 @@ impl Binder<'_> {
     }
 }
 
-impl Block {
+impl QueryBlock {
     pub(super) fn asks_for_elements(&self, source: usize, index: &IndexInfo, conditions: &[Expr]) -> bool {
         let mut parts = index.columns.iter();
         parts.any(|part| self.asked(source, part.offset, conditions).next().is_some())
@@ -70,11 +70,11 @@ impl Block {
         source: usize,
         column: usize,
         conditions: &'c [Expr],
-    ) -> impl Iterator<Item = ElementsAsked<'c>> {
+    ) -> impl Iterator<Item = RequiredElements<'c>> {
         let mut arrays = self.arrays.iter();
         let array = arrays.find(|array| array.source == source && array.column == column);
         array.into_iter().flat_map(move |array| {
-            let of_array = move |asked: &ElementsAsked<'_>| self.is_document(array, asked.array);
+            let of_array = move |asked: &RequiredElements<'_>| self.is_document(array, asked.array);
             conditions.iter().flat_map(Expr::elements_asked).filter(of_array)
         })
     }

@@ -14,10 +14,10 @@ use ilmenite_types::FieldType;
 use sqlparser::ast::NamedWindowDefinition;
 
 use super::arrays::IndexedArray;
-use crate::context::{PlanEnv, Rights, TableUse, VirtualTable};
+use crate::context::{PlanEnv, PrivilegeChecker, ResolvedTable, VirtualTable};
 use crate::hints::JoinHints;
 use crate::tree::FromTree;
-use crate::{Extent, KeyOfRows, Privilege, QueryPlan, ResultColumn, Slot, SubqueryPlan};
+use crate::{CorrelationKey, Privilege, PrivilegeExtent, QueryPlan, ResultColumn, Slot, SubqueryPlan};
 
 /// A CTE that is in scope. Its query is not bound until the CTE is first referenced.
 #[derive(Clone)]
@@ -61,23 +61,23 @@ pub(crate) struct OpenView {
 
 /// The state of a correlated subquery that is being bound in decorrelated form, so that it runs once for all
 /// outer rows.
-pub(crate) struct Keying {
-    /// The carrier block between the subquery and its outer query. See `Block::carrier`.
+pub(crate) struct DecorrelationState {
+    /// The carrier block between the subquery and its outer query. See `QueryBlock::carrier`.
     pub carrier: usize,
-    pub found: Option<FoundByKey>,
+    pub found: Option<CorrelationPredicates>,
 }
 
-pub(crate) struct FoundByKey {
+pub(crate) struct CorrelationPredicates {
     /// The number of columns in the subquery's own select list, excluding the appended key columns.
     pub width: usize,
-    pub keys: Vec<KeyOfRows>,
+    pub keys: Vec<CorrelationKey>,
     pub conditions: Vec<Expr>,
     pub groups_all: bool,
 }
 
 /// A subquery that consists only of tables and predicates, so that the outer query can flatten it into a
 /// join. Its expressions use the subquery's own slot numbers.
-pub(crate) struct Joinable {
+pub(crate) struct FlattenableQuery {
     pub tree: FromTree,
     pub conditions: Vec<Expr>,
     /// The subquery's select list.
@@ -86,14 +86,14 @@ pub(crate) struct Joinable {
     /// affects the result of EXISTS or IN.
     pub is_distinct: bool,
     /// The subquery's tables, each with its alias, database and index hints.
-    pub tables: Vec<(String, Option<String>, TableUse, IndexHints)>,
+    pub tables: Vec<(String, Option<String>, ResolvedTable, IndexHints)>,
     /// The source index and column index of each slot.
     pub owners: Vec<(usize, usize)>,
 }
 
 pub(crate) struct Binder<'a> {
     pub env: &'a PlanEnv<'a>,
-    pub blocks: Vec<Block>,
+    pub blocks: Vec<QueryBlock>,
     /// The plans of the statement's subqueries, indexed by subquery ID. An entry is `None` while that
     /// subquery is being bound.
     pub subqueries: Vec<Option<SubqueryPlan>>,
@@ -113,18 +113,18 @@ pub(crate) struct Binder<'a> {
     /// The nesting depth of each subquery's plan, by subquery ID. See [`Binder::levels`].
     pub levels_of_subqueries: std::collections::BTreeMap<usize, usize>,
     /// The correlated subquery that is currently being bound in decorrelated form, if any.
-    pub keying: Option<Keying>,
+    pub keying: Option<DecorrelationState>,
     /// The stack of views whose queries are being bound, outermost first.
     pub views: Vec<OpenView>,
     /// The subqueries that can be flattened into joins, by subquery ID. `last_joinable` holds the same
     /// information for the most recently bound query.
-    pub joinable: BTreeMap<usize, Joinable>,
-    pub last_joinable: Option<Joinable>,
+    pub joinable: BTreeMap<usize, FlattenableQuery>,
+    pub last_joinable: Option<FlattenableQuery>,
     /// The IDs of the subqueries that a `NO_SEMIJOIN` hint excludes from semi-join conversion.
     pub as_written: BTreeSet<usize>,
     /// The information needed to replan expensive uncorrelated subqueries, by subquery ID. See
     /// `join::by_row`.
-    pub origins: BTreeMap<usize, Origin>,
+    pub origins: BTreeMap<usize, ReplannableQuery>,
     /// The number of times that a query has been replanned in this statement.
     pub planned_again: usize,
     /// The level of the outermost block that has made an outer reference since this field was last reset to
@@ -162,16 +162,16 @@ impl<'a> Binder<'a> {
     /// Opens a new query block and returns its level. `parent` is the enclosing block, whose columns the new
     /// block may also reference.
     pub(crate) fn open_block(&mut self, parent: Option<usize>) -> usize {
-        self.blocks.push(Block {
+        self.blocks.push(QueryBlock {
             parent,
             in_utc: is_utc(&self.env.eval.time_zone),
-            ..Block::default()
+            ..QueryBlock::default()
         });
         self.blocks.len() - 1
     }
 
     /// Removes and returns the innermost query block.
-    pub(crate) fn close_block(&mut self) -> Result<Block> {
+    pub(crate) fn close_block(&mut self) -> Result<QueryBlock> {
         self.blocks
             .pop()
             .ok_or_else(|| Error::bug("the binder has no open query block to close"))
@@ -188,7 +188,7 @@ impl<'a> Binder<'a> {
     /// after all column references to the block have been bound.
     pub(crate) fn check_columns_read(&self, level: usize) -> Result<()> {
         for source in &self.blocks[level].sources {
-            if let (Extent::Columns, Some(table)) = (source.readable, source.named_table()) {
+            if let (PrivilegeExtent::Columns, Some(table)) = (source.readable, source.named_table()) {
                 self.env
                     .check_columns(Privilege::Select, table, source.columns_used())?;
             }
@@ -247,7 +247,7 @@ impl Clause {
 }
 
 /// A select list item, which other clauses can reference by name.
-pub(crate) struct Selected {
+pub(crate) struct NamedSelectItem {
     pub name: String,
     pub expr: Expr,
     /// Whether the item is written as a plain column name, rather than as an expression that happens to equal
@@ -257,7 +257,7 @@ pub(crate) struct Selected {
 
 /// A query block: the binding state of one SELECT, or of the tables of one UPDATE or DELETE.
 #[derive(Default)]
-pub(crate) struct Block {
+pub(crate) struct QueryBlock {
     pub parent: Option<usize>,
     pub sources: Vec<Source>,
     pub width: usize,
@@ -276,7 +276,7 @@ pub(crate) struct Block {
     /// Whether the arguments of an aggregate are being bound.
     pub in_aggregate: bool,
     /// The select list items that have been bound so far.
-    pub selected: Vec<Selected>,
+    pub selected: Vec<NamedSelectItem>,
     /// The GROUP BY expressions, after they have been bound.
     pub grouped: Vec<Expr>,
     pub aggregates: Vec<AggregateCall>,
@@ -325,13 +325,13 @@ pub(crate) struct VisibleColumn {
 }
 
 pub(crate) enum SourceKind {
-    Table(TableUse),
+    Table(ResolvedTable),
     Virtual {
         table: Arc<dyn VirtualTable>,
     },
     Derived {
         plan: Option<Box<QueryPlan>>,
-        origin: Option<Box<Origin>>,
+        origin: Option<Box<ReplannableQuery>>,
         columns: Vec<DerivedColumn>,
     },
     /// A lateral derived table, which references preceding tables. It runs as a subquery for each of their
@@ -353,13 +353,13 @@ pub(crate) enum SourceKind {
 
 /// The syntax tree of a derived table or subquery, together with the scope in which it appeared. It allows
 /// the query to be replanned when the outer query's predicates are known.
-pub(crate) struct Origin {
+pub(crate) struct ReplannableQuery {
     pub query: sqlparser::ast::Query,
     pub around: Option<usize>,
     pub ctes: Vec<CteDef>,
     pub views: Vec<OpenView>,
-    pub acting: Vec<Option<Arc<dyn Rights + Send + Sync>>>,
-    pub joinable: Option<Joinable>,
+    pub acting: Vec<Option<Arc<dyn PrivilegeChecker + Send + Sync>>>,
+    pub joinable: Option<FlattenableQuery>,
     /// Whether `query` has been modified since it was planned.
     pub is_changed: bool,
 }
@@ -413,9 +413,9 @@ pub(crate) struct Source {
     pub raw_slot: Option<Slot>,
     pub hints: IndexHints,
     /// Whether the user has the SELECT privilege on the whole table or only on some columns.
-    pub readable: Extent,
+    pub readable: PrivilegeExtent,
     /// The view definition, if this source is a view.
-    pub view: Option<TableUse>,
+    pub view: Option<ResolvedTable>,
     /// If this source is an underlying table of a merged view, the source index of that view. Names in the
     /// query cannot refer to such a source.
     pub read_for: Option<usize>,
@@ -429,7 +429,7 @@ impl Source {
     /// Returns the name and type of the column at position `at`.
     pub(crate) fn column(&self, at: usize) -> (&str, &FieldType) {
         match &self.kind {
-            SourceKind::Table(TableUse { info, .. }) => {
+            SourceKind::Table(ResolvedTable { info, .. }) => {
                 let ColumnInfo { name, field_type, .. } = &info.columns[at];
                 (&name.original, field_type)
             }
@@ -501,11 +501,11 @@ impl Source {
     }
 
     /// Returns the table or view that the statement names for this source.
-    pub(crate) fn named_table(&self) -> Option<&TableUse> {
+    pub(crate) fn named_table(&self) -> Option<&ResolvedTable> {
         self.view.as_ref().or_else(|| self.table())
     }
 
-    pub(crate) fn table(&self) -> Option<&TableUse> {
+    pub(crate) fn table(&self) -> Option<&ResolvedTable> {
         match &self.kind {
             SourceKind::Table(table) => Some(table),
             _ => None,

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::binder::{Binder, Block, SourceKind};
+use super::binder::{Binder, QueryBlock, SourceKind};
 use crate::PlanMode;
 use ilmenite_error::Result;
 use ilmenite_expr::{AggregateCall, CmpOp, Comparer, Expr, Op, SubqueryId, SubqueryUse, comparison};
@@ -20,7 +20,7 @@ pub(crate) fn split_and(expr: Expr, into: &mut Vec<Expr>) {
 
 /// Splits a WHERE clause into conjuncts. A top-level `IS NULL` test on a NOT NULL date column is rewritten to
 /// match the zero date. MySQL does the same, only in WHERE, for drivers that display the zero date as NULL.
-pub(crate) fn split_where(block: &Block, expr: Expr, into: &mut Vec<Expr>) -> Result<()> {
+pub(crate) fn split_where(block: &QueryBlock, expr: Expr, into: &mut Vec<Expr>) -> Result<()> {
     if matches!(expr.op, Op::And) {
         for arg in expr.args {
             split_where(block, arg, into)?;
@@ -43,7 +43,7 @@ pub(crate) fn split_where(block: &Block, expr: Expr, into: &mut Vec<Expr>) -> Re
 
 /// Returns the source of `d` if the predicate is `d IS NULL` and `d` is a NOT NULL DATE or DATETIME column of
 /// a base table. View columns do not qualify.
-fn source_of_missing_date(block: &Block, condition: &Expr) -> Option<usize> {
+fn source_of_missing_date(block: &QueryBlock, condition: &Expr) -> Option<usize> {
     let (Op::IsNull { negated: false }, [date]) = (&condition.op, &condition.args[..]) else {
         return None;
     };
@@ -156,7 +156,7 @@ pub(crate) fn same_call(a: &AggregateCall, b: &AggregateCall) -> bool {
 
 /// The requirements for evaluating a set of expressions, other than the input row.
 #[derive(Debug, Default)]
-pub struct Needs {
+pub struct EvalRequirements {
     /// The subqueries that must run before the expressions are evaluated.
     pub subqueries: Vec<SubqueryId>,
     /// The subset of `subqueries` that must run only if evaluation reaches them, because they have side
@@ -168,9 +168,9 @@ pub struct Needs {
     pub long: bool,
 }
 
-impl Needs {
-    pub fn of<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> Needs {
-        let mut needs = Needs::default();
+impl EvalRequirements {
+    pub fn of<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> EvalRequirements {
+        let mut needs = EvalRequirements::default();
         for expr in exprs {
             subqueries(expr, &mut needs.subqueries);
             if !needs.subqueries.is_empty() {
@@ -395,7 +395,7 @@ impl Binder<'_> {
     }
 }
 
-fn slots_to_sources(block: &Block, expr: &Expr) -> u64 {
+fn slots_to_sources(block: &QueryBlock, expr: &Expr) -> u64 {
     let mut set = 0;
     walk(expr, &mut |node| {
         if let Op::Column { slot, .. } = &node.op
@@ -409,7 +409,7 @@ fn slots_to_sources(block: &Block, expr: &Expr) -> u64 {
 
 /// Returns whether the predicate is null-rejecting: it cannot be true when all columns of `sources` are NULL.
 /// Only simple cases are recognized.
-pub(crate) fn rejects_null(block: &Block, condition: &Expr, sources: u64) -> bool {
+pub(crate) fn rejects_null(block: &QueryBlock, condition: &Expr, sources: u64) -> bool {
     let mut args = condition.args.iter();
     match &condition.op {
         Op::And => args.any(|part| rejects_null(block, part, sources)),
@@ -425,7 +425,7 @@ pub(crate) fn rejects_null(block: &Block, condition: &Expr, sources: u64) -> boo
 }
 
 /// Returns whether the expression is certain to be NULL when all columns of `sources` are NULL.
-fn is_null_with(block: &Block, expr: &Expr, sources: u64) -> bool {
+fn is_null_with(block: &QueryBlock, expr: &Expr, sources: u64) -> bool {
     let is_null = |arg: &Expr| is_null_with(block, arg, sources);
     match &expr.op {
         Op::Column { .. } => slots_to_sources(block, expr) & sources != 0,

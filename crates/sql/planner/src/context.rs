@@ -13,18 +13,18 @@ use ilmenite_store::Timestamp;
 use ilmenite_types::FieldType;
 use sqlparser::ast::{Query, Statement};
 
-use crate::privilege::{Extent, Privilege};
-use crate::switches::{Optimization, Switches};
+use crate::privilege::{Privilege, PrivilegeExtent};
+use crate::switches::{Optimization, OptimizerSwitches};
 
 /// The privileges of a user.
-pub trait Rights {
+pub trait PrivilegeChecker {
     /// Checks that the user has the privilege on the table. An empty `table` checks the privilege on the
     /// whole database.
     fn check(&self, privilege: Privilege, database: &str, table: &str) -> Result<()>;
 
     /// Returns whether the user has the privilege on the whole table or only on some of its columns. Fails if
     /// the user has neither.
-    fn extent(&self, privilege: Privilege, database: &str, table: &str) -> Result<Extent>;
+    fn extent(&self, privilege: Privilege, database: &str, table: &str) -> Result<PrivilegeExtent>;
 
     /// Checks that the user has the privilege on the column, and returns error 1143 otherwise.
     fn check_column(&self, privilege: Privilege, database: &str, table: &str, column: &str) -> Result<()>;
@@ -34,21 +34,21 @@ pub trait Rights {
 }
 
 /// The planner's view of a session, including the privileges of the session's user.
-pub trait PlanContext: Rights {
+pub trait PlanContext: PrivilegeChecker {
     fn database(&self) -> Option<&str>;
 
-    fn switches(&self) -> Switches {
-        Switches::default()
+    fn switches(&self) -> OptimizerSwitches {
+        OptimizerSwitches::default()
     }
 
     /// Looks up a table, and returns error 1049 (unknown database) or 1146 (unknown table) if it does not
     /// exist. `in_view` is set for names inside a view definition, which cannot refer to the session's
     /// temporary tables.
-    fn table(&self, database: &str, table: &str, in_view: bool) -> Result<&TableUse>;
+    fn table(&self, database: &str, table: &str, in_view: bool) -> Result<&ResolvedTable>;
 
     /// Returns the user's privileges as they apply inside views, where the session's temporary tables are not
     /// visible.
-    fn rights_in_views(&self) -> &dyn Rights;
+    fn rights_in_views(&self) -> &dyn PrivilegeChecker;
 
     /// Returns the virtual table with this name, such as a table of `information_schema`.
     fn virtual_table(&self, database: &str, table: &str) -> Option<Arc<dyn VirtualTable>>;
@@ -67,7 +67,7 @@ pub trait PlanContext: Rights {
 
 /// A table's schema and statistics, as seen by one statement.
 #[derive(Debug, Clone)]
-pub struct TableUse {
+pub struct ResolvedTable {
     pub database: Arc<str>,
     pub info: TableRef,
     /// The estimated number of rows.
@@ -77,19 +77,19 @@ pub struct TableUse {
     /// The statistics on the table's column values, if any.
     pub statistics: Option<Arc<TableStatistics>>,
     /// The view definition, if this table is a view.
-    pub view: Option<Arc<ViewUse>>,
+    pub view: Option<Arc<ResolvedView>>,
 }
 
 /// A view's definition and security context, as seen by one statement.
-pub struct ViewUse {
+pub struct ResolvedView {
     /// The parsed SQL text of the view.
     pub statements: Arc<Statements>,
     /// The definer's privileges, which apply to the tables that the view reads. `None` means that the
     /// invoker's privileges apply.
-    pub rights: Option<Arc<dyn Rights + Send + Sync>>,
+    pub rights: Option<Arc<dyn PrivilegeChecker + Send + Sync>>,
 }
 
-impl ViewUse {
+impl ResolvedView {
     pub fn query(&self) -> Result<&Query> {
         match self.statements.first().map(|parsed| &parsed.statement) {
             Some(ilmenite_parser::Statement::Query(statement)) => match &**statement {
@@ -101,7 +101,7 @@ impl ViewUse {
     }
 }
 
-impl std::fmt::Debug for ViewUse {
+impl std::fmt::Debug for ResolvedView {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("view")
     }
@@ -193,15 +193,15 @@ pub struct PlanEnv<'a> {
     pub(crate) assigned: RefCell<Vec<(String, Option<FieldType>)>>,
     /// The security context of each view being bound, innermost last. An entry holds the definer's
     /// privileges, or `None` if the view uses the invoker's privileges.
-    pub(crate) acting: RefCell<Vec<Option<Arc<dyn Rights + Send + Sync>>>>,
+    pub(crate) acting: RefCell<Vec<Option<Arc<dyn PrivilegeChecker + Send + Sync>>>>,
     /// The column expansion of each `*`, with its position in the SQL text.
-    pub(crate) stars: RefCell<Vec<Star>>,
+    pub(crate) stars: RefCell<Vec<WildcardExpansion>>,
     pub(crate) warnings: RefCell<Vec<Error>>,
 }
 
 /// A `*` or `t.*` in a select list, and the columns that it expands to.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Star {
+pub struct WildcardExpansion {
     /// The byte range of the wildcard in the statement's SQL text.
     pub place: std::ops::Range<usize>,
     /// The table name and column name of each expanded column, using the query's aliases.
@@ -230,7 +230,7 @@ impl<'a> PlanEnv<'a> {
         }
     }
 
-    /// Records a planning warning (see `Planned::warnings`). Duplicates are dropped, because parts of a
+    /// Records a planning warning (see `PlannedStatement::warnings`). Duplicates are dropped, because parts of a
     /// statement may be bound more than once. At most `MAX_WARNINGS` are recorded.
     pub(crate) fn warn(&self, warning: Error) {
         const MAX_WARNINGS: usize = 64;
@@ -243,7 +243,7 @@ impl<'a> PlanEnv<'a> {
 
     /// Calls `ask` with the privileges currently in effect: those of the innermost view definer, or else
     /// those of the session's user.
-    fn rights<T>(&self, ask: impl FnOnce(&dyn Rights) -> T) -> T {
+    fn rights<T>(&self, ask: impl FnOnce(&dyn PrivilegeChecker) -> T) -> T {
         let acting = self.acting.borrow();
         match acting.iter().flatten().last() {
             Some(definer) => ask(&**definer),
@@ -252,7 +252,12 @@ impl<'a> PlanEnv<'a> {
         }
     }
 
-    pub(crate) fn extent(&self, privilege: Privilege, database: &str, table: &str) -> Result<Extent> {
+    pub(crate) fn extent(
+        &self,
+        privilege: Privilege,
+        database: &str,
+        table: &str,
+    ) -> Result<PrivilegeExtent> {
         self.rights(|rights| rights.extent(privilege, database, table))
     }
 
@@ -265,11 +270,11 @@ impl<'a> PlanEnv<'a> {
     pub(crate) fn check_columns(
         &self,
         privilege: Privilege,
-        table: &TableUse,
+        table: &ResolvedTable,
         columns: impl IntoIterator<Item = usize>,
     ) -> Result<()> {
         let (database, name) = (&table.database, &table.info.name.original);
-        if self.extent(privilege, database, name)? == Extent::Table {
+        if self.extent(privilege, database, name)? == PrivilegeExtent::Table {
             return Ok(());
         }
         columns.into_iter().try_for_each(|column| {
@@ -280,7 +285,7 @@ impl<'a> PlanEnv<'a> {
 
     /// Returns error 1142 unless the user has a privilege that permits locking reads of the table: UPDATE,
     /// DELETE or LOCK TABLES.
-    pub(crate) fn check_may_lock(&self, table: &TableUse) -> Result<()> {
+    pub(crate) fn check_may_lock(&self, table: &ResolvedTable) -> Result<()> {
         let (database, name) = (&table.database, &table.info.name.original);
         let enough = [Privilege::Update, Privilege::Delete, Privilege::LockTables];
         if enough.iter().any(|one| self.extent(*one, database, name).is_ok()) {
@@ -294,7 +299,7 @@ impl<'a> PlanEnv<'a> {
     }
 
     /// Returns error 1142 unless the user has the privilege on every column of the table.
-    pub(crate) fn check_all_columns(&self, privilege: Privilege, table: &TableUse) -> Result<()> {
+    pub(crate) fn check_all_columns(&self, privilege: Privilege, table: &ResolvedTable) -> Result<()> {
         let all = 0..table.info.public_columns().count();
         self.check_columns(privilege, table, all).map_err(|_| {
             self.rights(|rights| {

@@ -17,17 +17,17 @@ pub(crate) fn copied<Q: Visit + Clone>(query: &Q) -> Q {
 /// Counts the expressions, tables and queries in a syntax tree. Counting stops at `most`, which bounds the
 /// running time.
 pub(crate) fn parts_up_to(most: usize, query: &impl Visit) -> usize {
-    let mut count = Count { parts: 0, most };
+    let mut count = AstNodeCounter { parts: 0, most };
     let _ = query.visit(&mut count);
     count.parts
 }
 
-struct Count {
+struct AstNodeCounter {
     parts: usize,
     most: usize,
 }
 
-impl Count {
+impl AstNodeCounter {
     fn one(&mut self) -> ControlFlow<()> {
         self.parts += 1;
         match self.parts < self.most {
@@ -37,7 +37,7 @@ impl Count {
     }
 }
 
-impl Visitor for Count {
+impl Visitor for AstNodeCounter {
     type Break = ();
 
     fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<()> {

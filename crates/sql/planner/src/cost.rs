@@ -2,7 +2,7 @@
 //! but sufficient to distinguish a good access path from a bad one.
 
 use super::ranges::{ColumnBound, Interval};
-use crate::{Path, TableUse};
+use crate::{AccessPath, ResolvedTable};
 use ilmenite_expr::{EvalContext, Expr, Op};
 
 /// The table-level statistics that the cost model uses.
@@ -11,7 +11,7 @@ pub(crate) struct TableStats {
     pub rows: f64,
 }
 
-impl TableUse {
+impl ResolvedTable {
     pub(crate) fn stats(&self) -> TableStats {
         TableStats { rows: self.rows }
     }
@@ -46,13 +46,13 @@ const LOOK_UP: f64 = 1.5;
 
 /// Returns the cost of reading `rows` rows by `path`. `left_by_index` is the selectivity of the filter that
 /// is evaluated on index entries.
-pub(crate) fn of_path(path: &Path, rows: f64, left_by_index: f64) -> f64 {
+pub(crate) fn of_path(path: &AccessPath, rows: f64, left_by_index: f64) -> f64 {
     match path {
-        Path::Table { point: true, .. } => rows * FETCH_ROW,
-        Path::Table { .. } => SEEK + rows * SCAN_ROW,
-        Path::Index { covering: true, .. } => SEEK + rows * SCAN_ENTRY,
-        Path::Index { point: true, .. } => rows * 2.0 * FETCH_ROW,
-        Path::Index { .. } => SEEK + rows * (SCAN_ENTRY + left_by_index * FETCH_ROW),
+        AccessPath::Table { point: true, .. } => rows * FETCH_ROW,
+        AccessPath::Table { .. } => SEEK + rows * SCAN_ROW,
+        AccessPath::Index { covering: true, .. } => SEEK + rows * SCAN_ENTRY,
+        AccessPath::Index { point: true, .. } => rows * 2.0 * FETCH_ROW,
+        AccessPath::Index { .. } => SEEK + rows * (SCAN_ENTRY + left_by_index * FETCH_ROW),
     }
 }
 

@@ -9,13 +9,13 @@ use sqlparser::ast::{
     Expr as Ast, Ident, LimitClause, OrderBy, OrderByExpr, OrderByKind, OrderBySort, Query, SetExpr, Value,
 };
 
-use crate::binder::{Binder, Joinable, Origin, SourceKind, same_name};
-use crate::condition::{Needs, over_columns};
+use crate::binder::{Binder, FlattenableQuery, ReplannableQuery, SourceKind, same_name};
+use crate::condition::{EvalRequirements, over_columns};
 use crate::copy::{copied, parts_up_to};
-use crate::query::{Asked, Tail, ordinal};
+use crate::query::{PushdownRequest, TrailingClauses, ordinal};
 use crate::select::is_one_select;
 use crate::switches::Optimization;
-use crate::{CteScan, Limit, Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan, Wanted};
+use crate::{CteScan, Limit, Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan, SubqueryResultMode};
 
 /// The maximum number of times that queries are replanned in one statement. Replanning a query plans every
 /// nested query up to twice more, so the work would otherwise grow exponentially.
@@ -46,7 +46,7 @@ impl Binder<'_> {
         &mut self,
         query: &Query,
         around: Option<usize>,
-    ) -> Result<(QueryPlan, Option<Box<Origin>>)> {
+    ) -> Result<(QueryPlan, Option<Box<ReplannableQuery>>)> {
         self.enter()?;
         let (volatile_before, sampled_before) = (self.volatile_calls, self.sampled_calls);
         let first_within = self.subqueries.len();
@@ -75,7 +75,10 @@ impl Binder<'_> {
             let id = self.share(plan, first_within)?;
             return Ok((self.scan_of_shared(id, "sample".into())?, None));
         }
-        Ok((plan, origin.map(|origin| Box::new(Origin { joinable, ..origin }))))
+        Ok((
+            plan,
+            origin.map(|origin| Box::new(ReplannableQuery { joinable, ..origin })),
+        ))
     }
 
     /// Registers `plan` as a materialized subquery that runs once for all of its readers. `first_within` is
@@ -85,7 +88,7 @@ impl Binder<'_> {
         let levels = self.levels(&plan, first_within, &[])?;
         self.levels_of_subqueries.insert(id, levels);
         self.subqueries.push(Some(SubqueryPlan {
-            wanted: Wanted::All,
+            wanted: SubqueryResultMode::All,
             plan,
             outer: Vec::new(),
             keyed: None,
@@ -106,9 +109,9 @@ impl Binder<'_> {
 
     /// Captures the syntax tree and scope needed to replan the query. Returns `None` if the query is too
     /// large or the statement is only being described.
-    pub(crate) fn origin(&self, query: &Query, around: Option<usize>) -> Option<Origin> {
+    pub(crate) fn origin(&self, query: &Query, around: Option<usize>) -> Option<ReplannableQuery> {
         let is_kept = !self.env.mode.describing && parts_up_to(MAX_PARTS, query) < MAX_PARTS;
-        is_kept.then(|| Origin {
+        is_kept.then(|| ReplannableQuery {
             query: copied(query),
             around,
             ctes: self.ctes.clone(),
@@ -123,8 +126,8 @@ impl Binder<'_> {
     /// materialized, and counts that toward the replanning limit. A CTE is inlined if it consists only of
     /// tables and predicates. It must have no nested query, because a nested query could reference other CTEs
     /// repeatedly.
-    pub(crate) fn binds_again(&mut self, cte: &Origin) -> bool {
-        let is_plain = |joinable: &Joinable| Needs::of(&joinable.selected).nothing();
+    pub(crate) fn binds_again(&mut self, cte: &ReplannableQuery) -> bool {
+        let is_plain = |joinable: &FlattenableQuery| EvalRequirements::of(&joinable.selected).nothing();
         let binds = cte.joinable.as_ref().is_some_and(is_plain)
             && self.planned_again < MAX_PLANNED_AGAIN
             && self.env.may(Optimization::DerivedMerge);
@@ -177,7 +180,7 @@ impl Binder<'_> {
         &mut self,
         (branch, whole): (&SetExpr, &QueryPlan),
         columns: &[ResultColumn],
-        tail: &Tail<'_>,
+        tail: &TrailingClauses<'_>,
     ) -> Result<Option<QueryPlan>> {
         let Some(limit) = tail.limit.as_ref().and_then(Limit::without_offset) else {
             return Ok(None);
@@ -207,10 +210,10 @@ impl Binder<'_> {
                 *descending,
             ));
         }
-        let own = Tail {
+        let own = TrailingClauses {
             order_by: keys.iter().map(|(key, descending)| (key, *descending)).collect(),
             limit: Some(limit),
-            ..Tail::default()
+            ..TrailingClauses::default()
         };
         self.planned_again += 1;
         let warnings = self.env.eval.warnings.mark();
@@ -263,7 +266,7 @@ impl Binder<'_> {
     /// reached.
     pub(crate) fn plan_again(
         &mut self,
-        origin: &mut Origin,
+        origin: &mut ReplannableQuery,
         conditions: &[Expr],
     ) -> Result<Option<QueryPlan>> {
         if self.planned_again >= MAX_PLANNED_AGAIN || !self.env.may(Optimization::DerivedPushdown) {
@@ -276,7 +279,7 @@ impl Binder<'_> {
         let plan = self.query_for(
             &origin.query,
             origin.around,
-            Asked {
+            PushdownRequest {
                 conditions,
                 enough: None,
             },
@@ -287,7 +290,7 @@ impl Binder<'_> {
         plan.map(Some)
     }
 
-    fn change_places(&mut self, origin: &mut Origin) {
+    fn change_places(&mut self, origin: &mut ReplannableQuery) {
         std::mem::swap(&mut self.ctes, &mut origin.ctes);
         std::mem::swap(&mut self.views, &mut origin.views);
         std::mem::swap(&mut *self.env.acting.borrow_mut(), &mut origin.acting);

@@ -8,7 +8,9 @@ use ilmenite_catalog::{IndexInfo, TableInfo};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::inputs::visit;
-use crate::{InsertSource, JoinMethod, Node, NodeKind, Path, Planned, PlannedKind, TableScan};
+use crate::{
+    AccessPath, InsertSource, JoinMethod, Node, NodeKind, PlannedStatement, PlannedStatementKind, TableScan,
+};
 
 /// One operator in a plan's outline, with the table and index that it reads or writes.
 pub struct PlanStep<'p> {
@@ -21,15 +23,15 @@ pub struct PlanStep<'p> {
     pub rows_read: f64,
 }
 
-impl Planned {
+impl PlannedStatement {
     /// Calls `look` for each step of the plan. An operator is visited before its inputs, and subqueries are
     /// visited last.
     pub fn outline<'p>(&'p self, look: &mut dyn FnMut(PlanStep<'p>)) {
         let root = match &self.kind {
-            PlannedKind::Query { plan, .. } => Some(&plan.root),
-            PlannedKind::Update(plan) => Some(&plan.rows),
-            PlannedKind::Delete(plan) => Some(&plan.rows),
-            PlannedKind::Insert(plan) => {
+            PlannedStatementKind::Query { plan, .. } => Some(&plan.root),
+            PlannedStatementKind::Update(plan) => Some(&plan.rows),
+            PlannedStatementKind::Delete(plan) => Some(&plan.rows),
+            PlannedStatementKind::Insert(plan) => {
                 look(PlanStep {
                     operator: "Insert",
                     table: Some(&plan.table.info),
@@ -116,18 +118,18 @@ fn read_again(node: &Node) -> f64 {
 fn read(scan: &TableScan) -> PlanStep<'_> {
     let is_whole = scan.path.bounds().is_empty();
     let operator = match scan.path {
-        Path::Table { point: true, .. } | Path::Index { point: true, .. } => "Point_Get",
-        Path::Table { .. } if scan.skip.is_some() => "TableSkipScan",
-        Path::Table { .. } if is_whole => "TableFullScan",
-        Path::Table { .. } => "TableRangeScan",
-        Path::Index { .. } if scan.skip.is_some() => "IndexSkipScan",
-        Path::Index { .. } if is_whole => "IndexFullScan",
-        Path::Index { covering: true, .. } => "IndexRangeScan",
-        Path::Index { .. } => "IndexLookUp",
+        AccessPath::Table { point: true, .. } | AccessPath::Index { point: true, .. } => "Point_Get",
+        AccessPath::Table { .. } if scan.skip.is_some() => "TableSkipScan",
+        AccessPath::Table { .. } if is_whole => "TableFullScan",
+        AccessPath::Table { .. } => "TableRangeScan",
+        AccessPath::Index { .. } if scan.skip.is_some() => "IndexSkipScan",
+        AccessPath::Index { .. } if is_whole => "IndexFullScan",
+        AccessPath::Index { covering: true, .. } => "IndexRangeScan",
+        AccessPath::Index { .. } => "IndexLookUp",
     };
     let index = match scan.path {
-        Path::Index { index, .. } => scan.table.index_by_id(index),
-        Path::Table { .. } => None,
+        AccessPath::Index { index, .. } => scan.table.index_by_id(index),
+        AccessPath::Table { .. } => None,
     };
     PlanStep {
         operator,

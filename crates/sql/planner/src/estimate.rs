@@ -8,7 +8,7 @@ use ilmenite_catalog::{ColumnId, ColumnInfo};
 use ilmenite_codec::RowDecoder;
 use ilmenite_codec::key::decode_record_handle;
 use ilmenite_expr::{CmpOp, EvalContext, Expr, Op};
-use ilmenite_stats::{ColumnStatistics, KeptRow, TableStatistics, ValueRange};
+use ilmenite_stats::{ColumnStatistics, RetainedRow, TableStatistics, ValueRange};
 use ilmenite_table::{handle_layout, row_column};
 use ilmenite_types::Datum;
 
@@ -16,13 +16,13 @@ use crate::binder::{Binder, Source};
 use crate::condition::{is_fixed, is_volatile, walk};
 use crate::context::PlanEnv;
 use crate::ranges::{ColumnBound, Interval, match_condition};
-use crate::{Slot, TableUse, cost, keys};
+use crate::{ResolvedTable, Slot, cost, keys};
 
 /// The growth factor beyond which a table's statistics are ignored as stale. Statistics collected on an empty
 /// table are therefore ignored as soon as it has rows.
 const MOST_GROWTH: f64 = 10.0;
 
-impl TableUse {
+impl ResolvedTable {
     pub(crate) fn statistics_of_use(&self) -> Option<&Arc<TableStatistics>> {
         let statistics = self.statistics.as_ref();
         statistics.filter(|statistics| self.rows <= statistics.rows as f64 * MOST_GROWTH)
@@ -52,17 +52,17 @@ pub(crate) fn part_within(
 }
 
 /// A selectivity estimator for one table that has statistics.
-pub(crate) struct Estimate<'a> {
+pub(crate) struct SelectivityEstimator<'a> {
     source: &'a Source,
-    table: &'a TableUse,
+    table: &'a ResolvedTable,
     statistics: &'a TableStatistics,
     env: &'a PlanEnv<'a>,
 }
 
-impl<'a> Estimate<'a> {
+impl<'a> SelectivityEstimator<'a> {
     pub(crate) fn new(source: &'a Source, env: &'a PlanEnv<'a>) -> Option<Self> {
         let table = source.table()?;
-        Some(Estimate {
+        Some(SelectivityEstimator {
             source,
             table,
             statistics: table.statistics_of_use()?,
@@ -179,7 +179,7 @@ impl<'a> Estimate<'a> {
         let warnings = eval.warnings.mark();
         let mut row = vec![Datum::Null; slots.iter().max().map_or(0, |slot| slot + 1)];
         let mut values = Vec::new();
-        let mut is_left = |kept: &KeptRow| {
+        let mut is_left = |kept: &RetainedRow| {
             let handle = decode_record_handle(&kept.key).ok()?;
             values.clear();
             decoder

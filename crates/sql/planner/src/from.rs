@@ -9,16 +9,17 @@ use sqlparser::ast::{
 };
 
 use super::binder::{
-    Binder, Clause, CteDef, DerivedColumn, IndexHints, Origin, Source, SourceKind, VisibleColumn, same_name,
+    Binder, Clause, CteDef, DerivedColumn, IndexHints, ReplannableQuery, Source, SourceKind, VisibleColumn,
+    same_name,
 };
 use super::condition::split_and;
 use super::partitions::named_partitions;
 use super::recursive::refers_to;
 use super::view::has_outer_join;
-use super::{JoinKind, Node, NodeKind, QueryPlan, TableUse};
+use super::{JoinKind, Node, NodeKind, QueryPlan, ResolvedTable};
 use crate::hints::index_hints;
 pub(crate) use crate::tree::FromTree;
-use crate::{Extent, Privilege};
+use crate::{Privilege, PrivilegeExtent};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Expr};
 
@@ -307,7 +308,7 @@ impl Binder<'_> {
     }
 
     /// Plans a reference from block `level` to the CTE at index `at` in `ctes`.
-    fn cte(&mut self, at: usize, level: usize) -> Result<(QueryPlan, Option<Box<Origin>>)> {
+    fn cte(&mut self, at: usize, level: usize) -> Result<(QueryPlan, Option<Box<ReplannableQuery>>)> {
         let cte = self.ctes[at].clone();
         if let Some((id, columns)) = cte.working {
             let rows = Node::new(1.0, NodeKind::Working { subquery: id.0 });
@@ -377,7 +378,7 @@ impl Binder<'_> {
             None => &*self.default_database()?,
         };
         let readable = if self.changing == Some(level) && self.views.is_empty() {
-            Extent::Table
+            PrivilegeExtent::Table
         } else {
             env.extent(Privilege::Select, database, table)?
         };
@@ -400,7 +401,7 @@ impl Binder<'_> {
         (database, table): (&str, &str),
         alias: String,
         hints: &[ast::TableIndexHints],
-        readable: Extent,
+        readable: PrivilegeExtent,
     ) -> Result<(FromTree, Vec<VisibleColumn>)> {
         if self.env.context.virtual_table(database, table).is_some() {
             // Column privileges are not checked for virtual tables, so require the privilege on the whole
@@ -441,12 +442,12 @@ impl Binder<'_> {
                 key_slot: None,
                 raw_slot: None,
                 hints: IndexHints::default(),
-                readable: Extent::Table,
+                readable: PrivilegeExtent::Table,
                 view: None,
                 read_for: None,
             });
         }
-        let found: TableUse = self
+        let found: ResolvedTable = self
             .env
             .context
             .table(database, table, !self.views.is_empty())?
@@ -461,7 +462,7 @@ impl Binder<'_> {
             key_slot: None,
             raw_slot: None,
             hints,
-            readable: Extent::Table,
+            readable: PrivilegeExtent::Table,
             view: None,
             read_for: None,
         })
@@ -503,7 +504,7 @@ impl Binder<'_> {
 /// Creates the source for a derived table from its query plan.
 pub(crate) fn derived(
     plan: QueryPlan,
-    origin: Option<Box<Origin>>,
+    origin: Option<Box<ReplannableQuery>>,
     alias: String,
     names: &[String],
 ) -> Result<Source> {
@@ -531,7 +532,7 @@ pub(crate) fn derived(
         key_slot: None,
         raw_slot: None,
         hints: IndexHints::default(),
-        readable: Extent::Table,
+        readable: PrivilegeExtent::Table,
         view: None,
         read_for: None,
     })

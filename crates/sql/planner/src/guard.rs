@@ -3,27 +3,27 @@
 use ilmenite_error::{Error, Result};
 
 use crate::inputs::visit;
-use crate::{Node, NodeKind, Planned, PlannedKind};
+use crate::{Node, NodeKind, PlannedStatement, PlannedStatementKind};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Guards {
+pub struct SafetyLimits {
     /// Whether UPDATE and DELETE must either restrict a key in their predicates or have a LIMIT.
     pub safe_updates: bool,
     /// The maximum estimated number of rows that any operator of a SELECT may process.
     pub max_join_size: u64,
 }
 
-impl Guards {
-    pub const NONE: Guards = Guards {
+impl SafetyLimits {
+    pub const NONE: SafetyLimits = SafetyLimits {
         safe_updates: false,
         max_join_size: u64::MAX,
     };
 
     /// Returns error 1175 if the plan violates `sql_safe_updates`, or error 1104 if it exceeds
     /// `max_join_size`.
-    pub fn check(&self, planned: &Planned) -> Result<()> {
+    pub fn check(&self, planned: &PlannedStatement) -> Result<()> {
         match &planned.kind {
-            PlannedKind::Query { plan, .. } if self.max_join_size != u64::MAX => {
+            PlannedStatementKind::Query { plan, .. } if self.max_join_size != u64::MAX => {
                 let mut most = 0.0_f64;
                 visit(&plan.root, &mut |node| most = most.max(handled(node)));
                 if most > self.max_join_size as f64 {
@@ -31,9 +31,9 @@ impl Guards {
                 }
                 Ok(())
             }
-            PlannedKind::Update(plan) => self.check_update(&plan.rows),
-            PlannedKind::Delete(plan) => self.check_update(&plan.rows),
-            PlannedKind::Query { .. } | PlannedKind::Insert(_) => Ok(()),
+            PlannedStatementKind::Update(plan) => self.check_update(&plan.rows),
+            PlannedStatementKind::Delete(plan) => self.check_update(&plan.rows),
+            PlannedStatementKind::Query { .. } | PlannedStatementKind::Insert(_) => Ok(()),
         }
     }
 

@@ -6,7 +6,7 @@ use ilmenite_parser::{Hint, hints};
 use sqlparser::ast::{self, OptimizerHint, TableIndexHintType};
 
 use crate::binder::{Binder, IndexHints, same_name};
-use crate::context::TableUse;
+use crate::context::ResolvedTable;
 use crate::switches::Optimization;
 
 /// The join hints of one SELECT, UPDATE or DELETE. Each set of tables is a bit set of source indexes.
@@ -169,7 +169,7 @@ pub(crate) fn forbids_semi_join(query: &ast::Query) -> bool {
 }
 
 /// Resolves the USE INDEX, FORCE INDEX and IGNORE INDEX clauses that follow a table name.
-pub(crate) fn index_hints(table: &TableUse, hints: &[ast::TableIndexHints]) -> Result<IndexHints> {
+pub(crate) fn index_hints(table: &ResolvedTable, hints: &[ast::TableIndexHints]) -> Result<IndexHints> {
     let mut result = IndexHints::default();
     for hint in hints {
         let mut names = Vec::with_capacity(hint.index_names.len());

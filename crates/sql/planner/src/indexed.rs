@@ -5,15 +5,15 @@
 use ilmenite_catalog::{ColumnInfo, IndexInfo, SchemaState, TableInfo};
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, EvalContext, Expr, Op};
-use ilmenite_table::{Owner, TableExpr};
+use ilmenite_table::{ExprOwner, TableExpr};
 use ilmenite_types::{Datum, TypeCode};
 use jiff::tz::TimeZone;
 
-use super::binder::{Binder, Block};
+use super::binder::{Binder, QueryBlock};
 use super::condition::split_and;
 
 /// A generated column that is part of an index.
-struct Indexed {
+struct IndexedExpression {
     column: usize,
     /// The generation expression. It refers to the table's columns by position.
     expr: Expr,
@@ -50,7 +50,7 @@ impl Binder<'_> {
     fn each_indexed(
         &mut self,
         level: usize,
-        mut use_it: impl FnMut(&mut Block, usize, &Indexed),
+        mut use_it: impl FnMut(&mut QueryBlock, usize, &IndexedExpression),
     ) -> Result<()> {
         let block = &mut self.blocks[level];
         for source in 0..block.sources.len() {
@@ -59,7 +59,7 @@ impl Binder<'_> {
             };
             let info = table.info.clone();
             for column in info.columns.iter().filter(|column| is_indexed(&info, column)) {
-                let owner = Owner::Column(&column.name.original);
+                let owner = ExprOwner::Column(&column.name.original);
                 let made = TableExpr::new(&info.columns, &column.generated.expression, owner)?;
                 // In the NULL-extended rows of an outer join, the generated column is NULL. Substitution is
                 // valid there only if the expression is also NULL for NULL inputs.
@@ -68,7 +68,7 @@ impl Binder<'_> {
                     continue;
                 }
                 if column.generated.hidden || holds(column, &made.expr) {
-                    let indexed = Indexed {
+                    let indexed = IndexedExpression {
                         column: column.offset,
                         expr: made.expr,
                     };
@@ -85,7 +85,7 @@ fn is_null_of_nulls(expr: &Expr, columns: usize) -> bool {
     matches!(value, Ok(Datum::Null))
 }
 
-impl Block {
+impl QueryBlock {
     /// Returns whether the index has an entry for every row that satisfies `conditions`. A partial index
     /// qualifies only if the predicates imply its own predicate. A multi-valued index qualifies only if a
     /// predicate searches for an array element, because an empty array has no entry.
@@ -99,7 +99,7 @@ impl Block {
         let Some(table) = self.sources[source].table() else {
             return false;
         };
-        let owner = Owner::Index(&index.name.original);
+        let owner = ExprOwner::Index(&index.name.original);
         let Ok(made) = TableExpr::new(&table.info.columns, &index.condition, owner) else {
             return false;
         };
@@ -115,7 +115,7 @@ impl Block {
 
 /// Returns whether the query predicate `given` implies the partial index predicate `needed`, which refers to
 /// the table's columns by position.
-fn implies(block: &Block, source: usize, given: &Expr, needed: &Expr) -> bool {
+fn implies(block: &QueryBlock, source: usize, given: &Expr, needed: &Expr) -> bool {
     if is_same(block, source, needed, given) {
         return true;
     }
@@ -152,7 +152,7 @@ fn holds(column: &ColumnInfo, expr: &Expr) -> bool {
         && (!to.is_string() || to.flen >= from.flen)
 }
 
-fn in_condition(block: &mut Block, source: usize, indexed: &Indexed, condition: &mut Expr) {
+fn in_condition(block: &mut QueryBlock, source: usize, indexed: &IndexedExpression, condition: &mut Expr) {
     match condition.op {
         Op::And | Op::Or | Op::Not => {
             let args = condition.args.iter_mut();
@@ -171,7 +171,7 @@ fn in_condition(block: &mut Block, source: usize, indexed: &Indexed, condition: 
     }
 }
 
-fn replace(block: &mut Block, source: usize, indexed: &Indexed, expr: &mut Expr) {
+fn replace(block: &mut QueryBlock, source: usize, indexed: &IndexedExpression, expr: &mut Expr) {
     if !expr.args.is_empty() && is_same(block, source, &indexed.expr, expr) {
         let ty = expr.field_type().clone();
         let slot = block.slot(source, indexed.column);
@@ -191,7 +191,7 @@ fn past_collate(expr: &Expr) -> &Expr {
 /// Returns whether the query expression `expr` computes the same value as the index expression `indexed`.
 /// Literals have the session's collation, so a literal's collation is ignored unless it determines the
 /// collation of the result.
-pub(super) fn is_same(block: &Block, source: usize, indexed: &Expr, expr: &Expr) -> bool {
+pub(super) fn is_same(block: &QueryBlock, source: usize, indexed: &Expr, expr: &Expr) -> bool {
     let types = (indexed.field_type(), expr.field_type());
     let (indexed, expr) = (past_collate(indexed), past_collate(expr));
     match (&indexed.op, &expr.op) {
@@ -218,7 +218,7 @@ pub(super) fn is_same(block: &Block, source: usize, indexed: &Expr, expr: &Expr)
     }
 }
 
-fn is_same_column(block: &Block, source: usize, indexed: &Expr, expr: &Expr) -> bool {
+fn is_same_column(block: &QueryBlock, source: usize, indexed: &Expr, expr: &Expr) -> bool {
     matches!((&indexed.op, &expr.op), (Op::Column { slot: column, .. }, Op::Column { slot, .. })
         if block.owner(*slot) == Some((source, *column)))
 }

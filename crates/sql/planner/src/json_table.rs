@@ -64,7 +64,7 @@ impl Binder<'_> {
             };
         }
         self.subqueries.push(Some(SubqueryPlan {
-            wanted: crate::Wanted::All,
+            wanted: crate::SubqueryResultMode::All,
             plan: rows,
             outer,
             keyed: None,

@@ -10,13 +10,13 @@ use ilmenite_expr::{EvalContext, Expr};
 
 use crate::condition::is_fixed;
 use crate::estimate::part_within;
-use crate::{BytesRange, Path, Planned, TableScan};
+use crate::{AccessPath, BytesRange, PlannedStatement, TableScan};
 
 /// The estimated number of rows read per table above which replanning is worthwhile. Planning for one table
 /// takes about a tenth of the time needed to read this many rows.
 const WORTH_PLANNING_ROWS: f64 = 2_000.0;
 
-impl Planned {
+impl PlannedStatement {
     /// Returns whether the plan is expected to read enough rows to justify a custom plan. `eval` supplies the
     /// parameter values. Without `eval`, the answer is for arbitrary values, and `false` then holds for every
     /// execution.
@@ -50,7 +50,7 @@ impl TableScan {
             return None;
         }
         let bounds = self.path.bounds();
-        if self.table.pk_is_handle && matches!(self.path, Path::Table { .. }) {
+        if self.table.pk_is_handle && matches!(self.path, AccessPath::Table { .. }) {
             // Discard warnings and errors here, because the executor evaluates the values again and reports
             // them.
             let warnings = eval.warnings.mark();

@@ -9,17 +9,17 @@ use std::cmp::Ordering;
 use ilmenite_catalog::{ColumnInfo, IndexInfo, TableInfo};
 use ilmenite_codec::ColumnCodec;
 use ilmenite_codec::memcomparable::{INT_FLAG, i64_bytes};
-use ilmenite_table::Elements;
+use ilmenite_table::ArrayElementConverter;
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use super::bounds::to_column;
-use super::ranges::{ColumnBound, Edge, Interval, like_prefix};
+use super::ranges::{ColumnBound, Interval, IntervalEndpoint, like_prefix};
 use super::spans::{Span, after, intersect, merge};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, EvalContext, Op};
 
 /// The position of a bound value in a column's key order.
-enum Place {
+enum BoundPosition {
     /// The bound is NULL, so no value satisfies the comparison.
     Null,
     /// The position cannot be determined, so the bound does not restrict the range.
@@ -54,7 +54,7 @@ struct KeyColumn {
     descending: bool,
     /// The element converter, if the column is the array of a multi-valued index. Each key then holds one
     /// element.
-    elements: Option<Elements>,
+    elements: Option<ArrayElementConverter>,
 }
 
 /// Builds key ranges for one table or index. It is created once for each scan.
@@ -388,7 +388,7 @@ impl KeyBuilder {
     /// lower endpoint.
     fn between(
         &self,
-        edges: [(Option<&Edge>, bool); 2],
+        edges: [(Option<&IntervalEndpoint>, bool); 2],
         column: &KeyColumn,
         row: &[Datum],
         ctx: &EvalContext,
@@ -398,9 +398,9 @@ impl KeyBuilder {
             let Some(edge) = edge else { continue };
             let value = edge.value.eval(row, ctx)?;
             match self.place(&value, is_low, &edge.comparer, column, ctx)? {
-                Place::Null => return Ok(None),
-                Place::Unknown => {}
-                Place::At(key, order) if is_low => {
+                BoundPosition::Null => return Ok(None),
+                BoundPosition::Unknown => {}
+                BoundPosition::At(key, order) if is_low => {
                     let inclusive = order.is_gt() || (order.is_eq() && edge.inclusive);
                     span.start = if inclusive || column.prefix.is_some() {
                         key
@@ -412,7 +412,7 @@ impl KeyBuilder {
                         return Ok(None);
                     }
                 }
-                Place::At(key, order) => {
+                BoundPosition::At(key, order) => {
                     let inclusive = order.is_lt() || (order.is_eq() && edge.inclusive);
                     span.end = if inclusive { after(&key) } else { key };
                     // The range has an exclusive end at the smallest possible value, so it is empty.
@@ -465,23 +465,23 @@ impl KeyBuilder {
         comparer: &Comparer,
         column: &KeyColumn,
         ctx: &EvalContext,
-    ) -> Result<Place> {
+    ) -> Result<BoundPosition> {
         if *value == Datum::Null {
-            return Ok(Place::Null);
+            return Ok(BoundPosition::Null);
         }
         let Some((nearest, order)) = to_column(value, &column.ty, comparer, ctx)? else {
-            return Ok(Place::Unknown);
+            return Ok(BoundPosition::Unknown);
         };
         if let Some(prefix) = column.prefix.as_ref().filter(|_| is_low) {
-            return Ok(Place::At(least_key(prefix, &nearest, true)?, order));
+            return Ok(BoundPosition::At(least_key(prefix, &nearest, true)?, order));
         }
         let key = match self.encode_last(&nearest, column, ctx)? {
             Some(last) if !is_low => Some(last),
             _ => self.encode(&nearest, column, ctx)?,
         };
         Ok(match key {
-            Some(key) => Place::At(key, order),
-            None => Place::Unknown,
+            Some(key) => BoundPosition::At(key, order),
+            None => BoundPosition::Unknown,
         })
     }
 
@@ -603,7 +603,7 @@ fn key_columns(table: &TableInfo, index: &IndexInfo) -> Result<Vec<KeyColumn>> {
                     None => None,
                 },
                 descending: part.descending,
-                elements: Elements::of(table, &table.columns[part.offset])?,
+                elements: ArrayElementConverter::of(table, &table.columns[part.offset])?,
                 ty,
             })
         })

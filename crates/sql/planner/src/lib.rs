@@ -1,6 +1,6 @@
 //! The SQL planner: binds a parsed statement and builds an optimized physical plan for it.
 //!
-//! The entry points are in `statement`, and return a [`Planned`]. The planner gets schemas, privileges and
+//! The entry points are in `statement`, and return a [`PlannedStatement`]. The planner gets schemas, privileges and
 //! variables through [`PlanContext`] (see `context`), which never blocks. It has no access to a session, a
 //! transaction or the store.
 //!
@@ -100,10 +100,10 @@ mod window;
 
 pub use binder::same_name;
 pub use candidates::Candidate;
-pub use condition::Needs;
+pub use condition::EvalRequirements;
 pub use context::{
-    PlanContext, PlanEnv, PlanMode, Rights, Star, TableUse, UsedVariables, ViewUse, VirtualColumn,
-    VirtualTable, virtual_schema,
+    PlanContext, PlanEnv, PlanMode, PrivilegeChecker, ResolvedTable, ResolvedView, UsedVariables,
+    VirtualColumn, VirtualTable, WildcardExpansion, virtual_schema,
 };
 pub use digest::PlanStep;
 pub use dml::plan::{
@@ -112,15 +112,15 @@ pub use dml::plan::{
 };
 pub use explain::{ExplainRow, explain};
 pub use from::split_name;
-pub use guard::Guards;
+pub use guard::SafetyLimits;
 pub use keys::{BytesRange, KeyBuilder};
 pub use lock_mode::{LockMode, LockWait};
 pub use node::*;
 pub use partitions::PartitionedScan;
-pub use privilege::{Extent, Privilege};
+pub use privilege::{Privilege, PrivilegeExtent};
 pub use query::limit_number;
 pub use ranges::ColumnBound;
-pub use readers::{EntryReader, Readers};
-pub use statement::{Planned, PlannedKind, plan, plan_expression, plan_load};
-pub use switches::Switches;
+pub use readers::{EntryReader, ScanDecoders};
+pub use statement::{PlannedStatement, PlannedStatementKind, plan, plan_expression, plan_load};
+pub use switches::OptimizerSwitches;
 pub use view::is_updatable;

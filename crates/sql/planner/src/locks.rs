@@ -16,8 +16,8 @@ use crate::binder::Binder;
 use crate::copy::copied;
 use crate::derived::MAX_PLANNED_AGAIN;
 use crate::ops::cut;
-use crate::query::{Tail, settled};
-use crate::{CteScan, Node, NodeKind, QueryPlan, SubqueryPlan, Wanted};
+use crate::query::{TrailingClauses, settled};
+use crate::{CteScan, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode};
 
 impl Binder<'_> {
     /// Plans a SELECT whose `tail` has a locking clause. If the result rows carry no keys to lock, an
@@ -26,12 +26,12 @@ impl Binder<'_> {
         &mut self,
         select: &Select,
         parent: Option<usize>,
-        tail: Tail<'_>,
+        tail: TrailingClauses<'_>,
     ) -> Result<QueryPlan> {
-        let again = Tail {
+        let again = TrailingClauses {
             lock: tail.lock,
             lock_of: tail.lock_of.clone(),
-            ..Tail::default()
+            ..TrailingClauses::default()
         };
         let before = std::mem::replace(&mut self.outermost_read, usize::MAX);
         let plan = self.select(select, parent, tail);
@@ -60,7 +60,7 @@ impl Binder<'_> {
         &mut self,
         select: &'q Select,
         parent: Option<usize>,
-        mut tail: Tail<'q>,
+        mut tail: TrailingClauses<'q>,
     ) -> Result<Option<QueryPlan>> {
         self.planned_again += 1;
         if self.planned_again > MAX_PLANNED_AGAIN {
@@ -126,7 +126,7 @@ impl Binder<'_> {
     /// Registers a locking plan as a subquery that runs before the rest of the statement, and returns its ID.
     fn lock_first(&mut self, plan: QueryPlan) -> usize {
         self.subqueries.push(Some(SubqueryPlan {
-            wanted: Wanted::All,
+            wanted: SubqueryResultMode::All,
             // Set `has_limit`, because `sql_select_limit` must not apply to a nested query.
             plan: QueryPlan {
                 has_limit: true,

@@ -8,7 +8,7 @@ use super::binder::{Binder, Clause, SourceKind, same_name};
 use crate::copy::copied;
 use crate::ops::project;
 use crate::window::whole_window;
-use crate::{Extent, Node, NodeKind, Privilege, Wanted};
+use crate::{Node, NodeKind, Privilege, PrivilegeExtent, SubqueryResultMode};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{
     AggregateCall, BoundSubquery, ColumnName, Comparer, Expr, Scope, SubqueryId, SubqueryUse, UserVariable,
@@ -159,7 +159,7 @@ impl Scope for BlockScope<'_, '_> {
             .find_in_block(self.level, name, self.clause())?
             .ok_or_else(|| self.unknown(name))?;
         let named = &self.binder.blocks[self.level].sources[source];
-        if let (Extent::Columns, Some(table)) = (named.readable, named.named_table()) {
+        if let (PrivilegeExtent::Columns, Some(table)) = (named.readable, named.named_table()) {
             self.binder
                 .env
                 .check_columns(Privilege::Select, table, [column])?;
@@ -175,9 +175,9 @@ impl Scope for BlockScope<'_, '_> {
 
     fn subquery(&mut self, query: &Query, usage: SubqueryUse) -> Result<BoundSubquery> {
         let wanted = match usage {
-            SubqueryUse::Exists { .. } => Wanted::First(1),
-            SubqueryUse::Scalar | SubqueryUse::Row(_) => Wanted::First(2),
-            SubqueryUse::In { .. } | SubqueryUse::Any(_) | SubqueryUse::All(_) => Wanted::All,
+            SubqueryUse::Exists { .. } => SubqueryResultMode::First(1),
+            SubqueryUse::Scalar | SubqueryUse::Row(_) => SubqueryResultMode::First(2),
+            SubqueryUse::In { .. } | SubqueryUse::Any(_) | SubqueryUse::All(_) => SubqueryResultMode::All,
         };
         let unlimited = matches!(usage, SubqueryUse::Exists { .. }).then(|| without_limit(query));
         let query = unlimited.as_ref().and_then(Option::as_ref).unwrap_or(query);
@@ -190,10 +190,10 @@ impl Scope for BlockScope<'_, '_> {
         };
         match (usage, comparers) {
             (SubqueryUse::In { .. }, _) if subquery.outer.is_empty() => {
-                subquery.wanted = Wanted::Members(comparers.to_vec())
+                subquery.wanted = SubqueryResultMode::Members(comparers.to_vec())
             }
             (SubqueryUse::Any(_) | SubqueryUse::All(_), [comparer]) => {
-                subquery.wanted = Wanted::Extremes(comparer.clone())
+                subquery.wanted = SubqueryResultMode::Extremes(comparer.clone())
             }
             _ => {}
         }

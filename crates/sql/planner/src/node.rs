@@ -10,7 +10,7 @@ use ilmenite_types::{Datum, FieldType};
 
 use crate::context::VirtualTable;
 use crate::lock_mode::LockMode;
-pub use scan::{Path, Skip, TableScan};
+pub use scan::{AccessPath, SkipScanSpec, TableScan};
 
 /// One column of a result set, with all the metadata of a column definition in the MySQL protocol.
 #[derive(Debug, Clone, PartialEq)]
@@ -55,7 +55,7 @@ impl ResultColumn {
 pub type Slot = usize;
 
 /// The plan of one query. The plans of its subqueries are stored with the statement, in
-/// `Planned::subqueries`.
+/// `PlannedStatement::subqueries`.
 #[derive(Debug)]
 pub struct QueryPlan {
     pub root: Node,
@@ -185,7 +185,7 @@ impl Node {
     /// Returns the scan if the plan is a point read of at most one row by its primary key and reads nothing
     /// else.
     pub fn only_row(&self) -> Option<&TableScan> {
-        let by_row = |scan: &&TableScan| matches!(scan.path, Path::Table { .. });
+        let by_row = |scan: &&TableScan| matches!(scan.path, AccessPath::Table { .. });
         self.only_key().filter(by_row)
     }
 }
@@ -205,7 +205,7 @@ pub enum NodeKind {
     /// A scan of a materialized CTE. The first reader triggers the materialization.
     Cte(CteScan),
     /// The evaluation of a recursive CTE.
-    Recursive(Box<Recursive>),
+    Recursive(Box<RecursiveCtePlan>),
     /// A scan of a recursive CTE's working table, which holds the previous iteration's rows.
     Working {
         /// The subquery ID of the recursive CTE.
@@ -354,7 +354,7 @@ pub struct CteScan {
 }
 
 #[derive(Debug)]
-pub struct Recursive {
+pub struct RecursiveCtePlan {
     /// The subquery ID of this recursive CTE.
     pub subquery: usize,
     pub seeds: Node,
@@ -496,8 +496,8 @@ pub struct SubqueryPlan {
     pub outer: Vec<Expr>,
     /// An alternative, decorrelated plan that computes the result for all outer rows in one execution. It
     /// exists only if the subquery is correlated by equalities.
-    pub keyed: Option<Box<KeyedPlan>>,
-    pub wanted: Wanted,
+    pub keyed: Option<Box<DecorrelatedPlan>>,
+    pub wanted: SubqueryResultMode,
     /// Whether each execution may return a different result, even for the same outer row.
     pub volatile: bool,
 }
@@ -505,7 +505,7 @@ pub struct SubqueryPlan {
 /// The form in which a subquery's result is stored, so that an outer row does not have to scan the whole
 /// result.
 #[derive(Debug)]
-pub enum Wanted {
+pub enum SubqueryResultMode {
     All,
     /// Only the first rows: one for EXISTS, or two for a scalar subquery, where a second row is an error.
     First(usize),
@@ -518,15 +518,15 @@ pub enum Wanted {
     /// evaluated only for rows whose key is probed. The `plan` of this subquery is never run.
     OnDemand {
         whole: usize,
-        key: Box<KeyOfRows>,
+        key: Box<CorrelationKey>,
     },
 }
 
-impl Wanted {
+impl SubqueryResultMode {
     /// Returns the maximum number of rows to read from the subquery.
     pub fn most(&self) -> usize {
         match self {
-            Wanted::First(rows) => *rows,
+            SubqueryResultMode::First(rows) => *rows,
             _ => usize::MAX,
         }
     }
@@ -535,11 +535,11 @@ impl Wanted {
 /// The decorrelated form of a correlated subquery, with the correlation predicates removed. Each row consists
 /// of the subquery's columns, followed by the columns needed to match it to outer rows.
 #[derive(Debug)]
-pub struct KeyedPlan {
+pub struct DecorrelatedPlan {
     pub plan: QueryPlan,
     /// The number of columns in the original subquery.
     pub width: usize,
-    pub keys: Vec<KeyOfRows>,
+    pub keys: Vec<CorrelationKey>,
     /// The correlation predicates other than key equalities. They are evaluated for each pair of inner and
     /// outer rows.
     pub conditions: Vec<Expr>,
@@ -551,7 +551,7 @@ pub struct KeyedPlan {
 }
 
 #[derive(Debug)]
-pub struct KeyOfRows {
+pub struct CorrelationKey {
     /// The slot of the correlation key in the subquery's rows.
     pub at: Slot,
     /// The outer expression that the key must equal.

@@ -12,12 +12,12 @@ use ilmenite_expr::{Comparer, EvalContext};
 use ilmenite_table::Partitioner;
 use ilmenite_types::{Datum, FieldType, Time, TimeKind, TypeCode};
 
-use crate::TableUse;
+use crate::ResolvedTable;
 use crate::access::WantedOrder;
 use crate::bounds::to_column;
 use crate::condition::is_fixed;
 use crate::keys::{BytesRange, KeyBuilder};
-use crate::ranges::{ColumnBound, Edge, Interval};
+use crate::ranges::{ColumnBound, Interval, IntervalEndpoint};
 
 /// The maximum number of value combinations that are mapped to partitions individually. Beyond this limit,
 /// all partitions are read.
@@ -47,7 +47,7 @@ pub struct PartitionedScan {
 
 impl PartitionedScan {
     pub(crate) fn new(
-        of: &TableUse,
+        of: &ResolvedTable,
         partitioner: Arc<Partitioner>,
         named: Option<Vec<usize>>,
         bounds: Vec<ColumnBound>,
@@ -394,7 +394,7 @@ fn values_of(
 
 /// The inclusive minimum and maximum of an interval, each `None` if unbounded. The outer `None` means that
 /// they cannot be determined.
-type Ends = Option<(Option<Datum>, Option<Datum>)>;
+type IntervalEndpoints = Option<(Option<Datum>, Option<Datum>)>;
 
 fn ends(
     interval: &Interval,
@@ -402,11 +402,11 @@ fn ends(
     by_months: bool,
     row: &[Datum],
     ctx: &EvalContext,
-) -> Result<Ends> {
+) -> Result<IntervalEndpoints> {
     let Interval::Between { low, high } = interval else {
         return Ok(None);
     };
-    let nearest = |edge: &Edge| -> Result<Option<(Datum, bool)>> {
+    let nearest = |edge: &IntervalEndpoint| -> Result<Option<(Datum, bool)>> {
         let value = edge.value.eval(row, ctx)?;
         if value == Datum::Null {
             return Ok(None);

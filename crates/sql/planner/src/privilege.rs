@@ -75,7 +75,7 @@ privileges! {
 
 /// Whether a privilege is held on a whole table or only on some of its columns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Extent {
+pub enum PrivilegeExtent {
     Table,
     /// The privilege is held only on some columns, so each column must be checked individually.
     Columns,

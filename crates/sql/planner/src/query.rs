@@ -5,7 +5,7 @@ use sqlparser::ast::{
     Expr as Ast, LimitClause, LockType, NonBlock, ObjectName, OrderByKind, Query, SetExpr, Value,
 };
 
-use super::binder::{Binder, Clause, Selected};
+use super::binder::{Binder, Clause, NamedSelectItem};
 use super::inputs::levels;
 use super::ops::{cut, limited, project, sort, sort_key};
 use super::{Limit, LockMode, LockWait, QueryPlan, SortKey};
@@ -21,7 +21,7 @@ const STACK_BYTES: usize = 2 << 20;
 /// Predicates and a row limit that the consumer of a query offers for pushdown. The query may ignore them,
 /// because the consumer enforces them too.
 #[derive(Default, Clone, Copy)]
-pub(crate) struct Asked<'q> {
+pub(crate) struct PushdownRequest<'q> {
     /// The predicates, which refer to the query's result columns.
     pub conditions: &'q [Expr],
     /// The maximum number of rows that the consumer reads.
@@ -30,16 +30,16 @@ pub(crate) struct Asked<'q> {
 
 /// The clauses that follow a query's body: ORDER BY, LIMIT and the locking clause.
 #[derive(Default)]
-pub(crate) struct Tail<'q> {
+pub(crate) struct TrailingClauses<'q> {
     pub order_by: Vec<(&'q Ast, bool)>,
     pub limit: Option<Limit>,
     pub lock: Option<LockMode>,
     /// The tables named in FOR UPDATE OF. If the list is empty, all tables are locked.
     pub lock_of: Vec<&'q ObjectName>,
-    pub asked: Asked<'q>,
+    pub asked: PushdownRequest<'q>,
 }
 
-impl Tail<'_> {
+impl TrailingClauses<'_> {
     /// Returns whether the query uses SKIP LOCKED. Skipped rows do not count toward the LIMIT, so more rows
     /// may have to be read.
     pub(crate) fn skips_locked(&self) -> bool {
@@ -55,7 +55,7 @@ impl Binder<'_> {
     /// Binds a query that is nested in a statement. It may reference the columns of `parent` and of the
     /// blocks that enclose `parent`.
     pub(crate) fn query_under(&mut self, query: &Query, parent: Option<usize>) -> Result<QueryPlan> {
-        self.query_for(query, parent, Asked::default())
+        self.query_for(query, parent, PushdownRequest::default())
     }
 
     /// Binds a nested query like `query_under`, and pushes the predicates and limit in `asked` into it where
@@ -64,7 +64,7 @@ impl Binder<'_> {
         &mut self,
         query: &Query,
         parent: Option<usize>,
-        asked: Asked<'_>,
+        asked: PushdownRequest<'_>,
     ) -> Result<QueryPlan> {
         let plan = self.whole_query(query, parent, asked)?;
         Ok(self.as_part(plan))
@@ -75,7 +75,7 @@ impl Binder<'_> {
         &mut self,
         query: &Query,
         parent: Option<usize>,
-        asked: Asked<'_>,
+        asked: PushdownRequest<'_>,
     ) -> Result<QueryPlan> {
         if query.fetch.is_some() || query.for_clause.is_some() || query.format_clause.is_some() {
             return Err(Error::not_supported_yet("FETCH and FOR XML"));
@@ -126,7 +126,7 @@ impl Binder<'_> {
             .ok_or_else(Error::stack_overrun)
     }
 
-    pub(crate) fn tail_of<'q>(&mut self, query: &'q Query) -> Result<Tail<'q>> {
+    pub(crate) fn tail_of<'q>(&mut self, query: &'q Query) -> Result<TrailingClauses<'q>> {
         let order_by = match &query.order_by {
             None => Vec::new(),
             Some(order_by) => match &order_by.kind {
@@ -169,12 +169,12 @@ impl Binder<'_> {
         };
         let all = query.locks.iter().any(|lock| lock.of.is_none());
         let named = query.locks.iter().filter_map(|lock| lock.of.as_ref());
-        Ok(Tail {
+        Ok(TrailingClauses {
             order_by,
             limit,
             lock,
             lock_of: if all { Vec::new() } else { named.collect() },
-            asked: Asked::default(),
+            asked: PushdownRequest::default(),
         })
     }
 
@@ -231,7 +231,7 @@ impl Binder<'_> {
         &mut self,
         body: &SetExpr,
         parent: Option<usize>,
-        tail: Tail<'_>,
+        tail: TrailingClauses<'_>,
     ) -> Result<QueryPlan> {
         match body {
             SetExpr::Select(select) if tail.lock.is_some() => self.locking_select(select, parent, tail),
@@ -246,7 +246,7 @@ impl Binder<'_> {
                 let inner = self.query_for(
                     query,
                     parent,
-                    Asked {
+                    PushdownRequest {
                         enough: None,
                         ..tail.asked
                     },
@@ -272,7 +272,7 @@ impl Binder<'_> {
     }
 
     /// Applies ORDER BY and LIMIT to the result columns of an already planned query.
-    fn finish_rows(&mut self, plan: QueryPlan, tail: Tail<'_>) -> Result<QueryPlan> {
+    fn finish_rows(&mut self, plan: QueryPlan, tail: TrailingClauses<'_>) -> Result<QueryPlan> {
         if tail.order_by.is_empty() && tail.limit.is_none() {
             return Ok(plan);
         }
@@ -334,7 +334,7 @@ impl Binder<'_> {
                     let names = columns.iter().map(|column| column.name.clone());
                     let selected = names.zip(exprs.iter().cloned());
                     self.blocks[level].selected = selected
-                        .map(|(name, expr)| Selected {
+                        .map(|(name, expr)| NamedSelectItem {
                             name,
                             expr,
                             is_column: true,

@@ -28,8 +28,8 @@ pub(crate) enum Interval {
         null_safe: bool,
     },
     Between {
-        low: Option<Box<Edge>>,
-        high: Option<Box<Edge>>,
+        low: Option<Box<IntervalEndpoint>>,
+        high: Option<Box<IntervalEndpoint>>,
     },
     Null,
     /// The strings that start with the literal prefix of a LIKE pattern.
@@ -53,7 +53,7 @@ pub(crate) enum Interval {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Edge {
+pub(crate) struct IntervalEndpoint {
     pub value: Expr,
     pub comparer: Comparer,
     pub inclusive: bool,
@@ -162,7 +162,7 @@ pub(crate) fn pinned(union: &[Interval]) -> Option<usize> {
 }
 
 /// A predicate converted to a union of intervals on one column.
-pub(crate) struct Matched {
+pub(crate) struct RangeMatch {
     pub union: Vec<Interval>,
     /// Whether the intervals are exactly equivalent to the predicate, so that it need not be rechecked.
     pub exact: bool,
@@ -176,8 +176,8 @@ pub(crate) fn match_condition(
     ty: &FieldType,
     fixed: &dyn Fn(&Expr) -> bool,
     eval: &EvalContext,
-) -> Option<Matched> {
-    Column {
+) -> Option<RangeMatch> {
+    RangeMatcher {
         slot,
         ty,
         fixed,
@@ -187,15 +187,15 @@ pub(crate) fn match_condition(
 }
 
 /// Matches predicates against one column during range analysis.
-struct Column<'c> {
+struct RangeMatcher<'c> {
     slot: Slot,
     ty: &'c FieldType,
     fixed: &'c dyn Fn(&Expr) -> bool,
     eval: &'c EvalContext,
 }
 
-impl Column<'_> {
-    fn matched(&self, condition: &Expr) -> Option<Matched> {
+impl RangeMatcher<'_> {
+    fn matched(&self, condition: &Expr) -> Option<RangeMatch> {
         let args = &condition.args[..];
         match (&condition.op, args) {
             (Op::CompareInt(op), [l, r]) => self.comparison(*op, &Comparer::Int, l, r),
@@ -292,7 +292,7 @@ impl Column<'_> {
         (self.fixed)(value) && comparer_fits(comparer, self.ty, value)
     }
 
-    fn comparison(&self, op: CmpOp, comparer: &Comparer, l: &Expr, r: &Expr) -> Option<Matched> {
+    fn comparison(&self, op: CmpOp, comparer: &Comparer, l: &Expr, r: &Expr) -> Option<RangeMatch> {
         let (op, column, value) = if self.is(l) {
             (op, l, r)
         } else if self.is(r) {
@@ -304,7 +304,7 @@ impl Column<'_> {
             // For a predicate such as `name = BINARY 'x'`, scan the values that are equal under the key's
             // collation, and recheck the predicate.
             let as_the_key = self.comparison(op, &Comparer::Bytes(self.ty.collation), column, value)?;
-            return Some(Matched {
+            return Some(RangeMatch {
                 exact: false,
                 ..as_the_key
             });
@@ -315,10 +315,10 @@ impl Column<'_> {
         if !ordered || !self.usable(value, comparer) {
             return None;
         }
-        let edge = |inclusive| Some(Box::new(Edge::new(value, comparer, inclusive)));
+        let edge = |inclusive| Some(Box::new(IntervalEndpoint::new(value, comparer, inclusive)));
         let (low, high) = match op {
             CmpOp::Eq | CmpOp::NullSafeEq => {
-                return Some(Matched {
+                return Some(RangeMatch {
                     union: vec![Interval::point(value, comparer, op == CmpOp::NullSafeEq)],
                     exact: is_exact(comparer, self.ty),
                 });
@@ -329,7 +329,7 @@ impl Column<'_> {
             CmpOp::Ge => (edge(true), None),
             CmpOp::Ne => return self.outside(column, (value, comparer), (value, comparer)),
         };
-        Some(Matched {
+        Some(RangeMatch {
             union: vec![Interval::Between { low, high }],
             exact: is_exact(comparer, self.ty),
         })
@@ -337,7 +337,7 @@ impl Column<'_> {
 
     /// Matches an integer column used as a truth value, as in `WHERE active` or `WHERE NOT active`, by
     /// comparing it with zero.
-    fn beside_zero(&self, op: CmpOp, x: &Expr) -> Option<Matched> {
+    fn beside_zero(&self, op: CmpOp, x: &Expr) -> Option<RangeMatch> {
         self.comparison(
             op,
             &Comparer::Int,
@@ -347,18 +347,18 @@ impl Column<'_> {
     }
 
     /// Matches BETWEEN. If only one endpoint is usable, the interval is unbounded on the other side.
-    fn between(&self, low: (&Expr, &Comparer), high: (&Expr, &Comparer)) -> Option<Matched> {
+    fn between(&self, low: (&Expr, &Comparer), high: (&Expr, &Comparer)) -> Option<RangeMatch> {
         let edge = |(value, comparer): (&Expr, &Comparer)| {
             let usable = self.usable(value, comparer);
-            usable.then(|| Box::new(Edge::new(value, comparer, true)))
+            usable.then(|| Box::new(IntervalEndpoint::new(value, comparer, true)))
         };
         let (low, high) = (edge(low), edge(high));
-        let is_exact = |edge: &Option<Box<Edge>>| {
+        let is_exact = |edge: &Option<Box<IntervalEndpoint>>| {
             edge.as_ref()
                 .is_some_and(|edge| is_exact(&edge.comparer, self.ty))
         };
         let exact = is_exact(&low) && is_exact(&high);
-        (low.is_some() || high.is_some()).then(|| Matched {
+        (low.is_some() || high.is_some()).then(|| RangeMatch {
             union: vec![Interval::Between { low, high }],
             exact,
         })
@@ -366,7 +366,12 @@ impl Column<'_> {
 
     /// Matches `<>` and NOT BETWEEN with constant operands. These predicates usually match nearly all rows,
     /// so they are not used for lookups per outer row.
-    fn outside(&self, column: &Expr, low: (&Expr, &Comparer), high: (&Expr, &Comparer)) -> Option<Matched> {
+    fn outside(
+        &self,
+        column: &Expr,
+        low: (&Expr, &Comparer),
+        high: (&Expr, &Comparer),
+    ) -> Option<RangeMatch> {
         let mut union = Vec::new();
         for (op, (value, comparer)) in [(CmpOp::Lt, low), (CmpOp::Gt, high)] {
             if !is_fixed(value) || value.has_outer() {
@@ -374,11 +379,11 @@ impl Column<'_> {
             }
             union.extend(self.comparison(op, comparer, column, value)?.union);
         }
-        Some(Matched { union, exact: false })
+        Some(RangeMatch { union, exact: false })
     }
 
     /// Matches `IN (SELECT …)`. `rows` is the subquery's estimated row count.
-    fn selected(&self, condition: &Expr, comparers: &[Comparer], rows: usize) -> Option<Matched> {
+    fn selected(&self, condition: &Expr, comparers: &[Comparer], rows: usize) -> Option<RangeMatch> {
         let column = condition.args.iter().position(|arg| self.is(arg))?;
         let subquery = Box::new(Expr::new(
             condition.op.clone(),
@@ -387,7 +392,7 @@ impl Column<'_> {
         ));
         let comparer = comparers[column].clone();
         let count = rows.clamp(2, u32::MAX as usize);
-        self.usable(&subquery, &comparer).then(|| Matched {
+        self.usable(&subquery, &comparer).then(|| RangeMatch {
             union: vec![Interval::Selected {
                 subquery,
                 column,
@@ -398,7 +403,7 @@ impl Column<'_> {
         })
     }
 
-    fn one_of(&self, items: &[Expr], comparers: &[Comparer]) -> Option<Matched> {
+    fn one_of(&self, items: &[Expr], comparers: &[Comparer]) -> Option<RangeMatch> {
         let mut union = Vec::with_capacity(items.len());
         for (item, comparer) in items.iter().zip(comparers) {
             if !self.usable(item, comparer) {
@@ -407,12 +412,12 @@ impl Column<'_> {
             union.push(Interval::point(item, comparer, false));
         }
         let exact = comparers.iter().all(|comparer| is_exact(comparer, self.ty));
-        Some(Matched { union, exact })
+        Some(RangeMatch { union, exact })
     }
 
     /// Matches LIKE if the pattern's current value has a literal prefix. A cached plan remains correct for
     /// any other pattern, but scans the whole index if the pattern starts with `%`.
-    fn like(&self, pattern: &Expr, escape: Option<char>, collation: Collation) -> Option<Matched> {
+    fn like(&self, pattern: &Expr, escape: Option<char>, collation: Collation) -> Option<RangeMatch> {
         let as_the_key = collation == self.ty.collation && self.ty.is_string();
         if !as_the_key || !is_fixed(pattern) || pattern.has_outer() || pattern.may_be_long() {
             return None;
@@ -422,7 +427,7 @@ impl Column<'_> {
         self.eval.warnings.back_to(&warnings);
         let pattern = Box::new(pattern.clone());
         let begins = !like_prefix(&value.ok()?, escape).is_empty();
-        begins.then(|| Matched {
+        begins.then(|| RangeMatch {
             union: vec![Interval::Prefix { pattern, escape }],
             exact: false,
         })
@@ -430,7 +435,7 @@ impl Column<'_> {
 
     /// Matches an OR as the union of one matching conjunct from each branch, preferring an equality to a
     /// range. If a chosen range lacks an endpoint, another conjunct of the same branch may supply it.
-    fn any_of(&self, branches: &[Expr]) -> Option<Matched> {
+    fn any_of(&self, branches: &[Expr]) -> Option<RangeMatch> {
         let (mut union, mut exact) = (Vec::new(), true);
         for branch in branches {
             let mut parts = Vec::new();
@@ -450,7 +455,7 @@ impl Column<'_> {
             }
             union.extend(best);
         }
-        Some(Matched { union, exact })
+        Some(RangeMatch { union, exact })
     }
 }
 
@@ -478,9 +483,9 @@ impl Interval {
     }
 }
 
-impl Edge {
-    fn new(value: &Expr, comparer: &Comparer, inclusive: bool) -> Edge {
-        Edge {
+impl IntervalEndpoint {
+    fn new(value: &Expr, comparer: &Comparer, inclusive: bool) -> IntervalEndpoint {
+        IntervalEndpoint {
             value: value.clone(),
             comparer: comparer.clone(),
             inclusive,
@@ -488,7 +493,7 @@ impl Edge {
     }
 }
 
-fn null_or_not(negated: bool) -> Matched {
+fn null_or_not(negated: bool) -> RangeMatch {
     let interval = if negated {
         Interval::Between {
             low: None,
@@ -497,7 +502,7 @@ fn null_or_not(negated: bool) -> Matched {
     } else {
         Interval::Null
     };
-    Matched {
+    RangeMatch {
         union: vec![interval],
         exact: true,
     }

@@ -6,31 +6,31 @@ use std::sync::Arc;
 use ilmenite_catalog::TableInfo;
 use ilmenite_codec::{IndexDecoder, RowColumn, RowDecoder};
 
-use crate::condition::Needs;
+use crate::condition::EvalRequirements;
 use crate::keys::{BytesRange, KeyBuilder};
-use crate::node::{Path, Slot};
+use crate::node::{AccessPath, Slot};
 use crate::ranges::ColumnBound;
 use crate::spans::{Span, intersect, merge};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, Expr, SubqueryId};
-use ilmenite_table::{Extension, Partitioner};
+use ilmenite_table::{Partitioner, RowExtender};
 use ilmenite_types::Datum;
 
 /// The precomputed key builder and decoders of one [`TableScan`](crate::TableScan).
 #[derive(Debug)]
-pub struct Readers {
+pub struct ScanDecoders {
     /// The key range builder for the scan's access path.
     pub keys: KeyBuilder,
     /// The decoder that extracts the scan's columns from a stored row, in the order of `TableScan::columns`.
     pub rows: RowDecoder,
     /// The evaluator that adds the scan's virtual generated columns to a stored row before it is decoded.
-    pub extension: Extension,
+    pub extension: RowExtender,
     /// Whether the decoded columns fill all output slots in order, so that they need no rearranging.
     pub rows_are_whole: bool,
     /// The index entry decoder, if the access path is an index.
     pub entries: Option<EntryReader>,
     /// The subqueries and other requirements for evaluating the scan's filter.
-    pub filter_needs: Needs,
+    pub filter_needs: EvalRequirements,
     /// The subqueries that supply the path's bounds. They must run before the scan.
     pub bound_subqueries: Vec<SubqueryId>,
     /// The key bounds for each branch of an OR predicate, or empty. A row outside all of these bounds cannot
@@ -45,11 +45,11 @@ pub struct EntryReader {
     /// The destination slot of each decoded column.
     pub slots: Vec<Slot>,
     /// The partition filter, if the index is a global index.
-    partitions: Option<PartitionsRead>,
+    partitions: Option<GlobalIndexPartitionFilter>,
 }
 
 #[derive(Debug)]
-struct PartitionsRead {
+struct GlobalIndexPartitionFilter {
     partitioner: Arc<Partitioner>,
     /// The partitions named in PARTITION (…), if any. No other partition is read.
     named: Option<Vec<usize>>,
@@ -80,7 +80,7 @@ impl EntryReader {
     }
 }
 
-impl Readers {
+impl ScanDecoders {
     /// Returns the key ranges to scan for the path's `bounds`. `row` is the current outer row of the join, if
     /// any.
     pub fn ranges(
@@ -125,15 +125,15 @@ impl Readers {
     /// clause allows.
     pub(crate) fn new(
         table: &TableInfo,
-        path: &Path,
+        path: &AccessPath,
         named: &Option<Vec<usize>>,
         columns: &[(usize, Slot)],
         width: usize,
         filter: &[Expr],
-    ) -> Result<Readers> {
+    ) -> Result<ScanDecoders> {
         let (keys, entries) = match path {
-            Path::Table { .. } => (KeyBuilder::for_rows(table)?, None),
-            Path::Index { index, .. } => {
+            AccessPath::Table { .. } => (KeyBuilder::for_rows(table)?, None),
+            AccessPath::Index { index, .. } => {
                 let info = table
                     .index_by_id(*index)
                     .ok_or_else(|| Error::bug(format!("table {} has no index {index}", table.name)))?;
@@ -145,7 +145,7 @@ impl Readers {
                 let (ids, slots): (Vec<_>, _) = held.filter(|(id, _)| layout.covers(*id)).unzip();
                 let decoder = IndexDecoder::new(&layout, &ids)?;
                 let partitioner = Partitioner::of(table)?.filter(|_| info.is_global());
-                let partitions = partitioner.map(|partitioner| PartitionsRead {
+                let partitions = partitioner.map(|partitioner| GlobalIndexPartitionFilter {
                     partitioner,
                     named: named.clone(),
                 });
@@ -161,13 +161,13 @@ impl Readers {
             .iter()
             .map(|(column, _)| ilmenite_table::row_column(&table.columns[*column]))
             .collect::<ilmenite_table::Result<Vec<RowColumn>>>()?;
-        let extension = Extension::new(table, |column| {
+        let extension = RowExtender::new(table, |column| {
             column.is_virtual() && columns.iter().any(|(at, _)| *at == column.offset)
         })?;
         let mut bounds = Vec::new();
         path.bounds().iter().for_each(|bound| bound.exprs(&mut bounds));
-        Ok(Readers {
-            bound_subqueries: Needs::of(bounds).subqueries,
+        Ok(ScanDecoders {
+            bound_subqueries: EvalRequirements::of(bounds).subqueries,
             branches: Vec::new(),
             keys,
             extension,
@@ -175,7 +175,7 @@ impl Readers {
             rows_are_whole: columns.len() == width
                 && columns.iter().enumerate().all(|(at, (_, slot))| at == *slot),
             entries,
-            filter_needs: Needs::of(filter),
+            filter_needs: EvalRequirements::of(filter),
         })
     }
 }

@@ -10,15 +10,15 @@ use sqlparser::ast::{
 
 use super::binder::{Binder, CteDef, same_name};
 use super::ops::limited;
-use super::query::Tail;
+use super::query::TrailingClauses;
 use super::sets::converted;
-use crate::{Node, NodeKind, QueryPlan, Recursive, ResultColumn, SubqueryPlan, Union};
+use crate::{Node, NodeKind, QueryPlan, RecursiveCtePlan, ResultColumn, SubqueryPlan, Union};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, SubqueryId, common_type};
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 /// The anchor query (`seeds`) and the recursive members (`steps`) of a recursive CTE.
-struct Parts<'q> {
+struct RecursiveCteParts<'q> {
     seeds: &'q SetExpr,
     steps: Vec<&'q SetExpr>,
     distinct: bool,
@@ -42,7 +42,7 @@ impl Binder<'_> {
         let levels = self.levels(&plan, id.0 + 1, &[])?;
         self.levels_of_subqueries.insert(id.0, levels);
         self.subqueries[id.0] = Some(SubqueryPlan {
-            wanted: crate::Wanted::All,
+            wanted: crate::SubqueryResultMode::All,
             plan,
             outer: Vec::new(),
             keyed: None,
@@ -57,12 +57,12 @@ impl Binder<'_> {
             let what = "ORDER BY over UNION in recursive Common Table Expression";
             return Err(Error::not_supported_yet(what));
         }
-        let Parts {
+        let RecursiveCteParts {
             seeds,
             steps,
             distinct,
         } = parts(&query.body, &cte.name)?;
-        let seeds = self.body(seeds, None, Tail::default())?;
+        let seeds = self.body(seeds, None, TrailingClauses::default())?;
         let mut columns: Vec<ResultColumn> = seeds.columns.to_vec();
         for (at, column) in columns.iter_mut().enumerate() {
             if matches!(column.field_type.tp, TypeCode::Enum | TypeCode::Set) {
@@ -90,7 +90,7 @@ impl Binder<'_> {
         });
         let mut inputs = Vec::with_capacity(steps.len());
         for step in steps {
-            let plan = self.body(step, None, Tail::default())?;
+            let plan = self.body(step, None, TrailingClauses::default())?;
             if groups(&plan.root) {
                 return Err(Error::cte_aggregates(&cte.name));
             }
@@ -98,7 +98,7 @@ impl Binder<'_> {
                 return Err(Error::different_column_counts());
             }
             // Convert to DECIMAL instead of casting to unsigned, because the cast would wrap a negative value
-            // to a huge number. See `Recursive::unsigned`.
+            // to a huge number. See `RecursiveCtePlan::unsigned`.
             let mut wanted = columns.to_vec();
             for (wanted, given) in wanted.iter_mut().zip(plan.columns.iter()) {
                 if is_unsigned(wanted) && !is_unsigned(given) {
@@ -124,7 +124,7 @@ impl Binder<'_> {
                 .map(|c| Comparer::for_type(&c.field_type))
                 .collect()
         };
-        let recursive = Recursive {
+        let recursive = RecursiveCtePlan {
             subquery: id.0,
             seeds: converted(seeds, &columns),
             step: Node::new(rows, NodeKind::Union(Box::new(union))),
@@ -149,7 +149,7 @@ fn is_unsigned(column: &ResultColumn) -> bool {
     column.field_type.is_integer() && column.field_type.is_unsigned()
 }
 
-fn parts<'q>(query: &'q SetExpr, cte: &str) -> Result<Parts<'q>> {
+fn parts<'q>(query: &'q SetExpr, cte: &str) -> Result<RecursiveCteParts<'q>> {
     if let SetExpr::Query(inner) = query
         && crate::query::is_bare(inner)
     {
@@ -178,7 +178,7 @@ fn parts<'q>(query: &'q SetExpr, cte: &str) -> Result<Parts<'q>> {
         return Err(Error::cte_without_seed(cte));
     }
     steps.reverse();
-    Ok(Parts {
+    Ok(RecursiveCteParts {
         seeds: body,
         steps,
         distinct,

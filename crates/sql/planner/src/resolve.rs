@@ -15,15 +15,15 @@
 
 use sqlparser::ast::{Expr as Ast, Query};
 
-use super::binder::{Binder, Block, Clause, same_name};
+use super::binder::{Binder, Clause, QueryBlock, same_name};
 use super::condition::same_expr;
 use crate::guard::work;
 use crate::hints::forbids_semi_join;
 use crate::names::BlockScope;
 use crate::ops::{few_wanted, keep_digits};
-use crate::query::Asked;
+use crate::query::PushdownRequest;
 use crate::select::is_one_select;
-use crate::{SubqueryPlan, Wanted};
+use crate::{SubqueryPlan, SubqueryResultMode};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BoundSubquery, ColumnName, Expr, ExprBuilder, Op, SubqueryId};
 use ilmenite_types::FieldType;
@@ -65,7 +65,7 @@ impl Binder<'_> {
 
     /// Resolves a column name in block `level`. `alone` is true if the name is the whole expression.
     pub(crate) fn named(&mut self, level: usize, name: &ColumnName<'_>, alone: bool) -> Result<Expr> {
-        let Block {
+        let QueryBlock {
             clause, in_aggregate, ..
         } = self.blocks[level];
         let here = match clause {
@@ -222,7 +222,12 @@ impl Binder<'_> {
     }
 
     /// Binds a subquery that appears in block `level`.
-    pub(crate) fn subquery(&mut self, level: usize, query: &Query, wanted: Wanted) -> Result<BoundSubquery> {
+    pub(crate) fn subquery(
+        &mut self,
+        level: usize,
+        query: &Query,
+        wanted: SubqueryResultMode,
+    ) -> Result<BoundSubquery> {
         self.enter()?;
         let id = self.subqueries.len();
         self.subqueries.push(None);
@@ -231,10 +236,10 @@ impl Binder<'_> {
         let (volatile_before, sampled_before) = (self.volatile_calls, self.sampled_calls);
         let effects_before = self.effects;
         let enough = match wanted {
-            Wanted::First(rows) => Some(rows as u64),
+            SubqueryResultMode::First(rows) => Some(rows as u64),
             _ => None,
         };
-        let asked = Asked {
+        let asked = PushdownRequest {
             enough,
             conditions: &[],
         };

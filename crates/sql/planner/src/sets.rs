@@ -6,14 +6,14 @@ use sqlparser::ast::{SetExpr, SetOperator, SetQuantifier, Values};
 use super::binder::{Binder, Clause, MAX_QUERY_DEPTH};
 use super::condition::keeps_groups;
 use super::ops::project;
-use super::query::{Asked, Tail, settled};
+use super::query::{PushdownRequest, TrailingClauses, settled};
 use crate::{Node, NodeKind, QueryPlan, ResultColumn, SetKind, SetOp, Union};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Coercibility, Comparer, Expr, Op, coerced, common_type};
 use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 
 /// One element of a set operation tree in postfix order.
-enum Part<'q> {
+enum SetOpElement<'q> {
     Branch(&'q SetExpr),
     /// The union of the two preceding operands. The flag is true for UNION ALL.
     Union(bool),
@@ -40,7 +40,7 @@ fn without_parentheses(mut body: &SetExpr) -> &SetExpr {
 
 /// Flattens a set operation tree into postfix order. This avoids recursion, because a long chain of
 /// operations forms a very deep tree.
-fn parts(body: &SetExpr) -> Result<Vec<Part<'_>>> {
+fn parts(body: &SetExpr) -> Result<Vec<SetOpElement<'_>>> {
     let mut parts = Vec::new();
     let mut open = vec![body];
     while let Some(next) = open.pop() {
@@ -52,7 +52,7 @@ fn parts(body: &SetExpr) -> Result<Vec<Part<'_>>> {
             right,
         } = next
         else {
-            parts.push(Part::Branch(next));
+            parts.push(SetOpElement::Branch(next));
             continue;
         };
         let all = match set_quantifier {
@@ -61,9 +61,9 @@ fn parts(body: &SetExpr) -> Result<Vec<Part<'_>>> {
             _ => return Err(Error::syntax("'BY'")),
         };
         parts.push(match op {
-            SetOperator::Union => Part::Union(all),
-            SetOperator::Except | SetOperator::Minus => Part::Operation(SetKind::Except, all),
-            SetOperator::Intersect => Part::Operation(SetKind::Intersect, all),
+            SetOperator::Union => SetOpElement::Union(all),
+            SetOperator::Except | SetOperator::Minus => SetOpElement::Operation(SetKind::Except, all),
+            SetOperator::Intersect => SetOpElement::Operation(SetKind::Intersect, all),
         });
         open.extend([&**left, &**right]);
     }
@@ -73,23 +73,29 @@ fn parts(body: &SetExpr) -> Result<Vec<Part<'_>>> {
 
 /// The plan for a subtree of set operations: a concatenation of `inputs`, of which the first `distinct` are
 /// deduplicated.
-struct Rows {
+struct SetOpSubplan {
     inputs: Vec<Node>,
     distinct: usize,
     /// The nesting depth of the operators in this subtree.
     depth: usize,
 }
 
-impl Rows {
-    fn of(node: Node, depth: usize) -> Rows {
-        Rows {
+impl SetOpSubplan {
+    fn of(node: Node, depth: usize) -> SetOpSubplan {
+        SetOpSubplan {
             inputs: vec![node],
             distinct: 0,
             depth,
         }
     }
 
-    fn operation(self, other: Rows, kind: SetKind, all: bool, keys: &[Comparer]) -> Result<Rows> {
+    fn operation(
+        self,
+        other: SetOpSubplan,
+        kind: SetKind,
+        all: bool,
+        keys: &[Comparer],
+    ) -> Result<SetOpSubplan> {
         let depth = self.depth.max(other.depth) + 1;
         // Limit the depth, because nested operators execute recursively.
         if depth > MAX_QUERY_DEPTH {
@@ -104,10 +110,13 @@ impl Rows {
             right,
             keys: keys.to_vec(),
         };
-        Ok(Rows::of(Node::new(rows, NodeKind::SetOp(Box::new(set))), depth))
+        Ok(SetOpSubplan::of(
+            Node::new(rows, NodeKind::SetOp(Box::new(set))),
+            depth,
+        ))
     }
 
-    fn union(mut self, other: Rows, all: bool, keys: &[Comparer]) -> Rows {
+    fn union(mut self, other: SetOpSubplan, all: bool, keys: &[Comparer]) -> SetOpSubplan {
         self.depth = self.depth.max(other.depth);
         // If this union removes duplicates anyway, the right operand does not need its own deduplication.
         if !all || other.distinct == 0 {
@@ -142,7 +151,7 @@ impl Binder<'_> {
         &mut self,
         body: &SetExpr,
         parent: Option<usize>,
-        tail: &Tail<'_>,
+        tail: &TrailingClauses<'_>,
     ) -> Result<QueryPlan> {
         let conditions: Vec<Expr> = tail
             .asked
@@ -151,7 +160,7 @@ impl Binder<'_> {
             .filter(|asked| keeps_groups(asked))
             .cloned()
             .collect();
-        let asked = Asked {
+        let asked = PushdownRequest {
             conditions: &conditions,
             enough: None,
         };
@@ -159,15 +168,17 @@ impl Binder<'_> {
         let mut branches = Vec::with_capacity(parts.len() / 2 + 1);
         let (volatile_before, first_within) = (self.volatile_calls, self.subqueries.len());
         self.enter()?;
-        let last = parts.iter().rposition(|part| matches!(part, Part::Branch(_)));
+        let last = parts
+            .iter()
+            .rposition(|part| matches!(part, SetOpElement::Branch(_)));
         for (at, part) in parts.iter().enumerate() {
-            if let Part::Branch(branch) = part {
+            if let SetOpElement::Branch(branch) = part {
                 // A trailing locking clause applies only to the last branch.
-                let own = Tail {
+                let own = TrailingClauses {
                     asked,
                     lock: tail.lock.filter(|_| Some(at) == last),
                     lock_of: tail.lock_of.clone(),
-                    ..Tail::default()
+                    ..TrailingClauses::default()
                 };
                 let plan = self.body(branch, parent, own)?;
                 branches.push(if plan.lock.is_some() {
@@ -184,10 +195,10 @@ impl Binder<'_> {
         let is_pure = self.volatile_calls == volatile_before && !self.locks_within(first_within);
         let is_all = parts
             .iter()
-            .all(|part| matches!(part, Part::Branch(_) | Part::Union(true)));
+            .all(|part| matches!(part, SetOpElement::Branch(_) | SetOpElement::Union(true)));
         if is_pure && is_all && !calc_found_rows && parent.is_none() {
             let written = parts.iter().filter_map(|part| match part {
-                Part::Branch(branch) => Some(*branch),
+                SetOpElement::Branch(branch) => Some(*branch),
                 _ => None,
             });
             for (branch, plan) in written.zip(&mut branches) {
@@ -202,16 +213,16 @@ impl Binder<'_> {
             .map(|c| Comparer::for_type(&c.field_type))
             .collect();
         let mut inputs = branches.into_iter().map(|branch| converted(branch, &columns));
-        let mut open: Vec<Rows> = Vec::new();
+        let mut open: Vec<SetOpSubplan> = Vec::new();
         let unpaired = || Error::bug("a set operation is missing an operand");
         for part in parts {
             let rows = match part {
-                Part::Branch(_) => Rows::of(inputs.next().ok_or_else(unpaired)?, 1),
-                Part::Union(all) => {
+                SetOpElement::Branch(_) => SetOpSubplan::of(inputs.next().ok_or_else(unpaired)?, 1),
+                SetOpElement::Union(all) => {
                     let right = open.pop().ok_or_else(unpaired)?;
                     open.pop().ok_or_else(unpaired)?.union(right, all, &keys)
                 }
-                Part::Operation(kind, all) => {
+                SetOpElement::Operation(kind, all) => {
                     let right = open.pop().ok_or_else(unpaired)?;
                     open.pop()
                         .ok_or_else(unpaired)?

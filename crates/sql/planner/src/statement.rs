@@ -6,28 +6,28 @@ use ilmenite_parser::LoadData;
 use sqlparser::ast::{self, Statement};
 
 use crate::binder::{Binder, Clause};
-use crate::context::{PlanEnv, Star, UsedVariables};
+use crate::context::{PlanEnv, UsedVariables, WildcardExpansion};
 use crate::dml::{
     DeletePlan, InsertPlan, LoadPlan, UpdatePlan, bind_delete, bind_insert, bind_load, bind_update,
 };
 use crate::inputs::visit;
 use crate::ops::keep_digits;
-use crate::query::Asked;
-use crate::{InsertSource, Node, NodeKind, Path, QueryPlan, ResultColumn, SubqueryPlan};
+use crate::query::PushdownRequest;
+use crate::{AccessPath, InsertSource, Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan};
 
 /// The plan of a statement, with the information collected while planning it.
 #[derive(Debug)]
-pub struct Planned {
-    pub kind: PlannedKind,
+pub struct PlannedStatement {
+    pub kind: PlannedStatementKind,
     pub variables: UsedVariables,
     /// The column expansion of each `*`. Recorded only if `PlanMode::describing` is set.
-    pub stars: Vec<Star>,
+    pub stars: Vec<WildcardExpansion>,
     /// Warnings about parts of the statement that the plan ignores. They are reported on every execution.
     pub warnings: Vec<Error>,
 }
 
 #[derive(Debug)]
-pub enum PlannedKind {
+pub enum PlannedStatementKind {
     Query {
         plan: Box<QueryPlan>,
         subqueries: Vec<SubqueryPlan>,
@@ -37,13 +37,13 @@ pub enum PlannedKind {
     Delete(Box<DeletePlan>),
 }
 
-impl Planned {
+impl PlannedStatement {
     pub fn subqueries(&self) -> &[SubqueryPlan] {
         match &self.kind {
-            PlannedKind::Query { subqueries, .. } => subqueries,
-            PlannedKind::Insert(plan) => &plan.subqueries,
-            PlannedKind::Update(plan) => &plan.subqueries,
-            PlannedKind::Delete(plan) => &plan.subqueries,
+            PlannedStatementKind::Query { subqueries, .. } => subqueries,
+            PlannedStatementKind::Insert(plan) => &plan.subqueries,
+            PlannedStatementKind::Update(plan) => &plan.subqueries,
+            PlannedStatementKind::Delete(plan) => &plan.subqueries,
         }
     }
 
@@ -57,7 +57,7 @@ impl Planned {
     /// Returns whether the statement performs at most one point read of a single key.
     pub fn reads_one_key(&self) -> bool {
         match &self.kind {
-            PlannedKind::Query { plan, subqueries } => {
+            PlannedStatementKind::Query { plan, subqueries } => {
                 subqueries.is_empty() && plan.root.only_key().is_some()
             }
             _ => false,
@@ -67,15 +67,15 @@ impl Planned {
     /// Returns whether the statement reads only keys that it also locks.
     pub fn reads_what_it_locks(&self) -> bool {
         let (one_row, targets) = match &self.kind {
-            PlannedKind::Query { plan, .. } => {
+            PlannedStatementKind::Query { plan, .. } => {
                 (plan.lock.is_some() && plan.root.only_row().is_some(), &[][..])
             }
-            PlannedKind::Insert(plan) => {
+            PlannedStatementKind::Insert(plan) => {
                 let alone = plan.table.info.foreign_keys.is_empty();
                 (alone && matches!(plan.source, InsertSource::Values(..)), &[][..])
             }
-            PlannedKind::Update(plan) => (plan.rows.only_row().is_some(), &plan.targets[..]),
-            PlannedKind::Delete(plan) => (plan.rows.only_row().is_some(), &plan.targets[..]),
+            PlannedStatementKind::Update(plan) => (plan.rows.only_row().is_some(), &plan.targets[..]),
+            PlannedStatementKind::Delete(plan) => (plan.rows.only_row().is_some(), &plan.targets[..]),
         };
         let mut tables = targets.iter().map(|target| &target.table.info);
         one_row && self.subqueries().is_empty() && tables.all(|table| table.foreign_keys.is_empty())
@@ -87,10 +87,10 @@ impl Planned {
     pub fn suits_any_values(&self) -> bool {
         let rows = match &self.kind {
             _ if !self.subqueries().is_empty() => return false,
-            PlannedKind::Insert(plan) => return matches!(plan.source, InsertSource::Values(..)),
-            PlannedKind::Query { plan, .. } => &plan.root,
-            PlannedKind::Update(plan) => &plan.rows,
-            PlannedKind::Delete(plan) => &plan.rows,
+            PlannedStatementKind::Insert(plan) => return matches!(plan.source, InsertSource::Values(..)),
+            PlannedStatementKind::Query { plan, .. } => &plan.root,
+            PlannedStatementKind::Update(plan) => &plan.rows,
+            PlannedStatementKind::Delete(plan) => &plan.rows,
         };
         // Comparisons with temporal values do not qualify, because a temporal literal is validated at
         // planning time and a parameter is not.
@@ -104,7 +104,8 @@ impl Planned {
         visit(rows, &mut |node| {
             suits &= match &node.kind {
                 NodeKind::Table(scan) => {
-                    let (Path::Table { point, bounds } | Path::Index { point, bounds, .. }) = &scan.path;
+                    let (AccessPath::Table { point, bounds } | AccessPath::Index { point, bounds, .. }) =
+                        &scan.path;
                     *point
                         && bounds.iter().all(|bound| bound.points() == Some(1))
                         && scan.filter.iter().all(is_plain)
@@ -122,23 +123,23 @@ impl Planned {
     /// Returns whether the statement writes rows. In strict mode, invalid values are then errors rather than
     /// warnings.
     pub fn writes(&self) -> bool {
-        !matches!(self.kind, PlannedKind::Query { .. })
+        !matches!(self.kind, PlannedStatementKind::Query { .. })
     }
 
     /// Returns whether the statement has IGNORE, which turns invalid-value and duplicate-key errors into
     /// warnings.
     pub fn ignores(&self) -> bool {
         match &self.kind {
-            PlannedKind::Insert(plan) => plan.ignore,
-            PlannedKind::Update(plan) => plan.ignore,
-            PlannedKind::Delete(plan) => plan.ignore,
-            PlannedKind::Query { .. } => false,
+            PlannedStatementKind::Insert(plan) => plan.ignore,
+            PlannedStatementKind::Update(plan) => plan.ignore,
+            PlannedStatementKind::Delete(plan) => plan.ignore,
+            PlannedStatementKind::Query { .. } => false,
         }
     }
 }
 
 /// Plans a SELECT, INSERT, REPLACE, UPDATE or DELETE statement.
-pub fn plan(env: PlanEnv<'_>, statement: &Statement) -> Result<Planned> {
+pub fn plan(env: PlanEnv<'_>, statement: &Statement) -> Result<PlannedStatement> {
     let mut kind = bind(&env, statement)?;
     let mut assigned = env.assigned.take();
     if !assigned.is_empty() {
@@ -148,7 +149,7 @@ pub fn plan(env: PlanEnv<'_>, statement: &Statement) -> Result<Planned> {
         env.assigned.replace(assigned);
         kind = bind(&env, statement)?;
     }
-    Ok(Planned {
+    Ok(PlannedStatement {
         kind,
         variables: env.variables.into_inner(),
         stars: env.stars.into_inner(),
@@ -156,29 +157,29 @@ pub fn plan(env: PlanEnv<'_>, statement: &Statement) -> Result<Planned> {
     })
 }
 
-fn bind(env: &PlanEnv<'_>, statement: &Statement) -> Result<PlannedKind> {
+fn bind(env: &PlanEnv<'_>, statement: &Statement) -> Result<PlannedStatementKind> {
     Ok(match statement {
         Statement::Query(query) => {
             let mut binder = Binder::new(env);
-            let mut plan = Box::new(binder.whole_query(query, None, Asked::default())?);
+            let mut plan = Box::new(binder.whole_query(query, None, PushdownRequest::default())?);
             if env.mode.all_digits {
                 keep_digits(&mut plan.root, 0..plan.columns.len());
             }
-            PlannedKind::Query {
+            PlannedStatementKind::Query {
                 plan,
                 subqueries: binder.finish()?,
             }
         }
-        Statement::Insert(insert) => PlannedKind::Insert(Box::new(bind_insert(env, insert)?)),
-        Statement::Update(update) => PlannedKind::Update(Box::new(bind_update(env, update)?)),
-        Statement::Delete(delete) => PlannedKind::Delete(Box::new(bind_delete(env, delete)?)),
+        Statement::Insert(insert) => PlannedStatementKind::Insert(Box::new(bind_insert(env, insert)?)),
+        Statement::Update(update) => PlannedStatementKind::Update(Box::new(bind_update(env, update)?)),
+        Statement::Delete(delete) => PlannedStatementKind::Delete(Box::new(bind_delete(env, delete)?)),
         other => return Err(Error::not_supported_yet(other)),
     })
 }
 
 /// Plans a standalone expression, as used in SET, DO and KILL, as a query that returns one row. The
 /// expression may use subqueries, functions and variables, but not columns.
-pub fn plan_expression(env: PlanEnv<'_>, expr: &ast::Expr) -> Result<Planned> {
+pub fn plan_expression(env: PlanEnv<'_>, expr: &ast::Expr) -> Result<PlannedStatement> {
     let mut binder = Binder::new(&env);
     let level = binder.open_block(None);
     let mut value = binder.expr(level, Clause::Fields, expr)?;
@@ -189,8 +190,8 @@ pub fn plan_expression(env: PlanEnv<'_>, expr: &ast::Expr) -> Result<Planned> {
     let exprs = vec![value];
     let root = Node::new(1.0, NodeKind::Project { input, exprs });
     let subqueries = binder.finish()?;
-    Ok(Planned {
-        kind: PlannedKind::Query {
+    Ok(PlannedStatement {
+        kind: PlannedStatementKind::Query {
             plan: Box::new(QueryPlan::of(root, vec![column])),
             subqueries,
         },

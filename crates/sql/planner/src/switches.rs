@@ -42,22 +42,22 @@ const NAMES: [(Optimization, &str); 14] = [
 /// The set of enabled optimizations. All are enabled by default. `Display` formats the set as a value of
 /// `optimizer_switch`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Switches {
+pub struct OptimizerSwitches {
     off: u16,
 }
 
-impl Switches {
+impl OptimizerSwitches {
     pub(crate) fn has(self, optimization: Optimization) -> bool {
         self.off & (1 << optimization as u16) == 0
     }
 
     /// Applies a list of the form `name=on,name=off,…`, and returns the new switches and the unrecognized
     /// names. Returns `None` if the list is malformed.
-    pub fn changed(mut self, text: &str) -> Option<(Switches, Vec<&str>)> {
+    pub fn changed(mut self, text: &str) -> Option<(OptimizerSwitches, Vec<&str>)> {
         let mut unknown = Vec::new();
         for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
             if item.eq_ignore_ascii_case("default") {
-                self = Switches::default();
+                self = OptimizerSwitches::default();
                 continue;
             }
             let (name, value) = item.split_once('=')?;
@@ -76,7 +76,7 @@ impl Switches {
     }
 }
 
-impl fmt::Display for Switches {
+impl fmt::Display for OptimizerSwitches {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let items = NAMES.map(|(optimization, name)| {
             format!("{name}={}", if self.has(optimization) { "on" } else { "off" })

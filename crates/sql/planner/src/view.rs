@@ -14,24 +14,24 @@ use ilmenite_expr::{AggregateKind, BuildOptions, Expr};
 use ilmenite_types::{Collation, FieldType};
 
 use crate::binder::{
-    Binder, Block, Clause, IndexHints, OpenView, Origin, Selected, Source, SourceKind, ViewColumn,
-    VisibleColumn,
+    Binder, Clause, IndexHints, NamedSelectItem, OpenView, QueryBlock, ReplannableQuery, Source, SourceKind,
+    ViewColumn, VisibleColumn,
 };
 use crate::condition::split_where;
-use crate::context::TableUse;
+use crate::context::ResolvedTable;
 use crate::from::{FromTree, derived};
 use crate::query::{descending, ordinal};
 use crate::text::{named_column, written};
-use crate::{Extent, JoinKind, Privilege};
+use crate::{JoinKind, Privilege, PrivilegeExtent};
 
 impl Binder<'_> {
     /// Expands a view in the FROM clause of block `level`.
     pub(crate) fn view(
         &mut self,
         level: usize,
-        view: TableUse,
+        view: ResolvedTable,
         alias: String,
-        readable: Extent,
+        readable: PrivilegeExtent,
     ) -> Result<(FromTree, Vec<VisibleColumn>)> {
         let name = format!("{}.{}", view.database, view.info.name);
         let (Some(definition), Some(use_)) = (view.info.view.clone(), view.view.clone()) else {
@@ -60,7 +60,7 @@ impl Binder<'_> {
             }
             _ => self
                 .query_in_from(query, None)
-                .map(|(plan, origin)| Expanded::Rows(Box::new(plan), origin)),
+                .map(|(plan, origin)| ViewExpansion::Rows(Box::new(plan), origin)),
         };
         self.env.acting.borrow_mut().pop();
         self.ctes = ctes;
@@ -78,7 +78,7 @@ impl Binder<'_> {
             _ => error,
         })?;
         match expanded {
-            Expanded::Rows(plan, origin) => {
+            ViewExpansion::Rows(plan, origin) => {
                 let names: Vec<String> = view
                     .info
                     .columns
@@ -96,7 +96,7 @@ impl Binder<'_> {
                     },
                 )
             }
-            Expanded::Tables(tree, columns) if columns.len() == view.info.columns.len() => {
+            ViewExpansion::Tables(tree, columns) if columns.len() == view.info.columns.len() => {
                 let (_, visible) = self.add_source(
                     level,
                     Source {
@@ -115,7 +115,7 @@ impl Binder<'_> {
                 )?;
                 Ok((tree, visible))
             }
-            Expanded::Tables(..) => Err(Error::view_invalid(&name)),
+            ViewExpansion::Tables(..) => Err(Error::view_invalid(&name)),
         }
     }
 
@@ -173,7 +173,7 @@ impl Binder<'_> {
         select: &Select,
         order: Option<&OrderByKind>,
         checked: bool,
-    ) -> Result<Expanded> {
+    ) -> Result<ViewExpansion> {
         let block = &mut self.blocks[level];
         let first = block.sources.len();
         let around = (
@@ -224,13 +224,13 @@ impl Binder<'_> {
         for source in own.filter(|source| source.read_for.is_none()) {
             // Check column privileges now, in the view's security context. The outer query's privilege check
             // must not apply to these columns.
-            if let (Extent::Columns, Some(table)) = (source.readable, source.named_table()) {
+            if let (PrivilegeExtent::Columns, Some(table)) = (source.readable, source.named_table()) {
                 env.check_columns(Privilege::Select, table, source.columns_used())?;
             }
-            source.readable = Extent::Table;
+            source.readable = PrivilegeExtent::Table;
             source.read_for = Some(view);
         }
-        Ok(Expanded::Tables(tree, columns))
+        Ok(ViewExpansion::Tables(tree, columns))
     }
 
     /// Binds the view's ORDER BY, which may refer to the view's select list by name or by position.
@@ -256,7 +256,7 @@ impl Binder<'_> {
                 ViewColumn::Column(source, column) => block.column_expr(*source, *column),
                 ViewColumn::Computed(expr) => expr.clone(),
             };
-            block.selected.push(Selected {
+            block.selected.push(NamedSelectItem {
                 name,
                 expr,
                 is_column: true,
@@ -280,7 +280,7 @@ impl Binder<'_> {
             && let Some((source, column)) = self.find_in_block(level, &name, Clause::Fields)?
         {
             let found = &self.blocks[level].sources[source];
-            if found.readable == Extent::Columns
+            if found.readable == PrivilegeExtent::Columns
                 && let Some(table) = found.named_table()
             {
                 self.env.check_columns(Privilege::Select, table, [column])?;
@@ -294,7 +294,7 @@ impl Binder<'_> {
     }
 }
 
-impl Block {
+impl QueryBlock {
     /// Collects the inner join predicates of a view for WITH CHECK OPTION. The joins of nested views are
     /// skipped, because each view's own check option covers them.
     fn joined_by(&self, tree: &FromTree, conditions: &mut Vec<Expr>) {
@@ -328,8 +328,8 @@ impl Block {
     }
 }
 
-enum Expanded {
-    Rows(Box<crate::QueryPlan>, Option<Box<Origin>>),
+enum ViewExpansion {
+    Rows(Box<crate::QueryPlan>, Option<Box<ReplannableQuery>>),
     Tables(FromTree, Vec<(ViewColumn, FieldType)>),
 }
 
@@ -352,7 +352,7 @@ pub(crate) fn merged_select(query: &Query, algorithm: ViewAlgorithm, changing: b
         && select.having.is_none()
         && matches!(select.distinct, None | Some(Distinct::All))
         && !select.from.is_empty();
-    let mut found = Grouping;
+    let mut found = MergeBlockerVisitor;
     let rows = select.projection.iter().all(|item| {
         !matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..))
             && item.visit(&mut found).is_continue()
@@ -367,9 +367,9 @@ pub fn is_updatable(query: &Query, algorithm: ViewAlgorithm) -> Option<&[TableWi
 }
 
 /// A visitor that stops at constructs that prevent view merging: aggregates, window functions and subqueries.
-struct Grouping;
+struct MergeBlockerVisitor;
 
-impl Visitor for Grouping {
+impl Visitor for MergeBlockerVisitor {
     type Break = ();
 
     fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<()> {

@@ -129,7 +129,7 @@ pub(crate) type AccountKey = (String, String);
 
 /// A change to one account: its user name, its host, and either the new account (`Some`) or `None` to delete
 /// it.
-pub(crate) type Change = (String, String, Option<Account>);
+pub(crate) type AccountChange = (String, String, Option<Account>);
 
 /// A role that was granted to an account.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -198,7 +198,7 @@ impl Account {
     }
 
     /// Returns the change that stores this account.
-    pub(crate) fn written(self) -> Change {
+    pub(crate) fn written(self) -> AccountChange {
         (self.user.clone(), self.host.clone(), Some(self))
     }
 
@@ -270,7 +270,7 @@ impl Account {
     pub(crate) async fn store(
         catalog: &Catalog,
         mark: Option<&SettingsMark>,
-        changes: Vec<Change>,
+        changes: Vec<AccountChange>,
     ) -> Result<bool> {
         let mut rows = Vec::new();
         let stored: HashMap<_, _> = catalog.settings(Settings::Users).await?.into_iter().collect();
@@ -347,7 +347,7 @@ pub struct Login {
     /// decoy.
     pub(crate) is_decoy: bool,
     pub(crate) account: Account,
-    pub(crate) cache: Arc<FastAuth>,
+    pub(crate) cache: Arc<FastAuthCache>,
     pub(crate) failed: Arc<FailedLogins>,
 }
 
@@ -444,11 +444,11 @@ pub fn same(a: &[u8], b: &[u8]) -> bool {
 /// The `caching_sha2_password` cache. It holds the double SHA-256 of each account's password, recorded by a
 /// successful full authentication.
 #[derive(Default)]
-pub(crate) struct FastAuth {
+pub(crate) struct FastAuthCache {
     known: Mutex<HashMap<AccountKey, (Credential, [u8; 32])>>,
 }
 
-impl FastAuth {
+impl FastAuthCache {
     pub(crate) fn get(&self, account: &Account) -> Option<[u8; 32]> {
         let known = self.known.lock();
         let (credential, double) = known.get(&(account.user.clone(), account.host.clone()))?;

@@ -6,23 +6,23 @@ use ilmenite_base::processors;
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, SchemaState, TableInfo, TableRef};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::StatementOutcome;
-use ilmenite_parser::{AnalyzeOnly, AnalyzeOptions, GrantLevel, StatisticsChange, TableName};
+use ilmenite_parser::{AnalyzeOptions, AnalyzeSelection, GrantLevel, StatisticsChange, TableName};
 use ilmenite_planner::Privilege;
-use ilmenite_stats::written::{self, Written};
-use ilmenite_stats::{Detail, Gathering, SAMPLE_BYTES, TableStatistics, is_gathered};
+use ilmenite_stats::written::{self, WriteCounters};
+use ilmenite_stats::{SAMPLE_BYTES, StatisticsCollector, StatisticsDetail, TableStatistics, is_gathered};
 use ilmenite_types::TypeCode;
 
 use crate::admin::find_table;
 use crate::auto_analyze::{self, keep_gathered};
 use crate::context::SessionContext;
-use crate::steering::Question;
+use crate::steering::NodeRequest;
 
 /// The maximum number of histogram buckets, and also of most frequent values (TopN).
 const MAX_KEPT: u64 = 1024;
 const MAX_SAMPLES: u64 = 1_000_000;
 
-fn detail(ctx: &mut SessionContext, options: &AnalyzeOptions) -> Detail {
-    let default = Detail::default();
+fn detail(ctx: &mut SessionContext, options: &AnalyzeOptions) -> StatisticsDetail {
+    let default = StatisticsDetail::default();
     let mut within = |said: Option<u64>, most: u64, word: &str| {
         let said = said?;
         if said > most {
@@ -32,7 +32,7 @@ fn detail(ctx: &mut SessionContext, options: &AnalyzeOptions) -> Detail {
         Some(said.min(most) as usize)
     };
     let samples = options.samples.or(options.sample_rate.map(|_| MAX_SAMPLES));
-    Detail {
+    StatisticsDetail {
         frequent: within(options.top, MAX_KEPT, "TOPN").unwrap_or(default.frequent),
         buckets: within(options.buckets, MAX_KEPT, "BUCKETS").unwrap_or(default.buckets),
         samples: within(samples, MAX_SAMPLES, "SAMPLES").unwrap_or(default.samples),
@@ -110,10 +110,10 @@ async fn gather(
     ctx: &SessionContext,
     table: &TableRef,
     only: Option<Vec<ColumnId>>,
-    detail: Detail,
+    detail: StatisticsDetail,
 ) -> Result<TableStatistics> {
     let memory = ctx.memory.hold(SAMPLE_BYTES)?;
-    let gathering = Gathering {
+    let gathering = StatisticsCollector {
         store: ctx.engine.store.clone(),
         table: table.clone(),
         only,
@@ -147,15 +147,15 @@ pub(crate) async fn analyze(
 ) -> Result<()> {
     let only = match &options.only {
         None => None,
-        Some(AnalyzeOnly::Columns(names)) => Some(named_columns(ctx, table, names)?),
-        Some(AnalyzeOnly::Indexes(names)) => Some(indexed_columns(table, names)?),
+        Some(AnalyzeSelection::Columns(names)) => Some(named_columns(ctx, table, names)?),
+        Some(AnalyzeSelection::Indexes(names)) => Some(indexed_columns(table, names)?),
     };
     if let Some(said) = locked(ctx, table).await? {
         ctx.warnings.push(WarningLevel::Warning, code::unknown, said);
         return Ok(());
     }
     let detail = detail(ctx, options);
-    let found = if matches!(options.only, Some(AnalyzeOnly::Indexes(_))) {
+    let found = if matches!(options.only, Some(AnalyzeSelection::Indexes(_))) {
         // The table is not marked as analyzed, because the statistics of its other columns remain as stale as
         // before.
         let found = gather(ctx, table, only, detail).await?;
@@ -175,7 +175,7 @@ pub(crate) async fn analyze(
 }
 
 /// A row of ANALYZE TABLE's result: the message type and the message text.
-type Said = (&'static str, String);
+type AnalyzeMessage = (&'static str, String);
 
 /// Runs UPDATE HISTOGRAM, or DROP HISTOGRAM if `buckets` is `None`. A column's histogram consists of its most
 /// frequent values and its buckets.
@@ -184,7 +184,7 @@ pub(crate) async fn change_histograms(
     table: &TableRef,
     names: &[String],
     buckets: Option<u64>,
-) -> Result<Vec<Said>> {
+) -> Result<Vec<AnalyzeMessage>> {
     if table.view.is_some() || table.sequence.is_some() {
         return Ok(vec![(
             "Error",
@@ -213,8 +213,8 @@ async fn update_histograms(
     table: &TableRef,
     names: &[String],
     buckets: usize,
-) -> Result<Vec<Said>> {
-    let (mut said, mut ids) = (Vec::<Said>::new(), Vec::new());
+) -> Result<Vec<AnalyzeMessage>> {
+    let (mut said, mut ids) = (Vec::<AnalyzeMessage>::new(), Vec::new());
     for name in names {
         let Some(column) = shown_column(table, name) else {
             said.push(("Error", format!("The column '{name}' does not exist.")));
@@ -239,10 +239,10 @@ async fn update_histograms(
     if !ids.is_empty() {
         // Like MySQL's singleton histograms, this stores every distinct value individually if there are no
         // more values than buckets.
-        let detail = Detail {
+        let detail = StatisticsDetail {
             frequent: buckets,
             buckets,
-            ..Detail::default()
+            ..StatisticsDetail::default()
         };
         let found = gather(ctx, table, Some(ids), detail).await?;
         keep_changed(ctx, table, &found).await?;
@@ -250,10 +250,14 @@ async fn update_histograms(
     Ok(said)
 }
 
-async fn drop_histograms(ctx: &SessionContext, table: &TableInfo, names: &[String]) -> Result<Vec<Said>> {
+async fn drop_histograms(
+    ctx: &SessionContext,
+    table: &TableInfo,
+    names: &[String],
+) -> Result<Vec<AnalyzeMessage>> {
     let known = ilmenite_stats::read(&ctx.engine.store, &[table.id]).await?.pop();
     let mut known = known.flatten().unwrap_or_default();
-    let (mut said, mut is_changed) = (Vec::<Said>::new(), false);
+    let (mut said, mut is_changed) = (Vec::<AnalyzeMessage>::new(), false);
     for name in names {
         let column = shown_column(table, name).filter(|column| !is_unique(table, column));
         let id = column.map(|column| column.id);
@@ -298,7 +302,7 @@ pub(crate) async fn change_statistics(
             ilmenite_stats::remove(&engine.store, table.id, options).await?;
             engine.known_tables.forget(table.id);
         }
-        let changed = move |written: &mut Written| match change {
+        let changed = move |written: &mut WriteCounters| match change {
             StatisticsChange::Drop => written.analyzed = None,
             StatisticsChange::Lock => written.locked = true,
             StatisticsChange::Unlock => written.locked = false,
@@ -343,7 +347,7 @@ pub(crate) async fn flush(
     ctx.txn.commit().await?;
     engine.tell_written_rows().await?;
     if cluster {
-        let answers = ctx.ask_all(true, Question::TellWrittenRows).await?;
+        let answers = ctx.ask_all(true, NodeRequest::TellWrittenRows).await?;
         for (address, _) in answers.iter().filter(|(_, told)| *told != Some(true)) {
             let said = format!(
                 "Node {address} did not confirm that it flushed its modified row counts; they will be \

@@ -9,7 +9,7 @@
 //!
 //! Partial statistics are written only while the first key exists. Cleanup therefore deletes that key first,
 //! and then the chunks together with the task. The requesting node normally cleans up, and
-//! [`Analyses::sweep`] does so if that node fails to.
+//! [`DistributedAnalyzer::sweep`] does so if that node fails to.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,10 +21,10 @@ use ilmenite_base::{ErrorClass, rng};
 use ilmenite_catalog::{Catalog, ColumnId, TableInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_sort::MemoryBudget;
-use ilmenite_stats::{Detail, Gathering, Survey, TableStatistics};
+use ilmenite_stats::{StatisticsCollector, StatisticsDetail, TableStatistics, TableSurvey};
 use ilmenite_store::rows::pairs_at;
 use ilmenite_store::{Check, CommitOptions, KeyRange, ScanOptions, StoreRef, Transaction, TxnMode, run_txn};
-use ilmenite_table::{Piece, part_bytes};
+use ilmenite_table::{SizedKeyRange, part_bytes};
 use ilmenite_task::{
     Bottleneck, Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskId, TaskKind, TaskSpec,
     TaskState, TaskStatus, Tasks,
@@ -44,14 +44,14 @@ const CHUNK_BYTES: usize = 1 << 20;
 
 /// The parameters of a distributed ANALYZE, stored as the task's `meta`.
 #[derive(Serialize, Deserialize)]
-struct Asked {
+struct AnalyzeRequest {
     table: TableInfo,
     only: Option<Vec<ColumnId>>,
-    detail: Detail,
+    detail: StatisticsDetail,
     /// The memory that the requesting node has reserved for merging the partial statistics.
     memory_bytes: u64,
     /// The table's key ranges, split by the requesting node to match the slots of all participating nodes.
-    ranges: Vec<Piece>,
+    ranges: Vec<SizedKeyRange>,
 }
 
 fn key(task: TaskId, numbers: &[u32]) -> Bytes {
@@ -100,8 +100,8 @@ impl AnalyzeKind {
     }
 
     async fn read(&self, context: &SubtaskContext) -> Result<()> {
-        let asked: Asked = parse(&context.task.meta)?;
-        let gathering = Gathering {
+        let asked: AnalyzeRequest = parse(&context.task.meta)?;
+        let gathering = StatisticsCollector {
             store: self.store.clone(),
             table: Arc::new(asked.table),
             only: asked.only,
@@ -179,11 +179,11 @@ impl TaskKind for AnalyzeKind {
 
     /// Plans the subtasks. The ranges of small partitions are combined into one subtask.
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
-        let Asked { ranges, .. } = parse(&input.task.meta).map_err(failed)?;
+        let AnalyzeRequest { ranges, .. } = parse(&input.task.meta).map_err(failed)?;
         let all_bytes: u64 = ranges.iter().map(|piece| piece.bytes).sum();
         let enough = part_bytes(all_bytes, input.slots);
         let mut subtasks: Vec<(u64, Vec<KeyRange>)> = Vec::new();
-        for Piece { range, bytes } in ranges {
+        for SizedKeyRange { range, bytes } in ranges {
             match subtasks.last_mut() {
                 Some((sum, together)) if *sum + bytes <= enough => {
                     *sum += bytes;
@@ -211,7 +211,7 @@ impl TaskKind for AnalyzeKind {
 }
 
 /// The requesting side of distributed ANALYZE, which submits tasks and merges their results.
-pub(crate) struct Analyses {
+pub(crate) struct DistributedAnalyzer {
     catalog: Arc<Catalog>,
     tasks: Arc<Tasks>,
     /// The keys of the tasks that a statement or auto-analyze on this node is waiting for.
@@ -219,17 +219,17 @@ pub(crate) struct Analyses {
 }
 
 /// A guard that marks the task with this key as awaited until it is dropped.
-struct Awaited<'a>(&'a Analyses, String);
+struct AwaitedTaskGuard<'a>(&'a DistributedAnalyzer, String);
 
-impl Drop for Awaited<'_> {
+impl Drop for AwaitedTaskGuard<'_> {
     fn drop(&mut self) {
         self.0.awaited.lock().remove(&self.1);
     }
 }
 
-impl Analyses {
+impl DistributedAnalyzer {
     pub(crate) fn new(catalog: Arc<Catalog>, tasks: Arc<Tasks>) -> Self {
-        Analyses {
+        DistributedAnalyzer {
             catalog,
             tasks,
             awaited: Mutex::default(),
@@ -240,8 +240,8 @@ impl Analyses {
     /// `None` if distributing the work would not help.
     pub(crate) async fn gather(
         &self,
-        of: &Gathering,
-        survey: &Survey,
+        of: &StatisticsCollector,
+        survey: &TableSurvey,
         seen: &(dyn Fn(u64) + Send + Sync),
     ) -> Result<Option<TableStatistics>> {
         let service_scope = self.catalog.service_scope();
@@ -256,7 +256,7 @@ impl Analyses {
         if ranges.len() < 2 || bytes < LEAST_BYTES {
             return Ok(None);
         }
-        let asked = Asked {
+        let asked = AnalyzeRequest {
             table: TableInfo::clone(&of.table),
             only: of.only.clone(),
             detail: of.detail,
@@ -271,7 +271,7 @@ impl Analyses {
             ..TaskSpec::default()
         };
         self.awaited.lock().insert(spec.key.clone());
-        let _awaited = Awaited(self, spec.key.clone());
+        let _awaited = AwaitedTaskGuard(self, spec.key.clone());
         let id = self.submit(spec).await?;
         let found = self.add_up(id, of, survey, seen).await;
         if let Err(error) = self.clear(id).await {
@@ -309,8 +309,8 @@ impl Analyses {
     async fn add_up(
         &self,
         id: TaskId,
-        of: &Gathering,
-        survey: &Survey,
+        of: &StatisticsCollector,
+        survey: &TableSurvey,
         seen: &(dyn Fn(u64) + Send + Sync),
     ) -> Result<TableStatistics> {
         let tell = |status: &TaskStatus| seen(status.steps.iter().map(|step| step.progress.rows).sum());

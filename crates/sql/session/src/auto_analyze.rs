@@ -4,16 +4,16 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ilmenite_base::background::Background;
-use ilmenite_base::memory::{Held, Tracker};
+use ilmenite_base::background::BackgroundRuntime;
+use ilmenite_base::memory::{MemoryReservation, MemoryTracker};
 use ilmenite_base::{ErrorClass, clock};
 use ilmenite_catalog::{TableId, TableRef};
 use ilmenite_error::{Error, Result, code};
-use ilmenite_stats::written::{self, Analyzed, Written};
-use ilmenite_stats::{Detail, Gathering, SAMPLE_BYTES, Survey, TableStatistics};
+use ilmenite_stats::written::{self, AnalyzeCheckpoint, WriteCounters};
+use ilmenite_stats::{SAMPLE_BYTES, StatisticsCollector, StatisticsDetail, TableStatistics, TableSurvey};
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::Engine;
+use crate::engine::NodeServices;
 
 /// The interval at which modified row counts are flushed to the store and tables are checked for stale
 /// statistics.
@@ -24,7 +24,7 @@ const LEAST_ROWS: u64 = 1_000;
 const LEAST_MEMORY_BYTES: u64 = 2 << 20;
 const DAY_MINUTES: i64 = 24 * 60;
 
-pub(crate) async fn run(engine: Weak<Engine>, stop: CancellationToken) {
+pub(crate) async fn run(engine: Weak<NodeServices>, stop: CancellationToken) {
     loop {
         tokio::select! {
             _ = stop.cancelled() => return,
@@ -51,7 +51,7 @@ pub(crate) async fn run(engine: Weak<Engine>, stop: CancellationToken) {
 
 /// Returns whether auto-analyze may run: `tidb_enable_auto_analyze` is on, and the time is between
 /// `tidb_auto_analyze_start_time` and `tidb_auto_analyze_end_time`.
-fn is_time(engine: &Engine) -> bool {
+fn is_time(engine: &NodeServices) -> bool {
     let globals = &engine.globals;
     let minute = |name| minute_of_day(&globals.get(name));
     let now = clock::since_epoch().as_secs() as i64 / 60;
@@ -88,7 +88,7 @@ pub(crate) fn minute_of_day(text: &str) -> Option<i64> {
 /// Reserves memory for a sample, halving the request until it fits, because a smaller sample is better than
 /// no statistics. The memory does not come from the index build budget, because a build would then have to
 /// wait for the whole table scan.
-pub(crate) fn take_memory(of: &Arc<Tracker>) -> Result<Held> {
+pub(crate) fn take_memory(of: &Arc<MemoryTracker>) -> Result<MemoryReservation> {
     let mut bytes = SAMPLE_BYTES;
     loop {
         match of.hold(bytes) {
@@ -99,7 +99,10 @@ pub(crate) fn take_memory(of: &Arc<Tracker>) -> Result<Held> {
 }
 
 /// Analyzes the table with the most outdated statistics and returns it. Returns `None` if no table is due.
-pub(crate) async fn analyze_next(engine: &Arc<Engine>, stop: &CancellationToken) -> Result<Option<TableRef>> {
+pub(crate) async fn analyze_next(
+    engine: &Arc<NodeServices>,
+    stop: &CancellationToken,
+) -> Result<Option<TableRef>> {
     let ratio: f64 = engine
         .globals
         .get("tidb_auto_analyze_ratio")
@@ -125,11 +128,11 @@ pub(crate) async fn analyze_next(engine: &Arc<Engine>, stop: &CancellationToken)
     };
     // The memory belongs to no connection, but it counts towards the total for all connections.
     let memory = take_memory(&Arc::default())?;
-    let gathering = Gathering {
+    let gathering = StatisticsCollector {
         store: engine.store.clone(),
         table: table.clone(),
         only: None,
-        detail: Detail::default(),
+        detail: StatisticsDetail::default(),
         memory_bytes: memory.bytes(),
         cancel: stop.clone(),
     };
@@ -138,7 +141,7 @@ pub(crate) async fn analyze_next(engine: &Arc<Engine>, stop: &CancellationToken)
     // Record the failure to delay the next attempt. A concurrent schema change or a shutdown does not count
     // as a failure, so the table remains due.
     if kept.as_ref().is_err_and(|e| e.code != code::table_changed) && !stop.is_cancelled() {
-        let failed = |written: &mut Written| written.failed_at = written.rows;
+        let failed = |written: &mut WriteCounters| written.failed_at = written.rows;
         written::update(&engine.store, table.id, engine.catalog.commit_options()?, failed).await?;
     }
     kept.map(|_| Some(table))
@@ -147,7 +150,7 @@ pub(crate) async fn analyze_next(engine: &Arc<Engine>, stop: &CancellationToken)
 /// Awaits and stores newly collected statistics. Rows modified before collection began no longer count
 /// towards the next auto-analyze.
 pub(crate) async fn keep_gathered(
-    engine: &Engine,
+    engine: &NodeServices,
     table: TableId,
     gathered: impl Future<Output = Result<TableStatistics>>,
 ) -> Result<TableStatistics> {
@@ -156,11 +159,11 @@ pub(crate) async fn keep_gathered(
     let found = gathered.await?;
     let options = engine.catalog.commit_options()?;
     ilmenite_stats::write(&engine.store, table, &found, options).await?;
-    let analyzed = Analyzed {
+    let analyzed = AnalyzeCheckpoint {
         written: before,
         rows: found.rows,
     };
-    let keep = move |written: &mut Written| written.analyzed = Some(analyzed);
+    let keep = move |written: &mut WriteCounters| written.analyzed = Some(analyzed);
     written::update(&engine.store, table, options, keep).await?;
     engine.known_tables.forget(table);
     Ok(found)
@@ -168,9 +171,9 @@ pub(crate) async fn keep_gathered(
 
 /// Collects statistics with a distributed task. Returns `None` if this node should scan the table alone.
 pub(crate) async fn gather_on_all_nodes(
-    engine: &Engine,
-    gathering: &Gathering,
-    survey: &Survey,
+    engine: &NodeServices,
+    gathering: &StatisticsCollector,
+    survey: &TableSurvey,
     seen: &(dyn Fn(u64) + Send + Sync),
 ) -> Result<Option<TableStatistics>> {
     if engine.catalog.is_alone() || !engine.globals.flag("tidb_enable_dist_task") {
@@ -182,8 +185,8 @@ pub(crate) async fn gather_on_all_nodes(
 /// Collects a table's statistics on all nodes if possible, and otherwise on `threads` low-priority threads of
 /// this node.
 pub(crate) async fn gather(
-    engine: &Engine,
-    gathering: Gathering,
+    engine: &NodeServices,
+    gathering: StatisticsCollector,
     threads: usize,
     seen: impl Fn(u64) + Send + Sync + 'static,
 ) -> Result<TableStatistics> {
@@ -191,7 +194,7 @@ pub(crate) async fn gather(
     if let Some(found) = gather_on_all_nodes(engine, &gathering, &survey, &seen).await? {
         return Ok(found);
     }
-    let background = Background::new("analyze", threads).map_err(|error| {
+    let background = BackgroundRuntime::new("analyze", threads).map_err(|error| {
         Error::other(
             ErrorClass::Resource,
             format!("cannot start the threads for ANALYZE: {error}"),

@@ -8,14 +8,14 @@ mod rename;
 use std::collections::BTreeSet;
 
 use ilmenite_backup::{
-    BackupSpec, Backups, Error as BackupError, Ids, JobStatus, Manifest, Request, Scope, TableBackup, Work,
-    back_up_log, pinned,
+    BackupJobRequest, BackupOperation, BackupScope, BackupSpec, Backups, Error as BackupError, JobStatus,
+    Manifest, TableBackup, TableIdMapping, back_up_log, pinned,
 };
 use ilmenite_catalog::{Name, SchemaView, TableId};
 use ilmenite_ddl::{AdoptTable, AdoptTables, DdlStatement, NewDatabase};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::{ResultSink, StatementOutcome};
-use ilmenite_parser::{Backup, BackupOf, Moment, TableName, Transfer};
+use ilmenite_parser::{Backup, BackupSelection, PointInTimeSpec, TableName, Transfer};
 use ilmenite_planner::{Privilege, virtual_schema};
 use ilmenite_store::Timestamp;
 use ilmenite_task::{Task, TaskState};
@@ -24,8 +24,8 @@ use ilmenite_types::{DateFlags, Datum, FieldFlags, Time, TimeKind};
 use crate::context::SessionContext;
 use crate::ddl_translate::submit_and_wait;
 use crate::rowset::{RowSet, datetime_column, int_column, maybe_datetime, text_column, uint_column};
-use crate::scratch::Scratch;
-use crate::storage::{Purpose, open_storage};
+use crate::scratch::StatementTempDir;
+use crate::storage::{StorageAccess, open_storage};
 use rename::{free_constraint_names, rename};
 
 pub(crate) async fn run(
@@ -54,15 +54,18 @@ pub(crate) fn failed(ctx: &SessionContext, what: Transfer, error: BackupError) -
 
 /// Converts a point in time to a timestamp. Returns `None` if no time is given or the latest one is
 /// requested. Fails with error 1292 if the string is not a valid time.
-pub(crate) async fn timestamp_of(ctx: &SessionContext, moment: &Option<Moment>) -> Result<Option<Timestamp>> {
+pub(crate) async fn timestamp_of(
+    ctx: &SessionContext,
+    moment: &Option<PointInTimeSpec>,
+) -> Result<Option<Timestamp>> {
     let millis = match moment {
-        None | Some(Moment::Newest) => return Ok(None),
-        Some(Moment::Timestamp(ts)) => return Ok(Some(Timestamp(*ts))),
-        Some(Moment::SecondsAgo(seconds)) => {
+        None | Some(PointInTimeSpec::Newest) => return Ok(None),
+        Some(PointInTimeSpec::Timestamp(ts)) => return Ok(Some(Timestamp(*ts))),
+        Some(PointInTimeSpec::SecondsAgo(seconds)) => {
             let now = ctx.engine.store.timestamp().await?;
             now.millis().saturating_sub(seconds.saturating_mul(1000))
         }
-        Some(Moment::Time(text)) => {
+        Some(PointInTimeSpec::Time(text)) => {
             let parsed = Time::parse(text.as_bytes(), TimeKind::DateTime, 3, DateFlags::ZEROS).ok();
             let micros = parsed.filter(|parsed| !parsed.truncated).and_then(|parsed| {
                 let offset = parsed
@@ -85,7 +88,7 @@ pub(crate) async fn timestamp_of(ctx: &SessionContext, moment: &Option<Moment>) 
 /// time is in the future.
 pub(crate) async fn snapshot_of(
     ctx: &SessionContext,
-    moment: &Option<Moment>,
+    moment: &Option<PointInTimeSpec>,
     what: Transfer,
 ) -> Result<Timestamp> {
     let (named, now) = (
@@ -111,20 +114,20 @@ fn check_may_have_settings(ctx: &SessionContext, backup: &Backup) -> Result<()> 
         .try_for_each(|privilege| ctx.check(privilege, "", ""))
 }
 
-/// Converts the statement's object list to a `Scope`. Names are lowercased, and table names are qualified
+/// Converts the statement's object list to a `BackupScope`. Names are lowercased, and table names are qualified
 /// with their database.
-pub(crate) fn scope(ctx: &SessionContext, of: &BackupOf) -> Result<Scope> {
+pub(crate) fn scope(ctx: &SessionContext, of: &BackupSelection) -> Result<BackupScope> {
     Ok(match of {
-        BackupOf::Everything => Scope::Everything,
-        BackupOf::Databases(names) => {
-            Scope::Databases(names.iter().map(|name| name.to_lowercase()).collect())
+        BackupSelection::Everything => BackupScope::Everything,
+        BackupSelection::Databases(names) => {
+            BackupScope::Databases(names.iter().map(|name| name.to_lowercase()).collect())
         }
-        BackupOf::Tables(tables) => {
+        BackupSelection::Tables(tables) => {
             let whole = tables.iter().map(|table| {
                 let database = database_of(ctx, table)?;
                 Ok((database.to_lowercase(), table.name.to_lowercase()))
             });
-            Scope::Tables(whole.collect::<Result<_>>()?)
+            BackupScope::Tables(whole.collect::<Result<_>>()?)
         }
     })
 }
@@ -138,22 +141,22 @@ fn database_of(ctx: &SessionContext, table: &TableName) -> Result<String> {
 
 /// Checks that all objects in the scope exist. Fails with error 1049 for a missing database and 1146 for a
 /// missing table.
-pub(crate) fn check_there(view: &SchemaView, scope: &Scope) -> Result<()> {
+pub(crate) fn check_there(view: &SchemaView, scope: &BackupScope) -> Result<()> {
     match scope {
-        Scope::Everything => Ok(()),
-        Scope::Databases(names) => match names.iter().find(|name| view.schema(name).is_none()) {
+        BackupScope::Everything => Ok(()),
+        BackupScope::Databases(names) => match names.iter().find(|name| view.schema(name).is_none()) {
             Some(name) => Err(Error::unknown_database(name)),
             None => Ok(()),
         },
-        Scope::Tables(tables) => match tables.iter().find(|(d, t)| view.table(d, t).is_none()) {
+        BackupScope::Tables(tables) => match tables.iter().find(|(d, t)| view.table(d, t).is_none()) {
             Some((database, table)) => Err(Error::no_such_table(database, table)),
             None => Ok(()),
         },
     }
 }
 
-fn request(ctx: &SessionContext, backup: &Backup, uri: &str, work: Work) -> Request {
-    Request {
+fn request(ctx: &SessionContext, backup: &Backup, uri: &str, work: BackupOperation) -> BackupJobRequest {
+    BackupJobRequest {
         work,
         uri: uri.to_owned(),
         bytes_per_second: backup.bytes_per_second,
@@ -165,7 +168,7 @@ fn request(ctx: &SessionContext, backup: &Backup, uri: &str, work: Work) -> Requ
 /// Submits the request as a task that runs on all nodes, and waits for the task to finish.
 pub(crate) async fn wait_for(
     ctx: &SessionContext,
-    request: Request,
+    request: BackupJobRequest,
 ) -> std::result::Result<Task, BackupError> {
     let node = &ctx.engine.node;
     let id = node.backups.submit(&node.tasks, request).await?;
@@ -187,7 +190,13 @@ async fn back_up(
     if backup.snapshot.is_none() {
         check_there(&ctx.engine.catalog.view(), &scope)?;
     }
-    let storage = open_storage(ctx, &backup.uri, Purpose::ReadAndWrite, Error::backup_failed).await?;
+    let storage = open_storage(
+        ctx,
+        &backup.uri,
+        StorageAccess::ReadAndWrite,
+        Error::backup_failed,
+    )
+    .await?;
     let snapshot = snapshot_of(ctx, &backup.snapshot, Transfer::Backup).await?;
     let (former, cancel) = (
         timestamp_of(ctx, &backup.former).await?,
@@ -209,7 +218,11 @@ async fn back_up(
             checksum: backup.checksum,
             with_settings: backup.with_settings,
         };
-        let task = wait_for(ctx, request(ctx, backup, &backup.uri, Work::Backup(spec))).await?;
+        let task = wait_for(
+            ctx,
+            request(ctx, backup, &backup.uri, BackupOperation::Backup(spec)),
+        )
+        .await?;
         Ok((task, Manifest::read(&storage, None, &cancel).await?))
     };
     let (task, manifest) = done.await.map_err(|error| failed(ctx, Transfer::Backup, error))?;
@@ -267,7 +280,7 @@ async fn restore(
     ctx.check_writable()?;
     ctx.table_locks.check_none()?;
     let scope = scope(ctx, &backup.of)?;
-    let storage = open_storage(ctx, &backup.uri, Purpose::Read, Error::restore_failed).await?;
+    let storage = open_storage(ctx, &backup.uri, StorageAccess::Read, Error::restore_failed).await?;
     check_may_have_settings(ctx, backup)?;
     let (at, cancel) = (
         timestamp_of(ctx, &backup.until.clone().or(backup.snapshot.clone())).await?,
@@ -276,7 +289,7 @@ async fn restore(
     let scratch = backup
         .until
         .as_ref()
-        .map(|_| Scratch::new(&ctx.engine.spill_dir))
+        .map(|_| StatementTempDir::new(&ctx.engine.spill_dir))
         .transpose()?;
     let manifest = match &scratch {
         Some(scratch) => back_up_log(&storage, at, &scope, scratch.path(), cancel).await,
@@ -289,10 +302,10 @@ async fn restore(
     check_absent(&ctx.engine.catalog.view(), &manifest)?;
     free_constraint_names(ctx, &mut manifest);
 
-    let old = Ids::in_keys_of(manifest.tables().map(|table| &table.info));
+    let old = TableIdMapping::in_keys_of(manifest.tables().map(|table| &table.info));
     let claimed = ctx.claim_tables(old.len()).await?;
-    let ids = Ids::new(old, claimed.ids.start);
-    let work = Work::Restore {
+    let ids = TableIdMapping::new(old, claimed.ids.start);
+    let work = BackupOperation::Restore {
         manifest: manifest.clone(),
         ids: ids.clone(),
         is_local: scratch.is_some(),
@@ -353,7 +366,7 @@ async fn put_settings(ctx: &SessionContext, manifest: &Manifest) -> Result<()> {
 
 /// Counts all rows of the restored tables as newly written, so that auto-analyze gathers their statistics
 /// soon.
-async fn count_rows(ctx: &SessionContext, manifest: &Manifest, ids: &Ids) -> Result<()> {
+async fn count_rows(ctx: &SessionContext, manifest: &Manifest, ids: &TableIdMapping) -> Result<()> {
     let (engine, view) = (&ctx.engine, ctx.engine.catalog.view());
     for id in manifest.tables().filter_map(|table| ids.of(table.info.id)) {
         if let Some(table) = view.table_by_id(id) {
@@ -367,7 +380,7 @@ async fn count_rows(ctx: &SessionContext, manifest: &Manifest, ids: &Ids) -> Res
 /// Removes from the manifest all databases, tables and settings that are not to be restored.
 fn choose(
     mut manifest: Manifest,
-    scope: &Scope,
+    scope: &BackupScope,
     with_settings: bool,
 ) -> std::result::Result<Manifest, BackupError> {
     if with_settings && manifest.settings.is_empty() {
@@ -426,7 +439,7 @@ fn check_absent(view: &SchemaView, manifest: &Manifest) -> Result<()> {
 }
 
 /// Builds the schema change that adds the restored tables to the catalog under their new ids.
-fn adopt(ctx: &mut SessionContext, manifest: &Manifest, ids: &Ids) -> AdoptTables {
+fn adopt(ctx: &mut SessionContext, manifest: &Manifest, ids: &TableIdMapping) -> AdoptTables {
     let databases = manifest.databases.iter();
     let names: Vec<(TableId, Name, Name)> = databases
         .clone()
@@ -480,7 +493,7 @@ fn adopt(ctx: &mut SessionContext, manifest: &Manifest, ids: &Ids) -> AdoptTable
 
 fn renumbered(
     backup: &TableBackup,
-    ids: &Ids,
+    ids: &TableIdMapping,
     names: &[(TableId, Name, Name)],
     schema: &Name,
 ) -> (AdoptTable, Vec<String>) {

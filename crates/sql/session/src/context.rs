@@ -4,16 +4,16 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use ilmenite_base::memory::Tracker;
+use ilmenite_base::memory::MemoryTracker;
 use ilmenite_error::{Error, Result, Warning, WarningLevel};
 use ilmenite_executor::{Settings, StatementContext, StatementEnv};
 use ilmenite_expr::{SqlMode, UserNames, UserVariable};
-use ilmenite_parser::{LexMode, Parsed, TableName};
-use ilmenite_planner::{Privilege, Rights, virtual_schema};
+use ilmenite_parser::{LexMode, ParsedStatement, TableName};
+use ilmenite_planner::{Privilege, PrivilegeChecker, virtual_schema};
 use ilmenite_types::{Collation, Datum};
 
-use crate::engine::Engine;
-use crate::own_tables::OwnTables;
+use crate::engine::NodeServices;
+use crate::own_tables::TemporaryTables;
 use crate::privilege::UserPrivileges;
 use crate::quote::authorization;
 use crate::sequences::SessionSequences;
@@ -25,7 +25,7 @@ use crate::variables::{Scope, SessionVars};
 
 /// The per-connection state that statements can use. Each session owns one.
 pub(crate) struct SessionContext {
-    pub engine: Arc<Engine>,
+    pub engine: Arc<NodeServices>,
     pub connection_id: u64,
     pub user: String,
     /// The address from which the client connected.
@@ -51,7 +51,7 @@ pub(crate) struct SessionContext {
     pub sequences: Arc<SessionSequences>,
     pub table_locks: TableLocks,
     /// The session's temporary tables.
-    pub own_tables: OwnTables,
+    pub own_tables: TemporaryTables,
     /// Whether the client set `CLIENT_FOUND_ROWS`, which makes UPDATE report matched rows instead of changed
     /// rows.
     pub client_found_rows: bool,
@@ -66,7 +66,7 @@ pub(crate) struct SessionContext {
     pub digest: u64,
     /// The connection's memory tracker. It covers both session state, such as variables and prepared
     /// statements, and the running statement.
-    pub memory: Arc<Tracker>,
+    pub memory: Arc<MemoryTracker>,
 }
 
 impl SessionContext {
@@ -81,14 +81,14 @@ impl SessionContext {
     }
 
     pub(crate) fn new(
-        engine: Arc<Engine>,
+        engine: Arc<NodeServices>,
         connection_id: u64,
         user: String,
         host: String,
         privileges: UserPrivileges,
     ) -> Self {
         let vars = SessionVars::new(&engine.globals);
-        let memory = Arc::new(Tracker::new(connection_id));
+        let memory = Arc::new(MemoryTracker::new(connection_id));
         memory.set_quota(vars.mem_quota_query_bytes);
         let txn = SessionTxn::new(
             engine.store.clone(),
@@ -116,7 +116,7 @@ impl SessionContext {
             user_vars: HashMap::new(),
             privileges,
             table_locks: TableLocks::default(),
-            own_tables: OwnTables::default(),
+            own_tables: TemporaryTables::default(),
             client_found_rows: false,
             tls: None,
             plan: None,
@@ -129,7 +129,7 @@ impl SessionContext {
     }
 
     /// Creates a context for internal use, which has all privileges and needs no login.
-    pub(crate) fn internal(engine: &Arc<Engine>) -> Self {
+    pub(crate) fn internal(engine: &Arc<NodeServices>) -> Self {
         let (id, privileges) = (engine.next_connection_id(), UserPrivileges::internal());
         SessionContext::new(engine.clone(), id, "root".into(), "localhost".into(), privileges)
     }
@@ -142,7 +142,7 @@ impl SessionContext {
     }
 
     /// Prepares the context for a new statement. `text` is the statement as the client wrote it.
-    pub(crate) fn begin_statement(&mut self, parsed: &Parsed, text: &Arc<str>) {
+    pub(crate) fn begin_statement(&mut self, parsed: &ParsedStatement, text: &Arc<str>) {
         self.digest = parsed.explained_digest.unwrap_or(parsed.digest.hash);
         match parsed.reads_diagnostics {
             true => self.warnings.keep(),
@@ -249,7 +249,7 @@ impl SessionContext {
     /// Checks that the user has `privilege`. An empty `table` checks at database level, and an empty
     /// `database` checks at global level.
     pub(crate) fn check(&self, privilege: Privilege, database: &str, table: &str) -> Result<()> {
-        Rights::check(&*self.privileges, privilege, database, table)
+        PrivilegeChecker::check(&*self.privileges, privilege, database, table)
     }
 
     /// Checks that the statement may write. Fails with error 1792 in a read-only transaction, or 1290 while

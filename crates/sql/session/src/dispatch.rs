@@ -22,7 +22,8 @@ use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::StopReason;
 use ilmenite_executor::{OkInfo, ResultSink, StatementOutcome};
 use ilmenite_parser::{
-    Account, AccountName, Completion, Parsed, PrepareSource, SetItem, Statement, TransactionStatement,
+    Account, AccountName, Completion, ParsedStatement, PrepareSource, SetItem, Statement,
+    TransactionStatement,
 };
 use ilmenite_planner::Privilege;
 
@@ -39,8 +40,8 @@ static STATEMENT_SECONDS: LazyLock<HistogramVec> = LazyLock::new(|| {
 
 /// A statement to execute with its parameters: either a parsed statement, or a prepared query with its cached
 /// plan.
-pub(crate) enum Work<'a> {
-    Parsed(&'a Parsed, &'a [Datum]),
+pub(crate) enum StatementWork<'a> {
+    Parsed(&'a ParsedStatement, &'a [Datum]),
     Prepared(
         &'a sqlparser::ast::Statement,
         &'a mut Option<PreparedPlan>,
@@ -89,7 +90,7 @@ impl Session {
     /// Runs a parsed statement and writes its complete result to `sink`.
     pub(crate) async fn run(
         &mut self,
-        parsed: &Parsed,
+        parsed: &ParsedStatement,
         params: &[Datum],
         sink: &mut dyn ResultSink,
         more_results: bool,
@@ -98,7 +99,7 @@ impl Session {
             (parsed, &parsed.text),
             more_results,
             sink,
-            Work::Parsed(parsed, params),
+            StatementWork::Parsed(parsed, params),
         )
         .await
     }
@@ -107,10 +108,10 @@ impl Session {
     /// accounting and the final OK packet.
     pub(crate) async fn around(
         &mut self,
-        (parsed, text): (&Parsed, &Arc<str>),
+        (parsed, text): (&ParsedStatement, &Arc<str>),
         more_results: bool,
         sink: &mut dyn ResultSink,
-        work: Work<'_>,
+        work: StatementWork<'_>,
     ) -> Result<()> {
         self.ctx.engine.statements.fetch_add(1, Ordering::Relaxed);
         self.ctx.begin_statement(parsed, text);
@@ -194,7 +195,7 @@ impl Session {
     /// Records a finished statement for index build throttling, the statement summary and the slow query log.
     fn count(
         &mut self,
-        parsed: &Parsed,
+        parsed: &ParsedStatement,
         kind: &'static str,
         took: Duration,
         result: &Result<StatementOutcome>,
@@ -246,19 +247,19 @@ impl Session {
         }
     }
 
-    async fn work(&mut self, work: Work<'_>, sink: &mut dyn ResultSink) -> Result<StatementOutcome> {
+    async fn work(&mut self, work: StatementWork<'_>, sink: &mut dyn ResultSink) -> Result<StatementOutcome> {
         // A killed connection must not run any further statement, even one too short to check for
         // interruption.
         self.ctx.statement.check()?;
         match &work {
-            Work::Parsed(parsed, _) if changes_own_password(&self.ctx, &parsed.statement) => {
+            StatementWork::Parsed(parsed, _) if changes_own_password(&self.ctx, &parsed.statement) => {
                 self.refresh_privileges()?;
             }
             _ => self.check_may_go_on()?,
         }
         match work {
-            Work::Parsed(parsed, params) => self.dispatch(parsed, params, sink).await,
-            Work::Prepared(query, plan, params) => {
+            StatementWork::Parsed(parsed, params) => self.dispatch(parsed, params, sink).await,
+            StatementWork::Prepared(query, plan, params) => {
                 statement::run_prepared(&mut self.ctx, query, plan, params, sink).await
             }
         }
@@ -301,7 +302,7 @@ impl Session {
 
     pub(crate) async fn dispatch(
         &mut self,
-        parsed: &Parsed,
+        parsed: &ParsedStatement,
         params: &[Datum],
         sink: &mut dyn ResultSink,
     ) -> Result<StatementOutcome> {
@@ -315,7 +316,7 @@ impl Session {
 
     async fn run_one(
         &mut self,
-        parsed: &Parsed,
+        parsed: &ParsedStatement,
         params: &[Datum],
         sink: &mut dyn ResultSink,
     ) -> Result<StatementOutcome> {

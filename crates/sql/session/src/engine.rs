@@ -10,7 +10,7 @@ use ahash::AHashMap;
 use futures::future::BoxFuture;
 use ilmenite_base::{ErrorClass, clock, descriptors, memory};
 use ilmenite_catalog::{Catalog, CatalogConfig, Settings, SettingsMark, TableId};
-use ilmenite_ddl::{BuildCost, Ddl, Pace};
+use ilmenite_ddl::{BuildCost, Ddl, ThrottleLimits};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{SpillDir, StopReason, TableCache};
 use ilmenite_node::{Node, NodeConfig, cluster_secret, directory_of, local_id, shuffle_secret};
@@ -23,14 +23,14 @@ use serde_json::json;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use crate::account::{self, Account, Accounts, FailedLogins, FastAuth, Login, mandatory_roles};
-use crate::analyze_task::{Analyses, AnalyzeKind};
+use crate::account::{self, Account, Accounts, FailedLogins, FastAuthCache, Login, mandatory_roles};
+use crate::analyze_task::{AnalyzeKind, DistributedAnalyzer};
 use crate::auto_analyze;
 use crate::bindings::Bindings;
 use crate::connection_ids::ConnectionIds;
 use crate::decoy::decoy;
-use crate::guesses::Guesses;
-use crate::known_tables::KnownTables;
+use crate::guesses::LoginThrottle;
+use crate::known_tables::TableStatsCache;
 use crate::own_tables::{TablesInUse, remove_abandoned};
 use crate::registry::{Registry, SessionEntry};
 use crate::summary::Summary;
@@ -38,7 +38,7 @@ use crate::table_locks::release_abandoned;
 use crate::user_locks::UserLockTable;
 use crate::variables::Globals;
 use crate::webhook_target::WebhookTarget;
-use crate::written_rows::WrittenRows;
+use crate::written_rows::ModifiedRowCounts;
 
 /// The interval at which stored settings are reloaded, in case another node has changed them.
 const SETTINGS_POLL: Duration = Duration::from_secs(2);
@@ -66,7 +66,7 @@ pub struct NodeSetting {
 }
 
 /// The startup configuration of a node.
-pub struct EngineConfig {
+pub struct NodeServicesConfig {
     pub store: StoreRef,
     /// The directory for spill files, and for sort files when no object storage is configured.
     pub data_dir: PathBuf,
@@ -86,10 +86,10 @@ pub struct EngineConfig {
     pub slots: u32,
 }
 
-impl EngineConfig {
+impl NodeServicesConfig {
     pub fn new(store: StoreRef, data_dir: PathBuf) -> Self {
         let slots = ilmenite_base::processors::count() as u32;
-        EngineConfig {
+        NodeServicesConfig {
             store,
             data_dir,
             spill_quota_bytes: None,
@@ -108,19 +108,19 @@ type ReloadTls = Box<dyn Fn() -> std::result::Result<(), String> + Send + Sync>;
 
 /// The accounts that were last loaded from the store, and the version and time of that load.
 #[derive(Default)]
-struct Known {
+struct LoadedSettings {
     accounts: Arc<Accounts>,
     /// The settings version, read before the accounts were loaded.
     mark: SettingsMark,
     as_of: Timestamp,
 }
 
-pub struct Engine {
+pub struct NodeServices {
     pub store: StoreRef,
     pub catalog: Arc<Catalog>,
     pub ddl: Arc<Ddl>,
     pub(crate) node: Node,
-    pub(crate) analyses: Analyses,
+    pub(crate) analyses: DistributedAnalyzer,
     pub(crate) own_files: Vec<PathBuf>,
     given: Vec<NodeSetting>,
     secret: String,
@@ -131,8 +131,8 @@ pub struct Engine {
     /// Incremented when the plan bindings change, which invalidates cached plans.
     pub(crate) bindings_generation: AtomicU64,
     pub(crate) table_cache: TableCache,
-    pub(crate) known_tables: KnownTables,
-    pub(crate) written_rows: Arc<WrittenRows>,
+    pub(crate) known_tables: TableStatsCache,
+    pub(crate) written_rows: Arc<ModifiedRowCounts>,
     pub(crate) registry: Registry,
     pub(crate) summary: Summary,
     /// The number of statements run since startup.
@@ -145,12 +145,12 @@ pub struct Engine {
     pub(crate) own_tables: Arc<Mutex<TablesInUse>>,
     /// The directory for the spill files of statements.
     pub(crate) spill_dir: Arc<SpillDir>,
-    known: Mutex<Known>,
+    known: Mutex<LoadedSettings>,
     /// Incremented on every account change, so that sessions know when to reload their privileges.
     accounts_generation: AtomicU64,
-    fast_auth: Arc<FastAuth>,
+    fast_auth: Arc<FastAuthCache>,
     failed_logins: Arc<FailedLogins>,
-    pub(crate) guesses: Guesses,
+    pub(crate) guesses: LoginThrottle,
     started: Instant,
     /// The runtime on which these services were started. Tasks that must not wait behind statements run on
     /// it.
@@ -169,8 +169,8 @@ pub(crate) const SERVER_VERSION_DETAIL: &str = concat!(
     "\nEdition: Community"
 );
 
-impl Engine {
-    pub(crate) fn open(config: EngineConfig) -> BoxFuture<'static, Result<Arc<Engine>>> {
+impl NodeServices {
+    pub(crate) fn open(config: NodeServicesConfig) -> BoxFuture<'static, Result<Arc<NodeServices>>> {
         Box::pin(async move {
             let (local_id, spill_dir) = (local_id(&config.data_dir)?, config.data_dir.join("tmp"));
             let globals = Arc::new(Globals::new(&fixed_variables(&config, &local_id, &spill_dir)));
@@ -200,12 +200,12 @@ impl Engine {
             let node_number = node.catalog.node_number();
             let secret = cluster_secret(&node.store).await?;
             let shuffle_secret = shuffle_secret(&node.store).await?;
-            let engine = Arc::new(Engine {
+            let engine = Arc::new(NodeServices {
                 store: node.store.clone(),
                 catalog: node.catalog.clone(),
                 ddl: node.ddl.clone(),
                 user_locks: Arc::new(UserLockTable::new(&node.catalog)),
-                analyses: Analyses::new(node.catalog.clone(), node.tasks.clone()),
+                analyses: DistributedAnalyzer::new(node.catalog.clone(), node.tasks.clone()),
                 node,
                 secret,
                 shuffle_secret,
@@ -214,7 +214,7 @@ impl Engine {
                 bindings: Default::default(),
                 bindings_generation: AtomicU64::new(0),
                 table_cache: TableCache::default(),
-                known_tables: KnownTables::default(),
+                known_tables: TableStatsCache::default(),
                 written_rows: Arc::default(),
                 registry: Registry::default(),
                 summary: Summary::default(),
@@ -228,7 +228,7 @@ impl Engine {
                 accounts_generation: AtomicU64::new(0),
                 fast_auth: Arc::default(),
                 failed_logins: Arc::default(),
-                guesses: Guesses::default(),
+                guesses: LoginThrottle::default(),
                 started: Instant::now(),
                 control: Handle::current(),
                 connection_ids: ConnectionIds::new(node_number),
@@ -247,7 +247,7 @@ impl Engine {
                 engine.load_settings().await?;
             }
             if !engine.store.exclusive() {
-                let answerer = Engine::answerer(Arc::downgrade(&engine));
+                let answerer = NodeServices::answerer(Arc::downgrade(&engine));
                 engine.catalog.answer_calls(answerer);
             }
             tokio::spawn(Self::keep_settings(Arc::downgrade(&engine), engine.stop.clone()));
@@ -323,7 +323,7 @@ impl Engine {
         let wanted = self.globals.number("ilmenite_ddl_memory_budget");
         self.node.memory.set_limit(wanted.min(most));
         let target_ms = self.globals.fraction("ilmenite_ddl_target_p99_ms");
-        self.ddl.set_pace(Pace {
+        self.ddl.set_pace(ThrottleLimits {
             target_p99: (target_ms > 0.0).then(|| Duration::from_secs_f64(target_ms / 1000.0)),
             max_percent: self.globals.number("ilmenite_ddl_max_time_percent") as u32,
         });
@@ -547,7 +547,7 @@ impl Engine {
     }
 }
 
-impl Drop for Engine {
+impl Drop for NodeServices {
     fn drop(&mut self) {
         self.stop.cancel();
     }
@@ -566,7 +566,11 @@ fn system_time_zone() -> String {
 }
 
 /// Returns the system variables whose values come from this process's configuration and host.
-fn fixed_variables(config: &EngineConfig, local_id: &str, spill_dir: &Path) -> Vec<(&'static str, String)> {
+fn fixed_variables(
+    config: &NodeServicesConfig,
+    local_id: &str,
+    spill_dir: &Path,
+) -> Vec<(&'static str, String)> {
     let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname")
         .unwrap_or_default()
         .trim()

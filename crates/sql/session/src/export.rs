@@ -6,17 +6,19 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_backup::{
-    Backups, Error as BackupError, ExportSpec, Exported, ExportedFile, Files, Layout, Request, Work,
-    delete_files, file_stem, write_sums,
+    BackupJobRequest, BackupOperation, Backups, Error as BackupError, ExportFileSetWriter, ExportLayout,
+    ExportSpec, ExportTotals, ExportedFile, delete_files, file_stem, write_sums,
 };
 use ilmenite_base::{memory, rng};
 use ilmenite_catalog::{MetaReader, SchemaInfo, TableInfo};
 use ilmenite_ddl::DdlError;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row, SpillDir, StatementOutcome};
-use ilmenite_formats::{Column, Compression, Content, Csv, FileFormat};
+use ilmenite_formats::{Column, Compression, CsvDialect, FileFormat, FileSchema};
 use ilmenite_node::directory_of;
-use ilmenite_parser::{BackupOf, DataFormat, Export, ExportOf, Statement, Transfer, parse_single};
+use ilmenite_parser::{
+    BackupSelection, DataFormat, Export, ExportSelection, Statement, Transfer, parse_single,
+};
 use ilmenite_planner::{Privilege, ResultColumn};
 use ilmenite_sort::{Error as SortError, ObjectStorage, StorageErrorKind};
 use ilmenite_store::Timestamp;
@@ -31,7 +33,7 @@ use crate::ddl_translate::job_settings;
 use crate::rowset::{RowSet, text_column, uint_column};
 use crate::show::{create_database_text, create_text};
 use crate::statement::run_query_or_dml;
-use crate::storage::{Purpose, open_storage};
+use crate::storage::{StorageAccess, open_storage};
 
 /// The file name prefix of a query export, and the table name in its INSERT statements.
 const RESULT: &str = "result";
@@ -52,10 +54,16 @@ pub(crate) async fn run(
     // FILE is required for every destination, because the server may write there with its own credentials.
     ctx.check(Privilege::File, "", "")?;
     let layout = layout(export)?;
-    let storage = open_storage(ctx, &export.uri, Purpose::ReadAndWrite, Error::export_failed).await?;
+    let storage = open_storage(
+        ctx,
+        &export.uri,
+        StorageAccess::ReadAndWrite,
+        Error::export_failed,
+    )
+    .await?;
     claim(ctx, &storage).await?;
     let (snapshot, exported) = match &export.of {
-        ExportOf::Tables(of) => {
+        ExportSelection::Tables(of) => {
             let spec = write_definitions(ctx, export, of, layout, &storage).await;
             // The lock can be released, because the definition files make the destination non-empty and so
             // exclude other exports. The task may outlive the session.
@@ -63,7 +71,7 @@ pub(crate) async fn run(
             let spec = spec?;
             (Some(spec.snapshot), tables(ctx, export, spec).await?)
         }
-        ExportOf::Query(text) => {
+        ExportSelection::Query(text) => {
             let exported = query(ctx, text, &layout, &storage).await;
             release(&storage).await;
             (None, exported?)
@@ -89,7 +97,7 @@ pub(crate) async fn run(
 /// The contents of the export lock file, `CLAIM`.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Claim {
+struct ExportLock {
     /// Identifies the server that holds the lock: `directory` survives restarts, `node` changes with every
     /// start, and `address` is shown in error messages.
     directory: String,
@@ -135,7 +143,7 @@ async fn take_over(ctx: &SessionContext, storage: &ObjectStorage, own: Bytes) ->
         }
         Err(error) => return Err(export_failed(ctx, error)),
     };
-    let holder = serde_json::from_slice::<Claim>(&text).map_err(|error| {
+    let holder = serde_json::from_slice::<ExportLock>(&text).map_err(|error| {
         Error::export_failed(format!(
             "cannot read the export lock file ({error}); if no export is running, delete the object \
              '{CLAIM}'"
@@ -161,7 +169,7 @@ async fn is_live(ctx: &SessionContext, node: &str) -> Result<bool> {
 /// export that has not written anything yet.
 async fn claim(ctx: &SessionContext, storage: &ObjectStorage) -> Result<()> {
     let (catalog, cancel) = (&ctx.engine.catalog, &ctx.statement.cancel);
-    let own = Claim {
+    let own = ExportLock {
         directory: directory_of(catalog.local_id()).to_owned(),
         node: catalog.node_id().to_owned(),
         address: catalog.node_info().address,
@@ -206,10 +214,10 @@ pub(crate) fn max_file_bytes() -> u64 {
     memory::limit().map_or(MAX_FILE_BYTES, |limit| (limit / FILE_SHARE).min(MAX_FILE_BYTES))
 }
 
-fn layout(export: &Export) -> Result<Layout> {
-    let (said, plain) = (export.csv.clone(), Csv::default());
+fn layout(export: &Export) -> Result<ExportLayout> {
+    let (said, plain) = (export.csv.clone(), CsvDialect::default());
     let byte = |said: Option<String>, plain| said.map_or(plain, |text| text.bytes().next());
-    let csv = Csv {
+    let csv = CsvDialect {
         field_end: said.fields_terminated_by.unwrap_or(plain.field_end),
         line_end: said.lines_terminated_by.unwrap_or(plain.line_end),
         quote: byte(said.fields_enclosed_by, plain.quote),
@@ -225,7 +233,7 @@ fn layout(export: &Export) -> Result<Layout> {
             "file_size: the maximum is {most} bytes"
         )));
     }
-    Ok(Layout {
+    Ok(ExportLayout {
         format: match export.format {
             DataFormat::Csv => FileFormat::Csv(csv),
             DataFormat::Sql => FileFormat::Sql,
@@ -235,7 +243,7 @@ fn layout(export: &Export) -> Result<Layout> {
             "gzip" => Compression::Gzip,
             _ => Compression::Zstd,
         }),
-        file_bytes: export.file_bytes.unwrap_or(Layout::FILE_BYTES.min(most)),
+        file_bytes: export.file_bytes.unwrap_or(ExportLayout::FILE_BYTES.min(most)),
     })
 }
 
@@ -243,8 +251,8 @@ fn layout(export: &Export) -> Result<Layout> {
 async fn write_definitions(
     ctx: &SessionContext,
     export: &Export,
-    of: &BackupOf,
-    layout: Layout,
+    of: &BackupSelection,
+    layout: ExportLayout,
     storage: &ObjectStorage,
 ) -> Result<ExportSpec> {
     let scope = scope(ctx, of)?;
@@ -279,9 +287,9 @@ async fn write_definitions(
     Ok(spec)
 }
 
-async fn tables(ctx: &SessionContext, export: &Export, spec: ExportSpec) -> Result<Exported> {
-    let request = Request {
-        work: Work::Export(spec),
+async fn tables(ctx: &SessionContext, export: &Export, spec: ExportSpec) -> Result<ExportTotals> {
+    let request = BackupJobRequest {
+        work: BackupOperation::Export(spec),
         uri: export.uri.clone(),
         bytes_per_second: 0,
         concurrency: export.concurrency,
@@ -347,14 +355,14 @@ async fn give_up(storage: &ObjectStorage, stems: &[String]) {
 async fn query(
     ctx: &mut SessionContext,
     text: &str,
-    layout: &Layout,
+    layout: &ExportLayout,
     storage: &ObjectStorage,
-) -> Result<Exported> {
+) -> Result<ExportTotals> {
     let written = match write_query(ctx, text, layout, storage, true, None).await {
         Ok(files) => {
             let summed = write_sums(storage, &files, &ctx.statement.cancel).await;
             summed
-                .map(|()| Exported::of(&files))
+                .map(|()| ExportTotals::of(&files))
                 .map_err(|error| export_failed(ctx, error))
         }
         Err(error) => Err(error),
@@ -370,7 +378,7 @@ async fn query(
 pub(crate) async fn write_query(
     ctx: &mut SessionContext,
     text: &str,
-    layout: &Layout,
+    layout: &ExportLayout,
     storage: &ObjectStorage,
     names_columns: bool,
     spill_dir: Option<Arc<SpillDir>>,
@@ -415,13 +423,13 @@ pub(crate) async fn write_query(
 
 struct FileSink<'a> {
     storage: &'a ObjectStorage,
-    layout: &'a Layout,
+    layout: &'a ExportLayout,
     cancel: &'a CancellationToken,
     names_columns: bool,
     zone: (TimeZone, String),
     /// The spill directory whose free space is checked, if the files are temporary.
     spill_dir: Option<Arc<SpillDir>>,
-    files: Option<Files<'a>>,
+    files: Option<ExportFileSetWriter<'a>>,
 }
 
 #[async_trait]
@@ -431,13 +439,13 @@ impl ResultSink for FileSink<'_> {
             name: column.name.clone(),
             field_type: column.field_type.clone(),
         };
-        let content = Content {
+        let content = FileSchema {
             table: RESULT.into(),
             names_columns: self.names_columns,
             columns: columns.iter().map(column).collect(),
             zone: self.zone.clone(),
         };
-        let files = Files::new(
+        let files = ExportFileSetWriter::new(
             self.storage,
             self.layout,
             content,

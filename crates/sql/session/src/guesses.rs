@@ -30,10 +30,10 @@ const GENERATION: usize = 4096;
 
 /// The key of a failure record: a client address and a user name. `None` stands for all users at that
 /// address.
-type Who = (IpAddr, Option<String>);
+type LoginThrottleKey = (IpAddr, Option<String>);
 
 #[derive(Debug, Clone, Copy)]
-struct Record {
+struct LoginFailureRecord {
     /// The number of failures since the last successful login.
     failures: u32,
     /// The time of the last failure or the last permitted attempt.
@@ -43,37 +43,37 @@ struct Record {
 /// A bounded map of failure records with two generations. Updates go to the young generation. When that is
 /// full, it replaces the old generation, whose records are dropped.
 #[derive(Default)]
-struct Records {
-    young: HashMap<Who, Record>,
-    old: HashMap<Who, Record>,
+struct LoginFailureRecords {
+    young: HashMap<LoginThrottleKey, LoginFailureRecord>,
+    old: HashMap<LoginThrottleKey, LoginFailureRecord>,
 }
 
 #[derive(Default)]
-pub(crate) struct Guesses {
-    records: Mutex<Records>,
+pub(crate) struct LoginThrottle {
+    records: Mutex<LoginFailureRecords>,
 }
 
-impl Records {
-    fn get(&self, who: &Who) -> Option<Record> {
+impl LoginFailureRecords {
+    fn get(&self, who: &LoginThrottleKey) -> Option<LoginFailureRecord> {
         let found = self.young.get(who).or_else(|| self.old.get(who)).copied();
         found.filter(|record| record.last.elapsed() < MEMORY)
     }
 
-    fn set(&mut self, who: Who, failures: u32) {
+    fn set(&mut self, who: LoginThrottleKey, failures: u32) {
         if self.young.len() >= GENERATION {
             self.old = std::mem::take(&mut self.young);
         }
         let last = Instant::now();
-        self.young.insert(who, Record { failures, last });
+        self.young.insert(who, LoginFailureRecord { failures, last });
     }
 
     /// Returns the records that throttle this login, each with its required interval between attempts.
-    fn brakes(&self, address: IpAddr, user: &str) -> Vec<(Who, Record, Duration)> {
+    fn brakes(&self, address: IpAddr, user: &str) -> Vec<(LoginThrottleKey, LoginFailureRecord, Duration)> {
         let own = (address, Some(user.to_string()));
         if self.get(&own).is_some_and(|record| record.failures == 0) {
             return Vec::new();
         }
-        let brake = |(who, free): (Who, u32)| {
+        let brake = |(who, free): (LoginThrottleKey, u32)| {
             let record = self.get(&who)?;
             Some((who, record, wait_after(record.failures, free))).filter(|(.., wait)| !wait.is_zero())
         };
@@ -109,7 +109,7 @@ fn wait_after(failures: u32, free: u32) -> Duration {
     }
 }
 
-impl Guesses {
+impl LoginThrottle {
     /// Waits until the password may be checked. Concurrent logins proceed one per interval, because parallel
     /// guessing would otherwise defeat the delay. A successful login releases all the waiting ones. Returns
     /// `false` if the caller was not admitted within `PATIENCE`.
@@ -150,7 +150,7 @@ mod tests {
     const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
     const THERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::BROADCAST);
 
-    impl Guesses {
+    impl LoginThrottle {
         fn wait(&self, address: IpAddr, user: &str) -> Duration {
             self.records.lock().wait(address, user, Instant::now())
         }
@@ -158,7 +158,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn concurrent_password_guesses_are_serialized() {
-        let guesses = Guesses::default();
+        let guesses = LoginThrottle::default();
         (0..14).for_each(|_| guesses.failed(HERE, "ann"));
         let began = Instant::now();
         let login = async |is_right: bool| {
@@ -182,7 +182,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn delay_grows_only_for_the_failing_user_and_address() {
-        let guesses = Guesses::default();
+        let guesses = LoginThrottle::default();
         let mut waits = Vec::new();
         for _ in 0..14 {
             waits.push(guesses.wait(HERE, "ann"));
@@ -204,7 +204,7 @@ mod tests {
     /// successful login from there is not delayed.
     #[tokio::test(start_paused = true)]
     async fn trying_many_user_names_is_throttled_but_known_users_are_not() {
-        let guesses = Guesses::default();
+        let guesses = LoginThrottle::default();
         guesses.succeeded(HERE, "ann");
         for i in 0..20_000 {
             guesses.failed(HERE, &format!("user{i}"));
@@ -213,7 +213,7 @@ mod tests {
         assert_eq!(guesses.wait(HERE, "bob"), WAIT_MAX);
         assert_eq!(guesses.wait(HERE, "ann"), Duration::ZERO);
         assert_eq!(guesses.wait(THERE, "bob"), Duration::ZERO);
-        let kept = |records: &Records| records.young.len() + records.old.len();
+        let kept = |records: &LoginFailureRecords| records.young.len() + records.old.len();
         assert!(kept(&guesses.records.lock()) <= 2 * GENERATION);
         tokio::time::advance(MEMORY).await;
         assert_eq!(guesses.wait(HERE, "bob"), Duration::ZERO);

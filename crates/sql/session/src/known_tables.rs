@@ -12,7 +12,7 @@ use ilmenite_store::{KeyRange, StoreRef};
 use parking_lot::Mutex;
 
 #[derive(Debug, Clone)]
-pub(crate) struct KnownTable {
+pub(crate) struct CachedTableStats {
     pub rows: f64,
     /// The store's approximate row count for each partition.
     pub partition_rows: Option<Arc<[f64]>>,
@@ -21,12 +21,12 @@ pub(crate) struct KnownTable {
 
 /// The node's cache of table statistics, whose entries are reloaded from the store when they expire.
 #[derive(Default)]
-pub(crate) struct KnownTables {
+pub(crate) struct TableStatsCache {
     tables: Mutex<AHashMap<TableId, Entry>>,
 }
 
 struct Entry {
-    known: KnownTable,
+    known: CachedTableStats,
     /// The version of the table's definition. A new version invalidates the entry, because a new index comes
     /// with new statistics.
     version: u64,
@@ -51,7 +51,7 @@ impl Entry {
     }
 }
 
-impl std::fmt::Debug for KnownTables {
+impl std::fmt::Debug for TableStatsCache {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "KnownTables({})", self.tables.lock().len())
     }
@@ -73,8 +73,8 @@ async fn stored_rows(store: &StoreRef, physical: TableId) -> Result<f64> {
     Ok(regions.iter().map(|region| region.approximate_keys as f64).sum())
 }
 
-impl KnownTables {
-    pub(crate) async fn get(&self, store: &StoreRef, table: &TableInfo) -> Result<KnownTable> {
+impl TableStatsCache {
+    pub(crate) async fn get(&self, store: &StoreRef, table: &TableInfo) -> Result<CachedTableStats> {
         let now = Instant::now();
         let mut read = None;
         let (info, table, version) = (table, table.id, table.update_ts);
@@ -103,7 +103,7 @@ impl KnownTables {
             Some(statistics) => statistics.rows_now(all),
             None => all,
         };
-        let known = KnownTable {
+        let known = CachedTableStats {
             rows: rows.max(1.0),
             partition_rows: info.partition.as_ref().map(|_| stored.into()),
             statistics,

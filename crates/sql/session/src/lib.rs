@@ -13,7 +13,7 @@
 //! - `steering` sends KILL and other requests to all nodes.
 //! - `logged` writes the slow query and audit logs, `summary` aggregates statements by digest, and
 //!   `written_keys` samples the keys that they write.
-//! - [`Engine`] holds the services that all sessions of a node share.
+//! - [`NodeServices`] holds the services that all sessions of a node share.
 //! - `memory` stops the largest consumer when the process is close to its memory limit.
 //!
 //! The crate does no network I/O for clients: the server passes text in and receives rows through
@@ -78,7 +78,7 @@ mod written_keys;
 mod written_rows;
 
 pub use account::{Login, same};
-pub use engine::{Engine, EngineConfig, NodeSetting};
+pub use engine::{NodeServices, NodeServicesConfig, NodeSetting};
 pub use login::Caller;
 pub use open::open;
 pub use prepared::PreparedInfo;

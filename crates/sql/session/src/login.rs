@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use ilmenite_error::{Error, Result};
 
 use crate::account::{Login, USER_CHARS_MAX};
-use crate::engine::Engine;
+use crate::engine::NodeServices;
 use crate::tls::TlsClient;
 
 /// The client that is attempting to log in.
@@ -19,7 +19,7 @@ pub struct Caller<'a> {
     pub tls: Option<&'a TlsClient>,
 }
 
-impl Engine {
+impl NodeServices {
     /// Starts a login and returns the account to authenticate against. A client with earlier failures is
     /// delayed first. An unknown user gets a decoy account, so that user names cannot be probed.
     pub async fn begin_login(&self, caller: Caller<'_>) -> Result<Login> {

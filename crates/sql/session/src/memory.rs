@@ -13,7 +13,7 @@ use ilmenite_base::metrics::{IntCounter, IntGauge, counter, gauge};
 use ilmenite_executor::StopReason;
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::Engine;
+use crate::engine::NodeServices;
 use crate::registry::SessionEntry;
 
 static RESIDENT: LazyLock<IntGauge> = LazyLock::new(|| {
@@ -51,14 +51,14 @@ const LAST_PATIENCE: Duration = Duration::from_secs(2);
 const IDLE_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A session that was told to stop and has not yet released its memory.
-struct Ending {
+struct StoppingSession {
     session: Arc<SessionEntry>,
     held_bytes: u64,
     since: Instant,
     told_again: Instant,
 }
 
-impl Ending {
+impl StoppingSession {
     /// Returns whether this record is still relevant. It expires when the session has released half of its
     /// memory, or has not been stopped again for a while because memory pressure has eased.
     fn lasts(&self) -> bool {
@@ -75,14 +75,14 @@ impl Ending {
 }
 
 /// Runs the memory watchdog until the node shuts down.
-pub(crate) async fn watch(engine: Weak<Engine>, stop: CancellationToken) {
+pub(crate) async fn watch(engine: Weak<NodeServices>, stop: CancellationToken) {
     let Some(limit) = memory::limit() else { return };
     LIMIT.set(limit as i64);
     let full = limit / 100 * FULL_PERCENT;
-    let mut endings: Vec<Ending> = Vec::new();
+    let mut endings: Vec<StoppingSession> = Vec::new();
     while let (Some(engine), Some(resident)) = (engine.upgrade(), memory::resident_bytes()) {
         RESIDENT.set(resident as i64);
-        endings.retain(Ending::lasts);
+        endings.retain(StoppingSession::lasts);
         if resident > full
             && !endings.iter().any(|one| one.told_again.elapsed() < PATIENCE)
             && let Some(resident) = memory::resident_over(full)
@@ -107,11 +107,11 @@ pub(crate) async fn watch(engine: Weak<Engine>, stop: CancellationToken) {
 /// store and to index builds, which have their own limits.
 fn end_largest(
     mut sessions: Vec<Arc<SessionEntry>>,
-    before: &[Ending],
+    before: &[StoppingSession],
     now: Instant,
     resident: u64,
     limit: u64,
-) -> Vec<Ending> {
+) -> Vec<StoppingSession> {
     sessions.retain(|session| session.memory.used_bytes() > SMALL_HOLDER_BYTES);
     // The sort key is cached because memory usage changes during the sort.
     sessions.sort_by_cached_key(|session| Reverse(session.memory.used_bytes()));
@@ -132,11 +132,11 @@ fn end_largest(
 /// period, also closes its connection.
 fn end(
     session: Arc<SessionEntry>,
-    before: Option<&Ending>,
+    before: Option<&StoppingSession>,
     now: Instant,
     resident: u64,
     limit: u64,
-) -> Ending {
+) -> StoppingSession {
     let held_bytes = session.memory.used_bytes();
     // Also deny further allocations, such as buffers for packets that the session is about to read or send.
     session.memory.stop();
@@ -158,7 +158,7 @@ fn end(
             "the process is close to its memory limit; stopping the session that uses the most memory"
         );
     }
-    Ending {
+    StoppingSession {
         session,
         held_bytes,
         since,
@@ -168,7 +168,7 @@ fn end(
 
 #[cfg(test)]
 mod tests {
-    use ilmenite_base::memory::Tracker;
+    use ilmenite_base::memory::MemoryTracker;
 
     use super::*;
 
@@ -178,7 +178,7 @@ mod tests {
     fn next_largest_session_is_stopped_if_the_largest_keeps_its_memory() {
         let (mut sessions, mut held) = (Vec::new(), Vec::new());
         for (id, more) in [(1, 1), (2, 0), (3, 3), (4, 2)] {
-            let memory = Arc::new(Tracker::new(id));
+            let memory = Arc::new(MemoryTracker::new(id));
             held.push(memory.hold(SMALL_HOLDER_BYTES + more).unwrap());
             sessions.push(Arc::new(SessionEntry::new("u".into(), "h".into(), memory)));
         }

@@ -6,38 +6,40 @@ use std::sync::{Arc, Weak};
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use ilmenite_base::ErrorClass;
-use ilmenite_ddl::{DdlError, FileText, ImportInto, MakeRows, Remarks, TakeRows};
+use ilmenite_ddl::{
+    DdlError, ImportDiagnostics, ImportFileReader, ImportInto, ImportRowParser, ImportRowSink,
+};
 use ilmenite_error::Result;
 
-use crate::engine::{Engine, EngineConfig};
-use crate::statement::{Wanted, make_rows};
+use crate::engine::{NodeServices, NodeServicesConfig};
+use crate::statement::{ImportRowRequest, make_rows};
 
 /// Opens the services that all sessions of a node share, and registers the converter that turns imported
 /// files into rows.
-pub fn open(config: EngineConfig) -> BoxFuture<'static, Result<Arc<Engine>>> {
+pub fn open(config: NodeServicesConfig) -> BoxFuture<'static, Result<Arc<NodeServices>>> {
     Box::pin(async move {
-        let engine = Engine::open(config).await?;
+        let engine = NodeServices::open(config).await?;
         let maker = RowMaker(Arc::downgrade(&engine));
         engine.ddl.make_rows_by(Arc::new(maker));
         Ok(engine)
     })
 }
 
-struct RowMaker(Weak<Engine>);
+struct RowMaker(Weak<NodeServices>);
 
 #[async_trait]
-impl MakeRows for RowMaker {
+impl ImportRowParser for RowMaker {
     async fn make_rows(
         &self,
         import: &ImportInto,
-        text: FileText,
-        rows: &mut dyn TakeRows,
-    ) -> ilmenite_ddl::Result<Remarks> {
+        text: ImportFileReader,
+        rows: &mut dyn ImportRowSink,
+    ) -> ilmenite_ddl::Result<ImportDiagnostics> {
         let stopping = || DdlError::Internal {
             class: ErrorClass::Transient,
             message: "the server is stopping".into(),
         };
         let engine = self.0.upgrade().ok_or_else(stopping)?;
-        Ok(make_rows(&engine, import, text, Wanted::All(rows)).await?)
+        Ok(make_rows(&engine, import, text, ImportRowRequest::All(rows)).await?)
     }
 }

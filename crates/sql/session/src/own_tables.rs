@@ -20,7 +20,7 @@ use ilmenite_planner::same_name;
 use parking_lot::Mutex;
 
 use crate::context::SessionContext;
-use crate::engine::Engine;
+use crate::engine::NodeServices;
 pub(crate) use change::run_own;
 pub(crate) use preview::preview_own;
 pub(crate) use select::{NewTable, as_insert};
@@ -35,20 +35,20 @@ fn check_own(info: &TableInfo) -> Result<()> {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct OwnTables {
-    tables: Vec<OwnTable>,
+pub(crate) struct TemporaryTables {
+    tables: Vec<TemporaryTable>,
     /// Dropped tables whose rows cannot be deleted yet, because the open transaction may still write to them.
     dropped: Vec<TableId>,
 }
 
 #[derive(Debug)]
-struct OwnTable {
+struct TemporaryTable {
     database: String,
     name: String,
     info: TableRef,
     /// The node's incarnation number when the table's rows were last known to exist.
     incarnation: Mutex<Option<u64>>,
-    _in_use: InUse,
+    _in_use: PrivateTableGuard,
 }
 
 /// Tracks the private tables that this node's sessions hold (`used`), and those that had no session at the
@@ -61,22 +61,22 @@ pub(crate) struct TablesInUse {
 
 /// A guard that marks a private table as held by a session until it is dropped.
 #[derive(Debug)]
-struct InUse {
+struct PrivateTableGuard {
     all: Arc<Mutex<TablesInUse>>,
     table: TableId,
 }
 
-impl InUse {
-    fn new(all: &Arc<Mutex<TablesInUse>>, table: TableId) -> InUse {
+impl PrivateTableGuard {
+    fn new(all: &Arc<Mutex<TablesInUse>>, table: TableId) -> PrivateTableGuard {
         all.lock().used.insert(table);
-        InUse {
+        PrivateTableGuard {
             all: all.clone(),
             table,
         }
     }
 }
 
-impl Drop for InUse {
+impl Drop for PrivateTableGuard {
     fn drop(&mut self) {
         self.all.lock().used.remove(&self.table);
     }
@@ -85,7 +85,7 @@ impl Drop for InUse {
 /// A guard that protects reserved table ids from the cleanup of abandoned tables until it is dropped.
 pub(crate) struct ClaimedTables {
     pub ids: Range<TableId>,
-    _in_use: Vec<InUse>,
+    _in_use: Vec<PrivateTableGuard>,
 }
 
 impl ClaimedTables {
@@ -99,9 +99,10 @@ impl ClaimedTables {
     }
 }
 
-impl OwnTables {
+impl TemporaryTables {
     fn position(&self, database: &str, name: &str) -> Option<usize> {
-        let is_it = |table: &OwnTable| same_name(&table.database, database) && same_name(&table.name, name);
+        let is_it =
+            |table: &TemporaryTable| same_name(&table.database, database) && same_name(&table.name, name);
         self.tables.iter().position(is_it)
     }
 
@@ -114,7 +115,7 @@ impl OwnTables {
     }
 
     /// Returns the table if its rows may have been deleted while the cluster considered this node dead.
-    fn doubtful(&self, id: TableId, incarnation: Option<u64>) -> Option<&OwnTable> {
+    fn doubtful(&self, id: TableId, incarnation: Option<u64>) -> Option<&TemporaryTable> {
         let table = self.tables.iter().find(|table| table.info.id == id)?;
         (incarnation.is_none() || *table.incarnation.lock() != incarnation).then_some(table)
     }
@@ -152,11 +153,11 @@ impl SessionContext {
         }
         catalog.count_privately(&info);
         let info = Arc::new(info);
-        self.own_tables.tables.push(OwnTable {
+        self.own_tables.tables.push(TemporaryTable {
             database: database.to_owned(),
             name: name.to_owned(),
             incarnation: Mutex::new(catalog.incarnation()),
-            _in_use: InUse::new(&self.engine.own_tables, info.id),
+            _in_use: PrivateTableGuard::new(&self.engine.own_tables, info.id),
             info: info.clone(),
         });
         Ok(info)
@@ -168,7 +169,9 @@ impl SessionContext {
         let catalog = &self.engine.catalog;
         let first = catalog.new_private_tables(&self.txn.session_id(), count).await?;
         let ids = first..first + count as TableId;
-        let in_use = ids.clone().map(|id| InUse::new(&self.engine.own_tables, id));
+        let in_use = ids
+            .clone()
+            .map(|id| PrivateTableGuard::new(&self.engine.own_tables, id));
         Ok(ClaimedTables {
             _in_use: in_use.collect(),
             ids,
@@ -215,7 +218,7 @@ impl SessionContext {
 ///
 /// A table is removed only when two consecutive passes find it abandoned, because on the first pass it may
 /// still be in the process of being created.
-pub(crate) async fn remove_abandoned(engine: &Engine) -> Result<()> {
+pub(crate) async fn remove_abandoned(engine: &NodeServices) -> Result<()> {
     let catalog = &engine.catalog;
     let tables = catalog.private_tables().await?;
     if tables.is_empty() {

@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ahash::AHashMap;
-use ilmenite_base::memory::Held;
+use ilmenite_base::memory::MemoryReservation;
 use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
 
-use crate::dispatch::Work;
-use crate::engine::Engine;
+use crate::dispatch::StatementWork;
+use crate::engine::NodeServices;
 use crate::session::Session;
 use crate::statement::{self, PreparedPlan, describe};
 use crate::variables::set_by_hints;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
-use ilmenite_parser::{Parsed, Statement, Statements};
+use ilmenite_parser::{ParsedStatement, Statement, Statements};
 use ilmenite_planner::ResultColumn;
 
 /// The description of a prepared statement that is returned to the client.
@@ -37,35 +37,35 @@ pub(crate) fn plan_bytes(text: &[u8]) -> u64 {
     PLAN_BYTES + text.len().min(SMALL_TEXT_BYTES) as u64 * PLAN_BYTES_A_BYTE
 }
 
-struct Prepared {
-    _counted: Counted,
+struct SessionPreparedStatement {
+    _counted: PreparedCountGuard,
     statements: Arc<Statements>,
     /// The current database at prepare time. Unqualified table names resolve against it even after a later
     /// USE.
     database: Option<String>,
     /// The memory reserved for the plan and, for a short statement, its syntax tree. This is tracked because
     /// a session can prepare many statements.
-    _held: Held,
+    _held: MemoryReservation,
     /// The plan of a query or DML statement, cached across executions.
     plan: Option<PreparedPlan>,
 }
 
-impl Prepared {
-    fn parsed(&self) -> &Parsed {
+impl SessionPreparedStatement {
+    fn parsed(&self) -> &ParsedStatement {
         // `prepare` accepts only text that contains exactly one statement.
         &self.statements[0]
     }
 }
 
 /// A guard that counts one prepared statement against `max_prepared_stmt_count` until it is dropped.
-struct Counted(Arc<Engine>);
+struct PreparedCountGuard(Arc<NodeServices>);
 
-impl Counted {
+impl PreparedCountGuard {
     /// Counts a new prepared statement. Fails with error 1461 if the limit is reached.
-    fn new(engine: &Arc<Engine>) -> Result<Counted> {
+    fn new(engine: &Arc<NodeServices>) -> Result<PreparedCountGuard> {
         let max = engine.globals.number("max_prepared_stmt_count");
         let before = engine.prepared_statements.fetch_add(1, Ordering::Relaxed);
-        let counted = Counted(engine.clone());
+        let counted = PreparedCountGuard(engine.clone());
         if before >= max {
             return Err(Error::too_many_prepared(max));
         }
@@ -73,7 +73,7 @@ impl Counted {
     }
 }
 
-impl Drop for Counted {
+impl Drop for PreparedCountGuard {
     fn drop(&mut self) {
         self.0.prepared_statements.fetch_sub(1, Ordering::Relaxed);
     }
@@ -81,15 +81,15 @@ impl Drop for Counted {
 
 #[derive(Default)]
 pub(crate) struct PreparedStatements {
-    by_id: AHashMap<u32, Prepared>,
-    by_name: AHashMap<String, Prepared>,
+    by_id: AHashMap<u32, SessionPreparedStatement>,
+    by_name: AHashMap<String, SessionPreparedStatement>,
     last_id: u32,
 }
 
 impl PreparedStatements {
     /// Returns the statement that was prepared under `name`.
-    pub(crate) fn named(&self, name: &str) -> Option<&Parsed> {
-        self.by_name.get(name).map(Prepared::parsed)
+    pub(crate) fn named(&self, name: &str) -> Option<&ParsedStatement> {
+        self.by_name.get(name).map(SessionPreparedStatement::parsed)
     }
 
     pub(crate) fn clear(&mut self) {
@@ -99,8 +99,8 @@ impl PreparedStatements {
 }
 
 impl Session {
-    async fn make(&self, text: &[u8]) -> Result<Prepared> {
-        let counted = Counted::new(&self.ctx.engine)?;
+    async fn make(&self, text: &[u8]) -> Result<SessionPreparedStatement> {
+        let counted = PreparedCountGuard::new(&self.ctx.engine)?;
         let statements = self.parse(text).await?;
         if statements.len() != 1 {
             return Err(Error::syntax(format!("near '{}' at line 1", statements[1].text)));
@@ -112,7 +112,7 @@ impl Session {
             | Statement::Use(_)
             | Statement::LoadData(_)
             | Statement::ImportInto(_) => Err(Error::unsupported_in_prepare()),
-            _ => Ok(Prepared {
+            _ => Ok(SessionPreparedStatement {
                 _counted: counted,
                 _held: self.ctx.memory.hold(plan_bytes(text))?,
                 statements,
@@ -192,7 +192,7 @@ impl Session {
 
     async fn run_prepared(
         &mut self,
-        prepared: &mut Prepared,
+        prepared: &mut SessionPreparedStatement,
         params: &[Datum],
         sink: &mut dyn ResultSink,
     ) -> Result<()> {
@@ -208,7 +208,7 @@ impl Session {
             (parsed, &parsed.text),
             false,
             sink,
-            Work::Prepared(query, &mut prepared.plan, params),
+            StatementWork::Prepared(query, &mut prepared.plan, params),
         )
         .await
     }
@@ -274,7 +274,7 @@ impl Session {
     }
 
     /// Swaps the session's current database with that of the prepared statement. A second call restores both.
-    fn swap_database(&mut self, prepared: &mut Prepared) {
+    fn swap_database(&mut self, prepared: &mut SessionPreparedStatement) {
         std::mem::swap(&mut self.ctx.database, &mut prepared.database);
     }
 

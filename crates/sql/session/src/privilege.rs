@@ -17,21 +17,21 @@ pub(crate) use accounts::{run_account, set_password};
 pub(crate) use grants::Grants;
 use ilmenite_catalog::ReadOnly;
 use ilmenite_error::{Error, Result};
-use ilmenite_planner::{Extent, Privilege, virtual_schema};
+use ilmenite_planner::{Privilege, PrivilegeExtent, virtual_schema};
 pub(crate) use roles::{first_roles, reset_roles, roles_named, set_role};
 pub(crate) use set::PrivilegeSet;
 
 /// The combined privileges of an account and a set of roles.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Rights(Vec<Grants>);
+pub(crate) struct EffectivePrivileges(Vec<Grants>);
 
-impl FromIterator<Grants> for Rights {
+impl FromIterator<Grants> for EffectivePrivileges {
     fn from_iter<I: IntoIterator<Item = Grants>>(grants: I) -> Self {
-        Rights(grants.into_iter().collect())
+        EffectivePrivileges(grants.into_iter().collect())
     }
 }
 
-impl Rights {
+impl EffectivePrivileges {
     /// Returns whether `privilege` is granted on the object at any level that covers it. An empty `table`
     /// means the whole database.
     pub(crate) fn has(&self, privilege: Privilege, database: &str, table: &str) -> bool {
@@ -92,7 +92,7 @@ impl Rights {
     }
 
     /// Returns whether these privileges are a superset of `others`.
-    pub(crate) fn cover(&self, others: &Rights) -> bool {
+    pub(crate) fn cover(&self, others: &EffectivePrivileges) -> bool {
         let all = |set: PrivilegeSet, database: &str, table: &str| {
             set.iter().all(|privilege| self.has(privilege, database, table))
         };
@@ -133,14 +133,14 @@ pub(crate) struct UserPrivileges {
     /// The active roles.
     pub roles: Vec<AccountKey>,
     /// The privileges of the account and of its active roles.
-    pub grants: Rights,
+    pub grants: EffectivePrivileges,
 }
 
 impl UserPrivileges {
     /// Returns an empty set of privileges, for an account that no longer exists.
     pub(crate) fn none() -> Self {
         UserPrivileges {
-            grants: Rights::default(),
+            grants: EffectivePrivileges::default(),
             ..UserPrivileges::internal()
         }
     }
@@ -229,7 +229,7 @@ impl UserPrivileges {
 /// The tables of the `mysql` database that every user may read.
 const OPEN_TABLES: [&str; 3] = ["help_topic", "tidb_import_jobs", "time_zone_name"];
 
-impl ilmenite_planner::Rights for UserPrivileges {
+impl ilmenite_planner::PrivilegeChecker for UserPrivileges {
     /// Checks a privilege. Every user may read the virtual system tables, except the `mysql` tables that are
     /// not in `OPEN_TABLES`, such as those with accounts and grants.
     fn check(&self, privilege: Privilege, database: &str, table: &str) -> Result<()> {
@@ -243,10 +243,10 @@ impl ilmenite_planner::Rights for UserPrivileges {
         self.check(privilege, database, table)
     }
 
-    fn extent(&self, privilege: Privilege, database: &str, table: &str) -> Result<Extent> {
-        match ilmenite_planner::Rights::check(self, privilege, database, table) {
-            Ok(()) => Ok(Extent::Table),
-            Err(_) if self.grants.has_some_column(privilege, database, table) => Ok(Extent::Columns),
+    fn extent(&self, privilege: Privilege, database: &str, table: &str) -> Result<PrivilegeExtent> {
+        match ilmenite_planner::PrivilegeChecker::check(self, privilege, database, table) {
+            Ok(()) => Ok(PrivilegeExtent::Table),
+            Err(_) if self.grants.has_some_column(privilege, database, table) => Ok(PrivilegeExtent::Columns),
             Err(error) => Err(error),
         }
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use ahash::AHashMap;
-use ilmenite_base::memory::Tracker;
+use ilmenite_base::memory::MemoryTracker;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
@@ -19,7 +19,7 @@ pub(crate) struct SessionEntry {
     pub user: String,
     pub host: String,
     /// The session's memory tracker.
-    pub memory: Arc<Tracker>,
+    pub memory: Arc<MemoryTracker>,
     awaits_command: AtomicBool,
     state: Mutex<State>,
     killed: CancellationToken,
@@ -49,7 +49,7 @@ pub(crate) struct Process {
 }
 
 impl SessionEntry {
-    pub(crate) fn new(user: String, host: String, memory: Arc<Tracker>) -> Self {
+    pub(crate) fn new(user: String, host: String, memory: Arc<MemoryTracker>) -> Self {
         let state = State {
             database: None,
             statement: None,

@@ -9,18 +9,18 @@ use ilmenite_executor::SpillDir;
 const PREFIX: &str = "statement-";
 
 /// A statement's temporary directory, which is removed on drop.
-pub(crate) struct Scratch {
+pub(crate) struct StatementTempDir {
     directory: tempfile::TempDir,
     /// The directory's `file://` URI, with a trailing slash.
     pub uri: String,
 }
 
-impl Scratch {
-    pub(crate) fn new(spill_dir: &SpillDir) -> Result<Scratch> {
+impl StatementTempDir {
+    pub(crate) fn new(spill_dir: &SpillDir) -> Result<StatementTempDir> {
         let parent = spill_dir.path().canonicalize().map_err(no_room)?;
         let directory = tempfile::TempDir::with_prefix_in(PREFIX, parent).map_err(no_room)?;
         let uri = url::Url::from_directory_path(directory.path());
-        Ok(Scratch {
+        Ok(StatementTempDir {
             uri: uri
                 .map_err(|()| Error::bug("cannot convert the temporary directory's path to a URI"))?
                 .into(),

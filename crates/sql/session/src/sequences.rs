@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use ilmenite_catalog::{Catalog, TableId};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{SequenceValue, Sequences};
-use ilmenite_planner::{Privilege, Rights};
+use ilmenite_expr::{SequenceFuture, Sequences};
+use ilmenite_planner::{Privilege, PrivilegeChecker};
 use ilmenite_types::Datum;
 use parking_lot::Mutex;
 
@@ -38,7 +38,7 @@ impl SessionSequences {
 
     fn find(&self, [database, name]: &[String; 2], privilege: Privilege) -> Result<TableId> {
         let privileges = self.privileges.lock().clone();
-        Rights::check(&*privileges, privilege, database, name)?;
+        PrivilegeChecker::check(&*privileges, privilege, database, name)?;
         let view = self.catalog.view();
         if privilege == Privilege::Insert {
             privileges.check_may_write(view.read_only())?;
@@ -57,7 +57,7 @@ impl SessionSequences {
 }
 
 impl Sequences for SessionSequences {
-    fn next(self: Arc<Self>, name: [String; 2]) -> SequenceValue {
+    fn next(self: Arc<Self>, name: [String; 2]) -> SequenceFuture {
         Box::pin(async move {
             let id = self.find(&name, Privilege::Insert)?;
             let Some(value) = self.catalog.next_value(id).await? else {
@@ -74,7 +74,7 @@ impl Sequences for SessionSequences {
         Ok(last.map_or(Datum::Null, Datum::Int))
     }
 
-    fn set(self: Arc<Self>, name: [String; 2], value: i64) -> SequenceValue {
+    fn set(self: Arc<Self>, name: [String; 2], value: i64) -> SequenceFuture {
         Box::pin(async move {
             let id = self.find(&name, Privilege::Insert)?;
             let moved = self.catalog.set_value(id, value).await?;

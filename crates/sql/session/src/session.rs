@@ -10,18 +10,18 @@ use tokio_util::sync::CancellationToken;
 
 use crate::account::Login;
 use crate::context::SessionContext;
-use crate::dispatch::Work;
-use crate::engine::Engine;
+use crate::dispatch::StatementWork;
+use crate::engine::NodeServices;
 use crate::prepared::{PreparedStatements, plan_bytes};
 use crate::privilege::{UserPrivileges, first_roles, reset_roles};
 use crate::registry::SessionEntry;
-use crate::statement::Discard;
+use crate::statement::DiscardSink;
 use crate::summary::Recorder;
 use crate::table_locks::{abandon, unlock};
-use crate::templates::{Kept, Templates};
+use crate::templates::{CachedTemplate, TemplatePlanCache};
 use crate::tls::TlsClient;
 use crate::variables::check_client_charset;
-use ilmenite_base::memory::Tracker;
+use ilmenite_base::memory::MemoryTracker;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{LONG_BYTES, ResultSink, SessionStatus, SpillDir, compute_detached};
 use ilmenite_expr::{Coercibility, SqlMode};
@@ -56,7 +56,7 @@ pub struct Session {
     pub(crate) ctx: SessionContext,
     pub(crate) entry: Arc<SessionEntry>,
     pub(crate) prepared: PreparedStatements,
-    pub(crate) templates: Templates,
+    pub(crate) templates: TemplatePlanCache,
     /// The statement summary recorder. `None` for internal and monitoring sessions, whose statements do not
     /// count as application load.
     pub(crate) recorder: Option<Recorder>,
@@ -78,7 +78,7 @@ pub struct Session {
 impl Session {
     /// Opens a session for an authenticated client. Fails with error 1049 if the requested database does not
     /// exist.
-    pub async fn open(engine: &Arc<Engine>, info: ConnectionInfo) -> Result<Session> {
+    pub async fn open(engine: &Arc<NodeServices>, info: ConnectionInfo) -> Result<Session> {
         // Read the generation before the accounts, so that the first statement notices any later change.
         let accounts_generation = Some(engine.accounts_generation());
         let accounts = engine.accounts();
@@ -106,7 +106,7 @@ impl Session {
             ctx,
             entry: entry.clone(),
             prepared: Default::default(),
-            templates: Templates::default(),
+            templates: TemplatePlanCache::default(),
             recorder: Some(Recorder::default()),
             accounts_generation,
             expired_password: None,
@@ -134,9 +134,9 @@ impl Session {
 
     /// Runs the statements in `text` with all privileges, and stops at the first error. This runs before
     /// clients can connect, so that locked-out administrators can regain access.
-    pub async fn run_unchecked(engine: &Arc<Engine>, text: &[u8]) -> Result<()> {
+    pub async fn run_unchecked(engine: &Arc<NodeServices>, text: &[u8]) -> Result<()> {
         let mut session = Session::internal(engine);
-        let result = session.execute(text, true, &mut Discard).await;
+        let result = session.execute(text, true, &mut DiscardSink).await;
         session.close().await;
         result
     }
@@ -147,20 +147,20 @@ impl Session {
         if text.trim().is_empty() || self.is_administrator() {
             return Ok(());
         }
-        let result = self.execute(text.as_bytes(), true, &mut Discard).await;
+        let result = self.execute(text.as_bytes(), true, &mut DiscardSink).await;
         let (id, user, host) = (self.ctx.connection_id, &self.ctx.user, &self.ctx.host);
         result.map_err(|e| Error::init_connect_failed(id, user, host, e.message))
     }
 
     /// Creates a session for internal use, which has all privileges and needs no login.
-    pub(crate) fn internal(engine: &Arc<Engine>) -> Session {
+    pub(crate) fn internal(engine: &Arc<NodeServices>) -> Session {
         let ctx = SessionContext::internal(engine);
         let entry = SessionEntry::new("root".into(), "localhost".into(), ctx.memory.clone());
         Session {
             ctx,
             entry: Arc::new(entry),
             prepared: Default::default(),
-            templates: Templates::default(),
+            templates: TemplatePlanCache::default(),
             recorder: None,
             accounts_generation: None,
             expired_password: None,
@@ -196,7 +196,7 @@ impl Session {
     }
 
     /// Returns the connection limit, which is one higher if `session` belongs to an administrator.
-    pub fn max_connections(engine: &Engine, session: Option<&Session>) -> usize {
+    pub fn max_connections(engine: &NodeServices, session: Option<&Session>) -> usize {
         let kept = usize::from(session.is_some_and(Session::is_administrator));
         engine.globals.number("max_connections") as usize + kept
     }
@@ -339,7 +339,7 @@ impl Session {
     }
 
     /// Returns the connection's memory tracker.
-    pub fn memory(&self) -> &Arc<Tracker> {
+    pub fn memory(&self) -> &Arc<MemoryTracker> {
         &self.ctx.memory
     }
 
@@ -379,7 +379,7 @@ impl Session {
         unlock(&mut self.ctx, true).await?;
         self.ctx.drop_all_own().await;
         self.prepared.clear();
-        self.templates = Templates::default();
+        self.templates = TemplatePlanCache::default();
         self.ctx.reset();
         self.refresh_privileges()?;
         reset_roles(&mut self.ctx)?;
@@ -466,7 +466,7 @@ impl Session {
                 (parsed, &text),
                 false,
                 sink,
-                Work::Prepared(query, &mut kept.plan, &values),
+                StatementWork::Prepared(query, &mut kept.plan, &values),
             )
             .await
             .map(|()| None)
@@ -482,7 +482,7 @@ impl Session {
                 {
                     self.templates.add(
                         key,
-                        Kept {
+                        CachedTemplate {
                             statements,
                             plan: None,
                             held,

@@ -6,7 +6,7 @@ use std::future::Future;
 use std::sync::{Arc, Weak};
 
 use ilmenite_base::ErrorClass;
-use ilmenite_catalog::{Answer, Answerer, NodeInfo, TableId};
+use ilmenite_catalog::{CallHandler, CallResponse, NodeInfo, TableId};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::StopReason;
 use ilmenite_planner::Privilege;
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::connection_ids::ConnectionIds;
 use crate::context::SessionContext;
-use crate::engine::Engine;
+use crate::engine::NodeServices;
 use crate::registry::Process;
 
 /// The maximum total size of SQL text in one node's response.
@@ -33,7 +33,7 @@ const ANSWER: std::time::Duration = std::time::Duration::from_secs(10);
 const ANSWER_OVERDUE: std::time::Duration = std::time::Duration::from_secs(3);
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Question {
+pub(crate) enum NodeRequest {
     Kill(Kill),
     /// Requests the connections of one user, or of all users if `None`.
     Processes(Option<String>),
@@ -60,7 +60,7 @@ pub(crate) struct Kill {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-enum Killed {
+enum KillOutcome {
     Done,
     Unknown,
     Denied,
@@ -74,10 +74,10 @@ pub(crate) struct TableUser {
     pub seconds: u64,
 }
 
-impl Engine {
+impl NodeServices {
     /// Returns the handler for requests from other nodes.
-    pub(crate) fn answerer(this: Weak<Engine>) -> Answerer {
-        Arc::new(move |question: String| -> Answer {
+    pub(crate) fn answerer(this: Weak<NodeServices>) -> CallHandler {
+        Arc::new(move |question: String| -> CallResponse {
             let engine = this.upgrade();
             Box::pin(async move {
                 match engine {
@@ -91,27 +91,27 @@ impl Engine {
     /// Handles one request. Returns `None` for a request that this version does not understand, which the
     /// sender receives as an unparsable response.
     async fn answer(self: Arc<Self>, question: &str) -> Option<String> {
-        let question: Question = serde_json::from_str(question).ok()?;
+        let question: NodeRequest = serde_json::from_str(question).ok()?;
         match question {
-            Question::Kill(kill) => serde_json::to_string(&self.kill(&kill)),
-            Question::Processes(user) => serde_json::to_string(&self.processes(user.as_deref())),
-            Question::Statements(user) => {
+            NodeRequest::Kill(kill) => serde_json::to_string(&self.kill(&kill)),
+            NodeRequest::Processes(user) => serde_json::to_string(&self.processes(user.as_deref())),
+            NodeRequest::Statements(user) => {
                 serde_json::to_string(&self.summary.statements(user.as_deref()).within(STATEMENTS_BYTES))
             }
-            Question::SlowStatements(user) => {
+            NodeRequest::SlowStatements(user) => {
                 serde_json::to_string(&self.summary.slow_statements(user.as_deref()))
             }
-            Question::IndexUses => serde_json::to_string(&self.summary.index_uses()),
-            Question::UsersOf(tables) => serde_json::to_string(&self.users_of(&tables)),
-            Question::WrittenKeys => serde_json::to_string(&self.written_rows.keys.minutes()),
-            Question::TellWrittenRows => {
+            NodeRequest::IndexUses => serde_json::to_string(&self.summary.index_uses()),
+            NodeRequest::UsersOf(tables) => serde_json::to_string(&self.users_of(&tables)),
+            NodeRequest::WrittenKeys => serde_json::to_string(&self.written_rows.keys.minutes()),
+            NodeRequest::TellWrittenRows => {
                 // Run the flush as a separate task, so that it completes even after the timeout.
                 let telling = tokio::spawn(async move { self.tell_written_rows().await });
                 let told = tokio::time::timeout(TELLING, telling).await;
                 serde_json::to_string(&matches!(told, Ok(Ok(Ok(())))))
             }
-            Question::SettingsVersion => serde_json::to_string(&self.settings_version()),
-            Question::NodeSettings => serde_json::to_string(&self.node_settings()),
+            NodeRequest::SettingsVersion => serde_json::to_string(&self.settings_version()),
+            NodeRequest::NodeSettings => serde_json::to_string(&self.node_settings()),
         }
         .ok()
     }
@@ -128,19 +128,19 @@ impl Engine {
             .collect()
     }
 
-    fn kill(&self, kill: &Kill) -> Killed {
+    fn kill(&self, kill: &Kill) -> KillOutcome {
         let Some(session) = self.registry.get(kill.id) else {
-            return Killed::Unknown;
+            return KillOutcome::Unknown;
         };
         if kill.only_of.as_ref().is_some_and(|user| session.user != *user) {
-            return Killed::Denied;
+            return KillOutcome::Denied;
         }
         if kill.query_only {
             session.stop_statement(StopReason::Killed);
         } else {
             session.kill();
         }
-        Killed::Done
+        KillOutcome::Done
     }
 
     /// Returns this node's process list for a cluster-wide listing. Long statements are truncated so that the
@@ -158,9 +158,9 @@ impl Engine {
         processes
     }
 
-    async fn ask(&self, nodes: &[NodeInfo], question: &Question) -> Result<BTreeMap<String, String>> {
+    async fn ask(&self, nodes: &[NodeInfo], question: &NodeRequest) -> Result<BTreeMap<String, String>> {
         let if_overdue = match question {
-            Question::Kill(_) | Question::SettingsVersion => ANSWER,
+            NodeRequest::Kill(_) | NodeRequest::SettingsVersion => ANSWER,
             _ => ANSWER_OVERDUE,
         };
         let question = serde_json::to_string(question).map_err(|e| Error::bug(e.to_string()))?;
@@ -186,26 +186,26 @@ impl SessionContext {
             only_of: (!may_kill_all).then(|| self.user.clone()),
         };
         let mut killed = self.engine.kill(&kill);
-        if killed == Killed::Unknown
+        if killed == KillOutcome::Unknown
             && let Some(number) = ConnectionIds::node_of(id)
         {
             killed = self.interruptible(self.kill_elsewhere(number, kill)).await?;
         }
         match killed {
-            Killed::Done => Ok(()),
-            Killed::Unknown => Err(Error::no_such_thread(id)),
-            Killed::Denied => Err(Error::kill_denied(id)),
+            KillOutcome::Done => Ok(()),
+            KillOutcome::Unknown => Err(Error::no_such_thread(id)),
+            KillOutcome::Denied => Err(Error::kill_denied(id)),
         }
     }
 
-    async fn kill_elsewhere(&self, number: u16, kill: Kill) -> Result<Killed> {
+    async fn kill_elsewhere(&self, number: u16, kill: Kill) -> Result<KillOutcome> {
         let catalog = &self.engine.catalog;
         let mut nodes = catalog.live_nodes().await?;
         nodes.retain(|node| node.number == number && node.id != catalog.node_id());
         let Some(node) = nodes.first() else {
-            return Ok(Killed::Unknown);
+            return Ok(KillOutcome::Unknown);
         };
-        let answers = self.engine.ask(&nodes, &Question::Kill(kill)).await?;
+        let answers = self.engine.ask(&nodes, &NodeRequest::Kill(kill)).await?;
         let killed = answers.get(&node.id).and_then(|a| serde_json::from_str(a).ok());
         killed.ok_or_else(|| {
             let address = &node.address;
@@ -225,7 +225,7 @@ impl SessionContext {
         &self,
         user: Option<&str>,
     ) -> Result<Vec<(String, Option<Process>)>> {
-        let question = Question::Processes(user.map(str::to_string));
+        let question = NodeRequest::Processes(user.map(str::to_string));
         let mut all = Vec::new();
         for (address, processes) in self.ask_all(self.engine.processes(user), question).await? {
             match processes {
@@ -241,7 +241,7 @@ impl SessionContext {
     pub(crate) async fn ask_all<T: DeserializeOwned>(
         &self,
         own: T,
-        question: Question,
+        question: NodeRequest,
     ) -> Result<Vec<(String, Option<T>)>> {
         let catalog = &self.engine.catalog;
         let mut all = vec![(catalog.node_info().address, Some(own))];
@@ -269,7 +269,7 @@ impl SessionContext {
         let version = self.engine.settings_version();
         let everywhere = async {
             loop {
-                let all = self.ask_all(version, Question::SettingsVersion).await?;
+                let all = self.ask_all(version, NodeRequest::SettingsVersion).await?;
                 // A node whose response cannot be parsed is running an older version, so do not wait for it.
                 if all
                     .iter()

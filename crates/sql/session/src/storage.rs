@@ -11,7 +11,7 @@ use crate::context::SessionContext;
 use crate::server_files::barred;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum StorageAccess {
     Read,
     /// Read and write access. All required operations are probed when the storage is opened.
     ReadAndWrite,
@@ -22,7 +22,7 @@ pub(crate) enum Purpose {
 pub(crate) async fn open_storage(
     ctx: &SessionContext,
     uri: &str,
-    purpose: Purpose,
+    purpose: StorageAccess,
     refused: impl Fn(String) -> Error,
 ) -> Result<ObjectStorage> {
     let parsed = StorageUri::parse(uri).map_err(|e| refused(e.to_string()))?;
@@ -34,7 +34,7 @@ pub(crate) async fn open_storage(
         }
     }
     let storage = ObjectStorage::from_uri(uri).map_err(|e| refused(e.to_string()))?;
-    if purpose == Purpose::ReadAndWrite {
+    if purpose == StorageAccess::ReadAndWrite {
         let probed = storage.probe(&ctx.statement.cancel).await;
         ctx.statement.check()?;
         probed.map_err(|e| refused(storage.scrub(&e.to_string())))?;

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 
 use ahash::AHashMap;
-use ilmenite_base::memory::Held;
+use ilmenite_base::memory::MemoryReservation;
 use ilmenite_parser::{LexMode, Statements};
-use ilmenite_planner::Planned;
+use ilmenite_planner::PlannedStatement;
 
 use crate::statement::PreparedPlan;
 
@@ -18,40 +18,40 @@ use crate::statement::PreparedPlan;
 const MAX_BYTES: u64 = 512 << 10;
 const QUOTA_SHARE: u64 = 64;
 
-pub(crate) struct Kept {
+pub(crate) struct CachedTemplate {
     pub statements: Arc<Statements>,
     pub plan: Option<PreparedPlan>,
-    pub held: Held,
+    pub held: MemoryReservation,
 }
 
 #[derive(Default)]
-pub(crate) struct Templates {
+pub(crate) struct TemplatePlanCache {
     /// The cached statements by template. `None` marks a template whose parameterized plan turned out not to
     /// suit all values.
-    kept: AHashMap<(LexMode, Vec<u8>), Option<Box<Kept>>>,
+    kept: AHashMap<(LexMode, Vec<u8>), Option<Box<CachedTemplate>>>,
     bytes: u64,
     /// Whether the running statement's plan suits any literal values. `Some` only while a statement that has
     /// a template is running.
     pub suits: Option<bool>,
 }
 
-impl Templates {
+impl TemplatePlanCache {
     /// Records whether the plan that has just run suits any literal values.
-    pub(crate) fn note(&mut self, plan: Option<&Planned>) {
+    pub(crate) fn note(&mut self, plan: Option<&PlannedStatement>) {
         if let Some(suits) = &mut self.suits {
-            *suits = plan.is_some_and(Planned::suits_any_values);
+            *suits = plan.is_some_and(PlannedStatement::suits_any_values);
         }
     }
 
-    pub(crate) fn get(&mut self, key: &(LexMode, Vec<u8>)) -> Option<&mut Option<Box<Kept>>> {
+    pub(crate) fn get(&mut self, key: &(LexMode, Vec<u8>)) -> Option<&mut Option<Box<CachedTemplate>>> {
         self.kept.get_mut(key)
     }
 
-    pub(crate) fn add(&mut self, key: (LexMode, Vec<u8>), kept: Kept, quota_bytes: u64) {
+    pub(crate) fn add(&mut self, key: (LexMode, Vec<u8>), kept: CachedTemplate, quota_bytes: u64) {
         self.bytes += kept.held.bytes();
         self.kept.insert(key, Some(Box::new(kept)));
         if self.bytes > MAX_BYTES.min(quota_bytes / QUOTA_SHARE) {
-            *self = Templates::default();
+            *self = TemplatePlanCache::default();
         }
     }
 }

@@ -11,7 +11,7 @@ use ilmenite_store::StoreRef;
 use ilmenite_types::Datum;
 
 use crate::context::SessionContext;
-use crate::engine::{Engine, EngineConfig};
+use crate::engine::{NodeServices, NodeServicesConfig};
 use crate::privilege::{Grants, UserPrivileges};
 use crate::{admin, analyze, backup, import, privilege, show, statement, table_locks, variables};
 use ilmenite_error::Result;
@@ -20,7 +20,7 @@ use ilmenite_parser::{LexMode, Statement, TransactionStatement, parse_single};
 use ilmenite_planner::ResultColumn;
 
 pub(crate) struct Node {
-    pub engine: Arc<Engine>,
+    pub engine: Arc<NodeServices>,
     sessions: AtomicU64,
     _directory: tempfile::TempDir,
 }
@@ -44,10 +44,10 @@ impl Node {
     /// Starts a node on `store`, which other nodes may share.
     pub(crate) async fn open_on(store: StoreRef, directory: tempfile::TempDir) -> Node {
         let temp_dir = std::env::temp_dir().canonicalize().unwrap();
-        let config = EngineConfig {
+        let config = NodeServicesConfig {
             slots: 2,
             fixed: vec![("secure_file_priv", temp_dir.display().to_string())],
-            ..EngineConfig::new(store, directory.path().join("scratch"))
+            ..NodeServicesConfig::new(store, directory.path().join("scratch"))
         };
         Node {
             engine: crate::open(config).await.unwrap(),

@@ -13,18 +13,18 @@ mod statement;
 
 use std::sync::Arc;
 
-use ilmenite_base::memory::Tracker;
-use ilmenite_catalog::{Catalog, Pinned, SchemaView, SessionId, TableId, TableRef, TransactionPins};
+use ilmenite_base::memory::MemoryTracker;
+use ilmenite_catalog::{Catalog, PinOutcome, SchemaView, SessionId, TableId, TableRef, TransactionPins};
 use ilmenite_store::{CommitOptions, LeaseEnd, Savepoint, StoreRef, Timestamp, Transaction, TxnMode};
 use ilmenite_table::{has_lockable_backfill, take_snapshot, write_locked_keys};
 use parking_lot::Mutex;
 
 use crate::variables::{Isolation, TypedVars};
-use crate::written_rows::WrittenRows;
+use crate::written_rows::ModifiedRowCounts;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::PinnedTables;
 pub(crate) use statement::{Access, StatementTxn};
-use statement::{Home, Slot};
+use statement::{TxnReturnSlot, TxnSlot};
 
 /// The transaction state of one connection, owned by its session context.
 pub(crate) struct SessionTxn {
@@ -34,8 +34,8 @@ pub(crate) struct SessionTxn {
     open: Option<OpenTxn>,
     next: Characteristics,
     /// The connection's memory tracker.
-    memory: Arc<Tracker>,
-    written_rows: Arc<WrittenRows>,
+    memory: Arc<MemoryTracker>,
+    written_rows: Arc<ModifiedRowCounts>,
 }
 
 /// The characteristics that SET TRANSACTION without SESSION or GLOBAL specifies for the next transaction
@@ -49,7 +49,7 @@ pub(crate) struct Characteristics {
 /// An open multi-statement transaction.
 struct OpenTxn {
     /// The store transaction, which is started lazily by the first statement that needs it.
-    txn: Slot,
+    txn: TxnSlot,
     mode: TxnMode,
     isolation: Isolation,
     read_only: bool,
@@ -61,8 +61,8 @@ impl SessionTxn {
     pub(crate) fn new(
         store: StoreRef,
         catalog: Arc<Catalog>,
-        written_rows: Arc<WrittenRows>,
-        memory: Arc<Tracker>,
+        written_rows: Arc<ModifiedRowCounts>,
+        memory: Arc<MemoryTracker>,
         user: &str,
     ) -> Self {
         let pins = Mutex::new(catalog.pins(memory.owner(), user));
@@ -135,7 +135,7 @@ impl SessionTxn {
 
     /// Pins the definition of `table` in `view` until the transaction ends, for writing if `writes` is set.
     /// Fails with error 8200 if the table is unreadable or uses a feature that this version does not support.
-    pub(crate) fn pin(&self, view: &SchemaView, table: TableId, writes: bool) -> Result<Pinned> {
+    pub(crate) fn pin(&self, view: &SchemaView, table: TableId, writes: bool) -> Result<PinOutcome> {
         if let Some(table) = view.table_by_id(table) {
             view.check_usable(table)?;
         }
@@ -253,7 +253,7 @@ impl SessionTxn {
     fn new_open(&mut self, vars: &TypedVars, read_only: Option<bool>, pessimistic: Option<bool>) -> OpenTxn {
         let next = std::mem::take(&mut self.next);
         OpenTxn {
-            txn: Slot::default(),
+            txn: TxnSlot::default(),
             mode: mode_of(vars, pessimistic),
             isolation: next.isolation.unwrap_or(vars.isolation),
             read_only: read_only.or(next.read_only).unwrap_or(vars.transaction_read_only),
@@ -392,7 +392,7 @@ impl SessionTxn {
         txn.begin_statement(!open.savepoints.is_empty());
         let whole = txn.check_whole();
         let mut work = StatementTxn {
-            home: Some(Home {
+            home: Some(TxnReturnSlot {
                 slot: open.txn.clone(),
                 has_savepoints: !open.savepoints.is_empty(),
             }),

@@ -19,7 +19,7 @@ use ilmenite_expr::{LockWait, UserLocks};
 const LOOK: Duration = Duration::from_millis(5);
 const LOOK_MAX: Duration = Duration::from_millis(200);
 
-struct Held {
+struct HeldUserLock {
     lock: UserLock,
     /// The re-entrancy count: the lock is free after it has been released as often as it was acquired. 0
     /// means that the connection is still waiting for another node.
@@ -30,7 +30,7 @@ pub(crate) struct UserLockTable {
     /// The catalog through which locks are shared with other nodes. `None` if this node has exclusive access
     /// to the store.
     shared: Option<Arc<Catalog>>,
-    held: Mutex<HashMap<String, Held>>,
+    held: Mutex<HashMap<String, HeldUserLock>>,
     released: Notifier,
     tickets: AtomicU64,
 }
@@ -74,7 +74,7 @@ impl UserLockTable {
         let Some(catalog) = self.shared.as_ref().filter(|_| has_taken_any) else {
             return Ok(Vec::new());
         };
-        let taken = |held: &Held| (held.times > 0).then(|| held.lock.clone());
+        let taken = |held: &HeldUserLock| (held.times > 0).then(|| held.lock.clone());
         let own: Vec<UserLock> = self.held.lock().values().filter_map(taken).collect();
         let (stored, live) = (catalog.user_locks().await?, catalog.live_nodes().await?);
         for lock in &stored {
@@ -100,9 +100,9 @@ impl UserLockTable {
             .is_some_and(|held| held.lock == *lock)
     }
 
-    fn remove(&self, which: impl Fn(&Held) -> bool) -> Vec<Held> {
+    fn remove(&self, which: impl Fn(&HeldUserLock) -> bool) -> Vec<HeldUserLock> {
         let mut held = self.held.lock();
-        let gone: Vec<Held> = held
+        let gone: Vec<HeldUserLock> = held
             .extract_if(|_, held| which(held))
             .map(|(_, held)| held)
             .collect();
@@ -113,7 +113,7 @@ impl UserLockTable {
         gone
     }
 
-    async fn give_back(&self, gone: &[Held]) {
+    async fn give_back(&self, gone: &[HeldUserLock]) {
         let Some(catalog) = &self.shared else { return };
         for held in gone {
             if let Err(error) = catalog.give_back_user_lock(&held.lock).await {
@@ -138,7 +138,7 @@ impl UserLockTable {
                 session: SessionId { node, connection_id },
                 ticket: self.tickets.fetch_add(1, Ordering::Relaxed),
             };
-            Held { lock, times: 0 }
+            HeldUserLock { lock, times: 0 }
         });
         let is_own = held.lock.session.connection_id == connection_id;
         is_own.then(|| (held.lock.clone(), held.times > 0 || self.shared.is_none()))
@@ -175,7 +175,7 @@ impl UserLockTable {
     }
 
     async fn holder_of(&self, name: &str) -> Result<Option<u64>> {
-        let taken = |held: &Held| (held.times > 0).then_some(held.lock.session.connection_id);
+        let taken = |held: &HeldUserLock| (held.times > 0).then_some(held.lock.session.connection_id);
         let here = self.held.lock().get(name).and_then(taken);
         match (here, &self.shared) {
             (None, Some(catalog)) => {
@@ -188,7 +188,7 @@ impl UserLockTable {
 
     /// Decrements the lock's re-entrancy count. Returns `None` if the connection does not hold the lock.
     /// Otherwise the inner option contains the lock if it has become free.
-    fn let_go(&self, name: &str, connection: u64) -> Option<Option<Held>> {
+    fn let_go(&self, name: &str, connection: u64) -> Option<Option<HeldUserLock>> {
         let mut all = self.held.lock();
         let held = all
             .get_mut(name)

@@ -15,7 +15,7 @@ const KEYS_MAX: usize = 256;
 const KEY_BYTES_MAX: usize = 48;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Minute {
+pub(crate) struct KeySampleMinute {
     /// The number of minutes since the Unix epoch.
     pub number: u64,
     /// The number of written rows that each sampled key represents.
@@ -24,16 +24,16 @@ pub(crate) struct Minute {
 }
 
 #[derive(Default)]
-pub(crate) struct WrittenKeys(Mutex<State>);
+pub(crate) struct WrittenKeySampler(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    minutes: VecDeque<Minute>,
+    minutes: VecDeque<KeySampleMinute>,
     /// The number of keys to skip before the next sample.
     to_pass: u64,
 }
 
-impl WrittenKeys {
+impl WrittenKeySampler {
     /// Samples the keys of written rows.
     pub(crate) fn note<'k>(&self, now_ms: u64, keys: impl IntoIterator<Item = &'k [u8]>) {
         let mut keys = keys.into_iter().peekable();
@@ -47,7 +47,7 @@ impl WrittenKeys {
         }
     }
 
-    pub(crate) fn minutes(&self) -> Vec<Minute> {
+    pub(crate) fn minutes(&self) -> Vec<KeySampleMinute> {
         self.0.lock().minutes.iter().cloned().collect()
     }
 }
@@ -57,7 +57,7 @@ impl State {
         let number = now_ms / 60_000;
         if self.minutes.back().is_none_or(|last| last.number < number) {
             self.minutes.retain(|minute| minute.number + MINUTES > number);
-            self.minutes.push_back(Minute {
+            self.minutes.push_back(KeySampleMinute {
                 number,
                 rows_each: 1,
                 keys: Vec::new(),
@@ -86,7 +86,7 @@ impl State {
 #[cfg(test)]
 #[test]
 fn sampling_preserves_the_proportions_of_interleaved_keys() {
-    let written = WrittenKeys::default();
+    let written = WrittenKeySampler::default();
     for minute in 0..2 * MINUTES {
         for _ in 0..4_000 {
             written.note(minute * 60_000, [b"a", b"b", b"b", b"b"].map(|key| &key[..]));
@@ -96,8 +96,9 @@ fn sampling_preserves_the_proportions_of_interleaved_keys() {
     assert_eq!(minutes.len() as u64, MINUTES);
     assert!(minutes.iter().all(|minute| minute.keys.len() < KEYS_MAX));
     for (key, rows) in [(b"a", 4_000 * MINUTES), (b"b", 12_000 * MINUTES)] {
-        let of =
-            |minute: &Minute| minute.keys.iter().filter(|one| *one == key).count() as u64 * minute.rows_each;
+        let of = |minute: &KeySampleMinute| {
+            minute.keys.iter().filter(|one| *one == key).count() as u64 * minute.rows_each
+        };
         let sampled: u64 = minutes.iter().map(of).sum();
         assert!(sampled.abs_diff(rows) * 6 < rows, "{sampled} for {rows}");
     }

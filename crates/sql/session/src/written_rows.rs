@@ -10,19 +10,19 @@ use ilmenite_stats::written::update;
 use ilmenite_store::{CommitOptions, StoreRef, Transaction};
 use parking_lot::Mutex;
 
-use crate::written_keys::WrittenKeys;
+use crate::written_keys::WrittenKeySampler;
 
 /// This node's modified row counts that have not yet been flushed to the store.
 #[derive(Default)]
-pub(crate) struct WrittenRows {
+pub(crate) struct ModifiedRowCounts {
     tables: Mutex<AHashMap<TableId, u64>>,
     /// Serializes flushes, so that a completed flush guarantees that all earlier counts are stored, even
     /// those that a concurrent flush had taken.
     telling: tokio::sync::Mutex<()>,
-    pub keys: WrittenKeys,
+    pub keys: WrittenKeySampler,
 }
 
-impl WrittenRows {
+impl ModifiedRowCounts {
     /// Returns the number of rows that a transaction is about to write to each table. Its keys are sampled
     /// before the commit, because a failed commit also makes a key range hot.
     pub(crate) fn before_commit(&self, txn: &Transaction) -> Vec<(TableId, u64)> {

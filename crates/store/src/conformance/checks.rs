@@ -1,7 +1,7 @@
 //! Conformance tests for the conflict checks and preconditions of a commit.
 
 use super::*;
-use crate::rows::{self, Change, Outcome, RowError, Stored};
+use crate::rows::{self, ConditionalWrite, ConditionalWriteOutcome, RowError, StoredMetadataRow};
 
 async fn commit_one(s: &StoreRef, start_ts: Timestamp, m: Mutation) -> Result<Timestamp> {
     s.commit(CommitRequest {
@@ -194,19 +194,22 @@ pub async fn commits_without_writes(s: &StoreRef) {
 
 pub async fn conditional_write_applies_only_if_rows_are_unchanged(s: &StoreRef) {
     let options = CommitOptions::default();
-    let mut change = Change::default();
+    let mut change = ConditionalWrite::default();
     for (key, value) in [("rows/1", "1"), ("rows/2", "2"), ("rows/3", "x"), ("term", "7")] {
         change.put(b(key), b(value));
     }
-    assert_eq!(change.commit(s, options).await.unwrap(), Outcome::Written);
-    let one: Stored<u64> = rows::read(s, b("rows/1")).await.unwrap().unwrap();
+    assert_eq!(
+        change.commit(s, options).await.unwrap(),
+        ConditionalWriteOutcome::Written
+    );
+    let one: StoredMetadataRow<u64> = rows::read(s, b("rows/1")).await.unwrap().unwrap();
     assert_eq!(
         (one.value, &one.raw[..], &one.key[..]),
         (1, &b"1"[..], &b"rows/1"[..])
     );
     assert!(rows::read::<u64>(s, b("rows/0")).await.unwrap().is_none());
     let both = KeyRange::new("rows/1", "rows/3");
-    let read: Vec<Stored<u64>> = rows::scan(s, both, ScanOptions::default()).await.unwrap();
+    let read: Vec<StoredMetadataRow<u64>> = rows::scan(s, both, ScanOptions::default()).await.unwrap();
     assert_eq!(read.iter().map(|row| row.value).collect::<Vec<_>>(), [1, 2]);
     // A row that cannot be parsed causes an error that names the row, and is never treated as missing.
     for damaged in [
@@ -222,36 +225,54 @@ pub async fn conditional_write_applies_only_if_rows_are_unchanged(s: &StoreRef) 
         key: b("term"),
         value: Some(b(value)),
     };
-    let mut change = Change::guarded(guard("7"));
+    let mut change = ConditionalWrite::guarded(guard("7"));
     let raw = change.replace(&one, &11).unwrap();
     change.delete(b("rows/3"));
-    assert_eq!(change.commit(s, options).await.unwrap(), Outcome::Written);
+    assert_eq!(
+        change.commit(s, options).await.unwrap(),
+        ConditionalWriteOutcome::Written
+    );
     assert_eq!(value(s, "rows/1").await, Some(raw));
     // The row has changed since it was read, so none of the change is written.
-    let mut change = Change::guarded(guard("7"));
+    let mut change = ConditionalWrite::guarded(guard("7"));
     change.replace(&one, &12).unwrap();
     change.put(b("rows/3"), b("3"));
-    assert_eq!(change.commit(s, options).await.unwrap(), Outcome::Changed);
-    let mut change = Change::default();
+    assert_eq!(
+        change.commit(s, options).await.unwrap(),
+        ConditionalWriteOutcome::Changed
+    );
+    let mut change = ConditionalWrite::default();
     change.remove(&one);
-    assert_eq!(change.commit(s, options).await.unwrap(), Outcome::Changed);
+    assert_eq!(
+        change.commit(s, options).await.unwrap(),
+        ConditionalWriteOutcome::Changed
+    );
     // The guard's term has ended, so the change is fenced even though the row is unchanged.
-    let one: Stored<u64> = rows::read(s, b("rows/1")).await.unwrap().unwrap();
-    let mut change = Change::guarded(guard("6"));
+    let one: StoredMetadataRow<u64> = rows::read(s, b("rows/1")).await.unwrap().unwrap();
+    let mut change = ConditionalWrite::guarded(guard("6"));
     change.remove(&one);
-    assert_eq!(change.commit(s, options).await.unwrap(), Outcome::Fenced);
+    assert_eq!(
+        change.commit(s, options).await.unwrap(),
+        ConditionalWriteOutcome::Fenced
+    );
     assert_eq!(value(s, "rows/1").await, Some(b("11")));
     assert_eq!(value(s, "rows/3").await, None);
     // An `expect` condition is checked even if the change does not write that row.
-    let mut change = Change::default();
+    let mut change = ConditionalWrite::default();
     change.expect(&one);
     change.put(b("rows/1"), b("13"));
-    assert_eq!(change.commit(s, options).await.unwrap(), Outcome::Written);
-    let mut change = Change::default();
+    assert_eq!(
+        change.commit(s, options).await.unwrap(),
+        ConditionalWriteOutcome::Written
+    );
+    let mut change = ConditionalWrite::default();
     change.expect(&one);
-    assert_eq!(change.commit(s, options).await.unwrap(), Outcome::Changed);
+    assert_eq!(
+        change.commit(s, options).await.unwrap(),
+        ConditionalWriteOutcome::Changed
+    );
     // `max_commit_ts` also applies to a conditional change.
-    let mut change = Change::default();
+    let mut change = ConditionalWrite::default();
     change.put(b("rows/1"), b("14"));
     let limit = CommitOptions {
         max_commit_ts: Some(Timestamp(1)),

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
-use ilmenite_base::memory::{self, Held, Tracker};
+use ilmenite_base::memory::{self, MemoryReservation, MemoryTracker};
 use parking_lot::Mutex;
 
 use super::{Savepoint, Transaction, TxnMode, Undo, Write, write_bytes};
-use crate::{Check, Error, Mutation, Result, Stage};
+use crate::{Check, Error, Mutation, Result, StagedWrites};
 
 /// The buffer size at which writes are spilled to the store. It is capped at 1/`STAGE_SHARE` of the process's
 /// memory limit, because spilling temporarily holds several copies of the writes and their keys.
@@ -34,16 +34,16 @@ const GROUP_PREFIX_BYTES: usize = 11;
 
 /// A transaction's state for memory accounting and for spilling writes to the store.
 #[derive(Default)]
-pub(super) struct Large {
+pub(super) struct StagingState {
     /// The buffer's reservation in the session's memory tracker.
-    memory: Option<Held>,
+    memory: Option<MemoryReservation>,
     /// The staging area in the store for spilled writes.
-    pub stage: Option<Box<dyn Stage>>,
+    pub stage: Option<Box<dyn StagedWrites>>,
     /// The number of times that the buffer has been spilled.
     pub times: usize,
     /// For each key prefix, one sample key and the number of staged writes.
     groups: BTreeMap<Vec<u8>, (Bytes, u64)>,
-    /// The number of `Stage::write` calls that preceded the current statement. It is set only once the
+    /// The number of `StagedWrites::write` calls that preceded the current statement. It is set only once the
     /// current statement has spilled.
     before_statement: Option<usize>,
     /// Whether the transaction consists of one statement and always ends with it.
@@ -71,7 +71,7 @@ pub(super) struct Large {
 impl Transaction {
     /// Charges the write buffer to a session's memory tracker. If the engine supports staging, the tracker
     /// then replaces the transaction size limit.
-    pub fn count_memory(&mut self, client: &Arc<Tracker>) {
+    pub fn count_memory(&mut self, client: &Arc<MemoryTracker>) {
         self.large.memory.get_or_insert_with(|| client.holder());
     }
 
@@ -225,7 +225,7 @@ impl Transaction {
         }
     }
 
-    fn find_stage(&self) -> Option<Box<dyn Stage>> {
+    fn find_stage(&self) -> Option<Box<dyn StagedWrites>> {
         let stage = self.store.stage(self.start_ts, self.large.of_one_statement);
         stage.filter(|stage| stage.allows_locks() || !self.large.needs_locks)
     }

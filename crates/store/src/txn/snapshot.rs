@@ -21,7 +21,7 @@ const MAX_NOTED_BYTES: usize = 64 << 20;
 /// A key with the value to show for it, or `None` to hide the key.
 type Correction = (Bytes, Option<Bytes>);
 
-pub(super) struct Snapshot {
+pub(super) struct SnapshotCorrections {
     ts: Timestamp,
     is_row: fn(&[u8]) -> bool,
     noted: Vec<Bytes>,
@@ -32,7 +32,7 @@ pub(super) struct Snapshot {
     hidden: BTreeSet<Bytes>,
 }
 
-impl Snapshot {
+impl SnapshotCorrections {
     pub(super) fn note(&mut self, key: &[u8]) {
         if self.noted_bytes < MAX_NOTED_BYTES && (self.is_row)(key) {
             // Copy the key, because it may be a slice of a batch that should be freed when the buffer is
@@ -95,7 +95,7 @@ impl Snapshot {
 impl Transaction {
     /// Sets the read snapshot to `ts` and starts recording the written keys for which `is_row` is true.
     pub fn set_snapshot(&mut self, ts: Timestamp, is_row: fn(&[u8]) -> bool) {
-        self.snapshot = Some(Box::new(Snapshot {
+        self.snapshot = Some(Box::new(SnapshotCorrections {
             ts,
             is_row,
             noted: Vec::new(),
@@ -148,7 +148,7 @@ impl Transaction {
     }
 
     /// Returns the corrections for reads at `ts`, or `None` if such reads need none.
-    pub(super) fn corrections(&self, ts: Timestamp) -> Option<&Snapshot> {
+    pub(super) fn corrections(&self, ts: Timestamp) -> Option<&SnapshotCorrections> {
         let snapshot = self.snapshot.as_deref()?;
         (snapshot.ts == ts && !snapshot.by_row.is_empty()).then_some(snapshot)
     }

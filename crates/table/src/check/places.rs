@@ -5,7 +5,7 @@ use ilmenite_catalog::{TableId, TableInfo};
 use ilmenite_codec::key::{decode_record_handle, record_range};
 use ilmenite_store::{KeyRange, KvBatch, StoreRef, Timestamp};
 
-use crate::StoredPlaces;
+use crate::StoredRowPartitioner;
 use crate::error::Result;
 
 /// Returns whether any row stored in the table or partition `rows_of` does not belong in the partition
@@ -19,7 +19,7 @@ pub async fn has_misplaced_row(
     ts: Timestamp,
     is_to_stop: impl Fn() -> bool,
 ) -> Result<bool> {
-    let Some(mut places) = StoredPlaces::of(table)? else {
+    let Some(mut places) = StoredRowPartitioner::of(table)? else {
         return Ok(false);
     };
     let (start, end) = record_range(rows_of);

@@ -10,23 +10,23 @@ use ilmenite_codec::{Handle, RowDecoder};
 use ilmenite_store::{EntryDigest, KeyRange, KvBatch, StoreRef, Timestamp};
 use ilmenite_types::Datum;
 
-use super::{Checking, Difference};
+use super::{IndexMismatch, TableCheckContext};
 use crate::change::RowId;
-use crate::derive::Extension;
+use crate::derive::RowExtender;
 use crate::duplicate::{handle_text, push_value};
 use crate::encoding::{IndexCodec, handle_layout, row_column};
 use crate::error::{Error, Result};
 use crate::partition::Partitioner;
 
-pub(super) struct Search<'a> {
+pub(super) struct MismatchSearch<'a> {
     store: &'a StoreRef,
     table: &'a TableInfo,
     index: &'a IndexInfo,
     codec: IndexCodec,
-    extension: Extension,
+    extension: RowExtender,
     ts: Timestamp,
-    checking: &'a Checking,
-    found: Vec<Difference>,
+    checking: &'a TableCheckContext,
+    found: Vec<IndexMismatch>,
     /// The index keys already reported by the scan of the rows, which the scan of the index must not report
     /// again.
     wrong: BTreeSet<Bytes>,
@@ -35,20 +35,20 @@ pub(super) struct Search<'a> {
     rephrased: bool,
 }
 
-impl<'a> Search<'a> {
+impl<'a> MismatchSearch<'a> {
     pub(super) fn new(
         store: &'a StoreRef,
         table: &'a TableInfo,
         index: &'a IndexInfo,
         ts: Timestamp,
-        checking: &'a Checking,
+        checking: &'a TableCheckContext,
     ) -> Result<Self> {
-        Ok(Search {
+        Ok(MismatchSearch {
             store,
             table,
             index,
             codec: IndexCodec::new(table, index)?,
-            extension: Extension::for_indexes(table, &[index.id])?,
+            extension: RowExtender::for_indexes(table, &[index.id])?,
             ts,
             checking,
             found: Vec::new(),
@@ -59,7 +59,7 @@ impl<'a> Search<'a> {
 
     /// Returns the mismatches between the index and its table. `due` and `there` are the differing digests of
     /// the expected and the actual entries.
-    pub(super) async fn run(mut self, due: EntryDigest, there: EntryDigest) -> Result<Vec<Difference>> {
+    pub(super) async fn run(mut self, due: EntryDigest, there: EntryDigest) -> Result<Vec<IndexMismatch>> {
         for id in self.table.physical_ids() {
             self.rows_have_entries(id).await?;
         }
@@ -121,7 +121,7 @@ impl<'a> Search<'a> {
                 let row = self.row_text(&handle, &row)?;
                 let entry = entry.as_ref().map(|entry| self.entry_text(&keys[at], entry));
                 self.wrong.insert(keys[at].clone());
-                self.found.push(Difference {
+                self.found.push(IndexMismatch {
                     handle: handle_text(self.table, &handle),
                     entry: entry.unwrap_or_default(),
                     row,
@@ -187,7 +187,7 @@ impl<'a> Search<'a> {
     }
 
     fn add_entry(&mut self, handle: Option<&Handle>, key: &[u8], entry: &[u8], row: String) {
-        self.found.push(Difference {
+        self.found.push(IndexMismatch {
             handle: handle.map_or_else(String::new, |handle| handle_text(self.table, handle)),
             entry: self.entry_text(key, &Bytes::copy_from_slice(entry)),
             row,

@@ -10,18 +10,18 @@ use ilmenite_store::{KeyRange, KvBatch, StoreRef, Timestamp};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use super::Checking;
-use crate::derive::Extension;
+use super::TableCheckContext;
+use crate::derive::RowExtender;
 use crate::digest::RangeDigest;
 use crate::encoding::IndexCodec;
 use crate::error::{Error, Result};
 use crate::partition::Partitioner;
-use crate::ranges::{Piece, cut_range};
+use crate::ranges::{SizedKeyRange, cut_range};
 
 /// One digest per index, in the order requested.
 type Digests = Vec<EntryDigest>;
 
-struct Work {
+struct DigestWorkQueue {
     store: StoreRef,
     table: TableInfo,
     /// The partitioner, if the table is partitioned.
@@ -31,7 +31,7 @@ struct Work {
     /// The ranges that remain to be scanned. Each is tagged with its index's position in `ids`, or with
     /// `None` for a range of rows.
     ranges: Mutex<VecDeque<(Option<usize>, KeyRange)>>,
-    checking: Arc<Checking>,
+    checking: Arc<TableCheckContext>,
 }
 
 /// Returns two digests per index: one of the entries that the rows require, and one of the entries that the
@@ -41,7 +41,7 @@ pub(super) async fn compare(
     table: &TableInfo,
     ids: Vec<IndexId>,
     ts: Timestamp,
-    checking: &Arc<Checking>,
+    checking: &Arc<TableCheckContext>,
 ) -> Result<(Digests, Digests)> {
     let mut due = vec![EntryDigest::default(); ids.len()];
     let mut there = due.clone();
@@ -56,7 +56,12 @@ pub(super) async fn compare(
     let mut ranges = VecDeque::new();
     for (side, (start, end)) in sides {
         let whole = KeyRange::new(start, end);
-        let pieces: Vec<Piece> = store.regions(&whole).await?.into_iter().map(Piece::of).collect();
+        let pieces: Vec<SizedKeyRange> = store
+            .regions(&whole)
+            .await?
+            .into_iter()
+            .map(SizedKeyRange::of)
+            .collect();
         ranges.extend(
             cut_range(&whole, &pieces, checking.workers as u32)
                 .into_iter()
@@ -64,7 +69,7 @@ pub(super) async fn compare(
         );
     }
     let workers = checking.workers.min(ranges.len());
-    let work = Arc::new(Work {
+    let work = Arc::new(DigestWorkQueue {
         store: store.clone(),
         table: table.clone(),
         partitioner: Partitioner::of(table)?,
@@ -96,7 +101,7 @@ fn index_of(table: &TableInfo, id: IndexId) -> Result<&IndexInfo> {
         .ok_or_else(|| Error::Bug("the index to check is missing from the table definition".into()))
 }
 
-impl Work {
+impl DigestWorkQueue {
     async fn run(&self) -> Result<(Digests, Digests)> {
         let mut due = vec![EntryDigest::default(); self.ids.len()];
         let mut there = due.clone();
@@ -107,7 +112,7 @@ impl Work {
             encoders.push(codec.encoder()?);
             codecs.push(Some(codec).filter(|_| index.is_global()));
         }
-        let mut extension = Extension::for_indexes(&self.table, &self.ids)?;
+        let mut extension = RowExtender::for_indexes(&self.table, &self.ids)?;
         let go_on = |batch: &KvBatch| self.checking.seen(batch);
         while let Some((side, range)) = self.next() {
             let table = decode_table_id(&range.start).unwrap_or(self.table.id);

@@ -9,7 +9,7 @@ use ilmenite_store::{KeyRange, KvBatch, StoreRef, Timestamp};
 use ilmenite_types::Datum;
 use tokio_util::sync::CancellationToken;
 
-use crate::derive::{Extension, NewChecks, is_looked_at};
+use crate::derive::{CheckConstraintValidator, RowExtender, is_looked_at};
 use crate::duplicate::{handle_text, push_value};
 use crate::encoding::{handle_layout, is_in_handle, missing_value, row_column};
 use crate::error::{Error, Result};
@@ -22,10 +22,10 @@ pub struct ValueCheck<'t> {
     required: Vec<(&'t ColumnInfo, bool)>,
     /// The stored columns whose values are computed from other columns.
     computed: Vec<&'t ColumnInfo>,
-    recompute: Extension,
+    recompute: RowExtender,
     /// The decoder for the columns in `computed`.
     decoder: RowDecoder,
-    checks: Option<NewChecks>,
+    checks: Option<CheckConstraintValidator>,
     recomputed_row: Vec<u8>,
 }
 
@@ -44,7 +44,7 @@ impl<'t> ValueCheck<'t> {
                     .push((column, missing_value(column)? == Datum::Null));
             }
         }
-        check.checks = NewChecks::in_state(table, |state| state == SchemaState::Public)?;
+        check.checks = CheckConstraintValidator::in_state(table, |state| state == SchemaState::Public)?;
         Ok(check)
     }
 
@@ -65,7 +65,7 @@ impl<'t> ValueCheck<'t> {
             table,
             required: Vec::new(),
             computed,
-            recompute: Extension::new(table, wanted)?,
+            recompute: RowExtender::new(table, wanted)?,
             decoder: RowDecoder::new(&columns, &handle_layout(table)?)?,
             checks: None,
             recomputed_row: Vec::new(),

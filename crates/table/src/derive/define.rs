@@ -11,7 +11,7 @@ use sqlparser::ast::{ArrayElemTypeDef, CastKind, DataType, Expr as Ast};
 /// The schema object that an expression belongs to, with its name. Each kind of object has its own error
 /// messages.
 #[derive(Debug, Clone, Copy)]
-pub enum Owner<'a> {
+pub enum ExprOwner<'a> {
     Column(&'a str),
     Index(&'a str),
     Check(&'a str),
@@ -61,29 +61,29 @@ pub struct TableExpr {
 /// The maximum length, in characters, of a string element in a multi-valued index.
 const MAX_ELEMENT_CHARS: i32 = 512;
 
-struct Columns<'a> {
+struct TableColumnScope<'a> {
     columns: &'a [ColumnInfo],
-    owner: Owner<'a>,
-    reader: Reader,
+    owner: ExprOwner<'a>,
+    reader: ReferencingObject,
 }
 
 /// The schema state of the object whose expression is being compiled. During a schema change, it determines
 /// whether a name resolves to the old or the new version of a column.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Reader {
+pub(crate) struct ReferencingObject {
     pub state: SchemaState,
     /// The object's position in the table, if the object is a column.
     pub column: Option<usize>,
 }
 
-impl Reader {
-    const PUBLIC: Reader = Reader {
+impl ReferencingObject {
+    const PUBLIC: ReferencingObject = ReferencingObject {
         state: SchemaState::Public,
         column: None,
     };
 
     pub(crate) fn of(state: SchemaState) -> Self {
-        Reader { state, column: None }
+        ReferencingObject { state, column: None }
     }
 }
 
@@ -106,7 +106,7 @@ pub fn newest_column<'c>(
     named.rfind(|column| Some(column.offset) != reader)
 }
 
-impl Scope for Columns<'_> {
+impl Scope for TableColumnScope<'_> {
     fn column(&mut self, name: &ColumnName<'_>) -> Result<Expr> {
         let lower = name.column.to_lowercase();
         let found = match self.reader.state == SchemaState::Public || name.table == Some(AS_IT_WAS) {
@@ -115,11 +115,11 @@ impl Scope for Columns<'_> {
         };
         let Some(column) = found else {
             return Err(match self.owner {
-                Owner::Column(_) => Error::unknown_column(name, "generated column function"),
-                Owner::Index(_) => Error::unknown_column(name, "functional index"),
-                Owner::Check(check) => Error::check_column_missing(check, name),
-                Owner::Default(_) => Error::unknown_column(name, "default value expression"),
-                Owner::Partitions => Error::unknown_column(name, "partition function"),
+                ExprOwner::Column(_) => Error::unknown_column(name, "generated column function"),
+                ExprOwner::Index(_) => Error::unknown_column(name, "functional index"),
+                ExprOwner::Check(check) => Error::check_column_missing(check, name),
+                ExprOwner::Default(_) => Error::unknown_column(name, "default value expression"),
+                ExprOwner::Partitions => Error::unknown_column(name, "partition function"),
             });
         };
         let ty = column.field_type.clone();
@@ -132,11 +132,11 @@ impl Scope for Columns<'_> {
         _: ilmenite_expr::SubqueryUse,
     ) -> Result<BoundSubquery> {
         Err(match self.owner {
-            Owner::Column(column) => Error::generated_function_not_allowed(column),
-            Owner::Index(index) => Error::index_function_not_allowed(index),
-            Owner::Check(check) => Error::check_function_not_allowed(check),
-            Owner::Default(column) => Error::default_function_not_allowed(column),
-            Owner::Partitions => Error::partition_function_not_allowed(),
+            ExprOwner::Column(column) => Error::generated_function_not_allowed(column),
+            ExprOwner::Index(index) => Error::index_function_not_allowed(index),
+            ExprOwner::Check(check) => Error::check_function_not_allowed(check),
+            ExprOwner::Default(column) => Error::default_function_not_allowed(column),
+            ExprOwner::Partitions => Error::partition_function_not_allowed(),
         })
     }
 
@@ -145,21 +145,21 @@ impl Scope for Columns<'_> {
     }
 }
 
-impl Owner<'_> {
+impl ExprOwner<'_> {
     /// Returns the error for an expression that calls the session-dependent `function`. An empty name means
     /// that the expression reads a variable.
     fn refuse(self, function: &str) -> Error {
         let function = function.to_lowercase();
         match (self, &function[..]) {
-            (Owner::Column(name) | Owner::Index(name) | Owner::Default(name), "") => {
+            (ExprOwner::Column(name) | ExprOwner::Index(name) | ExprOwner::Default(name), "") => {
                 Error::expression_reads_variable(name)
             }
-            (Owner::Check(name), "") => Error::check_reads_variable(name),
-            (Owner::Column(name), function) => Error::generated_calls(name, function),
-            (Owner::Index(name), _) => Error::index_function_not_allowed(name),
-            (Owner::Check(name), function) => Error::check_calls(name, function),
-            (Owner::Default(name), function) => Error::default_calls(name, function),
-            (Owner::Partitions, _) => Error::partition_function_varies(),
+            (ExprOwner::Check(name), "") => Error::check_reads_variable(name),
+            (ExprOwner::Column(name), function) => Error::generated_calls(name, function),
+            (ExprOwner::Index(name), _) => Error::index_function_not_allowed(name),
+            (ExprOwner::Check(name), function) => Error::check_calls(name, function),
+            (ExprOwner::Default(name), function) => Error::default_calls(name, function),
+            (ExprOwner::Partitions, _) => Error::partition_function_varies(),
         }
     }
 }
@@ -167,20 +167,20 @@ impl Owner<'_> {
 impl TableExpr {
     /// Compiles an expression from the SQL text stored in the catalog. The result does not depend on any
     /// session settings.
-    pub fn new(columns: &[ColumnInfo], text: &str, owner: Owner<'_>) -> Result<Self> {
-        TableExpr::read_by(Reader::PUBLIC, columns, text, owner)
+    pub fn new(columns: &[ColumnInfo], text: &str, owner: ExprOwner<'_>) -> Result<Self> {
+        TableExpr::read_by(ReferencingObject::PUBLIC, columns, text, owner)
     }
 
     /// Compiles a stored expression for an object in any schema state. An object that is being added or
     /// dropped reads the column versions that are added or dropped with it.
     pub(crate) fn read_by(
-        reader: Reader,
+        reader: ReferencingObject,
         columns: &[ColumnInfo],
         text: &str,
-        owner: Owner<'_>,
+        owner: ExprOwner<'_>,
     ) -> Result<Self> {
         let tree = ilmenite_parser::parse_expression(text)?;
-        let mut scope = Columns {
+        let mut scope = TableColumnScope {
             columns,
             owner,
             reader,
@@ -192,7 +192,7 @@ impl TableExpr {
                 expr: document,
                 data_type: DataType::Array(ArrayElemTypeDef::Qualified(element, None)),
                 ..
-            } if !matches!(owner, Owner::Check(_)) => {
+            } if !matches!(owner, ExprOwner::Check(_)) => {
                 let ty = build(&cast(document, element))?.field_type().clone();
                 let expr = build(document)?;
                 let expr = match expr.field_type().tp {
@@ -209,29 +209,29 @@ impl TableExpr {
     }
 
     /// Compiles a new expression and validates that it may be stored in a table definition.
-    pub fn define(columns: &[ColumnInfo], text: &str, owner: Owner<'_>) -> Result<Self> {
+    pub fn define(columns: &[ColumnInfo], text: &str, owner: ExprOwner<'_>) -> Result<Self> {
         let made = TableExpr::new(columns, text, owner)?;
-        if made.array.is_some() && !matches!(owner, Owner::Index(_)) {
+        if made.array.is_some() && !matches!(owner, ExprOwner::Index(_)) {
             return Err(Error::array_outside_index());
         }
         let allowed = match owner {
-            Owner::Default(_) => &IN_DEFAULTS[..],
+            ExprOwner::Default(_) => &IN_DEFAULTS[..],
             _ => &[],
         };
         if let Some(function) = made.expr.depends_on_session(allowed) {
             return Err(owner.refuse(function));
         }
-        if matches!(owner, Owner::Default(_)) && !made.reads.is_empty() {
+        if matches!(owner, ExprOwner::Default(_)) && !made.reads.is_empty() {
             return Err(Error::not_supported_yet("a DEFAULT that reads other columns"));
         }
         let is_automatic = |at: &usize| columns[*at].field_type.flags.has(FieldFlags::AUTO_INCREMENT);
         if made.reads.iter().any(is_automatic) {
             return Err(match owner {
-                Owner::Column(name) | Owner::Index(name) | Owner::Default(name) => {
+                ExprOwner::Column(name) | ExprOwner::Index(name) | ExprOwner::Default(name) => {
                     Error::generated_reads_auto_increment(name)
                 }
-                Owner::Check(name) => Error::check_reads_auto_increment(name),
-                Owner::Partitions => return Ok(made),
+                ExprOwner::Check(name) => Error::check_reads_auto_increment(name),
+                ExprOwner::Partitions => return Ok(made),
             });
         }
         Ok(made)

@@ -17,7 +17,7 @@ use crate::new_types::strict;
 
 /// A converter from JSON documents to the elements of a multi-valued index.
 #[derive(Clone)]
-pub struct Elements {
+pub struct ArrayElementConverter {
     /// The name of the index, for error messages.
     index: String,
     /// The type of one element.
@@ -28,13 +28,13 @@ pub struct Elements {
     strict: Arc<EvalContext>,
 }
 
-impl std::fmt::Debug for Elements {
+impl std::fmt::Debug for ArrayElementConverter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "elements for {}", self.index)
     }
 }
 
-impl Elements {
+impl ArrayElementConverter {
     /// Returns the converter for an array column, or `None` for any other column.
     pub fn of(table: &TableInfo, column: &ColumnInfo) -> Result<Option<Self>> {
         if !column.field_type.array {
@@ -45,7 +45,7 @@ impl Elements {
         let name = index.map_or(&column.name, |index| &index.name);
         let mut ty = column.field_type.clone();
         ty.array = false;
-        Ok(Some(Elements {
+        Ok(Some(ArrayElementConverter {
             index: name.original.clone(),
             codec: ColumnCodec::new(&ty)?,
             ty,

@@ -12,7 +12,10 @@ use ilmenite_codec::{ColumnCodec, HandleRef, RowDecoder, RowView};
 use ilmenite_expr::{EvalContext, Expr};
 use ilmenite_types::Datum;
 
-use super::{DerivedColumn, Owner, Reader, TableExpr, cell_type, compile, is_computed, is_looked_at};
+use super::{
+    CompiledGeneratedColumn, ExprOwner, ReferencingObject, TableExpr, cell_type, compile, is_computed,
+    is_looked_at,
+};
 use crate::encoding::{handle_layout, missing_value, row_column};
 use crate::error::{Error, Result};
 use crate::new_types::strict;
@@ -20,31 +23,31 @@ use crate::new_types::strict;
 /// An evaluator that adds generated columns to stored rows. Each clone has its own buffers. Most tables have
 /// no such columns, and their rows pass through unchanged.
 #[derive(Clone, Default)]
-pub struct Extension {
+pub struct RowExtender {
     /// The evaluation state, or `None` if there is nothing to compute. It is boxed because every scan and
     /// writer has an instance, which must be cheap for ordinary tables.
-    work: Option<Box<Work>>,
+    work: Option<Box<RowExtenderState>>,
     /// A bitmask of the partial indexes whose condition excludes the most recently extended row.
     left_out: u64,
 }
 
 #[derive(Clone)]
-struct Work {
-    plan: Arc<Plan>,
+struct RowExtenderState {
+    plan: Arc<RowExtenderPlan>,
     given: Vec<Datum>,
     row: Vec<Datum>,
     writer: RowWriter,
 }
 
 /// The evaluation plan for generated columns, compiled once per table version.
-struct Plan {
+struct RowExtenderPlan {
     /// The decoder for the stored input columns. `given` holds their positions in the table.
     decoder: RowDecoder,
     given: Vec<usize>,
     /// The generated columns to compute, in dependency order.
-    computed: Vec<DerivedColumn>,
+    computed: Vec<CompiledGeneratedColumn>,
     /// The columns that are added to the row, sorted by id.
-    added: Vec<Added>,
+    added: Vec<ExtenderOutputColumn>,
     /// The conditions of partial indexes, each with its index's position among the requested indexes.
     conditions: Vec<(usize, Expr)>,
     context: EvalContext,
@@ -52,7 +55,7 @@ struct Plan {
     alters: bool,
 }
 
-struct Added {
+struct ExtenderOutputColumn {
     id: u32,
     position: usize,
     codec: ColumnCodec,
@@ -60,14 +63,14 @@ struct Added {
     skip_null: bool,
 }
 
-impl std::fmt::Debug for Extension {
+impl std::fmt::Debug for RowExtender {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let added = self.work.iter().flat_map(|work| &work.plan.added);
         f.debug_set().entries(added.map(|column| column.id)).finish()
     }
 }
 
-impl Extension {
+impl RowExtender {
     /// Returns whether rows pass through unchanged.
     pub fn is_nothing(&self) -> bool {
         self.work.is_none()
@@ -75,14 +78,14 @@ impl Extension {
 
     /// Creates an evaluator that adds the generated columns selected by `wanted`.
     pub fn new(table: &TableInfo, wanted: impl Fn(&ColumnInfo) -> bool) -> Result<Self> {
-        Extension::with(table, wanted, EvalContext::for_tables(), false)
+        RowExtender::with(table, wanted, EvalContext::for_tables(), false)
     }
 
     /// Creates an evaluator for the columns that a schema change is adding and that existing rows lack. A
     /// value that does not fit is an error, even for a new virtual column, which is validated but not added
     /// to the row.
     pub fn of_new_columns(table: &TableInfo) -> Result<Self> {
-        Extension::with(table, |column| is_looked_at(table, column), strict(1), true)
+        RowExtender::with(table, |column| is_looked_at(table, column), strict(1), true)
     }
 
     /// Creates an evaluator for the virtual columns of the indexes that are being built. A value that cannot
@@ -93,7 +96,7 @@ impl Extension {
             let mut parts = building.flat_map(|index| &index.columns);
             column.is_virtual() && parts.any(|part| part.offset == column.offset)
         };
-        Extension::with(table, is_new_part, strict(1), true)
+        RowExtender::with(table, is_new_part, strict(1), true)
     }
 
     /// Sets the row number that subsequent error messages report.
@@ -111,7 +114,7 @@ impl Extension {
     ) -> Result<Self> {
         let wanted = |column: &&ColumnInfo| column.is_generated() && wanted(column);
         let wanted: Vec<&ColumnInfo> = table.columns.iter().filter(wanted).collect();
-        Extension::made(table, is_computed, wanted, Vec::new(), context, alters)
+        RowExtender::made(table, is_computed, wanted, Vec::new(), context, alters)
     }
 
     /// Builds the evaluation plan. `lacking` selects the generated columns that may be absent from stored
@@ -125,7 +128,7 @@ impl Extension {
         alters: bool,
     ) -> Result<Self> {
         if wanted.is_empty() && conditions.is_empty() {
-            return Ok(Extension::default());
+            return Ok(RowExtender::default());
         }
         // Walk the columns in reverse dependency order, so that the unstored inputs of each computed column
         // are computed too.
@@ -149,9 +152,12 @@ impl Extension {
         if alters {
             wanted.retain(|column| column.generated.stored);
         }
-        let mut added = wanted.into_iter().map(Added::new).collect::<Result<Vec<_>>>()?;
+        let mut added = wanted
+            .into_iter()
+            .map(ExtenderOutputColumn::new)
+            .collect::<Result<Vec<_>>>()?;
         added.sort_by_key(|column| column.id);
-        let plan = Plan {
+        let plan = RowExtenderPlan {
             decoder,
             given: needed,
             computed,
@@ -160,13 +166,13 @@ impl Extension {
             context,
             alters,
         };
-        let work = Work {
+        let work = RowExtenderState {
             given: Vec::new(),
             row: vec![Datum::Null; table.columns.len()],
             plan: Arc::new(plan),
             writer: RowWriter::default(),
         };
-        Ok(Extension {
+        Ok(RowExtender {
             work: Some(Box::new(work)),
             left_out: 0,
         })
@@ -175,13 +181,13 @@ impl Extension {
     /// Creates an evaluator that adds the unstored columns of the given indexes. It also evaluates the
     /// conditions of partial indexes (see `has`).
     pub fn for_indexes(table: &TableInfo, ids: &[IndexId]) -> Result<Self> {
-        Extension::of_indexes(table, ids, is_computed)
+        RowExtender::of_indexes(table, ids, is_computed)
     }
 
     /// Works like `for_indexes`, for rows that are known to contain all stored columns, including non-public
     /// ones.
     pub fn for_indexes_of_complete_rows(table: &TableInfo, ids: &[IndexId]) -> Result<Self> {
-        Extension::of_indexes(table, ids, |column| {
+        RowExtender::of_indexes(table, ids, |column| {
             column.is_generated() && !column.generated.stored
         })
     }
@@ -198,14 +204,14 @@ impl Extension {
         };
         let mut conditions = Vec::new();
         for (at, index) in indexes().filter(|(_, index)| !index.condition.is_empty()) {
-            let owner = Owner::Index(&index.name.original);
-            let reader = Reader::of(index.state);
+            let owner = ExprOwner::Index(&index.name.original);
+            let reader = ReferencingObject::of(index.state);
             let made = TableExpr::read_by(reader, &table.columns, &index.condition, owner)?;
             conditions.push((at, made));
         }
         let parts = table.columns.iter().filter(is_part).collect();
         let context = EvalContext::for_tables();
-        Extension::made(table, lacking, parts, conditions, context, false)
+        RowExtender::made(table, lacking, parts, conditions, context, false)
     }
 
     /// Returns a bitmask of the partial indexes whose condition excludes the most recently extended row.
@@ -269,7 +275,7 @@ impl Extension {
     }
 }
 
-impl Work {
+impl RowExtenderState {
     /// Writes the extended row to `out`, and returns a bitmask of the partial indexes that exclude the row.
     fn put_in(&mut self, stored: &Bytes, handle: HandleRef<'_>, out: &mut Vec<u8>) -> Result<u64> {
         let plan = &*self.plan;
@@ -300,12 +306,12 @@ impl Work {
     }
 }
 
-impl Plan {
+impl RowExtenderPlan {
     /// Writes the stored row's cells merged with the computed columns. A computed value replaces any stored
     /// value of the same column.
     fn merge(&self, stored: &[u8], row: &[Datum], writer: &mut RowWriter) -> Result<()> {
         writer.clear();
-        let is_null = |column: &&Added| row[column.position] == Datum::Null;
+        let is_null = |column: &&ExtenderOutputColumn| row[column.position] == Datum::Null;
         let mut values = self.added.iter().filter(|column| !is_null(column)).peekable();
         let mut nulls = self
             .added
@@ -313,7 +319,7 @@ impl Plan {
             .filter(is_null)
             .filter(|column| !column.skip_null);
         let mut nulls = nulls.by_ref().peekable();
-        let put = |column: &Added, writer: &mut RowWriter| {
+        let put = |column: &ExtenderOutputColumn, writer: &mut RowWriter| {
             let value = &row[column.position];
             writer.value(column.id, |data| column.codec.encode_cell(value, None, data))
         };
@@ -349,9 +355,9 @@ impl Plan {
     }
 }
 
-impl Added {
+impl ExtenderOutputColumn {
     fn new(column: &ColumnInfo) -> Result<Self> {
-        Ok(Added {
+        Ok(ExtenderOutputColumn {
             id: row_id(column.id)?,
             position: column.offset,
             codec: ColumnCodec::new(&cell_type(column))?,

@@ -7,15 +7,15 @@ use ilmenite_codec::{HandleRef, RowDecoder};
 use ilmenite_expr::EvalContext;
 use ilmenite_types::Datum;
 
-use super::{Extension, Owner, Reader, TableExpr, is_computed};
+use super::{ExprOwner, ReferencingObject, RowExtender, TableExpr, is_computed};
 use crate::encoding::{handle_layout, row_column};
 use crate::error::Result;
 
 /// A validator that evaluates a table's CHECK constraints on stored rows.
-pub struct NewChecks {
+pub struct CheckConstraintValidator {
     /// The constraints, with their names.
     checks: Vec<(String, TableExpr)>,
-    extension: Extension,
+    extension: RowExtender,
     /// The decoder for all of the table's columns.
     decoder: RowDecoder,
     table: TableInfo,
@@ -25,16 +25,16 @@ pub struct NewChecks {
 
 /// A violation of a CHECK constraint by a stored row.
 #[derive(Debug)]
-pub struct Broken {
+pub struct CheckConstraintViolation {
     pub check: String,
     /// The row's values for the columns in the constraint, formatted as `v1-v2`.
     pub values: String,
 }
 
-impl NewChecks {
+impl CheckConstraintValidator {
     /// Returns a validator for the enforced constraints that are not yet public, or `None` if there are none.
     pub fn of(table: &TableInfo) -> Result<Option<Self>> {
-        NewChecks::in_state(table, |state| state != SchemaState::Public)
+        CheckConstraintValidator::in_state(table, |state| state != SchemaState::Public)
     }
 
     /// Returns a validator for the enforced constraints whose schema state matches `wanted`, or `None` if
@@ -44,8 +44,9 @@ impl NewChecks {
         for check in &table.checks.list {
             if check.enforced && wanted(check.state) {
                 let name = &check.name.original;
-                let reader = Reader::of(check.state);
-                let made = TableExpr::read_by(reader, &table.columns, &check.condition, Owner::Check(name))?;
+                let reader = ReferencingObject::of(check.state);
+                let made =
+                    TableExpr::read_by(reader, &table.columns, &check.condition, ExprOwner::Check(name))?;
                 checks.push((name.clone(), made));
             }
         }
@@ -53,9 +54,9 @@ impl NewChecks {
             return Ok(None);
         }
         let is_read = |at: usize| checks.iter().any(|(_, made)| made.reads.contains(&at));
-        let extension = Extension::new(table, |column| is_computed(column) && is_read(column.offset))?;
+        let extension = RowExtender::new(table, |column| is_computed(column) && is_read(column.offset))?;
         let columns = table.columns.iter().map(row_column).collect::<Result<Vec<_>>>()?;
-        Ok(Some(NewChecks {
+        Ok(Some(CheckConstraintValidator {
             extension,
             decoder: RowDecoder::new(&columns, &handle_layout(table)?)?,
             checks,
@@ -66,7 +67,11 @@ impl NewChecks {
     }
 
     /// Returns the first constraint that the stored row violates, if any.
-    pub fn broken_by(&mut self, stored: &Bytes, handle: HandleRef<'_>) -> Result<Option<Broken>> {
+    pub fn broken_by(
+        &mut self,
+        stored: &Bytes,
+        handle: HandleRef<'_>,
+    ) -> Result<Option<CheckConstraintViolation>> {
         let stored = self.extension.extended(stored, handle)?;
         self.row.clear();
         self.decoder.decode(&stored, handle, None, &mut self.row)?;
@@ -81,7 +86,7 @@ impl NewChecks {
                         "NULL".to_owned()
                     }
                 };
-                return Ok(Some(Broken {
+                return Ok(Some(CheckConstraintViolation {
                     check: name.clone(),
                     values: made.reads.iter().map(text).collect::<Vec<_>>().join("-"),
                 }));

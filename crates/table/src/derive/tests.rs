@@ -1,9 +1,11 @@
-use ilmenite_catalog::{ColumnInfo, Generated, IndexColumn, IndexInfo, Name, SchemaState, TableInfo};
+use ilmenite_catalog::{
+    ColumnInfo, GeneratedColumnInfo, IndexColumn, IndexInfo, Name, SchemaState, TableInfo,
+};
 use ilmenite_codec::{Handle, RowDecoder};
 use ilmenite_expr::{EvalContext, StatementFacts};
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 
-use super::{Derived, Extension};
+use super::{RowExpressions, RowExtender};
 use crate::encoding::{IndexCodec, TableCodec, handle_layout, row_column};
 use crate::error::Error;
 
@@ -25,7 +27,7 @@ pub(crate) fn table(columns: &[&str]) -> TableInfo {
             changing_type: None,
             changing_name: None,
             first_id: None,
-            generated: Generated {
+            generated: GeneratedColumnInfo {
                 expression: expression.to_owned(),
                 stored: name.starts_with('s'),
                 ..Default::default()
@@ -72,7 +74,7 @@ fn stored(table: &TableInfo, datums: &[Datum]) -> bytes::Bytes {
 #[test]
 fn generated_columns_are_computed_in_dependency_order() {
     let table = table(&["id", "v2 = v1 * 10", "v1 = a + id", "a", "s = v2 + 1"]);
-    let derived = Derived::new(&table).unwrap().unwrap();
+    let derived = RowExpressions::new(&table).unwrap().unwrap();
     let mut row = ints(&[Some(1), None, None, Some(2), None]);
     derived.fill(&mut row, None, &writing()).unwrap();
     assert_eq!(row, ints(&[Some(1), Some(30), Some(3), Some(2), Some(31)]));
@@ -92,9 +94,9 @@ fn rows_lack_virtual_columns_until_they_are_extended() {
         values
     };
     assert_eq!(read(&row), ints(&[Some(1), None, None, Some(2), Some(31)]));
-    let mut both = Extension::new(&table, ColumnInfo::is_virtual).unwrap();
+    let mut both = RowExtender::new(&table, ColumnInfo::is_virtual).unwrap();
     assert_eq!(read(&both.extended(&row, handle.as_ref()).unwrap()), all);
-    let mut second = Extension::new(&table, |column| column.name.lower == "v2").unwrap();
+    let mut second = RowExtender::new(&table, |column| column.name.lower == "v2").unwrap();
     let extended = second.extended(&row, handle.as_ref()).unwrap();
     assert_eq!(
         read(&extended),
@@ -106,7 +108,7 @@ fn rows_lack_virtual_columns_until_they_are_extended() {
 fn a_recomputed_column_replaces_the_stored_value() {
     let before = table(&["id", "a", "s = a"]);
     let after = table(&["id", "a", "s = nullif(a + 1, 8)"]);
-    let mut extension = Extension::new(&after, ColumnInfo::is_generated).unwrap();
+    let mut extension = RowExtender::new(&after, ColumnInfo::is_generated).unwrap();
     for (a, s) in [(Some(1), Some(2)), (Some(7), None), (None, None)] {
         let row = stored(&before, &ints(&[Some(1), a, a]));
         let due = stored(&after, &ints(&[Some(1), a, s]));
@@ -146,7 +148,7 @@ fn virtual_column_index_entries_match_the_queried_value() {
     });
     let codec = IndexCodec::new(&table, &table.indexes[0]).unwrap();
     let mut encoder = codec.encoder().unwrap();
-    let mut extension = Extension::for_indexes(&table, &[1]).unwrap();
+    let mut extension = RowExtender::for_indexes(&table, &[1]).unwrap();
     // In the second case the result overflows INT, so it is clamped to the maximum.
     for (a, v) in [(21, 42), (i64::from(i32::MAX), i64::from(i32::MAX))] {
         let row = stored(&table, &ints(&[Some(1), Some(a), None]));
@@ -163,7 +165,7 @@ fn virtual_column_index_entries_match_the_queried_value() {
 #[test]
 fn an_out_of_range_generated_value_fails_only_in_strict_mode() {
     let table = table(&["id", "a", "v = a + 1"]);
-    let derived = Derived::new(&table).unwrap().unwrap();
+    let derived = RowExpressions::new(&table).unwrap().unwrap();
     let mut row = ints(&[Some(1), Some(i32::MAX.into()), None]);
     match derived.fill(&mut row, None, &writing()) {
         Err(Error::Expression(error)) => assert_eq!(error.code, 1264),
@@ -179,5 +181,5 @@ fn an_out_of_range_generated_value_fails_only_in_strict_mode() {
 #[test]
 fn circular_generated_columns_are_rejected() {
     let table = table(&["id", "v = w", "w = v"]);
-    assert!(matches!(Derived::new(&table), Err(Error::Damaged(_))));
+    assert!(matches!(RowExpressions::new(&table), Err(Error::Damaged(_))));
 }

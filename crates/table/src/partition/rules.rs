@@ -9,8 +9,8 @@ use sqlparser::ast::{
     BinaryOperator, Expr as Ast, FunctionArg, FunctionArgExpr, FunctionArguments, UnaryOperator,
 };
 
-use super::{Partitioner, Places};
-use crate::derive::{Owner, TableExpr};
+use super::{PartitionMapping, Partitioner};
+use crate::derive::{ExprOwner, TableExpr};
 use crate::error::{Error, Result};
 
 const MAX_PARTITIONS: usize = 8192;
@@ -111,7 +111,7 @@ pub fn may_be_listed(ty: &FieldType) -> bool {
 fn check_expression(table: &TableInfo, partition: &PartitionInfo) -> Result<()> {
     let tree = ilmenite_parser::parse_expression(&partition.expression)?;
     check_calls(&tree)?;
-    let made = TableExpr::new(&table.columns, &partition.expression, Owner::Partitions)?;
+    let made = TableExpr::new(&table.columns, &partition.expression, ExprOwner::Partitions)?;
     if made.reads.is_empty() || made.expr.depends_on_session(&["UNIX_TIMESTAMP"]).is_some() {
         return Err(SqlError::partition_function_varies().into());
     }
@@ -194,15 +194,15 @@ fn check_calls(tree: &Ast) -> Result<()> {
 /// Checks that range bounds are strictly increasing and that no list value appears twice.
 fn check_places(made: &Partitioner) -> Result<()> {
     match &made.places {
-        Places::Ends(ends) => match ends.is_sorted_by(|a, b| a < b) {
+        PartitionMapping::Ends(ends) => match ends.is_sorted_by(|a, b| a < b) {
             true => Ok(()),
             false => Err(SqlError::partition_ranges_not_increasing().into()),
         },
-        Places::Values(values, _) => match values.is_sorted_by(|a, b| a.0 < b.0) {
+        PartitionMapping::Values(values, _) => match values.is_sorted_by(|a, b| a.0 < b.0) {
             true => Ok(()),
             false => Err(SqlError::partition_value_twice().into()),
         },
-        Places::Remainders => Ok(()),
+        PartitionMapping::Remainders => Ok(()),
     }
 }
 

@@ -9,22 +9,22 @@ use ilmenite_error::Error as SqlError;
 use ilmenite_types::Datum;
 
 use super::Partitioner;
-use crate::derive::Extension;
+use crate::derive::RowExtender;
 use crate::encoding::{handle_layout, row_column};
 use crate::error::Result;
 
 /// An adapter that applies a [`Partitioner`] to encoded rows.
-pub struct StoredPlaces {
+pub struct StoredRowPartitioner {
     partitioner: Arc<Partitioner>,
     /// The evaluator for partitioning columns that are virtual.
-    extension: Extension,
+    extension: RowExtender,
     decoder: RowDecoder,
     values: Vec<Datum>,
     /// A full-width row buffer in which only the partitioning columns are set.
     row: Vec<Datum>,
 }
 
-impl StoredPlaces {
+impl StoredRowPartitioner {
     /// Returns `None` if the table is not partitioned.
     pub fn of(table: &TableInfo) -> Result<Option<Self>> {
         let Some(partitioner) = Partitioner::of(table)? else {
@@ -33,8 +33,8 @@ impl StoredPlaces {
         let decide = partitioner.columns();
         let columns = decide.iter().map(|at| row_column(&table.columns[*at]));
         let columns = columns.collect::<Result<Vec<_>>>()?;
-        Ok(Some(StoredPlaces {
-            extension: Extension::new(table, |column| {
+        Ok(Some(StoredRowPartitioner {
+            extension: RowExtender::new(table, |column| {
                 column.is_virtual() && decide.contains(&column.offset)
             })?,
             decoder: RowDecoder::new(&columns, &handle_layout(table)?)?,

@@ -6,18 +6,18 @@ use ilmenite_codec::Handle;
 use ilmenite_store::{Check, KvBatch, Transaction};
 
 use super::TableWriter;
-use crate::copier::Copier;
+use crate::copier::RepartitionCopier;
 use crate::error::Result;
 
 impl TableWriter {
     /// Returns a copier for double writes, or `None` if the table is not being repartitioned.
-    pub(super) fn copier(&self) -> Result<Option<Copier>> {
+    pub(super) fn copier(&self) -> Result<Option<RepartitionCopier>> {
         if self.copies.is_none() {
             return Ok(None);
         }
         match self.copiers.lock().pop() {
             Some(copier) => Ok(Some(copier)),
-            None => Copier::of(&self.table),
+            None => RepartitionCopier::of(&self.table),
         }
     }
 
@@ -26,7 +26,7 @@ impl TableWriter {
     pub(super) fn copy(
         &self,
         txn: &mut Transaction,
-        copier: &mut Copier,
+        copier: &mut RepartitionCopier,
         old: Option<(TableId, &Handle, &Bytes)>,
         new: Option<(TableId, &Handle, Bytes)>,
     ) -> Result<()> {

@@ -5,8 +5,8 @@ use ilmenite_codec::encode_record_key;
 use ilmenite_store::{Check, Transaction, TxnMode};
 
 use super::TableWriter;
-use super::foreign_key::Side;
-use crate::batch::Encoded;
+use super::foreign_key::ForeignKeySide;
+use crate::batch::EncodedRowBatch;
 use crate::change::{RowChange, WriteOptions};
 use crate::error::Result;
 
@@ -50,10 +50,10 @@ impl TableWriter {
     pub(super) async fn lock(
         &self,
         txn: &mut Transaction,
-        encoded: &Encoded,
+        encoded: &EncodedRowBatch,
         stored: &[Option<Bytes>],
         options: WriteOptions<'_>,
-    ) -> Result<Current> {
+    ) -> Result<CurrentKeyValues> {
         let mut keys = Vec::new();
         let mut read = Vec::new();
         let mut locks = txn.mode() == TxnMode::Pessimistic;
@@ -67,7 +67,7 @@ impl TableWriter {
             let inserted_row = !entries[0].present;
             let (entries, tied) = entries.split_at(self.own_entries());
             for (tie, entry) in self.ties.iter().zip(tied) {
-                if entry.present && tie.side != Side::Child {
+                if entry.present && tie.side != ForeignKeySide::Child {
                     // Lock a parent's key before searching for child rows that reference it.
                     keys.push(encoded.key_bytes(entry));
                     locks = true;
@@ -126,11 +126,11 @@ async fn read_current(
     mut keys: Vec<Bytes>,
     options: WriteOptions<'_>,
     locks: bool,
-) -> Result<Current> {
+) -> Result<CurrentKeyValues> {
     keys.sort_unstable();
     keys.dedup();
     if keys.is_empty() {
-        return Ok(Current::default());
+        return Ok(CurrentKeyValues::default());
     }
     let values = match locks {
         true => {
@@ -139,23 +139,23 @@ async fn read_current(
         }
         false => txn.batch_get(&keys).await?,
     };
-    Ok(Current { keys, values })
+    Ok(CurrentKeyValues { keys, values })
 }
 
 /// Sorted keys and the values that they had before the batch was applied.
 #[derive(Default)]
-pub(super) struct Current {
+pub(super) struct CurrentKeyValues {
     pub keys: Vec<Bytes>,
     pub values: Vec<Option<Bytes>>,
 }
 
-impl Current {
+impl CurrentKeyValues {
     /// Merges in more keys and values. The two sets of keys must be disjoint.
-    fn with(self, read: impl Iterator<Item = (Bytes, Option<Bytes>)>) -> Current {
+    fn with(self, read: impl Iterator<Item = (Bytes, Option<Bytes>)>) -> CurrentKeyValues {
         let mut all: Vec<_> = self.keys.into_iter().zip(self.values).chain(read).collect();
         all.sort_unstable();
         let (keys, values) = all.into_iter().unzip();
-        Current { keys, values }
+        CurrentKeyValues { keys, values }
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<Bytes> {

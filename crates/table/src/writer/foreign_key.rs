@@ -10,14 +10,14 @@
 //! locks both kinds of key, so it does not need to know which kind the children use.
 
 use bytes::Bytes;
-use ilmenite_catalog::{ColumnId, KeyOf, KeyPath, TableId, TableInfo};
+use ilmenite_catalog::{ColumnId, ForeignKeyTarget, KeyPath, TableId, TableInfo};
 use ilmenite_codec::key::{INDEX_PREFIX_LEN, entry_to_int_record_key, entry_to_record_key, index_prefix};
 use ilmenite_codec::{Handle, HandleRef, IndexColumn, IndexEncoder, IndexLayout};
 use ilmenite_store::{KeyRange, ScanOptions, Timestamp, Transaction};
 
-use super::current::Current;
-use super::{Pass, TableWriter};
-use crate::batch::{Builder, Encoded, Entry};
+use super::current::CurrentKeyValues;
+use super::{RowChangeWriter, TableWriter};
+use crate::batch::{BatchEntry, EncodedBatchBuilder, EncodedRowBatch};
 use crate::change::{RowChange, RowOutcome, WriteOptions};
 use crate::encoding::{handle_layout, missing_value};
 use crate::error::{Error, Result};
@@ -26,17 +26,17 @@ use crate::error::{Error, Result};
 const VALUES: i64 = 0;
 
 /// A foreign key, seen from the table that is being written.
-pub(crate) struct Tie {
-    pub side: Side,
+pub(crate) struct ForeignKeyLink {
+    pub side: ForeignKeySide,
     pub foreign_key: i64,
     /// The other table of the foreign key, and the key by which its rows are found.
-    pub other: KeyOf,
+    pub other: ForeignKeyTarget,
     /// The layout of a key that contains only the values of the foreign key columns.
     layout: IndexLayout,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Side {
+pub(crate) enum ForeignKeySide {
     /// The table being written is the child: its rows reference the other table.
     Child,
     /// The table being written is the parent. The flags say whether deleting or updating a referenced row is
@@ -44,25 +44,25 @@ pub(crate) enum Side {
     Parent { deletes: bool, updates: bool },
 }
 
-impl Tie {
+impl ForeignKeyLink {
     /// Returns all foreign keys in which the table is the child or the parent.
-    pub(crate) fn all(table: &TableInfo) -> Result<Vec<Tie>> {
+    pub(crate) fn all(table: &TableInfo) -> Result<Vec<ForeignKeyLink>> {
         let keys = &table.foreign_keys;
         let mut ties = Vec::with_capacity(keys.own.len() + keys.referred_by.len());
         for key in keys.own.iter().filter(|key| key.state.writes()) {
             let columns = key.columns_in(table).unwrap_or_default();
             let columns: Vec<ColumnId> = columns.iter().map(|column| column.id).collect();
             let other = key.parent_key();
-            ties.push(Tie {
-                side: Side::Child,
+            ties.push(ForeignKeyLink {
+                side: ForeignKeySide::Child,
                 foreign_key: key.id,
                 other,
                 layout: layout(table, &columns, other.table)?,
             });
         }
         for referral in &keys.referred_by {
-            ties.push(Tie {
-                side: Side::Parent {
+            ties.push(ForeignKeyLink {
+                side: ForeignKeySide::Parent {
                     deletes: !referral.on_delete.changes_rows(),
                     // As in InnoDB, a cascading update of the same table is treated as RESTRICT.
                     updates: !referral.on_update.changes_rows() || referral.child.table == table.id,
@@ -98,7 +98,7 @@ impl Tie {
     /// Returns whether this is the child side and the values form a complete unique key of the parent, so
     /// that the parent is found and locked by that key.
     pub(super) fn is_exact(&self) -> bool {
-        self.side == Side::Child && self.other.path.is_exact()
+        self.side == ForeignKeySide::Child && self.other.path.is_exact()
     }
 
     /// Adds the foreign key lookup that a row change requires to the batch.
@@ -111,11 +111,11 @@ impl Tie {
         new: Option<(HandleRef<'_>, &[u8])>,
         encoder: &mut IndexEncoder,
         keys: &mut [Vec<u8>; 2],
-        builder: &mut Builder,
+        builder: &mut EncodedBatchBuilder,
     ) -> Result<()> {
         let (comes, goes) = match self.side {
-            Side::Child => (new, old),
-            Side::Parent { .. } => (old, new),
+            ForeignKeySide::Child => (new, old),
+            ForeignKeySide::Parent { .. } => (old, new),
         };
         let Some((handle, stored)) = comes else {
             builder.absent();
@@ -149,7 +149,7 @@ impl Tie {
     /// Returns whether the foreign key rejects deleting (if `deleted`) or updating a parent row that has
     /// child rows.
     pub(crate) fn forbids(&self, deleted: bool) -> bool {
-        matches!(self.side, Side::Parent { deletes, updates } if if deleted { deletes } else { updates })
+        matches!(self.side, ForeignKeySide::Parent { deletes, updates } if if deleted { deletes } else { updates })
     }
 }
 
@@ -182,12 +182,12 @@ fn layout(table: &TableInfo, columns: &[ColumnId], parent: TableId) -> Result<In
 }
 
 /// An encoder for the key prefixes that locate a parent row's children through one foreign key.
-pub struct FollowerKeys<'w> {
-    tie: &'w Tie,
+pub struct ChildKeyEncoder<'w> {
+    tie: &'w ForeignKeyLink,
     encoder: IndexEncoder,
 }
 
-impl FollowerKeys<'_> {
+impl ChildKeyEncoder<'_> {
     /// Returns the key prefix of the parent row's children, or `None` if a referenced column is NULL.
     pub fn of(&mut self, handle: &Handle, stored: &[u8]) -> Result<Option<Bytes>> {
         let mut key = Vec::new();
@@ -201,8 +201,8 @@ impl FollowerKeys<'_> {
 
 impl TableWriter {
     /// Returns the child key encoder for the n-th foreign key that references this table.
-    pub fn followers_of(&self, referral: usize) -> Result<FollowerKeys<'_>> {
-        let mut ties = self.ties.iter().filter(|tie| tie.side != Side::Child);
+    pub fn followers_of(&self, referral: usize) -> Result<ChildKeyEncoder<'_>> {
+        let mut ties = self.ties.iter().filter(|tie| tie.side != ForeignKeySide::Child);
         let missing = || {
             Error::Bug(format!(
                 "table {} has no referencing foreign key at position {referral}",
@@ -210,7 +210,7 @@ impl TableWriter {
             ))
         };
         let tie = ties.nth(referral).ok_or_else(missing)?;
-        Ok(FollowerKeys {
+        Ok(ChildKeyEncoder {
             tie,
             encoder: tie.encoder()?,
         })
@@ -220,9 +220,11 @@ impl TableWriter {
     /// that the changes must be applied one at a time. Inserts with exact parent keys are safe, because they
     /// see earlier rows in the transaction's buffer.
     pub(super) fn ties_follow_order(&self, changes: &[RowChange<'_>]) -> bool {
-        let to_itself = |tie: &&Tie| tie.other.table == self.table.id;
+        let to_itself = |tie: &&ForeignKeyLink| tie.other.table == self.table.id;
         let mut own = self.ties.iter().filter(to_itself);
-        own.any(|tie| (tie.side == Side::Child && !tie.is_exact()) || changes.iter().any(|c| c.old.is_some()))
+        own.any(|tie| {
+            (tie.side == ForeignKeySide::Child && !tie.is_exact()) || changes.iter().any(|c| c.old.is_some())
+        })
     }
 
     /// Takes shared locks on the parents that the batch references and checks that they exist. Also searches
@@ -230,10 +232,10 @@ impl TableWriter {
     pub(super) async fn look_at_others(
         &self,
         txn: &mut Transaction,
-        encoded: &Encoded,
+        encoded: &EncodedRowBatch,
         options: WriteOptions<'_>,
-    ) -> Result<Others> {
-        let mut others = Others::default();
+    ) -> Result<ForeignKeyLookups> {
+        let mut others = ForeignKeyLookups::default();
         if self.ties.is_empty() || !options.foreign_keys {
             return Ok(others);
         }
@@ -244,11 +246,11 @@ impl TableWriter {
                 continue;
             }
             let tie = &self.ties[at % stride - own];
-            if tie.side == Side::Child {
+            if tie.side == ForeignKeySide::Child {
                 keys.push(encoded.key_bytes(entry));
             }
             let deleted = !encoded.entries()[at - at % stride + 1].present;
-            if !entry.distinct && (tie.side == Side::Child || tie.forbids(deleted)) {
+            if !entry.distinct && (tie.side == ForeignKeySide::Child || tie.forbids(deleted)) {
                 ranges.push((at, *entry));
             }
         }
@@ -258,7 +260,7 @@ impl TableWriter {
             let values = txn
                 .lock_shared(keys.clone(), options.for_update_ts, options.wait)
                 .await?;
-            others.rows = Current { keys, values };
+            others.rows = CurrentKeyValues { keys, values };
         }
         others.found = find(txn, encoded, &ranges).await?;
         Ok(others)
@@ -267,20 +269,20 @@ impl TableWriter {
 
 /// The results of a batch's foreign key lookups in parent and child tables.
 #[derive(Default)]
-pub(super) struct Others {
+pub(super) struct ForeignKeyLookups {
     /// The locked parent keys and their values.
-    rows: Current,
+    rows: CurrentKeyValues,
     /// The batch positions of the prefix lookups that found a match in the other table.
     found: Vec<usize>,
 }
 
-impl Pass<'_> {
+impl RowChangeWriter<'_> {
     /// Returns the outcome for the first foreign key that the row change violates, if any. `first` is the
     /// batch position of the row's first entry.
     pub(super) fn find_broken_tie(
         &self,
         txn: &Transaction,
-        others: &Others,
+        others: &ForeignKeyLookups,
         first: usize,
     ) -> Option<RowOutcome> {
         let own = self.writer.own_entries();
@@ -290,7 +292,7 @@ impl Pass<'_> {
                 continue;
             }
             let found = others.found.binary_search(&(first + own + at)).is_ok();
-            if tie.side != Side::Child {
+            if tie.side != ForeignKeySide::Child {
                 if found && tie.forbids(self.change.new.is_none()) {
                     return Some(RowOutcome::Referenced {
                         child: tie.other.table,
@@ -329,7 +331,11 @@ impl Pass<'_> {
 
 /// Returns the positions of the entries whose value is a prefix of an existing key. Reads the latest
 /// committed data together with the transaction's own writes.
-async fn find(txn: &Transaction, encoded: &Encoded, entries: &[(usize, Entry)]) -> Result<Vec<usize>> {
+async fn find(
+    txn: &Transaction,
+    encoded: &EncodedRowBatch,
+    entries: &[(usize, BatchEntry)],
+) -> Result<Vec<usize>> {
     if entries.is_empty() {
         return Ok(Vec::new());
     }

@@ -7,7 +7,7 @@ use ilmenite_catalog::{SchemaState, TableInfo};
 use ilmenite_codec::{HandleRef, IndexEncoder, RowDecoder};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
 
-use super::foreign_key::{Side, Tie};
+use super::foreign_key::{ForeignKeyLink, ForeignKeySide};
 use crate::duplicate::push_value;
 use crate::encoding::{handle_layout, row_column};
 use crate::error::Result;
@@ -24,25 +24,26 @@ pub struct Orphan {
 
 /// A validator that checks existing rows against foreign keys, normally those that are enforced for writes
 /// but not yet public.
-pub struct Orphans {
+pub struct OrphanRowFinder {
     table: TableInfo,
-    ties: Vec<(Tie, IndexEncoder)>,
+    ties: Vec<(ForeignKeyLink, IndexEncoder)>,
 }
 
-impl Orphans {
+impl OrphanRowFinder {
     /// Returns a validator for the table's non-public foreign keys or, if `all` is set, for all of them.
     /// Returns `None` if there are none.
     pub fn of(table: &TableInfo, all: bool) -> Result<Option<Self>> {
-        let is_new = |tie: &Tie| {
+        let is_new = |tie: &ForeignKeyLink| {
             let key = table.foreign_keys.by_id(tie.foreign_key);
-            tie.side == Side::Child && key.is_some_and(|key| all || key.state != SchemaState::Public)
+            tie.side == ForeignKeySide::Child
+                && key.is_some_and(|key| all || key.state != SchemaState::Public)
         };
         let mut ties = Vec::new();
-        for tie in Tie::all(table)?.into_iter().filter(is_new) {
+        for tie in ForeignKeyLink::all(table)?.into_iter().filter(is_new) {
             let encoder = tie.encoder()?;
             ties.push((tie, encoder));
         }
-        Ok((!ties.is_empty()).then(|| Orphans {
+        Ok((!ties.is_empty()).then(|| OrphanRowFinder {
             table: table.clone(),
             ties,
         }))

@@ -5,34 +5,34 @@ use ilmenite_catalog::TableId;
 use ilmenite_codec::Handle;
 use ilmenite_store::{Check, Transaction};
 
-use super::current::{Current, check};
+use super::current::{CurrentKeyValues, check};
 use super::{IndexWriter, TableWriter};
-use crate::batch::{Encoded, Entry, Pair};
+use crate::batch::{BatchEntry, EncodedRowBatch, MultiValuedEntryPair};
 use crate::change::{OldRow, RowChange, RowId, RowOutcome, WriteOptions};
 use crate::error::Result;
 use crate::note::append_note;
 
 /// The state needed to check and write one row change.
-pub(super) struct Pass<'a> {
+pub(super) struct RowChangeWriter<'a> {
     pub writer: &'a TableWriter,
-    pub encoded: &'a Encoded,
-    pub current: &'a Current,
-    pub entries: &'a [Entry],
+    pub encoded: &'a EncodedRowBatch,
+    pub current: &'a CurrentKeyValues,
+    pub entries: &'a [BatchEntry],
     /// The row's entries in multi-valued indexes.
-    pub pairs: &'a [Pair],
+    pub pairs: &'a [MultiValuedEntryPair],
     pub change: &'a RowChange<'a>,
     /// The id of the new row's partition, or of the table if it is not partitioned.
     pub place: TableId,
 }
 
-impl Pass<'_> {
+impl RowChangeWriter<'_> {
     /// Returns the stored encoding of the new row.
     pub(super) fn new_row(&self) -> Bytes {
         self.encoded.value_bytes(&self.entries[1])
     }
 
     /// Iterates over the row's old and new entries in each index.
-    fn of_indexes(&self) -> impl Iterator<Item = (&IndexWriter, &Entry, &Entry)> {
+    fn of_indexes(&self) -> impl Iterator<Item = (&IndexWriter, &BatchEntry, &BatchEntry)> {
         let indexes = &self.writer.indexes;
         let single = indexes.iter().zip(self.entries[2..].chunks_exact(2));
         let several = self.pairs.iter();
@@ -44,7 +44,7 @@ impl Pass<'_> {
 
     /// Returns the key's current value: the transaction's own write if there is one, otherwise the committed
     /// value.
-    fn now(&self, txn: &Transaction, entry: &Entry) -> Option<Bytes> {
+    fn now(&self, txn: &Transaction, entry: &BatchEntry) -> Option<Bytes> {
         let key = self.encoded.key(entry);
         match txn.buffered(key) {
             Some(own) => own.cloned(),
@@ -52,7 +52,7 @@ impl Pass<'_> {
         }
     }
 
-    fn same_key(&self, a: &Entry, b: &Entry) -> bool {
+    fn same_key(&self, a: &BatchEntry, b: &BatchEntry) -> bool {
         a.present && b.present && self.encoded.key(a) == self.encoded.key(b)
     }
 
@@ -141,11 +141,11 @@ impl Pass<'_> {
         &self,
         txn: &mut Transaction,
         index: &IndexWriter,
-        old: &Entry,
-        new: &Entry,
+        old: &BatchEntry,
+        new: &BatchEntry,
         note: &mut Vec<u8>,
     ) -> Result<()> {
-        let check = |txn: &Transaction, entry: &Entry, absent: bool| {
+        let check = |txn: &Transaction, entry: &BatchEntry, absent: bool| {
             if index.unique && entry.distinct {
                 check(txn, absent)
             } else {
@@ -196,7 +196,7 @@ impl Pass<'_> {
 
     /// Returns whether this row may overwrite or delete the index entry under its key. That is always allowed
     /// except in a non-public unique index, where the key must be unused or point to this row.
-    fn is_mine(&self, txn: &Transaction, index: &IndexWriter, entry: &Entry) -> Result<bool> {
+    fn is_mine(&self, txn: &Transaction, index: &IndexWriter, entry: &BatchEntry) -> Result<bool> {
         if !index.own_only || !entry.distinct {
             return Ok(true);
         }

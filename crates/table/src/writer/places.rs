@@ -8,25 +8,29 @@ use crate::change::{RowChange, WriteOptions};
 use crate::error::Result;
 
 /// The partition of each row in a batch, or the error if the row has none.
-pub(super) enum Places {
+pub(super) enum BatchPartitions {
     /// The table is not partitioned.
     Table(TableId),
     Partitions(Vec<std::result::Result<TableId, Error>>),
 }
 
-impl Places {
+impl BatchPartitions {
     pub(super) fn of(&self, row: usize) -> std::result::Result<TableId, &Error> {
         match self {
-            Places::Table(id) => Ok(*id),
-            Places::Partitions(places) => places[row].as_ref().copied(),
+            BatchPartitions::Table(id) => Ok(*id),
+            BatchPartitions::Partitions(places) => places[row].as_ref().copied(),
         }
     }
 }
 
 impl TableWriter {
-    pub(super) fn places(&self, changes: &[RowChange<'_>], options: WriteOptions<'_>) -> Result<Places> {
+    pub(super) fn places(
+        &self,
+        changes: &[RowChange<'_>],
+        options: WriteOptions<'_>,
+    ) -> Result<BatchPartitions> {
         if self.partitioner.is_none() && self.next_partitioner.is_none() {
-            return Ok(Places::Table(self.table.id));
+            return Ok(BatchPartitions::Table(self.table.id));
         }
         let mut places = Vec::with_capacity(changes.len());
         for change in changes {
@@ -54,6 +58,6 @@ impl TableWriter {
                 Some(id) => Ok(id),
             });
         }
-        Ok(Places::Partitions(places))
+        Ok(BatchPartitions::Partitions(places))
     }
 }

@@ -9,7 +9,7 @@ use ilmenite_proto::kvrpcpb::*;
 use ilmenite_store::{KeyRange, Timestamp};
 
 use crate::call::TikvService;
-use crate::convert::{Refused, key_error, lock_info, wait_entry};
+use crate::convert::{RegionResult, key_error, lock_info, wait_entry};
 use crate::keys::own;
 use crate::regions::RegionInfo;
 
@@ -23,7 +23,7 @@ pub(super) async fn lock(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: PessimisticLockRequest,
-) -> Refused<PessimisticLockResponse> {
+) -> RegionResult<PessimisticLockResponse> {
     for m in &request.mutations {
         region.check_key(&m.key)?;
     }
@@ -97,7 +97,7 @@ pub(super) async fn unlock(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: PessimisticRollbackRequest,
-) -> Refused<PessimisticRollbackResponse> {
+) -> RegionResult<PessimisticRollbackResponse> {
     for key in &request.keys {
         region.check_key(key)?;
     }
@@ -118,7 +118,7 @@ pub(super) async fn heart_beat(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: TxnHeartBeatRequest,
-) -> Refused<TxnHeartBeatResponse> {
+) -> RegionResult<TxnHeartBeatResponse> {
     region.check_key(&request.primary_lock)?;
     let primary = own(&request.primary_lock);
     let start_ts = Timestamp(request.start_version);
@@ -139,7 +139,7 @@ pub(super) async fn scan(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: ScanLockRequest,
-) -> Refused<ScanLockResponse> {
+) -> RegionResult<ScanLockResponse> {
     let range = region.clip(&KeyRange::new(request.start_key, request.end_key));
     let limit = match request.limit {
         0 => MAX_LOCKS,

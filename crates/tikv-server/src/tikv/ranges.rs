@@ -8,8 +8,8 @@ use ilmenite_store::{KeyRange, Store};
 use tonic::Status;
 
 use crate::call::{TikvService, target, with_faults};
-use crate::convert::{self, Refused, key_error};
-use crate::faults::Target;
+use crate::convert::{self, RegionResult, key_error};
+use crate::faults::FaultTarget;
 use crate::keys::own;
 use crate::regions::RegionInfo;
 
@@ -22,7 +22,7 @@ pub(super) async fn delete(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: DeleteRangeRequest,
-) -> Refused<DeleteRangeResponse> {
+) -> RegionResult<DeleteRangeResponse> {
     if !request.start_key.is_empty() {
         region.check_key(&request.start_key)?;
     }
@@ -49,7 +49,7 @@ pub(super) async fn destroy(
             "UnsafeDestroyRange requires non-empty range bounds; a real TiKV would panic",
         ));
     }
-    let target = Target {
+    let target = FaultTarget {
         method: "UnsafeDestroyRange",
         ..target("", request.context.as_ref())
     };
@@ -79,7 +79,7 @@ pub(super) async fn destroy(
 
 /// Does nothing, because the engine collects old versions automatically up to the safe point set through the
 /// PD service.
-pub(super) async fn gc(_: TikvService, _: Arc<RegionInfo>, _: GcRequest) -> Refused<GcResponse> {
+pub(super) async fn gc(_: TikvService, _: Arc<RegionInfo>, _: GcRequest) -> RegionResult<GcResponse> {
     Ok(GcResponse::default())
 }
 
@@ -87,7 +87,7 @@ pub(super) async fn split(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: SplitRegionRequest,
-) -> Refused<SplitRegionResponse> {
+) -> RegionResult<SplitRegionResponse> {
     let mut cuts = Vec::with_capacity(request.split_keys.len());
     for key in &request.split_keys {
         let key = if request.is_raw_kv {

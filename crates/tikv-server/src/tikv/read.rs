@@ -8,7 +8,7 @@ use ilmenite_proto::kvrpcpb::*;
 use ilmenite_store::{KeyRange, Timestamp};
 
 use crate::call::TikvService;
-use crate::convert::{self, Refused, key_error};
+use crate::convert::{self, RegionResult, key_error};
 use crate::regions::RegionInfo;
 
 /// The maximum size of a value inlined in its write record. Longer values are reported separately.
@@ -22,7 +22,7 @@ pub(super) async fn get(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: GetRequest,
-) -> Refused<GetResponse> {
+) -> RegionResult<GetResponse> {
     region.check_key(&request.key)?;
     let options = convert::read_options(request.context.as_ref(), request.version);
     let value = s.0.txns.get(&request.key, &options);
@@ -53,7 +53,7 @@ fn as_tikv_reads(
     Ok(s.0.lock_records.misread(&s.0.txns, key, ts)?.unwrap_or(value))
 }
 
-fn failed(e: TxnError) -> Refused<KvPair> {
+fn failed(e: TxnError) -> RegionResult<KvPair> {
     Ok(KvPair {
         error: Some(key_error(e)?),
         ..Default::default()
@@ -72,7 +72,7 @@ pub(super) async fn batch_get(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: BatchGetRequest,
-) -> Refused<BatchGetResponse> {
+) -> RegionResult<BatchGetResponse> {
     for key in &request.keys {
         region.check_key(key)?;
     }
@@ -86,7 +86,7 @@ pub(super) async fn batch_get(
                 Err(e) => Some(failed(e)),
             };
             Ok(BatchGetResponse {
-                pairs: pairs.into_iter().filter_map(pair).collect::<Refused<_>>()?,
+                pairs: pairs.into_iter().filter_map(pair).collect::<RegionResult<_>>()?,
                 ..Default::default()
             })
         }
@@ -105,7 +105,7 @@ pub(super) async fn buffer_batch_get(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: BufferBatchGetRequest,
-) -> Refused<BufferBatchGetResponse> {
+) -> RegionResult<BufferBatchGetResponse> {
     for key in &request.keys {
         region.check_key(key)?;
     }
@@ -130,7 +130,7 @@ pub(super) async fn scan(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: ScanRequest,
-) -> Refused<ScanResponse> {
+) -> RegionResult<ScanResponse> {
     let range = if request.reverse {
         KeyRange::new(request.end_key.clone(), request.start_key.clone())
     } else {
@@ -202,7 +202,7 @@ pub(super) async fn versions(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: MvccGetByKeyRequest,
-) -> Refused<MvccGetByKeyResponse> {
+) -> RegionResult<MvccGetByKeyResponse> {
     region.check_key(&request.key)?;
     let read = s.0.txns.versions(&request.key).and_then(|(lock, versions)| {
         let value = match &lock {

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ilmenite_embedded::twophase::{CheckStatus, FinalStatus, Prewritten, TxnError, TxnStatus};
+use ilmenite_embedded::twophase::{CheckStatusRequest, FinalStatus, PrewriteResult, TxnError, TxnStatus};
 use ilmenite_proto::kvrpcpb::*;
 use ilmenite_store::Timestamp;
 
 use crate::call::TikvService;
-use crate::convert::{self, Refused, key_error, lock_info};
+use crate::convert::{self, RegionResult, key_error, lock_info};
 use crate::keys::own;
 use crate::regions::RegionInfo;
 
@@ -16,7 +16,7 @@ pub(super) async fn prewrite(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: PrewriteRequest,
-) -> Refused<PrewriteResponse> {
+) -> RegionResult<PrewriteResponse> {
     for m in &request.mutations {
         region.check_key(&m.key)?;
     }
@@ -28,8 +28,8 @@ pub(super) async fn prewrite(
         s.0.lock_records.prewritten(&request);
     }
     let errors = match done {
-        Ok(Ok(Prewritten::Locked)) => Vec::new(),
-        Ok(Ok(Prewritten::Committed(ts))) => {
+        Ok(Ok(PrewriteResult::Locked)) => Vec::new(),
+        Ok(Ok(PrewriteResult::Committed(ts))) => {
             s.0.lock_records.committed(request.start_version, ts);
             return Ok(PrewriteResponse {
                 one_pc_commit_ts: if request.try_one_pc { ts.0 } else { 0 },
@@ -47,7 +47,7 @@ pub(super) async fn prewrite(
     })
 }
 
-fn key_errors(errors: Vec<TxnError>) -> Refused<Vec<KeyError>> {
+fn key_errors(errors: Vec<TxnError>) -> RegionResult<Vec<KeyError>> {
     errors.into_iter().map(|e| key_error(e).map(|e| *e)).collect()
 }
 
@@ -56,7 +56,7 @@ pub(super) async fn flush(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: FlushRequest,
-) -> Refused<FlushResponse> {
+) -> RegionResult<FlushResponse> {
     for m in &request.mutations {
         region.check_key(&m.key)?;
     }
@@ -78,7 +78,7 @@ pub(super) async fn commit(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: CommitRequest,
-) -> Refused<CommitResponse> {
+) -> RegionResult<CommitResponse> {
     for key in &request.keys {
         region.check_key(key)?;
     }
@@ -103,7 +103,7 @@ pub(super) async fn rollback(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: BatchRollbackRequest,
-) -> Refused<BatchRollbackResponse> {
+) -> RegionResult<BatchRollbackResponse> {
     for key in &request.keys {
         region.check_key(key)?;
     }
@@ -122,9 +122,9 @@ pub(super) async fn check_status(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: CheckTxnStatusRequest,
-) -> Refused<CheckTxnStatusResponse> {
+) -> RegionResult<CheckTxnStatusResponse> {
     region.check_key(&request.primary_key)?;
-    let check = CheckStatus {
+    let check = CheckStatusRequest {
         primary: own(&request.primary_key),
         start_ts: Timestamp(request.lock_ts),
         caller_start_ts: Timestamp(request.caller_start_ts),
@@ -166,7 +166,7 @@ pub(super) async fn check_secondaries(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: CheckSecondaryLocksRequest,
-) -> Refused<CheckSecondaryLocksResponse> {
+) -> RegionResult<CheckSecondaryLocksResponse> {
     for key in &request.keys {
         region.check_key(key)?;
     }
@@ -187,7 +187,7 @@ pub(super) async fn resolve(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: ResolveLockRequest,
-) -> Refused<ResolveLockResponse> {
+) -> RegionResult<ResolveLockResponse> {
     for key in &request.keys {
         region.check_key(key)?;
     }
@@ -222,7 +222,7 @@ pub(super) async fn clean_up(
     s: TikvService,
     region: Arc<RegionInfo>,
     request: CleanupRequest,
-) -> Refused<CleanupResponse> {
+) -> RegionResult<CleanupResponse> {
     region.check_key(&request.key)?;
     let now = (request.current_ts > 0).then_some(Timestamp(request.current_ts));
     let start_ts = Timestamp(request.start_version);

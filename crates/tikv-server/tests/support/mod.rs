@@ -30,7 +30,7 @@ pub(crate) fn b(s: impl AsRef<[u8]>) -> Bytes {
     Bytes::copy_from_slice(s.as_ref())
 }
 
-pub(crate) struct Served {
+pub(crate) struct TestStoreServer {
     pub dir: PathBuf,
     pub store: Arc<EmbeddedStore>,
     pub server: Server,
@@ -55,21 +55,21 @@ pub(crate) fn server_options() -> ServerOptions {
     }
 }
 
-impl Served {
-    pub(crate) async fn new() -> Served {
+impl TestStoreServer {
+    pub(crate) async fn new() -> TestStoreServer {
         let temp = tempfile::tempdir().expect("a directory");
         let dir = temp.path().join("db");
-        let mut served = Served::open(&dir, server_options()).await;
+        let mut served = TestStoreServer::open(&dir, server_options()).await;
         served._temp = Some(temp);
         served
     }
 
-    pub(crate) async fn open(dir: &Path, server_options: ServerOptions) -> Served {
+    pub(crate) async fn open(dir: &Path, server_options: ServerOptions) -> TestStoreServer {
         let store = Arc::new(EmbeddedStore::open(dir, options()).expect("opens"));
         let server = Server::start(store.clone(), "127.0.0.1:0", server_options)
             .await
             .expect("serves");
-        Served {
+        TestStoreServer {
             dir: dir.to_owned(),
             store,
             server,
@@ -78,8 +78,8 @@ impl Served {
     }
 
     /// Shuts down the server and the store cleanly, then starts both again.
-    pub(crate) async fn reopen(self) -> Served {
-        let Served {
+    pub(crate) async fn reopen(self) -> TestStoreServer {
+        let TestStoreServer {
             dir,
             store,
             server,
@@ -113,7 +113,7 @@ impl Served {
             }
         }
         let (store, server) = served.expect("the directory comes free");
-        Served {
+        TestStoreServer {
             dir,
             store,
             server,

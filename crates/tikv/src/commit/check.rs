@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ilmenite_store::{Error, Result, Timestamp};
 
-use super::plan::Required;
+use super::plan::RequiredValue;
 use crate::cluster::Cluster;
 use crate::metrics::METRICS;
 use crate::resolve::ReadView;
@@ -24,7 +24,7 @@ pub(super) fn check_not_too_late(commit_ts: Timestamp, max_commit_ts: Option<Tim
 /// locks.
 pub(super) async fn check_required(
     cluster: &Arc<Cluster>,
-    required: &[Required],
+    required: &[RequiredValue],
     ts: Timestamp,
     start_ts: Timestamp,
 ) -> Result<()> {

@@ -58,9 +58,9 @@ use crate::metrics::METRICS;
 use crate::outcome::Outcome;
 use crate::registry::Txn;
 use check::{check_not_too_late, check_required};
-use plan::Plan;
+use plan::CommitPlan;
 
-pub(crate) use standoff::Standoff;
+pub(crate) use standoff::LockConflictWaiter;
 
 impl Engine {
     pub(crate) async fn commit(self: &Arc<Self>, request: CommitRequest) -> Result<Timestamp> {
@@ -105,7 +105,7 @@ impl Engine {
         let plan = {
             let locks = txn.locks.lock();
             locks.check()?;
-            Plan::new(request, &locks, now)?
+            CommitPlan::new(request, &locks, now)?
         };
         if plan.writes.is_empty() {
             check_required(&self.cluster, &plan.required, now, txn.start_ts).await?;
@@ -132,8 +132,8 @@ impl Engine {
         mut request: CommitRequest,
     ) -> Result<Timestamp> {
         self.flush(txn, std::mem::take(&mut request.mutations)).await?;
-        let plan = Plan::of_flushed(flush::primary_of(txn.start_ts), request);
-        let mut phases = phases::Phases::new(self.clone(), txn.clone(), plan);
+        let plan = CommitPlan::of_flushed(flush::primary_of(txn.start_ts), request);
+        let mut phases = phases::CommitPhases::new(self.clone(), txn.clone(), plan);
         let commit_ts = phases.second_phase().await?;
         METRICS.commits.with_label_values(&["flushed"]).inc();
         self.end_flushed(txn, Outcome::Committed(commit_ts)).await;
@@ -143,19 +143,21 @@ impl Engine {
     async fn commit_writes(
         self: &Arc<Self>,
         txn: &Arc<Txn>,
-        plan: Plan,
+        plan: CommitPlan,
         now: Timestamp,
     ) -> Result<Timestamp> {
         if let Some(quick) = plan.with_required_as_checks() {
             check_required(&self.cluster, &plan.required, now, txn.start_ts).await?;
-            let mut phases = phases::Phases::new(self.clone(), txn.clone(), quick);
+            let mut phases = phases::CommitPhases::new(self.clone(), txn.clone(), quick);
             match phases.run().await {
                 Err(Error::WriteConflict { key, .. })
                     if phases.nothing_touched() && plan.required.iter().any(|r| r.key == key) => {}
                 outcome => return outcome,
             }
         }
-        phases::Phases::new(self.clone(), txn.clone(), plan).run().await
+        phases::CommitPhases::new(self.clone(), txn.clone(), plan)
+            .run()
+            .await
     }
 
     async fn end_without_writes(&self, txn: &Txn) {

@@ -13,16 +13,16 @@ use ilmenite_proto::kvrpcpb::{
 use ilmenite_store::{Error, Result, Timestamp};
 
 use super::check::{check_not_too_late, check_required};
-use super::plan::Plan;
-use super::standoff::Standoff;
-use crate::backoff::{Backoff, Pause};
+use super::plan::CommitPlan;
+use super::standoff::LockConflictWaiter;
+use crate::backoff::{Backoff, BackoffReason};
 use crate::cluster::Cluster;
 use crate::key::MAX_ENTRY_BYTES;
 use crate::key_error::to_error;
 use crate::lock::Engine;
 use crate::metrics::METRICS;
 use crate::outcome::Outcome;
-use crate::region::Batch;
+use crate::region::RegionBatch;
 use crate::registry::Txn;
 
 /// The maximum size of one prewrite request, and therefore of a one-phase commit.
@@ -36,10 +36,10 @@ const COMMIT_TIMESTAMPS: u32 = 20;
 /// whole region instead of key by key.
 const UNKNOWN_TXN_SIZE: u64 = u64::MAX;
 
-pub(super) struct Phases {
+pub(super) struct CommitPhases {
     engine: Arc<Engine>,
     txn: Arc<Txn>,
-    plan: Arc<Plan>,
+    plan: Arc<CommitPlan>,
     backoff: Backoff,
     /// The indices of the writes that may have been prewritten and therefore need a rollback on failure.
     touched: Vec<usize>,
@@ -48,16 +48,16 @@ pub(super) struct Phases {
     rolled_back: bool,
 }
 
-enum Primary {
+enum PrimaryCommitResult {
     Committed(Vec<Bytes>),
     /// A reader pushed the lock's `min_commit_ts` past the commit timestamp, so a new timestamp is needed.
     Pushed,
 }
 
-impl Phases {
-    pub(super) fn new(engine: Arc<Engine>, txn: Arc<Txn>, plan: Plan) -> Self {
+impl CommitPhases {
+    pub(super) fn new(engine: Arc<Engine>, txn: Arc<Txn>, plan: CommitPlan) -> Self {
         let backoff = engine.cluster.backoff("commit");
-        Phases {
+        CommitPhases {
             engine,
             txn,
             plan: Arc::new(plan),
@@ -113,7 +113,7 @@ impl Phases {
         }
     }
 
-    async fn group(&mut self, writes: Vec<usize>) -> Result<VecDeque<Batch<usize>>> {
+    async fn group(&mut self, writes: Vec<usize>) -> Result<VecDeque<RegionBatch<usize>>> {
         let plan = &self.plan;
         let of = |i: &usize| {
             let write = &plan.writes[*i];
@@ -188,7 +188,7 @@ impl Phases {
             true => cluster.options.lock_ttl,
             false => Duration::ZERO,
         };
-        let mut standoff = Standoff::new(self.txn.start_ts, patience);
+        let mut standoff = LockConflictWaiter::new(self.txn.start_ts, patience);
         let mut running = FuturesUnordered::new();
         loop {
             if queue.len() > 1 && one_phase {
@@ -280,17 +280,19 @@ impl Phases {
             check_not_too_late(commit_ts, self.plan.max_commit_ts())?;
             check_required(self.cluster(), &self.plan.required, commit_ts, self.txn.start_ts).await?;
             match self.commit_primary(commit_ts).await? {
-                Primary::Committed(done) => {
+                PrimaryCommitResult::Committed(done) => {
                     self.commit_rest(done, commit_ts).await;
                     return Ok(commit_ts);
                 }
-                Primary::Pushed => {
+                PrimaryCommitResult::Pushed => {
                     let why = Error::Unavailable(
                         "concurrent readers keep pushing the transaction's minimum commit timestamp \
                              forward"
                             .into(),
                     );
-                    self.backoff.wait(Pause::Lock, "commit_ts_pushed", why).await?;
+                    self.backoff
+                        .wait(BackoffReason::Lock, "commit_ts_pushed", why)
+                        .await?;
                 }
             }
         }
@@ -302,7 +304,7 @@ impl Phases {
     }
 
     /// Commits the primary key together with other keys in the same region.
-    async fn commit_primary(&mut self, commit_ts: Timestamp) -> Result<Primary> {
+    async fn commit_primary(&mut self, commit_ts: Timestamp) -> Result<PrimaryCommitResult> {
         let cluster = self.engine.cluster.clone();
         // Use a new retry budget, so that a slow prewrite does not make the commit time out.
         let mut backoff = cluster.backoff("commit of the primary key");
@@ -320,8 +322,8 @@ impl Phases {
             let request = self.commit_request(keys.clone(), commit_ts, CommitRole::Primary);
             match cluster.send(&region, request, cluster.options.call_timeout).await {
                 Ok(answer) => match answer.error {
-                    None => return Ok(Primary::Committed(keys)),
-                    Some(e) if e.commit_ts_expired.is_some() => return Ok(Primary::Pushed),
+                    None => return Ok(PrimaryCommitResult::Committed(keys)),
+                    Some(e) if e.commit_ts_expired.is_some() => return Ok(PrimaryCommitResult::Pushed),
                     // The lock is gone and was not committed, so another transaction rolled it back.
                     Some(e) => return Err(to_error(*e, self.txn.start_ts)),
                 },
@@ -337,7 +339,9 @@ impl Phases {
             return Err(failed);
         }
         match self.decide().await? {
-            Outcome::Committed(_) => Ok(Primary::Committed(vec![self.plan.primary_key().clone()])),
+            Outcome::Committed(_) => Ok(PrimaryCommitResult::Committed(vec![
+                self.plan.primary_key().clone(),
+            ])),
             Outcome::RolledBack => Err(failed),
         }
     }

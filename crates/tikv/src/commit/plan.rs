@@ -14,21 +14,21 @@ use crate::metrics::METRICS;
 use crate::registry::Locks;
 
 #[derive(Clone)]
-pub(super) struct Write {
+pub(super) struct PlannedWrite {
     pub key: Bytes,
     pub op: Op,
     pub value: Bytes,
     pub action: PessimisticAction,
 }
 
-impl Write {
+impl PlannedWrite {
     pub(super) fn bytes(&self) -> usize {
         self.key.len() + self.value.len() + 32
     }
 }
 
 /// The value that a key must have at the commit timestamp.
-pub(super) struct Required {
+pub(super) struct RequiredValue {
     pub key: Bytes,
     pub value: Option<Bytes>,
     /// Set if the transaction inserted the key and then deleted it. An existing value is then reported as a
@@ -36,12 +36,12 @@ pub(super) struct Required {
     pub not_inserted: bool,
 }
 
-pub(super) struct Plan {
+pub(super) struct CommitPlan {
     /// The writes in key order.
-    pub writes: Vec<Write>,
+    pub writes: Vec<PlannedWrite>,
     /// The index of the primary key in `writes`.
     pub primary: usize,
-    pub required: Vec<Required>,
+    pub required: Vec<RequiredValue>,
     /// The `for_update_ts` of the prewrite, or zero for an optimistic transaction.
     pub for_update_ts: Timestamp,
     pub min_commit_ts: Timestamp,
@@ -72,8 +72,8 @@ pub(super) fn check(request: &CommitRequest, max_transaction_bytes: usize) -> Re
     Ok(())
 }
 
-fn required_by(preconditions: Vec<Precondition>) -> Vec<Required> {
-    let required = preconditions.into_iter().map(|p| Required {
+fn required_by(preconditions: Vec<Precondition>) -> Vec<RequiredValue> {
+    let required = preconditions.into_iter().map(|p| RequiredValue {
         key: p.key,
         value: p.value,
         not_inserted: false,
@@ -81,12 +81,12 @@ fn required_by(preconditions: Vec<Precondition>) -> Vec<Required> {
     required.collect()
 }
 
-impl Plan {
+impl CommitPlan {
     /// Builds the plan for a pipelined transaction that has flushed all of its writes, so that only its
     /// primary key remains to be committed.
     pub(super) fn of_flushed(primary: Bytes, request: CommitRequest) -> Self {
-        Plan {
-            writes: vec![Write {
+        CommitPlan {
+            writes: vec![PlannedWrite {
                 key: primary,
                 op: Op::Lock,
                 value: Bytes::new(),
@@ -125,7 +125,7 @@ impl Plan {
                     return Err(Error::KeyExists { key: m.key.to_vec() });
                 }
                 (None, Check::MustNotExist, None) => {
-                    required.push(Required {
+                    required.push(RequiredValue {
                         key: m.key,
                         value: None,
                         not_inserted: true,
@@ -144,7 +144,7 @@ impl Plan {
                 }
                 (None, _) => PessimisticAction::DoConstraintCheck,
             };
-            writes.push(Write {
+            writes.push(PlannedWrite {
                 key: m.key,
                 op,
                 value: m.value.unwrap_or_default(),
@@ -153,7 +153,7 @@ impl Plan {
         }
         if !writes.is_empty() {
             let only_locked = locks.keys.keys().filter(|key| !written.contains(*key));
-            writes.extend(only_locked.map(|key| Write {
+            writes.extend(only_locked.map(|key| PlannedWrite {
                 key: key.clone(),
                 op: Op::Lock,
                 value: Bytes::new(),
@@ -166,7 +166,7 @@ impl Plan {
             Some(primary) => writes.iter().position(|w| w.key == primary),
             None => None,
         };
-        Ok(Plan {
+        Ok(CommitPlan {
             writes,
             primary: primary.unwrap_or(0),
             required,
@@ -183,7 +183,7 @@ impl Plan {
     /// Returns an equivalent plan that uses prewrite conflict checks instead of preconditions and can
     /// therefore commit in one phase. Returns `None` unless the transaction writes every required key. The
     /// caller must verify that `required` held at some timestamp after the transaction's start.
-    pub(super) fn with_required_as_checks(&self) -> Option<Plan> {
+    pub(super) fn with_required_as_checks(&self) -> Option<CommitPlan> {
         if self.required.is_empty() {
             return None;
         }
@@ -194,7 +194,7 @@ impl Plan {
                 writes[at].action = PessimisticAction::DoConstraintCheck;
             }
         }
-        Some(Plan {
+        Some(CommitPlan {
             writes,
             required: Vec::new(),
             primary: self.primary,
@@ -224,12 +224,12 @@ mod tests {
 
     use super::*;
     use crate::key::{MAX_ENTRY_BYTES, MAX_KEY_BYTES};
-    use crate::registry::Held;
+    use crate::registry::HeldLock;
 
     fn locks(keys: &[(&'static str, bool)]) -> Locks {
         let mut locks = Locks::default();
         for (key, exists) in keys {
-            let held = Held {
+            let held = HeldLock {
                 for_update_ts: Timestamp(50),
                 exists: *exists,
                 ghost: false,
@@ -255,8 +255,8 @@ mod tests {
         }
     }
 
-    fn planned(plan: &Plan) -> BTreeMap<String, (Op, PessimisticAction)> {
-        let of = |w: &Write| (String::from_utf8_lossy(&w.key).into_owned(), (w.op, w.action));
+    fn planned(plan: &CommitPlan) -> BTreeMap<String, (Op, PessimisticAction)> {
+        let of = |w: &PlannedWrite| (String::from_utf8_lossy(&w.key).into_owned(), (w.op, w.action));
         plan.writes.iter().map(of).collect()
     }
 
@@ -268,7 +268,7 @@ mod tests {
             ("b", None, Check::Unchanged),
             ("c", Some("1"), Check::MustNotExist),
         ];
-        let plan = Plan::new(request(&mutations), &locks(&[]), Timestamp(100)).unwrap();
+        let plan = CommitPlan::new(request(&mutations), &locks(&[]), Timestamp(100)).unwrap();
         assert_eq!(plan.for_update_ts, Timestamp::ZERO, "an optimistic transaction");
         assert_eq!(plan.min_commit_ts, Timestamp(101));
         let ops = planned(&plan);
@@ -279,7 +279,7 @@ mod tests {
         // A single unchecked key makes the transaction pessimistic, because only then can TiKV skip the
         // conflict check.
         let mutations = [("a", Some("1"), Check::Unchanged), ("n", Some("1"), Check::None)];
-        let plan = Plan::new(request(&mutations), &locks(&[]), Timestamp(100)).unwrap();
+        let plan = CommitPlan::new(request(&mutations), &locks(&[]), Timestamp(100)).unwrap();
         assert_eq!(plan.for_update_ts, Timestamp(100));
         let ops = planned(&plan);
         assert_eq!(ops["a"], (Op::Put, DoConstraintCheck));
@@ -292,7 +292,7 @@ mod tests {
             ("c", Some("1"), Check::MustNotExist),
             ("d", Some("1"), Check::MustNotExist),
         ];
-        let plan = Plan::new(request(&mutations), &held, Timestamp(100)).unwrap();
+        let plan = CommitPlan::new(request(&mutations), &held, Timestamp(100)).unwrap();
         let ops = planned(&plan);
         assert_eq!(ops["a"], (Op::Put, DoPessimisticCheck));
         assert_eq!(ops["b"], (Op::Del, SkipPessimisticCheck));
@@ -304,7 +304,7 @@ mod tests {
         assert_eq!(ops["d"], (Op::Insert, DoConstraintCheck));
         assert_eq!(ops["l"], (Op::Lock, DoPessimisticCheck), "locked and not written");
         assert_eq!(plan.primary_key(), "l");
-        let exists = Plan::new(
+        let exists = CommitPlan::new(
             request(&[("a", Some("1"), Check::MustNotExist)]),
             &held,
             Timestamp(100),
@@ -319,12 +319,12 @@ mod tests {
             key: "owner".into(),
             value: Some("me".into()),
         });
-        let plan = Plan::new(request, &locks(&[]), Timestamp(100)).unwrap();
+        let plan = CommitPlan::new(request, &locks(&[]), Timestamp(100)).unwrap();
         assert!(plan.writes.is_empty());
         assert_eq!(plan.required.len(), 2);
         assert!(plan.required[1].not_inserted && plan.required[1].value.is_none());
         // A transaction that only holds locks has no writes.
-        let plan = Plan::new(CommitRequest::default(), &locks(&[("l", true)]), Timestamp(100)).unwrap();
+        let plan = CommitPlan::new(CommitRequest::default(), &locks(&[("l", true)]), Timestamp(100)).unwrap();
         assert!(plan.writes.is_empty());
     }
 
@@ -336,13 +336,13 @@ mod tests {
         };
         let mut own = request(&[("a", Some("1"), Check::None), ("b", Some("1"), Check::None)]);
         own.preconditions.push(guard("b"));
-        let plan = Plan::new(own.clone(), &locks(&[]), Timestamp(100)).unwrap();
+        let plan = CommitPlan::new(own.clone(), &locks(&[]), Timestamp(100)).unwrap();
         let quick = plan.with_required_as_checks().unwrap();
         assert!(quick.required.is_empty());
         assert_eq!(planned(&quick)["a"].1, PessimisticAction::SkipPessimisticCheck);
         assert_eq!(planned(&quick)["b"].1, PessimisticAction::DoConstraintCheck);
         own.preconditions.push(guard("owner"));
-        let plan = Plan::new(own, &locks(&[]), Timestamp(100)).unwrap();
+        let plan = CommitPlan::new(own, &locks(&[]), Timestamp(100)).unwrap();
         assert!(plan.with_required_as_checks().is_none());
     }
 

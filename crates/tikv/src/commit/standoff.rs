@@ -6,24 +6,24 @@ use std::time::{Duration, Instant};
 use ilmenite_proto::kvrpcpb::LockInfo;
 use ilmenite_store::{Error, Result, Timestamp};
 
-use crate::backoff::{Backoff, Pause};
+use crate::backoff::{Backoff, BackoffReason};
 use crate::cluster::Cluster;
 use crate::metrics::METRICS;
-use crate::resolve::Met;
+use crate::resolve::LockResolution;
 
 /// The maximum time for which a transaction that already holds locks waits for other transactions' locks.
 const LONGEST: Duration = Duration::from_millis(1500);
 
-pub(crate) struct Standoff {
+pub(crate) struct LockConflictWaiter {
     start_ts: Timestamp,
     /// Extra time added to the lock wait limit.
     patience: Duration,
     waited: Duration,
 }
 
-impl Standoff {
+impl LockConflictWaiter {
     pub(crate) fn new(start_ts: Timestamp, patience: Duration) -> Self {
-        Standoff {
+        LockConflictWaiter {
             start_ts,
             patience,
             waited: Duration::ZERO,
@@ -43,7 +43,7 @@ impl Standoff {
     ) -> Result<()> {
         for lock in locks {
             let began = Instant::now();
-            let Met::Alive {
+            let LockResolution::Alive {
                 start_ts,
                 pessimistic,
             } = cluster.meet_for_write(lock, backoff).await?
@@ -65,7 +65,7 @@ impl Standoff {
                 METRICS.conflicts.with_label_values(&["write_conflict"]).inc();
                 return Err(conflict);
             }
-            backoff.wait(Pause::Lock, "lock", conflict).await?;
+            backoff.wait(BackoffReason::Lock, "lock", conflict).await?;
             self.waited += began.elapsed();
         }
         Ok(())

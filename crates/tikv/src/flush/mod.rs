@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use ilmenite_store::{Error, KeyRange, Mutation, Result, Scan, ScanOptions, Stage, Timestamp};
+use ilmenite_store::{Error, KeyRange, Mutation, Result, Scan, ScanOptions, StagedWrites, Timestamp};
 
 use crate::gc::Gc;
 use crate::lock::Engine;
@@ -45,7 +45,7 @@ pub(crate) fn primary_of(start_ts: Timestamp) -> Bytes {
 
 /// The flush state of a pipelined transaction.
 #[derive(Default)]
-pub(crate) struct Flushed {
+pub(crate) struct FlushState {
     /// The generation number of the last flush.
     generation: u64,
     /// The key ranges of the regions that were flushed to, as a map from start key to end key. The bounds
@@ -53,7 +53,7 @@ pub(crate) struct Flushed {
     regions: BTreeMap<Bytes, Bytes>,
 }
 
-impl Flushed {
+impl FlushState {
     fn meets(&self, range: &KeyRange) -> bool {
         let ends_before = |end: &Bytes, start: &Bytes| !end.is_empty() && end <= start;
         let meets = |(start, end)| !ends_before(end, &range.start) && !ends_before(&range.end, start);
@@ -89,7 +89,7 @@ impl TikvStage {
 }
 
 #[async_trait]
-impl Stage for TikvStage {
+impl StagedWrites for TikvStage {
     async fn write(&mut self, mutations: Vec<Mutation>) -> Result<Vec<Mutation>> {
         self.engine.cluster.check_open()?;
         self.written += 1;

@@ -16,7 +16,7 @@ use crate::resolve::ReadView;
 use crate::scan::TikvScan;
 
 /// One of the two merged scans: either the committed data or the flushed writes.
-struct Side {
+struct MergeInput {
     scan: TikvScan,
     batch: KvBatch,
     /// The buffered pairs in scan order.
@@ -24,9 +24,9 @@ struct Side {
     ended: bool,
 }
 
-impl Side {
+impl MergeInput {
     fn new(scan: TikvScan) -> Self {
-        Side {
+        MergeInput {
             scan,
             batch: KvBatch::new(),
             pairs: VecDeque::new(),
@@ -68,9 +68,9 @@ pub(super) struct FlushedScan {
     range: KeyRange,
     options: ScanOptions,
     remaining: usize,
-    committed: Side,
+    committed: MergeInput,
     /// The scan of the flushed writes, created when the first batch is read.
-    own: Option<Side>,
+    own: Option<MergeInput>,
 }
 
 impl FlushedScan {
@@ -95,12 +95,12 @@ impl FlushedScan {
             range,
             options,
             remaining: options.limit,
-            committed: Side::new(committed),
+            committed: MergeInput::new(committed),
             own: None,
         }
     }
 
-    async fn scan_own(&self) -> Result<Side> {
+    async fn scan_own(&self) -> Result<MergeInput> {
         let now = self.cluster.timestamp().await?;
         let options = ScanOptions {
             key_only: true,
@@ -112,7 +112,7 @@ impl FlushedScan {
             ..ReadView::default()
         };
         let range = self.range.clone();
-        Ok(Side::new(TikvScan::new(
+        Ok(MergeInput::new(TikvScan::new(
             self.cluster.clone(),
             range,
             now,

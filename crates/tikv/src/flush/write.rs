@@ -7,9 +7,9 @@ use bytes::Bytes;
 use ilmenite_proto::kvrpcpb::{self, FlushRequest, Op};
 use ilmenite_store::{Check, Error, Mutation, Result, Timestamp};
 
-use super::{Flushed, primary_of};
+use super::{FlushState, primary_of};
 use crate::backoff::Backoff;
-use crate::commit::Standoff;
+use crate::commit::LockConflictWaiter;
 use crate::key::check_mutation;
 use crate::key_error::to_error;
 use crate::lock::Engine;
@@ -85,7 +85,7 @@ impl Engine {
         {
             let mut locks = txn.locks.lock();
             locks.primary = Some(primary.key.clone());
-            locks.flushed = Some(Flushed::default());
+            locks.flushed = Some(FlushState::default());
         }
         // The primary lock must exist before any lock that points to it.
         self.send_flush(txn, vec![primary], &mut backoff).await?;
@@ -109,7 +109,7 @@ impl Engine {
         };
         // Wait a full lock TTL longer, because aborting a large transaction is too costly when the blocking
         // lock may belong to a dead node.
-        let mut standoff = Standoff::new(txn.start_ts, cluster.options.lock_ttl);
+        let mut standoff = LockConflictWaiter::new(txn.start_ts, cluster.options.lock_ttl);
         while !left.is_empty() {
             let (mut again, mut locks, mut exists) = (Vec::new(), Vec::new(), None);
             let make = |mutations: &[kvrpcpb::Mutation]| FlushRequest {

@@ -16,14 +16,14 @@ use ilmenite_proto::import_sstpb::{
 use ilmenite_proto::kvrpcpb::{Context, SplitRegionRequest};
 use ilmenite_proto::metapb::Peer;
 use ilmenite_proto::pairs::Pairs;
-use ilmenite_store::{Error, Hindered, KeyRange, Result, Timestamp};
+use ilmenite_store::{Error, KeyRange, Result, StallCallback, Timestamp};
 use tonic::{Request, Status};
 
-use crate::backoff::{Backoff, Pause};
+use crate::backoff::{Backoff, BackoffReason};
 use crate::cluster::Cluster;
 use crate::key;
 use crate::metrics::METRICS;
-use crate::reaction::Failure;
+use crate::reaction::RequestFailure;
 use crate::region::Region;
 
 /// The timeout for writing one SST file. A store that exceeds it is treated as unreachable.
@@ -36,32 +36,32 @@ const MAX_INGEST_ATTEMPTS: u32 = 20;
 
 /// The region that received the last pairs, and the number of bytes ingested into it since it was last split.
 #[derive(Default, Clone, Copy)]
-pub(crate) struct Placed {
+pub(crate) struct IngestPlacement {
     region_id: u64,
     bytes: usize,
 }
 
 /// The pairs of one write message. There is at least one pair, and every pair has only a key and a value.
-pub(super) type Piece = Pairs<Pair>;
+pub(super) type PairChunk = Pairs<Pair>;
 
 /// The position of a pair in a job, as (piece index, byte offset).
-pub(super) type At = (usize, usize);
+pub(super) type PairPosition = (usize, usize);
 
-pub(super) struct Job {
+pub(super) struct IngestJob {
     pub cluster: Arc<Cluster>,
-    pub pieces: Vec<Piece>,
+    pub pieces: Vec<PairChunk>,
     pub ts: Timestamp,
-    pub told: Option<Hindered>,
+    pub told: Option<StallCallback>,
 }
 
 pub(super) async fn run(
     cluster: Arc<Cluster>,
-    pieces: Vec<Piece>,
+    pieces: Vec<PairChunk>,
     ts: Timestamp,
-    mut placed: Placed,
-    told: Option<Hindered>,
-) -> Result<Placed> {
-    let job = Job {
+    mut placed: IngestPlacement,
+    told: Option<StallCallback>,
+) -> Result<IngestPlacement> {
+    let job = IngestJob {
         cluster,
         pieces,
         ts,
@@ -74,7 +74,7 @@ pub(super) async fn run(
         let first = job.key(at);
         let mut region = job.cluster.regions.locate(&first, &mut backoff).await?;
         if placed.region_id == region.id && placed.bytes >= job.cluster.options.ingest_region_bytes {
-            placed = Placed::default();
+            placed = IngestPlacement::default();
             job.split(&region, first.clone(), &mut backoff).await;
             region = job.cluster.regions.locate(&first, &mut backoff).await?;
         }
@@ -84,12 +84,16 @@ pub(super) async fn run(
             continue;
         }
         if placed.region_id != region.id {
-            placed = Placed {
+            placed = IngestPlacement {
                 region_id: region.id,
                 bytes: 0,
             };
         }
-        placed.bytes += job.between(at, end).iter().map(Piece::plain_bytes).sum::<usize>();
+        placed.bytes += job
+            .between(at, end)
+            .iter()
+            .map(PairChunk::plain_bytes)
+            .sum::<usize>();
         at = end;
         // Reset the retry budget after each region that succeeds.
         backoff = Backoff::new("ingest", JOB_TIME);
@@ -97,17 +101,17 @@ pub(super) async fn run(
     Ok(placed)
 }
 
-impl Job {
+impl IngestJob {
     /// Makes one attempt to ingest the pairs in `from..end`, which all belong to `region`. Uses SST files, or
-    /// the Raft log if a follower's store is unreachable. A [`Failure`] is retryable, but an [`Error`] is
+    /// the Raft log if a follower's store is unreachable. A [`RequestFailure`] is retryable, but an [`Error`] is
     /// not.
     async fn bring_in(
         &self,
         region: &Region,
-        from: At,
-        end: At,
+        from: PairPosition,
+        end: PairPosition,
         backoff: &mut Backoff,
-    ) -> Result<std::result::Result<(), Failure>> {
+    ) -> Result<std::result::Result<(), RequestFailure>> {
         let (links, leader) = (&self.cluster.links, region.leader.store_id);
         let store = match links.absent(region.followers()) {
             Some(store) => store,
@@ -142,20 +146,20 @@ impl Job {
         }
     }
 
-    pub(super) fn pair(&self, (piece, mut byte): At) -> (&[u8], &[u8]) {
+    pub(super) fn pair(&self, (piece, mut byte): PairPosition) -> (&[u8], &[u8]) {
         self.pieces[piece].next_plain(&mut byte).unwrap_or_default()
     }
 
-    pub(super) fn key(&self, at: At) -> Bytes {
+    pub(super) fn key(&self, at: PairPosition) -> Bytes {
         Bytes::copy_from_slice(self.pair(at).0)
     }
 
-    pub(super) fn bytes(&self, at: At) -> usize {
+    pub(super) fn bytes(&self, at: PairPosition) -> usize {
         let (key, value) = self.pair(at);
         key.len() + value.len()
     }
 
-    pub(super) fn next(&self, (piece, mut byte): At) -> At {
+    pub(super) fn next(&self, (piece, mut byte): PairPosition) -> PairPosition {
         self.pieces[piece].next_plain(&mut byte);
         match byte < self.pieces[piece].plain_bytes() {
             true => (piece, byte),
@@ -165,8 +169,8 @@ impl Job {
 
     /// Returns the position after the last pair that belongs to `region`. The pair at `at` must belong to the
     /// region.
-    fn up_to(&self, at: At, region: &Region) -> At {
-        let ends_within = |piece: &Piece| piece.last_plain().is_some_and(|(key, _)| region.contains(key));
+    fn up_to(&self, at: PairPosition, region: &Region) -> PairPosition {
+        let ends_within = |piece: &PairChunk| piece.last_plain().is_some_and(|(key, _)| region.contains(key));
         let mut end = at.max((at.0 + self.pieces[at.0..].partition_point(ends_within), 0));
         while end.0 < self.pieces.len() && region.contains(self.pair(end).0) {
             end = self.next(end);
@@ -174,7 +178,7 @@ impl Job {
         end
     }
 
-    fn between(&self, from: At, end: At) -> Vec<Piece> {
+    fn between(&self, from: PairPosition, end: PairPosition) -> Vec<PairChunk> {
         let part = |nth: usize| {
             let piece = &self.pieces[nth];
             piece.part(from.max((nth, 0)).1..end.min((nth, piece.plain_bytes())).1)
@@ -214,14 +218,14 @@ impl Job {
     async fn ingest(
         &self,
         region: &Region,
-        from: At,
-        end: At,
+        from: PairPosition,
+        end: PairPosition,
         backoff: &mut Backoff,
-    ) -> std::result::Result<(), Failure> {
+    ) -> std::result::Result<(), RequestFailure> {
         let uuid = uuid::Builder::from_random_bytes(rng::bytes()).into_uuid();
         let uuid = Bytes::copy_from_slice(uuid.as_bytes());
         let pieces = self.between(from, end);
-        let (last, _) = pieces.last().and_then(Piece::last_plain).unwrap_or_default();
+        let (last, _) = pieces.last().and_then(PairChunk::last_plain).unwrap_or_default();
         let meta = SstMeta {
             uuid,
             range: Some(Range {
@@ -238,11 +242,11 @@ impl Job {
             if written.is_ok() {
                 self.cluster.links.answered(peer.store_id);
             }
-            let metas = written.map_err(|failure| Failure::Peer {
+            let metas = written.map_err(|failure| RequestFailure::Peer {
                 store_id: peer.store_id,
                 failure: Box::new(failure),
             })?;
-            Ok::<_, Failure>((peer.store_id, metas))
+            Ok::<_, RequestFailure>((peer.store_id, metas))
         });
         let written = try_join_all(writes).await?;
         let leader = region.leader.store_id;
@@ -251,13 +255,13 @@ impl Job {
                 "region {} has no peer on store {leader}, which was cached as its leader",
                 region.id
             );
-            return Err(Failure::NotSent(Error::Unavailable(text)));
+            return Err(RequestFailure::NotSent(Error::Unavailable(text)));
         };
         let range = KeyRange::new(self.key(from), key::after(last));
         self.cluster
             .resolve_under(range, self.ts)
             .await
-            .map_err(Failure::NotSent)?;
+            .map_err(RequestFailure::NotSent)?;
         self.take_in(region, metas, backoff).await
     }
 
@@ -266,10 +270,15 @@ impl Job {
         &self,
         peer: Peer,
         meta: SstMeta,
-        pieces: Vec<Piece>,
-    ) -> std::result::Result<Vec<SstMeta>, Failure> {
+        pieces: Vec<PairChunk>,
+    ) -> std::result::Result<Vec<SstMeta>, RequestFailure> {
         let store_id = peer.store_id;
-        let link = self.cluster.links.get(store_id).await.map_err(Failure::NotSent)?;
+        let link = self
+            .cluster
+            .links
+            .get(store_id)
+            .await
+            .map_err(RequestFailure::NotSent)?;
         let context = Context {
             peer: Some(peer),
             ..self.cluster.of_build()
@@ -294,18 +303,18 @@ impl Job {
         };
         count("Write", answer.is_ok());
         let answer = answer
-            .map_err(|status| Failure::of_import(status, store_id))?
+            .map_err(|status| RequestFailure::of_import(status, store_id))?
             .into_inner();
         match answer.error {
             None if answer.metas.is_empty() => {
                 let text = format!("store {store_id} did not write any SST file");
-                Err(Failure::Region(Box::new(errorpb::Error {
+                Err(RequestFailure::Region(Box::new(errorpb::Error {
                     message: text,
                     ..errorpb::Error::default()
                 })))
             }
             None => Ok(answer.metas),
-            Some(e) => Err(Failure::Region(e.store_error.unwrap_or_else(|| {
+            Some(e) => Err(RequestFailure::Region(e.store_error.unwrap_or_else(|| {
                 Box::new(errorpb::Error {
                     message: e.message,
                     ..errorpb::Error::default()
@@ -319,10 +328,15 @@ impl Job {
         region: &Region,
         metas: Vec<SstMeta>,
         backoff: &mut Backoff,
-    ) -> std::result::Result<(), Failure> {
+    ) -> std::result::Result<(), RequestFailure> {
         let leader = region.leader.store_id;
         for _ in 0..MAX_INGEST_ATTEMPTS {
-            let link = self.cluster.links.get(leader).await.map_err(Failure::NotSent)?;
+            let link = self
+                .cluster
+                .links
+                .get(leader)
+                .await
+                .map_err(RequestFailure::NotSent)?;
             let mut request = Request::new(MultiIngestRequest {
                 context: Some(Context {
                     region_id: region.id,
@@ -337,14 +351,14 @@ impl Job {
             let answer = tokio::time::timeout(INGEST_TIMEOUT, client.multi_ingest(request)).await;
             let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("MultiIngest timed out")));
             count("MultiIngest", answer.is_ok());
-            let answer = answer.map_err(|status| Failure::of_import(status, leader))?;
+            let answer = answer.map_err(|status| RequestFailure::of_import(status, leader))?;
             let failure = match answer.into_inner().error {
                 None => return Ok(()),
-                Some(e) => Failure::Region(e),
+                Some(e) => RequestFailure::Region(e),
             };
             // After a busy or not-ready error, the SST files and the region are unchanged, so the same files
             // can be ingested again.
-            let Failure::Region(e) = &failure else {
+            let RequestFailure::Region(e) = &failure else {
                 return Err(failure);
             };
             let least = match (&e.server_is_busy, &e.read_index_not_ready) {
@@ -355,14 +369,14 @@ impl Job {
             let last = failure.error(leader, region.id);
             self.tell(Some(&last));
             let waited = backoff
-                .wait_at_least(Pause::Busy, least, "server_is_busy", last)
+                .wait_at_least(BackoffReason::Busy, least, "server_is_busy", last)
                 .await;
             if waited.is_err() {
                 // The caller shares this backoff, so it will also find the retry budget exhausted.
                 return Err(failure);
             }
         }
-        Err(Failure::Region(Box::new(errorpb::Error {
+        Err(RequestFailure::Region(Box::new(errorpb::Error {
             message: "the region's leader is too busy to ingest SST files".into(),
             ..errorpb::Error::default()
         })))

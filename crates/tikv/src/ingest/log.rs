@@ -19,8 +19,8 @@ use ilmenite_proto::kvrpcpb::{
 use ilmenite_store::{Error, Result};
 use tokio::sync::Mutex;
 
-use super::job::{At, JOB_TIME, Job};
-use crate::backoff::{Backoff, Pause};
+use super::job::{IngestJob, JOB_TIME, PairPosition};
+use crate::backoff::{Backoff, BackoffReason};
 use crate::key_error::to_error;
 
 /// The maximum size of the pairs (`PAIRS_BYTES`) and of the keys (`KEYS_BYTES`) in one Raft log entry.
@@ -33,9 +33,9 @@ const ENTRIES_AT_ONCE: usize = 4;
 /// locks would look expired immediately.
 const LOCKS_LAST: Duration = Duration::from_secs(60);
 
-impl Job {
+impl IngestJob {
     /// Writes the pairs in `from..end` to their regions as transactions.
-    pub(super) async fn write_to_log(&self, from: At, end: At) -> Result<()> {
+    pub(super) async fn write_to_log(&self, from: PairPosition, end: PairPosition) -> Result<()> {
         let mut at = from;
         let entries = std::iter::from_fn(|| {
             let (mut pairs, mut bytes) = (Vec::new(), 0);
@@ -51,7 +51,7 @@ impl Job {
             .await
     }
 
-    async fn commit(&self, pairs: &[At]) -> Result<()> {
+    async fn commit(&self, pairs: &[PairPosition]) -> Result<()> {
         let keys = pairs.iter().map(|at| self.key(*at)).collect();
         let mut backoff = Backoff::new("committing an ingest", JOB_TIME);
         let make = |keys: &[bytes::Bytes]| CommitRequest {
@@ -74,17 +74,17 @@ impl Job {
             .await
     }
 
-    async fn write_entry(&self, pairs: Vec<At>) -> Result<()> {
+    async fn write_entry(&self, pairs: Vec<PairPosition>) -> Result<()> {
         let now = self.cluster.timestamp().await?;
         let age = Duration::from_millis(now.millis().saturating_sub(self.ts.prev().millis()));
         let lock_ttl = (age + LOCKS_LAST).as_millis() as u64;
-        let mutation = |at: &At| Mutation {
+        let mutation = |at: &PairPosition| Mutation {
             op: Op::Put as i32,
             key: self.key(*at),
             value: self.pair(*at).1.to_vec().into(),
             ..Mutation::default()
         };
-        let make = |some: &[At]| PrewriteRequest {
+        let make = |some: &[PairPosition]| PrewriteRequest {
             context: Some(self.cluster.of_build()),
             mutations: some.iter().map(mutation).collect(),
             primary_lock: some.first().map(|at| self.key(*at)).unwrap_or_default(),
@@ -96,7 +96,7 @@ impl Job {
             ..PrewriteRequest::default()
         };
         let waits = Mutex::new(Backoff::new("waiting for locks that block an ingest", JOB_TIME));
-        let take = |some: Vec<At>, answer: PrewriteResponse| async {
+        let take = |some: Vec<PairPosition>, answer: PrewriteResponse| async {
             let mut errors = answer.errors.into_iter().peekable();
             if errors.peek().is_none() {
                 return self.commit(&some).await.map(|()| Vec::new());
@@ -107,11 +107,11 @@ impl Job {
                 let error = to_error(e, self.ts.prev());
                 let Some(lock) = locked else { return Err(error) };
                 self.cluster.meet_for_write(&lock, &mut waits).await?;
-                waits.wait(Pause::Lock, "lock", error).await?;
+                waits.wait(BackoffReason::Lock, "lock", error).await?;
             }
             Ok(some)
         };
-        let of = |at: &At| (self.key(*at), self.bytes(*at));
+        let of = |at: &PairPosition| (self.key(*at), self.bytes(*at));
         let mut backoff = Backoff::new("ingest", JOB_TIME);
         self.cluster
             .by_items(pairs, of, PAIRS_BYTES, &mut backoff, make, take)

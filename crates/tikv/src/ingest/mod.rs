@@ -18,14 +18,14 @@ mod log;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use ilmenite_store::{Error, Hindered, Ingest, IngestSummary, KeyRange, KvBatch, Result, Timestamp};
+use ilmenite_store::{Error, Ingest, IngestSummary, KeyRange, KvBatch, Result, StallCallback, Timestamp};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::key::check_key;
 use crate::lock::Engine;
 use crate::metrics::METRICS;
 use crate::registry::Registry;
-use job::{Piece, Placed};
+use job::{IngestPlacement, PairChunk};
 
 /// The maximum size of a piece, which is the buffer of pairs sent as one message to each store of a region. A
 /// larger pair gets a piece of its own.
@@ -34,12 +34,12 @@ const PIECE_BYTES: usize = 128 << 10;
 const FRAMING_BYTES: usize = 18;
 
 /// A guard that protects the versions at the ingest's timestamp from garbage collection.
-struct Hold {
+struct IngestGcGuard {
     registry: Arc<Registry>,
     id: u64,
 }
 
-impl Drop for Hold {
+impl Drop for IngestGcGuard {
     fn drop(&mut self) {
         self.registry.end_ingest(self.id);
     }
@@ -49,25 +49,25 @@ pub(crate) struct TikvIngest {
     engine: Arc<Engine>,
     range: KeyRange,
     ts: Timestamp,
-    pieces: Vec<Piece>,
-    piece: Piece,
+    pieces: Vec<PairChunk>,
+    piece: PairChunk,
     bytes: usize,
     /// The last key written. It is empty before the first write, which is unambiguous because keys are never
     /// empty.
     last_key: Vec<u8>,
     summary: IngestSummary,
     /// The ingest job that is currently running.
-    running: Option<AbortOnDropHandle<Result<Placed>>>,
-    placed: Placed,
-    told: Option<Hindered>,
+    running: Option<AbortOnDropHandle<Result<IngestPlacement>>>,
+    placed: IngestPlacement,
+    told: Option<StallCallback>,
     /// Set if a write failed or was cancelled midway.
     broken: bool,
-    _hold: Hold,
+    _hold: IngestGcGuard,
 }
 
 impl TikvIngest {
     pub(crate) async fn open(engine: Arc<Engine>, range: KeyRange, ts: Timestamp) -> Result<Self> {
-        let hold = Hold {
+        let hold = IngestGcGuard {
             id: engine.registry.begin_ingest(ts.prev()),
             registry: engine.registry.clone(),
         };
@@ -85,12 +85,12 @@ impl TikvIngest {
             range,
             ts,
             pieces: Vec::new(),
-            piece: Piece::default(),
+            piece: PairChunk::default(),
             bytes: 0,
             last_key: Vec::new(),
             summary: IngestSummary::default(),
             running: None,
-            placed: Placed::default(),
+            placed: IngestPlacement::default(),
             told: None,
             broken: false,
             _hold: hold,
@@ -175,7 +175,7 @@ impl TikvIngest {
 
 #[async_trait]
 impl Ingest for TikvIngest {
-    fn tell(&mut self, told: Hindered) {
+    fn tell(&mut self, told: StallCallback) {
         self.told = Some(told);
     }
 

@@ -12,7 +12,7 @@ use crate::registry::Txn;
 
 /// A guard for locks that were requested but are not yet registered to the transaction. Dropping the guard
 /// releases them in the background, including locks that an in-flight request may still acquire.
-pub(super) struct Attempt {
+pub(super) struct PendingLocks {
     pub engine: Arc<Engine>,
     pub txn: Arc<Txn>,
     pub keys: Vec<Bytes>,
@@ -21,7 +21,7 @@ pub(super) struct Attempt {
     pub armed: bool,
 }
 
-impl Attempt {
+impl PendingLocks {
     /// Releases the locks acquired so far and waits for the release. The release continues if this future is
     /// dropped.
     pub(super) async fn undo(mut self) {
@@ -61,7 +61,7 @@ impl Attempt {
     }
 }
 
-impl Drop for Attempt {
+impl Drop for PendingLocks {
     fn drop(&mut self) {
         if !self.armed || self.keys.is_empty() {
             return;

@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 use super::message::{PdRequest, PdResponse};
-use crate::backoff::{Backoff, Pause};
+use crate::backoff::{Backoff, BackoffReason};
 use crate::channel::{Dialer, MAX_MESSAGE_BYTES, bare, text};
 use crate::metrics::METRICS;
 use crate::options::TikvOptions;
@@ -50,14 +50,18 @@ pub(super) struct PdCore {
 }
 
 /// The cluster ID, leader and member list reported by a PD member.
-struct Told {
+struct PdMemberInfo {
     cluster_id: u64,
     leader: Leader,
     /// The addresses of all members.
     known: Vec<String>,
 }
 
-async fn ask_member(dialer: &Dialer, address: &str, within: Duration) -> std::result::Result<Told, String> {
+async fn ask_member(
+    dialer: &Dialer,
+    address: &str,
+    within: Duration,
+) -> std::result::Result<PdMemberInfo, String> {
     let channel = dialer.connect_lazy(address).map_err(|e| e.to_string())?;
     let mut client = PdClient::new(channel.clone());
     let asked = client.get_members(GetMembersRequest::default());
@@ -83,7 +87,7 @@ async fn ask_member(dialer: &Dialer, address: &str, within: Duration) -> std::re
         None => return Err("the PD leader has no client URL".into()),
         Some(url) => (&url[..], dialer.connect_lazy(url).map_err(|e| e.to_string())?),
     };
-    Ok(Told {
+    Ok(PdMemberInfo {
         cluster_id: header.cluster_id,
         leader: Leader {
             url: bare(url).to_owned(),
@@ -101,7 +105,7 @@ async fn ask(
     addresses: &[String],
     cluster: Option<u64>,
     within: Duration,
-) -> std::result::Result<Told, String> {
+) -> std::result::Result<PdMemberInfo, String> {
     let mut asked: FuturesUnordered<_> = addresses
         .iter()
         .map(|address| async move { (address, ask_member(dialer, address, within).await) })
@@ -248,7 +252,7 @@ impl PdCore {
             };
             failed("failed");
             let error = Error::Unavailable(format!("PD at {}: {problem}", leader.url));
-            backoff.wait(Pause::Network, "pd", error).await?;
+            backoff.wait(BackoffReason::Network, "pd", error).await?;
             self.rediscover().await;
         }
     }

@@ -33,11 +33,11 @@ struct Waiter {
 
 pub(super) struct Tso {
     waiters: mpsc::Sender<Waiter>,
-    shared: Arc<Shared>,
+    shared: Arc<TsoState>,
 }
 
 #[derive(Default)]
-struct Shared {
+struct TsoState {
     last: AtomicU64,
     problem: Mutex<String>,
 }
@@ -46,7 +46,7 @@ impl Tso {
     /// Starts the batching task, which ends when the `Tso` is dropped.
     pub(super) fn start(core: Arc<PdCore>) -> Self {
         let (waiters, queue) = mpsc::channel(MAX_WAITERS);
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(TsoState::default());
         tokio::spawn(run(core, queue, shared.clone()));
         Tso { waiters, shared }
     }
@@ -80,7 +80,7 @@ struct Stream {
     answers: Streaming<TsoResponse>,
 }
 
-async fn run(core: Arc<PdCore>, mut queue: mpsc::Receiver<Waiter>, shared: Arc<Shared>) {
+async fn run(core: Arc<PdCore>, mut queue: mpsc::Receiver<Waiter>, shared: Arc<TsoState>) {
     let mut stream: Option<Stream> = None;
     let mut waiting: Vec<Waiter> = Vec::new();
     let mut failures = 0u32;

@@ -5,16 +5,16 @@ use std::time::{Duration, Instant};
 use ilmenite_store::Store;
 use ilmenite_store::conformance::{b, write};
 
-use crate::fake::{Fake, Trouble, options};
+use crate::fake::{FakeCluster, FakeFault, options};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn request_to_a_frozen_leader_fails_over_after_an_election() {
-    let fake = Fake::start(3).await;
+    let fake = FakeCluster::start(3).await;
     let mut patient = options();
     (patient.call_timeout, patient.retry_time) = (Duration::from_secs(60), Duration::from_secs(60));
     let s = fake.connect_with(patient).await;
     let ts = write(&*s, &[("a", Some("1"))]).await;
-    fake.plan("KvGet", 1, Trouble::Delay(Duration::from_secs(60)));
+    fake.plan("KvGet", 1, FakeFault::Delay(Duration::from_secs(60)));
     let began = Instant::now();
     let elect = async {
         while fake.planned() > 0 {
@@ -29,11 +29,11 @@ async fn request_to_a_frozen_leader_fails_over_after_an_election() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_to_a_slow_leader_is_not_repeated() {
-    let fake = Fake::start(3).await;
+    let fake = FakeCluster::start(3).await;
     let mut patient = options();
     patient.call_timeout = Duration::from_secs(60);
     let s = fake.connect_with(patient).await;
-    fake.plan("KvPrewrite", 1, Trouble::Delay(Duration::from_secs(3)));
+    fake.plan("KvPrewrite", 1, FakeFault::Delay(Duration::from_secs(3)));
     write(&*s, &[("a", Some("1"))]).await;
     assert_eq!(fake.calls("KvPrewrite"), 1);
     assert!(fake.calls("KvGet") >= 2, "the followers were not asked");

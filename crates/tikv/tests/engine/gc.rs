@@ -7,7 +7,7 @@ use ilmenite_store::conformance::{b, mutation, write};
 use ilmenite_store::{Check, CommitRequest, Error, GcHold, LockRequest, Store, Timestamp};
 
 use crate::fake::mvcc::Lock;
-use crate::fake::{Fake, Trouble, options};
+use crate::fake::{FakeCluster, FakeFault, options};
 
 fn eager() -> ilmenite_tikv::TikvOptions {
     let mut eager = options();
@@ -34,11 +34,11 @@ async fn until(what: &str, done: impl Fn() -> bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn gc_hold_sets_a_service_safe_point_and_a_row() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = fake.connect_with(eager()).await;
     let ts = write(&*s, &[("a", Some("1"))]).await;
     s.set_gc_hold(hold("ddl/42", ts)).await.unwrap();
-    let service = |fake: &Fake| fake.world.lock().services.get("ilmenite/hold/ddl/42").copied();
+    let service = |fake: &FakeCluster| fake.world.lock().services.get("ilmenite/hold/ddl/42").copied();
     assert_eq!(service(&fake), Some((ts.0, i64::MAX)));
     assert_eq!(s.gc_holds().await.unwrap(), vec![hold("ddl/42", ts)]);
     // Setting the hold again moves it to the new timestamp.
@@ -62,7 +62,7 @@ async fn gc_hold_sets_a_service_safe_point_and_a_row() {
 /// The hold's row alone limits garbage collection if PD has lost the service safe point.
 #[tokio::test(flavor = "multi_thread")]
 async fn hold_row_limits_gc_without_its_service_safe_point() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = fake.connect_with(eager()).await;
     let ts = s.timestamp().await.unwrap();
     s.set_gc_hold(hold("x", ts)).await.unwrap();
@@ -75,7 +75,7 @@ async fn hold_row_limits_gc_without_its_service_safe_point() {
 /// then removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn orphaned_service_safe_point_is_removed() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = fake.connect_with(eager()).await;
     let ts = s.timestamp().await.unwrap();
     fake.world
@@ -94,7 +94,7 @@ async fn orphaned_service_safe_point_is_removed() {
 /// Locks of dead transactions are resolved before the safe point advances past them.
 #[tokio::test(flavor = "multi_thread")]
 async fn old_locks_are_resolved_before_the_safe_point_advances() {
-    let fake = Fake::start(2).await;
+    let fake = FakeCluster::start(2).await;
     fake.world.lock().split(b"m");
     let s = fake.connect_with(eager()).await;
     write(&*s, &[("a", Some("1"))]).await;
@@ -124,11 +124,11 @@ async fn old_locks_are_resolved_before_the_safe_point_advances() {
 /// Each node registers a service safe point for its oldest transaction, and removes it when the node closes.
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_register_their_oldest_transaction() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let mut quick = eager();
     quick.gc_interval = Duration::from_millis(50);
     let s = fake.connect_with(quick).await;
-    let node = |fake: &Fake| {
+    let node = |fake: &FakeCluster| {
         let world = fake.world.lock();
         let found = world
             .services
@@ -148,7 +148,7 @@ async fn nodes_register_their_oldest_transaction() {
 /// the keys that it had locked.
 #[tokio::test(flavor = "multi_thread")]
 async fn transaction_past_the_maximum_age_cannot_commit() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let mut quick = eager();
     quick.gc_interval = Duration::from_millis(50);
     quick.max_transaction_age = Duration::from_millis(100);
@@ -179,7 +179,7 @@ async fn transaction_past_the_maximum_age_cannot_commit() {
 /// point.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn nodes_share_gc_rounds_and_tolerate_an_external_gc_worker() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let mut quick = eager();
     quick.gc = true;
     quick.gc_interval = Duration::from_millis(200);
@@ -206,7 +206,7 @@ async fn nodes_share_gc_rounds_and_tolerate_an_external_gc_worker() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn gc_round_does_not_roll_back_the_oldest_transaction() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = fake.connect_with(eager()).await;
     let start_ts = s.begin_timestamp().await.unwrap();
     let lock = LockRequest {
@@ -233,15 +233,15 @@ async fn gc_round_does_not_roll_back_the_oldest_transaction() {
 /// A GC round that fails midway does not stop later rounds.
 #[tokio::test(flavor = "multi_thread")]
 async fn gc_rounds_continue_after_a_failed_round() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let mut quick = eager();
     quick.retry_time = Duration::from_secs(2);
     let s = fake.connect_with(quick.clone()).await;
     s.run_gc().await.unwrap().unwrap();
     settle().await;
     // The write that claims the round succeeds, but all later writes of the round record fail.
-    fake.plan("KvPrewrite", 1, Trouble::Delay(Duration::ZERO));
-    fake.plan("KvPrewrite", usize::MAX, Trouble::Fail);
+    fake.plan("KvPrewrite", 1, FakeFault::Delay(Duration::ZERO));
+    fake.plan("KvPrewrite", usize::MAX, FakeFault::Fail);
     s.run_gc().await.unwrap_err();
     s.close().await.unwrap();
     fake.calm();

@@ -13,7 +13,7 @@ use ilmenite_store::{
 use ilmenite_tikv::{TikvOptions, TikvStore};
 use parking_lot::Mutex;
 
-use crate::fake::{Fake, Trouble, options};
+use crate::fake::{FakeCluster, FakeFault, options};
 
 fn small() -> TikvOptions {
     let mut small = options();
@@ -82,7 +82,7 @@ async fn each_ingest_step_is_retried_after_a_region_error() {
     ];
     let rows = rows(300);
     for (method, fill) in refusals {
-        let fake = Fake::start(2).await;
+        let fake = FakeCluster::start(2).await;
         let s = fake.connect_with(small()).await;
         let ts = s.ingest_timestamp().await.unwrap();
         fake.refuse(method, 2, fill);
@@ -99,11 +99,11 @@ async fn each_ingest_step_is_retried_after_a_region_error() {
 async fn ingest_survives_failed_calls_and_lost_responses() {
     let rows = rows(300);
     for (method, trouble) in [
-        ("Write", Trouble::Fail),
-        ("MultiIngest", Trouble::Fail),
-        ("MultiIngest", Trouble::LoseReply),
+        ("Write", FakeFault::Fail),
+        ("MultiIngest", FakeFault::Fail),
+        ("MultiIngest", FakeFault::LoseReply),
     ] {
-        let fake = Fake::start(2).await;
+        let fake = FakeCluster::start(2).await;
         let s = fake.connect_with(small()).await;
         let ts = s.ingest_timestamp().await.unwrap();
         fake.plan(method, 3, trouble);
@@ -122,7 +122,7 @@ async fn ingest_uses_the_raft_log_while_a_store_is_down() {
 }
 
 async fn past_a_store_that_is_away(patience: Duration) {
-    let mut fake = Fake::start(3).await;
+    let mut fake = FakeCluster::start(3).await;
     fake.world.lock().split(b"i00100");
     let s = fake
         .connect_with(TikvOptions {
@@ -166,8 +166,8 @@ async fn past_a_store_that_is_away(patience: Duration) {
 
 /// Starts three stores and kills one, with a `store_patience` so short that it is treated as down almost
 /// immediately.
-async fn without_a_store() -> (Fake, Arc<TikvStore>) {
-    let fake = Fake::start(3).await;
+async fn without_a_store() -> (FakeCluster, Arc<TikvStore>) {
+    let fake = FakeCluster::start(3).await;
     let options = TikvOptions {
         store_patience: Duration::from_millis(1),
         ..options()
@@ -178,7 +178,7 @@ async fn without_a_store() -> (Fake, Arc<TikvStore>) {
 }
 
 /// Waits until more than `before` calls of `method` have arrived. A delayed call is counted when it arrives.
-pub(crate) async fn until_called(fake: &Fake, method: &'static str, before: usize) {
+pub(crate) async fn until_called(fake: &FakeCluster, method: &'static str, before: usize) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while fake.calls(method) <= before {
         assert!(Instant::now() < deadline, "{method} is not called");
@@ -190,7 +190,7 @@ pub(crate) async fn until_called(fake: &Fake, method: &'static str, before: usiz
 async fn raft_log_ingest_commits_each_batch_separately() {
     let (fake, s) = without_a_store().await;
     let (rows, ts) = (rows(20_000), s.ingest_timestamp().await.unwrap());
-    fake.plan("KvPrewrite", 1, Trouble::Delay(Duration::from_millis(1500)));
+    fake.plan("KvPrewrite", 1, FakeFault::Delay(Duration::from_millis(1500)));
     let first_commit = async {
         until_called(&fake, "KvCommit", 0).await;
         let world = fake.world.lock();
@@ -211,7 +211,7 @@ async fn pessimistic_commit_waits_for_a_raft_log_ingest() {
     let (fake, s) = without_a_store().await;
     fake.world.lock().split(b"r");
     let (rows, ts) = (rows(10), s.ingest_timestamp().await.unwrap());
-    fake.plan("KvCommit", 1, Trouble::Delay(Duration::from_millis(1200)));
+    fake.plan("KvCommit", 1, FakeFault::Delay(Duration::from_millis(1200)));
     let statement = async {
         until_called(&fake, "KvCommit", 0).await;
         let store: StoreRef = s.clone();
@@ -238,7 +238,7 @@ async fn pessimistic_commit_waits_for_a_raft_log_ingest() {
 /// them in favour of statements.
 #[tokio::test(flavor = "multi_thread")]
 async fn build_requests_carry_their_source_and_resource_group() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let mut options = crate::fake::options();
     options.build_resource_group = "night".into();
     let s = fake.connect_with(options).await;
@@ -270,7 +270,7 @@ async fn build_requests_carry_their_source_and_resource_group() {
 /// failing the job.
 #[tokio::test(flavor = "multi_thread")]
 async fn busy_leader_is_retried_without_rewriting_files() {
-    let fake = Fake::start(2).await;
+    let fake = FakeCluster::start(2).await;
     let s = fake.connect().await;
     let ts = s.ingest_timestamp().await.unwrap();
     fake.refuse("MultiIngest", 2, |e| e.server_is_busy = Some(Default::default()));
@@ -285,7 +285,7 @@ async fn busy_leader_is_retried_without_rewriting_files() {
 /// A full disk ends the ingest with `DiskFull`, so that the caller can distinguish it from other failures.
 #[tokio::test(flavor = "multi_thread")]
 async fn full_disk_fails_the_ingest() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = fake.connect().await;
     let ts = s.ingest_timestamp().await.unwrap();
     fake.refuse("MultiIngest", 1, |e| e.disk_full = Some(Default::default()));
@@ -294,7 +294,7 @@ async fn full_disk_fails_the_ingest() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ingest_survives_concurrent_region_changes() {
-    let fake = Fake::start(3).await;
+    let fake = FakeCluster::start(3).await;
     let s = fake.connect_with(small()).await;
     let ts = s.ingest_timestamp().await.unwrap();
     let world = fake.world.clone();
@@ -333,7 +333,7 @@ async fn region_boundaries_can_fall_inside_a_write_message() {
         let (fake, s) = if is_away {
             without_a_store().await
         } else {
-            let fake = Fake::start(3).await;
+            let fake = FakeCluster::start(3).await;
             let s = fake.connect_with(options()).await;
             (fake, s)
         };
@@ -349,7 +349,7 @@ async fn region_boundaries_can_fall_inside_a_write_message() {
 /// An ingest splits regions so that its data does not accumulate in one region.
 #[tokio::test(flavor = "multi_thread")]
 async fn ingest_splits_a_region_that_received_too_much_data() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let mut options = small();
     options.ingest_region_bytes = 16 << 10;
     let s = fake.connect_with(options).await;
@@ -368,7 +368,7 @@ async fn ingest_splits_a_region_that_received_too_much_data() {
 /// a store is unavailable.
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_block_while_an_ingest_job_is_retried() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = fake.connect_with(small()).await;
     let ts = s.ingest_timestamp().await.unwrap();
     let mut ingest = s.ingest(KeyRange::prefix(b"i"), ts).await.unwrap();
@@ -385,7 +385,7 @@ async fn writes_block_while_an_ingest_job_is_retried() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dropped_ingest_stops_retrying() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = fake.connect_with(small()).await;
     let ts = s.ingest_timestamp().await.unwrap();
     let mut ingest = s.ingest(KeyRange::prefix(b"i"), ts).await.unwrap();
@@ -407,10 +407,10 @@ async fn dropped_ingest_stops_retrying() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ranges_are_deleted_on_every_store() {
-    let mut fake = Fake::start(2).await;
+    let mut fake = FakeCluster::start(2).await;
     let s = fake.connect().await;
     write(&*s, &[("a", Some("1")), ("b", Some("2"))]).await;
-    fake.plan("UnsafeDestroyRange", 1, Trouble::Fail);
+    fake.plan("UnsafeDestroyRange", 1, FakeFault::Fail);
     fake.kill_store(2);
     let deleting = {
         let s = s.clone();
@@ -430,17 +430,17 @@ async fn ranges_are_deleted_on_every_store() {
 /// TiKV reports these import errors as the gRPC status UNKNOWN instead of in the response.
 #[tokio::test(flavor = "multi_thread")]
 async fn import_errors_in_the_grpc_status_are_classified() {
-    let fake = Fake::start(3).await;
+    let fake = FakeCluster::start(3).await;
     let mut impatient = small();
     impatient.store_patience = Duration::ZERO;
     let s = fake.connect_with(impatient).await;
     let ts = s.ingest_timestamp().await.unwrap();
     for passing in ["RequestTooNew(\"epoch\")", "ResourceNotEnough(\"memory\")"] {
-        fake.plan("Write", 6, Trouble::Status(passing));
+        fake.plan("Write", 6, FakeFault::Status(passing));
         ingest(&s, ts, &rows(10)).await.unwrap();
     }
     assert_eq!(fake.calls("KvPrewrite"), 0, "a store that answers is not absent");
-    fake.plan("Write", usize::MAX, Trouble::Status("DiskSpaceNotEnough"));
+    fake.plan("Write", usize::MAX, FakeFault::Status("DiskSpaceNotEnough"));
     let full = ingest(&s, ts, &rows(10)).await.unwrap_err();
     assert!(matches!(full, Error::DiskFull(_)), "{full}");
 }

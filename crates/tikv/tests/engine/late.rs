@@ -5,13 +5,13 @@ use std::time::Duration;
 use ilmenite_store::conformance::mutation;
 use ilmenite_store::{Check, CommitRequest, Error, Store};
 
-use crate::fake::{Fake, Trouble, options};
+use crate::fake::{FakeCluster, FakeFault, options};
 
 /// A node blocks schema changes until `unlock` succeeds, so no commit may take effect after that. A row
 /// committed later would be missing from a new index.
 #[tokio::test(flavor = "multi_thread")]
 async fn undetermined_commit_cannot_take_effect_after_unlock() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let mut options = options();
     options.retry_time = Duration::from_millis(400);
     let (s, late) = (fake.connect_with(options).await, fake.connect().await);
@@ -21,8 +21,8 @@ async fn undetermined_commit_cannot_take_effect_after_unlock() {
         mutations: vec![mutation("a", Some("1"), Check::Unchanged)],
         ..CommitRequest::default()
     };
-    fake.plan("KvPrewrite", usize::MAX, Trouble::Fail);
-    fake.plan("KvCheckTxnStatus", usize::MAX, Trouble::Fail);
+    fake.plan("KvPrewrite", usize::MAX, FakeFault::Fail);
+    fake.plan("KvCheckTxnStatus", usize::MAX, FakeFault::Fail);
     let unknown = s.commit(request.clone()).await.unwrap_err();
     assert!(matches!(unknown, Error::Undetermined(_)), "{unknown}");
     s.unlock(start_ts, None).await.unwrap_err();

@@ -9,7 +9,7 @@ use ilmenite_store::{Error, KeyRange, Store, Timestamp};
 use ilmenite_tikv::{TikvOptions, TikvStore};
 
 use crate::fake::mvcc::Lock;
-use crate::fake::{Fake, Trouble, options};
+use crate::fake::{FakeCluster, FakeFault, options};
 
 fn eager() -> TikvOptions {
     TikvOptions {
@@ -18,7 +18,7 @@ fn eager() -> TikvOptions {
     }
 }
 
-fn leave(fake: &Fake, op: Op, start_ts: Timestamp, key: &str, primary: &str) {
+fn leave(fake: &FakeCluster, op: Op, start_ts: Timestamp, key: &str, primary: &str) {
     fake.world.lock().mvcc.keys.entry(b(key)).or_default().lock = Some(Lock {
         op,
         start_ts: start_ts.0,
@@ -33,7 +33,7 @@ fn leave(fake: &Fake, op: Op, start_ts: Timestamp, key: &str, primary: &str) {
 
 /// Creates a transaction whose primary key `d` is committed while `z` is still locked. Returns its start
 /// timestamp.
-async fn half_committed(fake: &Fake, s: &TikvStore) -> Timestamp {
+async fn half_committed(fake: &FakeCluster, s: &TikvStore) -> Timestamp {
     let start_ts = s.timestamp().await.unwrap();
     leave(fake, Op::Put, start_ts, "d", "d");
     leave(fake, Op::Put, start_ts, "z", "d");
@@ -58,7 +58,7 @@ async fn assert_committed(s: &TikvStore) {
 /// the primary is an entry of a dropped index or a record of a finished index build.
 #[tokio::test(flavor = "multi_thread")]
 async fn commit_survives_range_deletion_of_its_primary_key() {
-    let fake = Fake::start(2).await;
+    let fake = FakeCluster::start(2).await;
     fake.world.lock().split(b"m");
     let s = fake.connect().await;
     half_committed(&fake, &s).await;
@@ -74,7 +74,7 @@ async fn commit_survives_range_deletion_of_its_primary_key() {
 /// the outcome of the transaction's other locks.
 #[tokio::test(flavor = "multi_thread")]
 async fn former_primary_key_does_not_determine_the_outcome() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = fake.connect_with(eager()).await;
     let start_ts = half_committed(&fake, &s).await;
     leave(&fake, Op::PessimisticLock, start_ts, "b", "a");
@@ -85,13 +85,13 @@ async fn former_primary_key_does_not_determine_the_outcome() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failing_lock_scan_ends_the_gc_round_in_time() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let impatient = TikvOptions {
         retry_time: Duration::from_secs(1),
         ..eager()
     };
     let s = fake.connect_with(impatient).await;
-    fake.plan("KvScanLock", usize::MAX, Trouble::Fail);
+    fake.plan("KvScanLock", usize::MAX, FakeFault::Fail);
     let round = tokio::time::timeout(Duration::from_secs(20), s.run_gc()).await;
     assert!(matches!(round, Ok(Err(Error::Unavailable(_)))), "{round:?}");
     assert_eq!(fake.world.lock().safe_point, 0);
@@ -102,7 +102,7 @@ async fn failing_lock_scan_ends_the_gc_round_in_time() {
 #[tokio::test(flavor = "multi_thread")]
 async fn older_committed_locks_are_resolved_before_an_ingest() {
     for op in [Op::Del, Op::Put] {
-        let fake = Fake::start(1).await;
+        let fake = FakeCluster::start(1).await;
         let s = fake.connect().await;
         let start_ts = half_committed(&fake, &s).await;
         leave(&fake, op, start_ts, "z", "d");
@@ -115,7 +115,7 @@ async fn older_committed_locks_are_resolved_before_an_ingest() {
         fake.plan(
             "KvResolveLock",
             usize::MAX,
-            Trouble::Delay(Duration::from_millis(200)),
+            FakeFault::Delay(Duration::from_millis(200)),
         );
         let ts = s.ingest_timestamp().await.unwrap();
         ingest(
@@ -138,7 +138,7 @@ async fn older_committed_locks_are_resolved_before_an_ingest() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn raft_log_ingest_lock_does_not_hide_a_newer_version() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = fake.connect().await;
     let ts = s.ingest_timestamp().await.unwrap();
     let now = write(&*s, &[("z", Some("newer"))]).await;
@@ -150,7 +150,7 @@ async fn raft_log_ingest_lock_does_not_hide_a_newer_version() {
     fake.plan(
         "KvResolveLock",
         usize::MAX,
-        Trouble::Delay(Duration::from_millis(200)),
+        FakeFault::Delay(Duration::from_millis(200)),
     );
     assert_eq!(s.get(b"z", now).await.unwrap(), Some(b("newer")));
 }

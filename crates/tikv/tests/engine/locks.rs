@@ -7,7 +7,7 @@ use ilmenite_store::conformance::{b, write};
 use ilmenite_store::{Error, LockRequest, Result, Store, Timestamp};
 use ilmenite_tikv::TikvStore;
 
-use crate::fake::Fake;
+use crate::fake::FakeCluster;
 
 async fn lock(s: &TikvStore, start_ts: Timestamp, request: LockRequest) -> Result<Vec<Option<Bytes>>> {
     s.lock(LockRequest { start_ts, ..request }).await
@@ -18,7 +18,7 @@ async fn lock(s: &TikvStore, start_ts: Timestamp, request: LockRequest) -> Resul
 #[tokio::test(flavor = "multi_thread")]
 async fn keep_on_conflict_retains_locks_after_a_write_conflict() {
     for keep_on_conflict in [true, false] {
-        let fake = Fake::start(2).await;
+        let fake = FakeCluster::start(2).await;
         {
             let mut world = fake.world.lock();
             world.split(b"k15");

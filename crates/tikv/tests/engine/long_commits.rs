@@ -7,12 +7,12 @@ use ilmenite_proto::kvrpcpb::Op;
 use ilmenite_store::conformance::{b, mutation};
 use ilmenite_store::{Check, CommitRequest, Error, LeaseEnd, Result, Store, Timestamp};
 
-use crate::fake::Fake;
+use crate::fake::FakeCluster;
 use crate::fake::mvcc::Lock;
 
 /// Commits `keys` under a lease of 200 ms, while a dead transaction's lock on `a` takes a second to expire.
 async fn commit_after_waiting(keys: &[&str], renewed: Option<Timestamp>) -> Result<Timestamp> {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     fake.world.lock().split(b"m");
     let s = fake.connect().await;
     let dead = s.timestamp().await.unwrap();

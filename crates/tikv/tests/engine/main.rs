@@ -16,14 +16,14 @@ mod refusals;
 mod rules {
     use ilmenite_store::StoreRef;
 
-    use crate::fake::Fake;
+    use crate::fake::FakeCluster;
 
     /// The `Store` conformance tests with one region on one store.
     mod whole {
         use super::*;
 
-        async fn fixture() -> (Fake, StoreRef) {
-            let fake = Fake::start(1).await;
+        async fn fixture() -> (FakeCluster, StoreRef) {
+            let fake = FakeCluster::start(1).await;
             let store = fake.connect().await;
             (fake, store)
         }
@@ -36,8 +36,8 @@ mod rules {
     mod parts {
         use super::*;
 
-        async fn fixture() -> (Fake, StoreRef) {
-            let fake = Fake::start(3).await;
+        async fn fixture() -> (FakeCluster, StoreRef) {
+            let fake = FakeCluster::start(3).await;
             {
                 let mut world = fake.world.lock();
                 for (at, store) in [

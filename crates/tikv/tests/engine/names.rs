@@ -8,7 +8,7 @@ use ilmenite_store::conformance::{b, mutation, write};
 use ilmenite_store::{Check, CommitRequest, KeyRange, KvBatch, LockRequest, Result, ScanOptions, Store};
 use ilmenite_tikv::TikvStore;
 
-use crate::fake::{Fake, Trouble, options};
+use crate::fake::{FakeCluster, FakeFault, options};
 
 /// Each client operation and the gRPC method that it uses.
 const WANTED: [(&str, &str); 5] = [
@@ -76,7 +76,7 @@ fn refusal(trouble: &str) -> RegionError {
 /// Runs one operation against one fault. Returns `None` if it fails in time with an error that names the
 /// store and the region, and otherwise a description of the problem.
 async fn untold((what, method): (&str, &'static str), trouble: &str) -> Option<String> {
-    let fake = Fake::start(2).await;
+    let fake = FakeCluster::start(2).await;
     let mut options = options();
     (options.call_timeout, options.retry_time) = (Duration::from_millis(300), Duration::from_millis(900));
     let s = fake.connect_with(options).await;
@@ -87,10 +87,10 @@ async fn untold((what, method): (&str, &'static str), trouble: &str) -> Option<S
     }
     write(&*s, &[("n1", Some("1"))]).await;
     match trouble {
-        "failing" => fake.plan(method, usize::MAX, Trouble::Fail),
-        "silent" => fake.plan(method, usize::MAX, Trouble::Delay(Duration::from_secs(60))),
+        "failing" => fake.plan(method, usize::MAX, FakeFault::Fail),
+        "silent" => fake.plan(method, usize::MAX, FakeFault::Delay(Duration::from_secs(60))),
         "dead" => fake.kill_store(2),
-        refused => fake.plan(method, usize::MAX, Trouble::Refuse(Box::new(refusal(refused)))),
+        refused => fake.plan(method, usize::MAX, FakeFault::Refuse(Box::new(refusal(refused)))),
     }
     let region = fake.world.lock().region_of(b"n").id;
     let began = Instant::now();

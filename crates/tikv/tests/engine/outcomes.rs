@@ -13,15 +13,15 @@ use ilmenite_store::{
 use ilmenite_tikv::TikvStore;
 
 use crate::fake::mvcc::{Lock, Write};
-use crate::fake::{Fake, Trouble, options};
+use crate::fake::{FakeCluster, FakeFault, options};
 use crate::ingest::until_called;
 
 /// The delay of a request during which a test acts. It is long enough for a busy machine, but shorter than
 /// `call_timeout`.
 const HELD: Duration = Duration::from_millis(1500);
 
-async fn cut() -> Fake {
-    let fake = Fake::start(2).await;
+async fn cut() -> FakeCluster {
+    let fake = FakeCluster::start(2).await;
     let mut world = fake.world.lock();
     world.split(b"m");
     world.lead(b"m", 2);
@@ -48,7 +48,7 @@ async fn all(s: &TikvStore) -> Vec<(String, String)> {
 }
 
 /// Waits until all locks are gone, since background tasks may still be resolving them.
-async fn no_locks(fake: &Fake) {
+async fn no_locks(fake: &FakeCluster) {
     let deadline = Instant::now() + Duration::from_secs(5);
     while fake.world.lock().mvcc.locks() > 0 {
         assert!(
@@ -63,7 +63,7 @@ async fn no_locks(fake: &Fake) {
 #[tokio::test(flavor = "multi_thread")]
 async fn commit_survives_a_lost_response_in_any_phase() {
     for method in ["KvPrewrite", "KvCommit"] {
-        for trouble in [Trouble::LoseReply, Trouble::Fail] {
+        for trouble in [FakeFault::LoseReply, FakeFault::Fail] {
             for rows in [&[("a", "1"), ("b", "2")][..], &[("a", "1"), ("z", "2")][..]] {
                 let fake = cut().await;
                 let s = fake.connect().await;
@@ -83,15 +83,19 @@ async fn commit_survives_a_lost_response_in_any_phase() {
 #[tokio::test(flavor = "multi_thread")]
 async fn one_phase_commit_is_atomic_after_a_lost_response_and_a_split() {
     for done in [true, false] {
-        let fake = Fake::start(1).await;
+        let fake = FakeCluster::start(1).await;
         let s = fake.connect().await;
         write(&*s, &[("a", Some("0"))]).await;
         fake.plan(
             "KvPrewrite",
             1,
-            if done { Trouble::LoseReply } else { Trouble::Fail },
+            if done {
+                FakeFault::LoseReply
+            } else {
+                FakeFault::Fail
+            },
         );
-        fake.plan("KvPrewrite", 1, Trouble::Delay(Duration::from_millis(200)));
+        fake.plan("KvPrewrite", 1, FakeFault::Delay(Duration::from_millis(200)));
         let world = fake.world.clone();
         let splitting = tokio::spawn(async move {
             tokio::time::sleep(Duration::from_millis(60)).await;
@@ -117,10 +121,10 @@ async fn one_phase_commit_is_atomic_after_a_lost_response_and_a_split() {
 /// not appear later.
 #[tokio::test(flavor = "multi_thread")]
 async fn abandoned_commit_is_not_retried() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = fake.connect().await;
     write(&*s, &[("a", Some("0"))]).await;
-    fake.plan("KvPrewrite", 4, Trouble::Fail);
+    fake.plan("KvPrewrite", 4, FakeFault::Fail);
     let given_up = tokio::time::timeout(Duration::from_millis(10), commit(&s, &[("a", "1")]));
     assert!(given_up.await.is_err(), "the store is away");
     // A retried commit would have completed within this time.
@@ -132,13 +136,13 @@ async fn abandoned_commit_is_not_retried() {
 /// The outcome is undetermined only if the primary key's status cannot be checked either.
 #[tokio::test(flavor = "multi_thread")]
 async fn outcome_is_undetermined_if_the_status_check_fails() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let mut options = options();
     options.retry_time = Duration::from_millis(400);
     let s = fake.connect_with(options).await;
     write(&*s, &[("a", Some("0"))]).await;
-    fake.plan("KvPrewrite", usize::MAX, Trouble::LoseReply);
-    fake.plan("KvCheckTxnStatus", usize::MAX, Trouble::Fail);
+    fake.plan("KvPrewrite", usize::MAX, FakeFault::LoseReply);
+    fake.plan("KvCheckTxnStatus", usize::MAX, FakeFault::Fail);
     let began = Instant::now();
     let unknown = commit(&s, &[("a", "1")]).await.unwrap_err();
     assert!(matches!(unknown, Error::Undetermined(_)), "{unknown}");
@@ -147,8 +151,8 @@ async fn outcome_is_undetermined_if_the_status_check_fails() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn primary_key_status_resolves_an_unknown_outcome() {
-    for (lost, written) in [(Trouble::LoseReply, true), (Trouble::Fail, false)] {
-        let fake = Fake::start(1).await;
+    for (lost, written) in [(FakeFault::LoseReply, true), (FakeFault::Fail, false)] {
+        let fake = FakeCluster::start(1).await;
         let mut options = options();
         options.retry_time = Duration::from_millis(500);
         let s = fake.connect_with(options).await;
@@ -173,7 +177,7 @@ async fn lease_is_checked_before_the_primary_is_committed() {
     let s = fake.connect().await;
     let start_ts = s.begin_timestamp().await.unwrap();
     // The lease expires while the prewrite is in flight.
-    fake.plan("KvPrewrite", 1, Trouble::Delay(Duration::from_millis(150)));
+    fake.plan("KvPrewrite", 1, FakeFault::Delay(Duration::from_millis(150)));
     let late = s
         .commit(CommitRequest {
             start_ts,
@@ -194,7 +198,7 @@ async fn lease_is_checked_before_the_primary_is_committed() {
     let start_ts = s.begin_timestamp().await.unwrap();
     let max_commit_ts = start_ts.plus(Duration::from_millis(400));
     fake.world.lock().mvcc.max_ts = start_ts.plus(Duration::from_secs(1)).0;
-    fake.plan("KvPrewrite", 1, Trouble::Delay(Duration::from_millis(500)));
+    fake.plan("KvPrewrite", 1, FakeFault::Delay(Duration::from_millis(500)));
     let late = s
         .commit(CommitRequest {
             start_ts,
@@ -208,7 +212,7 @@ async fn lease_is_checked_before_the_primary_is_committed() {
     assert!(all(&s).await.is_empty());
 }
 
-fn leave_lock(fake: &Fake, key: &str, primary: &str, start_ts: Timestamp, ttl: Duration) {
+fn leave_lock(fake: &FakeCluster, key: &str, primary: &str, start_ts: Timestamp, ttl: Duration) {
     let mut world = fake.world.lock();
     world.mvcc.keys.entry(b(key)).or_default().lock = Some(Lock {
         op: Op::Put,
@@ -317,7 +321,7 @@ async fn readers_push_the_commit_timestamp_instead_of_waiting() {
     write(&*s, &[("a", Some("old")), ("z", Some("old"))]).await;
     no_locks(&fake).await;
     let commits = fake.calls("KvCommit");
-    fake.plan("KvCommit", 1, Trouble::Delay(HELD));
+    fake.plan("KvCommit", 1, FakeFault::Delay(HELD));
     let writing = {
         let s = s.clone();
         tokio::spawn(async move { commit(&s, &[("a", "new"), ("z", "new")]).await })
@@ -340,7 +344,7 @@ async fn precondition_change_during_commit_is_detected() {
     let s = fake.connect().await;
     write(&*s, &[("owner", Some("me"))]).await;
     let prewrites = fake.calls("KvPrewrite");
-    fake.plan("KvPrewrite", 1, Trouble::Delay(HELD));
+    fake.plan("KvPrewrite", 1, FakeFault::Delay(HELD));
     let guarded = {
         let s = s.clone();
         tokio::spawn(async move {
@@ -485,7 +489,7 @@ async fn commit_completes_after_its_future_is_dropped() {
     let fake = cut().await;
     let s = fake.connect().await;
     // Keep the delay well below `call_timeout`, because a dropped commit is rolled back if its call fails.
-    fake.plan("KvPrewrite", 2, Trouble::Delay(Duration::from_millis(750)));
+    fake.plan("KvPrewrite", 2, FakeFault::Delay(Duration::from_millis(750)));
     let rows = [("a", "1"), ("z", "2")];
     tokio::select! {
         biased;
@@ -561,11 +565,11 @@ async fn transfers_stay_consistent_under_continuous_faults() {
                 match round % 5 {
                     // Limit the pending faults so that the client can still make progress.
                     _ if fake.planned() > 3 => {}
-                    0 => fake.plan(method, 1, Trouble::LoseReply),
-                    1 => fake.plan(method, 1, Trouble::Fail),
+                    0 => fake.plan(method, 1, FakeFault::LoseReply),
+                    1 => fake.plan(method, 1, FakeFault::Fail),
                     2 => fake.refuse(method, 1, |e| e.stale_command = Some(Default::default())),
                     3 => fake.refuse(method, 1, |e| e.not_leader = Some(errorpb::NotLeader::default())),
-                    _ => fake.plan(method, 1, Trouble::Delay(Duration::from_millis(20))),
+                    _ => fake.plan(method, 1, FakeFault::Delay(Duration::from_millis(20))),
                 }
                 {
                     let mut world = fake.world.lock();

@@ -6,7 +6,7 @@ use ilmenite_store::conformance::write;
 use ilmenite_store::{Error, KeyRange, Store};
 use ilmenite_tikv::TikvStore;
 
-use crate::fake::{Fake, Trouble, options};
+use crate::fake::{FakeCluster, FakeFault, options};
 
 async fn refused(url: &str) -> Error {
     match TikvStore::connect(url, options()).await {
@@ -35,7 +35,7 @@ async fn connect_fails_within_its_timeout_and_names_each_endpoint() {
 /// A stale address in the PD list must not prevent connecting.
 #[tokio::test(flavor = "multi_thread")]
 async fn connect_needs_only_one_reachable_endpoint() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let url = fake.url().replace("tikv://", "tikv://127.0.0.1:1,");
     let s = TikvStore::connect(&url, options()).await.unwrap();
     s.timestamp().await.unwrap();
@@ -44,7 +44,7 @@ async fn connect_needs_only_one_reachable_endpoint() {
 /// Calls keep succeeding after the PD leader changes or becomes unreachable.
 #[tokio::test(flavor = "multi_thread")]
 async fn client_follows_pd_leader_changes() {
-    let fake = Fake::start_with(1, 3).await;
+    let fake = FakeCluster::start_with(1, 3).await;
     let s = fake.connect().await;
     let before = s.timestamp().await.unwrap();
     fake.world.lock().pd_leader = 2;
@@ -61,10 +61,10 @@ async fn client_follows_pd_leader_changes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_pd_calls_are_retried() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = fake.connect().await;
     for method in ["GetRegion", "GetStore", "ScanRegions", "TsoStream"] {
-        fake.plan(method, 2, Trouble::Fail);
+        fake.plan(method, 2, FakeFault::Fail);
     }
     write(&*s, &[("a", Some("1"))]).await;
     s.regions(&KeyRange::default()).await.unwrap();
@@ -72,7 +72,7 @@ async fn failed_pd_calls_are_retried() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn timestamps_are_unique_and_requested_in_batches() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = fake.connect().await;
     s.timestamp().await.unwrap();
     let before = fake.calls("Tso");
@@ -97,7 +97,7 @@ async fn timestamps_are_unique_and_requested_in_batches() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn timestamp_request_times_out_when_pd_is_down() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let mut options = options();
     options.retry_time = Duration::from_millis(500);
     let s = fake.connect_with(options).await;
@@ -113,7 +113,7 @@ async fn timestamp_request_times_out_when_pd_is_down() {
 /// failure.
 #[tokio::test(flavor = "multi_thread")]
 async fn region_scan_is_retried_after_a_gap() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = fake.connect().await;
     {
         let mut world = fake.world.lock();
@@ -135,7 +135,7 @@ async fn region_scan_is_retried_after_a_gap() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_on_a_closed_store_fail() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = fake.connect().await;
     s.close().await.unwrap();
     s.close().await.unwrap();
@@ -148,7 +148,7 @@ async fn calls_on_a_closed_store_fail() {
 /// an ingested entry.
 #[tokio::test(flavor = "multi_thread")]
 async fn ingest_reserves_its_start_and_commit_timestamps() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = fake.connect().await;
     for _ in 0..100 {
         let (before, ingest, after) = tokio::join!(s.timestamp(), s.ingest_timestamp(), s.timestamp());

@@ -8,10 +8,10 @@ use ilmenite_proto::errorpb::{self, EpochNotMatch, KeyNotInRegion, NotLeader, Se
 use ilmenite_store::conformance::{b, write};
 use ilmenite_store::{Check, CommitRequest, Error, Mutation, Store};
 
-use crate::fake::{Fake, Trouble};
+use crate::fake::{FakeCluster, FakeFault};
 
 /// Returns a client that has written the row `a` and cached its region.
-async fn warm(fake: &Fake) -> std::sync::Arc<ilmenite_tikv::TikvStore> {
+async fn warm(fake: &FakeCluster) -> std::sync::Arc<ilmenite_tikv::TikvStore> {
     let s = fake.connect().await;
     write(&*s, &[("a", Some("1"))]).await;
     read(&s).await.unwrap();
@@ -26,7 +26,7 @@ async fn read(s: &ilmenite_tikv::TikvStore) -> ilmenite_store::Result<Option<Byt
 /// Rejects one `KvGet` and then reads. Returns the numbers of `KvGet`, `GetRegion` and `GetStore` calls that
 /// the read needed.
 async fn asked(fill: impl FnOnce(&mut errorpb::Error)) -> (usize, usize, usize) {
-    let fake = Fake::start(2).await;
+    let fake = FakeCluster::start(2).await;
     let s = warm(&fake).await;
     let before = (
         fake.calls("KvGet"),
@@ -54,7 +54,7 @@ async fn not_leader_without_a_leader_asks_pd() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn not_leader_with_a_hint_retries_on_the_new_leader() {
-    let fake = Fake::start(2).await;
+    let fake = FakeCluster::start(2).await;
     let s = warm(&fake).await;
     let lookups = fake.calls("GetRegion");
     fake.world.lock().lead(b"a", 2);
@@ -96,7 +96,7 @@ async fn epoch_not_match_without_regions_asks_pd() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn epoch_not_match_caches_the_reported_regions() {
-    let fake = Fake::start(2).await;
+    let fake = FakeCluster::start(2).await;
     let s = warm(&fake).await;
     let lookups = fake.calls("GetRegion");
     fake.world.lock().split(b"m");
@@ -164,7 +164,7 @@ async fn transient_region_errors_are_retried() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn disk_full_fails_immediately_as_a_resource_error() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = warm(&fake).await;
     fake.refuse("KvPrewrite", 1000, |e| {
         e.disk_full = Some(errorpb::DiskFull {
@@ -181,7 +181,7 @@ async fn disk_full_fails_immediately_as_a_resource_error() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn flashback_in_progress_is_not_retried() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = warm(&fake).await;
     fake.refuse("KvGet", 1, |e| e.flashback_in_progress = Some(Default::default()));
     let refused = read(&s).await.unwrap_err();
@@ -208,7 +208,7 @@ async fn put(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn prewrite_too_large_for_a_raft_entry_is_split() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = warm(&fake).await;
     fake.refuse("KvPrewrite", 1, |e| {
         e.raft_entry_too_large = Some(Default::default())
@@ -228,7 +228,7 @@ async fn prewrite_too_large_for_a_raft_entry_is_split() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retries_are_bounded_and_end_with_the_last_error() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let mut options = crate::fake::options();
     options.retry_time = Duration::from_millis(700);
     let s = fake.connect_with(options).await;
@@ -252,7 +252,7 @@ async fn retries_are_bounded_and_end_with_the_last_error() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dropped_request_is_cancelled() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let s = warm(&fake).await;
     fake.refuse("KvGet", usize::MAX, |e| {
         e.read_index_not_ready = Some(Default::default())
@@ -266,7 +266,7 @@ async fn a_dropped_request_is_cancelled() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn store_restarted_at_a_new_address_is_found() {
-    let mut fake = Fake::start(1).await;
+    let mut fake = FakeCluster::start(1).await;
     let s = warm(&fake).await;
     fake.kill_store(1);
     let reading = {
@@ -281,12 +281,12 @@ async fn store_restarted_at_a_new_address_is_found() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unanswered_request_times_out_and_is_retried() {
-    let fake = Fake::start(1).await;
+    let fake = FakeCluster::start(1).await;
     let mut options = crate::fake::options();
     options.call_timeout = Duration::from_millis(200);
     let s = fake.connect_with(options).await;
     write(&*s, &[("a", Some("1"))]).await;
-    fake.plan("KvGet", 1, Trouble::Delay(Duration::from_secs(60)));
+    fake.plan("KvGet", 1, FakeFault::Delay(Duration::from_secs(60)));
     let began = Instant::now();
     assert_eq!(read(&s).await.unwrap(), Some(b("1")));
     assert!(began.elapsed() < Duration::from_secs(2));

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_base::background::Background;
+use ilmenite_base::background::BackgroundRuntime;
 use ilmenite_base::rng;
 use ilmenite_proto::ilmenitepb::{Fault, FaultKind};
 use ilmenite_store::conformance::{ingest, mutation, scan_all, write};
@@ -14,7 +14,7 @@ use ilmenite_store::{Check, CommitRequest, KeyRange, KvBatch, ScanOptions, Store
 use tokio::sync::RwLock;
 use tokio_util::sync::CancellationToken;
 
-use crate::support::{Chaos, Served};
+use crate::support::{ChaosClient, RestartableStoreServer};
 
 const WRITERS: usize = 6;
 const ROWS: usize = 1200;
@@ -24,7 +24,7 @@ const SNAPSHOTS: usize = 4;
 
 /// The index that writers currently maintain. Writers hold the read lock until they commit, like a metadata
 /// lock.
-type Written = Arc<RwLock<&'static str>>;
+type MaintainedIndex = Arc<RwLock<&'static str>>;
 
 fn below(bound: usize) -> usize {
     usize::from_le_bytes(rng::bytes()) % bound
@@ -43,7 +43,7 @@ fn entry(index: &str, row_key: &str, value: &str) -> String {
 }
 
 /// Inserts, updates and deletes rows that no other writer touches, and maintains their index entries.
-async fn writer(store: StoreRef, number: usize, written: Written, stop: CancellationToken) {
+async fn writer(store: StoreRef, number: usize, written: MaintainedIndex, stop: CancellationToken) {
     while !stop.is_cancelled() {
         let index = written.read().await;
         let key = row_key(below(ROWS / WRITERS) * WRITERS + number);
@@ -63,7 +63,7 @@ async fn writer(store: StoreRef, number: usize, written: Written, stop: Cancella
     }
 }
 
-async fn move_regions(store: StoreRef, mut chaos: Chaos, stop: CancellationToken) {
+async fn move_regions(store: StoreRef, mut chaos: ChaosClient, stop: CancellationToken) {
     while !stop.is_cancelled() {
         let regions = store.regions(&KeyRange::default()).await.unwrap();
         let within = INDEXES.get(below(INDEXES.len() + 1)).unwrap_or(&TABLE);
@@ -114,7 +114,7 @@ async fn differences(nodes: &[StoreRef], index: &str, ts: Timestamp) -> [Vec<Str
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn index_ingested_during_writes_matches_the_rows_in_every_snapshot() {
     let rounds = std::env::var("ILMENITE_ROUNDS").map_or(20, |rounds| rounds.parse().unwrap());
-    let served = Served::start().await;
+    let served = RestartableStoreServer::start().await;
     let nodes = [
         served.connect().await,
         served.connect().await,
@@ -176,7 +176,7 @@ async fn index_ingested_during_writes_matches_the_rows_in_every_snapshot() {
 #[tokio::test(flavor = "multi_thread")]
 async fn background_scan_fetches_several_batches_per_request() {
     const BATCH_BYTES: usize = 16 << 10;
-    let served = Served::start().await;
+    let served = RestartableStoreServer::start().await;
     let (store, mut chaos) = (served.connect().await, served.chaos().await);
     let keys: Vec<String> = (0..20_000).map(|id| format!("{TABLE}{id:048}")).collect();
     let pairs: Vec<_> = keys.iter().map(|key| (&key[..], &key[..])).collect();
@@ -190,7 +190,7 @@ async fn background_scan_fetches_several_batches_per_request() {
         bypass_cache: true,
         ..ScanOptions::default()
     };
-    let background = Background::new("build", 1).unwrap();
+    let background = BackgroundRuntime::new("build", 1).unwrap();
     for (runtime, expected) in [
         (tokio::runtime::Handle::current(), 120..150),
         (background.handle(), 15..30),

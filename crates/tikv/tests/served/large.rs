@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ilmenite_base::memory::Tracker;
+use ilmenite_base::memory::MemoryTracker;
 use ilmenite_store::conformance::{b, mutation, scan_all, write};
 use ilmenite_store::{
-    Check, CommitOptions, CommitRequest, Error, KeyRange, KvBatch, LockRequest, Result, ScanOptions, Stage,
-    Store, StoreRef, Timestamp, Transaction, TxnMode,
+    Check, CommitOptions, CommitRequest, Error, KeyRange, KvBatch, LockRequest, Result, ScanOptions,
+    StagedWrites, Store, StoreRef, Timestamp, Transaction, TxnMode,
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::support::{Served, options};
+use crate::support::{RestartableStoreServer, options};
 use crate::trouble::nuisance;
 
-async fn flush(stage: &mut dyn Stage, pairs: &[(&str, Option<&str>, Check)]) -> Result<()> {
+async fn flush(stage: &mut dyn StagedWrites, pairs: &[(&str, Option<&str>, Check)]) -> Result<()> {
     let mutations = pairs.iter().map(|(k, v, check)| mutation(k, *v, *check));
     let kept = stage.write(mutations.collect()).await?;
     assert!(kept.is_empty());
@@ -50,7 +50,7 @@ async fn value(s: &dyn Store, key: &str) -> Option<Bytes> {
 }
 
 async fn scanned(
-    stage: &dyn Stage,
+    stage: &dyn StagedWrites,
     range: &KeyRange,
     ts: Timestamp,
     options: ScanOptions,
@@ -65,8 +65,8 @@ async fn scanned(
 }
 
 /// Starts a server with three regions, with one boundary in the middle of the test keys.
-async fn served() -> Served {
-    let served = Served::start().await;
+async fn served() -> RestartableStoreServer {
+    let served = RestartableStoreServer::start().await;
     for at in ["pA0500", "pB"] {
         served.split(at).await;
     }
@@ -78,7 +78,7 @@ const ROW_BYTES: usize = 1 << 20;
 /// Writes `rows` rows of 1 MiB each through a transaction's write buffer.
 async fn write_rows(s: &StoreRef, rows: usize) -> Transaction {
     let mut txn = Transaction::begin(s, TxnMode::Pessimistic).await.unwrap();
-    txn.count_memory(&Arc::new(Tracker::default()));
+    txn.count_memory(&Arc::new(MemoryTracker::default()));
     txn.set_of_one_statement();
     for row in 0..rows {
         let key = format!("pA{row:04}");
@@ -133,7 +133,7 @@ async fn transaction_above_the_size_limit_is_atomic() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_transactions_without_partial_rollback_can_flush() {
-    let served = Served::start().await;
+    let served = RestartableStoreServer::start().await;
     let s = served.connect().await;
     let start_ts = s.begin_timestamp().await.unwrap();
     assert!(s.stage(start_ts, false).is_none());

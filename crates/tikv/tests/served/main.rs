@@ -11,7 +11,7 @@ mod trouble;
 mod rules {
     use ilmenite_store::StoreRef;
 
-    use crate::support::Served;
+    use crate::support::RestartableStoreServer;
 
     mod whole {
         use crate::support::for_rules;
@@ -22,8 +22,8 @@ mod rules {
     mod parts {
         use super::*;
 
-        async fn fixture() -> (Served, StoreRef) {
-            let served = Served::start().await;
+        async fn fixture() -> (RestartableStoreServer, StoreRef) {
+            let served = RestartableStoreServer::start().await;
             for (at, store) in [
                 ("a0003", 2),
                 ("b", 3),

@@ -6,12 +6,12 @@ use ilmenite_store::conformance::{b, mutation, write};
 use ilmenite_store::{Check, CommitRequest, Error, KeyRange, KvBatch, LockRequest, Scan, ScanOptions, Store};
 use tokio_util::sync::CancellationToken;
 
-use crate::support::{Served, options};
+use crate::support::{RestartableStoreServer, options};
 
 /// Across server restarts, no acknowledged increment is lost or applied twice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn increments_survive_restarts() {
-    let mut served = Served::start().await;
+    let mut served = RestartableStoreServer::start().await;
     let stop = CancellationToken::new();
     let mut workers = Vec::new();
     for w in 0..4 {
@@ -58,7 +58,7 @@ async fn increments_survive_restarts() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn scans_ingests_and_locks_handle_a_server_restart() {
-    let mut served = Served::start().await;
+    let mut served = RestartableStoreServer::start().await;
     let mut small = options();
     small.ingest_job_bytes = 20 << 10;
     let s = served.connect_with(small).await;

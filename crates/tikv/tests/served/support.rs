@@ -17,10 +17,10 @@ use ilmenite_tikv::{TikvOptions, TikvStore};
 use ilmenite_tikv_server::{Server, ServerOptions};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) struct Served {
+pub(crate) struct RestartableStoreServer {
     dir: PathBuf,
     _temp: tempfile::TempDir,
-    running: Option<Running>,
+    running: Option<RunningServer>,
     address: String,
 }
 
@@ -42,13 +42,13 @@ fn embedded(dir: &Path) -> ilmenite_store::Result<EmbeddedStore> {
 }
 
 /// A server on its own runtime. Shutting down the runtime closes all of the server's tasks and connections.
-struct Running {
+struct RunningServer {
     stop: CancellationToken,
     thread: std::thread::JoinHandle<()>,
 }
 
 /// Starts a server and returns its address once it is listening.
-async fn serve(dir: PathBuf, listen: String) -> (String, Running) {
+async fn serve(dir: PathBuf, listen: String) -> (String, RunningServer) {
     let (told, address) = tokio::sync::oneshot::channel();
     let stop = CancellationToken::new();
     let stopped = stop.clone();
@@ -73,7 +73,7 @@ async fn serve(dir: PathBuf, listen: String) -> (String, Running) {
         drop(runtime);
         drop(store);
     });
-    (address.await.unwrap(), Running { stop, thread })
+    (address.await.unwrap(), RunningServer { stop, thread })
 }
 
 pub(crate) fn options() -> TikvOptions {
@@ -84,12 +84,12 @@ pub(crate) fn options() -> TikvOptions {
     }
 }
 
-impl Served {
+impl RestartableStoreServer {
     pub(crate) async fn start() -> Self {
         let temp = tempfile::tempdir().unwrap();
         let dir = temp.path().join("db");
         let (address, running) = serve(dir.clone(), "127.0.0.1:0".into()).await;
-        Served {
+        RestartableStoreServer {
             dir,
             _temp: temp,
             address,
@@ -118,8 +118,8 @@ impl Served {
         self.running = Some(running);
     }
 
-    pub(crate) async fn chaos(&self) -> Chaos {
-        Chaos(
+    pub(crate) async fn chaos(&self) -> ChaosClient {
+        ChaosClient(
             IlmeniteClient::connect(format!("http://{}", self.address))
                 .await
                 .unwrap(),
@@ -138,9 +138,9 @@ impl Served {
 
 /// Returns a store for the conformance tests. If `ILMENITE_TEST_STORE` names a cluster, deletes all of its
 /// data and uses it (see `scripts/real-tikv`). Otherwise starts an in-process server.
-pub(crate) async fn for_rules() -> (Option<Served>, StoreRef) {
+pub(crate) async fn for_rules() -> (Option<RestartableStoreServer>, StoreRef) {
     let Ok(url) = std::env::var("ILMENITE_TEST_STORE") else {
-        let served = Served::start().await;
+        let served = RestartableStoreServer::start().await;
         let store = served.connect().await;
         return (Some(served), store);
     };
@@ -149,7 +149,7 @@ pub(crate) async fn for_rules() -> (Option<Served>, StoreRef) {
     (None, Arc::new(store))
 }
 
-impl Drop for Served {
+impl Drop for RestartableStoreServer {
     fn drop(&mut self) {
         if let Some(running) = &self.running {
             running.stop.cancel();
@@ -158,7 +158,7 @@ impl Drop for Served {
 }
 
 #[derive(Clone)]
-pub(crate) struct Chaos(IlmeniteClient<tonic::transport::Channel>);
+pub(crate) struct ChaosClient(IlmeniteClient<tonic::transport::Channel>);
 
 fn encode(raw: &[u8]) -> Bytes {
     let mut out = Vec::new();
@@ -166,7 +166,7 @@ fn encode(raw: &[u8]) -> Bytes {
     out.into()
 }
 
-impl Chaos {
+impl ChaosClient {
     async fn act(&mut self, action: Action) -> Result<ChaosResponse, tonic::Status> {
         let request = ChaosRequest { action: Some(action) };
         Ok(self.0.chaos(request).await?.into_inner())

@@ -11,7 +11,7 @@ use ilmenite_store::{Check, CommitRequest, KeyRange, KvBatch, ScanOptions, Store
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::support::{Chaos, Served, options};
+use crate::support::{ChaosClient, RestartableStoreServer, options};
 
 const KINDS: [FaultKind; 8] = [
     FaultKind::ServerIsBusy,
@@ -26,7 +26,7 @@ const KINDS: [FaultKind; 8] = [
 
 /// Injects each kind of fault in turn and splits, merges and moves regions, until `stop` is cancelled.
 pub(crate) fn nuisance(
-    chaos: Chaos,
+    chaos: ChaosClient,
     store: StoreRef,
     methods: &'static [&'static str],
     stop: CancellationToken,
@@ -90,7 +90,7 @@ const TRANSACTIONS: &[&str] = &[
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn transfers_survive_injected_faults() {
-    let served = Served::start().await;
+    let served = RestartableStoreServer::start().await;
     let store = served.connect().await;
     let stop = CancellationToken::new();
     let other = served.connect().await;
@@ -102,7 +102,7 @@ async fn transfers_survive_injected_faults() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn commits_with_preconditions_survive_injected_faults() {
-    let served = Served::start().await;
+    let served = RestartableStoreServer::start().await;
     let store = served.connect().await;
     let stop = CancellationToken::new();
     let other = served.connect().await;
@@ -115,7 +115,7 @@ async fn commits_with_preconditions_survive_injected_faults() {
 /// Every acknowledged increment is applied exactly once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn increments_are_applied_exactly_once() {
-    let served = Served::start().await;
+    let served = RestartableStoreServer::start().await;
     let stop = CancellationToken::new();
     let other = served.connect().await;
     let running = nuisance(served.chaos().await, other, TRANSACTIONS, stop.clone());
@@ -156,7 +156,7 @@ async fn increments_are_applied_exactly_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn scans_and_ingests_survive_injected_faults() {
-    let served = Served::start().await;
+    let served = RestartableStoreServer::start().await;
     let mut small = options();
     // Use small limits to force many ingest jobs and region splits.
     small.ingest_job_bytes = 40 << 10;
@@ -220,7 +220,7 @@ async fn scans_and_ingests_survive_injected_faults() {
 /// Two nodes that share a store see each other's writes and GC holds.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_nodes_share_writes_and_gc_holds() {
-    let served = Served::start().await;
+    let served = RestartableStoreServer::start().await;
     let one = served.connect_with(options()).await;
     let two = served.connect_with(options()).await;
     write(&*one, &[("a", Some("1"))]).await;
@@ -240,7 +240,7 @@ async fn two_nodes_share_writes_and_gc_holds() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn gc_respects_holds_and_old_transactions() {
-    let served = Served::start().await;
+    let served = RestartableStoreServer::start().await;
     let mut eager = options();
     eager.gc_life_time = Duration::ZERO;
     let s = served.connect_with(eager).await;
@@ -285,7 +285,7 @@ async fn gc_respects_holds_and_old_transactions() {
 /// With an empty region cache, the last region is located through a key that sorts after all others.
 #[tokio::test(flavor = "multi_thread")]
 async fn unbounded_reverse_scan_works_with_an_empty_region_cache() {
-    let served = Served::start().await;
+    let served = RestartableStoreServer::start().await;
     write(&*served.connect().await, &[("a", Some("1")), ("z", Some("2"))]).await;
     served.split("m").await;
     let s = served.connect().await;

@@ -16,12 +16,12 @@ pub struct Charset {
     pub description: &'static str,
     /// The maximum number of bytes per character.
     pub max_len: u32,
-    pub(super) form: Form,
+    pub(super) form: CharsetEncoding,
 }
 
 /// The encoding that maps a character set's characters to bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Form {
+pub(super) enum CharsetEncoding {
     /// Raw bytes with no character encoding.
     Bytes,
     Ascii,
@@ -32,25 +32,30 @@ pub(super) enum Form {
     Table(&'static Encoding),
 }
 
-pub(super) static ASCII: Charset = charset("ascii", "US ASCII", 1, Form::Ascii);
-pub(super) static BINARY: Charset = charset("binary", "binary", 1, Form::Bytes);
+pub(super) static ASCII: Charset = charset("ascii", "US ASCII", 1, CharsetEncoding::Ascii);
+pub(super) static BINARY: Charset = charset("binary", "binary", 1, CharsetEncoding::Bytes);
 pub(super) static GB18030: Charset = charset(
     "gb18030",
     "China National Standard GB18030",
     4,
-    Form::Table(encoding_rs::GB18030),
+    CharsetEncoding::Table(encoding_rs::GB18030),
 );
 pub(super) static GBK: Charset = charset(
     "gbk",
     "Chinese Internal Code Specification",
     2,
-    Form::Table(encoding_rs::GBK),
+    CharsetEncoding::Table(encoding_rs::GBK),
 );
 /// MySQL's `latin1`, which is Windows code page 1252 with the undefined bytes mapped to control characters.
-pub(super) static LATIN1: Charset = charset("latin1", "Latin1", 1, Form::Table(encoding_rs::WINDOWS_1252));
-pub(super) static UTF16: Charset = charset("utf16", "UTF-16 Unicode", 4, Form::Utf16);
-pub(super) static UTF8MB3: Charset = charset("utf8mb3", "UTF-8 Unicode", 3, Form::Utf8);
-pub(super) static UTF8MB4: Charset = charset("utf8mb4", "UTF-8 Unicode", 4, Form::Utf8);
+pub(super) static LATIN1: Charset = charset(
+    "latin1",
+    "Latin1",
+    1,
+    CharsetEncoding::Table(encoding_rs::WINDOWS_1252),
+);
+pub(super) static UTF16: Charset = charset("utf16", "UTF-16 Unicode", 4, CharsetEncoding::Utf16);
+pub(super) static UTF8MB3: Charset = charset("utf8mb3", "UTF-8 Unicode", 3, CharsetEncoding::Utf8);
+pub(super) static UTF8MB4: Charset = charset("utf8mb4", "UTF-8 Unicode", 4, CharsetEncoding::Utf8);
 
 static ALL: [&Charset; 8] = [
     &ASCII, &BINARY, &GB18030, &GBK, &LATIN1, &UTF16, &UTF8MB3, &UTF8MB4,
@@ -69,7 +74,7 @@ pub(super) const fn charset(
     name: &'static str,
     description: &'static str,
     max_len: u32,
-    form: Form,
+    form: CharsetEncoding,
 ) -> Charset {
     Charset {
         name,
@@ -130,13 +135,13 @@ impl Charset {
     /// Returns whether the character set contains `c`. The `binary` set contains no characters.
     pub fn holds(&self, c: char) -> bool {
         match self.form {
-            Form::Bytes => false,
-            Form::Ascii => c.is_ascii(),
-            Form::Utf8 => c.len_utf8() <= self.max_len as usize,
-            Form::Utf16 => true,
-            Form::Table(_) if c.is_ascii() => true,
-            Form::Table(_) if self.lacks(c) => false,
-            Form::Table(encoding) => {
+            CharsetEncoding::Bytes => false,
+            CharsetEncoding::Ascii => c.is_ascii(),
+            CharsetEncoding::Utf8 => c.len_utf8() <= self.max_len as usize,
+            CharsetEncoding::Utf16 => true,
+            CharsetEncoding::Table(_) if c.is_ascii() => true,
+            CharsetEncoding::Table(_) if self.lacks(c) => false,
+            CharsetEncoding::Table(encoding) => {
                 let mut text = [0; 4];
                 let (_, _, has_others) = encoding.encode(c.encode_utf8(&mut text));
                 !has_others
@@ -154,10 +159,10 @@ impl Charset {
     /// `binary`. `latin1` and `gbk` share a rank, because neither contains the other.
     fn extent(&self) -> u8 {
         match self.form {
-            Form::Bytes => 0,
-            Form::Ascii => 1,
-            Form::Table(_) if self.max_len < 4 => 2,
-            Form::Utf8 if self.max_len < 4 => 3,
+            CharsetEncoding::Bytes => 0,
+            CharsetEncoding::Ascii => 1,
+            CharsetEncoding::Table(_) if self.max_len < 4 => 2,
+            CharsetEncoding::Utf8 if self.max_len < 4 => 3,
             _ => ALL_OF_UNICODE,
         }
     }
@@ -165,18 +170,21 @@ impl Charset {
     /// Returns whether the character set encodes its characters with the same bytes as the internal UTF-8
     /// storage.
     pub fn is_kept(&self) -> bool {
-        matches!(self.form, Form::Bytes | Form::Ascii | Form::Utf8)
+        matches!(
+            self.form,
+            CharsetEncoding::Bytes | CharsetEncoding::Ascii | CharsetEncoding::Utf8
+        )
     }
 
     /// Returns whether every stored string is valid in this character set without conversion.
     pub fn keeps_all(&self) -> bool {
-        self.form == Form::Bytes || (self.form == Form::Utf8 && self.max_len == 4)
+        self.form == CharsetEncoding::Bytes || (self.form == CharsetEncoding::Utf8 && self.max_len == 4)
     }
 
     /// Returns whether clients may send statements in this character set, which requires an ASCII-compatible
     /// encoding.
     pub fn may_be_clients(&self) -> bool {
-        self.form != Form::Utf16
+        self.form != CharsetEncoding::Utf16
     }
 
     /// Returns the length of a prefix of `text` that is certain to end at a character boundary. Use it to
@@ -184,8 +192,10 @@ impl Charset {
     pub fn whole_len(&self, text: &[u8]) -> usize {
         match self.form {
             // Bytes below `0` (0x30) never occur inside a multi-byte character.
-            Form::Table(_) if self.max_len > 1 => text.iter().rposition(|b| *b < b'0').map_or(0, |at| at + 1),
-            Form::Utf16 => match text.len() & !1 {
+            CharsetEncoding::Table(_) if self.max_len > 1 => {
+                text.iter().rposition(|b| *b < b'0').map_or(0, |at| at + 1)
+            }
+            CharsetEncoding::Utf16 => match text.len() & !1 {
                 // Exclude a trailing high surrogate, whose pair is incomplete.
                 len @ 2.. if text[len - 2] & 0xfc == 0xd8 => len - 2,
                 len => len,
@@ -197,8 +207,10 @@ impl Charset {
     /// Converts text from this character set to UTF-8. Invalid bytes are passed through unchanged.
     pub fn decode<'t>(&self, text: &'t [u8]) -> Cow<'t, [u8]> {
         match self.form {
-            Form::Utf16 => Cow::Owned(from_utf16(text)),
-            Form::Table(encoding) if !text.is_ascii() => Cow::Owned(self.decode_by(encoding, text)),
+            CharsetEncoding::Utf16 => Cow::Owned(from_utf16(text)),
+            CharsetEncoding::Table(encoding) if !text.is_ascii() => {
+                Cow::Owned(self.decode_by(encoding, text))
+            }
             _ => Cow::Borrowed(text),
         }
     }
@@ -260,9 +272,9 @@ impl Charset {
     pub fn encode<'t>(&self, text: &'t [u8]) -> Cow<'t, [u8]> {
         let as_it_is = match self.form {
             _ if self.keeps_all() => true,
-            Form::Bytes | Form::Utf16 => false,
-            Form::Utf8 => text.iter().all(|byte| *byte < 0xf0),
-            Form::Ascii | Form::Table(_) => text.is_ascii(),
+            CharsetEncoding::Bytes | CharsetEncoding::Utf16 => false,
+            CharsetEncoding::Utf8 => text.iter().all(|byte| *byte < 0xf0),
+            CharsetEncoding::Ascii | CharsetEncoding::Table(_) => text.is_ascii(),
         };
         if as_it_is {
             return Cow::Borrowed(text);
@@ -270,10 +282,10 @@ impl Charset {
         let mut out = Vec::with_capacity(text.len());
         for part in text.utf8_chunks() {
             match self.form {
-                Form::Utf16 => {
+                CharsetEncoding::Utf16 => {
                     out.extend(part.valid().encode_utf16().flat_map(u16::to_be_bytes));
                 }
-                Form::Table(encoding) => self.encode_by(encoding, part.valid(), &mut out),
+                CharsetEncoding::Table(encoding) => self.encode_by(encoding, part.valid(), &mut out),
                 _ => out.extend_from_slice(self.known(part.valid()).as_bytes()),
             }
             out.extend_from_slice(part.invalid());

@@ -14,7 +14,7 @@ use super::weights::{
 
 /// The method by which a collation compares strings.
 #[derive(Clone, Copy)]
-pub(super) enum Order {
+pub(super) enum CollationOrder {
     /// Compares the stored UTF-8 bytes.
     Bytes,
     /// Compares the bytes of the string in the collation's character set.
@@ -28,12 +28,12 @@ pub(super) enum Order {
     Unknown,
 }
 
-pub(super) struct Info {
+pub(super) struct CollationInfo {
     pub id: u16,
     pub name: &'static str,
     pub charset: &'static Charset,
     pub is_default: bool,
-    pub order: Order,
+    pub order: CollationOrder,
     /// Whether comparisons ignore trailing spaces.
     pub pad_space: bool,
     /// The `Sortlen` value of SHOW COLLATION.
@@ -45,11 +45,11 @@ pub(super) const fn info(
     name: &'static str,
     charset: &'static Charset,
     is_default: bool,
-    order: Order,
+    order: CollationOrder,
     pad_space: bool,
     sort_len: u32,
-) -> Info {
-    Info {
+) -> CollationInfo {
+    CollationInfo {
         id,
         name,
         charset,
@@ -60,20 +60,20 @@ pub(super) const fn info(
     }
 }
 
-use Order::{Bytes, Encoded, FirstGeneral, FirstUnicode, Weights};
+use CollationOrder::{Bytes, Encoded, FirstGeneral, FirstUnicode, Weights};
 
 /// Describes a collation based on a version of the Unicode Collation Algorithm before 9.0.0.
-const fn unicode(id: u16, name: &'static str, charset: &'static Charset, levels: Levels) -> Info {
+const fn unicode(id: u16, name: &'static str, charset: &'static Charset, levels: Levels) -> CollationInfo {
     info(id, name, charset, false, Weights(levels), true, 8)
 }
 
 /// Describes a language-specific collation based on the primary weights of Unicode Collation Algorithm 9.0.0.
-const fn of_language(id: u16, name: &'static str, levels: Levels) -> Info {
+const fn of_language(id: u16, name: &'static str, levels: Levels) -> CollationInfo {
     info(id, name, &UTF8MB4, false, Weights(levels), false, 0)
 }
 
 /// All supported collations, sorted by name as in SHOW COLLATION.
-pub(super) static ALL: [Info; 72] = [
+pub(super) static ALL: [CollationInfo; 72] = [
     info(65, "ascii_bin", &ASCII, true, Bytes, true, 1),
     info(11, "ascii_general_ci", &ASCII, false, Weights(GENERAL), true, 1),
     info(63, "binary", &BINARY, true, Bytes, false, 1),
@@ -213,7 +213,7 @@ pub(super) static ALL: [Info; 72] = [
 ];
 
 /// The legacy variants of the collations whose weights were different in release 0.1.0.
-pub(super) static FIRST: [Info; 6] = [
+pub(super) static FIRST: [CollationInfo; 6] = [
     info(8, "latin1_swedish_ci", &LATIN1, false, FirstGeneral, true, 1),
     info(33, "utf8mb3_general_ci", &UTF8MB3, false, FirstGeneral, true, 1),
     info(192, "utf8mb3_unicode_ci", &UTF8MB3, false, FirstUnicode, true, 8),

@@ -42,17 +42,17 @@ use parking_lot::Mutex;
 
 use chars::without_common;
 pub use charset::Charset;
-use charset::Form;
-use list::{ALL, FIRST, Info, Order, info};
+use charset::CharsetEncoding;
+use list::{ALL, CollationInfo, CollationOrder, FIRST, info};
 
 /// The collations that stored schemas name but this release does not implement. They are interned so that
 /// such a schema can be read and written back unchanged. The list grows only with the distinct names in
 /// schemas.
-static UNKNOWN: Mutex<Vec<&'static Info>> = Mutex::new(Vec::new());
+static UNKNOWN: Mutex<Vec<&'static CollationInfo>> = Mutex::new(Vec::new());
 
 /// A handle to a collation. It is cheap to copy and compare.
 #[derive(Clone, Copy)]
-pub struct Collation(&'static Info);
+pub struct Collation(&'static CollationInfo);
 
 /// Looks up a collation by id at compile time. The id must exist.
 const fn numbered(id: u16) -> Collation {
@@ -95,14 +95,19 @@ impl Collation {
         let leak = |text: &str| -> &'static str { Box::leak(text.to_owned().into_boxed_str()) };
         let charset: &'static Charset = match Charset::by_name(charset) {
             Some(known) => known,
-            None => Box::leak(Box::new(charset::charset(leak(charset), "", 4, Form::Utf8))),
+            None => Box::leak(Box::new(charset::charset(
+                leak(charset),
+                "",
+                4,
+                CharsetEncoding::Utf8,
+            ))),
         };
-        let made: &'static Info = Box::leak(Box::new(info(
+        let made: &'static CollationInfo = Box::leak(Box::new(info(
             0,
             leak(name),
             charset,
             false,
-            Order::Unknown,
+            CollationOrder::Unknown,
             true,
             1,
         )));
@@ -138,11 +143,11 @@ impl Collation {
     /// Returns whether both collations produce the same sort key for every string.
     pub fn has_keys_of(self, other: Collation) -> bool {
         let same_order = match (self.0.order, other.0.order) {
-            (Order::Bytes, Order::Bytes)
-            | (Order::FirstGeneral, Order::FirstGeneral)
-            | (Order::FirstUnicode, Order::FirstUnicode) => true,
-            (Order::Encoded, Order::Encoded) => self.charset() == other.charset(),
-            (Order::Weights(a), Order::Weights(b)) => {
+            (CollationOrder::Bytes, CollationOrder::Bytes)
+            | (CollationOrder::FirstGeneral, CollationOrder::FirstGeneral)
+            | (CollationOrder::FirstUnicode, CollationOrder::FirstUnicode) => true,
+            (CollationOrder::Encoded, CollationOrder::Encoded) => self.charset() == other.charset(),
+            (CollationOrder::Weights(a), CollationOrder::Weights(b)) => {
                 a.len() == b.len() && a.iter().zip(b).all(|(a, b)| std::ptr::eq(*a, *b))
             }
             _ => false,
@@ -153,7 +158,7 @@ impl Collation {
     /// Returns whether this release implements the collation. Operations that need the order of an unknown
     /// collation from a stored schema are rejected.
     pub fn is_known(self) -> bool {
-        !matches!(self.0.order, Order::Unknown)
+        !matches!(self.0.order, CollationOrder::Unknown)
     }
 
     /// Returns MySQL's id for the collation.
@@ -187,13 +192,16 @@ impl Collation {
     /// Returns whether this is `binary` or a `_bin` collation, in which different characters never compare
     /// equal. Trailing spaces may still be ignored.
     pub fn is_bin(self) -> bool {
-        matches!(self.0.order, Order::Bytes | Order::Encoded | Order::Unknown)
+        matches!(
+            self.0.order,
+            CollationOrder::Bytes | CollationOrder::Encoded | CollationOrder::Unknown
+        )
     }
 
     /// Returns whether a string's sort key is the string itself, apart from trailing spaces that may be
     /// removed.
     pub fn has_text_as_key(self) -> bool {
-        matches!(self.0.order, Order::Bytes | Order::Unknown)
+        matches!(self.0.order, CollationOrder::Bytes | CollationOrder::Unknown)
     }
 
     /// Returns whether comparisons ignore trailing spaces (PAD SPACE).
@@ -206,11 +214,11 @@ impl Collation {
     pub fn sort_key(self, text: &[u8], out: &mut Vec<u8>) {
         let text = self.trimmed(text);
         match self.0.order {
-            Order::Bytes | Order::Unknown => out.extend_from_slice(text),
-            Order::Encoded => out.extend_from_slice(&self.0.charset.encode(text)),
-            Order::Weights(levels) => weights::sort_key(levels, text, out),
-            Order::FirstGeneral => first::general_key(text, out),
-            Order::FirstUnicode => first::unicode_key(text, out),
+            CollationOrder::Bytes | CollationOrder::Unknown => out.extend_from_slice(text),
+            CollationOrder::Encoded => out.extend_from_slice(&self.0.charset.encode(text)),
+            CollationOrder::Weights(levels) => weights::sort_key(levels, text, out),
+            CollationOrder::FirstGeneral => first::general_key(text, out),
+            CollationOrder::FirstUnicode => first::unicode_key(text, out),
         }
     }
 
@@ -225,7 +233,7 @@ impl Collation {
     ///   less than the key of "Dear\t", although the whole string is greater.
     pub fn least_key(self, text: &[u8], len: usize, or_after: bool, out: &mut Vec<u8>) {
         let padded = self.0.pad_space;
-        if let Order::Weights(levels) = self.0.order {
+        if let CollationOrder::Weights(levels) = self.0.order {
             return weights::least_key(levels, (text, len), or_after, padded, out);
         }
         let below_space = text.iter().position(|byte| *byte < b' ');
@@ -235,14 +243,14 @@ impl Collation {
 
     pub fn compare(self, a: &[u8], b: &[u8]) -> Ordering {
         let (a, b) = (self.trimmed(a), self.trimmed(b));
-        if let Order::Bytes | Order::Unknown = self.0.order {
+        if let CollationOrder::Bytes | CollationOrder::Unknown = self.0.order {
             return a.cmp(b);
         }
         let (a, b) = without_common(a, b);
         match self.0.order {
-            Order::Weights(levels) => weights::compare(levels, a, b),
-            Order::Encoded => self.0.charset.encode(a).cmp(&self.0.charset.encode(b)),
-            Order::FirstGeneral => first::general_weights(a).cmp(first::general_weights(b)),
+            CollationOrder::Weights(levels) => weights::compare(levels, a, b),
+            CollationOrder::Encoded => self.0.charset.encode(a).cmp(&self.0.charset.encode(b)),
+            CollationOrder::FirstGeneral => first::general_weights(a).cmp(first::general_weights(b)),
             _ => first::unicode_weights(a).cmp(first::unicode_weights(b)),
         }
     }
@@ -250,7 +258,7 @@ impl Collation {
     /// Returns the first eight significant bytes as an abbreviated sort key, or `None` if the collation does
     /// not order by bytes. A smaller number implies a smaller string.
     pub fn leading(self, text: &[u8]) -> Option<u64> {
-        let (Order::Bytes | Order::Unknown) = self.0.order else {
+        let (CollationOrder::Bytes | CollationOrder::Unknown) = self.0.order else {
             return None;
         };
         let text = self.trimmed(text);
@@ -270,11 +278,15 @@ impl Collation {
         let mut text = [0u8; 4];
         let text = c.encode_utf8(&mut text).as_bytes();
         match self.0.order {
-            Order::Bytes | Order::Encoded | Order::Unknown => u64::from(u32::from(c)),
-            Order::Weights(levels) => weights::class(levels, text),
-            Order::FirstGeneral => first::general_weights(text).fold(0, |_, weight| u64::from(weight)),
+            CollationOrder::Bytes | CollationOrder::Encoded | CollationOrder::Unknown => {
+                u64::from(u32::from(c))
+            }
+            CollationOrder::Weights(levels) => weights::class(levels, text),
+            CollationOrder::FirstGeneral => {
+                first::general_weights(text).fold(0, |_, weight| u64::from(weight))
+            }
             // A character has at most two 32-bit weights, so both fit in the result.
-            Order::FirstUnicode => {
+            CollationOrder::FirstUnicode => {
                 first::unicode_weights(text).fold(0, |class, weight| class << 32 | u64::from(weight))
             }
         }

@@ -3,7 +3,7 @@
 //! A tailoring reorders the letters that a language treats differently from the default. The orders follow
 //! Unicode's CLDR rules.
 
-use super::weights::Rule::{After, Before, Same};
+use super::weights::TailoringRule::{After, Before, Same};
 use super::weights::{Level, Levels, unicode_9_0_0_but, unicode_9_0_0_cyrillic_first, unicode_but};
 
 macro_rules! alphabet {

@@ -14,7 +14,7 @@ const PAGE: usize = 256;
 const UNLISTED: u32 = u32::MAX;
 
 /// A lookup table from characters to their lists of weights.
-pub(super) struct Table {
+pub(super) struct WeightTable {
     /// The fast path for ASCII: each character's single weight. Zero means that the general lookup must be
     /// used.
     ascii: [u16; 128],
@@ -26,7 +26,7 @@ pub(super) struct Table {
     weights: Vec<u16>,
 }
 
-impl Table {
+impl WeightTable {
     /// Parses a weight file, which consists of records in code point order. All numbers are LEB128.
     ///
     /// Each record starts with the number of skipped characters, followed by one of:
@@ -37,8 +37,8 @@ impl Table {
     ///   per character.
     ///
     /// Each weight is stored as the difference from the previous weight, with the sign in the lowest bit.
-    fn read(mut file: &[u8], unlisted: fn(&Table, char) -> Few) -> Table {
-        let mut table = Table {
+    fn read(mut file: &[u8], unlisted: fn(&WeightTable, char) -> ImplicitWeights) -> WeightTable {
+        let mut table = WeightTable {
             ascii: [0; 128],
             pages: vec![UNLISTED; (char::MAX as usize + 1) / PAGE],
             cells: Vec::new(),
@@ -74,11 +74,11 @@ impl Table {
         table
     }
 
-    fn note_ascii(&mut self, unlisted: fn(&Table, char) -> Few) {
+    fn note_ascii(&mut self, unlisted: fn(&WeightTable, char) -> ImplicitWeights) {
         for byte in 0..0x80u8 {
             let c = char::from(byte);
             let few = match self.find(c) {
-                Some(listed) => Few::new(listed),
+                Some(listed) => ImplicitWeights::new(listed),
                 None => unlisted(self, c),
             };
             self.ascii[usize::from(byte)] = if few.len == 1 { few.weights as u16 } else { 0 };
@@ -89,24 +89,26 @@ impl Table {
     ///
     /// If `room` is given, each moved letter gets a second weight above `room`, which orders it between two
     /// existing letters. Otherwise moved letters take the unused values between existing weights.
-    fn tailor(&mut self, rules: &[Rule], room: Option<u16>) {
+    fn tailor(&mut self, rules: &[TailoringRule], room: Option<u16>) {
         for rule in rules {
             let (letters, from) = match rule {
-                Rule::After(letter, letters) | Rule::Before(letter, letters) => {
+                TailoringRule::After(letter, letters) | TailoringRule::Before(letter, letters) => {
                     (*letters, letter.to_string())
                 }
-                Rule::Same(letters, other) => (*letters, (*other).to_owned()),
+                TailoringRule::Same(letters, other) => (*letters, (*other).to_owned()),
             };
             let weights = from.chars().filter_map(|c| self.find(c)).flatten();
             let mut weights: Vec<u16> = weights.copied().collect();
-            if let (Rule::Before(..), Some(last)) = (rule, weights.last_mut()) {
+            if let (TailoringRule::Before(..), Some(last)) = (rule, weights.last_mut()) {
                 *last -= 1;
             }
-            if !matches!(rule, Rule::Same(..)) {
+            if !matches!(rule, TailoringRule::Same(..)) {
                 weights.extend(room);
             }
             for group in letters.split(' ') {
-                if let (Rule::After(..) | Rule::Before(..), Some(last)) = (rule, weights.last_mut()) {
+                if let (TailoringRule::After(..) | TailoringRule::Before(..), Some(last)) =
+                    (rule, weights.last_mut())
+                {
                     *last += 1;
                 }
                 let cell = (self.weights.len() as u32) << 4 | weights.len() as u32;
@@ -170,14 +172,14 @@ fn number(file: &mut &[u8]) -> u64 {
 /// The implicit weights of an unlisted character, packed into an integer with the first weight in the lowest
 /// bits.
 #[derive(Clone, Copy, Default)]
-struct Few {
+struct ImplicitWeights {
     weights: u64,
     len: u8,
 }
 
-impl Few {
-    fn new(weights: &[u16]) -> Few {
-        Few {
+impl ImplicitWeights {
+    fn new(weights: &[u16]) -> ImplicitWeights {
+        ImplicitWeights {
             weights: weights
                 .iter()
                 .rev()
@@ -189,15 +191,15 @@ impl Few {
 
 /// One comparison level of a collation: base letters, accents or case.
 pub(super) struct Level {
-    table: LazyLock<Table>,
-    unlisted: fn(&Table, char) -> Few,
+    table: LazyLock<WeightTable>,
+    unlisted: fn(&WeightTable, char) -> ImplicitWeights,
 }
 
 macro_rules! level {
     ($name:ident, $file:literal, $unlisted:expr) => {
         static $name: Level = Level {
             table: LazyLock::new(|| {
-                Table::read(
+                WeightTable::read(
                     include_bytes!(concat!("weights/", $file, ".bin")),
                     $unlisted,
                 )
@@ -209,7 +211,7 @@ macro_rules! level {
 
 /// A tailoring rule, which changes the default Unicode order for a language. It applies to both upper and
 /// lower case.
-pub(super) enum Rule {
+pub(super) enum TailoringRule {
     /// Places the space-separated groups of letters, in order, directly after the given letter. Letters
     /// within a group compare equal.
     After(char, &'static str),
@@ -220,8 +222,8 @@ pub(super) enum Rule {
 }
 
 /// Returns the `unicode_ci` weights with a language's tailoring rules applied.
-pub(super) fn unicode_but(rules: &[Rule]) -> Table {
-    let mut table = Table::read(include_bytes!("weights/uca_4_0_0.bin"), unlisted_4_0_0);
+pub(super) fn unicode_but(rules: &[TailoringRule]) -> WeightTable {
+    let mut table = WeightTable::read(include_bytes!("weights/uca_4_0_0.bin"), unlisted_4_0_0);
     table.tailor(rules, None);
     table.note_ascii(unlisted_4_0_0);
     table
@@ -232,16 +234,16 @@ pub(super) fn unicode_but(rules: &[Rule]) -> Table {
 const ROOM_9_0_0: u16 = 0x54a4;
 
 /// Returns the `0900_ai_ci` weights with a language's tailoring rules applied.
-pub(super) fn unicode_9_0_0_but(rules: &[Rule]) -> Table {
-    let mut table = Table::read(include_bytes!("weights/uca_9_0_0_primary.bin"), implicit);
+pub(super) fn unicode_9_0_0_but(rules: &[TailoringRule]) -> WeightTable {
+    let mut table = WeightTable::read(include_bytes!("weights/uca_9_0_0_primary.bin"), implicit);
     table.tailor(rules, Some(ROOM_9_0_0));
     table.note_ascii(implicit);
     table
 }
 
 /// Returns the `0900_ai_ci` weights with Cyrillic sorted before Latin.
-pub(super) fn unicode_9_0_0_cyrillic_first() -> Table {
-    let mut table = Table::read(include_bytes!("weights/uca_9_0_0_primary.bin"), implicit);
+pub(super) fn unicode_9_0_0_cyrillic_first() -> WeightTable {
+    let mut table = WeightTable::read(include_bytes!("weights/uca_9_0_0_primary.bin"), implicit);
     table.cyrillic_first();
     table.note_ascii(implicit);
     table
@@ -249,7 +251,7 @@ pub(super) fn unicode_9_0_0_cyrillic_first() -> Table {
 
 impl Level {
     /// Creates a level from a tailored UCA 4.0.0 table, which `table` builds with `unicode_but`.
-    pub(super) const fn tailored(table: fn() -> Table) -> Level {
+    pub(super) const fn tailored(table: fn() -> WeightTable) -> Level {
         Level {
             table: LazyLock::new(table),
             unlisted: unlisted_4_0_0,
@@ -257,7 +259,7 @@ impl Level {
     }
 
     /// Creates a level from a tailored UCA 9.0.0 table, which `table` builds with `unicode_9_0_0_but`.
-    pub(super) const fn tailored_9_0_0(table: fn() -> Table) -> Level {
+    pub(super) const fn tailored_9_0_0(table: fn() -> WeightTable) -> Level {
         Level {
             table: LazyLock::new(table),
             unlisted: implicit,
@@ -292,16 +294,16 @@ pub(super) const UCA_9_0_0_AS_CS: Levels = &[&UCA_9_0_0_LETTERS, &UCA_9_0_0_ACCE
 
 /// Uses the code point as the weight. All characters outside the Basic Multilingual Plane share the weight
 /// 0xfffd.
-fn itself(c: char) -> Few {
-    Few::new(&[u16::try_from(u32::from(c)).unwrap_or(0xfffd)])
+fn itself(c: char) -> ImplicitWeights {
+    ImplicitWeights::new(&[u16::try_from(u32::from(c)).unwrap_or(0xfffd)])
 }
 
 /// Returns a character's two implicit weights: one for its group, and one for its position in the group.
-fn grouped(group: u32, c: u32) -> Few {
-    Few::new(&[(group + (c >> 15)) as u16, (c & 0x7fff | 0x8000) as u16])
+fn grouped(group: u32, c: u32) -> ImplicitWeights {
+    ImplicitWeights::new(&[(group + (c >> 15)) as u16, (c & 0x7fff | 0x8000) as u16])
 }
 
-fn unlisted_4_0_0(_: &Table, c: char) -> Few {
+fn unlisted_4_0_0(_: &WeightTable, c: char) -> ImplicitWeights {
     match c {
         '\0'..='\u{ffff}' => old_implicit(c),
         _ => itself(c),
@@ -310,7 +312,7 @@ fn unlisted_4_0_0(_: &Table, c: char) -> Few {
 
 /// Returns the implicit weights used before UCA 9.0.0. Ideographs in the Basic Multilingual Plane sort before
 /// all other unlisted characters.
-fn old_implicit(c: char) -> Few {
+fn old_implicit(c: char) -> ImplicitWeights {
     let group = match c {
         '\u{3400}'..='\u{4db5}' => 0xfb80,
         '\u{4e00}'..='\u{9fa5}' => 0xfb40,
@@ -321,13 +323,13 @@ fn old_implicit(c: char) -> Few {
 
 /// Returns the implicit weights of UCA 9.0.0. Hangul syllables are decomposed into jamo, and ideographs in
 /// all planes are assigned to their groups.
-fn implicit(table: &Table, c: char) -> Few {
+fn implicit(table: &WeightTable, c: char) -> ImplicitWeights {
     let group = match c {
         '\u{ac00}'..='\u{d7a3}' => {
             let letters = syllable(c).map(|letter| letter.and_then(|l| table.find(l)?.first().copied()));
             let [first, second, third] = letters.map(Option::unwrap_or_default);
             let len = if third == 0 { 2 } else { 3 };
-            return Few::new(&[first, second, third][..len]);
+            return ImplicitWeights::new(&[first, second, third][..len]);
         }
         '\u{17000}'..='\u{18aff}' => return grouped(0xfb00, u32::from(c) - 0x17000),
         '\u{4e00}'..='\u{9fd5}' | '\u{fa0e}'..='\u{fa29}' => 0xfb40,
@@ -343,12 +345,12 @@ fn implicit(table: &Table, c: char) -> Few {
 
 /// Returns the secondary or tertiary weights of a character with implicit primary weights: `weight` once, or
 /// once per jamo for a Hangul syllable.
-fn the_same(c: char, weight: u16) -> Few {
+fn the_same(c: char, weight: u16) -> ImplicitWeights {
     let letters = match c {
         '\u{ac00}'..='\u{d7a3}' => syllable(c).iter().flatten().count(),
         _ => 1,
     };
-    Few::new(&[weight; 3][..letters])
+    ImplicitWeights::new(&[weight; 3][..letters])
 }
 
 /// Decomposes a Hangul syllable into its two or three jamo.
@@ -366,7 +368,7 @@ impl Level {
             table: &self.table,
             unlisted: self.unlisted,
             listed: &[],
-            few: Few::default(),
+            few: ImplicitWeights::default(),
         }
     }
 }
@@ -374,11 +376,11 @@ impl Level {
 /// An iterator over a string's weights at one level.
 pub(super) struct Weights<'t> {
     chars: Chars<'t>,
-    table: &'static Table,
-    unlisted: fn(&Table, char) -> Few,
+    table: &'static WeightTable,
+    unlisted: fn(&WeightTable, char) -> ImplicitWeights,
     /// The remaining weights of the current character.
     listed: &'static [u16],
-    few: Few,
+    few: ImplicitWeights,
 }
 
 impl Iterator for Weights<'_> {

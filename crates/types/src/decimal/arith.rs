@@ -2,7 +2,7 @@
 
 use ethnum::{I256, U256};
 
-use super::wide::Wide;
+use super::wide::U512;
 use super::{Decimal, MAX_SCALE, digit_count, div_round, out_of_range, pow10};
 use crate::Result;
 
@@ -30,7 +30,7 @@ impl Decimal {
         let keep = scale
             .min(u32::from(MAX_SCALE))
             .min(75u32.saturating_sub(int_digits));
-        let wide = Wide::product(self.unscaled.unsigned_abs(), other.unscaled.unsigned_abs());
+        let wide = U512::product(self.unscaled.unsigned_abs(), other.unscaled.unsigned_abs());
         let (quotient, remainder) = wide
             .div_rem(pow10(scale - keep).unsigned_abs())
             .ok_or_else(out_of_range)?;
@@ -67,7 +67,7 @@ impl Decimal {
                 let quotient = product / divisor;
                 (quotient, product - quotient * divisor)
             }
-            None => Wide::product(numerator, factor)
+            None => U512::product(numerator, factor)
                 .div_rem(divisor)
                 .ok_or_else(out_of_range)?,
         };
@@ -95,7 +95,7 @@ impl Decimal {
             Some(dividend) => dividend % divisor,
             // Avoid overflow by reducing first: (a * u) mod d = ((a mod d) * u) mod d, with the product
             // computed in 512 bits.
-            None => Wide::product(self.unscaled.unsigned_abs() % divisor, up_self)
+            None => U512::product(self.unscaled.unsigned_abs() % divisor, up_self)
                 .div_rem(divisor)
                 .map(|(_, r)| r)
                 .ok_or_else(out_of_range)?,

@@ -92,7 +92,7 @@ impl Decimal {
 
 /// A fast decoder for a DECIMAL column whose values always fit in 128 bits.
 #[derive(Debug, Clone, Copy)]
-pub struct SmallDecimals {
+pub struct Decimal128Decoder {
     precision: u8,
     scale: u8,
     /// The digit groups: `front` digits in the leading partial group, `whole` full groups, and `end` digits
@@ -102,14 +102,14 @@ pub struct SmallDecimals {
     end: usize,
 }
 
-impl SmallDecimals {
+impl Decimal128Decoder {
     /// Returns `None` if the type is invalid or its values may not fit in 128 bits.
-    pub fn new(precision: u8, scale: u8) -> Option<SmallDecimals> {
+    pub fn new(precision: u8, scale: u8) -> Option<Decimal128Decoder> {
         bin_size(precision, scale)
             .ok()
             .filter(|_| precision <= SMALL_PRECISION)?;
         let (int, frac) = (usize::from(precision - scale), usize::from(scale));
-        Some(SmallDecimals {
+        Some(Decimal128Decoder {
             precision,
             scale,
             front: int % GROUP,
@@ -119,20 +119,20 @@ impl SmallDecimals {
     }
 
     /// Returns the faster 64-bit decoder, or `None` if the values may not fit in 64 bits.
-    pub fn short(&self) -> Option<ShortDecimals> {
+    pub fn short(&self) -> Option<Decimal64Decoder> {
         let whole = std::iter::repeat_n(GROUP, self.whole);
         let digits = [self.front].into_iter().chain(whole).chain([self.end]);
         let mut digits = digits.filter(|digits| *digits > 0);
         let digits: [usize; 3] = std::array::from_fn(|_| digits.next().unwrap_or(0));
         let [first, second, third] = digits.map(|digits| GROUP_BYTES[digits]);
         let up = |bytes: usize| 1u64.checked_shl(64 - 8 * bytes as u32).unwrap_or(0);
-        (self.precision <= SHORT_PRECISION).then(|| ShortDecimals {
+        (self.precision <= SHORT_PRECISION).then(|| Decimal64Decoder {
             head: u64::from(u16::from_be_bytes([self.precision, self.scale])),
             first_end: (BYTES_BEFORE + 2 + first) as u8,
             end: (BYTES_BEFORE + 2 + first + second + third) as u8,
             first_up: up(2 + first),
             rest_up: up(second + third),
-            groups: digits.map(|digits| Group {
+            groups: digits.map(|digits| DigitGroup {
                 span: 1 << (8 * GROUP_BYTES[digits]),
                 base: POWERS[digits].into(),
             }),
@@ -187,7 +187,7 @@ impl SmallDecimals {
 ///
 /// It shifts bytes by multiplying, because a shift by a variable amount takes three times as long on x86-64.
 #[derive(Debug, Clone, Copy)]
-pub struct ShortDecimals {
+pub struct Decimal64Decoder {
     /// The precision and scale bytes that each cell starts with.
     head: u64,
     /// The end offsets of the first and of the last digit group, measured from [`BYTES_BEFORE`] bytes before
@@ -198,21 +198,21 @@ pub struct ShortDecimals {
     /// `rest_up` for the remaining bytes.
     first_up: u64,
     rest_up: u64,
-    groups: [Group; 3],
+    groups: [DigitGroup; 3],
 }
 
 /// The number of bytes that are loaded before a cell, so that even the shortest cell fills a 64-bit word.
 const BYTES_BEFORE: usize = 5;
 
 #[derive(Debug, Clone, Copy)]
-struct Group {
+struct DigitGroup {
     /// `span` is 256 to the power of the group's byte count, and `base` is 10 to the power of its digit
     /// count.
     span: u64,
     base: u64,
 }
 
-impl Group {
+impl DigitGroup {
     /// Extracts the group's value from the top of `word`, and returns it with the remaining bytes shifted up.
     /// Returns `None` if the value is invalid.
     #[inline(always)]
@@ -223,8 +223,8 @@ impl Group {
     }
 }
 
-impl ShortDecimals {
-    /// Works like [`SmallDecimals::read`], for a cell that is preceded by at least five bytes in `row`.
+impl Decimal64Decoder {
+    /// Works like [`Decimal128Decoder::read`], for a cell that is preceded by at least five bytes in `row`.
     #[inline(always)]
     pub fn read(&self, row: &[u8], cell: Range<usize>) -> Option<i128> {
         // The slice has the same length for every cell, so the bounds checks inside it need not be repeated

@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 
 use ethnum::{I256, U256};
 
-pub use bin::{ShortDecimals, SmallDecimals, bin_size, write_bin};
+pub use bin::{Decimal64Decoder, Decimal128Decoder, bin_size, write_bin};
 pub use convert::ParsedDecimal;
 
 use crate::{Error, Result};

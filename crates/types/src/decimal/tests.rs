@@ -205,7 +205,7 @@ proptest! {
     #[test]
     fn the_128_bit_decoder_reads_encoded_decimals(unscaled in any::<i64>(), precision in 1u8..39, scale in 0u8..31) {
         let scale = scale.min(precision);
-        let decimals = SmallDecimals::new(precision, scale).unwrap();
+        let decimals = Decimal128Decoder::new(precision, scale).unwrap();
         let number = Decimal::try_from((i128::from(unscaled), scale)).unwrap();
         let mut cell = Vec::new();
         if number.encode(precision, scale, &mut cell).is_ok() {
@@ -220,7 +220,7 @@ proptest! {
         for precision in 1u8..=19 {
             let unscaled = digits % 10i128.pow(precision.into());
             for scale in 0..=precision {
-                let small = SmallDecimals::new(precision, scale).unwrap();
+                let small = Decimal128Decoder::new(precision, scale).unwrap();
                 let (short, mut row) = (small.short().unwrap(), before.to_vec());
                 Decimal::try_from((unscaled, scale)).unwrap().encode(precision, scale, &mut row).unwrap();
                 let end = row.len();
@@ -230,7 +230,7 @@ proptest! {
                 prop_assert_eq!(short.read(&row, 5..end), small.read(&row[5..]));
             }
         }
-        prop_assert!(SmallDecimals::new(20, 0).unwrap().short().is_none());
+        prop_assert!(Decimal128Decoder::new(20, 0).unwrap().short().is_none());
     }
 
     #[test]

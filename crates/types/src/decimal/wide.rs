@@ -5,13 +5,13 @@ use ethnum::U256;
 
 /// An unsigned 512-bit integer.
 #[derive(Clone, Copy)]
-pub(super) struct Wide {
+pub(super) struct U512 {
     high: U256,
     low: U256,
 }
 
-impl Wide {
-    pub(super) fn product(a: U256, b: U256) -> Wide {
+impl U512 {
+    pub(super) fn product(a: U256, b: U256) -> U512 {
         let mask = U256::from(u128::MAX);
         let (a1, a0) = (a >> 128u32, a & mask);
         let (b1, b0) = (b >> 128u32, b & mask);
@@ -25,7 +25,7 @@ impl Wide {
         if carry_low {
             high += U256::ONE;
         }
-        Wide { high, low }
+        U512 { high, low }
     }
 
     /// Returns the quotient and remainder, or `None` if the quotient does not fit in 256 bits or the divisor

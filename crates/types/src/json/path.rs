@@ -73,7 +73,7 @@ impl JsonPath {
 impl<'a> JsonRef<'a> {
     /// Returns all values that the path matches, in document order and without duplicates.
     pub fn extract(&self, path: &JsonPath) -> Vec<JsonRef<'a>> {
-        let mut walk = Walk {
+        let mut walk = JsonPathWalker {
             found: Vec::new(),
             been: path.legs.contains(&PathLeg::Descend).then(HashSet::new),
         };
@@ -82,14 +82,14 @@ impl<'a> JsonRef<'a> {
     }
 }
 
-struct Walk<'a> {
+struct JsonPathWalker<'a> {
     found: Vec<JsonRef<'a>>,
     /// The visited pairs of (value address, remaining legs). It is used only for paths with `**`, which can
     /// reach the same value in exponentially many ways.
     been: Option<HashSet<(*const u8, usize)>>,
 }
 
-impl<'a> Walk<'a> {
+impl<'a> JsonPathWalker<'a> {
     fn follow(&mut self, at: JsonRef<'a>, legs: &[PathLeg]) {
         if let Some(been) = &mut self.been
             && !been.insert((at.data.as_ptr(), legs.len()))

@@ -30,7 +30,7 @@ impl Time {
         if run == 0 {
             return Err(invalid());
         }
-        let mut reader = Reader { bytes: body, at: 0 };
+        let mut reader = DateTimeScanner { bytes: body, at: 0 };
         let compact = match body.get(run) {
             None => true,
             Some(b'.') => run >= 6,
@@ -89,7 +89,7 @@ impl Time {
 
     /// Returns whether the text starts with a delimited year, month and day, even if that day does not exist.
     pub fn has_fields_of_date(text: &[u8]) -> bool {
-        let mut reader = Reader {
+        let mut reader = DateTimeScanner {
             bytes: text.trim_ascii_start(),
             at: 0,
         };
@@ -183,12 +183,12 @@ struct Fields {
     short_year: bool,
 }
 
-struct Reader<'a> {
+struct DateTimeScanner<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
-impl Reader<'_> {
+impl DateTimeScanner<'_> {
     fn peek(&self) -> Option<u8> {
         self.bytes.get(self.at).copied()
     }

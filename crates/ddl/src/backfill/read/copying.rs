@@ -5,17 +5,17 @@ use ilmenite_base::background;
 use ilmenite_codec::key::{decode_record_handle, decode_table_id};
 use ilmenite_sort::RunSorter;
 use ilmenite_store::KvBatch;
-use ilmenite_table::Copier;
+use ilmenite_table::RepartitionCopier;
 use ilmenite_task::TaskError;
 
-use crate::backfill::in_order::InOrder;
+use crate::backfill::in_order::OrderedIngest;
 use crate::backfill::meta::sort_error;
 use crate::backfill::resolve::{place, row_key};
 use crate::error::DdlError;
 
-pub(super) struct Copying<'a> {
-    copier: Copier,
-    pub in_order: Option<InOrder<'a>>,
+pub(super) struct RowCopyState<'a> {
+    copier: RepartitionCopier,
+    pub in_order: Option<OrderedIngest<'a>>,
     /// Whether the rows already exist in the destination table, so that only their unique keys are needed,
     /// for conflict detection.
     pub rows_stay: bool,
@@ -30,9 +30,9 @@ pub(super) struct Copying<'a> {
     key: Vec<u8>,
 }
 
-impl Copying<'_> {
-    pub(super) fn new(copier: Copier, ordinal: u32) -> Self {
-        Copying {
+impl RowCopyState<'_> {
+    pub(super) fn new(copier: RepartitionCopier, ordinal: u32) -> Self {
+        RowCopyState {
             copier,
             in_order: None,
             rows_stay: false,

@@ -7,13 +7,13 @@ use ilmenite_codec::key::record_range;
 use ilmenite_store::{KeyRange, KvBatch};
 use ilmenite_task::{Progress, TaskError};
 
-use super::{ReadPass, Reading};
-use crate::backfill::in_order::InOrder;
-use crate::backfill::meta::{ReadOutput, Source, cancelled, sort_error};
-use crate::backfill::resolve::Remaining;
+use super::{ReadIndexContext, ReadPass};
+use crate::backfill::in_order::OrderedIngest;
+use crate::backfill::meta::{BackfillRowSource, ReadOutput, cancelled, sort_error};
+use crate::backfill::resolve::SurvivingRowReader;
 use crate::error::DdlError;
-use crate::import::{ImportInto, Remarks, TakeRows};
-use crate::validate::Look;
+use crate::import::{ImportDiagnostics, ImportInto, ImportRowSink};
+use crate::validate::RangeValidator;
 
 impl ReadPass<'_> {
     /// Reads and sorts the subtask's rows. `output.rows` counts only rows that are new to the table.
@@ -27,20 +27,21 @@ impl ReadPass<'_> {
     ) -> Result<(), TaskError> {
         let of = self.of;
         match &of.part.source {
-            Source::Table => {
+            BackfillRowSource::Table => {
                 self.expect(u64::MAX).await?;
                 if let Some(copying) = &mut self.copying {
                     copying.rows_stay = import.found.in_place;
                 }
                 self.read(&of.part.range, None, progress).await?;
             }
-            Source::Files(parts) => {
+            BackfillRowSource::Files(parts) => {
                 output.remarks = self.read_files(import, parts, progress).await?;
                 output.rows = progress.rows;
             }
-            Source::AsRead(as_read) => {
+            BackfillRowSource::AsRead(as_read) => {
                 self.expect(as_read.bytes).await?;
-                let mut remaining = Remaining::new(&of.storage, of.context, of.meta, as_read, budget_bytes)?;
+                let mut remaining =
+                    SurvivingRowReader::new(&of.storage, of.context, of.meta, as_read, budget_bytes)?;
                 let mut rows = KvBatch::new();
                 while remaining.next_batch(&mut rows).await? {
                     self.sort(&rows).await?;
@@ -62,7 +63,8 @@ impl ReadPass<'_> {
     /// `bytes` bytes.
     async fn expect(&mut self, bytes: u64) -> Result<(), TaskError> {
         if let Some(copying) = &mut self.copying {
-            copying.in_order = InOrder::begin(self.of.engine, self.of.context, self.of.meta, bytes).await?;
+            copying.in_order =
+                OrderedIngest::begin(self.of.engine, self.of.context, self.of.meta, bytes).await?;
         }
         Ok(())
     }
@@ -72,8 +74,8 @@ impl ReadPass<'_> {
         import: &ImportInto,
         parts: &[(usize, usize)],
         progress: &mut Progress,
-    ) -> Result<Remarks, TaskError> {
-        let Reading {
+    ) -> Result<ImportDiagnostics, TaskError> {
+        let ReadIndexContext {
             engine,
             context,
             meta,
@@ -92,15 +94,15 @@ impl ReadPass<'_> {
         let maker = engine.row_maker()?;
         // Start at the beginning of the table's record range, so that no row key sorts before the start.
         let start = Bytes::from(record_range(meta.table.id).0);
-        let mut importing = Importing {
-            look: Look::begin(engine, context, meta, KeyRange::new(start.clone(), start)).await?,
+        let mut importing = ImportRowSorter {
+            look: RangeValidator::begin(engine, context, meta, KeyRange::new(start.clone(), start)).await?,
             pass: self,
             progress,
             all_bytes,
             bytes: 0..0,
             failure: None,
         };
-        let mut remarks = Remarks::default();
+        let mut remarks = ImportDiagnostics::default();
         for (file, part) in parts {
             importing.bytes = importing.bytes.end..importing.bytes.end + (part.end - part.start);
             let text = engine.text_of(meta.job_id, file, part, &context.cancel).await?;
@@ -115,9 +117,9 @@ impl ReadPass<'_> {
 }
 
 /// A sink that validates and sorts rows as they are parsed from import files.
-struct Importing<'p, 'a> {
+struct ImportRowSorter<'p, 'a> {
     pass: &'p mut ReadPass<'a>,
-    look: Option<Look<'a>>,
+    look: Option<RangeValidator<'a>>,
     progress: &'p mut Progress,
     /// The total size of the subtask's file parts, and the byte range of the current part within that total.
     all_bytes: u64,
@@ -128,7 +130,7 @@ struct Importing<'p, 'a> {
 }
 
 #[async_trait]
-impl TakeRows for Importing<'_, '_> {
+impl ImportRowSink for ImportRowSorter<'_, '_> {
     async fn take(&mut self, rows: &mut KvBatch, share: f64) -> crate::Result<()> {
         let sorted = async {
             if self.pass.of.context.cancel.is_cancelled() {

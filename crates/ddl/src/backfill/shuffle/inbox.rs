@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ilmenite_sort::{Duplicates, MemoryBudget, MemoryGrant, Parcel, SortedEntries};
+use ilmenite_sort::{Duplicates, MemoryBudget, MemoryGrant, ShuffleBatch, SortedEntries};
 use ilmenite_task::{Task, TaskId, TaskState, Tasks};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ const LOOK: Duration = Duration::from_millis(500);
 
 /// The metadata sent with a shuffle batch, which identifies the batch's destination and sender.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Label {
+pub(super) struct ShuffleBatchLabel {
     pub node_id: String,
     pub task_id: TaskId,
     pub range: usize,
@@ -36,8 +36,8 @@ pub(super) struct Label {
     pub number: usize,
 }
 
-impl Label {
-    pub(super) fn put_on(&self, parcel: Parcel) -> Result<Vec<u8>, String> {
+impl ShuffleBatchLabel {
+    pub(super) fn put_on(&self, parcel: ShuffleBatch) -> Result<Vec<u8>, String> {
         let label = serde_json::to_vec(self).map_err(|error| error.to_string())?;
         let mut message = parcel.into_bytes();
         message.extend_from_slice(&label);
@@ -45,39 +45,39 @@ impl Label {
         Ok(message)
     }
 
-    fn take_off(mut message: Vec<u8>) -> Option<(Label, Parcel)> {
+    fn take_off(mut message: Vec<u8>) -> Option<(ShuffleBatchLabel, ShuffleBatch)> {
         let (rest, length) = message.split_last_chunk()?;
         let at = rest.len().checked_sub(u32::from_le_bytes(*length) as usize)?;
         let label = serde_json::from_slice(&rest[at..]).ok()?;
         message.truncate(at);
-        Some((label, Parcel::from_bytes(message)?))
+        Some((label, ShuffleBatch::from_bytes(message)?))
     }
 }
 
 /// The batches that the latest attempt of one subtask has sent to a range.
 #[derive(Default)]
-struct Sent {
+struct SenderBatches {
     attempt: u32,
-    parcels: Vec<(Parcel, MemoryGrant)>,
+    parcels: Vec<(ShuffleBatch, MemoryGrant)>,
 }
 
 /// The sorted entries of a range, with the memory reserved for them.
-pub(super) struct Sorted {
+pub(super) struct SortedShuffleRange {
     pub entries: SortedEntries,
     pub duplicates: Duplicates,
     pub memory: Vec<MemoryGrant>,
 }
 
-pub(super) enum Taken {
-    Parcels(Vec<(Parcel, MemoryGrant)>),
-    Sorted(Box<Sorted>),
+pub(super) enum InboxContents {
+    Parcels(Vec<(ShuffleBatch, MemoryGrant)>),
+    Sorted(Box<SortedShuffleRange>),
 }
 
 enum Inbox {
     /// The inbox accepts batches, which are grouped by the ordinal of the sending subtask.
-    Open(BTreeMap<u32, Sent>),
+    Open(BTreeMap<u32, SenderBatches>),
     /// The entries are already sorted. An ingest attempt that failed left them for the next attempt.
-    Sorted(Box<Sorted>),
+    Sorted(Box<SortedShuffleRange>),
     /// The entries were consumed or discarded, and the inbox rejects further batches.
     Closed,
 }
@@ -117,14 +117,14 @@ impl Inboxes {
     /// Buffers a message from another node. `node_id` is this node's id. An error gives the reason why the
     /// message was rejected.
     pub(crate) fn receive(&self, node_id: &str, message: Vec<u8>) -> Result<(), String> {
-        let (label, parcel) = Label::take_off(message).ok_or("the shuffle message is corrupt")?;
+        let (label, parcel) = ShuffleBatchLabel::take_off(message).ok_or("the shuffle message is corrupt")?;
         if label.node_id != node_id {
             return Err("the destination address now belongs to a different node".into());
         }
         self.add(&label, parcel)
     }
 
-    pub(super) fn add(&self, label: &Label, mut parcel: Parcel) -> Result<(), String> {
+    pub(super) fn add(&self, label: &ShuffleBatchLabel, mut parcel: ShuffleBatch) -> Result<(), String> {
         let memory = self.memory.try_acquire(parcel.settle() as u64);
         self.filled.notify_one();
         let mut all = self.all.lock();
@@ -152,22 +152,22 @@ impl Inboxes {
 
     /// Takes a range's entries and closes its inbox. Returns `None` if the inbox does not hold exactly
     /// `entries` entries.
-    pub(super) fn take(&self, task_id: TaskId, range: usize, entries: u64) -> Option<Taken> {
+    pub(super) fn take(&self, task_id: TaskId, range: usize, entries: u64) -> Option<InboxContents> {
         let inbox = self.all.lock().insert((task_id, range), Inbox::Closed);
         self.filled.notify_one();
         match inbox? {
             Inbox::Open(senders) => {
                 let parcels: Vec<_> = senders.into_values().flat_map(|sent| sent.parcels).collect();
                 let arrived: usize = parcels.iter().map(|(parcel, _)| parcel.entries()).sum();
-                (arrived as u64 == entries).then_some(Taken::Parcels(parcels))
+                (arrived as u64 == entries).then_some(InboxContents::Parcels(parcels))
             }
-            Inbox::Sorted(sorted) => Some(Taken::Sorted(sorted)),
+            Inbox::Sorted(sorted) => Some(InboxContents::Sorted(sorted)),
             Inbox::Closed => None,
         }
     }
 
     /// Returns sorted entries to their inbox so that the next ingest attempt can use them.
-    pub(super) fn put_back(&self, task_id: TaskId, range: usize, sorted: Box<Sorted>) {
+    pub(super) fn put_back(&self, task_id: TaskId, range: usize, sorted: Box<SortedShuffleRange>) {
         self.all.lock().insert((task_id, range), Inbox::Sorted(sorted));
         self.filled.notify_one();
     }
@@ -231,9 +231,9 @@ mod tests {
 
     /// Builds a message with one entry, which uses 101 bytes of the memory budget.
     fn message(range: usize, attempt: u32, number: usize) -> Vec<u8> {
-        let mut parcel = Parcel::default();
+        let mut parcel = ShuffleBatch::default();
         parcel.push(b"key", &[0; 69]);
-        let label = Label {
+        let label = ShuffleBatchLabel {
             node_id: "here".into(),
             task_id: 1,
             range,

@@ -8,7 +8,7 @@ use ilmenite_task::{Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::inbox::{Sorted, Taken};
+use super::inbox::{InboxContents, SortedShuffleRange};
 use crate::backfill::ingest::{self, fail_on_duplicates};
 use crate::backfill::meta::{
     BuildMeta, INGEST_STEP, IngestOutput, MERGE_STEP, READ_STEP, ReadMeta, ReadOutput, SHUFFLING_KIND, parse,
@@ -159,11 +159,11 @@ async fn ingest_range(
     };
     let prefix = meta.key_prefix(range.index_id);
     let mut sorted = match engine.inboxes.take(context.task.id, part.range, part.entries) {
-        Some(Taken::Sorted(sorted)) => sorted,
-        Some(Taken::Parcels(parcels)) => {
+        Some(InboxContents::Sorted(sorted)) => sorted,
+        Some(InboxContents::Parcels(parcels)) => {
             let (parcels, memory) = parcels.into_iter().unzip();
             let (entries, duplicates) = sort_parcels(parcels, meta.duplicates(range.index_id));
-            Box::new(Sorted {
+            Box::new(SortedShuffleRange {
                 entries: entries.with_key_prefix(&prefix),
                 duplicates,
                 memory,

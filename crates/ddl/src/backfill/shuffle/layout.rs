@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use ilmenite_catalog::IndexId;
-use ilmenite_sort::{Parcel, split_points};
+use ilmenite_sort::{ShuffleBatch, split_points};
 use serde::{Deserialize, Serialize};
 
 use crate::backfill::sizing::{SCAN_BYTES, outbox_bytes};
@@ -20,8 +20,8 @@ const BUDGET_PARTS: u64 = 2;
 
 /// A node that is available to sort shuffle ranges.
 #[derive(Debug, Clone)]
-pub(crate) struct Sorter {
-    pub owner: Owner,
+pub(crate) struct ShuffleNode {
+    pub owner: RangeOwner,
     /// The number of subtasks that the node runs concurrently.
     pub threads: u32,
     pub budget_bytes: u64,
@@ -38,7 +38,7 @@ pub(crate) struct SampledIndex<'a> {
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Owner {
+pub(crate) struct RangeOwner {
     pub node_id: String,
     pub status_address: String,
 }
@@ -49,26 +49,26 @@ pub(crate) struct ShuffledRange {
     /// The range's first key, which is empty for the first range of an index. A range ends where the next
     /// range starts.
     pub start: Bytes,
-    /// The position of the range's owner in `Layout::owners`.
+    /// The position of the range's owner in `ShuffleLayout::owners`.
     pub owner: usize,
 }
 
 /// The assignment of key ranges to nodes for a shuffle. A range is identified by its position in `ranges`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Layout {
-    pub owners: Vec<Owner>,
+pub(crate) struct ShuffleLayout {
+    pub owners: Vec<RangeOwner>,
     /// The ranges, grouped by index and sorted by key within each index.
     pub ranges: Vec<ShuffledRange>,
 }
 
-impl Layout {
+impl ShuffleLayout {
     /// Computes the layout for a table that is read by `parts` subtasks. An error gives the reason why the
     /// build must use sorted runs instead.
     pub(crate) fn new(
         indexes: Vec<SampledIndex<'_>>,
-        sorters: &[Sorter],
+        sorters: &[ShuffleNode],
         parts: u64,
-    ) -> Result<Layout, String> {
+    ) -> Result<ShuffleLayout, String> {
         // Interleave the nodes' threads, so that even a small number of ranges is spread over the nodes.
         let rounds = 0..sorters.iter().map(|sorter| sorter.threads).max().unwrap_or(0);
         let of_round = |round| (0..sorters.len()).filter(move |at| sorters[*at].threads > round);
@@ -79,7 +79,7 @@ impl Layout {
         let at_once = parts.clamp(1, threads.len() as u64);
         let (mut ranges, mut held_bytes) = (Vec::new(), vec![0; sorters.len()]);
         for mut index in indexes {
-            let bytes = index.bytes + index.entries * Parcel::ENTRY_BYTES as u64;
+            let bytes = index.bytes + index.entries * ShuffleBatch::ENTRY_BYTES as u64;
             let wanted = bytes.div_ceil(MAX_RANGE_BYTES).max(1).next_multiple_of(at_once);
             index.keys.sort_unstable();
             let points = split_points(&index.keys, wanted.min(MAX_RANGES as u64) as usize);
@@ -111,10 +111,10 @@ impl Layout {
             }
         }
         let owners = sorters.iter().map(|sorter| sorter.owner.clone()).collect();
-        Ok(Layout { owners, ranges })
+        Ok(ShuffleLayout { owners, ranges })
     }
 
-    pub(crate) fn owner_of(&self, range: usize) -> &Owner {
+    pub(crate) fn owner_of(&self, range: usize) -> &RangeOwner {
         &self.owners[self.ranges[range].owner]
     }
 
@@ -155,7 +155,7 @@ impl Layout {
 mod tests {
     use super::*;
 
-    fn layout(mib: u64, threads: &[u32], budget_mib: u64, parts: u64) -> Result<Layout, String> {
+    fn layout(mib: u64, threads: &[u32], budget_mib: u64, parts: u64) -> Result<ShuffleLayout, String> {
         let keys: Vec<[u8; 2]> = (0..8192u16).rev().map(u16::to_be_bytes).collect();
         let index = |id| SampledIndex {
             id,
@@ -163,8 +163,8 @@ mod tests {
             bytes: mib << 20,
             keys: keys.iter().map(|key| &key[..]).collect(),
         };
-        let sorter = |threads: &u32| Sorter {
-            owner: Owner {
+        let sorter = |threads: &u32| ShuffleNode {
+            owner: RangeOwner {
                 node_id: String::new(),
                 status_address: String::new(),
             },
@@ -172,11 +172,11 @@ mod tests {
             budget_bytes: budget_mib << 20,
             held_bytes: 10 << 20,
         };
-        let sorters: Vec<Sorter> = threads.iter().map(sorter).collect();
-        Layout::new(vec![index(7), index(3)], &sorters, parts)
+        let sorters: Vec<ShuffleNode> = threads.iter().map(sorter).collect();
+        ShuffleLayout::new(vec![index(7), index(3)], &sorters, parts)
     }
 
-    fn owners(layout: Result<Layout, String>) -> Vec<usize> {
+    fn owners(layout: Result<ShuffleLayout, String>) -> Vec<usize> {
         layout.unwrap().ranges.iter().map(|range| range.owner).collect()
     }
 

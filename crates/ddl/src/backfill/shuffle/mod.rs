@@ -21,7 +21,7 @@ use async_trait::async_trait;
 
 pub(crate) use inbox::Inboxes;
 pub(crate) use kind::{LOST_STEPS, READ_LOST_STEP, ShuffleKind};
-pub(crate) use layout::{Layout, Owner, SampledIndex, Sorter};
+pub(crate) use layout::{RangeOwner, SampledIndex, ShuffleLayout, ShuffleNode};
 pub(super) use outbox::Outbox;
 
 /// The transport that delivers shuffled index entries to another node.

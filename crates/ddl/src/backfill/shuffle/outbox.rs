@@ -5,13 +5,13 @@ use std::ops::Range;
 use std::time::Duration;
 
 use ilmenite_catalog::IndexId;
-use ilmenite_sort::Parcel;
+use ilmenite_sort::ShuffleBatch;
 use ilmenite_store::EntryDigest;
 use ilmenite_task::{SubtaskContext, TaskError};
 use tokio::task::JoinSet;
 
-use super::Layout;
-use super::inbox::Label;
+use super::ShuffleLayout;
+use super::inbox::ShuffleBatchLabel;
 use crate::backfill::Backfill;
 use crate::backfill::meta::cancelled;
 use crate::backfill::sizing::{PARCEL_SPARE_BYTES, PARCELS_IN_FLIGHT, parcel_bytes};
@@ -21,8 +21,8 @@ const PUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The current batch and the send state of one key range.
 #[derive(Default)]
-struct Filling {
-    parcel: Parcel,
+struct RangeSendBuffer {
+    parcel: ShuffleBatch,
     entries: u64,
     sent: usize,
     is_in_flight: bool,
@@ -32,15 +32,15 @@ struct Filling {
 pub(crate) struct Outbox<'a> {
     engine: &'a Backfill,
     context: &'a SubtaskContext,
-    layout: &'a Layout,
+    layout: &'a ShuffleLayout,
     /// For each index, the positions of its ranges and the digest of all its entries.
     indexes: Vec<(Range<usize>, EntryDigest)>,
-    ranges: Vec<Filling>,
+    ranges: Vec<RangeSendBuffer>,
     parcel_bytes: usize,
-    in_flight: JoinSet<(usize, Outcome)>,
+    in_flight: JoinSet<(usize, PushOutcome)>,
 }
 
-enum Outcome {
+enum PushOutcome {
     Taken,
     Failed(String),
     TimedOut,
@@ -50,7 +50,7 @@ impl<'a> Outbox<'a> {
     pub(crate) fn new(
         engine: &'a Backfill,
         context: &'a SubtaskContext,
-        layout: &'a Layout,
+        layout: &'a ShuffleLayout,
         ids: &[IndexId],
     ) -> Self {
         let indexes = ids
@@ -61,7 +61,7 @@ impl<'a> Outbox<'a> {
             context,
             layout,
             indexes: indexes.collect(),
-            ranges: layout.ranges.iter().map(|_| Filling::default()).collect(),
+            ranges: layout.ranges.iter().map(|_| RangeSendBuffer::default()).collect(),
             parcel_bytes: parcel_bytes(layout.ranges.len()),
             in_flight: JoinSet::new(),
         }
@@ -92,7 +92,7 @@ impl<'a> Outbox<'a> {
     ) -> Result<(), TaskError> {
         self.send(range).await?;
         let parcel = &mut self.ranges[range].parcel;
-        *parcel = Parcel::with_capacity(self.parcel_bytes + PARCEL_SPARE_BYTES);
+        *parcel = ShuffleBatch::with_capacity(self.parcel_bytes + PARCEL_SPARE_BYTES);
         parcel.push(key, value);
         Ok(())
     }
@@ -123,7 +123,7 @@ impl<'a> Outbox<'a> {
         if parcel.entries() == 0 || filling.is_lost {
             return Ok(());
         }
-        let label = Label {
+        let label = ShuffleBatchLabel {
             node_id: owner.node_id.clone(),
             task_id: self.context.task.id,
             range,
@@ -134,7 +134,10 @@ impl<'a> Outbox<'a> {
         filling.sent += 1;
         if owner.node_id == self.engine.catalog().node_id() {
             let added = self.engine.inboxes.add(&label, parcel);
-            self.note(range, added.map_or_else(Outcome::Failed, |()| Outcome::Taken));
+            self.note(
+                range,
+                added.map_or_else(PushOutcome::Failed, |()| PushOutcome::Taken),
+            );
             return Ok(());
         }
         filling.is_in_flight = true;
@@ -145,9 +148,9 @@ impl<'a> Outbox<'a> {
         };
         self.in_flight.spawn(async move {
             match tokio::time::timeout(PUSH_TIMEOUT, pushed).await {
-                Ok(Ok(())) => (range, Outcome::Taken),
-                Ok(Err(why)) => (range, Outcome::Failed(why)),
-                Err(_) => (range, Outcome::TimedOut),
+                Ok(Ok(())) => (range, PushOutcome::Taken),
+                Ok(Err(why)) => (range, PushOutcome::Failed(why)),
+                Err(_) => (range, PushOutcome::TimedOut),
             }
         });
         Ok(())
@@ -170,12 +173,12 @@ impl<'a> Outbox<'a> {
         Ok(())
     }
 
-    fn note(&mut self, range: usize, outcome: Outcome) {
+    fn note(&mut self, range: usize, outcome: PushOutcome) {
         let owner = self.layout.owner_of(range);
         let why = match outcome {
-            Outcome::Taken => return,
-            Outcome::Failed(why) => why,
-            Outcome::TimedOut => {
+            PushOutcome::Taken => return,
+            PushOutcome::Failed(why) => why,
+            PushOutcome::TimedOut => {
                 let of_owner = (0..self.ranges.len()).filter(|other| self.layout.owner_of(*other) == owner);
                 of_owner.for_each(|other| self.ranges[other].is_lost = true);
                 "the request timed out".into()

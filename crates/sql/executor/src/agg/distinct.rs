@@ -9,7 +9,7 @@ use ilmenite_expr::{AggregateCall, AggregateKind, AggregateState, Comparer, appe
 use ilmenite_types::Datum;
 
 use super::Group;
-use crate::once::Once;
+use crate::once::RowDeduplicator;
 use crate::result::Row;
 use crate::runtime::Runtime;
 use crate::statement::{LONG_BYTES, compute_aside};
@@ -33,16 +33,16 @@ pub(super) fn held_bytes(groups: &[Group], calls: &[AggregateCall]) -> u64 {
 
 /// The deduplicator for the values of all groups and calls. Each value is tagged with its `place`, which
 /// identifies its aggregate state: `group index * number of calls + call index`.
-pub(super) struct Values(Once);
+pub(super) struct SpilledDistinctValues(RowDeduplicator);
 
-impl Values {
+impl SpilledDistinctValues {
     /// Creates the deduplicator and moves the values that the states have collected into it.
     pub(super) async fn of(
         groups: &mut [Group],
         calls: &[AggregateCall],
         rt: &Runtime<'_>,
-    ) -> Result<Values> {
-        let mut values = Values(Once::default());
+    ) -> Result<SpilledDistinctValues> {
+        let mut values = SpilledDistinctValues(RowDeduplicator::default());
         for (at, group) in groups.iter_mut().enumerate() {
             rt.env.statement.turn_at(at).await?;
             for (nth, state) in group.states.iter_mut().enumerate() {

@@ -11,12 +11,12 @@ use ilmenite_expr::columns::Batch;
 use ilmenite_expr::{Comparer, Expr};
 use ilmenite_planner::{Join, TableScan};
 use ilmenite_store::KeyRange;
-use ilmenite_types::column::Place;
+use ilmenite_types::column::ChunkRowIndex;
 
-use super::join::{HashStep, Joining, add_keys, gathered, key_table};
+use super::join::{HashStep, JoinOutputSpec, add_keys, gathered, key_table};
 use super::kept::{all_of, keep, take_back_warnings, unless_too_large};
 use super::lookup::{LEFTS, LookupStep};
-use super::needed::Needed;
+use super::needed::NeededSlots;
 use super::runtime_filter::RuntimeFilter;
 use super::scan::{TableSource, all};
 use super::stream::{Pipeline, Source, Step};
@@ -45,11 +45,11 @@ pub(super) async fn joined(
     join: &Join,
     scan: &Arc<TableScan>,
     left: Pipeline,
-    needed: Needed,
+    needed: NeededSlots,
     filters: &[RuntimeFilter],
     rt: &Runtime<'_>,
 ) -> Result<Pipeline> {
-    let lookups = |needed: Needed| Step::Lookup(Box::new(LookupStep::new(join, scan, needed, filters)));
+    let lookups = |needed: NeededSlots| Step::Lookup(Box::new(LookupStep::new(join, scan, needed, filters)));
     if !KEPT_ROWS.contains(&join.left.rows) {
         return Ok(left.then(lookups(needed)));
     }
@@ -100,7 +100,7 @@ fn concatenated(mut pieces: Vec<Batch>) -> Batch {
     if pieces.len() == 1 {
         return pieces.remove(0);
     }
-    let mut places: Vec<Place> = Vec::new();
+    let mut places: Vec<ChunkRowIndex> = Vec::new();
     for (nth, piece) in pieces.iter().enumerate() {
         places.extend((0..piece.rows as u32).map(|row| (nth as u32, row)));
     }
@@ -117,7 +117,7 @@ async fn by_scan(
     join: &Join,
     scan: &TableScan,
     lefts: &[Batch],
-    needed: &Needed,
+    needed: &NeededSlots,
     filters: &[RuntimeFilter],
     rt: &Runtime<'_>,
 ) -> Result<Option<HashStep>> {
@@ -153,7 +153,7 @@ async fn by_scan(
     let (pieces, kept) = all_of(rights, kept_bytes(rt), rt).await?;
     drop(memory);
     let needed = read(&later);
-    HashStep::new(Joining::new(join, later, needed), &keys, pieces, kept, rt).map(Some)
+    HashStep::new(JoinOutputSpec::new(join, later, needed), &keys, pieces, kept, rt).map(Some)
 }
 
 /// Builds a runtime filter that passes the right rows whose `keys` equal those of some left row.

@@ -13,9 +13,9 @@ use super::scan::all;
 
 /// The grouping keys and output expressions of an aggregation, shared between workers.
 #[derive(Clone)]
-pub(super) struct Grouping(Arc<Spec>);
+pub(super) struct Grouping(Arc<GroupingExprs>);
 
-struct Spec {
+struct GroupingExprs {
     keys: Vec<Expr>,
     calls: Vec<AggregateCall>,
     /// The expressions that are evaluated on the first row of each group.
@@ -24,7 +24,7 @@ struct Spec {
 
 impl Grouping {
     pub(super) fn new(aggregate: &Aggregate) -> Grouping {
-        Grouping(Arc::new(Spec {
+        Grouping(Arc::new(GroupingExprs {
             keys: aggregate.keys.clone(),
             calls: aggregate.calls.clone(),
             firsts: aggregate.firsts.clone(),
@@ -116,7 +116,7 @@ impl Groups {
 
     /// Aggregates a batch of rows.
     pub(super) fn add(&mut self, grouping: &Grouping, batch: &Batch, eval: &EvalContext) -> Result<()> {
-        let Spec { keys, calls, firsts } = &*grouping.0;
+        let GroupingExprs { keys, calls, firsts } = &*grouping.0;
         let rows = all(batch.rows);
         let keys = keys.iter().map(|key| key.eval_column(batch, &rows, eval));
         let keys: Vec<Arc<Column>> = keys.collect::<Result<_>>()?;
@@ -174,7 +174,7 @@ impl Groups {
 
     /// Returns one row per group: its keys, its aggregate results, and its first-row values.
     pub(super) fn finish(self, grouping: &Grouping, eval: &EvalContext) -> Result<Batch> {
-        let Spec { keys, calls, firsts } = &*grouping.0;
+        let GroupingExprs { keys, calls, firsts } = &*grouping.0;
         // Without GROUP BY, an empty input still produces one group.
         let of_nothing = keys.is_empty() && self.count == 0;
         let count = if of_nothing { 1 } else { self.count };

@@ -7,9 +7,9 @@ use ilmenite_expr::columns::{Batch, KeyTable, NO_KEY, rows_where};
 use ilmenite_expr::{Comparer, EvalContext, Expr};
 use ilmenite_planner::{Join, JoinKind, Slot};
 use ilmenite_types::Column;
-use ilmenite_types::column::{NO_ROW, Place};
+use ilmenite_types::column::{ChunkRowIndex, NO_ROW};
 
-use super::needed::Needed;
+use super::needed::NeededSlots;
 use super::scan::all;
 use crate::runtime::{MemoryGuard, Runtime};
 
@@ -17,18 +17,18 @@ use crate::runtime::{MemoryGuard, Runtime};
 const PAIRS: usize = 4096;
 
 /// Describes how a left row and its candidate right rows are combined into output rows.
-pub(super) struct Joining {
+pub(super) struct JoinOutputSpec {
     kind: JoinKind,
     /// The residual conditions, evaluated on the joined row.
     conditions: Vec<Expr>,
-    needed: Needed,
+    needed: NeededSlots,
     right_slots: Vec<Slot>,
 }
 
-impl Joining {
+impl JoinOutputSpec {
     /// Creates the specification for `join`. `conditions` are added to the join's own conditions.
-    pub(super) fn new(join: &Join, conditions: Vec<Expr>, needed: Needed) -> Joining {
-        Joining {
+    pub(super) fn new(join: &Join, conditions: Vec<Expr>, needed: NeededSlots) -> JoinOutputSpec {
+        JoinOutputSpec {
             kind: join.kind,
             conditions: [&join.conditions[..], &conditions[..]].concat(),
             needed,
@@ -39,17 +39,17 @@ impl Joining {
 
 /// Right rows, grouped by a number that identifies either a join key or the left row that they may match.
 #[derive(Default)]
-pub(super) struct Matches {
+pub(super) struct JoinMatches {
     /// The offset in `rows` at which each number's rows begin, followed by the total length.
     starts: Vec<u32>,
-    rows: Vec<Place>,
+    rows: Vec<ChunkRowIndex>,
     pieces: Vec<Batch>,
 }
 
-impl Matches {
+impl JoinMatches {
     /// Groups the `numbered` rows by their numbers, which must be below `count`. Rows with the same number
     /// keep their order.
-    pub(super) fn new(count: usize, numbered: &[(u32, Place)], pieces: Vec<Batch>) -> Matches {
+    pub(super) fn new(count: usize, numbered: &[(u32, ChunkRowIndex)], pieces: Vec<Batch>) -> JoinMatches {
         // Counting sort.
         let mut starts = vec![0; count + 1];
         numbered
@@ -65,10 +65,10 @@ impl Matches {
             rows[*at as usize] = *place;
             *at += 1;
         }
-        Matches { starts, rows, pieces }
+        JoinMatches { starts, rows, pieces }
     }
 
-    pub(super) fn of(&self, number: u32) -> &[Place] {
+    pub(super) fn of(&self, number: u32) -> &[ChunkRowIndex] {
         if number == NO_KEY {
             return &[];
         }
@@ -89,8 +89,8 @@ impl Matches {
 pub(super) struct HashStep {
     keys: Vec<Expr>,
     pub table: Arc<KeyTable>,
-    matches: Matches,
-    joining: Joining,
+    matches: JoinMatches,
+    joining: JoinOutputSpec,
     _memory: MemoryGuard,
 }
 
@@ -119,14 +119,14 @@ pub(super) fn add_keys<'e>(
 
 impl HashStep {
     pub(super) fn new(
-        joining: Joining,
+        joining: JoinOutputSpec,
         keys: &[(Expr, Expr, Comparer)],
         pieces: Vec<Batch>,
         mut memory: MemoryGuard,
         rt: &Runtime<'_>,
     ) -> Result<HashStep> {
         let mut table = key_table(keys);
-        let mut numbered: Vec<(u32, Place)> = Vec::new();
+        let mut numbered: Vec<(u32, ChunkRowIndex)> = Vec::new();
         for (nth, piece) in pieces.iter().enumerate() {
             let numbers = add_keys(
                 &mut table,
@@ -137,7 +137,7 @@ impl HashStep {
             let places = (0..piece.rows as u32).map(|row| (nth as u32, row));
             numbered.extend(numbers.into_iter().zip(places));
         }
-        let matches = Matches::new(table.len(), &numbered, pieces);
+        let matches = JoinMatches::new(table.len(), &numbered, pieces);
         memory.grow((table.memory_bytes() + matches.memory_bytes()) as u64)?;
         Ok(HashStep {
             keys: keys.iter().map(|(left, ..)| left.clone()).collect(),
@@ -163,8 +163,8 @@ impl HashStep {
     }
 }
 
-impl Joining {
-    fn joined(&self, left: &Batch, lefts: &[u32], rights: &[Place], pieces: &[Batch]) -> Batch {
+impl JoinOutputSpec {
+    fn joined(&self, left: &Batch, lefts: &[u32], rights: &[ChunkRowIndex], pieces: &[Batch]) -> Batch {
         let mut joined = Batch::new(lefts.len(), left.columns.len());
         for (slot, column) in joined.columns.iter_mut().enumerate() {
             if !self.needed.has(slot) {
@@ -182,7 +182,7 @@ impl Joining {
 }
 
 /// Gathers the values of one column from rows that are spread over several batches.
-pub(super) fn gathered(pieces: &[Batch], slot: Slot, places: &[Place]) -> Option<Arc<Column>> {
+pub(super) fn gathered(pieces: &[Batch], slot: Slot, places: &[ChunkRowIndex]) -> Option<Arc<Column>> {
     let pieces: Option<Vec<&Column>> = pieces
         .iter()
         .map(|piece| piece.columns[slot].as_deref())
@@ -192,8 +192,8 @@ pub(super) fn gathered(pieces: &[Batch], slot: Slot, places: &[Place]) -> Option
 
 /// The progress of joining one batch of left rows.
 pub(super) struct Probe<'s> {
-    joining: &'s Joining,
-    matches: &'s Matches,
+    joining: &'s JoinOutputSpec,
+    matches: &'s JoinMatches,
     batch: Batch,
     numbers: Vec<u32>,
     /// The current left row. `nth` counts its candidates tried so far, and `matched` is whether any of them
@@ -206,8 +206,8 @@ pub(super) struct Probe<'s> {
 impl<'s> Probe<'s> {
     /// Starts joining `batch`. `numbers` gives each left row's group number in `matches`.
     pub(super) fn new(
-        joining: &'s Joining,
-        matches: &'s Matches,
+        joining: &'s JoinOutputSpec,
+        matches: &'s JoinMatches,
         batch: Batch,
         numbers: Vec<u32>,
     ) -> Probe<'s> {

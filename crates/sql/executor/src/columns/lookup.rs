@@ -12,13 +12,13 @@ use ilmenite_expr::columns::Batch;
 use ilmenite_planner::{Join, Slot, TableScan};
 use ilmenite_store::KeyRange;
 use ilmenite_types::Datum;
-use ilmenite_types::column::Place;
+use ilmenite_types::column::ChunkRowIndex;
 
-use super::join::{Joining, Matches, Probe};
-use super::needed::Needed;
+use super::join::{JoinMatches, JoinOutputSpec, Probe};
+use super::needed::NeededSlots;
 use super::runtime_filter::RuntimeFilter;
-use super::scan::{Reading, TableSource, batch_for};
-use crate::profile::{Operator, operator_of};
+use super::scan::{ScanReadContext, TableSource, batch_for};
+use crate::profile::{OperatorCounters, operator_of};
 use crate::runtime::MemoryGuard;
 use crate::scan::TableAccess;
 use crate::statement::StatementContext;
@@ -34,18 +34,18 @@ const READ_BYTES: usize = 1 << 20;
 
 pub(super) struct LookupStep {
     source: TableSource,
-    joining: Joining,
+    joining: JoinOutputSpec,
     /// The left row's slots that the lookup bounds reference.
     outer: Vec<Slot>,
     /// Whether only the existence of a right row matters, so that each lookup can stop at its first row.
     first_only: bool,
     /// The profiling counters of the right side.
-    right: Option<Arc<Operator>>,
+    right: Option<Arc<OperatorCounters>>,
 }
 
 /// The right rows found for a batch of left rows.
-pub(super) struct Found {
-    matches: Matches,
+pub(super) struct LookupMatches {
+    matches: JoinMatches,
     /// The number of key ranges looked up. An IN list produces many ranges for each left row.
     ranges: usize,
     _memory: MemoryGuard,
@@ -56,7 +56,7 @@ impl LookupStep {
     pub(super) fn new(
         join: &Join,
         scan: &Arc<TableScan>,
-        needed: Needed,
+        needed: NeededSlots,
         filters: &[RuntimeFilter],
     ) -> LookupStep {
         let read = |later: &[Expr]| needed.clone().and(&join.conditions).and(later);
@@ -66,9 +66,9 @@ impl LookupStep {
         LookupStep {
             first_only: is_exact && !join.kind.gives_pairs(),
             source: source.filtered_by(filters, &join.right),
-            joining: Joining::new(join, later, needed),
-            outer: Needed::of(scan.bound_exprs()).into_slots(),
-            right: operator_of(&join.right).map(Operator::in_columns),
+            joining: JoinOutputSpec::new(join, later, needed),
+            outer: NeededSlots::of(scan.bound_exprs()).into_slots(),
+            right: operator_of(&join.right).map(OperatorCounters::in_columns),
         }
     }
 
@@ -79,7 +79,7 @@ impl LookupStep {
     }
 
     /// Returns the key ranges to look up, sorted by key, each with the index of its left row.
-    fn wanted(&self, lefts: &Batch, reading: &Reading) -> Result<Vec<(KeyRange, u32)>> {
+    fn wanted(&self, lefts: &Batch, reading: &ScanReadContext) -> Result<Vec<(KeyRange, u32)>> {
         let access = TableAccess::new(&self.source.scan);
         let mut row = vec![Datum::Null; lefts.columns.len().max(self.source.scan.width)];
         // All keys share one buffer, because thousands of small allocations are slow to make and to free.
@@ -120,9 +120,9 @@ impl LookupStep {
     pub(super) async fn find(
         &self,
         lefts: &Batch,
-        reading: &Reading,
+        reading: &ScanReadContext,
         statement: &StatementContext,
-    ) -> Result<Found> {
+    ) -> Result<LookupMatches> {
         let began = Instant::now();
         let wanted = self.wanted(lefts, reading)?;
         let mut memory = statement.memory.holder();
@@ -131,7 +131,7 @@ impl LookupStep {
         // Left rows with the same key range share one lookup.
         let mut ranges: Vec<&KeyRange> = wanted.iter().map(|(range, _)| range).collect();
         ranges.dedup();
-        let mut rows = Rows::new(self, lefts, reading, statement);
+        let mut rows = LookupRowReader::new(self, lefts, reading, statement);
         let mut left: Vec<u32> = (0..ranges.len() as u32).collect();
         while !left.is_empty() {
             // Each iteration reads disjoint ranges, so a single iteration is enough unless some ranges
@@ -152,27 +152,27 @@ impl LookupStep {
             right.begin(lefts.rows);
             right.add(rows.found.len(), began);
         }
-        let by_range = Matches::new(ranges.len(), &rows.found, Vec::new());
+        let by_range = JoinMatches::new(ranges.len(), &rows.found, Vec::new());
         let mut numbered = Vec::with_capacity(rows.found.len());
         let mut range = 0;
         for (at, (wants, row)) in wanted.iter().enumerate() {
             range += u32::from(at > 0 && *wants != wanted[at - 1].0);
             numbered.extend(by_range.of(range).iter().map(|place| (*row, *place)));
         }
-        Ok(Found {
+        Ok(LookupMatches {
             ranges: wanted.len(),
-            matches: Matches::new(lefts.rows, &numbered, rows.pieces),
+            matches: JoinMatches::new(lefts.rows, &numbered, rows.pieces),
             _memory: rows.memory,
         })
     }
 
-    pub(super) fn probe<'s>(&'s self, lefts: Batch, found: &'s Found) -> Probe<'s> {
+    pub(super) fn probe<'s>(&'s self, lefts: Batch, found: &'s LookupMatches) -> Probe<'s> {
         let numbers = (0..lefts.rows as u32).collect();
         Probe::new(&self.joining, &found.matches, lefts, numbers)
     }
 }
 
-impl Found {
+impl LookupMatches {
     /// Returns the size of the next batch of left rows, based on the fan-out of this batch of `lefts` rows.
     pub(super) fn next_lefts(&self, lefts: usize) -> usize {
         let each = self.matches.len().max(self.ranges) / lefts.max(1);
@@ -181,26 +181,26 @@ impl Found {
 }
 
 /// Accumulates the right rows of a lookup as they are read.
-struct Rows<'s> {
+struct LookupRowReader<'s> {
     step: &'s LookupStep,
-    reading: &'s Reading,
+    reading: &'s ScanReadContext,
     statement: &'s StatementContext,
     pieces: Vec<Batch>,
     /// The position of each row read, with the index of its key range.
-    found: Vec<(u32, Place)>,
+    found: Vec<(u32, ChunkRowIndex)>,
     memory: MemoryGuard,
     /// Whether the lookup is for a single left row, so that the batch cannot be made smaller.
     are_of_one: bool,
 }
 
-impl<'s> Rows<'s> {
+impl<'s> LookupRowReader<'s> {
     fn new(
         step: &'s LookupStep,
         lefts: &Batch,
-        reading: &'s Reading,
+        reading: &'s ScanReadContext,
         statement: &'s StatementContext,
-    ) -> Rows<'s> {
-        Rows {
+    ) -> LookupRowReader<'s> {
+        LookupRowReader {
             step,
             reading,
             statement,
@@ -224,7 +224,7 @@ impl<'s> Rows<'s> {
 
     /// Reads the `ranges` at the indexes in `numbers`. These ranges must be ascending and disjoint.
     async fn read(&mut self, ranges: &[&KeyRange], numbers: Vec<u32>) -> Result<()> {
-        let Reading { store, ts, .. } = self.reading;
+        let ScanReadContext { store, ts, .. } = self.reading;
         let mut left: VecDeque<KeyRange> = numbers.iter().map(|at| ranges[*at as usize].clone()).collect();
         let mut numbers = numbers.into_iter().peekable();
         while !left.is_empty() {

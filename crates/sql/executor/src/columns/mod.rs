@@ -43,7 +43,7 @@ use stream::Stream;
 /// Builds a vectorized executor for `node`, or returns `None` if the node is not eligible.
 pub(crate) fn build(node: &Node) -> Option<Box<dyn Executor + '_>> {
     let read_rows = suits::rows_read(node)?;
-    Some(Box::new(Columns {
+    Some(Box::new(VectorizedExecutor {
         node,
         read_rows,
         state: State::New,
@@ -51,7 +51,7 @@ pub(crate) fn build(node: &Node) -> Option<Box<dyn Executor + '_>> {
 }
 
 /// Presents a vectorized plan fragment as a row-based operator.
-struct Columns<'p> {
+struct VectorizedExecutor<'p> {
     node: &'p Node,
     read_rows: f64,
     state: State<'p>,
@@ -71,7 +71,7 @@ async fn start(node: &Node, rt: &Runtime<'_>) -> Result<(Stream, Batch)> {
     Ok((stream, first.unwrap_or_default()))
 }
 
-impl Columns<'_> {
+impl VectorizedExecutor<'_> {
     /// Returns whether to use row-based execution instead. Vectorized execution has the fixed cost of moving
     /// to the threads for long statements, and it cannot see the transaction's own writes.
     fn is_better_by_row(&self, rt: &Runtime<'_>) -> bool {
@@ -88,7 +88,7 @@ impl Columns<'_> {
 }
 
 #[async_trait]
-impl Executor for Columns<'_> {
+impl Executor for VectorizedExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         if let State::New = self.state {

@@ -6,23 +6,23 @@ use ilmenite_planner::Slot;
 
 /// The slots that operators higher in the plan read. `None` means all slots.
 #[derive(Clone)]
-pub(super) struct Needed(Option<AHashSet<Slot>>);
+pub(super) struct NeededSlots(Option<AHashSet<Slot>>);
 
-impl Needed {
-    pub(super) fn of<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> Needed {
-        Needed(Some(AHashSet::new())).and(exprs)
+impl NeededSlots {
+    pub(super) fn of<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> NeededSlots {
+        NeededSlots(Some(AHashSet::new())).and(exprs)
     }
 
     pub(super) fn has(&self, slot: Slot) -> bool {
         self.0.as_ref().is_none_or(|slots| slots.contains(&slot))
     }
 
-    pub(super) fn all() -> Needed {
-        Needed(None)
+    pub(super) fn all() -> NeededSlots {
+        NeededSlots(None)
     }
 
-    pub(super) fn only(slots: impl Iterator<Item = Slot>) -> Needed {
-        Needed(Some(slots.collect()))
+    pub(super) fn only(slots: impl Iterator<Item = Slot>) -> NeededSlots {
+        NeededSlots(Some(slots.collect()))
     }
 
     /// Returns the explicitly listed slots in ascending order. The result is empty for the set of all slots.
@@ -33,7 +33,7 @@ impl Needed {
     }
 
     /// Adds the slots that `exprs` read.
-    pub(super) fn and<'e>(mut self, exprs: impl IntoIterator<Item = &'e Expr>) -> Needed {
+    pub(super) fn and<'e>(mut self, exprs: impl IntoIterator<Item = &'e Expr>) -> NeededSlots {
         if let Some(slots) = &mut self.0 {
             let mut read = Vec::new();
             exprs.into_iter().for_each(|expr| expr.slots(&mut read));

@@ -6,20 +6,20 @@ use ilmenite_base::lanes::{self, Lane};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::columns::Batch;
 use ilmenite_expr::{AggregateCall, Comparer, Expr};
-use ilmenite_planner::{Aggregate, Join, JoinKind, JoinMethod, Needs, Node, NodeKind, Slot};
+use ilmenite_planner::{Aggregate, EvalRequirements, Join, JoinKind, JoinMethod, Node, NodeKind, Slot};
 
 use super::by_key;
 use super::groups::{Grouping, Groups};
-use super::join::{HashStep, Joining};
+use super::join::{HashStep, JoinOutputSpec};
 use super::kept::{all_of, keep};
-use super::needed::Needed;
-use super::parts::Part;
+use super::needed::NeededSlots;
+use super::parts::MorselOutput;
 use super::runtime_filter::RuntimeFilter;
 use super::scan::TableSource;
 use super::semi::SemiStep;
 use super::stream::{Pipeline, Source, Step, Stream};
 use super::suits;
-use crate::intersect::Candidates;
+use crate::intersect::IntersectedRowKeys;
 use crate::runtime::{MemoryGuard, Runtime, build};
 
 /// Builds and starts the pipeline for a plan fragment, and returns the stream of its rows.
@@ -28,13 +28,13 @@ pub(super) async fn stream(node: &Node, rt: &Runtime<'_>) -> Result<Stream> {
     // statements first.
     lanes::change_to(Lane::Long);
     tokio::task::yield_now().await;
-    Stream::start(pipeline(node, Needed::all(), &[], rt).await?, None, rt).await
+    Stream::start(pipeline(node, NeededSlots::all(), &[], rt).await?, None, rt).await
 }
 
 /// Builds the pipeline for `node`. The pipeline may, but need not, drop the rows that `filters` reject.
 fn pipeline<'f>(
     node: &'f Node,
-    needed: Needed,
+    needed: NeededSlots,
     filters: &'f [RuntimeFilter],
     rt: &'f Runtime<'_>,
 ) -> BoxFuture<'f, Result<Pipeline>> {
@@ -44,11 +44,11 @@ fn pipeline<'f>(
             return Ok(Pipeline::of_kept(batches, Some(memory)));
         }
         // Subqueries in vectorized expressions are uncorrelated, so they are evaluated once for all rows.
-        let subqueries = Needs::of(node.exprs()).subqueries;
+        let subqueries = EvalRequirements::of(node.exprs()).subqueries;
         rt.subqueries.prepare(rt, &subqueries, &[]).await?;
         let made = match &node.kind {
             NodeKind::Table(scan) => {
-                let source = TableSource::new(scan.clone(), needed, Candidates::of(scan, rt).await?);
+                let source = TableSource::new(scan.clone(), needed, IntersectedRowKeys::of(scan, rt).await?);
                 Pipeline::of(Source::Table(Box::new(source.filtered_by(filters, node))))
             }
             NodeKind::Filter { input, conditions } => {
@@ -60,11 +60,11 @@ fn pipeline<'f>(
             NodeKind::Project { input, exprs } => {
                 let wanted = |(at, expr): (Slot, &Expr)| needed.has(at).then(|| expr.clone());
                 let exprs: Vec<_> = exprs.iter().enumerate().map(wanted).collect();
-                let below = Needed::of(exprs.iter().flatten());
+                let below = NeededSlots::of(exprs.iter().flatten());
                 pipeline(input, below, &[], rt).await?.then(Step::Project(exprs))
             }
             NodeKind::Cut { input, width } => {
-                let below = Needed::only((0..*width).filter(|slot| needed.has(*slot)));
+                let below = NeededSlots::only((0..*width).filter(|slot| needed.has(*slot)));
                 let below = pipeline(input, below, &[], rt).await?;
                 below.then(Step::Cut(*width))
             }
@@ -72,7 +72,7 @@ fn pipeline<'f>(
                 let wanted = needed.and(&derived.filter);
                 let columns = derived.columns.iter().filter(|(_, slot)| wanted.has(*slot));
                 let columns: Vec<_> = columns.copied().collect();
-                let below = Needed::only(columns.iter().map(|(column, _)| *column));
+                let below = NeededSlots::only(columns.iter().map(|(column, _)| *column));
                 let placed = pipeline(&derived.query.root, below, &[], rt)
                     .await?
                     .then(Step::Place {
@@ -127,7 +127,7 @@ fn parted(filters: &[RuntimeFilter], join: &Join) -> (Vec<RuntimeFilter>, Vec<Ru
 async fn hash_join(
     join: &Join,
     keys: &[(Expr, Expr, Comparer)],
-    needed: Needed,
+    needed: NeededSlots,
     filters: &[RuntimeFilter],
     rt: &Runtime<'_>,
 ) -> Result<Pipeline> {
@@ -135,7 +135,7 @@ async fn hash_join(
     let joined = needed.and(&join.conditions);
     let of_right = joined.clone().and(keys.iter().map(|(_, right, _)| right));
     let (pieces, memory) = rows_of(&join.right, of_right, &for_right, rt).await?;
-    let joining = Joining::new(join, Vec::new(), joined.clone());
+    let joining = JoinOutputSpec::new(join, Vec::new(), joined.clone());
     let step = HashStep::new(joining, keys, pieces, memory, rt)?;
     if step.gives_nothing() {
         return Ok(Pipeline::of_kept(Vec::new(), None));
@@ -149,7 +149,7 @@ async fn hash_join(
 /// Materializes all rows of `node`, using row-based execution if the node cannot be vectorized.
 async fn rows_of(
     node: &Node,
-    needed: Needed,
+    needed: NeededSlots,
     filters: &[RuntimeFilter],
     rt: &Runtime<'_>,
 ) -> Result<(Vec<Batch>, MemoryGuard)> {
@@ -177,7 +177,7 @@ async fn groups(aggregate: &Aggregate, rt: &Runtime<'_>) -> Result<Batch> {
         call.args.iter().chain(orders).cloned().collect()
     };
     let args: Vec<Expr> = aggregate.calls.iter().flat_map(of_calls).collect();
-    let needed = Needed::of(args.iter().chain(&aggregate.keys).chain(&aggregate.firsts));
+    let needed = NeededSlots::of(args.iter().chain(&aggregate.keys).chain(&aggregate.firsts));
     let input = pipeline(&aggregate.input, needed, &[], rt).await?;
     let grouping = Grouping::new(aggregate);
     let mut stream = Stream::start(input, Some(grouping.clone()), rt).await?;
@@ -185,7 +185,7 @@ async fn groups(aggregate: &Aggregate, rt: &Runtime<'_>) -> Result<Batch> {
     let mut groups = Groups::new(&grouping);
     while let Some(part) = stream.next(rt).await? {
         rt.env.statement.turn().await?;
-        if let Part::Groups(part) = part {
+        if let MorselOutput::Groups(part) = part {
             groups.merge(&grouping, part, &rt.eval)?;
             let more = (groups.memory_bytes() as u64).saturating_sub(memory.bytes());
             keep(&mut memory, more, rt)?;

@@ -17,7 +17,7 @@ const WAITING_BYTES: usize = 2 << 20;
 /// The approximate overhead of a queued item in bytes, excluding its values.
 const PART_BYTES: usize = 1 << 10;
 
-pub(super) enum Part {
+pub(super) enum MorselOutput {
     Batch(Batch),
     /// The partial aggregation of all the morsel's rows.
     Groups(Groups),
@@ -25,27 +25,27 @@ pub(super) enum Part {
     End,
 }
 
-type Waiting = (Result<Part>, OwnedSemaphorePermit);
+type QueuedMorselOutput = (Result<MorselOutput>, OwnedSemaphorePermit);
 
-pub(super) struct Giver {
-    parts: mpsc::UnboundedSender<Waiting>,
+pub(super) struct MorselSender {
+    parts: mpsc::UnboundedSender<QueuedMorselOutput>,
     room: Arc<Semaphore>,
 }
 
-pub(super) struct Taker(mpsc::UnboundedReceiver<Waiting>);
+pub(super) struct MorselReceiver(mpsc::UnboundedReceiver<QueuedMorselOutput>);
 
-pub(super) fn queue() -> (Giver, Taker) {
+pub(super) fn queue() -> (MorselSender, MorselReceiver) {
     let (parts, taker) = mpsc::unbounded_channel();
     let room = Arc::new(Semaphore::new(WAITING_BYTES));
-    (Giver { parts, room }, Taker(taker))
+    (MorselSender { parts, room }, MorselReceiver(taker))
 }
 
-impl Giver {
+impl MorselSender {
     /// Sends `part`, waiting for capacity if necessary. Fails if the receiver was dropped, which stops the
     /// worker.
-    pub(super) async fn give(&self, part: Result<Part>) -> Result<()> {
+    pub(super) async fn give(&self, part: Result<MorselOutput>) -> Result<()> {
         let bytes = match &part {
-            Ok(Part::Batch(batch)) => (batch.memory_bytes() + PART_BYTES).min(WAITING_BYTES),
+            Ok(MorselOutput::Batch(batch)) => (batch.memory_bytes() + PART_BYTES).min(WAITING_BYTES),
             // These items occur once per morsel. They take no capacity, so the worker can start its next
             // morsel.
             _ => 0,
@@ -56,9 +56,9 @@ impl Giver {
     }
 }
 
-impl Taker {
+impl MorselReceiver {
     /// Receives the next item, or returns `None` if the sender was dropped.
-    pub(super) async fn take(&mut self) -> Option<Result<Part>> {
+    pub(super) async fn take(&mut self) -> Option<Result<MorselOutput>> {
         self.0.recv().await.map(|(part, _room)| part)
     }
 }
@@ -71,8 +71,8 @@ mod tests {
     use super::*;
 
     /// Tries to send a batch of `rows` integers. Returns whether that succeeded, or `None` if it would block.
-    fn gives(giver: &Giver, rows: usize) -> Option<bool> {
-        let part = Part::Batch(Batch::of_rows(vec![vec![Datum::Int(1)]; rows]));
+    fn gives(giver: &MorselSender, rows: usize) -> Option<bool> {
+        let part = MorselOutput::Batch(Batch::of_rows(vec![vec![Datum::Int(1)]; rows]));
         giver.give(Ok(part)).now_or_never().map(|given| given.is_ok())
     }
 

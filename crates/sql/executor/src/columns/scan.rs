@@ -8,17 +8,17 @@ use ilmenite_codec::StoredRows;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::columns::{Batch, rows_where};
 use ilmenite_expr::{EvalContext, Expr};
-use ilmenite_planner::{EntryReader, Node, Path, Slot, TableScan};
+use ilmenite_planner::{AccessPath, EntryReader, Node, Slot, TableScan};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
 use ilmenite_table::stored_scan_options;
-use ilmenite_types::column::{NO_ROW, Place};
+use ilmenite_types::column::{ChunkRowIndex, NO_ROW};
 use ilmenite_types::{Column, Datum};
 
 use super::join::gathered;
-use super::needed::Needed;
+use super::needed::NeededSlots;
 use super::runtime_filter::RuntimeFilter;
-use crate::intersect::Candidates;
-use crate::profile::{Operator, operator_of};
+use crate::intersect::IntersectedRowKeys;
+use crate::profile::{OperatorCounters, operator_of};
 use crate::runtime::{ReadView, Runtime};
 use crate::scan::TableAccess;
 use crate::statement::StatementContext;
@@ -42,19 +42,19 @@ pub(super) struct TableSource {
     index_filter: Vec<Expr>,
     filter: Vec<Expr>,
     /// The slots that are read after the filter.
-    needed: Needed,
+    needed: NeededSlots,
     /// The result of an index intersection. If it is set, only these rows are fetched.
-    candidates: Option<Candidates>,
+    candidates: Option<IntersectedRowKeys>,
     /// Runtime filters that replace the key bounds of an index join. Like key bounds, they apply before
     /// `filter`.
     bounding: Vec<RuntimeFilter>,
     runtime_filters: Vec<RuntimeFilter>,
     /// The profiling counters that record the rows dropped by runtime filters.
-    operator: Option<Arc<Operator>>,
+    operator: Option<Arc<OperatorCounters>>,
 }
 
 /// The store, snapshot timestamp and evaluation context for reading rows.
-pub(super) struct Reading {
+pub(super) struct ScanReadContext {
     pub store: StoreRef,
     pub ts: Timestamp,
     pub eval: EvalContext,
@@ -62,7 +62,11 @@ pub(super) struct Reading {
 
 impl TableSource {
     /// Creates a source for a standalone scan, with all of the scan's filters.
-    pub(super) fn new(scan: Arc<TableScan>, needed: Needed, candidates: Option<Candidates>) -> TableSource {
+    pub(super) fn new(
+        scan: Arc<TableScan>,
+        needed: NeededSlots,
+        candidates: Option<IntersectedRowKeys>,
+    ) -> TableSource {
         TableSource {
             index_filter: scan.index_filter.clone(),
             filter: scan.filter.clone(),
@@ -96,7 +100,7 @@ impl TableSource {
     pub(super) fn joined(
         scan: &Arc<TableScan>,
         slots: &[Slot],
-        needed: impl FnOnce(&[Expr]) -> Needed,
+        needed: impl FnOnce(&[Expr]) -> NeededSlots,
     ) -> (TableSource, Vec<Expr>) {
         let is_own = |condition: &Expr| {
             let mut read = Vec::new();
@@ -133,7 +137,7 @@ impl TableSource {
     }
 
     fn is_covering(&self) -> bool {
-        matches!(self.scan.path, Path::Index { covering: true, .. })
+        matches!(self.scan.path, AccessPath::Index { covering: true, .. })
     }
 
     pub(super) async fn morsels(&self, rt: &Runtime<'_>) -> Result<Vec<KeyRange>> {
@@ -166,7 +170,7 @@ impl TableSource {
     pub(super) async fn read(
         &self,
         stored: KvBatch,
-        reading: &Reading,
+        reading: &ScanReadContext,
         statement: &StatementContext,
     ) -> Result<(Batch, Vec<u32>)> {
         match &self.scan.readers.entries {
@@ -184,7 +188,7 @@ impl TableSource {
         &self,
         reader: &EntryReader,
         entries: KvBatch,
-        reading: &Reading,
+        reading: &ScanReadContext,
         statement: &StatementContext,
     ) -> Result<(Batch, Vec<u32>)> {
         let is_held = |filter: &RuntimeFilter| filter.slots.iter().all(|slot| reader.slots.contains(slot));
@@ -240,7 +244,8 @@ impl TableSource {
             .into_iter()
             .enumerate()
             .filter(|(_, place)| *place != NO_ROW);
-        let (named, places): (Vec<u32>, Vec<Place>) = found.map(|(at, place)| (at as u32, place)).unzip();
+        let (named, places): (Vec<u32>, Vec<ChunkRowIndex>) =
+            found.map(|(at, place)| (at as u32, place)).unzip();
         let mut batch = Batch::new(places.len(), self.scan.width);
         if !pieces.is_empty() {
             for (slot, column) in batch.columns.iter_mut().enumerate() {
@@ -262,7 +267,7 @@ impl TableSource {
         let stored = StoredRows::new(data, entries);
         let mut named: Vec<u32> = (0..stored.len() as u32).collect();
         let mut batch = Batch::new(named.len(), self.scan.width);
-        let read = |slots: &Needed, named: &[u32], batch: &mut Batch| -> Result<()> {
+        let read = |slots: &NeededSlots, named: &[u32], batch: &mut Batch| -> Result<()> {
             for (at, (_, slot)) in self.scan.columns.iter().enumerate() {
                 if slots.has(*slot) && batch.columns[*slot].is_none() {
                     let column = self
@@ -277,14 +282,18 @@ impl TableSource {
         };
         let narrow = |filters: &[RuntimeFilter], batch: &mut Batch, named: &mut Vec<u32>| -> Result<()> {
             for filter in filters {
-                read(&Needed::only(filter.slots.iter().copied()), &named[..], batch)?;
+                read(
+                    &NeededSlots::only(filter.slots.iter().copied()),
+                    &named[..],
+                    batch,
+                )?;
                 self.leave_out(filter, batch, named, eval)?;
             }
             Ok(())
         };
         narrow(&self.bounding, &mut batch, &mut named)?;
         for condition in &self.filter {
-            read(&Needed::of([condition]), &named, &mut batch)?;
+            read(&NeededSlots::of([condition]), &named, &mut batch)?;
             let kept = rows_where(std::slice::from_ref(condition), &batch, all(batch.rows), eval)?;
             if kept.len() < batch.rows {
                 batch = batch.take(&kept);

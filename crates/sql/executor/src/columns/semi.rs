@@ -9,14 +9,14 @@ use ilmenite_planner::SemiJoin;
 use ilmenite_types::Datum;
 
 use super::scan::all;
-use crate::members::Members;
+use crate::members::SubqueryValueSet;
 use crate::runtime::Runtime;
 
 pub(super) struct SemiStep {
     left: Vec<Expr>,
 
     negated: bool,
-    members: Arc<Members>,
+    members: Arc<SubqueryValueSet>,
 }
 
 impl SemiStep {

@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Instant;
 
 use futures::future::BoxFuture;
-use ilmenite_base::memory::Held;
+use ilmenite_base::memory::MemoryReservation;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::Expr;
 use ilmenite_expr::columns::{Batch, rows_where};
@@ -20,10 +20,10 @@ use tokio_util::task::AbortOnDropHandle;
 use super::groups::{Grouping, Groups};
 use super::join::HashStep;
 use super::lookup::LookupStep;
-use super::parts::{self, Giver, Part, Taker};
-use super::scan::{Reading, TableSource, all};
+use super::parts::{self, MorselOutput, MorselReceiver, MorselSender};
+use super::scan::{ScanReadContext, TableSource, all};
 use super::semi::SemiStep;
-use crate::profile::{Operator, operator_of};
+use crate::profile::{OperatorCounters, operator_of};
 use crate::runtime::{MemoryGuard, Runtime};
 use crate::statement::StatementContext;
 
@@ -32,17 +32,17 @@ use crate::statement::StatementContext;
 pub(super) struct Pipeline {
     source: Arc<Source>,
     /// The profiling counters for the source's output.
-    counted: Option<Arc<Operator>>,
-    steps: Vec<(Arc<Step>, Option<Arc<Operator>>)>,
+    counted: Option<Arc<OperatorCounters>>,
+    steps: Vec<(Arc<Step>, Option<Arc<OperatorCounters>>)>,
 }
 
 pub(super) enum Source {
     Table(Box<TableSource>),
-    Batches(Kept),
+    Batches(MaterializedBatches),
 }
 
 /// Materialized batches and the memory reserved for them.
-pub(super) struct Kept {
+pub(super) struct MaterializedBatches {
     pub batches: Vec<Batch>,
     pub _memory: Option<MemoryGuard>,
 }
@@ -74,7 +74,7 @@ impl Pipeline {
 
     pub(super) fn of_kept(batches: Vec<Batch>, memory: Option<MemoryGuard>) -> Pipeline {
         let _memory = memory;
-        Pipeline::of(Source::Batches(Kept { batches, _memory }))
+        Pipeline::of(Source::Batches(MaterializedBatches { batches, _memory }))
     }
 
     pub(super) fn then(mut self, step: Step) -> Pipeline {
@@ -87,7 +87,7 @@ impl Pipeline {
         let last = self.steps.last_mut().map(|(_, operator)| operator);
         let place = last.unwrap_or(&mut self.counted);
         if place.is_none() {
-            *place = operator_of(node).map(Operator::in_columns);
+            *place = operator_of(node).map(OperatorCounters::in_columns);
             place.iter().for_each(|operator| operator.begin(1));
         }
         self
@@ -109,10 +109,10 @@ static CORES: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
 });
 
 /// The state shared by all workers of a pipeline.
-struct Work {
+struct SharedPipelineState {
     pipeline: Pipeline,
     grouping: Option<Grouping>,
-    reading: Reading,
+    reading: ScanReadContext,
     morsels: Mutex<Morsels>,
     /// Provides backpressure: each permit allows one more morsel to start before earlier morsels are
     /// consumed.
@@ -125,16 +125,16 @@ struct Morsels {
     are_all_left: bool,
     /// Sends each started morsel's output queue to the consumer, in order. It is `None` after all morsels
     /// have started.
-    begun: Option<mpsc::UnboundedSender<Taker>>,
+    begun: Option<mpsc::UnboundedSender<MorselReceiver>>,
 }
 
 /// A running pipeline.
 pub(super) struct Stream {
-    work: Arc<Work>,
+    work: Arc<SharedPipelineState>,
     workers: Vec<AbortOnDropHandle<()>>,
-    begun: mpsc::UnboundedReceiver<Taker>,
+    begun: mpsc::UnboundedReceiver<MorselReceiver>,
     /// The output queue of the morsel that is being consumed.
-    current: Option<Taker>,
+    current: Option<MorselReceiver>,
 }
 
 impl Stream {
@@ -156,10 +156,10 @@ impl Stream {
             }
         }
         let (sender, begun) = mpsc::unbounded_channel();
-        let work = Arc::new(Work {
+        let work = Arc::new(SharedPipelineState {
             pipeline,
             grouping,
-            reading: Reading {
+            reading: ScanReadContext {
                 store: rt.view.store.clone(),
                 ts: rt.view.ts,
                 eval: rt.eval.clone(),
@@ -187,7 +187,7 @@ impl Stream {
         })
     }
 
-    pub(super) async fn next(&mut self, rt: &Runtime<'_>) -> Result<Option<Part>> {
+    pub(super) async fn next(&mut self, rt: &Runtime<'_>) -> Result<Option<MorselOutput>> {
         loop {
             let Some(current) = &mut self.current else {
                 self.current = self.begun.recv().await;
@@ -198,7 +198,7 @@ impl Stream {
                 continue;
             };
             match current.take().await {
-                Some(Ok(Part::End)) => {
+                Some(Ok(MorselOutput::End)) => {
                     self.current = None;
                     self.work.ahead.add_permits(1);
                 }
@@ -223,7 +223,7 @@ impl Stream {
             rt.env.statement.turn().await?;
             match self.next(rt).await? {
                 None => return Ok(None),
-                Some(Part::Batch(batch)) if batch.rows > 0 => return Ok(Some(batch)),
+                Some(MorselOutput::Batch(batch)) if batch.rows > 0 => return Ok(Some(batch)),
                 Some(_) => {}
             }
         }
@@ -241,7 +241,7 @@ impl Stream {
     }
 }
 
-impl Work {
+impl SharedPipelineState {
     /// Processes morsels until none remain or the consumer is gone.
     async fn run(&self, statement: &StatementContext) {
         while let Ok(place) = self.ahead.acquire().await {
@@ -252,14 +252,14 @@ impl Work {
             let done = self.run_morsel(morsel, is_first, statement, &parts).await;
             let failed = done.is_err();
             // Sending fails if the consumer has dropped the stream.
-            if parts.give(done.map(|()| Part::End)).await.is_err() || failed {
+            if parts.give(done.map(|()| MorselOutput::End)).await.is_err() || failed {
                 return;
             }
         }
     }
 
     /// Takes the next morsel. Returns it, whether it is the first morsel, and the sender for its output.
-    fn begin_next(&self) -> Option<(Morsel, bool, Giver)> {
+    fn begin_next(&self) -> Option<(Morsel, bool, MorselSender)> {
         let mut morsels = self.morsels.lock();
         let Some(morsel) = morsels.left.pop_front() else {
             morsels.begun = None;
@@ -277,9 +277,9 @@ impl Work {
         morsel: Morsel,
         is_first: bool,
         statement: &StatementContext,
-        parts: &Giver,
+        parts: &MorselSender,
     ) -> Result<()> {
-        let mut out = Out {
+        let mut out = MorselSink {
             groups: self.grouping.as_ref().map(Groups::new),
             memory: statement.memory.holder(),
             may_give_up: is_first,
@@ -289,7 +289,7 @@ impl Work {
         match (&*self.pipeline.source, morsel) {
             (Source::Table(table), Morsel::Range(range)) => {
                 let options = table.scan_options();
-                let Reading { store, ts, .. } = &self.reading;
+                let ScanReadContext { store, ts, .. } = &self.reading;
                 let mut scan = store.scan(range, *ts, options)?;
                 loop {
                     // Preallocate the full size to avoid repeated copying as the batch grows.
@@ -312,13 +312,18 @@ impl Work {
             _ => return Err(Error::bug("a morsel does not match its pipeline's source")),
         }
         match out.groups {
-            Some(groups) => parts.give(Ok(Part::Groups(groups))).await,
+            Some(groups) => parts.give(Ok(MorselOutput::Groups(groups))).await,
             None => Ok(()),
         }
     }
 
     /// Passes a batch through the pipeline's steps, starting at index `step`.
-    fn pass<'f>(&'f self, step: usize, mut batch: Batch, out: &'f mut Out<'_>) -> BoxFuture<'f, Result<()>> {
+    fn pass<'f>(
+        &'f self,
+        step: usize,
+        mut batch: Batch,
+        out: &'f mut MorselSink<'_>,
+    ) -> BoxFuture<'f, Result<()>> {
         Box::pin(async move {
             let eval = &self.reading.eval;
             for (at, (step, operator)) in self.pipeline.steps.iter().enumerate().skip(step) {
@@ -383,16 +388,22 @@ impl Work {
                     // Compact the batch so that it does not retain its whole source buffer while it is
                     // queued.
                     batch.compact();
-                    out.parts.give(Ok(Part::Batch(batch))).await
+                    out.parts.give(Ok(MorselOutput::Batch(batch))).await
                 }
             }
         })
     }
 }
 
-impl Work {
+impl SharedPipelineState {
     /// Passes a batch through the lookup step at index `at` and the steps that follow.
-    async fn look_up(&self, at: usize, lookup: &LookupStep, batch: Batch, out: &mut Out<'_>) -> Result<()> {
+    async fn look_up(
+        &self,
+        at: usize,
+        lookup: &LookupStep,
+        batch: Batch,
+        out: &mut MorselSink<'_>,
+    ) -> Result<()> {
         let rows = all(batch.rows);
         let mut left = &rows[..];
         let (mut at_once, mut most) = (lookup.lefts(), usize::MAX);
@@ -429,20 +440,20 @@ pub(super) fn is_too_large(error: &Error, statement: &StatementContext) -> bool 
     error.code == code::query_memory_exceeded && !statement.cancel.is_cancelled()
 }
 
-fn count(operator: &Option<Arc<Operator>>, rows: usize, began: Instant) {
+fn count(operator: &Option<Arc<OperatorCounters>>, rows: usize, began: Instant) {
     if let Some(operator) = operator {
         operator.add(rows, began);
     }
 }
 
 /// The destination of a morsel's output rows.
-struct Out<'w> {
+struct MorselSink<'w> {
     groups: Option<Groups>,
     /// The memory reserved for `groups` until they are sent to the consumer.
-    memory: Held,
+    memory: MemoryReservation,
     /// Whether the pipeline has delivered no rows yet, so that it can still fall back to row-based execution
     /// if memory runs out.
     may_give_up: bool,
     statement: &'w StatementContext,
-    parts: &'w Giver,
+    parts: &'w MorselSender,
 }

@@ -1,7 +1,7 @@
 //! Decides which plan fragments are eligible for vectorized execution.
 
 use ilmenite_expr::Expr;
-use ilmenite_planner::{JoinMethod, Node, NodeKind, Path, TableScan};
+use ilmenite_planner::{AccessPath, JoinMethod, Node, NodeKind, TableScan};
 
 /// The approximate cost of one key lookup, in sequentially scanned rows.
 const LOOKUP_ROWS: f64 = 10.0;
@@ -74,14 +74,14 @@ fn rows_of(node: &Node) -> Option<f64> {
 /// Returns the cost of reading `rows` through the scan's access path, in sequentially scanned rows.
 pub(super) fn cost_rows(scan: &TableScan, rows: f64) -> f64 {
     match scan.path {
-        Path::Index { covering: false, .. } => LOOKUP_ROWS * rows,
+        AccessPath::Index { covering: false, .. } => LOOKUP_ROWS * rows,
         _ => rows,
     }
 }
 
 /// Returns whether the scan is a forward range scan of a table or index.
 fn is_plain(scan: &TableScan) -> bool {
-    let (Path::Table { point, .. } | Path::Index { point, .. }) = scan.path;
+    let (AccessPath::Table { point, .. } | AccessPath::Index { point, .. }) = scan.path;
     !point && is_read_plainly(scan)
 }
 
@@ -89,8 +89,8 @@ fn is_plain(scan: &TableScan) -> bool {
 /// skipping or limit.
 fn is_read_plainly(scan: &TableScan) -> bool {
     let has_one_entry_a_row = match &scan.path {
-        Path::Table { .. } => true,
-        Path::Index { index, .. } => {
+        AccessPath::Table { .. } => true,
+        AccessPath::Index { index, .. } => {
             let index = scan.table.index_by_id(*index);
             index.is_some_and(|index| !index.multi_valued)
         }

@@ -5,26 +5,26 @@ use ahash::AHashMap;
 use async_trait::async_trait;
 use ilmenite_types::Datum;
 
-use super::Matching;
-use super::parts::Sides;
-use crate::aside::Merged;
+use super::JoinMatcher;
+use super::parts::GraceJoinPartitioner;
+use crate::aside::PartitionMerger;
 use crate::result::Row;
 use crate::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, build as build_node, row_bytes};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, EvalContext, Expr, append_group_key};
-use ilmenite_planner::{Join, Needs};
+use ilmenite_planner::{EvalRequirements, Join};
 
 /// One side's join key expressions. They are encoded so that rows with equal keys produce the same bytes.
-struct Keys<'p> {
+struct JoinKeyEncoder<'p> {
     exprs: Vec<(&'p Expr, &'p Comparer)>,
-    needs: Needs,
+    needs: EvalRequirements,
 }
 
-impl<'p> Keys<'p> {
+impl<'p> JoinKeyEncoder<'p> {
     fn new(exprs: impl Iterator<Item = (&'p Expr, &'p Comparer)>) -> Self {
         let exprs: Vec<_> = exprs.collect();
-        Keys {
-            needs: Needs::of(exprs.iter().map(|(expr, _)| *expr)),
+        JoinKeyEncoder {
+            needs: EvalRequirements::of(exprs.iter().map(|(expr, _)| *expr)),
             exprs,
         }
     }
@@ -50,7 +50,7 @@ impl<'p> Keys<'p> {
 
 /// The hash table of the right side or of one of its partitions. In a nested-loop join, all rows have the
 /// same empty key.
-pub(super) struct Kept {
+pub(super) struct JoinHashTable {
     rows: Vec<Row>,
     of_key: AHashMap<Vec<u8>, Vec<u32>>,
     memory: MemoryGuard,
@@ -59,9 +59,9 @@ pub(super) struct Kept {
 /// The approximate overhead of one hash table entry, in bytes.
 const ENTRY_BYTES: u64 = 64;
 
-impl Kept {
+impl JoinHashTable {
     pub(super) fn new(rt: &Runtime<'_>) -> Self {
-        Kept {
+        JoinHashTable {
             rows: Vec::new(),
             of_key: AHashMap::new(),
             memory: MemoryGuard::new(rt),
@@ -97,7 +97,7 @@ impl Kept {
 }
 
 /// The progress of probing the hash table with one left row.
-pub(super) struct Trial {
+pub(super) struct RowProbe {
     left: Row,
     key: Option<Vec<u8>>,
     /// The number of right rows with the same key that have been tried. `matched` is whether any of them
@@ -106,9 +106,9 @@ pub(super) struct Trial {
     matched: bool,
 }
 
-impl Trial {
+impl RowProbe {
     pub(super) fn new(left: Row, key: Option<Vec<u8>>) -> Self {
-        Trial {
+        RowProbe {
             left,
             key,
             tried: 0,
@@ -120,8 +120,8 @@ impl Trial {
     /// the left row is finished.
     pub(super) async fn go_on(
         &mut self,
-        kept: &Kept,
-        matching: &Matching<'_>,
+        kept: &JoinHashTable,
+        matching: &JoinMatcher<'_>,
         rt: &Runtime<'_>,
         out: &mut Vec<Row>,
     ) -> Result<bool> {
@@ -152,18 +152,18 @@ impl Trial {
 pub(super) struct HashJoin<'p> {
     join: &'p Join,
     left: Box<dyn Executor + 'p>,
-    left_keys: Keys<'p>,
-    right_keys: Keys<'p>,
-    matching: Matching<'p>,
-    right: Option<Right>,
+    left_keys: JoinKeyEncoder<'p>,
+    right_keys: JoinKeyEncoder<'p>,
+    matching: JoinMatcher<'p>,
+    right: Option<HashBuildSide>,
     batch: std::vec::IntoIter<Row>,
-    current: Option<Trial>,
+    current: Option<RowProbe>,
 }
 
-enum Right {
-    Kept(Kept),
+enum HashBuildSide {
+    Kept(JoinHashTable),
     /// The join result, if the right side did not fit in memory and both sides were joined on disk.
-    Joined(Merged),
+    Joined(PartitionMerger),
 }
 
 impl<'p> HashJoin<'p> {
@@ -171,18 +171,18 @@ impl<'p> HashJoin<'p> {
         Ok(HashJoin {
             join,
             left: build_node(&join.left)?,
-            left_keys: Keys::new(keys.iter().map(|(left, _, comparer)| (left, comparer))),
-            right_keys: Keys::new(keys.iter().map(|(_, right, comparer)| (right, comparer))),
-            matching: Matching::new(join),
+            left_keys: JoinKeyEncoder::new(keys.iter().map(|(left, _, comparer)| (left, comparer))),
+            right_keys: JoinKeyEncoder::new(keys.iter().map(|(_, right, comparer)| (right, comparer))),
+            matching: JoinMatcher::new(join),
             right: None,
             batch: Vec::new().into_iter(),
             current: None,
         })
     }
 
-    async fn read_right(&mut self, rt: &Runtime<'_>) -> Result<Right> {
-        let mut kept = Kept::new(rt);
-        let mut sides: Option<Sides> = None;
+    async fn read_right(&mut self, rt: &Runtime<'_>) -> Result<HashBuildSide> {
+        let mut kept = JoinHashTable::new(rt);
+        let mut sides: Option<GraceJoinPartitioner> = None;
         let mut right = build_node(&self.join.right)?;
         let mut batch = Vec::new();
         while right.next(rt, &mut batch).await? {
@@ -203,7 +203,7 @@ impl<'p> HashJoin<'p> {
                     // A nested-loop join has no key to partition by, so it cannot spill.
                     return Err(Error::query_memory_exceeded(rt.env.settings.connection_id));
                 }
-                let mut aside = Sides::new(0, rt)?;
+                let mut aside = GraceJoinPartitioner::new(0, rt)?;
                 for (at, (key, row)) in kept.take_all().chain([refused]).enumerate() {
                     rt.env.statement.turn_at(at).await?;
                     aside.put_right(key, row)?;
@@ -212,7 +212,7 @@ impl<'p> HashJoin<'p> {
             }
         }
         let Some(mut sides) = sides else {
-            return Ok(Right::Kept(kept));
+            return Ok(HashBuildSide::Kept(kept));
         };
         let mut number = 0;
         while self.left.next(rt, &mut batch).await? {
@@ -224,7 +224,7 @@ impl<'p> HashJoin<'p> {
                 number += 1;
             }
         }
-        Ok(Right::Joined(sides.join(&self.matching, rt).await?))
+        Ok(HashBuildSide::Joined(sides.join(&self.matching, rt).await?))
     }
 }
 
@@ -236,8 +236,8 @@ impl Executor for HashJoin<'_> {
             self.right = Some(self.read_right(rt).await?);
         }
         let kept = match &mut self.right {
-            Some(Right::Kept(kept)) => kept,
-            Some(Right::Joined(joined)) => return joined.next(rt, out).await,
+            Some(HashBuildSide::Kept(kept)) => kept,
+            Some(HashBuildSide::Joined(joined)) => return joined.next(rt, out).await,
             None => return Ok(false),
         };
         if kept.rows.is_empty() && !self.join.kind.gives_left(false) {
@@ -263,7 +263,7 @@ impl Executor for HashJoin<'_> {
                 continue;
             };
             let key = self.left_keys.of(&left, rt).await?;
-            self.current = Some(Trial::new(left, key));
+            self.current = Some(RowProbe::new(left, key));
         }
         Ok(!out.is_empty())
     }

@@ -9,11 +9,11 @@ use bytes::Bytes;
 use ilmenite_error::{Error, Result};
 use ilmenite_planner::{Join, Node, NodeKind};
 
-use super::Matching;
-use crate::profile::{Operator, operator_of};
+use super::JoinMatcher;
+use crate::profile::{OperatorCounters, operator_of};
 use crate::result::Row;
 use crate::runtime::{BATCH_ROWS, Executor, Runtime, build};
-use crate::scan::{Position, TableAccess};
+use crate::scan::{TableAccess, TableScanCursor};
 
 /// The size of the first batch of left rows when the query has a small LIMIT.
 const FIRST_ROWS: usize = 32;
@@ -22,7 +22,7 @@ pub(super) struct IndexJoin<'p> {
     left: Box<dyn Executor + 'p>,
     /// The tables of the right side. Each is looked up with the rows of the previous table.
     steps: Vec<Step<'p>>,
-    matching: Matching<'p>,
+    matching: JoinMatcher<'p>,
     /// The pending left rows. `at_once` is the size of the next lookup batch, which starts small if the query
     /// may need only a few rows.
     rows: std::vec::IntoIter<Row>,
@@ -40,12 +40,12 @@ struct Step<'p> {
     /// The table's access paths. An index merge has one for each branch of an OR.
     ways: Vec<TableAccess<'p>>,
     /// The profiling counters, updated here because the table has no executor of its own.
-    counted: Option<Arc<Operator>>,
+    counted: Option<Arc<OperatorCounters>>,
     /// The outer rows that remain to be looked up. `next_way` is the next access path to use for the last of
     /// them.
     inputs: Vec<Row>,
     next_way: usize,
-    reading: Option<(usize, Position)>,
+    reading: Option<(usize, TableScanCursor)>,
 }
 
 fn steps<'p>(right: &'p Node, into: &mut Vec<Step<'p>>) -> Result<()> {
@@ -100,7 +100,7 @@ impl Step<'_> {
             };
             let row = row.ok_or_else(|| Error::bug("an index join lookup has no outer row"))?;
             let ranges = self.ways[way].ranges_for(&row, rt).await?;
-            self.reading = Some((way, Position::new(&self.ways[way], ranges, Some(row))));
+            self.reading = Some((way, TableScanCursor::new(&self.ways[way], ranges, Some(row))));
         }
         if let Some((way, position)) = &mut self.reading
             && !position.next(&mut self.ways[*way], rt, out).await?
@@ -121,7 +121,7 @@ impl<'p> IndexJoin<'p> {
         Ok(IndexJoin {
             left: build(&join.left)?,
             steps: of_right,
-            matching: Matching::new(join),
+            matching: JoinMatcher::new(join),
             rows: Vec::new().into_iter(),
             at_once: if join.few_wanted { FIRST_ROWS } else { BATCH_ROWS },
             taken: Vec::new().into_iter(),

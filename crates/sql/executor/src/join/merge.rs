@@ -9,21 +9,21 @@ use ilmenite_error::{Error, Result};
 use ilmenite_planner::{Join, Node, SortKey};
 use ilmenite_types::Datum;
 
-use super::Matching;
-use super::hash::{Kept, Trial};
+use super::JoinMatcher;
+use super::hash::{JoinHashTable, RowProbe};
 use crate::result::Row;
 use crate::runtime::{BATCH_ROWS, Executor, Runtime, build};
 
 /// One join input, read one row at a time.
-struct Side<'p> {
+struct MergeJoinInput<'p> {
     /// The input operator, or `None` after it is exhausted.
     executor: Option<Box<dyn Executor + 'p>>,
     rows: VecDeque<Row>,
 }
 
-impl<'p> Side<'p> {
+impl<'p> MergeJoinInput<'p> {
     fn new(node: &'p Node) -> Result<Self> {
-        Ok(Side {
+        Ok(MergeJoinInput {
             executor: Some(build(node)?),
             rows: VecDeque::new(),
         })
@@ -45,12 +45,12 @@ impl<'p> Side<'p> {
 pub(super) struct MergeJoin<'p> {
     keys: &'p [(SortKey, SortKey)],
     few_wanted: bool,
-    matching: Matching<'p>,
-    left: Side<'p>,
-    right: Side<'p>,
+    matching: JoinMatcher<'p>,
+    left: MergeJoinInput<'p>,
+    right: MergeJoinInput<'p>,
     /// The first right row of the current key, and all right rows with that key.
-    group: Option<(Row, Kept)>,
-    current: Option<Trial>,
+    group: Option<(Row, JoinHashTable)>,
+    current: Option<RowProbe>,
 }
 
 impl<'p> MergeJoin<'p> {
@@ -58,9 +58,9 @@ impl<'p> MergeJoin<'p> {
         Ok(MergeJoin {
             keys,
             few_wanted: join.few_wanted,
-            matching: Matching::new(join),
-            left: Side::new(&join.left)?,
-            right: Side::new(&join.right)?,
+            matching: JoinMatcher::new(join),
+            left: MergeJoinInput::new(&join.left)?,
+            right: MergeJoinInput::new(&join.right)?,
             group: None,
             current: None,
         })
@@ -93,7 +93,9 @@ impl<'p> MergeJoin<'p> {
                 Ordering::Greater => {}
                 Ordering::Equal if is_one_enough && self.group.is_some() => {}
                 Ordering::Equal => {
-                    let (_, kept) = self.group.get_or_insert_with(|| (right.clone(), Kept::new(rt)));
+                    let (_, kept) = self
+                        .group
+                        .get_or_insert_with(|| (right.clone(), JoinHashTable::new(rt)));
                     if kept.add(Vec::new(), right).is_some() {
                         return Err(Error::query_memory_exceeded(rt.env.settings.connection_id));
                     }
@@ -130,7 +132,7 @@ impl Executor for MergeJoin<'_> {
                 break;
             };
             if self.seek(&left, rt).await? {
-                self.current = Some(Trial::new(left, Some(Vec::new())));
+                self.current = Some(RowProbe::new(left, Some(Vec::new())));
             } else if self.matching.kind.gives_left(false) {
                 out.push(left);
             }

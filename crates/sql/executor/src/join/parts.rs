@@ -1,26 +1,26 @@
 //! Grace hash join, for a right side that exceeds the statement's memory quota. Both sides are partitioned
 //! into spill files and joined one partition at a time.
 
-use super::Matching;
-use super::hash::{Kept, Trial};
-use crate::aside::{Aside, Given, Merged, Part};
+use super::JoinMatcher;
+use super::hash::{JoinHashTable, RowProbe};
+use crate::aside::{PartitionMerger, PartitionOutput, SpillPartition, SpillPartitioner};
 use crate::result::Row;
 use crate::runtime::Runtime;
 use ilmenite_error::{Error, Result};
 
 /// The spill partitioners for both sides of a join.
-pub(super) struct Sides {
-    left: Aside,
-    right: Aside,
+pub(super) struct GraceJoinPartitioner {
+    left: SpillPartitioner,
+    right: SpillPartitioner,
     depth: u32,
     rights: u64,
 }
 
-impl Sides {
+impl GraceJoinPartitioner {
     pub(super) fn new(depth: u32, rt: &Runtime<'_>) -> Result<Self> {
-        Ok(Sides {
-            left: Aside::new(depth, rt)?,
-            right: Aside::new(depth, rt)?,
+        Ok(GraceJoinPartitioner {
+            left: SpillPartitioner::new(depth, rt)?,
+            right: SpillPartitioner::new(depth, rt)?,
             depth,
             rights: 0,
         })
@@ -37,23 +37,25 @@ impl Sides {
     }
 
     /// Returns the pairs of partitions that can produce output rows.
-    fn finish(self, matching: &Matching<'_>) -> Result<Vec<Pair>> {
+    fn finish(self, matching: &JoinMatcher<'_>) -> Result<Vec<JoinPartitionPair>> {
         let (depth, sides) = (self.depth, self.left.finish()?.into_iter());
         let pairs = sides.zip(self.right.finish()?);
-        let gives = |(left, right): &(Part, Part)| {
+        let gives = |(left, right): &(SpillPartition, SpillPartition)| {
             !left.is_empty() && (!right.is_empty() || matching.kind.gives_left(false))
         };
         let pairs = pairs.filter(gives);
-        Ok(pairs.map(|(left, right)| Pair { left, right, depth }).collect())
+        Ok(pairs
+            .map(|(left, right)| JoinPartitionPair { left, right, depth })
+            .collect())
     }
 
-    pub(super) async fn join(self, matching: &Matching<'_>, rt: &Runtime<'_>) -> Result<Merged> {
+    pub(super) async fn join(self, matching: &JoinMatcher<'_>, rt: &Runtime<'_>) -> Result<PartitionMerger> {
         let mut pairs = self.finish(matching)?;
-        let mut merged = Merged::default();
+        let mut merged = PartitionMerger::default();
         while let Some(pair) = pairs.pop() {
             match pair.join(matching, rt).await? {
-                Outcome::Given(rows) => merged.add(rows)?,
-                Outcome::Parts(smaller) => pairs.extend(smaller.finish(matching)?),
+                PartitionJoinOutcome::Given(rows) => merged.add(rows)?,
+                PartitionJoinOutcome::Parts(smaller) => pairs.extend(smaller.finish(matching)?),
             }
         }
         Ok(merged)
@@ -61,22 +63,22 @@ impl Sides {
 }
 
 /// A left and a right partition that cover the same keys.
-struct Pair {
-    left: Part,
-    right: Part,
+struct JoinPartitionPair {
+    left: SpillPartition,
+    right: SpillPartition,
     depth: u32,
 }
 
-enum Outcome {
+enum PartitionJoinOutcome {
     /// The joined rows, ordered by the sequence numbers of their left rows.
-    Given(Given),
+    Given(PartitionOutput),
     /// The right partition still did not fit in memory, so both sides were partitioned again.
-    Parts(Sides),
+    Parts(GraceJoinPartitioner),
 }
 
-impl Pair {
-    async fn join(mut self, matching: &Matching<'_>, rt: &Runtime<'_>) -> Result<Outcome> {
-        let mut kept = Kept::new(rt);
+impl JoinPartitionPair {
+    async fn join(mut self, matching: &JoinMatcher<'_>, rt: &Runtime<'_>) -> Result<PartitionJoinOutcome> {
+        let mut kept = JoinHashTable::new(rt);
         let mut count = 0usize;
         while let Some((key, row, _)) = self.right.next()? {
             count += 1;
@@ -86,12 +88,12 @@ impl Pair {
                 return self.split(kept, refused, rt).await;
             }
         }
-        let mut given = Given::new(rt)?;
+        let mut given = PartitionOutput::new(rt)?;
         let mut rows = Vec::new();
         while let Some((key, left, number)) = self.left.next()? {
             count += 1;
             rt.env.statement.turn_at(count).await?;
-            let mut trial = Trial::new(left, key);
+            let mut trial = RowProbe::new(left, key);
             loop {
                 let goes_on = trial.go_on(&kept, matching, rt, &mut rows).await?;
                 rows.drain(..).try_for_each(|row| given.put(row, number))?;
@@ -100,11 +102,16 @@ impl Pair {
                 }
             }
         }
-        Ok(Outcome::Given(given))
+        Ok(PartitionJoinOutcome::Given(given))
     }
 
-    async fn split(mut self, mut kept: Kept, refused: (Vec<u8>, Row), rt: &Runtime<'_>) -> Result<Outcome> {
-        let mut sides = Sides::new(self.depth + 1, rt)?;
+    async fn split(
+        mut self,
+        mut kept: JoinHashTable,
+        refused: (Vec<u8>, Row),
+        rt: &Runtime<'_>,
+    ) -> Result<PartitionJoinOutcome> {
+        let mut sides = GraceJoinPartitioner::new(self.depth + 1, rt)?;
         for (at, (key, row)) in kept.take_all().chain([refused]).enumerate() {
             rt.env.statement.turn_at(at).await?;
             sides.put_right(key, row)?;
@@ -120,6 +127,6 @@ impl Pair {
             rt.env.statement.turn_at(count).await?;
             sides.put_left(key, row, number)?;
         }
-        Ok(Outcome::Parts(sides))
+        Ok(PartitionJoinOutcome::Parts(sides))
     }
 }

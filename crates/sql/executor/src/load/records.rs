@@ -89,7 +89,7 @@ impl Format {
         if self.line_ends.is_empty() || !self.line_start.is_empty() || self.widths.is_some() {
             return None;
         }
-        let text = |at| Text {
+        let text = |at| RecordCursor {
             bytes: window,
             at,
             ended: false,
@@ -196,7 +196,7 @@ impl<'f> RecordReader<'f> {
     fn take<T>(
         &mut self,
         ended: bool,
-        read: impl FnOnce(&mut Text<'_>) -> Option<Option<T>>,
+        read: impl FnOnce(&mut RecordCursor<'_>) -> Option<Option<T>>,
     ) -> Result<Option<T>> {
         let unread = self.text.len() - self.at + self.pending.len();
         if unread == 0 || (!ended && unread < self.enough) {
@@ -205,7 +205,7 @@ impl<'f> RecordReader<'f> {
         if !self.pending.is_empty() {
             self.text = std::mem::take(&mut self.pending).into();
         }
-        let mut text = Text {
+        let mut text = RecordCursor {
             bytes: &self.text,
             at: self.at,
             ended,
@@ -226,7 +226,7 @@ impl<'f> RecordReader<'f> {
 }
 
 /// A cursor over the input bytes. Its methods return `None` if they need more input to decide.
-struct Text<'t> {
+struct RecordCursor<'t> {
     bytes: &'t Bytes,
     at: usize,
     ended: bool,
@@ -235,7 +235,7 @@ struct Text<'t> {
     in_quotes: bool,
 }
 
-impl Text<'_> {
+impl RecordCursor<'_> {
     /// Consumes the next byte. Returns `Some(None)` at the end of the file.
     fn get(&mut self) -> Option<Option<u8>> {
         let byte = self.bytes.get(self.at).copied();
@@ -279,7 +279,7 @@ type Field = (Datum, bool);
 
 impl Format {
     /// Parses a record of up to `count` fields. Returns `Some(None)` if the file has no more records.
-    fn record(&self, text: &mut Text<'_>, count: usize) -> Option<Option<Record>> {
+    fn record(&self, text: &mut RecordCursor<'_>, count: usize) -> Option<Option<Record>> {
         if !self.line_start.is_empty() {
             // Skip everything up to and including the LINES STARTING BY prefix.
             while !text.takes(&self.line_start)? {
@@ -326,7 +326,7 @@ impl Format {
     /// it ends the record. Returns `None` if the slow path or more input is needed. The value is pushed here
     /// because returning it costs more than parsing it.
     #[inline]
-    fn plain_field(&self, text: &mut Text<'_>, fields: &mut Vec<Datum>) -> Option<bool> {
+    fn plain_field(&self, text: &mut RecordCursor<'_>, fields: &mut Vec<Datum>) -> Option<bool> {
         let quote = self.quote.filter(|quote| text.bytes.get(text.at) == Some(quote));
         let start = text.at + usize::from(quote.is_some());
         let rest = &text.bytes[start..];
@@ -355,7 +355,7 @@ impl Format {
     }
 
     /// Parses one field. Returns `Some(None)` at the end of the file.
-    fn field(&self, text: &mut Text<'_>) -> Option<Option<Field>> {
+    fn field(&self, text: &mut RecordCursor<'_>) -> Option<Option<Field>> {
         let mut value = Vec::new();
         let Some(first) = text.get()? else {
             return Some(None);
@@ -436,7 +436,7 @@ impl Format {
     }
 
     /// Reads up to `width` bytes of fixed-width fields. Also returns whether the line terminator was reached.
-    fn fixed_line(&self, text: &mut Text<'_>, width: usize) -> Option<(Vec<u8>, bool)> {
+    fn fixed_line(&self, text: &mut RecordCursor<'_>, width: usize) -> Option<(Vec<u8>, bool)> {
         let mut line = Vec::with_capacity(width);
         while line.len() < width {
             if text.takes_any(&self.line_ends)? {
@@ -454,7 +454,7 @@ impl Format {
     }
 
     /// Advances past the next line terminator. Returns whether any bytes preceded the terminator.
-    fn skip_line(&self, text: &mut Text<'_>) -> Option<bool> {
+    fn skip_line(&self, text: &mut RecordCursor<'_>) -> Option<bool> {
         let mut cut = false;
         if self.line_ends.is_empty() {
             return Some(false);

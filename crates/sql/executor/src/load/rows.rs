@@ -9,7 +9,7 @@ use ilmenite_base::ErrorClass;
 use ilmenite_codec::encode_record_key;
 use ilmenite_codec::row::RowWriter;
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{EvalContext, PlainText, UserVariable, convert_for_column};
+use ilmenite_expr::{EvalContext, FastTextConverter, UserVariable, convert_for_column};
 use ilmenite_parser::LoadData;
 use ilmenite_planner::{LoadItem, LoadPlan};
 use ilmenite_store::{KvBatch, Timestamp};
@@ -17,7 +17,7 @@ use ilmenite_types::{Datum, FieldType, Time, TimeKind, TypeCode};
 
 use super::records::{Format, Record, RecordReader};
 use crate::env::StatementEnv;
-use crate::insert::{Inserted, WRITE_ROWS, waits};
+use crate::insert::{InsertSummary, WRITE_ROWS, waits};
 use crate::result::Row;
 use crate::tables::WritableTable;
 use crate::write::{
@@ -54,7 +54,7 @@ fn field_widths(plan: &LoadPlan) -> Result<Vec<usize>> {
 }
 
 /// The result of converting one record to a row.
-pub(super) struct Made {
+pub(super) struct ConvertedRecord {
     pub row: Result<Row>,
     /// The total size of the record's fields, in bytes.
     pub bytes: usize,
@@ -80,7 +80,7 @@ pub(super) struct TextRows<'a> {
     unnamed: Vec<usize>,
     /// Per-column converters for the fast path, in which the fields are exactly the table's columns in order
     /// and a record is converted in place.
-    plain: Option<Vec<PlainText>>,
+    plain: Option<Vec<FastTextConverter>>,
     /// The number of records read so far.
     pub read: u64,
 }
@@ -108,7 +108,7 @@ impl<'a> TextRows<'a> {
             |(at, item): (usize, &LoadItem)| matches!(item, LoadItem::Column(column) if *column == at);
         let are_all = plan.items.len() == table.public && plan.items.iter().enumerate().all(is_its_column);
         let columns = table.info().columns[..table.public].iter();
-        let plain = columns.map(|column| PlainText::new(&text_type, &column.field_type));
+        let plain = columns.map(|column| FastTextConverter::new(&text_type, &column.field_type));
         TextRows {
             plain: (are_all && plan.assignments.is_empty()).then(|| plain.collect()),
             text_type,
@@ -148,7 +148,7 @@ impl<'a> TextRows<'a> {
     }
 
     /// Returns the next row, or `None` if no complete record is buffered.
-    pub(super) async fn next(&mut self) -> Result<Option<Made>> {
+    pub(super) async fn next(&mut self) -> Result<Option<ConvertedRecord>> {
         while self.to_skip > 0 {
             if !self.reader.skip_line(self.ended)? {
                 return Ok(None);
@@ -161,7 +161,7 @@ impl<'a> TextRows<'a> {
         Ok(Some(self.make(record).await))
     }
 
-    async fn make(&mut self, record: Record) -> Made {
+    async fn make(&mut self, record: Record) -> ConvertedRecord {
         self.read += 1;
         self.eval.row_number.store(self.read, Ordering::Relaxed);
         let length = |field: &Datum| match field {
@@ -176,7 +176,7 @@ impl<'a> TextRows<'a> {
             }
             false => self.make_row(record),
         };
-        Made { row, bytes }
+        ConvertedRecord { row, bytes }
     }
 }
 
@@ -200,7 +200,7 @@ pub struct StoredRows<'a> {
     /// counter is not advanced.
     pub next_auto_id: Option<u64>,
     pub is_ahead: bool,
-    numbered: Inserted,
+    numbered: InsertSummary,
     /// The largest explicit AUTO_INCREMENT value in the input.
     pub greatest_own_id: Option<u64>,
     encoder: RowWriter,
@@ -235,7 +235,7 @@ impl<'a> StoredRows<'a> {
             is_trial: false,
             next_auto_id: None,
             is_ahead: false,
-            numbered: Inserted::default(),
+            numbered: InsertSummary::default(),
             greatest_own_id: None,
             encoder: RowWriter::new(),
             key: Vec::new(),
@@ -291,7 +291,7 @@ impl<'a> StoredRows<'a> {
         self.text.reader.in_quotes
     }
 
-    fn keep(&mut self, made: Made) -> Result<()> {
+    fn keep(&mut self, made: ConvertedRecord) -> Result<()> {
         match made.row {
             Ok(row) => {
                 self.rows.push(row);

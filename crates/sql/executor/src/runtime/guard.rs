@@ -2,7 +2,7 @@
 
 use std::ops::{Deref, DerefMut};
 
-use ilmenite_base::memory::Held;
+use ilmenite_base::memory::MemoryReservation;
 
 use crate::statement::StatementContext;
 
@@ -11,7 +11,7 @@ const FIRST_SHARE: u64 = 32;
 
 /// An operator's memory reservation. It counts against the session's quota and is released on drop.
 pub(crate) struct MemoryGuard {
-    held: Held,
+    held: MemoryReservation,
     first_bytes: u64,
 }
 
@@ -32,15 +32,15 @@ impl MemoryGuard {
 }
 
 impl Deref for MemoryGuard {
-    type Target = Held;
+    type Target = MemoryReservation;
 
-    fn deref(&self) -> &Held {
+    fn deref(&self) -> &MemoryReservation {
         &self.held
     }
 }
 
 impl DerefMut for MemoryGuard {
-    fn deref_mut(&mut self) -> &mut Held {
+    fn deref_mut(&mut self) -> &mut MemoryReservation {
         &mut self.held
     }
 }

@@ -5,37 +5,37 @@ use std::sync::Arc;
 
 use ahash::AHashMap;
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{EvalContext, Subqueries, SubqueryId, Withheld};
+use ilmenite_expr::{DeferredWarnings, EvalContext, Subqueries, SubqueryId};
 use ilmenite_types::Datum;
 use parking_lot::Mutex;
 
 use super::guard::MemoryGuard;
-use crate::members::Members;
+use crate::members::SubqueryValueSet;
 use crate::result::Row;
 
 /// The result of each subquery for the row being evaluated. Subqueries run before the expression that uses
 /// them, because running them is asynchronous and expression evaluation is not.
 pub struct SubqueryRows {
-    current: Mutex<Vec<Option<Run>>>,
+    current: Mutex<Vec<Option<SubqueryResult>>>,
     /// The last subquery whose result was requested before it had run.
     missed: Mutex<Option<SubqueryId>>,
 }
 
 /// The result of one execution of a subquery.
 #[derive(Clone)]
-pub(super) struct Run {
+pub(super) struct SubqueryResult {
     pub rows: Result<Arc<Vec<Row>>>,
     /// The rows as a hash set, for an IN subquery.
-    pub members: Option<Arc<Members>>,
+    pub members: Option<Arc<SubqueryValueSet>>,
     /// The memory reservation for the rows, held as long as the result can be used.
     pub memory: Option<Arc<MemoryGuard>>,
     /// The deferred warnings. Like an error, they are reported only if the result is used.
-    pub warnings: Option<Arc<Withheld>>,
+    pub warnings: Option<Arc<DeferredWarnings>>,
 }
 
-impl Run {
-    pub(super) fn of(rows: Result<Arc<Vec<Row>>>) -> Run {
-        Run {
+impl SubqueryResult {
+    pub(super) fn of(rows: Result<Arc<Vec<Row>>>) -> SubqueryResult {
+        SubqueryResult {
             rows,
             members: None,
             memory: None,
@@ -43,7 +43,7 @@ impl Run {
         }
     }
 
-    fn asked_for(&self) -> &Run {
+    fn asked_for(&self) -> &SubqueryResult {
         if let Some(warnings) = &self.warnings {
             warnings.give();
         }
@@ -59,7 +59,7 @@ impl SubqueryRows {
         })
     }
 
-    pub(super) fn members(&self, id: SubqueryId) -> Option<Arc<Members>> {
+    pub(super) fn members(&self, id: SubqueryId) -> Option<Arc<SubqueryValueSet>> {
         self.current
             .lock()
             .get(id.0)?
@@ -70,7 +70,7 @@ impl SubqueryRows {
     }
 
     /// Sets the subquery's result for the current row. `None` means that it has not run for this row.
-    pub(super) fn set(&self, id: usize, run: Option<Run>) {
+    pub(super) fn set(&self, id: usize, run: Option<SubqueryResult>) {
         if let Some(current) = self.current.lock().get_mut(id) {
             *current = run;
         }
@@ -103,15 +103,15 @@ pub(super) const CACHED_ROWS: usize = 1024;
 const CACHED_BYTES: u64 = 16 << 20;
 
 #[derive(Default)]
-pub(super) struct RunCache {
-    pub runs: AHashMap<Vec<u8>, Run>,
+pub(super) struct SubqueryResultCache {
+    pub runs: AHashMap<Vec<u8>, SubqueryResult>,
     bytes: u64,
 }
 
-impl RunCache {
-    pub(super) fn keep(&mut self, key: Vec<u8>, run: Run) {
+impl SubqueryResultCache {
+    pub(super) fn keep(&mut self, key: Vec<u8>, run: SubqueryResult) {
         if self.runs.len() >= CACHED_RUNS || self.bytes >= CACHED_BYTES {
-            *self = RunCache::default();
+            *self = SubqueryResultCache::default();
         }
         self.bytes += run.memory.as_ref().map_or(0, |memory| memory.bytes());
         self.bytes += run.warnings.as_ref().map_or(0, |warnings| warnings.bytes());

@@ -21,27 +21,27 @@ use crate::value::{self, json};
 /// The accumulator of one aggregate for one group.
 #[derive(Debug, Clone)]
 pub struct AggregateState {
-    distinct: Option<Distinct>,
-    plain: Plain,
+    distinct: Option<DistinctInputs>,
+    plain: Accumulator,
 }
 
 #[derive(Debug, Clone, Default)]
-struct Distinct {
+struct DistinctInputs {
     seen: AHashSet<Vec<u8>>,
     /// The distinct argument values with their sort keys, in arrival order.
-    rows: Vec<Input>,
+    rows: Vec<AggregateInput>,
     bytes: usize,
 }
 
 /// The evaluated arguments of one row, and its `ORDER BY` keys for `GROUP_CONCAT`.
 #[derive(Debug, Clone)]
-struct Input {
+struct AggregateInput {
     args: Vec<Datum>,
     keys: Vec<Datum>,
 }
 
 #[derive(Debug, Clone)]
-enum Plain {
+enum Accumulator {
     Count(i64),
     SumInt {
         sum: i128,
@@ -89,8 +89,8 @@ impl AggregateCall {
 impl AggregateState {
     fn new(call: &AggregateCall) -> AggregateState {
         AggregateState {
-            distinct: call.distinct.then(Distinct::default),
-            plain: Plain::new(call),
+            distinct: call.distinct.then(DistinctInputs::default),
+            plain: Accumulator::new(call),
         }
     }
 
@@ -107,7 +107,7 @@ impl AggregateState {
                 return self.plain.add_one(call, &Datum::Int(1), ctx);
             }
         }
-        let input = Input {
+        let input = AggregateInput {
             args: call
                 .args
                 .iter()
@@ -122,7 +122,7 @@ impl AggregateState {
         self.add(call, input, ctx)
     }
 
-    fn add(&mut self, call: &AggregateCall, input: Input, ctx: &EvalContext) -> Result<()> {
+    fn add(&mut self, call: &AggregateCall, input: AggregateInput, ctx: &EvalContext) -> Result<()> {
         let Some(distinct) = &mut self.distinct else {
             return self.plain.add(call, &input, ctx);
         };
@@ -153,13 +153,14 @@ impl AggregateState {
             _ => return Ok(false),
         };
         match &mut self.plain {
-            Plain::Count(_) | Plain::SumInt { .. } | Plain::SumDecimal { .. } if value == Datum::Null => {}
-            Plain::Count(n) => *n -= 1,
-            Plain::SumInt { sum, count } => {
+            Accumulator::Count(_) | Accumulator::SumInt { .. } | Accumulator::SumDecimal { .. }
+                if value == Datum::Null => {}
+            Accumulator::Count(n) => *n -= 1,
+            Accumulator::SumInt { sum, count } => {
                 *sum -= value::to_i128(&value, ctx)?;
                 *count -= 1;
             }
-            Plain::SumDecimal { sum, count } => {
+            Accumulator::SumDecimal { sum, count } => {
                 let Ok(less) = sum.checked_sub(&value::to_decimal(&value, ctx)?) else {
                     return Ok(false);
                 };
@@ -184,7 +185,7 @@ impl AggregateState {
         keys: Vec<Datum>,
         ctx: &EvalContext,
     ) -> Result<()> {
-        self.add(call, Input { args, keys }, ctx)
+        self.add(call, AggregateInput { args, keys }, ctx)
     }
 
     /// Removes and returns the distinct argument lists seen so far, in arrival order. The accumulator stops
@@ -203,8 +204,10 @@ impl AggregateState {
     ) -> Result<AggregateState> {
         let mut state = call.new_state();
         match &mut state.plain {
-            Plain::SumInt { sum: s, count: c } => (*s, *c) = (sum, count),
-            Plain::SumDecimal { sum: s, count: c } => (*s, *c) = (Decimal::try_from((sum, scale))?, count),
+            Accumulator::SumInt { sum: s, count: c } => (*s, *c) = (sum, count),
+            Accumulator::SumDecimal { sum: s, count: c } => {
+                (*s, *c) = (Decimal::try_from((sum, scale))?, count)
+            }
             _ => {
                 return Err(Error::bug(
                     "cannot create a SUM or AVG accumulator for a different aggregate function",
@@ -232,9 +235,9 @@ impl AggregateState {
     /// Returns the approximate heap memory used, in bytes.
     pub fn memory_bytes(&self) -> usize {
         let plain = match &self.plain {
-            Plain::Concat { bytes, .. }
-            | Plain::JsonArray { bytes, .. }
-            | Plain::JsonObject { bytes, .. } => *bytes,
+            Accumulator::Concat { bytes, .. }
+            | Accumulator::JsonArray { bytes, .. }
+            | Accumulator::JsonObject { bytes, .. } => *bytes,
             _ => 0,
         };
         plain + self.distinct.as_ref().map_or(0, |d| d.bytes)
@@ -245,7 +248,7 @@ impl AggregateState {
         let plain = match self.distinct {
             None => self.plain,
             Some(distinct) => {
-                let mut plain = Plain::new(call);
+                let mut plain = Accumulator::new(call);
                 for input in &distinct.rows {
                     plain.add(call, input, ctx)?;
                 }
@@ -265,57 +268,57 @@ impl AggregateState {
     }
 }
 
-impl Plain {
-    fn new(call: &AggregateCall) -> Plain {
+impl Accumulator {
+    fn new(call: &AggregateCall) -> Accumulator {
         use AggregateKind::*;
         match call.kind {
-            Count => Plain::Count(0),
+            Count => Accumulator::Count(0),
             Sum | Avg => match (
                 types::eval_type(call.field_type()),
                 types::eval_type(call.args[0].field_type()),
             ) {
-                (EvalType::Real, _) => Plain::SumReal { sum: 0.0, count: 0 },
-                (_, EvalType::Int) => Plain::SumInt { sum: 0, count: 0 },
-                _ => Plain::SumDecimal {
+                (EvalType::Real, _) => Accumulator::SumReal { sum: 0.0, count: 0 },
+                (_, EvalType::Int) => Accumulator::SumInt { sum: 0, count: 0 },
+                _ => Accumulator::SumDecimal {
                     sum: Decimal::ZERO,
                     count: 0,
                 },
             },
-            Min | Max => Plain::Value(None),
+            Min | Max => Accumulator::Value(None),
             BitAnd | BitOr | BitXor if types::eval_type(call.field_type()) == EvalType::String => {
-                Plain::BitString(Datum::Null)
+                Accumulator::BitString(Datum::Null)
             }
-            BitAnd => Plain::Bits(u64::MAX),
-            BitOr | BitXor => Plain::Bits(0),
-            StdPop | StdSamp | VarPop | VarSamp => Plain::Variance {
+            BitAnd => Accumulator::Bits(u64::MAX),
+            BitOr | BitXor => Accumulator::Bits(0),
+            StdPop | StdSamp | VarPop | VarSamp => Accumulator::Variance {
                 count: 0,
                 mean: 0.0,
                 squares: 0.0,
             },
-            GroupConcat => Plain::Concat {
+            GroupConcat => Accumulator::Concat {
                 pieces: Vec::new(),
                 bytes: 0,
             },
-            JsonArrayAgg => Plain::JsonArray {
+            JsonArrayAgg => Accumulator::JsonArray {
                 values: Vec::new(),
                 bytes: 0,
             },
-            JsonObjectAgg => Plain::JsonObject {
+            JsonObjectAgg => Accumulator::JsonObject {
                 members: Vec::new(),
                 bytes: 0,
             },
         }
     }
 
-    fn add(&mut self, call: &AggregateCall, input: &Input, ctx: &EvalContext) -> Result<()> {
+    fn add(&mut self, call: &AggregateCall, input: &AggregateInput, ctx: &EvalContext) -> Result<()> {
         match self {
-            Plain::Count(n) => {
+            Accumulator::Count(n) => {
                 if !input.args.contains(&Datum::Null) {
                     *n += 1;
                 }
                 Ok(())
             }
-            Plain::Concat { pieces, bytes } => {
+            Accumulator::Concat { pieces, bytes } => {
                 if input.args.contains(&Datum::Null) {
                     return Ok(());
                 }
@@ -335,7 +338,7 @@ impl Plain {
                 pieces.push((input.keys.clone(), text.into()));
                 Ok(())
             }
-            Plain::JsonObject { members, bytes } => {
+            Accumulator::JsonObject { members, bytes } => {
                 let [key, value] = &input.args[..] else {
                     return Err(Error::bug(
                         "JSON_OBJECTAGG was evaluated without exactly two arguments",
@@ -361,7 +364,7 @@ impl Plain {
 
     /// Adds the value of a single-argument call.
     fn add_one(&mut self, call: &AggregateCall, value: &Datum, ctx: &EvalContext) -> Result<()> {
-        if let Plain::JsonArray { values, bytes } = self {
+        if let Accumulator::JsonArray { values, bytes } = self {
             let value = element(value, &call.args[0], ctx)?;
             *bytes += value.as_slice().len() + 64;
             values.push(value);
@@ -371,21 +374,21 @@ impl Plain {
             return Ok(());
         }
         match self {
-            Plain::Count(n) => *n += 1,
-            Plain::SumInt { sum, count } => {
+            Accumulator::Count(n) => *n += 1,
+            Accumulator::SumInt { sum, count } => {
                 *sum += match value {
                     Datum::Int(n) => i128::from(*n),
                     other => value::to_i128(other, ctx)?,
                 };
                 *count += 1;
             }
-            Plain::SumDecimal { sum, count } => {
+            Accumulator::SumDecimal { sum, count } => {
                 *sum = sum
                     .checked_add(&value::to_decimal(value, ctx)?)
                     .map_err(|_| Error::value_out_of_range("DECIMAL", call))?;
                 *count += 1;
             }
-            Plain::SumReal { sum, count } => {
+            Accumulator::SumReal { sum, count } => {
                 let value = match (value, call.args.first()) {
                     (Datum::Enum(_) | Datum::Set(_), _) => value::to_f64(value, ctx)?,
                     (other, _) => value::to_f64(other, ctx)?,
@@ -393,7 +396,7 @@ impl Plain {
                 *sum += value;
                 *count += 1;
             }
-            Plain::Value(best) => {
+            Accumulator::Value(best) => {
                 let wanted = match call.kind {
                     AggregateKind::Min => Ordering::Less,
                     AggregateKind::Max => Ordering::Greater,
@@ -409,7 +412,7 @@ impl Plain {
                     *best = Some(value.clone());
                 }
             }
-            Plain::Bits(bits) => {
+            Accumulator::Bits(bits) => {
                 let value = value::to_bits(value, ctx)?;
                 match call.kind {
                     AggregateKind::BitAnd => *bits &= value,
@@ -417,28 +420,28 @@ impl Plain {
                     _ => *bits ^= value,
                 }
             }
-            Plain::BitString(bits) => {
+            Accumulator::BitString(bits) => {
                 let both = call.kind.bits().filter(|_| *bits != Datum::Null);
                 *bits = match both {
                     Some(op) => bit(op, bits, value, ctx)?,
                     None => value.clone(),
                 };
             }
-            Plain::Variance { count, mean, squares } => {
+            Accumulator::Variance { count, mean, squares } => {
                 let value = value::to_f64(value, ctx)?;
                 *count += 1;
                 let delta = value - *mean;
                 *mean += delta / *count as f64;
                 *squares += delta * (value - *mean);
             }
-            Plain::Concat { .. } => {
-                let input = Input {
+            Accumulator::Concat { .. } => {
+                let input = AggregateInput {
                     args: vec![value.clone()],
                     keys: Vec::new(),
                 };
                 return self.add(call, &input, ctx);
             }
-            Plain::JsonArray { .. } | Plain::JsonObject { .. } => {
+            Accumulator::JsonArray { .. } | Accumulator::JsonObject { .. } => {
                 return Err(Error::bug(
                     "a JSON aggregate was passed to the accumulator for scalar values",
                 ));
@@ -447,29 +450,35 @@ impl Plain {
         Ok(())
     }
 
-    fn merge(&mut self, other: Plain, call: &AggregateCall, ctx: &EvalContext) -> Result<()> {
+    fn merge(&mut self, other: Accumulator, call: &AggregateCall, ctx: &EvalContext) -> Result<()> {
         match (self, other) {
-            (Plain::Count(n), Plain::Count(other)) => *n += other,
-            (Plain::SumInt { sum, count }, Plain::SumInt { sum: s, count: c }) => {
+            (Accumulator::Count(n), Accumulator::Count(other)) => *n += other,
+            (Accumulator::SumInt { sum, count }, Accumulator::SumInt { sum: s, count: c }) => {
                 *sum += s;
                 *count += c;
             }
-            (Plain::SumDecimal { sum, count }, Plain::SumDecimal { sum: s, count: c }) => {
+            (Accumulator::SumDecimal { sum, count }, Accumulator::SumDecimal { sum: s, count: c }) => {
                 let all = sum.checked_add(&s);
                 *sum = all.map_err(|_| Error::value_out_of_range("DECIMAL", call))?;
                 *count += c;
             }
-            (Plain::SumReal { sum, count }, Plain::SumReal { sum: s, count: c }) => {
+            (Accumulator::SumReal { sum, count }, Accumulator::SumReal { sum: s, count: c }) => {
                 *sum += s;
                 *count += c;
             }
-            (this @ Plain::Value(_), Plain::Value(Some(value))) => this.add_one(call, &value, ctx)?,
-            (this @ Plain::Bits(_), Plain::Bits(bits)) => this.add_one(call, &Datum::UInt(bits), ctx)?,
-            (this @ Plain::BitString(_), Plain::BitString(bits)) => this.add_one(call, &bits, ctx)?,
-            (Plain::Variance { .. }, Plain::Variance { count: 0, .. }) => {}
+            (this @ Accumulator::Value(_), Accumulator::Value(Some(value))) => {
+                this.add_one(call, &value, ctx)?
+            }
+            (this @ Accumulator::Bits(_), Accumulator::Bits(bits)) => {
+                this.add_one(call, &Datum::UInt(bits), ctx)?
+            }
+            (this @ Accumulator::BitString(_), Accumulator::BitString(bits)) => {
+                this.add_one(call, &bits, ctx)?
+            }
+            (Accumulator::Variance { .. }, Accumulator::Variance { count: 0, .. }) => {}
             (
-                Plain::Variance { count, mean, squares },
-                Plain::Variance {
+                Accumulator::Variance { count, mean, squares },
+                Accumulator::Variance {
                     count: c,
                     mean: m,
                     squares: s,
@@ -482,19 +491,22 @@ impl Plain {
                 *mean += delta * of_other / (of_this + of_other);
                 *squares += s + delta * delta * of_this * of_other / (of_this + of_other);
             }
-            (Plain::Concat { pieces, bytes }, Plain::Concat { pieces: p, bytes: b }) => {
+            (Accumulator::Concat { pieces, bytes }, Accumulator::Concat { pieces: p, bytes: b }) => {
                 pieces.extend(p);
                 *bytes += b;
             }
-            (Plain::JsonArray { values, bytes }, Plain::JsonArray { values: v, bytes: b }) => {
+            (Accumulator::JsonArray { values, bytes }, Accumulator::JsonArray { values: v, bytes: b }) => {
                 values.extend(v);
                 *bytes += b;
             }
-            (Plain::JsonObject { members, bytes }, Plain::JsonObject { members: m, bytes: b }) => {
+            (
+                Accumulator::JsonObject { members, bytes },
+                Accumulator::JsonObject { members: m, bytes: b },
+            ) => {
                 members.extend(m);
                 *bytes += b;
             }
-            (Plain::Value(_), Plain::Value(None)) => {}
+            (Accumulator::Value(_), Accumulator::Value(None)) => {}
             _ => {
                 return Err(Error::bug(
                     "cannot merge the accumulators of different aggregate functions",
@@ -506,8 +518,8 @@ impl Plain {
 
     fn finish(self, call: &AggregateCall, ctx: &EvalContext) -> Result<Datum> {
         let text_bytes: usize = match &self {
-            Plain::JsonArray { values, .. } => values.iter().map(|value| value.as_slice().len()).sum(),
-            Plain::JsonObject { members, .. } => {
+            Accumulator::JsonArray { values, .. } => values.iter().map(|value| value.as_slice().len()).sum(),
+            Accumulator::JsonObject { members, .. } => {
                 members.iter().map(|(k, v)| k.len() + v.as_slice().len()).sum()
             }
             _ => 0,
@@ -518,20 +530,20 @@ impl Plain {
             return Ok(Datum::Null);
         }
         Ok(match self {
-            Plain::Count(n) => Datum::Int(n),
-            Plain::SumInt { count: 0, .. }
-            | Plain::SumDecimal { count: 0, .. }
-            | Plain::SumReal { count: 0, .. } => Datum::Null,
-            Plain::SumInt { sum, count } => total(Decimal::try_from((sum, 0))?, count, call)?,
-            Plain::SumDecimal { sum, count } => total(sum, count, call)?,
-            Plain::SumReal { sum, count } => Datum::Double(if call.kind == AggregateKind::Avg {
+            Accumulator::Count(n) => Datum::Int(n),
+            Accumulator::SumInt { count: 0, .. }
+            | Accumulator::SumDecimal { count: 0, .. }
+            | Accumulator::SumReal { count: 0, .. } => Datum::Null,
+            Accumulator::SumInt { sum, count } => total(Decimal::try_from((sum, 0))?, count, call)?,
+            Accumulator::SumDecimal { sum, count } => total(sum, count, call)?,
+            Accumulator::SumReal { sum, count } => Datum::Double(if call.kind == AggregateKind::Avg {
                 sum / count as f64
             } else {
                 sum
             }),
-            Plain::Value(value) => value.unwrap_or(Datum::Null),
-            Plain::Bits(bits) => Datum::UInt(bits),
-            Plain::BitString(Datum::Null) => {
+            Accumulator::Value(value) => value.unwrap_or(Datum::Null),
+            Accumulator::Bits(bits) => Datum::UInt(bits),
+            Accumulator::BitString(Datum::Null) => {
                 let byte = if call.kind == AggregateKind::BitAnd {
                     0xff
                 } else {
@@ -539,8 +551,8 @@ impl Plain {
                 };
                 value::of_text(vec![byte; call.field_type().flen.max(0) as usize])
             }
-            Plain::BitString(bits) => bits,
-            Plain::Variance { count, squares, .. } => {
+            Accumulator::BitString(bits) => bits,
+            Accumulator::Variance { count, squares, .. } => {
                 let sample = matches!(call.kind, AggregateKind::StdSamp | AggregateKind::VarSamp);
                 let divisor = count.saturating_sub(u64::from(sample));
                 if divisor == 0 {
@@ -550,14 +562,14 @@ impl Plain {
                 let root = matches!(call.kind, AggregateKind::StdPop | AggregateKind::StdSamp);
                 Datum::Double(if root { variance.sqrt() } else { variance })
             }
-            Plain::Concat { pieces, .. } => return concat::finish(pieces, call, ctx),
-            Plain::JsonArray { values, .. } if values.is_empty() => Datum::Null,
-            Plain::JsonArray { values, .. } => {
+            Accumulator::Concat { pieces, .. } => return concat::finish(pieces, call, ctx),
+            Accumulator::JsonArray { values, .. } if values.is_empty() => Datum::Null,
+            Accumulator::JsonArray { values, .. } => {
                 let refs: Vec<JsonRef<'_>> = values.iter().map(Json::root).collect();
                 Datum::Json(Json::array(&refs)?)
             }
-            Plain::JsonObject { members, .. } if members.is_empty() => Datum::Null,
-            Plain::JsonObject { members, .. } => {
+            Accumulator::JsonObject { members, .. } if members.is_empty() => Datum::Null,
+            Accumulator::JsonObject { members, .. } => {
                 let refs: Vec<(&str, JsonRef<'_>)> =
                     members.iter().map(|(k, v)| (k.as_str(), v.root())).collect();
                 Datum::Json(Json::object(&refs)?)

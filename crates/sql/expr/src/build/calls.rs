@@ -11,7 +11,7 @@ use super::ExprBuilder;
 use super::names::{column_name, object_name};
 use crate::agg::call::AggregateKind;
 use crate::func;
-use crate::kernel::time_unit::Unit;
+use crate::kernel::time_unit::IntervalUnit;
 use crate::node::{Expr, Op};
 use crate::types;
 use crate::typing::{control, time};
@@ -138,17 +138,17 @@ impl ExprBuilder<'_> {
             }
             ("ADDDATE" | "SUBDATE", [date, days]) => {
                 let (date, days) = (self.operand(date)?, self.operand(days)?);
-                let built = time::date_arith(date, days, Unit::Day, name == "SUBDATE");
+                let built = time::date_arith(date, days, IntervalUnit::Day, name == "SUBDATE");
                 self.finish(built)
             }
             ("TIMESTAMPADD", [Ast::Identifier(unit), amount, date]) => {
-                let unit = Unit::from_name(&unit.value)?;
+                let unit = IntervalUnit::from_name(&unit.value)?;
                 let (amount, date) = (self.operand(amount)?, self.operand(date)?);
                 let built = time::date_arith(date, amount, unit, false);
                 self.finish(built)
             }
             ("TIMESTAMPDIFF", [Ast::Identifier(unit), a, b]) => {
-                let unit = Unit::from_name(&unit.value)?;
+                let unit = IntervalUnit::from_name(&unit.value)?;
                 let (a, b) = (self.operand(a)?, self.operand(b)?);
                 self.finish(Expr::new(Op::TimestampDiff(unit), vec![a, b], types::int(21)))
             }

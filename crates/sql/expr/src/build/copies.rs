@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use ilmenite_error::{Error, Result};
 
-use super::once::Bindings;
+use super::once::VolatileBindings;
 use super::{ExprBuilder, MAX_DEPTH};
 use crate::kernel::compare::CmpOp;
 use crate::node::{Expr, Op};
@@ -60,7 +60,7 @@ impl ExprBuilder<'_> {
             }
             self.count_copies(&l, 1)?;
             self.count_copies(&r, 1)?;
-            let mut once = Bindings::default();
+            let mut once = VolatileBindings::default();
             let (l, r) = (once.bind(l), once.bind(r));
             return Ok(once.around(compare::comparison(op, l, r)?));
         }

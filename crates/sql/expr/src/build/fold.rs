@@ -7,8 +7,8 @@ use super::ExprBuilder;
 use crate::context::{EvalContext, StatementFacts};
 use crate::kernel::cast::CastTarget;
 use crate::kernel::compare::Comparer;
-use crate::kernel::time_unit::Unit;
-use crate::node::{Coercibility, Expr, Op, Purity, Written};
+use crate::kernel::time_unit::IntervalUnit;
+use crate::node::{Coercibility, ConstantOrigin, Expr, Op, Purity};
 use crate::types::{self, EvalType};
 use crate::value::{TimeConstant, time_of_constant};
 
@@ -65,9 +65,9 @@ impl ExprBuilder<'_> {
             })
         });
         let written = match () {
-            () if expr.is_condition() => Written::Truth,
-            () if expr.is_moment_as_text() => Written::Moment,
-            () => Written::Value,
+            () if expr.is_condition() => ConstantOrigin::Truth,
+            () if expr.is_moment_as_text() => ConstantOrigin::Moment,
+            () => ConstantOrigin::Value,
         };
         let before = ctx.warnings.count();
         // Use the unrounded value, so that a folded quotient keeps its extra digits.
@@ -106,7 +106,7 @@ fn is_pure(expr: &Expr) -> bool {
                 _ => true,
             }
         }
-        Op::Extract(Unit::Week) => false,
+        Op::Extract(IntervalUnit::Week) => false,
         Op::DateArith { .. } | Op::Extract(_) | Op::TimestampDiff(_) => expr
             .args
             .iter()

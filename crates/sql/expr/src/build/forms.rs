@@ -8,10 +8,10 @@ use sqlparser::ast::{
 
 use super::ExprBuilder;
 use super::names::object_name;
-use super::once::Bindings;
+use super::once::VolatileBindings;
 use crate::func;
 use crate::json_value::JsonValue;
-use crate::kernel::time_unit::Unit;
+use crate::kernel::time_unit::IntervalUnit;
 use crate::node::{Expr, Op};
 use crate::types;
 use crate::typing::{cast, compare, control, time};
@@ -89,7 +89,7 @@ impl ExprBuilder<'_> {
         conditions: &[CaseWhen],
         otherwise: Option<&Ast>,
     ) -> Result<Expr> {
-        let mut once = Bindings::default();
+        let mut once = VolatileBindings::default();
         let operand = operand
             .map(|x| self.operand(x))
             .transpose()?
@@ -198,7 +198,7 @@ impl ExprBuilder<'_> {
 
     fn extract(&mut self, field: &DateTimeField, x: &Ast) -> Result<Expr> {
         let x = self.operand(x)?;
-        let unit = Unit::from_ast(field)?;
+        let unit = IntervalUnit::from_ast(field)?;
         let ty = types::int(unit.extract_width());
         self.finish(Expr::new(Op::Extract(unit), vec![x.into_moment()], ty))
     }
@@ -213,14 +213,14 @@ impl ExprBuilder<'_> {
 
 /// Returns the unit of an interval. The parser may represent a composite unit such as `DAY_HOUR` as
 /// `DAY TO HOUR`.
-pub(super) fn unit_of(interval: &Interval) -> Result<Unit> {
+pub(super) fn unit_of(interval: &Interval) -> Result<IntervalUnit> {
     let leading = interval
         .leading_field
         .as_ref()
         .ok_or_else(|| Error::syntax("INTERVAL"))?;
     match &interval.last_field {
-        Some(last) => Unit::from_name(&format!("{leading}_{last}")),
-        None => Unit::from_ast(leading),
+        Some(last) => IntervalUnit::from_name(&format!("{leading}_{last}")),
+        None => IntervalUnit::from_ast(leading),
     }
 }
 

@@ -8,7 +8,7 @@ use sqlparser::ast::{DataType, Expr as Ast, Ident, TypedString, Value};
 use super::ExprBuilder;
 use crate::kernel::cast::{characters, hex_of};
 use crate::mode::SqlMode;
-use crate::node::{Coercibility, Expr, Op, Written};
+use crate::node::{Coercibility, ConstantOrigin, Expr, Op};
 use crate::scope::ColumnName;
 use crate::typing::cast;
 use crate::{types, value};
@@ -194,7 +194,7 @@ fn hex_literal(bytes: Vec<u8>) -> Expr {
     Expr {
         op: Op::Const {
             value: Datum::Bytes(bytes.into()),
-            written: Written::Hex,
+            written: ConstantOrigin::Hex,
         },
         args: Vec::new(),
         ty,

@@ -33,7 +33,7 @@ const MAX_DEPTH: usize = 500;
 const NODES_PER_LOOK: usize = 4096;
 
 /// The part of a window function call that is currently being compiled.
-enum InWindow {
+enum WindowCallPart {
     No,
     Arguments,
     /// The specification of the window with this name.
@@ -45,7 +45,7 @@ pub struct ExprBuilder<'a> {
     scope: &'a mut dyn Scope,
     options: &'a BuildOptions,
     in_aggregate: bool,
-    in_window: InWindow,
+    in_window: WindowCallPart,
     depth: usize,
     nodes: usize,
     folding: OnceCell<EvalContext>,
@@ -57,7 +57,7 @@ impl<'a> ExprBuilder<'a> {
             scope,
             options,
             in_aggregate: false,
-            in_window: InWindow::No,
+            in_window: WindowCallPart::No,
             depth: 0,
             nodes: 0,
             folding: OnceCell::new(),

@@ -6,9 +6,9 @@ use crate::node::{Expr, Op};
 
 /// The volatile operands of one construct, such as `CASE RAND() WHEN …`.
 #[derive(Default)]
-pub(super) struct Bindings(Vec<Expr>);
+pub(super) struct VolatileBindings(Vec<Expr>);
 
-impl Bindings {
+impl VolatileBindings {
     /// Returns an expression that may be copied in place of `operand`.
     pub(super) fn bind(&mut self, mut operand: Expr) -> Expr {
         if matches!(operand.op, Op::Row) {
@@ -27,7 +27,7 @@ impl Bindings {
     /// Wraps `body` in an `Op::Let` that evaluates the bound operands first. Returns `body` unchanged if no
     /// operand was bound.
     pub(super) fn around(self, body: Expr) -> Expr {
-        let Bindings(mut args) = self;
+        let VolatileBindings(mut args) = self;
         if args.is_empty() {
             return body;
         }

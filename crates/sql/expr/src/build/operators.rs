@@ -103,7 +103,11 @@ impl ExprBuilder<'_> {
                 .into_iter()
                 .map(|part| self.operand(part))
                 .collect::<Result<Vec<_>>>()?;
-            let op = if logic == Logic::And { Op::And } else { Op::Or };
+            let op = if logic == LogicalOperator::And {
+                Op::And
+            } else {
+                Op::Or
+            };
             return self.finish(Expr::new(op, args, types::boolean()));
         }
         if let Some(op) = comparison_op(op) {
@@ -170,23 +174,23 @@ impl ExprBuilder<'_> {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Logic {
+enum LogicalOperator {
     And,
     Or,
 }
 
-fn logic_op(op: &BinaryOperator) -> Option<Logic> {
+fn logic_op(op: &BinaryOperator) -> Option<LogicalOperator> {
     match op {
-        BinaryOperator::And => Some(Logic::And),
-        BinaryOperator::PGOverlap => Some(Logic::And),
-        BinaryOperator::Or => Some(Logic::Or),
+        BinaryOperator::And => Some(LogicalOperator::And),
+        BinaryOperator::PGOverlap => Some(LogicalOperator::And),
+        BinaryOperator::Or => Some(LogicalOperator::Or),
         _ => None,
     }
 }
 
 /// Appends the operands of a chain of one logical operator to `parts`, in order. Uses a loop because
 /// recursion could overflow the stack.
-fn flatten<'t>(whole: &'t Ast, logic: Logic, parts: &mut Vec<&'t Ast>) {
+fn flatten<'t>(whole: &'t Ast, logic: LogicalOperator, parts: &mut Vec<&'t Ast>) {
     let mut pending = vec![whole];
     while let Some(ast) = pending.pop() {
         match ast {

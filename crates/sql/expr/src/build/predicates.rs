@@ -5,7 +5,7 @@ use ilmenite_types::Datum;
 use sqlparser::ast::Expr as Ast;
 
 use super::ExprBuilder;
-use super::once::Bindings;
+use super::once::VolatileBindings;
 use crate::kernel::compare::{CmpOp, Comparer, InSet};
 use crate::kernel::like::escape_of;
 use crate::mode::SqlMode;
@@ -16,7 +16,7 @@ use crate::typing::{compare, pattern};
 
 impl ExprBuilder<'_> {
     pub(super) fn in_list(&mut self, x: &Ast, list: &[Ast], negated: bool) -> Result<Expr> {
-        let mut once = Bindings::default();
+        let mut once = VolatileBindings::default();
         let x = once.bind(self.expr(x)?);
         let list = list.iter().map(|item| self.expr(item)).collect::<Result<_>>()?;
         Ok(once.around(self.is_among(x, list, negated)?))

@@ -7,13 +7,13 @@ use sqlparser::ast::{
     Value, WindowFrame, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType,
 };
 
-use super::{ExprBuilder, InWindow};
+use super::{ExprBuilder, WindowCallPart};
 use crate::agg::call::AggregateKind;
 use crate::kernel::arith::ArithOp;
 use crate::node::{Coercibility, Expr};
 use crate::types::{self, EvalType};
 use crate::typing::{arith, cast, collation, compare, time};
-use crate::window::{Bound, Frame, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows};
+use crate::window::{Frame, FrameBound, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows};
 
 impl ExprBuilder<'_> {
     pub(super) fn window(
@@ -25,15 +25,15 @@ impl ExprBuilder<'_> {
     ) -> Result<Expr> {
         let lower = name.to_ascii_lowercase();
         match &self.in_window {
-            InWindow::Specification(window) => return Err(Error::nested_window_function(window)),
-            InWindow::Arguments => return Err(Error::window_function_misplaced(lower)),
-            InWindow::No if self.in_aggregate => return Err(Error::window_function_misplaced(lower)),
-            InWindow::No => {}
+            WindowCallPart::Specification(window) => return Err(Error::nested_window_function(window)),
+            WindowCallPart::Arguments => return Err(Error::window_function_misplaced(lower)),
+            WindowCallPart::No if self.in_aggregate => return Err(Error::window_function_misplaced(lower)),
+            WindowCallPart::No => {}
         }
         if matches!(function.null_treatment, Some(NullTreatment::IgnoreNulls)) {
             return Err(Error::not_supported_yet("IGNORE NULLS"));
         }
-        self.in_window = InWindow::Arguments;
+        self.in_window = WindowCallPart::Arguments;
         let (mut call, coercibility) = match AggregateKind::from_name(name) {
             Some(AggregateKind::GroupConcat) => {
                 return Err(Error::not_supported_yet("group_concat as window function"));
@@ -56,9 +56,9 @@ impl ExprBuilder<'_> {
             WindowType::WindowSpec(_) => UNNAMED_WINDOW.to_owned(),
         };
         let spec = self.scope.window_begins(&lower, over)?;
-        self.in_window = InWindow::Specification(window.clone());
+        self.in_window = WindowCallPart::Specification(window.clone());
         self.specify(&mut call, &spec, &window)?;
-        self.in_window = InWindow::No;
+        self.in_window = WindowCallPart::No;
         let result = self.scope.window(call)?;
         // A string result inherits the collation coercibility of the function's arguments.
         match result.ty.is_string() {
@@ -133,7 +133,7 @@ impl ExprBuilder<'_> {
             Some(frame) => self.frame(frame, &call.order, window)?,
             None if call.order.is_empty() => Frame::WHOLE,
             None => Frame {
-                end: Bound::Current,
+                end: FrameBound::Current,
                 ..Frame::WHOLE
             },
         };
@@ -157,8 +157,8 @@ impl ExprBuilder<'_> {
             _ => {}
         }
         let mut bound = |bound: &WindowFrameBound| match bound {
-            CurrentRow => Ok(Bound::Current),
-            Preceding(None) | Following(None) => Ok(Bound::Unbounded),
+            CurrentRow => Ok(FrameBound::Current),
+            Preceding(None) | Following(None) => Ok(FrameBound::Unbounded),
             Preceding(Some(distance)) | Following(Some(distance)) => {
                 let following = matches!(bound, Following(_));
                 match by_rows {
@@ -174,7 +174,7 @@ impl ExprBuilder<'_> {
         })
     }
 
-    fn rows_away(&mut self, distance: &Ast, following: bool, window: &str) -> Result<Bound> {
+    fn rows_away(&mut self, distance: &Ast, following: bool, window: &str) -> Result<FrameBound> {
         if matches!(distance, Ast::Interval(_)) {
             return Err(Error::window_rows_interval(window));
         }
@@ -185,7 +185,7 @@ impl ExprBuilder<'_> {
         if let Some(value) = count.const_value() {
             frame_rows(value).map_err(|_| Error::window_frame_illegal(window))?;
         }
-        Ok(Bound::Rows { count, following })
+        Ok(FrameBound::Rows { count, following })
     }
 
     /// Compiles a bound of a RANGE frame, where `distance` is an offset from the current row's `ORDER BY`
@@ -196,7 +196,7 @@ impl ExprBuilder<'_> {
         following: bool,
         order: &[(Expr, bool)],
         window: &str,
-    ) -> Result<Bound> {
+    ) -> Result<FrameBound> {
         let [(value, descending)] = order else {
             return Err(Error::window_range_order(window));
         };
@@ -225,7 +225,7 @@ impl ExprBuilder<'_> {
             }
         };
         let comparer = compare::settle(&mut value, &mut limit, "window")?;
-        Ok(Bound::Value {
+        Ok(FrameBound::Value {
             value,
             limit,
             comparer,

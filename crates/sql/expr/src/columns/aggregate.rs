@@ -6,7 +6,7 @@ use ilmenite_error::Result;
 use ilmenite_types::column::Values as Of;
 use ilmenite_types::{Column, Datum, Decimal};
 
-use super::{Batch, Values};
+use super::{Batch, BatchValues};
 use crate::agg::call::{AggregateCall, AggregateKind};
 use crate::agg::state::{AggregateState, total};
 use crate::context::EvalContext;
@@ -14,9 +14,9 @@ use crate::node::Expr;
 use crate::types::{self, EvalType};
 
 /// The accumulators of one aggregate, indexed by group number.
-pub struct GroupedStates(States);
+pub struct GroupedStates(GroupAccumulators);
 
-enum States {
+enum GroupAccumulators {
     Count(Vec<i64>),
     /// SUM or AVG over integers or decimals. Each group has its sum multiplied by 10^`scale`, and its value
     /// count.
@@ -34,27 +34,27 @@ impl GroupedStates {
     pub fn new(call: &AggregateCall) -> GroupedStates {
         let plain = !call.distinct && call.args.len() < 2;
         GroupedStates(match call.kind {
-            AggregateKind::Count if plain => States::Count(Vec::new()),
+            AggregateKind::Count if plain => GroupAccumulators::Count(Vec::new()),
             AggregateKind::Sum | AggregateKind::Avg if plain => {
                 match types::eval_type(call.args[0].field_type()) {
-                    EvalType::Int | EvalType::Decimal => States::Sums {
+                    EvalType::Int | EvalType::Decimal => GroupAccumulators::Sums {
                         sums: Vec::new(),
                         scale: 0,
                         bound: 0,
                     },
-                    _ => States::Each(Vec::new()),
+                    _ => GroupAccumulators::Each(Vec::new()),
                 }
             }
-            _ => States::Each(Vec::new()),
+            _ => GroupAccumulators::Each(Vec::new()),
         })
     }
 
     /// Extends the accumulators to `count` groups.
     fn grow(&mut self, call: &AggregateCall, count: usize) {
         match &mut self.0 {
-            States::Count(counts) => counts.resize(count, 0),
-            States::Sums { sums, .. } => sums.resize(count, (0, 0)),
-            States::Each(states) => states.resize_with(count, || call.new_state()),
+            GroupAccumulators::Count(counts) => counts.resize(count, 0),
+            GroupAccumulators::Sums { sums, .. } => sums.resize(count, (0, 0)),
+            GroupAccumulators::Each(states) => states.resize_with(count, || call.new_state()),
         }
     }
 
@@ -69,7 +69,7 @@ impl GroupedStates {
         ctx: &EvalContext,
     ) -> Result<()> {
         self.grow(call, count);
-        if let States::Each(states) = &mut self.0
+        if let GroupAccumulators::Each(states) = &mut self.0
             && (call.distinct || call.args.len() != 1 || !call.order_by.is_empty())
         {
             let columns = |exprs: &mut dyn Iterator<Item = &Expr>| -> Result<Vec<Arc<Column>>> {
@@ -86,30 +86,30 @@ impl GroupedStates {
         }
         let [arg] = &call.args[..] else {
             // Only `COUNT(*)` has no argument.
-            if let States::Count(counts) = &mut self.0 {
+            if let GroupAccumulators::Count(counts) = &mut self.0 {
                 groups.iter().for_each(|group| counts[*group as usize] += 1);
             }
             return Ok(());
         };
         let values = arg.values(batch, rows, ctx)?;
         match &mut self.0 {
-            States::Count(counts) => {
+            GroupAccumulators::Count(counts) => {
                 for (at, group) in groups.iter().enumerate() {
                     counts[*group as usize] += i64::from(!values.is_null(at));
                 }
                 return Ok(());
             }
-            States::Sums { sums, scale, bound } => {
-                if let Values::Each(column) = &values
+            GroupAccumulators::Sums { sums, scale, bound } => {
+                if let BatchValues::Each(column) = &values
                     && add_up(sums, (scale, bound), column, groups)
                 {
                     return Ok(());
                 }
                 self.make_each(call)?;
             }
-            States::Each(_) => {}
+            GroupAccumulators::Each(_) => {}
         }
-        if let States::Each(states) = &mut self.0 {
+        if let GroupAccumulators::Each(states) = &mut self.0 {
             for (at, group) in groups.iter().enumerate() {
                 states[*group as usize].add_value(call, &values.datum(at), ctx)?;
             }
@@ -120,9 +120,9 @@ impl GroupedStates {
     /// Converts the specialized sums to general per-group accumulators. This is the fallback for sums that
     /// could overflow and for other value types.
     fn make_each(&mut self, call: &AggregateCall) -> Result<()> {
-        if let States::Sums { sums, scale, .. } = &self.0 {
+        if let GroupAccumulators::Sums { sums, scale, .. } = &self.0 {
             let state = |(sum, count): &(i128, u64)| AggregateState::of_sum(call, (*sum, *scale), *count);
-            self.0 = States::Each(sums.iter().map(state).collect::<Result<_>>()?);
+            self.0 = GroupAccumulators::Each(sums.iter().map(state).collect::<Result<_>>()?);
         }
         Ok(())
     }
@@ -139,15 +139,15 @@ impl GroupedStates {
         self.grow(call, count);
         other.grow(call, groups.len());
         match (&mut self.0, &other.0) {
-            (States::Count(counts), States::Count(others)) => {
+            (GroupAccumulators::Count(counts), GroupAccumulators::Count(others)) => {
                 for (group, other) in groups.iter().zip(others) {
                     counts[*group as usize] += other;
                 }
                 return Ok(());
             }
             (
-                States::Sums { sums, scale, bound },
-                States::Sums {
+                GroupAccumulators::Sums { sums, scale, bound },
+                GroupAccumulators::Sums {
                     sums: others,
                     scale: of_others,
                     bound: more,
@@ -173,7 +173,7 @@ impl GroupedStates {
         }
         self.make_each(call)?;
         other.make_each(call)?;
-        if let (States::Each(states), States::Each(others)) = (&mut self.0, other.0) {
+        if let (GroupAccumulators::Each(states), GroupAccumulators::Each(others)) = (&mut self.0, other.0) {
             for (group, other) in groups.iter().zip(others) {
                 states[*group as usize].merge(other, call, ctx)?;
             }
@@ -185,8 +185,8 @@ impl GroupedStates {
     pub fn finish(mut self, call: &AggregateCall, count: usize, ctx: &EvalContext) -> Result<Column> {
         self.grow(call, count);
         let datums = match self.0 {
-            States::Count(counts) => return Ok(Column::new(Of::Int(counts))),
-            States::Sums { sums, scale, .. }
+            GroupAccumulators::Count(counts) => return Ok(Column::new(Of::Int(counts))),
+            GroupAccumulators::Sums { sums, scale, .. }
                 if call.kind == AggregateKind::Sum
                     && i32::from(scale) == call.field_type().decimal
                     && sums.iter().all(|(_, count)| *count > 0) =>
@@ -194,14 +194,14 @@ impl GroupedStates {
                 let unscaled = sums.iter().map(|(sum, _)| *sum).collect();
                 return Ok(Column::new(Of::Decimal { unscaled, scale }));
             }
-            States::Sums { sums, scale, .. } => {
+            GroupAccumulators::Sums { sums, scale, .. } => {
                 let result = |(sum, count)| match count {
                     0 => Ok(Datum::Null),
                     _ => total(Decimal::try_from((sum, scale))?, count, call),
                 };
                 sums.into_iter().map(result).collect::<Result<Vec<_>>>()?
             }
-            States::Each(states) => {
+            GroupAccumulators::Each(states) => {
                 let results = states.into_iter().map(|state| state.finish(call, ctx));
                 results.collect::<Result<Vec<_>>>()?
             }
@@ -211,9 +211,9 @@ impl GroupedStates {
 
     pub fn memory_bytes(&self) -> usize {
         match &self.0 {
-            States::Count(counts) => counts.len() * 8,
-            States::Sums { sums, .. } => sums.len() * 32,
-            States::Each(states) => {
+            GroupAccumulators::Count(counts) => counts.len() * 8,
+            GroupAccumulators::Sums { sums, .. } => sums.len() * 32,
+            GroupAccumulators::Each(states) => {
                 let bytes = states.iter().map(AggregateState::memory_bytes).sum::<usize>();
                 bytes + states.len() * std::mem::size_of::<AggregateState>()
             }

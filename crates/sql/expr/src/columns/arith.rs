@@ -8,14 +8,14 @@ use ilmenite_error::Result;
 use ilmenite_types::column::Values as Of;
 use ilmenite_types::{Column, Datum};
 
-use super::{Batch, Values};
+use super::{Batch, BatchValues};
 use crate::context::EvalContext;
 use crate::kernel::arith::{self, ArithOp, NumberKind};
 use crate::node::Expr;
 use crate::types;
 
 /// A numeric operand: either one constant for all rows, or one value per row.
-pub(super) enum Numbers<'a, T: Copy> {
+pub(super) enum NumericOperand<'a, T: Copy> {
     One(T),
     Each(Cow<'a, [T]>),
 }
@@ -23,23 +23,25 @@ pub(super) enum Numbers<'a, T: Copy> {
 /// Applies `f` to the pair of operands of each row.
 pub(super) fn zip<T: Copy, R>(
     rows: usize,
-    l: &Numbers<'_, T>,
-    r: &Numbers<'_, T>,
+    l: &NumericOperand<'_, T>,
+    r: &NumericOperand<'_, T>,
     f: impl Fn(T, T) -> R,
 ) -> Vec<R> {
     match (l, r) {
-        (Numbers::Each(l), Numbers::Each(r)) => l.iter().zip(r.iter()).map(|(l, r)| f(*l, *r)).collect(),
-        (Numbers::Each(l), Numbers::One(r)) => l.iter().map(|l| f(*l, *r)).collect(),
-        (Numbers::One(l), Numbers::Each(r)) => r.iter().map(|r| f(*l, *r)).collect(),
-        (Numbers::One(l), Numbers::One(r)) => (0..rows).map(|_| f(*l, *r)).collect(),
+        (NumericOperand::Each(l), NumericOperand::Each(r)) => {
+            l.iter().zip(r.iter()).map(|(l, r)| f(*l, *r)).collect()
+        }
+        (NumericOperand::Each(l), NumericOperand::One(r)) => l.iter().map(|l| f(*l, *r)).collect(),
+        (NumericOperand::One(l), NumericOperand::Each(r)) => r.iter().map(|r| f(*l, *r)).collect(),
+        (NumericOperand::One(l), NumericOperand::One(r)) => (0..rows).map(|_| f(*l, *r)).collect(),
     }
 }
 
 /// Works like `zip`, but returns `None` if `f` returns `None` for any row.
 fn zip_checked<T: Copy + Default>(
     rows: usize,
-    l: &Numbers<'_, T>,
-    r: &Numbers<'_, T>,
+    l: &NumericOperand<'_, T>,
+    r: &NumericOperand<'_, T>,
     f: impl Fn(T, T) -> Option<T>,
 ) -> Option<Vec<T>> {
     let failed = Cell::new(false);
@@ -61,29 +63,29 @@ fn product(l: i128, r: i128) -> Option<i128> {
     }
 }
 
-impl Values<'_> {
-    pub(super) fn ints(&self) -> Option<Numbers<'_, i64>> {
+impl BatchValues<'_> {
+    pub(super) fn ints(&self) -> Option<NumericOperand<'_, i64>> {
         match self {
-            Values::One(value) => match &**value {
-                Datum::Int(value) => Some(Numbers::One(*value)),
+            BatchValues::One(value) => match &**value {
+                Datum::Int(value) => Some(NumericOperand::One(*value)),
                 _ => None,
             },
-            Values::Each(column) => match &column.values {
-                Of::Int(values) => Some(Numbers::Each(Cow::Borrowed(values))),
+            BatchValues::Each(column) => match &column.values {
+                Of::Int(values) => Some(NumericOperand::Each(Cow::Borrowed(values))),
                 _ => None,
             },
         }
     }
 
-    pub(super) fn doubles(&self) -> Option<Numbers<'_, f64>> {
+    pub(super) fn doubles(&self) -> Option<NumericOperand<'_, f64>> {
         match self {
-            Values::One(value) => match &**value {
-                Datum::Double(value) => Some(Numbers::One(*value)),
-                Datum::Int(value) => Some(Numbers::One(*value as f64)),
+            BatchValues::One(value) => match &**value {
+                Datum::Double(value) => Some(NumericOperand::One(*value)),
+                Datum::Int(value) => Some(NumericOperand::One(*value as f64)),
                 _ => None,
             },
-            Values::Each(column) => match &column.values {
-                Of::Double(values) => Some(Numbers::Each(Cow::Borrowed(values))),
+            BatchValues::Each(column) => match &column.values {
+                Of::Double(values) => Some(NumericOperand::Each(Cow::Borrowed(values))),
                 _ => None,
             },
         }
@@ -92,12 +94,12 @@ impl Values<'_> {
     /// Returns the scale of integer or decimal values, and `None` for other types.
     pub(super) fn scale(&self) -> Option<u8> {
         match self {
-            Values::One(value) => match &**value {
+            BatchValues::One(value) => match &**value {
                 Datum::Int(_) | Datum::UInt(_) => Some(0),
                 Datum::Decimal(value) => Some(value.scale()),
                 _ => None,
             },
-            Values::Each(column) => match &column.values {
+            BatchValues::Each(column) => match &column.values {
                 Of::Int(_) | Of::UInt(_) => Some(0),
                 Of::Decimal { scale, .. } => Some(*scale),
                 _ => None,
@@ -107,22 +109,22 @@ impl Values<'_> {
 
     /// Returns integer or decimal values multiplied by 10^`scale`. Returns `None` if `scale` is below the
     /// values' own scale or a result overflows.
-    pub(super) fn unscaled(&self, scale: u8) -> Option<Numbers<'_, i128>> {
+    pub(super) fn unscaled(&self, scale: u8) -> Option<NumericOperand<'_, i128>> {
         let factor = 10i128.checked_pow(u32::from(scale.checked_sub(self.scale()?)?))?;
         match self {
-            Values::One(value) => {
+            BatchValues::One(value) => {
                 let number = match &**value {
                     Datum::Int(value) => i128::from(*value),
                     Datum::UInt(value) => i128::from(*value),
                     Datum::Decimal(value) => value.to_unscaled()?,
                     _ => return None,
                 };
-                Some(Numbers::One(number.checked_mul(factor)?))
+                Some(NumericOperand::One(number.checked_mul(factor)?))
             }
-            Values::Each(column) => {
+            BatchValues::Each(column) => {
                 let scaled: Option<Vec<i128>> = match &column.values {
                     Of::Decimal { unscaled, .. } if factor == 1 => {
-                        return Some(Numbers::Each(Cow::Borrowed(unscaled)));
+                        return Some(NumericOperand::Each(Cow::Borrowed(unscaled)));
                     }
                     Of::Decimal { unscaled, .. } => {
                         unscaled.iter().map(|value| product(*value, factor)).collect()
@@ -137,7 +139,7 @@ impl Values<'_> {
                     }
                     _ => None,
                 };
-                Some(Numbers::Each(Cow::Owned(scaled?)))
+                Some(NumericOperand::Each(Cow::Owned(scaled?)))
             }
         }
     }
@@ -145,8 +147,8 @@ impl Values<'_> {
     /// Returns the per-row NULL flags. An empty slice means that no row is flagged.
     pub(super) fn nulls(&self) -> &[bool] {
         match self {
-            Values::One(_) => &[],
-            Values::Each(column) => column.nulls(),
+            BatchValues::One(_) => &[],
+            BatchValues::Each(column) => column.nulls(),
         }
     }
 }
@@ -162,7 +164,7 @@ impl Expr {
         batch: &Batch,
         rows: &[u32],
         ctx: &'a EvalContext,
-    ) -> Result<Values<'a>> {
+    ) -> Result<BatchValues<'a>> {
         let (l, r) = (
             self.args[0].values(batch, rows, ctx)?,
             self.args[1].values(batch, rows, ctx)?,
@@ -177,10 +179,10 @@ impl Expr {
             let kind = kind.unwrap_or(NumberKind::Int);
             let datum = |at| arith::arith(self.target(), op, kind, &l.datum(at), &r.datum(at), ctx);
             let datums = (0..rows.len()).map(datum).collect::<Result<_>>()?;
-            return Ok(Values::Each(Arc::new(Column::of_datums(datums))));
+            return Ok(BatchValues::Each(Arc::new(Column::of_datums(datums))));
         };
         let nulls = either(l.nulls(), r.nulls());
-        Ok(Values::Each(Arc::new(Column::with_nulls(computed, nulls))))
+        Ok(BatchValues::Each(Arc::new(Column::with_nulls(computed, nulls))))
     }
 }
 
@@ -192,11 +194,11 @@ fn either(l: &[bool], r: &[bool]) -> Vec<bool> {
     }
 }
 
-fn ints(op: ArithOp, l: &Values<'_>, r: &Values<'_>, rows: usize) -> Option<Of> {
+fn ints(op: ArithOp, l: &BatchValues<'_>, r: &BatchValues<'_>, rows: usize) -> Option<Of> {
     zip_checked(rows, &l.ints()?, &r.ints()?, |l, r| op.on_ints(l, r)).map(Of::Int)
 }
 
-fn decimals(op: ArithOp, l: &Values<'_>, r: &Values<'_>, rows: usize) -> Option<Of> {
+fn decimals(op: ArithOp, l: &BatchValues<'_>, r: &BatchValues<'_>, rows: usize) -> Option<Of> {
     let (ls, rs) = (l.scale()?, r.scale()?);
     let (ls, rs, scale) = match op {
         ArithOp::Add | ArithOp::Sub => (ls.max(rs), ls.max(rs), ls.max(rs)),
@@ -212,7 +214,7 @@ fn decimals(op: ArithOp, l: &Values<'_>, r: &Values<'_>, rows: usize) -> Option<
     Some(Of::Decimal { unscaled, scale })
 }
 
-fn doubles(op: ArithOp, l: &Values<'_>, r: &Values<'_>, rows: usize) -> Option<Of> {
+fn doubles(op: ArithOp, l: &BatchValues<'_>, r: &BatchValues<'_>, rows: usize) -> Option<Of> {
     let (l, r) = (l.doubles()?, r.doubles()?);
     let computed = match op {
         ArithOp::Add => zip(rows, &l, &r, |l, r| l + r),

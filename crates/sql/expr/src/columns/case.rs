@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use ilmenite_error::Result;
 use ilmenite_types::Column;
-use ilmenite_types::column::{NO_ROW, Place};
+use ilmenite_types::column::{ChunkRowIndex, NO_ROW};
 
-use super::{Batch, Values};
+use super::{Batch, BatchValues};
 use crate::context::EvalContext;
 use crate::node::Expr;
 
@@ -17,17 +17,17 @@ impl Expr {
         batch: &Batch,
         rows: &[u32],
         ctx: &'a EvalContext,
-    ) -> Result<Values<'a>> {
+    ) -> Result<BatchValues<'a>> {
         let mut pieces: Vec<Arc<Column>> = Vec::new();
         let mut places = vec![NO_ROW; rows.len()];
-        let mut add = |result: &'a Expr, left: &[usize], places: &mut Vec<Place>| -> Result<()> {
+        let mut add = |result: &'a Expr, left: &[usize], places: &mut Vec<ChunkRowIndex>| -> Result<()> {
             if left.is_empty() {
                 return Ok(());
             }
             let named: Vec<u32> = left.iter().map(|at| rows[*at]).collect();
             let piece = pieces.len() as u32;
             let values = result.values(batch, &named, ctx)?;
-            let one = matches!(values, Values::One(_));
+            let one = matches!(values, BatchValues::One(_));
             pieces.push(values.into_column(if one { 1 } else { named.len() }));
             for (nth, at) in left.iter().enumerate() {
                 places[*at] = (piece, if one { 0 } else { nth as u32 });
@@ -57,6 +57,6 @@ impl Expr {
             add(otherwise, &left, &mut places)?;
         }
         let pieces: Vec<&Column> = pieces.iter().map(|piece| &**piece).collect();
-        Ok(Values::Each(Arc::new(Column::gather(&pieces, &places))))
+        Ok(BatchValues::Each(Arc::new(Column::gather(&pieces, &places))))
     }
 }

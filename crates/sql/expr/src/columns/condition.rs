@@ -7,13 +7,13 @@ use ilmenite_types::column::Values as Of;
 use ilmenite_types::{Collation, Datum};
 
 use super::arith::zip;
-use super::{Batch, Values};
+use super::{Batch, BatchValues};
 use crate::context::EvalContext;
 use crate::kernel::compare::{self, CmpOp, Comparer, InSet};
 use crate::kernel::like::LikePattern;
 use crate::node::{Expr, Op};
 
-type Truths = Vec<Option<bool>>;
+type TruthValues = Vec<Option<bool>>;
 
 impl Expr {
     /// Returns whether [`Expr::truths`] has a specialized implementation for this operator.
@@ -33,7 +33,7 @@ impl Expr {
     }
 
     /// Evaluates the expression like `eval_bool` for the selected `rows`.
-    pub(super) fn truths(&self, batch: &Batch, rows: &[u32], ctx: &EvalContext) -> Result<Truths> {
+    pub(super) fn truths(&self, batch: &Batch, rows: &[u32], ctx: &EvalContext) -> Result<TruthValues> {
         let known = match &self.op {
             Op::And => return self.until_columns(false, batch, rows, ctx),
             Op::Or => return self.until_columns(true, batch, rows, ctx),
@@ -44,8 +44,8 @@ impl Expr {
             Op::CompareInt(op) => self.compared(*op, &Comparer::Int, batch, rows, ctx)?,
             Op::Compare(op, comparer) => self.compared(*op, comparer, batch, rows, ctx)?,
             Op::IsNull { negated } => match self.args[0].values(batch, rows, ctx)? {
-                Values::One(value) => Some(vec![Some(value.is_null() != *negated); rows.len()]),
-                Values::Each(column) => {
+                BatchValues::One(value) => Some(vec![Some(value.is_null() != *negated); rows.len()]),
+                BatchValues::Each(column) => {
                     let truth = |at| Some(column.is_null(at) != *negated);
                     Some((0..rows.len()).map(truth).collect())
                 }
@@ -80,7 +80,7 @@ impl Expr {
         batch: &Batch,
         rows: &[u32],
         ctx: &EvalContext,
-    ) -> Result<Truths> {
+    ) -> Result<TruthValues> {
         let mut truths = vec![Some(!decisive); rows.len()];
         let mut open: Vec<usize> = (0..rows.len()).collect();
         for arg in &self.args {
@@ -107,7 +107,7 @@ impl Expr {
         batch: &Batch,
         rows: &[u32],
         ctx: &EvalContext,
-    ) -> Result<Option<Truths>> {
+    ) -> Result<Option<TruthValues>> {
         let (l, r) = (
             self.args[0].values(batch, rows, ctx)?,
             self.args[1].values(batch, rows, ctx)?,
@@ -122,7 +122,7 @@ impl Expr {
         batch: &Batch,
         rows: &[u32],
         ctx: &EvalContext,
-    ) -> Result<Option<Truths>> {
+    ) -> Result<Option<TruthValues>> {
         // Non-constant bounds use the row-at-a-time path, which skips the upper bound if the lower bound
         // decides the result.
         if !self.args[1..].iter().all(Expr::is_constant) {
@@ -151,7 +151,7 @@ impl Expr {
         batch: &Batch,
         rows: &[u32],
         ctx: &EvalContext,
-    ) -> Result<Option<Truths>> {
+    ) -> Result<Option<TruthValues>> {
         // Looking up a TIME in a list of strings has special rules, which only the row-at-a-time path
         // implements.
         let is_plain = |(item, comparer): (&Expr, &Comparer)| {
@@ -163,7 +163,7 @@ impl Expr {
         let value = self.args[0].values(batch, rows, ctx)?;
         if let Some(set) = set {
             let found = (0..rows.len()).map(|at| set.contains(&value.datum(at)));
-            let found: Option<Truths> = found.map(|found| Some(found?.map(|b| b != negated))).collect();
+            let found: Option<TruthValues> = found.map(|found| Some(found?.map(|b| b != negated))).collect();
             return Ok(found);
         }
         // A list item of a different type may raise an error, but must do so only for rows that no earlier
@@ -194,8 +194,8 @@ impl Expr {
         batch: &Batch,
         rows: &[u32],
         ctx: &EvalContext,
-    ) -> Result<Option<Truths>> {
-        let Values::Each(column) = self.args[0].values(batch, rows, ctx)? else {
+    ) -> Result<Option<TruthValues>> {
+        let BatchValues::Each(column) = self.args[0].values(batch, rows, ctx)? else {
             return Ok(None);
         };
         let Of::Text(texts) = &column.values else {
@@ -213,11 +213,11 @@ impl Expr {
 fn compare_values(
     op: CmpOp,
     comparer: &Comparer,
-    l: &Values<'_>,
-    r: &Values<'_>,
+    l: &BatchValues<'_>,
+    r: &BatchValues<'_>,
     rows: usize,
     ctx: &EvalContext,
-) -> Result<Truths> {
+) -> Result<TruthValues> {
     let known = match op {
         // `<=>` does not return UNKNOWN for NULL, so it cannot use the NULL handling below.
         CmpOp::NullSafeEq => None,
@@ -244,42 +244,42 @@ fn compare_values(
     Ok(truths)
 }
 
-fn ints(op: CmpOp, l: &Values<'_>, r: &Values<'_>, rows: usize) -> Option<Truths> {
+fn ints(op: CmpOp, l: &BatchValues<'_>, r: &BatchValues<'_>, rows: usize) -> Option<TruthValues> {
     Some(zip(rows, &l.ints()?, &r.ints()?, |l, r| {
         Some(op.holds(l.cmp(&r)))
     }))
 }
 
-fn decimals(op: CmpOp, l: &Values<'_>, r: &Values<'_>, rows: usize) -> Option<Truths> {
+fn decimals(op: CmpOp, l: &BatchValues<'_>, r: &BatchValues<'_>, rows: usize) -> Option<TruthValues> {
     let scale = l.scale()?.max(r.scale()?);
     Some(zip(rows, &l.unscaled(scale)?, &r.unscaled(scale)?, |l, r| {
         Some(op.holds(l.cmp(&r)))
     }))
 }
 
-fn doubles(op: CmpOp, l: &Values<'_>, r: &Values<'_>, rows: usize) -> Option<Truths> {
+fn doubles(op: CmpOp, l: &BatchValues<'_>, r: &BatchValues<'_>, rows: usize) -> Option<TruthValues> {
     let order = |l: f64, r: f64| l.partial_cmp(&r).unwrap_or(Ordering::Equal);
     Some(zip(rows, &l.doubles()?, &r.doubles()?, |l, r| {
         Some(op.holds(order(l, r)))
     }))
 }
 
-fn times(op: CmpOp, l: &Values<'_>, r: &Values<'_>) -> Option<Truths> {
-    fn packed<'a>(values: &'a Values<'_>) -> Option<&'a [u64]> {
+fn times(op: CmpOp, l: &BatchValues<'_>, r: &BatchValues<'_>) -> Option<TruthValues> {
+    fn packed<'a>(values: &'a BatchValues<'_>) -> Option<&'a [u64]> {
         match values {
-            Values::Each(column) => match &column.values {
+            BatchValues::Each(column) => match &column.values {
                 Of::Time { packed, .. } => Some(packed),
                 _ => None,
             },
-            Values::One(_) => None,
+            BatchValues::One(_) => None,
         }
     }
     Some(match (l, r) {
-        (Values::One(_), Values::One(_)) => return None,
-        (one, each @ Values::Each(_)) if matches!(one, Values::One(_)) => {
+        (BatchValues::One(_), BatchValues::One(_)) => return None,
+        (one, each @ BatchValues::Each(_)) if matches!(one, BatchValues::One(_)) => {
             return times(op.swapped(), each, one);
         }
-        (each, Values::One(one)) => {
+        (each, BatchValues::One(one)) => {
             let Datum::Time(one) = &**one else { return None };
             let one = one.to_packed();
             packed(each)?
@@ -294,9 +294,9 @@ fn times(op: CmpOp, l: &Values<'_>, r: &Values<'_>) -> Option<Truths> {
     })
 }
 
-fn texts(op: CmpOp, collation: Collation, l: &Values<'_>, r: &Values<'_>) -> Option<Truths> {
-    let (Values::Each(column), other, op) = (match (l, r) {
-        (Values::One(_), each) => (each, l, op.swapped()),
+fn texts(op: CmpOp, collation: Collation, l: &BatchValues<'_>, r: &BatchValues<'_>) -> Option<TruthValues> {
+    let (BatchValues::Each(column), other, op) = (match (l, r) {
+        (BatchValues::One(_), each) => (each, l, op.swapped()),
         _ => (l, r, op),
     }) else {
         return None;
@@ -306,7 +306,7 @@ fn texts(op: CmpOp, collation: Collation, l: &Values<'_>, r: &Values<'_>) -> Opt
     };
     let rows = 0..column.len();
     Some(match other {
-        Values::One(one) => {
+        BatchValues::One(one) => {
             let Datum::Bytes(one) = &**one else { return None };
             if matches!(op, CmpOp::Eq | CmpOp::Ne) && collation.has_text_as_key() {
                 // Most strings differ in their first byte or their length, which can be checked without a
@@ -323,7 +323,7 @@ fn texts(op: CmpOp, collation: Collation, l: &Values<'_>, r: &Values<'_>) -> Opt
             rows.map(|at| Some(op.holds(collation.compare(texts.get(at), one))))
                 .collect()
         }
-        Values::Each(other) => {
+        BatchValues::Each(other) => {
             let Of::Text(others) = &other.values else {
                 return None;
             };

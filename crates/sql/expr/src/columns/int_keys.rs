@@ -18,14 +18,14 @@ const SHORT_LIST_PLACES: u64 = 32;
 
 /// A set of distinct integer keys, numbered in order of first appearance.
 pub(super) struct IntKeys {
-    numbers: Numbers,
+    numbers: IntKeyIndex,
     null: Option<u32>,
     count: u32,
     least: i64,
     greatest: i64,
 }
 
-enum Numbers {
+enum IntKeyIndex {
     Hashed(HashTable<(i64, u32)>),
     /// A direct-indexed array: `list[i]` is the number of the key `first + i`.
     Listed {
@@ -54,7 +54,7 @@ fn next(count: &mut u32) -> u32 {
 impl IntKeys {
     pub(super) fn new() -> IntKeys {
         IntKeys {
-            numbers: Numbers::Hashed(HashTable::new()),
+            numbers: IntKeyIndex::Hashed(HashTable::new()),
             null: None,
             count: 0,
             least: i64::MAX,
@@ -68,8 +68,8 @@ impl IntKeys {
 
     pub(super) fn memory_bytes(&self) -> usize {
         match &self.numbers {
-            Numbers::Hashed(table) => table.capacity() * 18,
-            Numbers::Listed { list, .. } => list.capacity() * 4,
+            IntKeyIndex::Hashed(table) => table.capacity() * 18,
+            IntKeyIndex::Listed { list, .. } => list.capacity() * 4,
         }
     }
 
@@ -92,7 +92,7 @@ impl IntKeys {
         }
         let (null, count) = (&mut self.null, &mut self.count);
         let numbers: Vec<u32> = match &mut self.numbers {
-            Numbers::Hashed(table) => {
+            IntKeyIndex::Hashed(table) => {
                 let number = |key: Option<i64>| {
                     let Some(key) = key else {
                         return *null.get_or_insert_with(|| next(count));
@@ -106,7 +106,7 @@ impl IntKeys {
                 };
                 keys.map(number).collect()
             }
-            Numbers::Listed { first, list } => {
+            IntKeyIndex::Listed { first, list } => {
                 let (first, list) = (*first, &mut list[..]);
                 let number = |key: Option<i64>| {
                     let Some(key) = key else {
@@ -132,14 +132,14 @@ impl IntKeys {
     /// Returns the number of each key, or [`NO_KEY`] if the key is absent. `None` (NULL) never matches.
     pub(super) fn find(&self, keys: impl Iterator<Item = Option<i64>>, hasher: &RandomState) -> Vec<u32> {
         match &self.numbers {
-            Numbers::Hashed(table) => {
+            IntKeyIndex::Hashed(table) => {
                 let number = |key: i64| {
                     let found = table.find(hasher.hash_one(key), |(other, _)| *other == key);
                     found.map(|(_, number)| *number)
                 };
                 keys.map(|key| key.and_then(number).unwrap_or(NO_KEY)).collect()
             }
-            Numbers::Listed { first, list } => {
+            IntKeyIndex::Listed { first, list } => {
                 let (first, list) = (*first, &list[..]);
                 let number = |key: i64| list.get(place(key, first)).copied();
                 keys.map(|key| key.and_then(number).unwrap_or(NO_KEY)).collect()
@@ -149,7 +149,7 @@ impl IntKeys {
 
     /// Grows the array to cover all keys from `least` to `greatest`. Does nothing if the keys are hashed.
     fn widen_list(&mut self) {
-        let Numbers::Listed { first, list } = &mut self.numbers else {
+        let IntKeyIndex::Listed { first, list } = &mut self.numbers else {
             return;
         };
         if self.least < *first {
@@ -164,7 +164,7 @@ impl IntKeys {
     }
 
     fn hash_list(&mut self, hasher: &RandomState) {
-        let Numbers::Listed { first, list } = &self.numbers else {
+        let IntKeyIndex::Listed { first, list } = &self.numbers else {
             return;
         };
         let mut table: HashTable<(i64, u32)> = HashTable::with_capacity(self.count());
@@ -174,11 +174,11 @@ impl IntKeys {
                 hasher.hash_one(*key)
             });
         }
-        self.numbers = Numbers::Hashed(table);
+        self.numbers = IntKeyIndex::Hashed(table);
     }
 
     fn list_hashed(&mut self) {
-        let Numbers::Hashed(table) = &self.numbers else {
+        let IntKeyIndex::Hashed(table) = &self.numbers else {
             return;
         };
         let first = self.least;
@@ -186,6 +186,6 @@ impl IntKeys {
         for (key, number) in table.iter() {
             list[place(*key, first)] = *number;
         }
-        self.numbers = Numbers::Listed { first, list };
+        self.numbers = IntKeyIndex::Listed { first, list };
     }
 }

@@ -9,7 +9,7 @@ use ilmenite_types::column::Values as Of;
 use ilmenite_types::{Column, Datum};
 
 use super::int_keys::{IntKeys, NO_KEY};
-use super::short_keys::{FEW_KEYS, ShortKeys};
+use super::short_keys::{FEW_KEYS, ShortKeyCache};
 use crate::agg::key::{append_group_key, append_int, append_small_decimal, append_text};
 use crate::context::EvalContext;
 use crate::kernel::compare::Comparer;
@@ -18,10 +18,10 @@ use crate::kernel::compare::Comparer;
 pub struct KeyTable {
     comparers: Vec<Comparer>,
     hasher: RandomState,
-    keys: Keys,
+    keys: KeyStorage,
 }
 
-enum Keys {
+enum KeyStorage {
     /// Keys that consist of one signed integer column.
     Ints(IntKeys),
     /// General keys, encoded by concatenating the `append_group_key` bytes of each column.
@@ -37,8 +37,8 @@ impl KeyTable {
     /// integers.
     pub fn new(comparers: Vec<Comparer>, ints: bool) -> KeyTable {
         let keys = match ints && comparers[..] == [Comparer::Int] {
-            true => Keys::Ints(IntKeys::new()),
-            false => Keys::Bytes {
+            true => KeyStorage::Ints(IntKeys::new()),
+            false => KeyStorage::Bytes {
                 table: HashTable::new(),
                 data: Vec::new(),
                 ends: Vec::new(),
@@ -54,8 +54,8 @@ impl KeyTable {
     /// Returns the number of distinct keys.
     pub fn len(&self) -> usize {
         match &self.keys {
-            Keys::Ints(ints) => ints.count(),
-            Keys::Bytes { ends, .. } => ends.len(),
+            KeyStorage::Ints(ints) => ints.count(),
+            KeyStorage::Bytes { ends, .. } => ends.len(),
         }
     }
 
@@ -65,8 +65,8 @@ impl KeyTable {
 
     pub fn memory_bytes(&self) -> usize {
         match &self.keys {
-            Keys::Ints(ints) => ints.memory_bytes(),
-            Keys::Bytes { table, data, ends } => {
+            KeyStorage::Ints(ints) => ints.memory_bytes(),
+            KeyStorage::Bytes { table, data, ends } => {
                 table.capacity() * 18 + data.capacity() + ends.capacity() * 8
             }
         }
@@ -76,13 +76,13 @@ impl KeyTable {
     pub fn add(&mut self, columns: &[&Column], rows: usize, ctx: &EvalContext) -> Result<Vec<u32>> {
         let hasher = &self.hasher;
         match &mut self.keys {
-            Keys::Ints(ints) => Ok(match plain_ints(columns[0]) {
+            KeyStorage::Ints(ints) => Ok(match plain_ints(columns[0]) {
                 Some(values) => ints.add(values[..rows].iter().map(|value| Some(*value)), hasher),
                 None => ints.add((0..rows).map(|at| int_at(columns[0], at)), hasher),
             }),
-            Keys::Bytes { table, data, ends } => {
+            KeyStorage::Bytes { table, data, ends } => {
                 let few = Some(columns).filter(|_| ends.len() <= FEW_KEYS && rows > FEW_KEYS);
-                let short = few.and_then(|columns| ShortKeys::of(columns, rows));
+                let short = few.and_then(|columns| ShortKeyCache::of(columns, rows));
                 let mut number_of = |at: usize| -> Result<u32> {
                     let start = data.len();
                     append_key(columns, &self.comparers, at, ctx, data)?;
@@ -115,11 +115,11 @@ impl KeyTable {
     /// matches.
     pub fn find(&self, columns: &[&Column], rows: usize, ctx: &EvalContext) -> Result<Vec<u32>> {
         match &self.keys {
-            Keys::Ints(ints) => Ok(match plain_ints(columns[0]) {
+            KeyStorage::Ints(ints) => Ok(match plain_ints(columns[0]) {
                 Some(values) => ints.find(values[..rows].iter().map(|value| Some(*value)), &self.hasher),
                 None => ints.find((0..rows).map(|at| int_at(columns[0], at)), &self.hasher),
             }),
-            Keys::Bytes { table, data, ends } => {
+            KeyStorage::Bytes { table, data, ends } => {
                 let mut key = Vec::new();
                 let mut numbers = Vec::with_capacity(rows);
                 for at in 0..rows {

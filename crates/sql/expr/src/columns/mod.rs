@@ -99,31 +99,31 @@ impl Batch {
 
 /// The values of an expression for the selected rows of a batch.
 #[derive(Debug, Clone)]
-pub(crate) enum Values<'a> {
+pub(crate) enum BatchValues<'a> {
     /// A single value that applies to every row.
     One(Cow<'a, Datum>),
     Each(Arc<Column>),
 }
 
-impl Values<'_> {
+impl BatchValues<'_> {
     pub(crate) fn datum(&self, at: usize) -> Cow<'_, Datum> {
         match self {
-            Values::One(value) => Cow::Borrowed(value),
-            Values::Each(column) => Cow::Owned(column.datum(at)),
+            BatchValues::One(value) => Cow::Borrowed(value),
+            BatchValues::Each(column) => Cow::Owned(column.datum(at)),
         }
     }
 
     fn is_null(&self, at: usize) -> bool {
         match self {
-            Values::One(value) => value.is_null(),
-            Values::Each(column) => column.is_null(at),
+            BatchValues::One(value) => value.is_null(),
+            BatchValues::Each(column) => column.is_null(at),
         }
     }
 
     fn into_column(self, rows: usize) -> Arc<Column> {
         match self {
-            Values::One(value) => Arc::new(Column::of_datums(vec![value.into_owned(); rows])),
-            Values::Each(column) => column,
+            BatchValues::One(value) => Arc::new(Column::of_datums(vec![value.into_owned(); rows])),
+            BatchValues::Each(column) => column,
         }
     }
 }
@@ -155,7 +155,12 @@ impl Expr {
     }
 
     /// Evaluates like `values`, and rounds decimals to the scale of the expression's type.
-    fn shown_values<'a>(&'a self, batch: &Batch, rows: &[u32], ctx: &'a EvalContext) -> Result<Values<'a>> {
+    fn shown_values<'a>(
+        &'a self,
+        batch: &Batch,
+        rows: &[u32],
+        ctx: &'a EvalContext,
+    ) -> Result<BatchValues<'a>> {
         let values = self.values(batch, rows, ctx)?;
         if self.ty.tp != TypeCode::NewDecimal || self.ty.decimal < 0 {
             return Ok(values);
@@ -167,16 +172,16 @@ impl Expr {
             other => other,
         };
         Ok(match values {
-            Values::One(value) => Values::One(Cow::Owned(rounded(value.into_owned()))),
-            Values::Each(column) => match &column.values {
+            BatchValues::One(value) => BatchValues::One(Cow::Owned(rounded(value.into_owned()))),
+            BatchValues::Each(column) => match &column.values {
                 ilmenite_types::column::Values::Decimal { scale, .. }
                     if i32::from(*scale) == self.ty.decimal =>
                 {
-                    Values::Each(column)
+                    BatchValues::Each(column)
                 }
                 _ => {
                     let datums = (0..column.len()).map(|at| rounded(column.datum(at))).collect();
-                    Values::Each(Arc::new(Column::of_datums(datums)))
+                    BatchValues::Each(Arc::new(Column::of_datums(datums)))
                 }
             },
         })
@@ -188,16 +193,16 @@ impl Expr {
         batch: &Batch,
         rows: &[u32],
         ctx: &'a EvalContext,
-    ) -> Result<Values<'a>> {
+    ) -> Result<BatchValues<'a>> {
         Ok(match &self.op {
-            Op::Const { .. } | Op::Param(_) | Op::Outer { .. } => Values::One(self.eval_ref(&[], ctx)?),
+            Op::Const { .. } | Op::Param(_) | Op::Outer { .. } => BatchValues::One(self.eval_ref(&[], ctx)?),
             Op::Subquery { .. } if self.args.is_empty() => {
-                Values::One(Cow::Owned(self.eval_exact(&[], ctx)?))
+                BatchValues::One(Cow::Owned(self.eval_exact(&[], ctx)?))
             }
             Op::Column { slot, .. } => match batch.columns.get(*slot) {
-                Some(Some(column)) if rows.len() == batch.rows => Values::Each(column.clone()),
-                Some(Some(column)) => Values::Each(Arc::new(column.take(rows))),
-                _ => Values::One(Cow::Owned(Datum::Null)),
+                Some(Some(column)) if rows.len() == batch.rows => BatchValues::Each(column.clone()),
+                Some(Some(column)) => BatchValues::Each(Arc::new(column.take(rows))),
+                _ => BatchValues::One(Cow::Owned(Datum::Null)),
             },
             Op::ArithInt(op) => self.arith_columns(*op, None, batch, rows, ctx)?,
             Op::Arith(op, kind) if !self.args.iter().any(Expr::chooses_own_number) => {
@@ -205,13 +210,13 @@ impl Expr {
             }
             Op::Case => self.case_columns(batch, rows, ctx)?,
             Op::Func(def) => match self.parts_of_texts(def.name, batch, rows) {
-                Some(parts) => Values::Each(Arc::new(parts)),
+                Some(parts) => BatchValues::Each(Arc::new(parts)),
                 None => self.values_by_row(batch, rows, ctx)?,
             },
             _ if self.has_truths() => {
                 let truths = self.truths(batch, rows, ctx)?;
                 let datum = |truth: Option<bool>| truth.map_or(Datum::Null, |b| Datum::Int(b.into()));
-                Values::Each(Arc::new(Column::of_datums(
+                BatchValues::Each(Arc::new(Column::of_datums(
                     truths.into_iter().map(datum).collect(),
                 )))
             }
@@ -219,9 +224,9 @@ impl Expr {
         })
     }
 
-    fn values_by_row<'a>(&self, batch: &Batch, rows: &[u32], ctx: &EvalContext) -> Result<Values<'a>> {
+    fn values_by_row<'a>(&self, batch: &Batch, rows: &[u32], ctx: &EvalContext) -> Result<BatchValues<'a>> {
         let datums = self.by_row(batch, rows, |row| self.eval_exact(row, ctx))?;
-        Ok(Values::Each(Arc::new(Column::of_datums(datums))))
+        Ok(BatchValues::Each(Arc::new(Column::of_datums(datums))))
     }
 
     /// Calls `eval` for each selected row. Only the slots that this expression reads are filled in; the other

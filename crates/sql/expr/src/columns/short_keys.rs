@@ -5,7 +5,7 @@
 
 use ilmenite_error::Result;
 use ilmenite_types::Column;
-use ilmenite_types::column::{Texts, Values};
+use ilmenite_types::column::{StringVector, Values};
 
 use super::int_keys::NO_KEY;
 
@@ -16,16 +16,16 @@ const PLACE_BITS: u32 = 9;
 const LENGTH_BITS: usize = 4;
 
 /// The packed keys of a batch, and a cache of recently seen key numbers.
-pub(super) struct ShortKeys {
+pub(super) struct ShortKeyCache {
     /// The key columns of each row, packed into one integer.
     rows: Vec<u128>,
     seen: Vec<(u128, u32)>,
 }
 
-impl ShortKeys {
+impl ShortKeyCache {
     /// Packs the key columns of each row. Returns `None` if a column is neither integer nor string, a value
     /// is NULL, or the columns need more than 128 bits together.
-    pub(super) fn of(columns: &[&Column], rows: usize) -> Option<ShortKeys> {
+    pub(super) fn of(columns: &[&Column], rows: usize) -> Option<ShortKeyCache> {
         let (mut packed, mut used) = (vec![0u128; rows], 0);
         for column in columns {
             let shift = used;
@@ -48,7 +48,7 @@ impl ShortKeys {
                         *row |= u128::from(*value as u64) * up;
                     }
                 }
-                Values::Text(Texts { data, places }) => {
+                Values::Text(StringVector { data, places }) => {
                     let data = &data[..];
                     for (row, place) in rows.zip(places) {
                         *row |= text_as_number(data, *place) * up;
@@ -57,7 +57,7 @@ impl ShortKeys {
                 _ => {}
             }
         }
-        Some(ShortKeys {
+        Some(ShortKeyCache {
             rows: packed,
             seen: vec![(0, NO_KEY); 1 << PLACE_BITS],
         })
@@ -117,7 +117,7 @@ mod tests {
     fn rows_share_a_key_only_if_all_columns_are_equal() {
         let first = texts(&["a", "ab", "a", "a\0", "", "a", "1234567", "a"]);
         let second = texts(&["bc", "c", "bc", "bc", "abc", "bc\0", "1234567", "bc"]);
-        let keys = ShortKeys::of(&[&first, &second], 8).unwrap();
+        let keys = ShortKeyCache::of(&[&first, &second], 8).unwrap();
         let numbers = keys.numbers(&mut |at| Ok(at as u32)).unwrap();
         assert_eq!(numbers, [0, 1, 0, 3, 4, 5, 6, 0]);
     }
@@ -125,11 +125,11 @@ mod tests {
     #[test]
     fn long_or_null_keys_are_not_packed() {
         let ints = Column::of_datums(vec![Datum::Int(-1)]);
-        assert!(ShortKeys::of(&[&texts(&["123456789012345"])], 1).is_some());
-        assert!(ShortKeys::of(&[&texts(&["1234567890123456"])], 1).is_none());
-        assert!(ShortKeys::of(&[&ints, &texts(&["1234567"])], 1).is_some());
-        assert!(ShortKeys::of(&[&ints, &texts(&["12345678"])], 1).is_none());
+        assert!(ShortKeyCache::of(&[&texts(&["123456789012345"])], 1).is_some());
+        assert!(ShortKeyCache::of(&[&texts(&["1234567890123456"])], 1).is_none());
+        assert!(ShortKeyCache::of(&[&ints, &texts(&["1234567"])], 1).is_some());
+        assert!(ShortKeyCache::of(&[&ints, &texts(&["12345678"])], 1).is_none());
         let nulls = Column::of_datums(vec![Datum::Int(0), Datum::Null]);
-        assert!(ShortKeys::of(&[&nulls], 2).is_none());
+        assert!(ShortKeyCache::of(&[&nulls], 2).is_none());
     }
 }

@@ -1,6 +1,6 @@
 //! Vectorized substring functions. The results are slices of the input buffer, so no bytes are copied.
 
-use ilmenite_types::column::{Texts, Values};
+use ilmenite_types::column::{StringVector, Values};
 use ilmenite_types::{Column, Datum};
 
 use super::Batch;
@@ -38,7 +38,7 @@ impl Expr {
             let begin = texts.places[at].0;
             (begin + part.start as u32, begin + part.end as u32)
         };
-        let parts = Texts {
+        let parts = StringVector {
             data: texts.data.clone(),
             places: (0..rows.len()).map(place).collect(),
         };

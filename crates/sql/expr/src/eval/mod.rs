@@ -11,9 +11,9 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, TypeCode};
 
 use crate::context::{EvalContext, UserVariable};
-use crate::kernel::arith::{self, ArithOp, NumberKind, Target};
+use crate::kernel::arith::{self, ArithOp, ArithResultInfo, NumberKind};
 use crate::kernel::compare::{self, CmpOp, Comparer};
-use crate::kernel::time_unit::Unit;
+use crate::kernel::time_unit::IntervalUnit;
 use crate::kernel::{bytes, cast, time_arith};
 use crate::node::{Args, Expr, Op, Purity};
 use crate::types::{self, EvalType};
@@ -170,8 +170,8 @@ impl Expr {
 
     /// Describes this expression's result to the arithmetic kernel: its signedness, and its text for overflow
     /// errors.
-    pub(crate) fn target(&self) -> Target<'_> {
-        Target {
+    pub(crate) fn target(&self) -> ArithResultInfo<'_> {
+        ArithResultInfo {
             unsigned: self.ty.is_unsigned(),
             shown: self,
         }
@@ -246,7 +246,13 @@ impl Expr {
         }
     }
 
-    fn date_arith(&self, unit: Unit, subtract: bool, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
+    fn date_arith(
+        &self,
+        unit: IntervalUnit,
+        subtract: bool,
+        row: &[Datum],
+        ctx: &EvalContext,
+    ) -> Result<Datum> {
         let date = self.named(0, row, ctx)?;
         let amount = match unit.is_composite() {
             true => self.named(1, row, ctx)?,

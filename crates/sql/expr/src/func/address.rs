@@ -10,7 +10,7 @@ use ilmenite_types::Datum;
 use uuid::{Builder, Uuid};
 
 use super::args::{arg, int, text};
-use super::define::{Typed, of_bytes, pure, t_ascii, t_bool, t_uint, volatile};
+use super::define::{ResultType, of_bytes, pure, t_ascii, t_bool, t_uint, volatile};
 use crate::node::{Args, Expr, FuncDef};
 use crate::options::BuildOptions;
 use crate::value;
@@ -32,7 +32,7 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
 ];
 
 /// Returns the type `VARBINARY(16)`, which fits an IPv6 address or a UUID.
-fn t_bytes(_: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_bytes(_: &mut [Expr], _: &BuildOptions) -> ResultType {
     of_bytes(16)
 }
 

@@ -6,7 +6,7 @@ use ilmenite_types::{Datum, Decimal, Time, TimeKind, time_zone};
 use jiff::tz::TimeZone;
 
 use super::args::{arg, int};
-use super::define::{Typed, of_calendar, of_statement, t_date, t_formatted, volatile};
+use super::define::{ResultType, of_calendar, of_statement, t_date, t_formatted, volatile};
 use super::fsp::{fsp_of, fsp_of_arg};
 use crate::kernel::cast::checked_fsp;
 use crate::kernel::time_format;
@@ -44,15 +44,15 @@ fn constant_fsp(args: &[Expr], name: &str) -> Result<i32> {
     }
 }
 
-fn t_now(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_now(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     Ok((types::datetime(constant_fsp(args, "now")?), Coercibility::Numeric))
 }
 
-fn t_curtime(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_curtime(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     Ok((types::time(constant_fsp(args, "curtime")?), Coercibility::Numeric))
 }
 
-fn t_unix(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_unix(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     Ok((
         match args.first().map(fsp_of_arg) {
             None | Some(0) => types::int(21),
@@ -62,14 +62,14 @@ fn t_unix(args: &mut [Expr], _: &BuildOptions) -> Typed {
     ))
 }
 
-fn t_from_unix(args: &mut [Expr], options: &BuildOptions) -> Typed {
+fn t_from_unix(args: &mut [Expr], options: &BuildOptions) -> ResultType {
     if args.len() == 2 {
         return t_formatted(args, options);
     }
     Ok((types::datetime(fsp_of(&args[0])), Coercibility::Numeric))
 }
 
-fn t_convert_tz(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_convert_tz(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     Ok((types::datetime(fsp_of_arg(&args[0])), Coercibility::Numeric))
 }
 

@@ -7,7 +7,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::Datum;
 
 use super::args::{arg, text};
-use super::define::{Typed, of_bytes, pure, volatile};
+use super::define::{ResultType, of_bytes, pure, volatile};
 use crate::node::{Args, Expr, FuncDef};
 use crate::options::BuildOptions;
 use crate::types;
@@ -22,14 +22,14 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
 
 const BLOCK_BYTES: usize = 16;
 
-fn t_aes(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_aes(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     let flen = types::text_length(&args[0].ty).saturating_add(BLOCK_BYTES as i32);
     of_bytes(flen)
 }
 
 const RANDOM_BYTES_MAX: i64 = 1024;
 
-fn t_random(_: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_random(_: &mut [Expr], _: &BuildOptions) -> ResultType {
     of_bytes(RANDOM_BYTES_MAX as i32)
 }
 
@@ -43,7 +43,7 @@ fn random_bytes(a: &Args<'_>) -> Result<Datum> {
 
 /// The block cipher mode of operation.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Chaining {
+enum BlockCipherMode {
     Ecb,
     Cbc,
     Cfb,
@@ -51,9 +51,9 @@ enum Chaining {
 }
 
 /// A function that encrypts or decrypts one block in place.
-type OnBlock = Box<dyn Fn(&mut [u8; BLOCK_BYTES])>;
+type BlockTransform = Box<dyn Fn(&mut [u8; BLOCK_BYTES])>;
 
-fn on_block<C: BlockSizeUser>(work: impl Fn(&mut Block<C>) + 'static) -> OnBlock {
+fn on_block<C: BlockSizeUser>(work: impl Fn(&mut Block<C>) + 'static) -> BlockTransform {
     Box::new(move |bytes| {
         let mut block = Block::<C>::default();
         block.copy_from_slice(bytes);
@@ -63,9 +63,9 @@ fn on_block<C: BlockSizeUser>(work: impl Fn(&mut Block<C>) + 'static) -> OnBlock
 }
 
 struct Cipher {
-    chaining: Chaining,
-    encrypt: OnBlock,
-    decrypt: OnBlock,
+    chaining: BlockCipherMode,
+    encrypt: BlockTransform,
+    decrypt: BlockTransform,
 }
 
 impl Cipher {
@@ -75,10 +75,10 @@ impl Cipher {
         let mut parts = mode.split('-').skip(1);
         let (bits, chaining) = (parts.next()?, parts.next()?);
         let chaining = match chaining {
-            "ecb" => Chaining::Ecb,
-            "cbc" => Chaining::Cbc,
-            "cfb128" => Chaining::Cfb,
-            "ofb" => Chaining::Ofb,
+            "ecb" => BlockCipherMode::Ecb,
+            "cbc" => BlockCipherMode::Cbc,
+            "cfb128" => BlockCipherMode::Cfb,
+            "ofb" => BlockCipherMode::Ofb,
             _ => return None,
         };
         let key_bytes = bits.parse::<usize>().ok()? / 8;
@@ -95,7 +95,7 @@ impl Cipher {
         }
     }
 
-    fn with<C>(chaining: Chaining, key: &[u8]) -> Option<Cipher>
+    fn with<C>(chaining: BlockCipherMode, key: &[u8]) -> Option<Cipher>
     where
         C: KeyInit + BlockCipherEncrypt + BlockCipherDecrypt + Clone + 'static,
     {
@@ -109,7 +109,7 @@ impl Cipher {
     }
 
     fn pads(&self) -> bool {
-        matches!(self.chaining, Chaining::Ecb | Chaining::Cbc)
+        matches!(self.chaining, BlockCipherMode::Ecb | BlockCipherMode::Cbc)
     }
 
     fn encrypt(&self, mut text: Vec<u8>, mut last: [u8; BLOCK_BYTES]) -> Vec<u8> {
@@ -119,11 +119,11 @@ impl Cipher {
         }
         for block in text.chunks_mut(BLOCK_BYTES) {
             match self.chaining {
-                Chaining::Ecb => last = [0; BLOCK_BYTES],
-                Chaining::Cbc => {}
-                Chaining::Cfb | Chaining::Ofb => (self.encrypt)(&mut last),
+                BlockCipherMode::Ecb => last = [0; BLOCK_BYTES],
+                BlockCipherMode::Cbc => {}
+                BlockCipherMode::Cfb | BlockCipherMode::Ofb => (self.encrypt)(&mut last),
             }
-            if self.chaining == Chaining::Ofb {
+            if self.chaining == BlockCipherMode::Ofb {
                 xor(block, &last);
                 continue;
             }
@@ -144,7 +144,7 @@ impl Cipher {
                 (self.encrypt)(&mut last);
                 let encrypted = block.to_vec();
                 xor(block, &last);
-                if self.chaining == Chaining::Cfb {
+                if self.chaining == BlockCipherMode::Cfb {
                     last[..encrypted.len()].copy_from_slice(&encrypted);
                 }
             }
@@ -157,7 +157,7 @@ impl Cipher {
         for block in blocks {
             let encrypted = *block;
             (self.decrypt)(block);
-            if self.chaining == Chaining::Cbc {
+            if self.chaining == BlockCipherMode::Cbc {
                 xor(block, &last);
                 last = encrypted;
             }
@@ -178,9 +178,9 @@ fn xor(into: &mut [u8], with: &[u8]) {
 }
 
 /// The input data, the cipher and the initialization vector of an AES call.
-type Given = (Vec<u8>, Cipher, [u8; BLOCK_BYTES]);
+type AesArguments = (Vec<u8>, Cipher, [u8; BLOCK_BYTES]);
 
-fn given(a: &Args<'_>) -> Result<Option<Given>> {
+fn given(a: &Args<'_>) -> Result<Option<AesArguments>> {
     let mode_at = a.len() - 1;
     let (Some(plain), Some(key), Some(mode)) = (a.bytes(0)?, a.bytes(1)?, a.string(mode_at)?) else {
         return Ok(None);
@@ -188,7 +188,7 @@ fn given(a: &Args<'_>) -> Result<Option<Given>> {
     let cipher = Cipher::of(&mode, &key);
     let cipher = cipher.ok_or_else(|| Error::not_supported_yet(format!("block_encryption_mode {mode}")))?;
     let mut first = [0; BLOCK_BYTES];
-    if cipher.chaining == Chaining::Ecb {
+    if cipher.chaining == BlockCipherMode::Ecb {
         if mode_at > 2 {
             a.ctx.warn(Error::option_ignored("IV"));
         }

@@ -5,7 +5,7 @@ use ilmenite_types::time::{date_of_day_number, day_number, days_in_month};
 use ilmenite_types::{DateFlags, Datum, Duration, Time, TimeKind, TypeCode};
 
 use super::args::{arg, int, text};
-use super::define::{Typed, of_calendar, pure, t_ascii, t_date, t_formatted, t_int, t_short_int};
+use super::define::{ResultType, of_calendar, pure, t_ascii, t_date, t_formatted, t_int, t_short_int};
 use super::fsp::fsp_of_arg;
 use super::time::added;
 use crate::kernel::cast::{self, CastTarget};
@@ -43,7 +43,7 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("PERIOD_DIFF", 2, 2, t_int, period_diff),
 ];
 
-fn t_timestamp(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_timestamp(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     if let Some(length) = args.get_mut(1) {
         *length = addend(length.clone());
     }
@@ -53,7 +53,7 @@ fn t_timestamp(args: &mut [Expr], _: &BuildOptions) -> Typed {
 
 /// Returns the result type of `STR_TO_DATE`. The specifiers in a constant format decide between DATE, TIME
 /// and DATETIME.
-fn t_str_to_date(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_str_to_date(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     let ty = match &args[1].op {
         Op::Const {
             value: Datum::Bytes(b),

@@ -11,7 +11,7 @@ use crate::types;
 use crate::typing::collation::string_type;
 
 /// The result type and collation coercibility of a function call.
-pub(super) type Typed = Result<(FieldType, Coercibility)>;
+pub(super) type ResultType = Result<(FieldType, Coercibility)>;
 
 /// The maximum argument count of a variadic function.
 pub(super) const MANY: usize = usize::MAX;
@@ -89,40 +89,40 @@ pub(super) const fn waiting(
     }
 }
 
-pub(super) fn t_int(_: &mut [Expr], _: &BuildOptions) -> Typed {
+pub(super) fn t_int(_: &mut [Expr], _: &BuildOptions) -> ResultType {
     Ok((types::int(21), Coercibility::Numeric))
 }
 
 /// Returns an integer type of at most ten digits. The width matters because FLOOR of a quotient is an integer
 /// for a narrow operand, but a decimal for a wide operand.
-pub(super) fn t_short_int(_: &mut [Expr], _: &BuildOptions) -> Typed {
+pub(super) fn t_short_int(_: &mut [Expr], _: &BuildOptions) -> ResultType {
     Ok((types::int(11), Coercibility::Numeric))
 }
 
-pub(super) fn t_uint(_: &mut [Expr], _: &BuildOptions) -> Typed {
+pub(super) fn t_uint(_: &mut [Expr], _: &BuildOptions) -> ResultType {
     Ok((types::uint(21), Coercibility::Numeric))
 }
 
-pub(super) fn t_bool(_: &mut [Expr], _: &BuildOptions) -> Typed {
+pub(super) fn t_bool(_: &mut [Expr], _: &BuildOptions) -> ResultType {
     Ok((types::boolean(), Coercibility::Numeric))
 }
 
-pub(super) fn t_double(_: &mut [Expr], _: &BuildOptions) -> Typed {
+pub(super) fn t_double(_: &mut [Expr], _: &BuildOptions) -> ResultType {
     Ok((types::double(), Coercibility::Numeric))
 }
 
 /// Returns a string type of `LENGTH` characters in the connection's collation, for ASCII results such as
 /// digits.
-pub(super) fn t_ascii<const LENGTH: i32>(_: &mut [Expr], options: &BuildOptions) -> Typed {
+pub(super) fn t_ascii<const LENGTH: i32>(_: &mut [Expr], options: &BuildOptions) -> ResultType {
     of_connection(LENGTH, options)
 }
 
-pub(super) fn of_connection(flen: i32, options: &BuildOptions) -> Typed {
+pub(super) fn of_connection(flen: i32, options: &BuildOptions) -> ResultType {
     Ok((types::string(flen, options.collation), Coercibility::Coercible))
 }
 
 /// Returns the type of a temporal value formatted with the format string in the second argument.
-pub(super) fn t_formatted(args: &mut [Expr], options: &BuildOptions) -> Typed {
+pub(super) fn t_formatted(args: &mut [Expr], options: &BuildOptions) -> ResultType {
     let flen = match args[1].const_value() {
         Some(Datum::Bytes(format)) => time_format::max_length(format),
         _ => types::text_length(&args[1].ty).saturating_mul(time_format::MAX_GROWTH),
@@ -140,31 +140,31 @@ pub(super) fn count_of(arg: Option<&Expr>) -> i32 {
     }
 }
 
-pub(super) fn t_system(_: &mut [Expr], _: &BuildOptions) -> Typed {
+pub(super) fn t_system(_: &mut [Expr], _: &BuildOptions) -> ResultType {
     Ok((
         types::string(288, Collation::UTF8MB3_GENERAL_CI),
         Coercibility::SystemConstant,
     ))
 }
 
-pub(super) fn t_binary(args: &mut [Expr], _: &BuildOptions) -> Typed {
+pub(super) fn t_binary(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     of_bytes(args.first().map_or(255, |a| types::text_length(&a.ty)))
 }
 
 /// Returns a binary string type of `flen` bytes. Like a literal, the result is coercible, so a column's
 /// collation takes precedence.
-pub(super) fn of_bytes(flen: i32) -> Typed {
+pub(super) fn of_bytes(flen: i32) -> ResultType {
     Ok((types::binary(flen), Coercibility::Coercible))
 }
 
 /// Returns a string type with the length and collation of the first argument.
-pub(super) fn t_first(args: &mut [Expr], _: &BuildOptions) -> Typed {
+pub(super) fn t_first(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     let flen = types::text_length(&args[0].ty);
     string_type(&[&args[0]], flen, "function")
 }
 
 /// Returns a string type with the total length and the common collation of all arguments.
-pub(super) fn t_sum(args: &mut [Expr], _: &BuildOptions) -> Typed {
+pub(super) fn t_sum(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     let flen = args
         .iter()
         .fold(0i32, |sum, a| sum.saturating_add(types::text_length(&a.ty)));
@@ -173,14 +173,14 @@ pub(super) fn t_sum(args: &mut [Expr], _: &BuildOptions) -> Typed {
 }
 
 /// Returns a string type of maximum length with the collation of the first argument.
-pub(super) fn t_long_first(args: &mut [Expr], _: &BuildOptions) -> Typed {
+pub(super) fn t_long_first(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     string_type(&[&args[0]], types::MAX_TEXT, "function")
 }
 
-pub(super) fn t_date(_: &mut [Expr], _: &BuildOptions) -> Typed {
+pub(super) fn t_date(_: &mut [Expr], _: &BuildOptions) -> ResultType {
     Ok((types::date(), Coercibility::Numeric))
 }
 
-pub(super) fn t_json(_: &mut [Expr], _: &BuildOptions) -> Typed {
+pub(super) fn t_json(_: &mut [Expr], _: &BuildOptions) -> ResultType {
     Ok((types::json(), Coercibility::Implicit))
 }

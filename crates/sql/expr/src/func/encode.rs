@@ -13,8 +13,8 @@ use sha1::Sha1;
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
 use super::args::{arg, text};
-use super::define::{Typed, count_of, of_bytes, of_connection, pure, t_ascii, t_binary, t_uint};
-use super::locale::Punctuation;
+use super::define::{ResultType, count_of, of_bytes, of_connection, pure, t_ascii, t_binary, t_uint};
+use super::locale::NumberLocale;
 use super::math::round_real;
 use crate::node::{Args, Expr, FuncDef};
 use crate::options::BuildOptions;
@@ -41,7 +41,7 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("UNCOMPRESSED_LENGTH", 1, 1, t_uint, uncompressed_length),
 ];
 
-fn t_ascii_long(args: &mut [Expr], options: &BuildOptions) -> Typed {
+fn t_ascii_long(args: &mut [Expr], options: &BuildOptions) -> ResultType {
     let ty = &args[0].ty;
     let flen = match types::eval_type(ty).is_number() {
         true => types::text_length(ty).saturating_mul(2).max(16),
@@ -52,12 +52,12 @@ fn t_ascii_long(args: &mut [Expr], options: &BuildOptions) -> Typed {
     of_connection(flen, options)
 }
 
-fn t_format(args: &mut [Expr], options: &BuildOptions) -> Typed {
+fn t_format(args: &mut [Expr], options: &BuildOptions) -> ResultType {
     args[0] = args[0].clone().into_number();
     of_connection(450, options)
 }
 
-fn t_sha2(args: &mut [Expr], options: &BuildOptions) -> Typed {
+fn t_sha2(args: &mut [Expr], options: &BuildOptions) -> ResultType {
     let bits = match count_of(args.get(1)) {
         0 => 256,
         bits => bits.min(512),
@@ -65,7 +65,7 @@ fn t_sha2(args: &mut [Expr], options: &BuildOptions) -> Typed {
     of_connection(bits / 4, options)
 }
 
-fn t_blob(_: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_blob(_: &mut [Expr], _: &BuildOptions) -> ResultType {
     of_bytes(types::MAX_TEXT)
 }
 
@@ -230,12 +230,12 @@ fn format_number(a: &Args<'_>) -> Result<Datum> {
         None => ("", &number[..]),
     };
     let punctuation = match a.len() {
-        2 => Punctuation::english(),
+        2 => NumberLocale::english(),
         _ => {
             let name = a.string(2)?.unwrap_or_else(|| "NULL".to_owned());
-            Punctuation::of(&name).unwrap_or_else(|| {
+            NumberLocale::of(&name).unwrap_or_else(|| {
                 a.ctx.warn(Error::unknown_locale(&name));
-                Punctuation::english()
+                NumberLocale::english()
             })
         }
     };

@@ -7,7 +7,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::Datum;
 
 use super::args::{arg, int, text};
-use super::define::{Typed, of_statement, pure, t_bool, t_int, t_system, t_uint, volatile, waiting};
+use super::define::{ResultType, of_statement, pure, t_bool, t_int, t_system, t_uint, volatile, waiting};
 use crate::context::{LockWait, UserLocks};
 use crate::node::{Args, Expr, FuncDef};
 use crate::options::BuildOptions;
@@ -48,7 +48,7 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     ),
 ];
 
-fn t_any_value(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_any_value(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     args[0] = cast::members_to_text(args[0].clone());
     Ok((types::without_key_flags(&args[0].ty), args[0].coercibility))
 }

@@ -1,12 +1,12 @@
 //! JSON functions.
 
-use ilmenite_base::memory::Held;
+use ilmenite_base::memory::MemoryReservation;
 use ilmenite_base::off_the_runtime;
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{ArrayIndex, Datum, Json, JsonKind, JsonPath, JsonRef, JsonTree, PathLeg, TypeCode};
 
 use super::args::{arg, int, text};
-use super::define::{MANY, Typed, pure, t_bool, t_int, t_json};
+use super::define::{MANY, ResultType, pure, t_bool, t_int, t_json};
 use crate::context::EvalContext;
 use crate::node::{Args, Coercibility, Expr, FuncDef};
 use crate::options::BuildOptions;
@@ -39,7 +39,7 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("JSON_MERGE_PRESERVE", 2, MANY, t_json, merge_preserve),
 ];
 
-pub(super) fn t_text(_: &mut [Expr], _: &BuildOptions) -> Typed {
+pub(super) fn t_text(_: &mut [Expr], _: &BuildOptions) -> ResultType {
     let ty = types::string(types::MAX_TEXT, types::DEFAULT_COLLATION);
     Ok((ty, Coercibility::Coercible))
 }
@@ -75,7 +75,7 @@ pub(super) fn document(a: &Args<'_>, at: usize) -> Result<Option<Json>> {
 }
 
 /// Evaluates argument `at` as a mutable JSON tree, and also returns the memory reservation for the tree.
-fn nodes(a: &Args<'_>, at: usize) -> Result<Option<(JsonTree, Option<Held>)>> {
+fn nodes(a: &Args<'_>, at: usize) -> Result<Option<(JsonTree, Option<MemoryReservation>)>> {
     let Some(document) = document(a, at)? else {
         return Ok(None);
     };
@@ -358,13 +358,13 @@ fn keys(a: &Args<'_>) -> Result<Datum> {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Change {
+enum JsonWriteMode {
     Set,
     Insert,
     Replace,
 }
 
-fn change(a: &Args<'_>, how: Change) -> Result<Datum> {
+fn change(a: &Args<'_>, how: JsonWriteMode) -> Result<Datum> {
     if a.len().is_multiple_of(2) {
         return Err(Error::wrong_param_count(a.name()));
     }
@@ -378,9 +378,9 @@ fn change(a: &Args<'_>, how: Change) -> Result<Datum> {
 
 /// Writes `new` at the path `legs`. `how` specifies whether to replace an existing value, insert a missing
 /// value, or both.
-fn put(target: &mut JsonTree, legs: &[PathLeg], new: JsonTree, how: Change) {
+fn put(target: &mut JsonTree, legs: &[PathLeg], new: JsonTree, how: JsonWriteMode) {
     let Some((leg, rest)) = legs.split_first() else {
-        if how != Change::Insert {
+        if how != JsonWriteMode::Insert {
             *target = new;
         }
         return;
@@ -390,7 +390,7 @@ fn put(target: &mut JsonTree, legs: &[PathLeg], new: JsonTree, how: Change) {
             let JsonTree::Object(members) = target else { return };
             match members.get_mut(key) {
                 Some(member) => put(member, rest, new, how),
-                None if rest.is_empty() && how != Change::Replace => {
+                None if rest.is_empty() && how != JsonWriteMode::Replace => {
                     members.insert(key.clone(), new);
                 }
                 None => {}
@@ -403,7 +403,8 @@ fn put(target: &mut JsonTree, legs: &[PathLeg], new: JsonTree, how: Change) {
                 _ => 1,
             };
             let Some(at) = index.resolve(len) else {
-                if rest.is_empty() && how != Change::Replace && matches!(index, ArrayIndex::FromEnd(_)) {
+                if rest.is_empty() && how != JsonWriteMode::Replace && matches!(index, ArrayIndex::FromEnd(_))
+                {
                     append(target, new, true);
                 }
                 return;
@@ -411,13 +412,13 @@ fn put(target: &mut JsonTree, legs: &[PathLeg], new: JsonTree, how: Change) {
             match target {
                 JsonTree::Array(elements) if at < len => put(&mut elements[at], rest, new, how),
                 JsonTree::Array(elements) => {
-                    if rest.is_empty() && how != Change::Replace {
+                    if rest.is_empty() && how != JsonWriteMode::Replace {
                         elements.push(new);
                     }
                 }
                 other if at == 0 => put(other, rest, new, how),
                 other => {
-                    if rest.is_empty() && how != Change::Replace {
+                    if rest.is_empty() && how != JsonWriteMode::Replace {
                         append(other, new, false);
                     }
                 }
@@ -439,15 +440,15 @@ fn append(target: &mut JsonTree, new: JsonTree, at_front: bool) {
 }
 
 fn set(a: &Args<'_>) -> Result<Datum> {
-    change(a, Change::Set)
+    change(a, JsonWriteMode::Set)
 }
 
 fn insert(a: &Args<'_>) -> Result<Datum> {
-    change(a, Change::Insert)
+    change(a, JsonWriteMode::Insert)
 }
 
 fn replace(a: &Args<'_>) -> Result<Datum> {
-    change(a, Change::Replace)
+    change(a, JsonWriteMode::Replace)
 }
 
 /// Returns a mutable reference to the value at the path `legs`.

@@ -9,7 +9,7 @@ use super::args::{arg, int};
 use super::define::{pure, t_bool, t_json};
 use super::json::document;
 use crate::context::EvalContext;
-use crate::kernel::regex::{Flags, Regex};
+use crate::kernel::regex::{Regex, RegexFlags};
 use crate::node::{Args, FuncDef};
 use crate::value::json;
 
@@ -55,32 +55,32 @@ fn schema(a: &Args<'_>) -> Result<Option<Json>> {
 
 /// A validation failure: the keyword that failed, and its positions in the schema and in the document.
 #[derive(Debug, Clone, Copy)]
-struct Failure {
+struct ValidationFailure {
     schema: usize,
     value: usize,
     keyword: &'static str,
 }
 
-enum Stop {
-    Failure(Failure),
+enum ValidationAbort {
+    Failure(ValidationFailure),
     Error(Error),
 }
 
-impl From<Error> for Stop {
-    fn from(error: Error) -> Stop {
-        Stop::Error(error)
+impl From<Error> for ValidationAbort {
+    fn from(error: Error) -> ValidationAbort {
+        ValidationAbort::Error(error)
     }
 }
 
-type Checked = std::result::Result<(), Stop>;
+type ValidationResult = std::result::Result<(), ValidationAbort>;
 
 /// The maximum recursion depth of validation. Through `$ref`, a schema can nest more deeply than a document.
 const MAX_DEPTH: usize = 256;
 
-fn failure(schema: &Json, document: &Json, ctx: &EvalContext) -> Result<Option<Failure>> {
+fn failure(schema: &Json, document: &Json, ctx: &EvalContext) -> Result<Option<ValidationFailure>> {
     // Reserve roughly the memory needed to memoize the results of `$ref` validations.
     let _room = json::room_for_nodes(document.as_slice(), false, ctx)?;
-    let mut check = Check {
+    let mut check = SchemaValidator {
         schema: schema.root(),
         referred: HashMap::new(),
         depth: 0,
@@ -88,32 +88,32 @@ fn failure(schema: &Json, document: &Json, ctx: &EvalContext) -> Result<Option<F
     };
     match check.value(schema.root(), document.root()) {
         Ok(()) => Ok(None),
-        Err(Stop::Failure(failure)) => Ok(Some(failure)),
-        Err(Stop::Error(error)) => Err(error),
+        Err(ValidationAbort::Failure(failure)) => Ok(Some(failure)),
+        Err(ValidationAbort::Error(error)) => Err(error),
     }
 }
 
-struct Check<'a> {
+struct SchemaValidator<'a> {
     schema: JsonRef<'a>,
     /// The memoized results of `$ref` validations, keyed by schema position and value position. Without
     /// memoization, mutually recursive schemas would loop forever or take exponential time.
-    referred: HashMap<(usize, usize), Option<Failure>>,
+    referred: HashMap<(usize, usize), Option<ValidationFailure>>,
     depth: usize,
     ctx: &'a EvalContext,
 }
 
 /// A value and the schema that it is validated against.
 #[derive(Clone, Copy)]
-struct Pair<'a> {
+struct SchemaAndValue<'a> {
     schema: JsonRef<'a>,
     value: JsonRef<'a>,
 }
 
-impl<'a> Pair<'a> {
-    fn require(&self, keyword: &'static str, holds: bool) -> Checked {
+impl<'a> SchemaAndValue<'a> {
+    fn require(&self, keyword: &'static str, holds: bool) -> ValidationResult {
         match holds {
             true => Ok(()),
-            false => Err(Stop::Failure(Failure {
+            false => Err(ValidationAbort::Failure(ValidationFailure {
                 schema: self.schema.place(),
                 value: self.value.place(),
                 keyword,
@@ -123,7 +123,7 @@ impl<'a> Pair<'a> {
 
     /// Checks a size limit such as `minItems`: if the schema gives `keyword` a number, `holds` must accept
     /// that number.
-    fn bound(&self, keyword: &'static str, holds: impl FnOnce(usize) -> bool) -> Checked {
+    fn bound(&self, keyword: &'static str, holds: impl FnOnce(usize) -> bool) -> ValidationResult {
         let bound = match self.schema.member(keyword).map(|bound| bound.kind()) {
             Some(JsonKind::Int(bound)) => usize::try_from(bound).ok(),
             Some(JsonKind::UInt(bound)) => usize::try_from(bound).ok(),
@@ -147,7 +147,7 @@ impl<'a> Pair<'a> {
         }
     }
 
-    fn number(&self) -> Checked {
+    fn number(&self) -> ValidationResult {
         for (keyword, exclusive, beyond) in [
             ("minimum", "exclusiveMinimum", std::cmp::Ordering::Less),
             ("maximum", "exclusiveMaximum", std::cmp::Ordering::Greater),
@@ -193,30 +193,34 @@ fn object_in<'a>(schema: &JsonRef<'a>, keyword: &str) -> Option<JsonRef<'a>> {
         .filter(|member| member.kind() == JsonKind::Object)
 }
 
-impl<'a> Check<'a> {
-    fn value(&mut self, schema: JsonRef<'a>, value: JsonRef<'a>) -> Checked {
+impl<'a> SchemaValidator<'a> {
+    fn value(&mut self, schema: JsonRef<'a>, value: JsonRef<'a>) -> ValidationResult {
         if self.depth == MAX_DEPTH {
-            return Err(Stop::Error(Error::stack_overrun()));
+            return Err(ValidationAbort::Error(Error::stack_overrun()));
         }
         self.depth += 1;
         let checked = match schema.member("$ref").map(|target| target.kind()) {
             Some(JsonKind::String(target)) => self.reference(target, value),
-            _ => self.keywords(Pair { schema, value }),
+            _ => self.keywords(SchemaAndValue { schema, value }),
         };
         self.depth -= 1;
         checked
     }
 
-    fn fits(&mut self, schema: JsonRef<'a>, value: JsonRef<'a>) -> std::result::Result<bool, Stop> {
+    fn fits(
+        &mut self,
+        schema: JsonRef<'a>,
+        value: JsonRef<'a>,
+    ) -> std::result::Result<bool, ValidationAbort> {
         match self.value(schema, value) {
             Ok(()) => Ok(true),
-            Err(Stop::Failure(_)) => Ok(false),
+            Err(ValidationAbort::Failure(_)) => Ok(false),
             Err(error) => Err(error),
         }
     }
 
     /// Validates `value` against the schema that a `$ref` points to. A dangling reference accepts any value.
-    fn reference(&mut self, target: &str, value: JsonRef<'a>) -> Checked {
+    fn reference(&mut self, target: &str, value: JsonRef<'a>) -> ValidationResult {
         let Some(pointer) = target.strip_prefix('#') else {
             return Err(Error::not_supported_yet("references to other documents in a JSON schema").into());
         };
@@ -237,18 +241,18 @@ impl<'a> Check<'a> {
                 self.referred.insert(place, None);
                 let failure = match self.value(schema, value) {
                     Ok(()) => None,
-                    Err(Stop::Failure(failure)) => Some(failure),
+                    Err(ValidationAbort::Failure(failure)) => Some(failure),
                     Err(error) => return Err(error),
                 };
                 self.referred.insert(place, failure);
                 failure
             }
         };
-        known.map_or(Ok(()), |failure| Err(Stop::Failure(failure)))
+        known.map_or(Ok(()), |failure| Err(ValidationAbort::Failure(failure)))
     }
 
-    fn keywords(&mut self, pair: Pair<'a>) -> Checked {
-        let Pair { schema, value } = pair;
+    fn keywords(&mut self, pair: SchemaAndValue<'a>) -> ValidationResult {
+        let SchemaAndValue { schema, value } = pair;
         if let Some(types) = schema.member("type") {
             let is_type = pair.is_type(&types) || types.elements().any(|name| pair.is_type(&name));
             pair.require("type", is_type)?;
@@ -294,8 +298,8 @@ impl<'a> Check<'a> {
         }
     }
 
-    fn object(&mut self, pair: Pair<'a>) -> Checked {
-        let Pair { schema, value } = pair;
+    fn object(&mut self, pair: SchemaAndValue<'a>) -> ValidationResult {
+        let SchemaAndValue { schema, value } = pair;
         self.ctx.check_cancelled()?;
         let properties = object_in(&schema, "properties");
         let patterns = object_in(&schema, "patternProperties").map(|patterns| patterns.members());
@@ -312,7 +316,7 @@ impl<'a> Check<'a> {
                 }
             }
             if !is_known {
-                let place = Pair {
+                let place = SchemaAndValue {
                     schema,
                     value: member,
                 };
@@ -346,8 +350,8 @@ impl<'a> Check<'a> {
         Ok(())
     }
 
-    fn array(&mut self, pair: Pair<'a>) -> Checked {
-        let Pair { schema, value } = pair;
+    fn array(&mut self, pair: SchemaAndValue<'a>) -> ValidationResult {
+        let SchemaAndValue { schema, value } = pair;
         self.ctx.check_cancelled()?;
         let items = schema.member("items");
         let others = schema.member("additionalItems");
@@ -356,7 +360,7 @@ impl<'a> Check<'a> {
                 None => items,
                 Some(items) if at < items.len() => items.element(at),
                 Some(_) => {
-                    let place = Pair {
+                    let place = SchemaAndValue {
                         schema,
                         value: element,
                     };
@@ -389,7 +393,7 @@ impl<'a> Check<'a> {
     /// Returns whether `text` matches the regular expression. An invalid pattern accepts any string. If
     /// matching fails with an error, the string is rejected.
     fn name_matches(&self, pattern: &str, text: &str) -> bool {
-        let regex = Regex::of(pattern.to_owned().into(), Flags::default(), text).ok();
+        let regex = Regex::of(pattern.to_owned().into(), RegexFlags::default(), text).ok();
         regex.is_none_or(|regex| regex.is_match(text, self.ctx) == Ok(true))
     }
 }

@@ -31,7 +31,7 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
 const JSON_COLLATION: Collation = Collation::UTF8MB4_BIN;
 
 /// The state of `JSON_SEARCH`, which finds the strings in a document that match a LIKE pattern.
-struct Search<'a> {
+struct JsonStringSearch<'a> {
     pattern: LikePattern,
     collation: Collation,
     /// The positions of the subtrees to search. `None` means the whole document.
@@ -42,7 +42,7 @@ struct Search<'a> {
     found_bytes: u64,
 }
 
-impl Search<'_> {
+impl JsonStringSearch<'_> {
     /// Searches `value`, which is located at `path`. `inside` is true if an ancestor is one of the subtrees
     /// to search.
     fn visit(&mut self, value: JsonRef<'_>, path: &mut String, inside: bool) -> Result<()> {
@@ -130,7 +130,7 @@ fn search(a: &Args<'_>) -> Result<Datum> {
         EvalType::String if is_stronger => a.ty(2).collation,
         _ => JSON_COLLATION,
     };
-    let mut search = Search {
+    let mut search = JsonStringSearch {
         pattern: LikePattern::compile(&pattern, Some(escape), collation),
         collation,
         within,

@@ -5,7 +5,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::Datum;
 
 use super::args::{arg, int, text};
-use super::define::{MANY, Typed, pure, t_ascii, t_int};
+use super::define::{MANY, ResultType, pure, t_ascii, t_int};
 use crate::node::{Args, Coercibility, Expr, FuncDef};
 use crate::options::BuildOptions;
 use crate::types;
@@ -21,7 +21,7 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("WEIGHT_STRING", 1, 1, t_weight_string, weight_string),
 ];
 
-fn t_export_set(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_export_set(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     let texts: Vec<&Expr> = args[1..].iter().take(3).collect();
     crate::typing::collation::string_type(&texts, types::MAX_TEXT, "export_set")
 }
@@ -90,7 +90,7 @@ fn get_format(a: &Args<'_>) -> Result<Datum> {
     text(format)
 }
 
-fn t_name_const(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_name_const(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     if args.iter().any(|arg| arg.const_value().is_none()) {
         return Err(Error::wrong_arguments("NAME_CONST"));
     }
@@ -101,7 +101,7 @@ fn name_const(a: &Args<'_>) -> Result<Datum> {
     Ok(a.datum(1)?.into_owned())
 }
 
-fn t_soundex(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_soundex(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     string_type(&[&args[0]], types::text_length(&args[0].ty).max(4), "function")
 }
 
@@ -141,7 +141,7 @@ fn soundex(a: &Args<'_>) -> Result<Datum> {
     text(code)
 }
 
-fn t_weight_string(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_weight_string(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     args[0] = cast::members_to_text(args[0].clone());
     Ok((types::binary(types::MAX_TEXT), Coercibility::Implicit))
 }

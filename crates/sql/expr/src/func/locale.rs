@@ -1,17 +1,17 @@
 //! Locale-specific number formats, for the third argument of `FORMAT`.
 
 /// The thousands separator, decimal point and digit grouping of a locale.
-pub(super) struct Punctuation {
+pub(super) struct NumberLocale {
     groups: &'static str,
     pub(super) point: char,
     /// The number of digits in each group except the rightmost, which always has three.
     group_size: usize,
 }
 
-const ENGLISH: Punctuation = punctuation(",", '.', 3);
+const ENGLISH: NumberLocale = punctuation(",", '.', 3);
 
-const fn punctuation(groups: &'static str, point: char, group_size: usize) -> Punctuation {
-    Punctuation {
+const fn punctuation(groups: &'static str, point: char, group_size: usize) -> NumberLocale {
+    NumberLocale {
         groups,
         point,
         group_size,
@@ -19,7 +19,7 @@ const fn punctuation(groups: &'static str, point: char, group_size: usize) -> Pu
 }
 
 /// The number formats of the locales listed in the MySQL manual under "MySQL Server Locale Support".
-static LOCALES: &[(Punctuation, &str)] = &[
+static LOCALES: &[(NumberLocale, &str)] = &[
     (
         ENGLISH,
         "ar_AE ar_BH ar_DZ ar_EG ar_IN ar_IQ ar_JO ar_KW ar_LB ar_LY ar_MA ar_OM ar_QA ar_SD ar_SY ar_TN ar_YE en_AU en_CA \
@@ -45,15 +45,15 @@ static LOCALES: &[(Punctuation, &str)] = &[
     (punctuation("'", '.', 3), "de_CH"),
 ];
 
-impl Punctuation {
+impl NumberLocale {
     /// Looks up a locale by name. Returns `None` if the locale is unknown.
-    pub(super) fn of(name: &str) -> Option<&'static Punctuation> {
+    pub(super) fn of(name: &str) -> Option<&'static NumberLocale> {
         let has = |names: &str| names.split(' ').any(|known| known.eq_ignore_ascii_case(name));
         let found = LOCALES.iter().find(|(_, names)| has(names));
         found.map(|(punctuation, _)| punctuation)
     }
 
-    pub(super) const fn english() -> &'static Punctuation {
+    pub(super) const fn english() -> &'static NumberLocale {
         &ENGLISH
     }
 

@@ -7,7 +7,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Decimal, FieldType, Time, TimeKind, TypeCode};
 
 use super::args::{arg, int};
-use super::define::{MANY, Typed, pure, t_double, t_int, volatile};
+use super::define::{MANY, ResultType, pure, t_double, t_int, volatile};
 use super::fsp::fsp_of_arg;
 use crate::kernel::arith::{self, NumberKind, is_unsigned, number_kind};
 use crate::kernel::compare::{Comparer, is_number};
@@ -57,7 +57,7 @@ fn numeric(args: &mut [Expr], at: usize) -> Result<NumberKind> {
     Ok(number_kind(&args[at].ty))
 }
 
-fn t_same_number(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_same_number(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     let kind = numeric(args, 0)?;
     let (whole, scale) = types::digits(&args[0].ty);
     let ty = match kind {
@@ -70,7 +70,7 @@ fn t_same_number(args: &mut [Expr], _: &BuildOptions) -> Typed {
 
 /// Returns the result type of CEIL and FLOOR. A decimal argument gives an integer if the result is certain to
 /// fit.
-fn t_whole(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_whole(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     let kind = numeric(args, 0)?;
     let (whole, _) = types::digits(&args[0].ty);
     let ty = match kind {
@@ -82,7 +82,7 @@ fn t_whole(args: &mut [Expr], _: &BuildOptions) -> Typed {
     Ok((ty, Coercibility::Numeric))
 }
 
-fn t_round(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_round(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     let kind = numeric(args, 0)?;
     let (whole, scale) = types::digits(&args[0].ty);
     let wanted = match args.get(1).map(|d| &d.op) {
@@ -107,13 +107,13 @@ fn t_round(args: &mut [Expr], _: &BuildOptions) -> Typed {
     Ok((ty, Coercibility::Numeric))
 }
 
-fn t_pi(_: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_pi(_: &mut [Expr], _: &BuildOptions) -> ResultType {
     Ok((types::double_with(6), Coercibility::Numeric))
 }
 
 /// Returns the result type of GREATEST and LEAST, and casts the arguments to the type in which they are
 /// compared.
-fn t_extreme(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_extreme(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     for arg in args.iter_mut() {
         *arg = compare::without_json(arg.clone(), false);
     }

@@ -8,8 +8,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::Datum;
 
 use super::args::{arg, int, text};
-use super::define::{Typed, pure, t_bool, t_first, t_int, t_long_first};
-use crate::kernel::regex::{Flags, Groups, Regex};
+use super::define::{ResultType, pure, t_bool, t_first, t_int, t_long_first};
+use crate::kernel::regex::{CaptureRanges, Regex, RegexFlags};
 use crate::node::{Args, Expr, FuncDef};
 use crate::options::BuildOptions;
 use crate::typing::collation;
@@ -22,22 +22,22 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("REGEXP_INSTR", 2, 6, t_instr, regexp_instr),
 ];
 
-fn t_like(args: &mut [Expr], options: &BuildOptions) -> Typed {
+fn t_like(args: &mut [Expr], options: &BuildOptions) -> ResultType {
     collation::of_operands(&[&args[0], &args[1]], "regexp_like")?;
     t_bool(args, options)
 }
 
-fn t_replace(args: &mut [Expr], options: &BuildOptions) -> Typed {
+fn t_replace(args: &mut [Expr], options: &BuildOptions) -> ResultType {
     collation::of_operands(&[&args[0], &args[1]], "regexp_replace")?;
     t_long_first(args, options)
 }
 
-fn t_substr(args: &mut [Expr], options: &BuildOptions) -> Typed {
+fn t_substr(args: &mut [Expr], options: &BuildOptions) -> ResultType {
     collation::of_operands(&[&args[0], &args[1]], "regexp_substr")?;
     t_first(args, options)
 }
 
-fn t_instr(args: &mut [Expr], options: &BuildOptions) -> Typed {
+fn t_instr(args: &mut [Expr], options: &BuildOptions) -> ResultType {
     collation::of_operands(&[&args[0], &args[1]], "regexp_instr")?;
     t_int(args, options)
 }
@@ -68,9 +68,9 @@ fn regex_of(a: &Args<'_>, flags_at: usize, text: &str) -> Result<Option<Arc<Rege
         return Ok(None);
     };
     let collation = collation::of_operands(&[&a.expr.args[0], &a.expr.args[1]], "regexp")?;
-    let mut flags = Flags {
+    let mut flags = RegexFlags {
         ignores_case: collation.name().ends_with("_ci"),
-        ..Flags::default()
+        ..RegexFlags::default()
     };
     for letter in letters {
         match letter {
@@ -201,7 +201,12 @@ fn regexp_replace(a: &Args<'_>) -> Result<Datum> {
 
 /// Consumes the next token of a replacement string and returns its expansion. A token is `$1`, `${name}`, a
 /// backslash-escaped character or literal text.
-fn next_piece<'t>(rest: &mut &'t str, regex: &Regex, groups: &Groups, text: &'t str) -> Result<&'t str> {
+fn next_piece<'t>(
+    rest: &mut &'t str,
+    regex: &Regex,
+    groups: &CaptureRanges,
+    text: &'t str,
+) -> Result<&'t str> {
     let Some(named) = rest.strip_prefix('$') else {
         let plain = rest.strip_prefix('\\').unwrap_or(rest);
         let first = plain.chars().next().map_or(0, char::len_utf8);

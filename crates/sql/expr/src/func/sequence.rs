@@ -15,9 +15,9 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     waiting("SETVAL", 3, 3, t_int, set),
 ];
 
-type Found = (std::sync::Arc<dyn Sequences>, [String; 2]);
+type SequenceHandle = (std::sync::Arc<dyn Sequences>, [String; 2]);
 
-fn sequence(a: &Args<'_>) -> Result<Found> {
+fn sequence(a: &Args<'_>) -> Result<SequenceHandle> {
     let sequences = a.ctx.sequences.clone();
     let sequences =
         sequences.ok_or_else(|| Error::not_supported_yet("sequence functions in this context"))?;

@@ -136,15 +136,15 @@ fn lower(a: &Args<'_>) -> Result<Datum> {
 
 /// A view of a string as a sequence of characters. It stores no offset index, because strings can be long.
 #[derive(Clone, Copy)]
-struct Chars<'a> {
+struct CharView<'a> {
     text: &'a [u8],
     /// Whether every byte is one character, as in binary and ASCII strings.
     bytes: bool,
 }
 
-impl<'a> Chars<'a> {
+impl<'a> CharView<'a> {
     fn of(text: &'a [u8], binary: bool) -> Self {
-        Chars {
+        CharView {
             text,
             bytes: binary || text.is_ascii(),
         }
@@ -182,7 +182,7 @@ fn substring(a: &Args<'_>) -> Result<Datum> {
 
 /// Returns the byte range that `SUBSTRING(text, start, count)` selects.
 pub(crate) fn part(text: &[u8], is_binary: bool, start: i64, count: i64) -> Range<usize> {
-    let chars = Chars::of(text, is_binary);
+    let chars = CharView::of(text, is_binary);
     let from = match start {
         1.. => start - 1,
         _ => (chars.count() as i64).saturating_add(start),
@@ -191,7 +191,7 @@ pub(crate) fn part(text: &[u8], is_binary: bool, start: i64, count: i64) -> Rang
         return 0..0;
     }
     let from = chars.start(from as usize);
-    let rest = Chars {
+    let rest = CharView {
         text: &text[from..],
         ..chars
     };
@@ -201,14 +201,14 @@ pub(crate) fn part(text: &[u8], is_binary: bool, start: i64, count: i64) -> Rang
 fn left(a: &Args<'_>) -> Result<Datum> {
     let s = arg!(a.text(0));
     let count = arg!(a.int(1)).max(0) as usize;
-    let end = Chars::of(&s, a.is_binary(0)).start(count);
+    let end = CharView::of(&s, a.is_binary(0)).start(count);
     text(s.slice(..end))
 }
 
 fn right(a: &Args<'_>) -> Result<Datum> {
     let s = arg!(a.text(0));
     let count = arg!(a.int(1)).max(0) as usize;
-    let chars = Chars::of(&s, a.is_binary(0));
+    let chars = CharView::of(&s, a.is_binary(0));
     text(s.slice(chars.start(chars.count().saturating_sub(count))..))
 }
 
@@ -252,7 +252,7 @@ fn pad(a: &Args<'_>, on_the_left: bool) -> Result<Datum> {
         return Ok(Datum::Null);
     }
     let width = width as u64;
-    let chars_of_s = Chars::of(&s, binary);
+    let chars_of_s = CharView::of(&s, binary);
     let chars = chars_of_s.count() as u64;
     if width <= chars {
         return text(s.slice(..chars_of_s.start(width as usize)));
@@ -266,7 +266,7 @@ fn pad(a: &Args<'_>, on_the_left: bool) -> Result<Datum> {
     if missing.saturating_mul(per_char).saturating_add(s.len() as u64) > a.ctx.max_allowed_packet {
         return Ok(a.too_long());
     }
-    let chars_of_fill = Chars::of(&fill, binary);
+    let chars_of_fill = CharView::of(&fill, binary);
     let fill_chars = chars_of_fill.count() as u64;
     if fill_chars == 0 {
         // The pad string contains no valid character.
@@ -332,7 +332,7 @@ fn reverse(a: &Args<'_>) -> Result<Datum> {
 /// Returns the position of `needle` in `s`, searching from character `from`, or 0 if it is not found.
 /// Positions are 1-based.
 fn position(s: &Bytes, needle: &Bytes, from: i64, collation: Collation, binary: bool) -> Result<Datum> {
-    let chars = Chars::of(s, binary);
+    let chars = CharView::of(s, binary);
     if from < 1 || from > chars.count() as i64 + 1 {
         return int(0);
     }
@@ -340,7 +340,7 @@ fn position(s: &Bytes, needle: &Bytes, from: i64, collation: Collation, binary: 
     if collation.is_bin() {
         let found = find(s, needle, start).filter(|at| chars.is_start(*at));
         let before = |at: usize| {
-            Chars {
+            CharView {
                 text: &s[..at],
                 ..chars
             }
@@ -380,7 +380,7 @@ fn insert(a: &Args<'_>) -> Result<Datum> {
     let s = arg!(a.text(0));
     let (at, count) = (arg!(a.int(1)), arg!(a.int(2)));
     let new = arg!(a.text(3));
-    let chars = Chars::of(&s, a.is_binary(0));
+    let chars = CharView::of(&s, a.is_binary(0));
     if at < 1 || at > chars.count() as i64 {
         return text(s);
     }
@@ -421,7 +421,7 @@ fn ord(a: &Args<'_>) -> Result<Datum> {
     let len = if a.is_binary(0) {
         1.min(s.len())
     } else {
-        Chars::of(&s, false).start(1)
+        CharView::of(&s, false).start(1)
     };
     let first = value::in_own_bytes(s.slice(..len), a.ty(0));
     int(value::bits_of_bytes(&first) as i64)

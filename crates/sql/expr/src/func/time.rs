@@ -4,7 +4,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Decimal, Duration, TimeKind};
 
 use super::args::{arg, int, text};
-use super::define::{Typed, of_connection, pure, t_formatted, t_short_int};
+use super::define::{ResultType, of_connection, pure, t_formatted, t_short_int};
 use super::fsp::{fsp_of, fsp_of_arg};
 use crate::kernel::time_format;
 use crate::node::{Args, Coercibility, Expr, FuncDef};
@@ -28,21 +28,21 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("TIME_TO_SEC", 1, 1, t_short_int, time_to_sec),
 ];
 
-fn t_time_format(args: &mut [Expr], options: &BuildOptions) -> Typed {
+fn t_time_format(args: &mut [Expr], options: &BuildOptions) -> ResultType {
     // Add one character for the sign of a negative TIME.
     of_connection(t_formatted(args, options)?.0.flen.saturating_add(1), options)
 }
 
-fn t_time_of(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_time_of(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     Ok((types::time(fsp_of_arg(&args[0])), Coercibility::Numeric))
 }
 
-fn t_timediff(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_timediff(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     let fsp = args.iter().map(fsp_of_arg).max().unwrap_or(0);
     Ok((types::time(fsp), Coercibility::Numeric))
 }
 
-fn t_addtime(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_addtime(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     args[1] = addend(args[1].clone());
     let fsp = args.iter().map(fsp_of_arg).max().unwrap_or(0);
     Ok((
@@ -55,11 +55,11 @@ fn t_addtime(args: &mut [Expr], _: &BuildOptions) -> Typed {
     ))
 }
 
-fn t_maketime(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_maketime(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     Ok((types::time(fsp_of(&args[2])), Coercibility::Numeric))
 }
 
-fn t_sec_to_time(args: &mut [Expr], _: &BuildOptions) -> Typed {
+fn t_sec_to_time(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     Ok((types::time(fsp_of(&args[0])), Coercibility::Numeric))
 }
 

@@ -95,13 +95,13 @@ pub(crate) fn is_unsigned(ty: &FieldType) -> bool {
 
 /// The signedness of an arithmetic result, and the expression to name in an overflow error.
 #[derive(Clone, Copy)]
-pub(crate) struct Target<'a> {
+pub(crate) struct ArithResultInfo<'a> {
     pub(crate) unsigned: bool,
     /// The expression to display in error messages.
     pub(crate) shown: &'a dyn Display,
 }
 
-impl Target<'_> {
+impl ArithResultInfo<'_> {
     pub(crate) fn out_of_range(self) -> Error {
         let kind = if self.unsigned {
             "BIGINT UNSIGNED"
@@ -122,7 +122,7 @@ pub(crate) fn finite(shown: &dyn Display, result: f64) -> Result<Datum> {
 }
 
 pub(crate) fn arith(
-    to: Target<'_>,
+    to: ArithResultInfo<'_>,
     op: ArithOp,
     kind: NumberKind,
     l: &Datum,
@@ -145,7 +145,7 @@ pub(crate) fn arith(
     }
 }
 
-fn int(to: Target<'_>, op: ArithOp, l: i128, r: i128, ctx: &EvalContext) -> Result<Datum> {
+fn int(to: ArithResultInfo<'_>, op: ArithOp, l: i128, r: i128, ctx: &EvalContext) -> Result<Datum> {
     let result = match op {
         ArithOp::Add => l + r,
         ArithOp::Sub => l - r,
@@ -161,7 +161,7 @@ fn int(to: Target<'_>, op: ArithOp, l: i128, r: i128, ctx: &EvalContext) -> Resu
     int_result(to, result)
 }
 
-fn int_result(to: Target<'_>, result: i128) -> Result<Datum> {
+fn int_result(to: ArithResultInfo<'_>, result: i128) -> Result<Datum> {
     if to.unsigned {
         u64::try_from(result)
             .map(Datum::UInt)
@@ -173,7 +173,13 @@ fn int_result(to: Target<'_>, result: i128) -> Result<Datum> {
     }
 }
 
-fn decimal(to: Target<'_>, op: ArithOp, l: &Decimal, r: &Decimal, ctx: &EvalContext) -> Result<Datum> {
+fn decimal(
+    to: ArithResultInfo<'_>,
+    op: ArithOp,
+    l: &Decimal,
+    r: &Decimal,
+    ctx: &EvalContext,
+) -> Result<Datum> {
     let quotient = match op {
         ArithOp::Add => l.checked_add(r).map(Some),
         ArithOp::Sub => l.checked_sub(r).map(Some),
@@ -221,7 +227,7 @@ pub(crate) fn divide(
     l.div_to_scale(r, scale as u8)
 }
 
-fn real(to: Target<'_>, op: ArithOp, l: f64, r: f64, ctx: &EvalContext) -> Result<Datum> {
+fn real(to: ArithResultInfo<'_>, op: ArithOp, l: f64, r: f64, ctx: &EvalContext) -> Result<Datum> {
     if matches!(op, ArithOp::Div | ArithOp::IntDiv | ArithOp::Mod) && r == 0.0 {
         ctx.division_by_zero()?;
         return Ok(Datum::Null);
@@ -237,7 +243,12 @@ fn real(to: Target<'_>, op: ArithOp, l: f64, r: f64, ctx: &EvalContext) -> Resul
     finite(to.shown, result)
 }
 
-pub(crate) fn negate(to: Target<'_>, kind: NumberKind, x: &Datum, ctx: &EvalContext) -> Result<Datum> {
+pub(crate) fn negate(
+    to: ArithResultInfo<'_>,
+    kind: NumberKind,
+    x: &Datum,
+    ctx: &EvalContext,
+) -> Result<Datum> {
     if *x == Datum::Null {
         return Ok(Datum::Null);
     }

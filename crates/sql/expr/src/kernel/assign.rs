@@ -26,7 +26,7 @@ pub fn convert_for_column(
     column: &str,
     ctx: &EvalContext,
 ) -> Result<Datum> {
-    let to = Target {
+    let to = ColumnConverter {
         ty: target,
         column,
         ctx,
@@ -69,7 +69,7 @@ pub fn convert_for_column(
     }
 }
 
-struct Target<'a> {
+struct ColumnConverter<'a> {
     ty: &'a FieldType,
     column: &'a str,
     ctx: &'a EvalContext,
@@ -114,7 +114,7 @@ fn max_length(ty: &FieldType) -> usize {
     }
 }
 
-impl Target<'_> {
+impl ColumnConverter<'_> {
     fn out_of_range(&self) -> Result<()> {
         self.ctx
             .lossy(Error::out_of_range(self.column, self.ctx.row_number()))

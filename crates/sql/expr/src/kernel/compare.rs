@@ -210,12 +210,12 @@ pub(crate) fn compare(
 /// A hash set of the constants in an IN list, which avoids comparing with each item.
 #[derive(Debug, PartialEq)]
 pub struct InSet {
-    members: Members,
+    members: InSetMembers,
     has_null: bool,
 }
 
 #[derive(Debug, PartialEq)]
-enum Members {
+enum InSetMembers {
     Ints(AHashSet<i128>),
     /// Strings in a `_bin` collation. Trailing spaces are stripped if the collation is PAD SPACE (`padded`).
     Bytes {
@@ -242,7 +242,7 @@ impl InSet {
         let has_null = constants.contains(&&Datum::Null);
         let known = || constants.iter().filter(|value| ***value != Datum::Null);
         let members = if comparers.iter().all(|c| *c == Comparer::Int) {
-            Members::Ints(
+            InSetMembers::Ints(
                 known()
                     .map(|value| match value {
                         Datum::Int(n) => Some(i128::from(*n)),
@@ -262,7 +262,7 @@ impl InSet {
                 Datum::Bytes(b) => Some(b.slice(..collation.trimmed(b).len())),
                 _ => None,
             };
-            Members::Bytes {
+            InSetMembers::Bytes {
                 set: known().map(|value| trimmed(&value)).collect::<Option<_>>()?,
                 padded: collation.is_pad_space(),
             }
@@ -273,7 +273,7 @@ impl InSet {
                 Datum::Bytes(text) => Some(sort_key(text, *collation)),
                 _ => None,
             };
-            Members::SortKeys(known().map(key).collect::<Option<_>>()?, *collation)
+            InSetMembers::SortKeys(known().map(key).collect::<Option<_>>()?, *collation)
         } else {
             return None;
         };
@@ -285,16 +285,18 @@ impl InSet {
     pub(crate) fn contains(&self, value: &Datum) -> Option<Option<bool>> {
         let found = match (&self.members, value) {
             (_, Datum::Null) => return Some(None),
-            (Members::Ints(set), Datum::Int(n)) => set.contains(&i128::from(*n)),
-            (Members::Ints(set), Datum::UInt(n)) => set.contains(&i128::from(*n)),
-            (Members::Bytes { set, padded }, Datum::Bytes(b)) => {
+            (InSetMembers::Ints(set), Datum::Int(n)) => set.contains(&i128::from(*n)),
+            (InSetMembers::Ints(set), Datum::UInt(n)) => set.contains(&i128::from(*n)),
+            (InSetMembers::Bytes { set, padded }, Datum::Bytes(b)) => {
                 let len = match b.last() {
                     Some(b' ') if *padded => b.iter().rposition(|c| *c != b' ').map_or(0, |at| at + 1),
                     _ => b.len(),
                 };
                 set.contains(&b[..len])
             }
-            (Members::SortKeys(set, collation), Datum::Bytes(b)) => set.contains(&sort_key(b, *collation)),
+            (InSetMembers::SortKeys(set, collation), Datum::Bytes(b)) => {
+                set.contains(&sort_key(b, *collation))
+            }
             _ => return None,
         };
         Some(if found {

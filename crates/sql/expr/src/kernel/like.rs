@@ -9,7 +9,7 @@ use crate::context::EvalContext;
 use crate::value;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Piece {
+enum LikeToken {
     Char(char),
     /// The `_` wildcard, which matches one character.
     One,
@@ -26,43 +26,43 @@ const MAX_PARTS: usize = 16;
 /// A compiled LIKE pattern.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LikePattern {
-    pieces: Vec<Piece>,
+    pieces: Vec<LikeToken>,
     /// The fast path for the common case: a pattern without `_` in a collation that compares bytes.
-    plain: Option<Plain>,
+    plain: Option<LiteralSegments>,
 }
 
 /// A pattern split into the literal byte strings before, between and after its `%` wildcards.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Plain {
+struct LiteralSegments {
     first: Vec<u8>,
-    between: Vec<Part>,
+    between: Vec<SegmentFinder>,
     /// The literal after the last `%`, or `None` if the pattern has no `%`.
     last: Option<Vec<u8>>,
 }
 
 #[derive(Debug, Clone)]
-struct Part(Finder<'static>);
+struct SegmentFinder(Finder<'static>);
 
-impl PartialEq for Part {
-    fn eq(&self, other: &Part) -> bool {
+impl PartialEq for SegmentFinder {
+    fn eq(&self, other: &SegmentFinder) -> bool {
         self.0.needle() == other.0.needle()
     }
 }
 
-impl Eq for Part {}
+impl Eq for SegmentFinder {}
 
-impl Plain {
-    fn of(pieces: &[Piece], collation: Collation) -> Option<Plain> {
-        let mut parts = pieces.split(|piece| *piece == Piece::Many);
+impl LiteralSegments {
+    fn of(pieces: &[LikeToken], collation: Collation) -> Option<LiteralSegments> {
+        let mut parts = pieces.split(|piece| *piece == LikeToken::Many);
         let count = parts.clone().count();
-        if !collation.is_bin() || pieces.contains(&Piece::One) || count > MAX_PARTS {
+        if !collation.is_bin() || pieces.contains(&LikeToken::One) || count > MAX_PARTS {
             return None;
         }
-        let bytes = |part: &[Piece]| bytes_of(part, collation);
+        let bytes = |part: &[LikeToken]| bytes_of(part, collation);
         let first = bytes(parts.next()?);
         let last = parts.next_back().map(bytes);
-        let between = parts.map(|part| Part(Finder::new(&bytes(part)).into_owned()));
-        Some(Plain {
+        let between = parts.map(|part| SegmentFinder(Finder::new(&bytes(part)).into_owned()));
+        Some(LiteralSegments {
             first,
             between: between.collect(),
             last,
@@ -81,7 +81,7 @@ impl Plain {
             Some(last) if !last.is_empty() => rest = rest.strip_suffix(&last[..])?,
             _ => {}
         }
-        for Part(part) in &self.between {
+        for SegmentFinder(part) in &self.between {
             rest = &rest[part.find(rest)? + part.needle().len()..];
         }
         Some(())
@@ -103,19 +103,19 @@ impl LikePattern {
                     _ => (c, 0),
                 };
                 at += len;
-                pieces.push(Piece::Char(literal));
+                pieces.push(LikeToken::Char(literal));
             } else if c == '%' {
                 // Consecutive `%` wildcards are equivalent to one.
-                if pieces.last() != Some(&Piece::Many) {
-                    pieces.push(Piece::Many);
+                if pieces.last() != Some(&LikeToken::Many) {
+                    pieces.push(LikeToken::Many);
                 }
             } else if c == '_' {
-                pieces.push(Piece::One);
+                pieces.push(LikeToken::One);
             } else {
-                pieces.push(Piece::Char(c));
+                pieces.push(LikeToken::Char(c));
             }
         }
-        let plain = Plain::of(&pieces, collation);
+        let plain = LiteralSegments::of(&pieces, collation);
         LikePattern { pieces, plain }
     }
 
@@ -151,7 +151,7 @@ impl LikePattern {
         let mut retry: Option<(usize, usize)> = None;
         while go_on() {
             match self.pieces.get(piece) {
-                Some(Piece::Many) => {
+                Some(LikeToken::Many) => {
                     retry = Some((piece + 1, at));
                     piece += 1;
                     continue;
@@ -159,7 +159,7 @@ impl LikePattern {
                 Some(expected) if at < text.len() => {
                     let (c, len) = next_char(&text[at..], collation);
                     let fits = match expected {
-                        Piece::Char(p) => collation.chars_equal(*p, c),
+                        LikeToken::Char(p) => collation.chars_equal(*p, c),
                         _ => true,
                     };
                     if fits {
@@ -202,10 +202,10 @@ pub(crate) fn escape_of(given: &Datum, no_backslash: bool) -> Result<Option<char
 }
 
 /// Encodes the literal characters of a pattern as bytes.
-fn bytes_of(pieces: &[Piece], collation: Collation) -> Vec<u8> {
+fn bytes_of(pieces: &[LikeToken], collation: Collation) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(pieces.len());
     for piece in pieces {
-        let Piece::Char(c) = piece else { break };
+        let LikeToken::Char(c) = piece else { break };
         if collation.is_binary() {
             bytes.push(*c as u32 as u8);
         } else {

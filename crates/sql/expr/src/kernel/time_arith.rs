@@ -3,7 +3,7 @@
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Duration, FieldType, Time, TimeKind, TypeCode};
 
-use super::time_unit::{Span, Unit};
+use super::time_unit::{IntervalSpan, IntervalUnit};
 use crate::context::EvalContext;
 use crate::types::{self, EvalType};
 use crate::value;
@@ -12,7 +12,7 @@ use crate::value;
 pub(crate) fn date_arith(
     date: &Datum,
     amount: &Datum,
-    (unit, subtract): (Unit, bool),
+    (unit, subtract): (IntervalUnit, bool),
     to: &FieldType,
     ctx: &EvalContext,
 ) -> Result<Datum> {
@@ -28,7 +28,7 @@ pub(crate) fn date_arith(
     };
     let span = if subtract {
         match (span.months.checked_neg(), span.micros.checked_neg()) {
-            (Some(months), Some(micros)) => Span { months, micros },
+            (Some(months), Some(micros)) => IntervalSpan { months, micros },
             _ => return overflow(),
         }
     } else {
@@ -82,7 +82,7 @@ pub(crate) fn date_arith(
     ))
 }
 
-fn add(time: &Time, span: Span) -> Result<Time, ilmenite_types::Error> {
+fn add(time: &Time, span: IntervalSpan) -> Result<Time, ilmenite_types::Error> {
     // Promote a DATE to DATETIME before adding microseconds, because a DATE ignores the time of day.
     let exact = time.with_kind(if span.micros == 0 {
         time.kind()
@@ -114,7 +114,7 @@ fn is_date_text(value: &Datum) -> bool {
 const FULL_TIME_LEN: usize = 12;
 
 /// Implements `EXTRACT(unit FROM from)`.
-pub(crate) fn extract(from: &Datum, unit: Unit, ctx: &EvalContext) -> Result<Datum> {
+pub(crate) fn extract(from: &Datum, unit: IntervalUnit, ctx: &EvalContext) -> Result<Datum> {
     if *from == Datum::Null {
         return Ok(Datum::Null);
     }
@@ -140,22 +140,22 @@ pub(crate) fn extract(from: &Datum, unit: Unit, ctx: &EvalContext) -> Result<Dat
     Ok(Datum::Int(extract_time(&t, unit, ctx)))
 }
 
-fn extract_duration(d: &Duration, unit: Unit) -> i64 {
+fn extract_duration(d: &Duration, unit: IntervalUnit) -> i64 {
     let (hour, minute, second) = (i64::from(d.hour()), i64::from(d.minute()), i64::from(d.second()));
     let micros = i64::from(d.microsecond());
     let number = compose(unit, 0, hour, minute, second, micros);
     if d.is_negative() { -number } else { number }
 }
 
-fn extract_time(t: &Time, unit: Unit, ctx: &EvalContext) -> i64 {
+fn extract_time(t: &Time, unit: IntervalUnit, ctx: &EvalContext) -> i64 {
     let (year, month, day) = (i64::from(t.year()), i64::from(t.month()), i64::from(t.day()));
     match unit {
-        Unit::Year => year,
-        Unit::YearMonth => year * 100 + month,
-        Unit::Quarter => (month + 2) / 3,
-        Unit::Month => month,
-        Unit::Week => i64::from(t.week(ctx.default_week_format, false).1),
-        Unit::Day => day,
+        IntervalUnit::Year => year,
+        IntervalUnit::YearMonth => year * 100 + month,
+        IntervalUnit::Quarter => (month + 2) / 3,
+        IntervalUnit::Month => month,
+        IntervalUnit::Week => i64::from(t.week(ctx.default_week_format, false).1),
+        IntervalUnit::Day => day,
         _ => compose(
             unit,
             day,
@@ -167,29 +167,34 @@ fn extract_time(t: &Time, unit: Unit, ctx: &EvalContext) -> i64 {
     }
 }
 
-fn compose(unit: Unit, day: i64, hour: i64, minute: i64, second: i64, micros: i64) -> i64 {
+fn compose(unit: IntervalUnit, day: i64, hour: i64, minute: i64, second: i64, micros: i64) -> i64 {
     let hms = hour * 10_000 + minute * 100 + second;
     match unit {
-        Unit::Microsecond => micros,
-        Unit::Second => second,
-        Unit::Minute => minute,
-        Unit::Hour => hour,
-        Unit::SecondMicrosecond => second * 1_000_000 + micros,
-        Unit::MinuteMicrosecond => (minute * 100 + second) * 1_000_000 + micros,
-        Unit::MinuteSecond => minute * 100 + second,
-        Unit::HourMicrosecond => hms * 1_000_000 + micros,
-        Unit::HourSecond => hms,
-        Unit::HourMinute => hour * 100 + minute,
-        Unit::DayMicrosecond => (day * 1_000_000 + hms) * 1_000_000 + micros,
-        Unit::DaySecond => day * 1_000_000 + hms,
-        Unit::DayMinute => day * 10_000 + hour * 100 + minute,
-        Unit::DayHour => day * 100 + hour,
-        Unit::Day | Unit::Week | Unit::Month | Unit::Quarter | Unit::Year | Unit::YearMonth => day,
+        IntervalUnit::Microsecond => micros,
+        IntervalUnit::Second => second,
+        IntervalUnit::Minute => minute,
+        IntervalUnit::Hour => hour,
+        IntervalUnit::SecondMicrosecond => second * 1_000_000 + micros,
+        IntervalUnit::MinuteMicrosecond => (minute * 100 + second) * 1_000_000 + micros,
+        IntervalUnit::MinuteSecond => minute * 100 + second,
+        IntervalUnit::HourMicrosecond => hms * 1_000_000 + micros,
+        IntervalUnit::HourSecond => hms,
+        IntervalUnit::HourMinute => hour * 100 + minute,
+        IntervalUnit::DayMicrosecond => (day * 1_000_000 + hms) * 1_000_000 + micros,
+        IntervalUnit::DaySecond => day * 1_000_000 + hms,
+        IntervalUnit::DayMinute => day * 10_000 + hour * 100 + minute,
+        IntervalUnit::DayHour => day * 100 + hour,
+        IntervalUnit::Day
+        | IntervalUnit::Week
+        | IntervalUnit::Month
+        | IntervalUnit::Quarter
+        | IntervalUnit::Year
+        | IntervalUnit::YearMonth => day,
     }
 }
 
 /// Implements `TIMESTAMPDIFF(unit, a, b)`, the number of whole units from `a` to `b`.
-pub(crate) fn timestamp_diff(a: &Datum, b: &Datum, unit: Unit, ctx: &EvalContext) -> Result<Datum> {
+pub(crate) fn timestamp_diff(a: &Datum, b: &Datum, unit: IntervalUnit, ctx: &EvalContext) -> Result<Datum> {
     if *a == Datum::Null || *b == Datum::Null {
         return Ok(Datum::Null);
     }
@@ -206,15 +211,15 @@ pub(crate) fn timestamp_diff(a: &Datum, b: &Datum, unit: Unit, ctx: &EvalContext
     let months = |per: i64| b.months_since(&a) / per;
     let exact = |per: i64| b.micros_since(&a).map(|micros| micros / per);
     let difference = match unit {
-        Unit::Year => months(12),
-        Unit::Quarter => months(3),
-        Unit::Month => months(1),
-        Unit::Week => exact(7 * 86_400_000_000)?,
-        Unit::Day => exact(86_400_000_000)?,
-        Unit::Hour => exact(3_600_000_000)?,
-        Unit::Minute => exact(60_000_000)?,
-        Unit::Second => exact(1_000_000)?,
-        Unit::Microsecond => exact(1)?,
+        IntervalUnit::Year => months(12),
+        IntervalUnit::Quarter => months(3),
+        IntervalUnit::Month => months(1),
+        IntervalUnit::Week => exact(7 * 86_400_000_000)?,
+        IntervalUnit::Day => exact(86_400_000_000)?,
+        IntervalUnit::Hour => exact(3_600_000_000)?,
+        IntervalUnit::Minute => exact(60_000_000)?,
+        IntervalUnit::Second => exact(1_000_000)?,
+        IntervalUnit::Microsecond => exact(1)?,
         other => return Err(Error::syntax(format!("'{}'", other.name()))),
     };
     Ok(Datum::Int(difference))

@@ -32,14 +32,14 @@ pub(crate) const MONTHS: [&str; 12] = [
 ];
 
 /// The time-of-day fields of a value being formatted.
-struct Clock {
+struct TimeOfDayFields {
     hour: u32,
     minute: u32,
     second: u32,
     micros: u32,
 }
 
-impl Clock {
+impl TimeOfDayFields {
     /// Writes the field for the format specifier `spec`. Returns `false` if `spec` is not a time-of-day
     /// specifier.
     fn write(&self, spec: char, out: &mut String) -> bool {
@@ -69,7 +69,7 @@ impl Clock {
 /// Formats a date or datetime. Returns `None` if the format needs a month name or weekday that is undefined
 /// because the date has zero fields.
 pub(crate) fn format(t: &Time, format: &[u8]) -> Option<String> {
-    let clock = Clock {
+    let clock = TimeOfDayFields {
         hour: t.hour().into(),
         minute: t.minute().into(),
         second: t.second().into(),
@@ -153,7 +153,7 @@ fn ordinal(day: u8) -> &'static str {
 
 /// Formats a TIME. Returns `None` if the format needs a calendar value, such as a month name or week number.
 pub(crate) fn format_duration(d: &Duration, format: &[u8]) -> Option<String> {
-    let clock = Clock {
+    let clock = TimeOfDayFields {
         hour: d.hour().into(),
         minute: d.minute().into(),
         second: d.second().into(),
@@ -211,7 +211,7 @@ pub(crate) fn parts_of(format: &[u8]) -> (bool, bool, bool) {
 
 /// The fields parsed by `STR_TO_DATE`. Fields missing from the input are 0 or `None`.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct Read {
+pub(crate) struct ParsedDateFields {
     year: u16,
     month: u16,
     day: u16,
@@ -255,7 +255,7 @@ impl Week {
     }
 }
 
-impl Read {
+impl ParsedDateFields {
     fn hour24(&self) -> u16 {
         match self.twelve_hours {
             true => self.hour % 12 + if self.afternoon == Some(true) { 12 } else { 0 },
@@ -297,11 +297,11 @@ impl Read {
     }
 }
 
-struct Reader<'a> {
+struct DateTextReader<'a> {
     text: &'a [u8],
 }
 
-impl Reader<'_> {
+impl DateTextReader<'_> {
     /// Consumes a number of one to `max` digits.
     fn number(&mut self, max: usize) -> Option<u32> {
         let len = self
@@ -349,15 +349,15 @@ impl Reader<'_> {
 
 /// Parses `text` according to `format`, and also returns whether unparsed text remains. Returns `None` if the
 /// text does not match. If the text ends early, the remaining fields are 0.
-pub(crate) fn parse(text: &[u8], format: &[u8]) -> Option<(Read, bool)> {
-    let mut read = Read::default();
-    let mut reader = Reader { text };
+pub(crate) fn parse(text: &[u8], format: &[u8]) -> Option<(ParsedDateFields, bool)> {
+    let mut read = ParsedDateFields::default();
+    let mut reader = DateTextReader { text };
     follow(&mut reader, format, &mut read)?;
     let more = !reader.text.iter().all(u8::is_ascii_whitespace);
     Some((read, more))
 }
 
-fn follow(reader: &mut Reader<'_>, format: &[u8], read: &mut Read) -> Option<()> {
+fn follow(reader: &mut DateTextReader<'_>, format: &[u8], read: &mut ParsedDateFields) -> Option<()> {
     let mut bytes = format.iter().copied();
     while let Some(b) = bytes.next() {
         if b.is_ascii_whitespace() {

@@ -8,7 +8,7 @@ use crate::context::EvalContext;
 use crate::value;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Unit {
+pub enum IntervalUnit {
     Microsecond,
     Second,
     Minute,
@@ -33,7 +33,7 @@ pub enum Unit {
 
 /// An interval, expressed in calendar months and exact microseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Span {
+pub(crate) struct IntervalSpan {
     pub(crate) months: i64,
     pub(crate) micros: i64,
 }
@@ -43,28 +43,28 @@ const MINUTE: i64 = 60 * SECOND;
 const HOUR: i64 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR;
 
-impl Unit {
-    const NAMES: [(&'static str, Unit); 20] = [
-        ("MICROSECOND", Unit::Microsecond),
-        ("SECOND", Unit::Second),
-        ("MINUTE", Unit::Minute),
-        ("HOUR", Unit::Hour),
-        ("DAY", Unit::Day),
-        ("WEEK", Unit::Week),
-        ("MONTH", Unit::Month),
-        ("QUARTER", Unit::Quarter),
-        ("YEAR", Unit::Year),
-        ("SECOND_MICROSECOND", Unit::SecondMicrosecond),
-        ("MINUTE_MICROSECOND", Unit::MinuteMicrosecond),
-        ("MINUTE_SECOND", Unit::MinuteSecond),
-        ("HOUR_MICROSECOND", Unit::HourMicrosecond),
-        ("HOUR_SECOND", Unit::HourSecond),
-        ("HOUR_MINUTE", Unit::HourMinute),
-        ("DAY_MICROSECOND", Unit::DayMicrosecond),
-        ("DAY_SECOND", Unit::DaySecond),
-        ("DAY_MINUTE", Unit::DayMinute),
-        ("DAY_HOUR", Unit::DayHour),
-        ("YEAR_MONTH", Unit::YearMonth),
+impl IntervalUnit {
+    const NAMES: [(&'static str, IntervalUnit); 20] = [
+        ("MICROSECOND", IntervalUnit::Microsecond),
+        ("SECOND", IntervalUnit::Second),
+        ("MINUTE", IntervalUnit::Minute),
+        ("HOUR", IntervalUnit::Hour),
+        ("DAY", IntervalUnit::Day),
+        ("WEEK", IntervalUnit::Week),
+        ("MONTH", IntervalUnit::Month),
+        ("QUARTER", IntervalUnit::Quarter),
+        ("YEAR", IntervalUnit::Year),
+        ("SECOND_MICROSECOND", IntervalUnit::SecondMicrosecond),
+        ("MINUTE_MICROSECOND", IntervalUnit::MinuteMicrosecond),
+        ("MINUTE_SECOND", IntervalUnit::MinuteSecond),
+        ("HOUR_MICROSECOND", IntervalUnit::HourMicrosecond),
+        ("HOUR_SECOND", IntervalUnit::HourSecond),
+        ("HOUR_MINUTE", IntervalUnit::HourMinute),
+        ("DAY_MICROSECOND", IntervalUnit::DayMicrosecond),
+        ("DAY_SECOND", IntervalUnit::DaySecond),
+        ("DAY_MINUTE", IntervalUnit::DayMinute),
+        ("DAY_HOUR", IntervalUnit::DayHour),
+        ("YEAR_MONTH", IntervalUnit::YearMonth),
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -74,7 +74,7 @@ impl Unit {
             .map_or("MICROSECOND", |(name, _)| name)
     }
 
-    pub(crate) fn from_name(name: &str) -> Result<Unit> {
+    pub(crate) fn from_name(name: &str) -> Result<IntervalUnit> {
         let bare = match name.get(..8) {
             Some(prefix) if prefix.eq_ignore_ascii_case("SQL_TSI_") => &name[8..],
             _ => name,
@@ -86,26 +86,34 @@ impl Unit {
             .ok_or_else(|| Error::syntax(format!("'{name}'")))
     }
 
-    pub(crate) fn from_ast(field: &DateTimeField) -> Result<Unit> {
-        Unit::from_name(&field.to_string())
+    pub(crate) fn from_ast(field: &DateTimeField) -> Result<IntervalUnit> {
+        IntervalUnit::from_name(&field.to_string())
     }
 
     /// Returns whether the unit has a fixed length, meaning that it involves no months or years.
     pub(crate) fn is_exact(self) -> bool {
-        !matches!(self, Unit::Month | Unit::Quarter | Unit::Year | Unit::YearMonth)
+        !matches!(
+            self,
+            IntervalUnit::Month | IntervalUnit::Quarter | IntervalUnit::Year | IntervalUnit::YearMonth
+        )
     }
 
     /// Returns whether the unit is a whole number of days, so that adding it to a DATE gives a DATE.
     pub(crate) fn keeps_dates(self) -> bool {
         matches!(
             self,
-            Unit::Day | Unit::Week | Unit::Month | Unit::Quarter | Unit::Year | Unit::YearMonth
+            IntervalUnit::Day
+                | IntervalUnit::Week
+                | IntervalUnit::Month
+                | IntervalUnit::Quarter
+                | IntervalUnit::Year
+                | IntervalUnit::YearMonth
         )
     }
 
     /// Returns whether the unit involves only hours and smaller fields.
     pub(crate) fn is_time_of_day(self) -> bool {
-        use Unit::*;
+        use IntervalUnit::*;
         matches!(
             self,
             Microsecond
@@ -122,7 +130,7 @@ impl Unit {
     }
 
     pub(crate) fn has_micros(self) -> bool {
-        use Unit::*;
+        use IntervalUnit::*;
         matches!(
             self,
             Microsecond | SecondMicrosecond | MinuteMicrosecond | HourMicrosecond | DayMicrosecond
@@ -131,7 +139,7 @@ impl Unit {
 
     /// Returns the display width, in digits, of the result of EXTRACT with this unit.
     pub(crate) fn extract_width(self) -> i32 {
-        use Unit::*;
+        use IntervalUnit::*;
         match self {
             Year => 4,
             YearMonth | Microsecond | HourSecond => 6,
@@ -150,7 +158,7 @@ impl Unit {
     /// Returns the size of each of the unit's fields, largest first. Sizes are in microseconds, or in months
     /// for calendar units such as `YEAR_MONTH`.
     fn parts(self) -> &'static [i64] {
-        use Unit::*;
+        use IntervalUnit::*;
         match self {
             SecondMicrosecond => &[SECOND, 1],
             MinuteMicrosecond => &[MINUTE, SECOND, 1],
@@ -180,11 +188,11 @@ impl Unit {
     }
 
     /// Converts `value` in this unit to an interval. Returns `None` on overflow.
-    pub(crate) fn span(self, value: &Datum, ctx: &EvalContext) -> Result<Option<Span>> {
+    pub(crate) fn span(self, value: &Datum, ctx: &EvalContext) -> Result<Option<IntervalSpan>> {
         let parts = self.parts();
         let total = if parts.len() > 1 {
             self.composite(&value::to_text(value))
-        } else if self == Unit::Second && !matches!(value, Datum::Int(_) | Datum::UInt(_)) {
+        } else if self == IntervalUnit::Second && !matches!(value, Datum::Int(_) | Datum::UInt(_)) {
             // SECOND is the only simple unit that accepts a fraction.
             let exact = value::to_decimal(value, ctx)?;
             exact
@@ -197,12 +205,12 @@ impl Unit {
         };
         Ok(total.map(|total| {
             if self.is_exact() {
-                Span {
+                IntervalSpan {
                     months: 0,
                     micros: total,
                 }
             } else {
-                Span {
+                IntervalSpan {
                     months: total,
                     micros: 0,
                 }

@@ -206,9 +206,9 @@ fn unbound_parameter_accepts_any_collation() {
     assert!(crate::typing::cast::collate(to_come, "utf8mb4_general_ci").is_ok());
 }
 
-struct Fixed(Vec<Vec<Datum>>);
+struct FixedSubqueryRows(Vec<Vec<Datum>>);
 
-impl Subqueries for Fixed {
+impl Subqueries for FixedSubqueryRows {
     fn rows(&self, _: SubqueryId) -> Result<Arc<Vec<Vec<Datum>>>> {
         Ok(Arc::new(self.0.clone()))
     }
@@ -240,7 +240,7 @@ fn subquery_expressions_use_rows_from_the_executor() {
             .map(|v| vec![v.map_or(Datum::Null, Datum::Int)])
             .collect();
         let ctx = EvalContext::new(StatementFacts {
-            subqueries: std::sync::OnceLock::from(Arc::new(Fixed(rows)) as Arc<dyn Subqueries>),
+            subqueries: std::sync::OnceLock::from(Arc::new(FixedSubqueryRows(rows)) as Arc<dyn Subqueries>),
             ..facts()
         });
         let e = build_in(&mut WithSubquery, text).expect(text);

@@ -5,7 +5,7 @@ use ilmenite_types::{DateFlags, Decimal, Duration, Json, Time, TimeKind};
 use super::*;
 use crate::func;
 use crate::kernel::arith::ArithOp;
-use crate::kernel::time_unit::Unit;
+use crate::kernel::time_unit::IntervalUnit;
 use crate::node::FuncDef;
 use crate::types;
 use crate::typing::{arith, time};
@@ -133,7 +133,7 @@ fn operators_do_not_panic_on_extreme_operands() {
                 "DAY_MICROSECOND",
                 "YEAR_MONTH",
             ] {
-                let unit = Unit::from_name(name).expect("a unit");
+                let unit = IntervalUnit::from_name(name).expect("a unit");
                 for subtract in [false, true] {
                     let built = time::date_arith(l.clone(), r.clone(), unit, subtract);
                     values += usize::from(evaluate(Ok(built), &ctx));

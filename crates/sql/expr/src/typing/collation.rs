@@ -8,7 +8,7 @@ use crate::types;
 
 /// The collation and coercibility derived for a list of operands.
 #[derive(Clone, Copy)]
-struct Derived {
+struct DerivedCollation {
     collation: Collation,
     coercibility: Coercibility,
 }
@@ -42,8 +42,8 @@ pub(super) fn illegal_mix(args: &[&Expr], operation: &str) -> Error {
 /// The operand with the lowest coercibility wins. In a tie, a binary string beats a character string, and a
 /// `_bin` collation beats the other collations of its character set. Otherwise the collation is undetermined,
 /// which is an error only if the operands are compared (`to_compare`).
-fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<Derived> {
-    let mut best: Option<Derived> = None;
+fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<DerivedCollation> {
+    let mut best: Option<DerivedCollation> = None;
     // The queries of a UNION are combined pairwise, so an error names only two operands.
     let is_union = operation == "UNION";
     for (at, arg) in args.iter().enumerate() {
@@ -51,17 +51,17 @@ fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<Derived> 
         let json = types::eval_type(&arg.ty) == types::EvalType::Json;
         // Numbers and temporal values become ASCII strings, which are compatible with every collation.
         let candidate = if arg.ty.tp == TypeCode::Bit {
-            Derived {
+            DerivedCollation {
                 collation: Collation::BINARY,
                 coercibility: arg.coercibility,
             }
         } else if text || json {
-            Derived {
+            DerivedCollation {
                 collation: arg.ty.collation,
                 coercibility: arg.coercibility,
             }
         } else {
-            Derived {
+            DerivedCollation {
                 collation: types::DEFAULT_COLLATION,
                 coercibility: arg.coercibility.max(Coercibility::Numeric),
             }
@@ -102,7 +102,7 @@ fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<Derived> 
                 _ => {
                     let collation =
                         Collation::by_name(&format!("{}_bin", ours.charset().name)).ok_or_else(mix)?;
-                    best = Some(Derived {
+                    best = Some(DerivedCollation {
                         collation,
                         coercibility: Coercibility::None,
                     });
@@ -132,7 +132,7 @@ fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<Derived> 
             false => illegal_mix(args, operation),
         });
     }
-    Ok(best.unwrap_or(Derived {
+    Ok(best.unwrap_or(DerivedCollation {
         collation: types::DEFAULT_COLLATION,
         coercibility: Coercibility::Ignorable,
     }))

@@ -23,14 +23,14 @@ use crate::value::{self, TimeConstant};
 ///    operand is a string or a double.
 /// 5. Doubles with a fixed scale are compared at that scale, except in IN lists, BETWEEN and CASE.
 pub(crate) fn settle(l: &mut Expr, r: &mut Expr, operation: &str) -> Result<Comparer> {
-    settle_among(l, r, None, Holder::Either, operation)
+    settle_among(l, r, None, ColumnCoercionSide::Either, operation)
 }
 
 /// Specifies which operand, if it is a YEAR or temporal column, may convert a constant to its own type (rule
 /// 2 of `settle`). An operand that is compared with several others is never converted to their types, and
 /// converts them only in some constructs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Holder {
+enum ColumnCoercionSide {
     Either,
     Left,
     Neither,
@@ -68,7 +68,7 @@ fn settle_among(
     l: &mut Expr,
     r: &mut Expr,
     of_all: Option<Collation>,
-    holder: Holder,
+    holder: ColumnCoercionSide,
     operation: &str,
 ) -> Result<Comparer> {
     if matches!(l.op, Op::Row) || matches!(r.op, Op::Row) {
@@ -91,12 +91,12 @@ fn settle_among(
     if is_number(l) || is_number(r) {
         convert_both(l, r, |side| side.into_number().into_chosen_number());
     }
-    if (holder != Holder::Neither || always_holds(l, r))
+    if (holder != ColumnCoercionSide::Neither || always_holds(l, r))
         && let Some(comparer) = as_column(l, r)
     {
         return Ok(comparer);
     }
-    if (holder == Holder::Either || always_holds(r, l))
+    if (holder == ColumnCoercionSide::Either || always_holds(r, l))
         && let Some(comparer) = as_column(r, l)
     {
         return Ok(comparer);
@@ -125,7 +125,7 @@ fn settle_among(
         (EvalType::Decimal, EvalType::String) if r.is_constant() && !l.is_constant() => Comparer::Decimal,
         (EvalType::String, EvalType::Decimal) if l.is_constant() && !r.is_constant() => Comparer::Decimal,
         _ => {
-            if holder == Holder::Either {
+            if holder == ColumnCoercionSide::Either {
                 by_fixed_digits(l, r);
             }
             Comparer::Real
@@ -180,9 +180,9 @@ pub(crate) fn settle_listed(
         return Ok(Comparer::Duration);
     }
     let holder = if all_constant {
-        Holder::Left
+        ColumnCoercionSide::Left
     } else {
-        Holder::Neither
+        ColumnCoercionSide::Neither
     };
     settle_among(x, item, of_all, holder, "IN")
 }
@@ -252,7 +252,11 @@ pub(crate) fn settle_between(x: &mut Expr, low: &mut Expr, high: &mut Expr) -> R
             .for_each(|bound| convert(bound, cast::to_text));
     }
     let of_all = collation_among([&*x, &*low, &*high], "BETWEEN")?;
-    let holder = if by_itself { Holder::Left } else { Holder::Neither };
+    let holder = if by_itself {
+        ColumnCoercionSide::Left
+    } else {
+        ColumnCoercionSide::Neither
+    };
     Ok((
         settle_among(x, low, of_all, holder, "BETWEEN")?,
         settle_among(x, high, of_all, holder, "BETWEEN")?,
@@ -475,7 +479,7 @@ pub(crate) fn case_equality(x: Expr, y: Expr, of_all: Option<Collation>) -> Resu
         (EvalType::Duration, EvalType::String) => cast::implicit(y, types::time(6)),
         _ => y,
     };
-    compared_among(CmpOp::Eq, x, y, of_all, Holder::Neither)
+    compared_among(CmpOp::Eq, x, y, of_all, ColumnCoercionSide::Neither)
 }
 
 /// Builds `l = r` for NULLIF and for IN lists of rows. Unlike `comparison`, it does not reject invalid date
@@ -485,7 +489,7 @@ pub(crate) fn equality(l: Expr, r: Expr) -> Result<Expr> {
 }
 
 fn compared(op: CmpOp, l: Expr, r: Expr) -> Result<Expr> {
-    compared_among(op, l, r, None, Holder::Either)
+    compared_among(op, l, r, None, ColumnCoercionSide::Either)
 }
 
 fn compared_among(
@@ -493,7 +497,7 @@ fn compared_among(
     mut l: Expr,
     mut r: Expr,
     of_all: Option<Collation>,
-    holder: Holder,
+    holder: ColumnCoercionSide,
 ) -> Result<Expr> {
     if let (Op::Row, Op::Row) = (&l.op, &r.op) {
         return build_rows(op, l, r);

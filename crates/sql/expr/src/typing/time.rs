@@ -2,7 +2,7 @@
 
 use ilmenite_types::TypeCode;
 
-use crate::kernel::time_unit::Unit;
+use crate::kernel::time_unit::IntervalUnit;
 use crate::node::{Coercibility, Expr, Op};
 use crate::types::{self, EvalType};
 
@@ -41,13 +41,13 @@ pub(crate) fn addend(x: Expr) -> Expr {
 }
 
 /// Builds the node for `date + INTERVAL amount unit`, or for the subtraction.
-pub(crate) fn date_arith(date: Expr, amount: Expr, unit: Unit, subtract: bool) -> Expr {
+pub(crate) fn date_arith(date: Expr, amount: Expr, unit: IntervalUnit, subtract: bool) -> Expr {
     let amount = match unit.is_composite() {
         true => amount,
         false => amount.hex_as_number(),
     };
     let fsp_of_unit = match unit {
-        Unit::Second => match types::eval_type(&amount.ty) {
+        IntervalUnit::Second => match types::eval_type(&amount.ty) {
             EvalType::Decimal | EvalType::Real => fsp_of_fraction(&amount),
             EvalType::Int => 0,
             _ => 6,

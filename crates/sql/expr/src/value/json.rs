@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use ilmenite_base::memory::{Held, LARGE_VALUE_BYTES};
+use ilmenite_base::memory::{LARGE_VALUE_BYTES, MemoryReservation};
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{DateFlags, Datum, Duration, FieldType, Json, JsonKind, Time, TimeKind, TypeCode};
 
@@ -107,7 +107,11 @@ pub(crate) fn of_type(value: &Datum, ty: &FieldType) -> Result<Json> {
 
 /// Reserves memory for the tree that is built when a document is parsed or modified. Every value takes a
 /// whole node, however short its text. Small documents are not tracked.
-pub(crate) fn room_for_nodes(document: &[u8], is_text: bool, ctx: &EvalContext) -> Result<Option<Held>> {
+pub(crate) fn room_for_nodes(
+    document: &[u8],
+    is_text: bool,
+    ctx: &EvalContext,
+) -> Result<Option<MemoryReservation>> {
     const NODE_BYTES: u64 = 64;
     if document.len() < LARGE_VALUE_BYTES {
         return Ok(None);
@@ -125,18 +129,18 @@ pub(crate) fn room_for_nodes(document: &[u8], is_text: bool, ctx: &EvalContext) 
 }
 
 /// A JSON syntax error, with its byte offset in the input.
-pub(crate) struct Fault {
+pub(crate) struct JsonSyntaxError {
     pub(crate) detail: String,
     pub(crate) position: usize,
 }
 
 /// Parses JSON text.
-pub(crate) fn parse(text: &[u8]) -> Result<Json, Fault> {
+pub(crate) fn parse(text: &[u8]) -> Result<Json, JsonSyntaxError> {
     Json::parse(text).map_err(|e| {
         // `Json::parse` does not report the error position, which users need, so parse again with
         // `serde_json` to find it.
         match serde_json::from_slice::<serde::de::IgnoredAny>(text) {
-            Err(fault) => Fault {
+            Err(fault) => JsonSyntaxError {
                 detail: "Invalid value.".into(),
                 position: if fault.is_eof() {
                     text.len()
@@ -144,7 +148,7 @@ pub(crate) fn parse(text: &[u8]) -> Result<Json, Fault> {
                     offset_of(text, fault.line(), fault.column())
                 },
             },
-            Ok(_) => Fault {
+            Ok(_) => JsonSyntaxError {
                 detail: e.to_string(),
                 position: 0,
             },

@@ -5,7 +5,7 @@ use super::{DataFormat, TableName};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Backup {
     pub restores: bool,
-    pub of: BackupOf,
+    pub of: BackupSelection,
     /// The new name for the restored table or database, if only one is restored.
     pub to: Option<TableName>,
     pub uri: String,
@@ -16,12 +16,12 @@ pub struct Backup {
     pub concurrency: u32,
     /// The SNAPSHOT option. For BACKUP it is the point in time to copy. For RESTORE it selects one of the
     /// backups at the location.
-    pub snapshot: Option<Moment>,
+    pub snapshot: Option<PointInTimeSpec>,
     /// The LAST_BACKUP or INCREMENTAL option: an earlier backup at the same location whose unchanged data is
     /// reused.
-    pub former: Option<Moment>,
+    pub former: Option<PointInTimeSpec>,
     /// The UNTIL option for point-in-time recovery. With it, `uri` refers to an archived log.
-    pub until: Option<Moment>,
+    pub until: Option<PointInTimeSpec>,
     /// The KEEP option: the number of backups to retain at the location.
     pub keep: Option<u32>,
     /// The CHECKSUM option: whether to verify the written data by reading it back.
@@ -31,7 +31,7 @@ pub struct Backup {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Moment {
+pub enum PointInTimeSpec {
     /// A timestamp of the store.
     Timestamp(u64),
     /// A date and time in the session's time zone.
@@ -50,7 +50,7 @@ pub enum Transfer {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Export {
-    pub of: ExportOf,
+    pub of: ExportSelection,
     pub uri: String,
     pub format: DataFormat,
     pub csv: CsvOptions,
@@ -60,12 +60,12 @@ pub struct Export {
     pub file_bytes: Option<u64>,
     /// The THREAD option. 0 means one thread per task slot of a node.
     pub concurrency: u32,
-    pub snapshot: Option<Moment>,
+    pub snapshot: Option<PointInTimeSpec>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ExportOf {
-    Tables(BackupOf),
+pub enum ExportSelection {
+    Tables(BackupSelection),
     Query(String),
 }
 
@@ -82,7 +82,7 @@ pub struct CsvOptions {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum BackupOf {
+pub enum BackupSelection {
     Everything,
     Databases(Vec<String>),
     Tables(Vec<TableName>),

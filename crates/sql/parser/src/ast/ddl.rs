@@ -134,7 +134,7 @@ pub struct CreateTable {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionBy {
     pub method: PartitionMethod,
-    pub of: PartitionOf,
+    pub of: PartitionKeyDef,
     /// The count from `PARTITIONS n`.
     pub count: Option<u64>,
     pub partitions: Vec<PartitionDef>,
@@ -166,7 +166,7 @@ pub enum PartitionMethod {
 
 /// The expression or columns that determine a row's partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PartitionOf {
+pub enum PartitionKeyDef {
     /// An expression in the catalog's canonical text form.
     Expression(String),
     /// A column list. An empty list means the primary key's columns.

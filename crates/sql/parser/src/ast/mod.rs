@@ -24,7 +24,7 @@ pub(crate) use {account::*, backup::*, ddl::*, load::*, name::*, sequence::*, se
 
 /// One parsed statement and its metadata.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Parsed {
+pub struct ParsedStatement {
     /// The statement's text without the semicolon, with any secrets masked.
     pub text: Arc<str>,
     /// The byte offset just after this statement's semicolon, where the next statement begins. It is 0 if
@@ -139,7 +139,7 @@ pub enum Maintenance {
 /// The options of ANALYZE TABLE, which select the columns and the size of their statistics.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct AnalyzeOptions {
-    pub only: Option<AnalyzeOnly>,
+    pub only: Option<AnalyzeSelection>,
     pub buckets: Option<u64>,
     /// The number of most frequent values to record (TOPN).
     pub top: Option<u64>,
@@ -150,7 +150,7 @@ pub struct AnalyzeOptions {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum AnalyzeOnly {
+pub enum AnalyzeSelection {
     Columns(Vec<String>),
     /// The indexes to analyze. An empty list means all indexes.
     Indexes(Vec<String>),

@@ -13,12 +13,12 @@ pub enum ShowFilter {
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Show {
-    pub what: ShowWhat,
+    pub what: ShowTarget,
     pub filter: Option<ShowFilter>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub enum ShowWhat {
+pub enum ShowTarget {
     Databases,
     Tables {
         database: Option<String>,

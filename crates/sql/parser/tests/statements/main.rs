@@ -12,7 +12,7 @@ use std::fmt::Write;
 use std::path::PathBuf;
 
 use ilmenite_error::Error;
-use ilmenite_parser::{ExplainTarget, LexMode, Parsed, Statement, parse, parse_single};
+use ilmenite_parser::{ExplainTarget, LexMode, ParsedStatement, Statement, parse, parse_single};
 use sqlparser::ast as sql;
 
 fn golden() -> PathBuf {
@@ -56,7 +56,7 @@ fn refused(error: &Error) -> String {
     text.replace('\n', "\\n")
 }
 
-fn shown(parsed: &Parsed, input: &str, mode: LexMode) -> String {
+fn shown(parsed: &ParsedStatement, input: &str, mode: LexMode) -> String {
     let mut text = String::new();
     if *parsed.text != *input {
         let _ = writeln!(text, "text: {}", parsed.text.replace('\n', "\\n"));
@@ -104,7 +104,7 @@ fn comes_back_as(query: &sql::Statement, mode: LexMode) -> Option<String> {
     };
     let text = without_numbers(&query.to_string());
     match parse_single(text.as_bytes(), mode) {
-        Ok(Parsed {
+        Ok(ParsedStatement {
             statement: Statement::Query(again),
             ..
         }) if *again == *query => None,

@@ -4,9 +4,9 @@
 
 use ilmenite_error::Result;
 
-use super::key::Key;
-use super::{Access, Choice};
-use crate::{Path, Readers, TableScan, TableUse, cost};
+use super::key::AccessKey;
+use super::{AccessPathSelector, CostedAccessPath};
+use crate::{AccessPath, ResolvedTable, ScanDecoders, TableScan, cost};
 
 /// The maximum number of indexes that are intersected with the driving index.
 const MAX_INDEXES: usize = 3;
@@ -14,13 +14,13 @@ const MAX_INDEXES: usize = 3;
 /// than starting a scan of another index.
 const FEW_ROWS: f64 = 200.0;
 
-impl Access<'_> {
+impl AccessPathSelector<'_> {
     /// Adds to `choice`, which reads by `key`, each other index whose intersection saves more in row fetches
     /// than it costs to scan.
-    pub(super) fn intersect(&self, key: &Key<'_>, choice: &mut Choice) {
+    pub(super) fn intersect(&self, key: &AccessKey<'_>, choice: &mut CostedAccessPath) {
         let fetches = matches!(
             choice.path,
-            Path::Index {
+            AccessPath::Index {
                 covering: false,
                 point: false,
                 ..
@@ -67,7 +67,7 @@ impl Access<'_> {
             decided.extend(bounds.iter().map(|bound| bound.column));
             fetched = left;
             choice.cost = (choice.cost - gain).max(cost::SEEK);
-            let path = Path::Index {
+            let path = AccessPath::Index {
                 index,
                 bounds,
                 point: false,
@@ -79,7 +79,12 @@ impl Access<'_> {
 }
 
 /// Builds an index scan that returns only the row handles of the matching entries.
-pub(super) fn scan_of_entries(table: &TableUse, alias: &str, path: Path, entries: f64) -> Result<TableScan> {
+pub(super) fn scan_of_entries(
+    table: &ResolvedTable,
+    alias: &str,
+    path: AccessPath,
+    entries: f64,
+) -> Result<TableScan> {
     Ok(TableScan {
         table: table.info.clone(),
         alias: alias.to_owned(),
@@ -87,7 +92,7 @@ pub(super) fn scan_of_entries(table: &TableUse, alias: &str, path: Path, entries
         columns: Vec::new(),
         key_slot: None,
         raw_slot: None,
-        readers: Readers::new(&table.info, &path, &None, &[], 0, &[])?,
+        readers: ScanDecoders::new(&table.info, &path, &None, &[], 0, &[])?,
         path,
         partitions: None,
         by_key: true,

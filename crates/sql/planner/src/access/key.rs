@@ -6,10 +6,10 @@ use crate::binder::Binder;
 use crate::keys::{handle_behind, has_unsigned_handle};
 use crate::ranges::ColumnBound;
 use crate::switches::Optimization;
-use crate::{Path, Slot, TableScan};
+use crate::{AccessPath, Slot, TableScan};
 
 /// A key by which a table can be read: either the clustered key or a secondary index.
-pub(super) struct Key<'k> {
+pub(super) struct AccessKey<'k> {
     pub index: Option<&'k IndexInfo>,
     pub columns: Vec<KeyColumn>,
     pub unique: bool,
@@ -37,7 +37,7 @@ impl KeyColumn {
     }
 }
 
-impl<'k> Key<'k> {
+impl<'k> AccessKey<'k> {
     /// Returns the key of the table's rows. It has the columns of the clustered primary key, or no columns if
     /// there is no such key.
     pub(super) fn of_rows(info: &TableInfo) -> Self {
@@ -46,7 +46,7 @@ impl<'k> Key<'k> {
             (None, Some(index)) if info.is_common_handle => parts(index),
             _ => Vec::new(),
         };
-        Key {
+        AccessKey {
             index: None,
             unique: !columns.is_empty(),
             ends_unsigned: false,
@@ -63,7 +63,7 @@ impl<'k> Key<'k> {
                 .filter(|_| extended)
                 .map(KeyColumn::ascending),
         );
-        Key {
+        AccessKey {
             index: Some(index),
             ends_unsigned: columns.len() > index.columns.len() && has_unsigned_handle(info),
             columns,
@@ -93,7 +93,7 @@ pub(super) fn parts(index: &IndexInfo) -> Vec<KeyColumn> {
 /// ordering by an unsigned handle requires a bound on the handle column, that bound is added to `bounds`.
 pub(super) fn order_given(
     table: &TableInfo,
-    key: &Key<'_>,
+    key: &AccessKey<'_>,
     bounds: &mut Vec<ColumnBound>,
     wanted: &[(usize, bool)],
 ) -> (bool, bool) {
@@ -148,10 +148,10 @@ impl Binder<'_> {
         let wanted: Option<Vec<_>> = by.iter().map(column).collect();
         let extended = self.env.may(Optimization::IndexExtensions);
         let key = match scan.path {
-            Path::Table { .. } => Some(Key::of_rows(&scan.table)),
-            Path::Index { index, .. } => {
+            AccessPath::Table { .. } => Some(AccessKey::of_rows(&scan.table)),
+            AccessPath::Index { index, .. } => {
                 let index = scan.table.index_by_id(index).filter(|index| !index.multi_valued);
-                index.map(|index| Key::of_index(&scan.table, index, extended))
+                index.map(|index| AccessKey::of_index(&scan.table, index, extended))
             }
         };
         let mut bounds = scan.path.bounds().to_vec();

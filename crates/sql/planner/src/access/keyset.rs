@@ -4,18 +4,22 @@
 
 use ilmenite_expr::{Expr, Op};
 
-use super::key::Key;
-use super::{Access, Choice};
+use super::key::AccessKey;
+use super::{AccessPathSelector, CostedAccessPath};
 use crate::condition::branches_of;
 use crate::ranges::ColumnBound;
 
 const MAX_BRANCHES: usize = 8;
 const MAX_ORS: usize = 2;
 
-impl Access<'_> {
+impl AccessPathSelector<'_> {
     /// Returns the key bounds for each branch of an OR predicate, if some branch bounds more key columns than
     /// `choice` does. Returns an empty list if there is no such predicate.
-    pub(super) fn bounds_of_branches(&self, key: &Key<'_>, choice: &Choice) -> Vec<Vec<ColumnBound>> {
+    pub(super) fn bounds_of_branches(
+        &self,
+        key: &AccessKey<'_>,
+        choice: &CostedAccessPath,
+    ) -> Vec<Vec<ColumnBound>> {
         // Exclude an unsigned handle column, because its values are not ordered in the same way as their
         // encoded keys.
         let (bound, columns) = (

@@ -5,7 +5,7 @@
 use ilmenite_error::Result;
 use ilmenite_expr::{Expr, Op};
 
-use super::{Choice, Request};
+use super::{AccessRequest, CostedAccessPath};
 use crate::binder::Binder;
 use crate::condition::{all_of, branches_of};
 use crate::cost;
@@ -16,18 +16,18 @@ const MAX_BRANCHES: usize = 16;
 const MAX_ORS: usize = 4;
 
 /// The chosen way to read a table: a single access path or an index merge.
-pub(crate) struct Paths {
+pub(crate) struct TableAccessPlan {
     /// A single access path, or one access path for each branch of an OR.
-    pub choices: Vec<Choice>,
+    pub choices: Vec<CostedAccessPath>,
     pub rows: f64,
     pub cost: f64,
 }
 
 impl Binder<'_> {
     /// Returns the cheapest way to read the table, considering both single access paths and index merge.
-    pub(crate) fn choose_paths(&self, request: &Request<'_>) -> Result<Paths> {
+    pub(crate) fn choose_paths(&self, request: &AccessRequest<'_>) -> Result<TableAccessPlan> {
         let single = self.choose_path(request)?;
-        let mut best = Paths {
+        let mut best = TableAccessPlan {
             rows: single.rows,
             cost: single.cost,
             choices: vec![single],
@@ -62,7 +62,7 @@ impl Binder<'_> {
         Ok(best)
     }
 
-    fn by_branches(&self, request: &Request<'_>, at: usize) -> Result<Option<Paths>> {
+    fn by_branches(&self, request: &AccessRequest<'_>, at: usize) -> Result<Option<TableAccessPlan>> {
         let mut others = request.conditions.to_vec();
         let or = others.remove(at);
         let branches = branches_of(&or);
@@ -72,9 +72,9 @@ impl Binder<'_> {
         let (mut choices, mut before) = (Vec::new(), Vec::new());
         for branch in branches {
             let conditions = [&branch[..], &others].concat();
-            let mut choice = self.choose_path(&Request {
+            let mut choice = self.choose_path(&AccessRequest {
                 available: request.available,
-                ..Request::alone(request.level, request.source, &conditions)
+                ..AccessRequest::alone(request.level, request.source, &conditions)
             })?;
             if choice.path.bounds().is_empty() {
                 return Ok(None);
@@ -98,6 +98,6 @@ impl Binder<'_> {
             cost::sorted(rows)
         };
         let cost = choices.iter().map(|choice| choice.cost + cost::SEEK).sum::<f64>() + sorting;
-        Ok(Some(Paths { choices, rows, cost }))
+        Ok(Some(TableAccessPlan { choices, rows, cost }))
     }
 }

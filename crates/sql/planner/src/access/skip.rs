@@ -7,17 +7,17 @@ use ilmenite_catalog::{ColumnId, IndexInfo, TableInfo};
 use ilmenite_error::Result;
 use ilmenite_expr::{AggregateKind, Expr, Op};
 
-use super::Request;
-use super::key::Key;
+use super::AccessRequest;
+use super::key::AccessKey;
 use crate::binder::Binder;
-use crate::condition::{Needs, keeps_groups};
+use crate::condition::{EvalRequirements, keeps_groups};
 use crate::ops::one_after_another;
 use crate::switches::Optimization;
-use crate::{Node, NodeKind, Path, Skip, cost};
+use crate::{AccessPath, Node, NodeKind, SkipScanSpec, cost};
 
 /// The grouping of a query that qualifies for a loose index scan. Columns are identified by their positions
 /// in the table.
-struct Groups {
+struct SkipScanGrouping {
     /// The grouping columns, without duplicates. The columns of GROUP BY, DISTINCT and DISTINCT aggregates
     /// come first, followed by the columns that only predicates reference.
     columns: Vec<usize>,
@@ -30,7 +30,7 @@ struct Groups {
     ends: Vec<bool>,
 }
 
-impl Groups {
+impl SkipScanGrouping {
     fn add(&mut self, columns: Vec<usize>) {
         for column in columns {
             if !self.columns.contains(&column) {
@@ -40,13 +40,13 @@ impl Groups {
     }
 
     /// Returns whether the index starts with the grouping columns, followed by the MIN/MAX column if there is
-    /// one. `extended` has the same meaning as in [`Key::of_index`].
+    /// one. `extended` has the same meaning as in [`AccessKey::of_index`].
     fn follow(&self, info: &TableInfo, index: &IndexInfo, extended: bool) -> bool {
         // Index extensions do not apply to the clustered key, which has no appended handle, or to unsigned
         // handles, which are not stored in value order.
         let extended =
-            extended && !info.is_clustered(index) && !Key::of_index(info, index, true).ends_unsigned;
-        let key = Key::of_index(info, index, extended);
+            extended && !info.is_clustered(index) && !AccessKey::of_index(info, index, true).ends_unsigned;
+        let key = AccessKey::of_index(info, index, extended);
         let plain = key
             .columns
             .iter()
@@ -68,7 +68,7 @@ impl Binder<'_> {
     /// `most`.
     pub(crate) fn skip_scan(
         &mut self,
-        request: &Request<'_>,
+        request: &AccessRequest<'_>,
         keys: &[&Expr],
         most: f64,
     ) -> Result<Option<Node>> {
@@ -102,12 +102,12 @@ impl Binder<'_> {
     /// Returns `None` if the index cannot be used this way or the cost is not below `most`.
     fn one_of_each(
         &mut self,
-        request: &Request<'_>,
-        groups: &Groups,
+        request: &AccessRequest<'_>,
+        groups: &SkipScanGrouping,
         (index, reverse): (&IndexInfo, bool),
         most: f64,
     ) -> Result<Option<Node>> {
-        let Request { level, source, .. } = *request;
+        let AccessRequest { level, source, .. } = *request;
         let only = vec![index.name.lower.clone()];
         let hinted = self.blocks[level].sources[source].hints.only.replace(only);
         let choice = self.choose_path(request);
@@ -117,10 +117,10 @@ impl Binder<'_> {
             return Ok(None);
         };
         let is_by_it = match choice.path {
-            Path::Index { covering, .. } => covering,
+            AccessPath::Index { covering, .. } => covering,
             // A table path is also chosen as the fallback for an unreadable index, so check that `index`
             // really is the clustered primary key.
-            Path::Table { .. } => {
+            AccessPath::Table { .. } => {
                 let primary = table.info.primary_index();
                 table.info.is_common_handle && primary.is_some_and(|key| key.id == index.id)
             }
@@ -140,7 +140,7 @@ impl Binder<'_> {
             return Ok(None);
         }
         let may_be_null = |at: usize| !table.info.columns[at].field_type.is_not_null();
-        let skip = Skip {
+        let skip = SkipScanSpec {
             columns: groups.columns.len(),
             past_nulls: !reverse && groups.extreme.is_some_and(may_be_null),
         };
@@ -152,13 +152,13 @@ impl Binder<'_> {
 
     /// Analyzes the grouping of the query for a loose index scan. Returns `None` if the result depends on
     /// every row, or if there is only one group.
-    fn groups_of(&self, request: &Request<'_>, keys: &[&Expr]) -> Option<Groups> {
+    fn groups_of(&self, request: &AccessRequest<'_>, keys: &[&Expr]) -> Option<SkipScanGrouping> {
         let block = &self.blocks[request.level];
         let column_of = |expr: &Expr| match expr.op {
             Op::Column { slot, .. } => block.sources[request.source].column_at(slot),
             _ => None,
         };
-        let mut groups = Groups {
+        let mut groups = SkipScanGrouping {
             columns: Vec::new(),
             shown: 0,
             extreme: None,
@@ -185,7 +185,10 @@ impl Binder<'_> {
         }
         groups.shown = groups.columns.len();
         for condition in request.conditions {
-            if condition.is_volatile() || !keeps_groups(condition) || !Needs::of([condition]).nothing() {
+            if condition.is_volatile()
+                || !keeps_groups(condition)
+                || !EvalRequirements::of([condition]).nothing()
+            {
                 return None;
             }
             let mut read = Vec::new();

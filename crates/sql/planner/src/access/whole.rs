@@ -4,7 +4,7 @@
 use ilmenite_error::Result;
 use ilmenite_expr::{Comparer, Expr, Op};
 
-use crate::{EntryReader, Path, Readers, TableScan};
+use crate::{AccessPath, EntryReader, ScanDecoders, TableScan};
 
 /// The approximate cost of one random row lookup, in rows of a vectorized sequential scan.
 const FAR_ROW: f64 = 32.0;
@@ -14,10 +14,10 @@ impl TableScan {
     /// scan is the inner side of an index join.
     pub fn rows_for_lookups(&self, lookups: usize) -> f64 {
         let of_one = match self.path {
-            Path::Table { .. } => FAR_ROW + self.scan_rows,
+            AccessPath::Table { .. } => FAR_ROW + self.scan_rows,
             // Lookups in a covering index count as free, because index entries are stored close together.
-            Path::Index { covering: true, .. } => 0.0,
-            Path::Index { .. } => FAR_ROW * self.scan_rows,
+            AccessPath::Index { covering: true, .. } => 0.0,
+            AccessPath::Index { .. } => FAR_ROW * self.scan_rows,
         };
         of_one * lookups as f64
     }
@@ -27,7 +27,7 @@ impl TableScan {
     /// the rows of one lookup in a different order.
     pub fn equalities(&self) -> Option<Vec<(Expr, Expr, Comparer)>> {
         let bounds = self.path.bounds();
-        if let Path::Index { index, .. } = &self.path {
+        if let AccessPath::Index { index, .. } = &self.path {
             let index = self.table.index_by_id(*index)?;
             if bounds.len() < index.columns.len() || !index.has_each_row() {
                 return None;
@@ -54,7 +54,7 @@ impl TableScan {
     /// Returns a full table scan to use in place of this lookup. [`TableScan::equalities`] must be `Some`,
     /// and `rows` is the table's row count.
     pub fn whole(&self, rows: f64) -> Result<TableScan> {
-        let path = Path::Table {
+        let path = AccessPath::Table {
             bounds: Vec::new(),
             point: false,
         };
@@ -66,7 +66,7 @@ impl TableScan {
             columns: self.columns.clone(),
             key_slot: self.key_slot,
             raw_slot: self.raw_slot,
-            readers: Readers::new(&self.table, &path, &None, &self.columns, self.width, &filter)?,
+            readers: ScanDecoders::new(&self.table, &path, &None, &self.columns, self.width, &filter)?,
             path,
             partitions: None,
             by_key: false,

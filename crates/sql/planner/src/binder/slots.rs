@@ -4,10 +4,10 @@
 use ilmenite_expr::{ColumnName, Expr, Op};
 use ilmenite_types::FieldType;
 
-use super::{Block, SourceKind, ViewColumn};
+use super::{QueryBlock, SourceKind, ViewColumn};
 use crate::Slot;
 
-impl Block {
+impl QueryBlock {
     /// Returns the slot of a column, allocating the slot on first use.
     pub(crate) fn slot(&mut self, source: usize, column: usize) -> Slot {
         if let Some(slot) = self.sources[source].slot_of(column) {

@@ -14,15 +14,15 @@ use super::row::{
     value_or_default,
 };
 use super::source_columns::SourceColumns;
-use super::through::{Destination, check_given};
+use super::through::{InsertDestination, check_given};
 use crate::binder::{Binder, SourceKind, VisibleColumn};
-use crate::context::{PlanEnv, TableUse};
+use crate::context::{PlanEnv, ResolvedTable};
 use crate::defaults::all_defaults;
 use crate::from::split_name;
 use crate::ops::keep_digits;
 use crate::partitions::{ids_of, named_partitions};
-use crate::query::Asked;
-use crate::{Extent, Privilege};
+use crate::query::PushdownRequest;
+use crate::{Privilege, PrivilegeExtent};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
 use ilmenite_parser::{Literal, packed_rows};
@@ -56,7 +56,7 @@ pub(crate) fn bind_insert(env: &PlanEnv<'_>, insert: &Insert) -> Result<InsertPl
         .into_iter()
         .flatten()
         .map(|a| assignment_column(&a.target));
-    let destination = Destination::of(
+    let destination = InsertDestination::of(
         &mut binder,
         into,
         alias,
@@ -76,11 +76,11 @@ pub(crate) fn bind_insert(env: &PlanEnv<'_>, insert: &Insert) -> Result<InsertPl
     };
     match extent {
         _ if into.info.view.is_some() => check_given(&binder, into, &destination, &columns, ignore)?,
-        Extent::Table => {}
-        Extent::Columns if given.is_empty() => env.check_all_columns(Privilege::Insert, table)?,
-        Extent::Columns => env.check_columns(Privilege::Insert, table, given.iter().copied())?,
+        PrivilegeExtent::Table => {}
+        PrivilegeExtent::Columns if given.is_empty() => env.check_all_columns(Privilege::Insert, table)?,
+        PrivilegeExtent::Columns => env.check_columns(Privilege::Insert, table, given.iter().copied())?,
     }
-    let row = NewRow {
+    let row = InsertColumns {
         table,
         alias,
         columns: &columns,
@@ -127,7 +127,7 @@ pub(crate) fn bind_insert(env: &PlanEnv<'_>, insert: &Insert) -> Result<InsertPl
 
 /// Returns the IDs of the partitions named in `INSERT INTO t PARTITION (…)`. Rows may be inserted only into
 /// these partitions.
-fn partitions_of(insert: &Insert, table: &TableUse) -> Result<Option<Arc<[TableId]>>> {
+fn partitions_of(insert: &Insert, table: &ResolvedTable) -> Result<Option<Arc<[TableId]>>> {
     let Some(names) = &insert.partitioned else {
         return Ok(None);
     };
@@ -141,7 +141,7 @@ fn partitions_of(insert: &Insert, table: &TableUse) -> Result<Option<Arc<[TableI
 }
 
 /// Resolves the columns named in the column list or SET clause of an INSERT, and rejects duplicates.
-fn given_columns(names: &[&ObjectName], table: &TableUse, alias: &str) -> Result<Vec<usize>> {
+fn given_columns(names: &[&ObjectName], table: &ResolvedTable, alias: &str) -> Result<Vec<usize>> {
     let mut columns = Vec::with_capacity(names.len());
     for name in names {
         columns.push(own_column(table, alias, name)?);
@@ -155,15 +155,15 @@ fn given_columns(names: &[&ObjectName], table: &TableUse, alias: &str) -> Result
 }
 
 /// The target table and columns of an INSERT.
-struct NewRow<'i> {
-    table: &'i TableUse,
+struct InsertColumns<'i> {
+    table: &'i ResolvedTable,
     alias: &'i str,
     columns: &'i [usize],
     /// Whether the statement lists its target columns explicitly.
     explicit: bool,
 }
 
-impl NewRow<'_> {
+impl InsertColumns<'_> {
     /// Binds the single row of an `INSERT … SET` statement.
     fn assigned(&self, binder: &mut Binder<'_>, assignments: &[Assignment]) -> Result<InsertSource> {
         let level = row_block(binder, self.table, self.alias)?;
@@ -187,7 +187,7 @@ impl NewRow<'_> {
             None => {
                 let mut columns = self.columns.iter();
                 columns.try_for_each(|column| refuse_generated(self.table, *column))?;
-                let mut plan = binder.whole_query(query, None, Asked::default())?;
+                let mut plan = binder.whole_query(query, None, PushdownRequest::default())?;
                 if plan.columns.len() != self.columns.len() + read.names.len() {
                     return Err(Error::column_count_mismatch(1));
                 }
@@ -281,7 +281,7 @@ fn literal_rows<'t>(packed: impl Iterator<Item = Literal<'t>>, collation: Collat
 
 /// Returns the row alias of `INSERT … AS alias` and, if column aliases are given, the alias of each table
 /// column.
-fn new_row_names(insert: &Insert, row: &NewRow<'_>) -> Result<(String, Option<Vec<String>>)> {
+fn new_row_names(insert: &Insert, row: &InsertColumns<'_>) -> Result<(String, Option<Vec<String>>)> {
     let Some(aliases) = &insert.insert_alias else {
         // Use an empty alias, which no identifier matches, so that only VALUES() can access the new row.
         return Ok((String::new(), None));
@@ -303,7 +303,7 @@ fn new_row_names(insert: &Insert, row: &NewRow<'_>) -> Result<(String, Option<Ve
 
 fn on_duplicate(
     binder: &mut Binder<'_>,
-    table: &TableUse,
+    table: &ResolvedTable,
     alias: &str,
     (row_alias, names): (String, Option<Vec<String>>),
     read: &SourceColumns,

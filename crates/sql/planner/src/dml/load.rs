@@ -6,7 +6,7 @@ use crate::binder::Binder;
 use crate::context::PlanEnv;
 use crate::defaults::all_defaults;
 use crate::partitions::{ids_of, named_partitions};
-use crate::{Extent, Privilege};
+use crate::{Privilege, PrivilegeExtent};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{LoadData, LoadTarget, OnDuplicate};
 use ilmenite_types::{Charset, Collation};
@@ -55,7 +55,7 @@ pub(crate) fn bind_load(env: &PlanEnv<'_>, load: &LoadData) -> Result<LoadPlan> 
     if !binder.finish()?.is_empty() {
         return Err(Error::not_supported_yet("subqueries in LOAD DATA"));
     }
-    if extent == Extent::Columns {
+    if extent == PrivilegeExtent::Columns {
         let fields = items.iter().filter_map(|item| match item {
             LoadItem::Column(column) => Some(*column),
             LoadItem::Variable(_) => None,

@@ -7,14 +7,14 @@ use ilmenite_expr::Expr;
 use ilmenite_types::{Charset, Collation};
 use ilmenite_types::{Datum, FieldType};
 
-use crate::context::TableUse;
+use crate::context::ResolvedTable;
 use crate::{Node, QueryPlan, Slot, SubqueryPlan};
 
 /// A table that an UPDATE or DELETE modifies, with the slots that hold the key and encoded value of its rows
 /// in the plan's output.
 #[derive(Debug)]
 pub struct TargetTable {
-    pub table: TableUse,
+    pub table: ResolvedTable,
     pub key_slot: Slot,
     pub raw_slot: Slot,
     /// The only partitions into which rows may be written, if the statement has a PARTITION clause.
@@ -78,7 +78,7 @@ pub struct OnDuplicatePlan {
 
 #[derive(Debug)]
 pub struct InsertPlan {
-    pub table: TableUse,
+    pub table: ResolvedTable,
     /// The only partitions into which rows may be inserted, if the statement has a PARTITION clause.
     pub partitions: Option<Arc<[TableId]>>,
     /// The positions of the columns for which the statement supplies values.
@@ -119,7 +119,7 @@ pub enum LoadItem {
 
 #[derive(Debug)]
 pub struct LoadPlan {
-    pub table: TableUse,
+    pub table: ResolvedTable,
     /// The only partitions into which rows may be loaded, if the statement has a PARTITION clause.
     pub partitions: Option<Arc<[TableId]>>,
     pub items: Vec<LoadItem>,

@@ -5,9 +5,9 @@ use sqlparser::ast::{AssignmentTarget, Expr as Ast, ObjectName};
 
 use super::plan::AssignmentPlan;
 use crate::binder::{Binder, Clause, IndexHints, Source, SourceKind, same_name};
-use crate::context::{PlanEnv, TableUse, virtual_schema};
+use crate::context::{PlanEnv, ResolvedTable, virtual_schema};
 use crate::defaults::{default_expr, now};
-use crate::{Extent, Privilege, Slot};
+use crate::{Privilege, PrivilegeExtent, Slot};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
 
@@ -18,7 +18,7 @@ pub(super) fn target<'e>(
     database: &str,
     table: &str,
     replace: bool,
-) -> Result<(&'e TableUse, Extent)> {
+) -> Result<(&'e ResolvedTable, PrivilegeExtent)> {
     let extent = env.extent(Privilege::Insert, database, table)?;
     if replace {
         env.check(Privilege::Delete, database, table)?;
@@ -30,7 +30,7 @@ pub(super) fn target<'e>(
     Ok((env.context.table(database, table, false)?, extent))
 }
 
-pub(super) fn find_column(table: &TableUse, name: &str) -> Result<usize> {
+pub(super) fn find_column(table: &ResolvedTable, name: &str) -> Result<usize> {
     table
         .info
         .public_columns()
@@ -40,7 +40,7 @@ pub(super) fn find_column(table: &TableUse, name: &str) -> Result<usize> {
 
 /// Resolves a possibly qualified column name to its position in the table. A qualifier must be the table's
 /// name or alias.
-pub(super) fn own_column(table: &TableUse, alias: &str, name: &ObjectName) -> Result<usize> {
+pub(super) fn own_column(table: &ResolvedTable, alias: &str, name: &ObjectName) -> Result<usize> {
     let parts: Vec<&str> = name
         .0
         .iter()
@@ -71,7 +71,7 @@ fn is_default(ast: &Ast) -> bool {
 
 /// Opens a block for binding expressions over the row being built. Each slot number equals the column's
 /// position in the table.
-pub(super) fn row_block(binder: &mut Binder<'_>, table: &TableUse, alias: &str) -> Result<usize> {
+pub(super) fn row_block(binder: &mut Binder<'_>, table: &ResolvedTable, alias: &str) -> Result<usize> {
     let level = binder.open_block(None);
     let public = table.info.public_columns().count();
     binder.add_source(level, own_source(table, alias, SourceKind::Table(table.clone())))?;
@@ -82,7 +82,7 @@ pub(super) fn row_block(binder: &mut Binder<'_>, table: &TableUse, alias: &str) 
 }
 
 /// Creates a source that represents the statement's target table.
-pub(super) fn own_source(table: &TableUse, alias: &str, kind: SourceKind) -> Source {
+pub(super) fn own_source(table: &ResolvedTable, alias: &str, kind: SourceKind) -> Source {
     Source {
         alias: alias.to_owned(),
         database: Some(table.database.to_string()),
@@ -92,7 +92,7 @@ pub(super) fn own_source(table: &TableUse, alias: &str, kind: SourceKind) -> Sou
         key_slot: None,
         raw_slot: None,
         hints: IndexHints::default(),
-        readable: Extent::Table,
+        readable: PrivilegeExtent::Table,
         view: None,
         read_for: None,
     }
@@ -102,7 +102,7 @@ pub(super) fn own_source(table: &TableUse, alias: &str, kind: SourceKind) -> Sou
 pub(super) fn value(
     binder: &mut Binder<'_>,
     level: usize,
-    table: &TableUse,
+    table: &ResolvedTable,
     column: usize,
     ast: &Ast,
 ) -> Result<Option<Expr>> {
@@ -118,7 +118,7 @@ pub(super) fn value(
 }
 
 /// Returns error 3105 if the column is generated, because a generated column cannot be assigned a value.
-pub(super) fn refuse_generated(table: &TableUse, column: usize) -> Result<()> {
+pub(super) fn refuse_generated(table: &ResolvedTable, column: usize) -> Result<()> {
     let info = &table.info;
     match &info.columns[column] {
         column if column.is_generated() => Err(Error::value_for_generated_column(&column.name, &info.name)),
@@ -130,7 +130,7 @@ pub(super) fn refuse_generated(table: &TableUse, column: usize) -> Result<()> {
 pub(super) fn value_or_default(
     binder: &mut Binder<'_>,
     level: usize,
-    table: &TableUse,
+    table: &ResolvedTable,
     column: usize,
     ast: &Ast,
 ) -> Result<Expr> {
@@ -146,7 +146,7 @@ pub(super) fn value_or_default(
 /// assign.
 pub(super) fn add_on_update(
     env: &PlanEnv<'_>,
-    table: &TableUse,
+    table: &ResolvedTable,
     target: usize,
     assignments: &mut Vec<AssignmentPlan>,
     slot: impl Fn(usize) -> Option<Slot>,

@@ -12,7 +12,7 @@ use sqlparser::ast::{
 
 use super::row::own_source;
 use crate::binder::{Binder, DerivedColumn, SourceKind, VisibleColumn, same_name};
-use crate::context::TableUse;
+use crate::context::ResolvedTable;
 
 /// The columns of the source query's tables that ON DUPLICATE KEY UPDATE references.
 #[derive(Default)]
@@ -30,7 +30,7 @@ impl SourceColumns {
         &mut self,
         query: &Query,
         updates: &[Assignment],
-        table: &TableUse,
+        table: &ResolvedTable,
         own: &[&str],
     ) -> Option<Query> {
         let mut query = query;
@@ -52,7 +52,7 @@ impl SourceColumns {
         if select.from.is_empty() || select.distinct.is_some() || grouped {
             return None;
         }
-        let mut found = Names {
+        let mut found = SourceColumnCollector {
             table,
             own,
             depth: 0,
@@ -81,7 +81,7 @@ impl SourceColumns {
         &self,
         binder: &mut Binder<'_>,
         level: usize,
-        table: &TableUse,
+        table: &ResolvedTable,
         visible: &mut Vec<VisibleColumn>,
     ) -> Result<()> {
         for (name, ty) in self.names.iter().zip(&self.types) {
@@ -115,8 +115,8 @@ impl SourceColumns {
 }
 
 /// A visitor that collects the column names that belong neither to the target table nor to the new row.
-struct Names<'n> {
-    table: &'n TableUse,
+struct SourceColumnCollector<'n> {
+    table: &'n ResolvedTable,
     own: &'n [&'n str],
     /// The current subquery depth. Names inside a subquery are not collected, because they resolve to the
     /// subquery's tables first.
@@ -126,7 +126,7 @@ struct Names<'n> {
     names: &'n mut Vec<Vec<Ident>>,
 }
 
-impl Visitor for Names<'_> {
+impl Visitor for SourceColumnCollector<'_> {
     type Break = ();
 
     fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<()> {

@@ -9,8 +9,8 @@ use sqlparser::ast::ObjectName;
 use super::plan::RowCheck;
 use super::row::own_column;
 use crate::binder::{Binder, SourceKind, ViewColumn};
-use crate::context::TableUse;
-use crate::{Extent, Privilege};
+use crate::context::ResolvedTable;
+use crate::{Privilege, PrivilegeExtent};
 use ilmenite_catalog::Name;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op};
@@ -18,7 +18,7 @@ use ilmenite_types::{FieldFlags, TypeCode};
 
 impl Binder<'_> {
     /// Runs `f` in the security context of `view`.
-    fn within<T>(&self, view: &TableUse, f: impl FnOnce() -> Result<T>) -> Result<T> {
+    fn within<T>(&self, view: &ResolvedTable, f: impl FnOnce() -> Result<T>) -> Result<T> {
         let rights = view.view.as_ref().and_then(|view| view.rights.clone());
         self.env.acting.borrow_mut().push(rights);
         let result = f();
@@ -78,17 +78,17 @@ impl Binder<'_> {
     }
 }
 
-fn name_of(view: &TableUse) -> String {
+fn name_of(view: &ResolvedTable) -> String {
     format!("{}.{}", view.database, view.info.name)
 }
 
 /// The target of an INSERT, after any view has been resolved to its base table.
-pub(super) struct Destination {
+pub(super) struct InsertDestination {
     /// The base table that receives the rows.
-    pub table: TableUse,
+    pub table: ResolvedTable,
     /// The base table with its columns renamed to the names that the statement uses. Columns that the view
     /// does not expose have empty names.
-    pub named: TableUse,
+    pub named: ResolvedTable,
     /// The target columns to use if the statement has no column list.
     pub columns: Vec<usize>,
     pub checks: Vec<RowCheck>,
@@ -96,19 +96,19 @@ pub(super) struct Destination {
     pub hides_rows: bool,
 }
 
-impl Destination {
+impl InsertDestination {
     pub(super) fn of(
         binder: &mut Binder<'_>,
-        table: &TableUse,
+        table: &ResolvedTable,
         alias: &str,
         given: &[&ObjectName],
         updated: &[&ObjectName],
         replaces: bool,
-    ) -> Result<Destination> {
+    ) -> Result<InsertDestination> {
         if table.info.view.is_some() {
             return through(binder, table, alias, given, updated, replaces);
         }
-        Ok(Destination {
+        Ok(InsertDestination {
             table: table.clone(),
             named: table.clone(),
             columns: (0..table.info.public_columns().count()).collect(),
@@ -122,16 +122,16 @@ impl Destination {
 /// given the view's column names.
 fn through(
     binder: &mut Binder<'_>,
-    view: &TableUse,
+    view: &ResolvedTable,
     alias: &str,
     given: &[&ObjectName],
     updated: &[&ObjectName],
     replaces: bool,
-) -> Result<Destination> {
+) -> Result<InsertDestination> {
     let not_insertable = || Error::not_insertable(alias, "INSERT");
     let level = binder.open_block(None);
     binder.changing = Some(level);
-    binder.view(level, view.clone(), alias.to_owned(), Extent::Table)?;
+    binder.view(level, view.clone(), alias.to_owned(), PrivilegeExtent::Table)?;
     binder.changing = None;
     let top = binder.blocks[level].sources.len() - 1;
     if !matches!(binder.blocks[level].sources[top].kind, SourceKind::View { .. }) {
@@ -191,8 +191,8 @@ fn through(
     let hides_rows = !block.view_conditions.is_empty();
     let checks = checks_of_row(binder, level, base)?;
     binder.close_block()?;
-    Ok(Destination {
-        named: TableUse {
+    Ok(InsertDestination {
+        named: ResolvedTable {
             database: view.database.clone(),
             info: Arc::new(info),
             ..table.clone()
@@ -247,8 +247,8 @@ fn checks_of_row(binder: &mut Binder<'_>, level: usize, base: usize) -> Result<V
 /// default and a warning.
 pub(super) fn check_given(
     binder: &Binder<'_>,
-    view: &TableUse,
-    destination: &Destination,
+    view: &ResolvedTable,
+    destination: &InsertDestination,
     given: &[usize],
     ignore: bool,
 ) -> Result<()> {

@@ -10,9 +10,9 @@ use ilmenite_expr::{EvalContext, Expr};
 
 use crate::text::{expr_text, list_text};
 use crate::{
-    Aggregate, Candidate, CteScan, InsertSource, Join, JoinKind, JoinMethod, Limit, Needs, Node, NodeId,
-    NodeKind, Planned, PlannedKind, SemiJoin, SetKind, SetOp, SortKey, SubqueryPlan, Union, VirtualScan,
-    Wanted,
+    Aggregate, Candidate, CteScan, EvalRequirements, InsertSource, Join, JoinKind, JoinMethod, Limit, Node,
+    NodeId, NodeKind, PlannedStatement, PlannedStatementKind, SemiJoin, SetKind, SetOp, SortKey,
+    SubqueryPlan, SubqueryResultMode, Union, VirtualScan,
 };
 
 #[derive(Debug, Clone)]
@@ -28,18 +28,18 @@ pub struct ExplainRow {
 }
 
 /// Returns the EXPLAIN rows for a planned statement.
-pub fn explain(planned: &Planned, eval: &EvalContext) -> Vec<ExplainRow> {
+pub fn explain(planned: &PlannedStatement, eval: &EvalContext) -> Vec<ExplainRow> {
     // A DML statement has a root operator, such as `Insert`, above the plan that produces its input rows.
     let (statement, input) = match &planned.kind {
-        PlannedKind::Query { plan, .. } => (None, Some(&plan.root)),
-        PlannedKind::Insert(plan) => match &plan.source {
+        PlannedStatementKind::Query { plan, .. } => (None, Some(&plan.root)),
+        PlannedStatementKind::Insert(plan) => match &plan.source {
             InsertSource::Query(query) => (Some("Insert"), Some(&query.root)),
             InsertSource::Values(..) => (Some("Insert"), None),
         },
-        PlannedKind::Update(plan) => (Some("Update"), Some(&plan.rows)),
-        PlannedKind::Delete(plan) => (Some("Delete"), Some(&plan.rows)),
+        PlannedStatementKind::Update(plan) => (Some("Update"), Some(&plan.rows)),
+        PlannedStatementKind::Delete(plan) => (Some("Delete"), Some(&plan.rows)),
     };
-    let mut writer = Writer {
+    let mut writer = ExplainWriter {
         rows: Vec::new(),
         next: 1,
         eval,
@@ -47,7 +47,7 @@ pub fn explain(planned: &Planned, eval: &EvalContext) -> Vec<ExplainRow> {
         ctes: Vec::new(),
         in_exprs: Vec::new(),
     };
-    let mut place = Place::default();
+    let mut place = TreePrefix::default();
     if let Some(statement) = statement {
         place = writer.parent(&place, Operator::new(statement, None).info("N/A"));
     }
@@ -55,15 +55,17 @@ pub fn explain(planned: &Planned, eval: &EvalContext) -> Vec<ExplainRow> {
         writer.node(input, &place);
     }
     match &planned.kind {
-        PlannedKind::Insert(plan) => {
+        PlannedStatementKind::Insert(plan) => {
             if let InsertSource::Values(rows, _) = &plan.source {
                 writer.meet(rows.iter().flatten().flatten());
             }
             let assignments = plan.on_duplicate.iter().flat_map(|plan| &plan.assignments);
             writer.meet(assignments.map(|assignment| &assignment.value));
         }
-        PlannedKind::Update(plan) => writer.meet(plan.assignments.iter().map(|assignment| &assignment.value)),
-        PlannedKind::Query { .. } | PlannedKind::Delete(_) => {}
+        PlannedStatementKind::Update(plan) => {
+            writer.meet(plan.assignments.iter().map(|assignment| &assignment.value))
+        }
+        PlannedStatementKind::Query { .. } | PlannedStatementKind::Delete(_) => {}
     }
     writer.apart();
     writer.rows
@@ -71,20 +73,20 @@ pub fn explain(planned: &Planned, eval: &EvalContext) -> Vec<ExplainRow> {
 
 /// The tree-drawing prefixes for an operator's own row and for the rows below it.
 #[derive(Clone, Default)]
-struct Place {
+struct TreePrefix {
     own: String,
     below: String,
 }
 
-impl Place {
+impl TreePrefix {
     /// Returns the prefixes for an input of this operator. `last` is true for the last input.
-    fn input(&self, last: bool) -> Place {
+    fn input(&self, last: bool) -> TreePrefix {
         let (own, below) = if last {
             ("└─", "  ")
         } else {
             ("├─", "│ ")
         };
-        Place {
+        TreePrefix {
             own: format!("{}{own}", self.below),
             below: format!("{}{below}", self.below),
         }
@@ -129,7 +131,7 @@ impl<'n> Operator<'n> {
     }
 }
 
-struct Writer<'a> {
+struct ExplainWriter<'a> {
     rows: Vec<ExplainRow>,
     next: usize,
     eval: &'a EvalContext,
@@ -142,8 +144,8 @@ struct Writer<'a> {
     in_exprs: Vec<usize>,
 }
 
-impl Writer<'_> {
-    fn leaf(&mut self, place: &Place, operator: Operator<'_>) {
+impl ExplainWriter<'_> {
+    fn leaf(&mut self, place: &TreePrefix, operator: Operator<'_>) {
         let id = format!("{}{}_{}", place.own, operator.name, self.next);
         self.next += 1;
         let rows = operator.rows;
@@ -159,14 +161,14 @@ impl Writer<'_> {
     }
 
     /// Writes an operator that has one input, and returns the tree position for that input.
-    fn parent(&mut self, place: &Place, operator: Operator<'_>) -> Place {
+    fn parent(&mut self, place: &TreePrefix, operator: Operator<'_>) -> TreePrefix {
         self.leaf(place, operator);
         place.input(true)
     }
 
     /// Writes a `Selection` operator if there are any predicates, and returns the tree position for its
     /// input.
-    fn selection(&mut self, place: &Place, conditions: &[Expr], rows: f64) -> Place {
+    fn selection(&mut self, place: &TreePrefix, conditions: &[Expr], rows: f64) -> TreePrefix {
         if conditions.is_empty() {
             return place.clone();
         }
@@ -177,14 +179,14 @@ impl Writer<'_> {
     }
 
     fn meet<'e>(&mut self, exprs: impl IntoIterator<Item = &'e Expr>) {
-        for id in Needs::of(exprs).subqueries {
+        for id in EvalRequirements::of(exprs).subqueries {
             if !self.in_exprs.contains(&id.0) {
                 self.in_exprs.push(id.0);
             }
         }
     }
 
-    fn node(&mut self, node: &Node, place: &Place) {
+    fn node(&mut self, node: &Node, place: &TreePrefix) {
         self.meet(node.exprs());
         let first = self.rows.len();
         self.operator(node, place);
@@ -195,7 +197,7 @@ impl Writer<'_> {
         }
     }
 
-    fn operator(&mut self, node: &Node, place: &Place) {
+    fn operator(&mut self, node: &Node, place: &TreePrefix) {
         let rows = node.rows;
         match &node.kind {
             NodeKind::Dual { .. } => self.dual(place, rows, 1),
@@ -286,19 +288,19 @@ impl Writer<'_> {
         }
     }
 
-    fn over(&mut self, operator: Operator<'_>, input: &Node, place: &Place) {
+    fn over(&mut self, operator: Operator<'_>, input: &Node, place: &TreePrefix) {
         let below = self.parent(place, operator);
         self.node(input, &below);
     }
 
-    fn dual(&mut self, place: &Place, rows: f64, given: usize) {
+    fn dual(&mut self, place: &TreePrefix, rows: f64, given: usize) {
         self.leaf(
             place,
             Operator::new("TableDual", rows).info(format!("rows:{given}")),
         );
     }
 
-    fn virtual_table(&mut self, scan: &VirtualScan, rows: f64, place: &Place) {
+    fn virtual_table(&mut self, scan: &VirtualScan, rows: f64, place: &TreePrefix) {
         let below = self.selection(place, &scan.filter, rows);
         let access = format!("table:{}", scan.alias);
         self.leaf(
@@ -307,7 +309,7 @@ impl Writer<'_> {
         );
     }
 
-    fn cte(&mut self, scan: &CteScan, rows: f64, place: &Place) {
+    fn cte(&mut self, scan: &CteScan, rows: f64, place: &TreePrefix) {
         let known = self.ctes.iter().position(|cte| *cte == scan.subquery);
         let number = known.unwrap_or_else(|| {
             self.ctes.push(scan.subquery);
@@ -340,7 +342,7 @@ impl Writer<'_> {
                     outer => format!("for each [{}]", list_text(outer)),
                 };
                 let (info, plan) = match subquery.wanted {
-                    Wanted::OnDemand { whole, .. } => (
+                    SubqueryResultMode::OnDemand { whole, .. } => (
                         format!("once, with the top Selection evaluated {info}"),
                         &self.subqueries[whole].plan,
                     ),
@@ -368,10 +370,10 @@ impl Writer<'_> {
             access: String::new(),
             info,
         });
-        self.node(root, &Place::default().input(true));
+        self.node(root, &TreePrefix::default().input(true));
     }
 
-    fn aggregate(&mut self, aggregate: &Aggregate, rows: f64, place: &Place) {
+    fn aggregate(&mut self, aggregate: &Aggregate, rows: f64, place: &TreePrefix) {
         let grouped = !aggregate.keys.is_empty();
         let keys = grouped.then(|| format!("group by:{}", list_text(&aggregate.keys)));
         let calls = aggregate.calls.iter().map(|call| format!("funcs:{call}"));
@@ -381,7 +383,7 @@ impl Writer<'_> {
         self.over(operator, &aggregate.input, place);
     }
 
-    fn set_operation(&mut self, set: &SetOp, rows: f64, place: &Place) {
+    fn set_operation(&mut self, set: &SetOp, rows: f64, place: &TreePrefix) {
         let name = match set.kind {
             SetKind::Except => "Except",
             SetKind::Intersect => "Intersect",
@@ -392,7 +394,7 @@ impl Writer<'_> {
         self.node(&set.right, &place.input(true));
     }
 
-    fn union(&mut self, union: &Union, rows: f64, place: &Place) {
+    fn union(&mut self, union: &Union, rows: f64, place: &TreePrefix) {
         let last = union.inputs.len() - 1;
         let info = match union.distinct {
             0 => "all".to_owned(),
@@ -402,14 +404,14 @@ impl Writer<'_> {
         self.over_all(Operator::new("Union", rows).info(info), &union.inputs, place);
     }
 
-    fn over_all(&mut self, operator: Operator<'_>, inputs: &[Node], place: &Place) {
+    fn over_all(&mut self, operator: Operator<'_>, inputs: &[Node], place: &TreePrefix) {
         self.leaf(place, operator);
         for (at, input) in inputs.iter().enumerate() {
             self.node(input, &place.input(at + 1 == inputs.len()));
         }
     }
 
-    fn semi_join(&mut self, semi: &SemiJoin, rows: f64, place: &Place) {
+    fn semi_join(&mut self, semi: &SemiJoin, rows: f64, place: &TreePrefix) {
         let kind = if semi.negated {
             "anti semi join"
         } else {
@@ -423,7 +425,7 @@ impl Writer<'_> {
         self.node(&semi.input, &place.input(true));
     }
 
-    fn join(&mut self, join: &Join, rows: f64, place: &Place) {
+    fn join(&mut self, join: &Join, rows: f64, place: &TreePrefix) {
         let kind = match join.kind {
             JoinKind::Inner => "inner join",
             JoinKind::Left => "left outer join",

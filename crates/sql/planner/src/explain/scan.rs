@@ -3,13 +3,13 @@
 
 use std::fmt::Write;
 
-use super::{Operator, Place, Writer};
+use super::{ExplainWriter, Operator, TreePrefix};
 use crate::condition::is_fixed;
 use crate::text::list_text;
-use crate::{Path, TableScan};
+use crate::{AccessPath, TableScan};
 
-impl Writer<'_> {
-    pub(super) fn table(&mut self, scan: &TableScan, rows: f64, place: &Place) {
+impl ExplainWriter<'_> {
+    pub(super) fn table(&mut self, scan: &TableScan, rows: f64, place: &TreePrefix) {
         let mut table = format!("table:{}", scan.alias);
         if let Some(partitions) = &scan.partitions {
             let _ = write!(
@@ -19,8 +19,8 @@ impl Writer<'_> {
             );
         }
         let (point, covering) = match &scan.path {
-            Path::Table { point, .. } => return self.by_rows(scan, *point, table, rows, place),
-            Path::Index { point, covering, .. } => (*point, *covering),
+            AccessPath::Table { point, .. } => return self.by_rows(scan, *point, table, rows, place),
+            AccessPath::Index { point, covering, .. } => (*point, *covering),
         };
         let access = by_index(scan, &table);
         if point {
@@ -43,7 +43,7 @@ impl Writer<'_> {
         }
     }
 
-    fn by_rows(&mut self, scan: &TableScan, point: bool, table: String, rows: f64, place: &Place) {
+    fn by_rows(&mut self, scan: &TableScan, point: bool, table: String, rows: f64, place: &TreePrefix) {
         let below = self.selection(place, &scan.filter, rows);
         if point {
             let ranges = self.ranges(scan);
@@ -59,7 +59,7 @@ impl Writer<'_> {
         self.reader("TableReader", "data", scanned, &below);
     }
 
-    fn reader(&mut self, name: &str, what: &str, scanned: Operator<'_>, place: &Place) {
+    fn reader(&mut self, name: &str, what: &str, scanned: Operator<'_>, place: &TreePrefix) {
         let reader = Operator::new(name, scanned.rows).info(format!("{what}:{}", scanned.name));
         let below = self.parent(place, reader);
         self.leaf(&below, scanned);
@@ -67,7 +67,14 @@ impl Writer<'_> {
 
     /// Writes an index lookup: the index scan (build side), followed by the fetch of the matching rows (probe
     /// side).
-    fn lookup(&mut self, scan: &TableScan, scanned: Operator<'_>, table: String, rows: f64, place: &Place) {
+    fn lookup(
+        &mut self,
+        scan: &TableScan,
+        scanned: Operator<'_>,
+        table: String,
+        rows: f64,
+        place: &TreePrefix,
+    ) {
         let operator = match scan.intersected.is_empty() {
             true => Operator::new("IndexLookUp", rows),
             false => Operator::new("IndexMerge", rows).info("type: intersection"),
@@ -141,8 +148,8 @@ impl Writer<'_> {
 /// Returns the access object text for an index scan: the table, the index and the index's columns.
 fn by_index(scan: &TableScan, table: &str) -> String {
     let index = match scan.path {
-        Path::Index { index, .. } => scan.table.index_by_id(index),
-        Path::Table { .. } => None,
+        AccessPath::Index { index, .. } => scan.table.index_by_id(index),
+        AccessPath::Table { .. } => None,
     };
     index.map_or_else(String::new, |index| {
         let columns = index.columns.iter().map(|part| part.name.original.as_str());
@@ -156,8 +163,8 @@ fn by_index(scan: &TableScan, table: &str) -> String {
 
 fn kind_of(scan: &TableScan, full: &'static str, range: &'static str) -> &'static str {
     match scan.path {
-        Path::Table { .. } if scan.skip.is_some() => "TableSkipScan",
-        Path::Index { .. } if scan.skip.is_some() => "IndexSkipScan",
+        AccessPath::Table { .. } if scan.skip.is_some() => "TableSkipScan",
+        AccessPath::Index { .. } if scan.skip.is_some() => "IndexSkipScan",
         _ if scan.path.bounds().is_empty() => full,
         _ => range,
     }

@@ -5,22 +5,22 @@ use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op, SubqueryId, SubqueryUse};
 use ilmenite_types::{FieldType, TypeCode};
 
-use super::graph::Graph;
-use super::method::{Sides, has_subquery};
+use super::graph::JoinGraph;
+use super::method::{PendingJoin, has_subquery};
 use super::source::forget_others;
-use super::unit::Unit;
-use crate::binder::{Binder, Origin, SourceKind};
+use super::unit::JoinUnit;
+use crate::binder::{Binder, ReplannableQuery, SourceKind};
 use crate::condition::{equality, is_compared_as_itself, is_volatile};
 use crate::from::FromTree;
 use crate::guard::work;
-use crate::{SubqueryPlan, Wanted, cost};
+use crate::{SubqueryPlan, SubqueryResultMode, cost};
 
 /// The factor by which per-row execution must be estimated to be cheaper than running the whole query. The
 /// margin protects against underestimated outer row counts.
 const MARGIN: f64 = 4.0;
 
 /// An equality between a result column of the inner query and a value from the outer row.
-struct Tie {
+struct CorrelationEquality {
     op: Op,
     column: Expr,
     value: Expr,
@@ -28,8 +28,8 @@ struct Tie {
 
 /// An alternative plan for a derived table in an inner join: a correlated subquery that runs for each row of
 /// another join input.
-pub(super) struct Runs {
-    pub unit: Unit,
+pub(super) struct PerRowSubplan {
+    pub unit: JoinUnit,
     pub subquery: usize,
     /// The bit of the join input that supplies the outer rows.
     pub behind: u64,
@@ -43,8 +43,8 @@ impl Binder<'_> {
     pub(super) fn derived_by_row(
         &mut self,
         level: usize,
-        sides: &Sides,
-        right: &Unit,
+        sides: &PendingJoin,
+        right: &JoinUnit,
     ) -> Result<Option<usize>> {
         match self.whole_work(level, right) {
             Some(whole) => self.query_by_row(
@@ -59,7 +59,7 @@ impl Binder<'_> {
 
     /// Returns the cost of computing all rows of the unit, if the unit is a derived table whose plan has not
     /// been consumed yet.
-    pub(super) fn whole_work(&self, level: usize, unit: &Unit) -> Option<f64> {
+    pub(super) fn whole_work(&self, level: usize, unit: &JoinUnit) -> Option<f64> {
         let FromTree::Source(at) = unit.tree else {
             return None;
         };
@@ -75,10 +75,10 @@ impl Binder<'_> {
     pub(super) fn runs_of(
         &mut self,
         level: usize,
-        graph: &Graph,
-        (at, unit): (usize, Unit),
+        graph: &JoinGraph,
+        (at, unit): (usize, JoinUnit),
         limit: Option<u64>,
-    ) -> Result<Option<Runs>> {
+    ) -> Result<Option<PerRowSubplan>> {
         let inputs = &graph.inputs;
         let others = (0..inputs.len()).filter(|other| *other != at && inputs[*other].sources != 0);
         let fewest = others
@@ -94,7 +94,7 @@ impl Binder<'_> {
         let subquery = self.query_by_row(level, &unit, (inputs[other].sources, &on), costs)?;
         Ok(subquery.and_then(|subquery| {
             let root = &self.subqueries.get(subquery)?.as_ref()?.plan.root;
-            Some(Runs {
+            Some(PerRowSubplan {
                 unit,
                 subquery,
                 behind: 1 << other,
@@ -109,7 +109,7 @@ impl Binder<'_> {
     fn query_by_row(
         &mut self,
         level: usize,
-        right: &Unit,
+        right: &JoinUnit,
         (left_set, on): (u64, &[Expr]),
         costs: (f64, f64),
     ) -> Result<Option<usize>> {
@@ -120,13 +120,13 @@ impl Binder<'_> {
                 return None;
             };
             let column = self.blocks[level].sources[at].column_at(slot)?;
-            (!has_subquery(value) && !is_volatile(value)).then(|| Tie {
+            (!has_subquery(value) && !is_volatile(value)).then(|| CorrelationEquality {
                 op: on.op.clone(),
                 column: Expr::column(column, own.field_type().clone(), ""),
                 value: value.clone(),
             })
         };
-        let ties: Vec<Tie> = on.iter().filter_map(tie).collect();
+        let ties: Vec<CorrelationEquality> = on.iter().filter_map(tie).collect();
         let SourceKind::Derived { origin, .. } = &mut self.blocks[level].sources[at].kind else {
             return Ok(None);
         };
@@ -135,7 +135,7 @@ impl Binder<'_> {
         let Some(mut taken) = origin.take_if(|origin| origin.around.is_none()) else {
             return Ok(None);
         };
-        let subquery = self.for_each(&mut taken, ties, Wanted::All, costs);
+        let subquery = self.for_each(&mut taken, ties, SubqueryResultMode::All, costs);
         if let SourceKind::Derived { origin, .. } = &mut self.blocks[level].sources[at].kind {
             *origin = Some(taken);
         }
@@ -190,7 +190,7 @@ impl Binder<'_> {
         );
         let (whole, tie) = (
             work(&whole.plan.root),
-            Tie {
+            CorrelationEquality {
                 op,
                 column,
                 value: x.clone(),
@@ -210,7 +210,7 @@ impl Binder<'_> {
         let by_row = self.for_each(
             &mut origin,
             vec![tie],
-            Wanted::Members(comparers.to_vec()),
+            SubqueryResultMode::Members(comparers.to_vec()),
             (rows, whole),
         )?;
         self.close_block()?;
@@ -226,9 +226,9 @@ impl Binder<'_> {
     /// executions are cheaper, by `MARGIN`, than `whole`, the cost of the uncorrelated query.
     fn for_each(
         &mut self,
-        origin: &mut Origin,
-        ties: Vec<Tie>,
-        wanted: Wanted,
+        origin: &mut ReplannableQuery,
+        ties: Vec<CorrelationEquality>,
+        wanted: SubqueryResultMode,
         (runs, whole): (f64, f64),
     ) -> Result<Option<usize>> {
         let is_cheaper = |of_run: f64| MARGIN * runs * (cost::RUN + of_run) < whole;
@@ -256,7 +256,7 @@ impl Binder<'_> {
     }
 }
 
-impl Tie {
+impl CorrelationEquality {
     /// Builds the equality as a predicate inside the subquery, where the outer value is outer reference
     /// number `at`.
     fn condition(&self, at: usize) -> Expr {

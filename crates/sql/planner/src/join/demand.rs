@@ -6,10 +6,10 @@ use ilmenite_error::Result;
 use ilmenite_expr::{Expr, Op, SubqueryId, SubqueryUse};
 
 use super::method::has_subquery;
-use crate::access::Request;
+use crate::access::AccessRequest;
 use crate::binder::{Binder, SourceKind};
 use crate::switches::Optimization;
-use crate::{KeyOfRows, Node, NodeKind, QueryPlan, SubqueryPlan, Wanted, cost};
+use crate::{CorrelationKey, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode, cost};
 
 impl Binder<'_> {
     /// Switches IN subqueries to lazy evaluation where that is cheaper. `conditions` must be WHERE conjuncts,
@@ -60,7 +60,7 @@ impl Binder<'_> {
         let of_runs: f64 = costly
             .map(|condition| self.cost_of_runs(condition, input.rows))
             .sum();
-        let key = Box::new(KeyOfRows {
+        let key = Box::new(CorrelationKey {
             at,
             outer: Expr::outer(0, x.field_type().clone(), ""),
             comparer: comparers[0].clone(),
@@ -69,7 +69,7 @@ impl Binder<'_> {
             plan: QueryPlan::of(Node::new(1.0, NodeKind::Empty), whole.columns.to_vec()),
             outer: vec![x.clone()],
             keyed: None,
-            wanted: Wanted::OnDemand { whole: id.0, key },
+            wanted: SubqueryResultMode::OnDemand { whole: id.0, key },
             volatile: false,
         };
         (matches!(x.op, Op::Column { .. }) && of_runs > 0.0).then_some((subquery, of_runs))
@@ -89,7 +89,7 @@ impl Binder<'_> {
                 .iter()
                 .filter(|condition| !has_subquery(condition) && self.sources_of(level, condition) == 1 << at);
             let own: Vec<Expr> = own.cloned().collect();
-            let choice = self.choose_path(&Request::alone(level, at, &own))?;
+            let choice = self.choose_path(&AccessRequest::alone(level, at, &own))?;
             sum += choice.cost + choice.rows * cost::SEEK;
         }
         Ok(sum)

@@ -8,7 +8,7 @@ use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op, SubqueryId, SubqueryUse};
 
 use super::method::has_subquery;
-use crate::access::Request;
+use crate::access::AccessRequest;
 use crate::binder::Binder;
 use crate::condition::{is_compared_as_itself, is_fixed, walk};
 use crate::guard::work;
@@ -16,7 +16,7 @@ use crate::inputs::visit;
 use crate::ops::project;
 use crate::switches::Optimization;
 use crate::tree::FromTree;
-use crate::{JoinMethod, Node, NodeKind, QueryPlan, SubqueryPlan, Wanted, cost};
+use crate::{JoinMethod, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode, cost};
 
 /// The maximum estimated number of rows that the subquery may process. The IN form holds the subquery's
 /// values in memory, which per-row execution does not need.
@@ -46,9 +46,9 @@ impl Binder<'_> {
                 .iter()
                 .filter(|other| !has_subquery(other) || self.is_semi_join(other));
             let mut asked: Vec<Expr> = plain.cloned().collect();
-            let alone = self.choose_path(&Request::alone(level, source, &asked))?;
+            let alone = self.choose_path(&AccessRequest::alone(level, source, &asked))?;
             asked.push(members.clone());
-            let led = self.choose_path(&Request::alone(level, source, &asked))?;
+            let led = self.choose_path(&AccessRequest::alone(level, source, &asked))?;
             // With a LIMIT, the original plan stops reading the table as soon as enough rows have matched.
             let passing = (led.rows / alone.rows.max(1.0)).clamp(f64::MIN_POSITIVE, 1.0);
             let following = limit.map_or(alone.cost, |limit| {
@@ -179,7 +179,7 @@ impl Binder<'_> {
             plan: QueryPlan::of(project(plan.root, values), columns),
             outer: Vec::new(),
             keyed: None,
-            wanted: Wanted::Members(comparers),
+            wanted: SubqueryResultMode::Members(comparers),
             volatile: false,
         })
     }

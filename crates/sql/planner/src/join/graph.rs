@@ -7,19 +7,19 @@
 //! The estimated cardinality of a set of inputs does not depend on the join order, because each class and
 //! each other predicate is counted exactly once.
 
-use super::unit::Unit;
-use crate::access::Request;
+use super::unit::JoinUnit;
+use crate::access::AccessRequest;
 use crate::binder::{Binder, SourceKind};
 use crate::condition::{branches_of, is_fixed};
 use crate::from::FromTree;
 use crate::guard::work;
-use crate::{ColumnBound, Node, Slot, TableUse, cost};
+use crate::{ColumnBound, Node, ResolvedTable, Slot, cost};
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op};
 use ilmenite_types::{FieldType, TypeCode};
 
 /// The estimates and unique keys of one join input.
-pub(super) struct Input {
+pub(super) struct JoinInputEstimate {
     /// A bit set of the input's sources. It is empty if the input represents a subquery predicate.
     pub sources: u64,
     /// The estimated number of rows after the input's own filters, and the cost of reading them. For a
@@ -32,9 +32,9 @@ pub(super) struct Input {
     pub keys: Vec<Vec<Slot>>,
 }
 
-impl Input {
-    pub(super) fn of_condition(part: f64) -> Input {
-        Input {
+impl JoinInputEstimate {
+    pub(super) fn of_condition(part: f64) -> JoinInputEstimate {
+        JoinInputEstimate {
             sources: 0,
             rows: part,
             cost: 0.0,
@@ -56,28 +56,28 @@ impl Input {
     }
 }
 
-pub(super) struct Graph {
-    pub inputs: Vec<Input>,
-    classes: Vec<Class>,
-    others: Vec<Other>,
+pub(super) struct JoinGraph {
+    pub inputs: Vec<JoinInputEstimate>,
+    classes: Vec<EquivalenceClass>,
+    others: Vec<ResidualJoinPredicate>,
     /// Correction factors for pairs of inputs that are joined on several correlated columns. Each factor
     /// multiplies the estimate that assumes independent columns.
     tied: Vec<(u64, f64)>,
 }
 
 /// An equivalence class: a set of columns that are equal in every row of the join result.
-pub(super) struct Class {
+pub(super) struct EquivalenceClass {
     columns: Vec<Expr>,
     /// The equality operator that compares the columns.
     op: Op,
-    members: Vec<Member>,
+    members: Vec<EquivalenceMember>,
     /// A bit set of the inputs that have a column in this class.
     inputs: u64,
 }
 
 /// The column that represents one input in an equivalence class.
 #[derive(Clone)]
-struct Member {
+struct EquivalenceMember {
     column: Expr,
     /// The bit of the input to which the column belongs.
     input: u64,
@@ -87,7 +87,7 @@ struct Member {
 }
 
 /// A join predicate that is not represented by an equivalence class.
-struct Other {
+struct ResidualJoinPredicate {
     condition: Expr,
     /// A bit set of the inputs that the predicate references.
     inputs: u64,
@@ -99,19 +99,19 @@ struct Other {
 }
 
 /// Removes the column equalities from `conditions` and groups their columns into equivalence classes.
-pub(super) fn classes(conditions: &mut Vec<(Expr, u64)>) -> Vec<Class> {
-    let mut classes: Vec<Class> = Vec::new();
+pub(super) fn classes(conditions: &mut Vec<(Expr, u64)>) -> Vec<EquivalenceClass> {
+    let mut classes: Vec<EquivalenceClass> = Vec::new();
     conditions.retain(|(condition, _)| {
         let Some([a, b]) = equal_columns(condition) else {
             return true;
         };
-        let mut all = Class {
+        let mut all = EquivalenceClass {
             columns: vec![a.clone(), b.clone()],
             op: condition.op.clone(),
             members: Vec::new(),
             inputs: 0,
         };
-        let joins = |class: &mut Class| {
+        let joins = |class: &mut EquivalenceClass| {
             class.op == condition.op && class.columns.iter().any(|column| column == a || column == b)
         };
         for class in classes.extract_if(.., joins) {
@@ -145,7 +145,7 @@ fn equal_columns(condition: &Expr) -> Option<&[Expr; 2]> {
     (columns && alike(sides[0].field_type(), sides[1].field_type())).then_some(sides)
 }
 
-impl Class {
+impl EquivalenceClass {
     fn equal(&self, a: &Expr, b: &Expr) -> Expr {
         let ty = FieldType::new(TypeCode::LongLong);
         Expr::new(self.op.clone(), vec![a.clone(), b.clone()], ty)
@@ -163,7 +163,7 @@ impl Class {
 
     /// Returns the members of the class that belong to the given set of inputs. There is at most one member
     /// for each input.
-    fn of(&self, inputs: u64) -> impl Iterator<Item = &Member> {
+    fn of(&self, inputs: u64) -> impl Iterator<Item = &EquivalenceMember> {
         self.members
             .iter()
             .filter(move |member| member.input & inputs != 0)
@@ -178,7 +178,7 @@ impl Binder<'_> {
     /// Equality propagation: adds to each unit the predicates that the equivalence classes imply for its own
     /// columns. A class that equals a constant is removed, because it is no longer needed as a join
     /// predicate.
-    pub(super) fn spread(&self, level: usize, classes: &mut Vec<Class>, units: &mut [Unit]) {
+    pub(super) fn spread(&self, level: usize, classes: &mut Vec<EquivalenceClass>, units: &mut [JoinUnit]) {
         classes.retain(|class| {
             let constant = units.iter().find_map(|unit| class.constant(&unit.conditions));
             for unit in units.iter_mut() {
@@ -205,7 +205,7 @@ impl Binder<'_> {
 
     /// Propagates constant IN lists on integer columns through equivalence classes to derived tables. A
     /// derived table has no index for lookups, but it can be replanned with the list pushed down.
-    pub(super) fn carry_lists(&self, level: usize, classes: &[Class], units: &mut [Unit]) {
+    pub(super) fn carry_lists(&self, level: usize, classes: &[EquivalenceClass], units: &mut [JoinUnit]) {
         let sources = &self.blocks[level].sources;
         let is_query = |at: usize| matches!(sources[at].kind, SourceKind::Derived { .. });
         for class in classes {
@@ -217,7 +217,7 @@ impl Binder<'_> {
             };
             for column in &class.columns {
                 let source = self.sources_of(level, column);
-                let is_own = |unit: &Unit| unit.sources == source;
+                let is_own = |unit: &JoinUnit| unit.sources == source;
                 let own = units.iter().position(is_own);
                 let Some(own) = own.filter(|_| is_query(source.trailing_zeros() as usize)) else {
                     continue;
@@ -237,14 +237,14 @@ impl Binder<'_> {
     pub(super) fn graph(
         &mut self,
         level: usize,
-        inputs: Vec<Input>,
-        mut classes: Vec<Class>,
+        inputs: Vec<JoinInputEstimate>,
+        mut classes: Vec<EquivalenceClass>,
         others: Vec<(Expr, u64)>,
-    ) -> Graph {
+    ) -> JoinGraph {
         for class in &mut classes {
             self.count_values(level, class, &inputs);
         }
-        let mut graph = Graph {
+        let mut graph = JoinGraph {
             inputs,
             classes,
             others: Vec::new(),
@@ -252,7 +252,7 @@ impl Binder<'_> {
         };
         for (condition, sources) in others {
             let (sides, part) = self.sides_of(level, &graph, &condition);
-            graph.others.push(Other {
+            graph.others.push(ResidualJoinPredicate {
                 condition,
                 inputs: graph.inputs_of(sources),
                 sides,
@@ -265,14 +265,14 @@ impl Binder<'_> {
 
     /// Returns the estimates for a unit that is a base table or a lateral table. Returns `None` for any other
     /// unit, which must be planned separately.
-    pub(super) fn input(&self, level: usize, unit: &Unit) -> Result<Option<Input>> {
+    pub(super) fn input(&self, level: usize, unit: &JoinUnit) -> Result<Option<JoinInputEstimate>> {
         let (FromTree::Source(at), []) = (&unit.tree, &unit.distinct[..]) else {
             return Ok(None);
         };
         let (at, source) = (*at, &self.blocks[level].sources[*at]);
         let (rows, cost, whole) = match &source.kind {
             SourceKind::Table(table) => {
-                let choice = self.choose_paths(&Request::alone(level, at, &unit.conditions))?;
+                let choice = self.choose_paths(&AccessRequest::alone(level, at, &unit.conditions))?;
                 (choice.rows, choice.cost, table.rows)
             }
             SourceKind::Lateral { subquery, .. } => {
@@ -285,7 +285,7 @@ impl Binder<'_> {
         // almost zero.
         let rows = rows.max(1.0);
         let slots = |key: Vec<usize>| key.into_iter().map(|column| source.slot_of(column)).collect();
-        Ok(Some(Input {
+        Ok(Some(JoinInputEstimate {
             sources: unit.sources,
             rows,
             cost,
@@ -299,20 +299,20 @@ impl Binder<'_> {
     }
 
     /// Returns whether the unit's predicates select at most one row of a table through a unique key.
-    pub(super) fn has_one_row(&self, level: usize, unit: &Unit) -> Result<bool> {
+    pub(super) fn has_one_row(&self, level: usize, unit: &JoinUnit) -> Result<bool> {
         let source = unit.sources.trailing_zeros() as usize;
         if self.blocks[level].sources[source].table().is_none() {
             return Ok(false);
         }
         let path = self
-            .choose_path(&Request::alone(level, source, &unit.conditions))?
+            .choose_path(&AccessRequest::alone(level, source, &unit.conditions))?
             .path;
         Ok(path.is_point() && path.bounds().iter().all(ColumnBound::is_surely_one))
     }
 
     /// Returns the estimates for a join input that has already been planned.
-    pub(super) fn input_of(&self, sources: u64, node: &Node) -> Input {
-        Input {
+    pub(super) fn input_of(&self, sources: u64, node: &Node) -> JoinInputEstimate {
+        JoinInputEstimate {
             sources,
             rows: node.rows,
             cost: work(node),
@@ -325,14 +325,14 @@ impl Binder<'_> {
     /// assumed to have the highest count known for another member, such as the key that it references. If no
     /// count is known, the row count of the smallest input is used, but at least `cost::VALUES`. An assumed
     /// count never exceeds the row count of the column's table.
-    fn count_values(&mut self, level: usize, class: &mut Class, inputs: &[Input]) {
-        let mut found: Vec<(Member, Option<f64>, f64)> = Vec::new();
+    fn count_values(&mut self, level: usize, class: &mut EquivalenceClass, inputs: &[JoinInputEstimate]) {
+        let mut found: Vec<(EquivalenceMember, Option<f64>, f64)> = Vec::new();
         for column in &class.columns {
             let sources = self.sources_of(level, column);
             let Some(at) = inputs.iter().position(|input| input.sources & sources != 0) else {
                 continue;
             };
-            let member = Member {
+            let member = EquivalenceMember {
                 column: column.clone(),
                 input: 1 << at,
                 values: 1.0,
@@ -356,11 +356,11 @@ impl Binder<'_> {
                 self.blocks[level].values.push((*slot, values));
             }
             class.inputs |= member.input;
-            class.members.push(Member { values, ..member });
+            class.members.push(EquivalenceMember { values, ..member });
         }
     }
 
-    fn table_of(&self, level: usize, column: &Expr) -> Option<&TableUse> {
+    fn table_of(&self, level: usize, column: &Expr) -> Option<&ResolvedTable> {
         let Op::Column { slot, .. } = &column.op else {
             return None;
         };
@@ -370,7 +370,7 @@ impl Binder<'_> {
 
     /// Returns the number of distinct values in a column of a join input, if statistics or a unique key
     /// provide it.
-    fn values_of(&self, level: usize, input: &Input, column: &Expr) -> Option<f64> {
+    fn values_of(&self, level: usize, input: &JoinInputEstimate, column: &Expr) -> Option<f64> {
         let Op::Column { slot, .. } = &column.op else {
             return None;
         };
@@ -420,13 +420,13 @@ impl Binder<'_> {
     /// Computes correction factors for pairs of inputs that are joined by several equivalence classes. If the
     /// join columns form a unique key or have multi-column statistics, they may have fewer value combinations
     /// than independent columns would.
-    fn find_tied(&self, level: usize, graph: &mut Graph) {
+    fn find_tied(&self, level: usize, graph: &mut JoinGraph) {
         for (at, input) in graph.inputs.iter().enumerate() {
             for other in at + 1..graph.inputs.len() {
                 let pair = 1 << at | 1 << other;
-                let member = |class: &Class, at: usize| class.of(1 << at).next().cloned();
+                let member = |class: &EquivalenceClass, at: usize| class.of(1 << at).next().cloned();
                 let of_both = |class| Some([member(class, at)?, member(class, other)?]);
-                let both: Vec<[Member; 2]> = graph.classes.iter().filter_map(of_both).collect();
+                let both: Vec<[EquivalenceMember; 2]> = graph.classes.iter().filter_map(of_both).collect();
                 if both.len() < 2 {
                     continue;
                 }
@@ -454,7 +454,7 @@ impl Binder<'_> {
 
     /// Returns the inputs that each operand references, if the predicate is a join equality, and the
     /// predicate's join selectivity.
-    fn sides_of(&self, level: usize, graph: &Graph, condition: &Expr) -> (Option<(u64, u64)>, f64) {
+    fn sides_of(&self, level: usize, graph: &JoinGraph, condition: &Expr) -> (Option<(u64, u64)>, f64) {
         if matches!(condition.op, Op::Or) {
             // If every branch contains a join equality, the sum of their selectivities is an upper bound for
             // the OR.
@@ -505,7 +505,7 @@ impl Binder<'_> {
     }
 }
 
-impl Graph {
+impl JoinGraph {
     /// Returns a bit set of the inputs that contain any of `sources`.
     pub(super) fn inputs_of(&self, sources: u64) -> u64 {
         let inputs = self.inputs.iter().enumerate();
@@ -588,7 +588,7 @@ impl Graph {
     }
 }
 
-impl Other {
+impl ResidualJoinPredicate {
     fn is_between(&self, left: u64, right: u64) -> bool {
         self.inputs & !(left | right) == 0 && self.inputs & !left != 0 && self.inputs & !right != 0
     }

@@ -2,10 +2,10 @@
 //! evaluate them.
 
 use super::method::has_subquery;
-use super::unit::Unit;
-use crate::access::Request;
+use super::unit::JoinUnit;
+use crate::access::AccessRequest;
 use crate::binder::Binder;
-use crate::condition::Needs;
+use crate::condition::EvalRequirements;
 use crate::guard::work;
 use crate::ops::filter;
 use crate::tree::FromTree;
@@ -41,7 +41,7 @@ impl Binder<'_> {
 
     /// Returns whether the predicate is an uncorrelated IN subquery whose values supply the key ranges of the
     /// best access path for the unit's table.
-    pub(super) fn finds_rows(&self, level: usize, unit: &Unit, condition: &Expr) -> Result<bool> {
+    pub(super) fn finds_rows(&self, level: usize, unit: &JoinUnit, condition: &Expr) -> Result<bool> {
         let FromTree::Source(source) = unit.tree else {
             return Ok(false);
         };
@@ -49,7 +49,7 @@ impl Binder<'_> {
             return Ok(false);
         }
         let conditions = [&unit.conditions[..], std::slice::from_ref(condition)].concat();
-        let choice = self.choose_path(&Request::alone(level, source, &conditions))?;
+        let choice = self.choose_path(&AccessRequest::alone(level, source, &conditions))?;
         let mut bounds = Vec::new();
         choice
             .path
@@ -60,7 +60,7 @@ impl Binder<'_> {
     }
 
     fn subqueries_in(&self, condition: &Expr) -> impl Iterator<Item = &SubqueryPlan> {
-        let ids = Needs::of([condition]).subqueries.into_iter();
+        let ids = EvalRequirements::of([condition]).subqueries.into_iter();
         ids.filter_map(|id| self.subqueries.get(id.0)?.as_ref())
     }
 

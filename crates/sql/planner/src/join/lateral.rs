@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use sqlparser::ast::Query;
 
-use super::method::Sides;
-use super::unit::Unit;
+use super::method::PendingJoin;
+use super::unit::JoinUnit;
 use crate::binder::{Binder, Source, SourceKind};
 use crate::condition::walk;
 use crate::from::{FromTree, derived};
-use crate::{Join, JoinKind, JoinMethod, Node, NodeKind, QueryPlan, Wanted};
+use crate::{Join, JoinKind, JoinMethod, Node, NodeKind, QueryPlan, SubqueryResultMode};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op};
 
@@ -24,7 +24,7 @@ impl Binder<'_> {
         alias: &str,
         names: &[String],
     ) -> Result<Option<Source>> {
-        let bound = self.subquery(level, query, Wanted::All)?.id.0;
+        let bound = self.subquery(level, query, SubqueryResultMode::All)?.id.0;
         let unbound = || Error::bug("the subquery of a lateral table has no plan");
         let subquery = self.subqueries[bound].as_ref().ok_or_else(unbound)?;
         if subquery.outer.is_empty() {
@@ -87,7 +87,7 @@ impl Binder<'_> {
 
     /// Rejects a nested outer join that contains a lateral reference to a table outside it. Such a join is
     /// planned as one unit and cannot be rerun for each outer row.
-    pub(super) fn check_is_whole(&self, level: usize, unit: &Unit) -> Result<()> {
+    pub(super) fn check_is_whole(&self, level: usize, unit: &JoinUnit) -> Result<()> {
         let joins = unit.is_outer_join().then(|| self.reads_before(level, &unit.tree));
         match joins.flatten() {
             Some(_) => Err(Error::not_supported_yet(
@@ -100,7 +100,7 @@ impl Binder<'_> {
     /// Plans a lateral table that has no preceding table, by running its subquery once.
     pub(super) fn by_one_run(&self, level: usize, source: usize, conditions: Vec<Expr>) -> Result<Node> {
         let width = self.blocks[level].width;
-        let sides = Sides {
+        let sides = PendingJoin {
             kind: JoinKind::Inner,
             left: Node::new(1.0, NodeKind::Dual { width }),
             left_set: 0,
@@ -109,9 +109,9 @@ impl Binder<'_> {
             on: Vec::new(),
             rows: 1.0,
         };
-        let unit = Unit {
+        let unit = JoinUnit {
             conditions,
-            ..Unit::of(FromTree::Source(source))
+            ..JoinUnit::of(FromTree::Source(source))
         };
         let subquery = self
             .query_of(level, &unit)
@@ -120,7 +120,7 @@ impl Binder<'_> {
     }
 
     /// Builds an apply join, which runs `subquery` for each left row to produce the rows of the right source.
-    pub(super) fn by_run(&self, level: usize, sides: Sides, right: Unit, subquery: usize) -> Node {
+    pub(super) fn by_run(&self, level: usize, sides: PendingJoin, right: JoinUnit, subquery: usize) -> Node {
         let (block, source) = (&self.blocks[level], right.sources.trailing_zeros() as usize);
         let of_run = self.rows_of_run(subquery);
         let rows = sides.left.rows * of_run.max(0.01);
@@ -140,7 +140,7 @@ impl Binder<'_> {
     }
 
     /// Returns the subquery ID if the unit is a single lateral table.
-    pub(super) fn query_of(&self, level: usize, unit: &Unit) -> Option<usize> {
+    pub(super) fn query_of(&self, level: usize, unit: &JoinUnit) -> Option<usize> {
         let FromTree::Source(source) = unit.tree else {
             return None;
         };

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, SubqueryUse};
 
-use super::method::{Sides, has_subquery};
-use super::unit::{Unit, flatten};
-use crate::access::{Choice, Paths, Request, WantedOrder};
+use super::method::{PendingJoin, has_subquery};
+use super::unit::{JoinUnit, flatten};
+use crate::access::{AccessRequest, CostedAccessPath, TableAccessPlan, WantedOrder};
 use crate::binder::Binder;
 use crate::condition::equal_sides;
 use crate::from::FromTree;
@@ -19,16 +19,16 @@ use crate::{Join, JoinKind, JoinMethod, Node, NodeKind, Union};
 pub(super) const MAX_TABLES: usize = 8;
 
 /// The plan for reading the inner side of an index join for one outer row.
-pub(super) struct Lookup {
+pub(super) struct IndexLookupPlan {
     /// The source index and access paths of each table, in lookup order.
-    steps: Vec<(usize, Paths)>,
+    steps: Vec<(usize, TableAccessPlan)>,
     /// The residual predicates, which are evaluated on the joined rows.
     later: Vec<Expr>,
     pub cost: f64,
     pub rows: f64,
 }
 
-impl Lookup {
+impl IndexLookupPlan {
     /// Returns whether the lookup provides the requested order. Point lookups do not, because they are
     /// fetched in batches in arbitrary order.
     pub(super) fn is_ordered(&self) -> bool {
@@ -45,16 +45,16 @@ impl Binder<'_> {
         &self,
         level: usize,
         mut available: u64,
-        unit: &Unit,
+        unit: &JoinUnit,
         on: &[Expr],
         first: Option<(&WantedOrder, u64)>,
-    ) -> Result<Option<Lookup>> {
+    ) -> Result<Option<IndexLookupPlan>> {
         let is_later =
             |condition: &Expr| has_subquery(condition) && !self.is_key_by_subquery(level, condition);
         let (later, on): (Vec<Expr>, Vec<Expr>) = on.iter().cloned().partition(is_later);
         let (mut units, mut open) = (Vec::new(), [&unit.conditions[..], &on].concat());
         let is_fixed = flatten(unit.tree.clone(), &mut units, &mut open);
-        let table = |unit: &Unit| match unit.tree {
+        let table = |unit: &JoinUnit| match unit.tree {
             FromTree::Source(source) => self.blocks[level].sources[source].table().map(|_| source),
             FromTree::Join { .. } => None,
         };
@@ -62,7 +62,7 @@ impl Binder<'_> {
         let Some(mut tables) = tables.filter(|tables| !is_fixed && tables.len() <= MAX_TABLES) else {
             return Ok(None);
         };
-        let mut lookup = Lookup {
+        let mut lookup = IndexLookupPlan {
             steps: Vec::new(),
             later,
             cost: 0.0,
@@ -76,17 +76,17 @@ impl Binder<'_> {
             for source in tables.iter().copied() {
                 let conditions = open.iter().filter(|condition| is_decided(source, condition));
                 let conditions: Vec<Expr> = conditions.cloned().collect();
-                let request = Request {
+                let request = AccessRequest {
                     available,
                     order: first.map_or(&[], |(order, _)| order),
                     limit: first.map(|(_, rows)| rows),
                     about: first.is_some(),
-                    ..Request::alone(level, source, &conditions)
+                    ..AccessRequest::alone(level, source, &conditions)
                 };
                 let paths = self.choose_paths(&request)?;
                 next.extend(self.reads_others(level, &paths).then_some((source, paths)));
             }
-            let price = |paths: &Paths| paths.cost + paths.rows;
+            let price = |paths: &TableAccessPlan| paths.cost + paths.rows;
             let cheapest = next
                 .into_iter()
                 .min_by(|(_, a), (_, b)| price(a).total_cmp(&price(b)));
@@ -104,7 +104,7 @@ impl Binder<'_> {
         Ok(Some(lookup))
     }
 
-    fn reads_others(&self, level: usize, paths: &Paths) -> bool {
+    fn reads_others(&self, level: usize, paths: &TableAccessPlan) -> bool {
         let mut values = Vec::new();
         let bounds = paths.choices.iter().flat_map(|choice| choice.path.bounds());
         bounds.for_each(|bound| bound.exprs(&mut values));
@@ -136,7 +136,7 @@ impl Binder<'_> {
         })
     }
 
-    pub(super) fn by_index(&self, level: usize, sides: Sides, lookup: Lookup) -> Result<Node> {
+    pub(super) fn by_index(&self, level: usize, sides: PendingJoin, lookup: IndexLookupPlan) -> Result<Node> {
         let join = |kind, left, right, right_slots, conditions| Join {
             kind,
             left,
@@ -167,8 +167,8 @@ impl Binder<'_> {
         Ok(Node::new(sides.rows, NodeKind::Join(Box::new(joined))))
     }
 
-    fn looked_up_by(&self, level: usize, source: usize, paths: Paths) -> Result<Node> {
-        let table = |mut choice: Choice| {
+    fn looked_up_by(&self, level: usize, source: usize, paths: TableAccessPlan) -> Result<Node> {
+        let table = |mut choice: CostedAccessPath| {
             let (rows, candidates) = (choice.rows, std::mem::take(&mut choice.candidates));
             let scan = self.table_scan(level, source, choice)?;
             Ok(Node::new(rows, NodeKind::Table(Arc::new(scan))).among(candidates))

@@ -4,12 +4,12 @@
 
 use ilmenite_expr::{Expr, Op};
 
-use super::subquery::{MAX_SOURCES, Moving, source_of};
-use crate::binder::{Block, SourceKind};
+use super::subquery::{MAX_SOURCES, SlotRemapper, source_of};
+use crate::binder::{QueryBlock, SourceKind};
 use crate::tree::FromTree;
 use crate::{JoinKind, Slot};
 
-impl Block {
+impl QueryBlock {
     /// Merges the eligible derived tables in `tree`. Their predicates are added to `conditions`, or to the ON
     /// clause if the derived table is on the right side of an outer join.
     pub(crate) fn merge_derived(&mut self, tree: &mut FromTree, conditions: &mut Vec<Expr>) {
@@ -63,7 +63,7 @@ impl Block {
         }
         self.sources[derived].slots.clear();
         self.sources[derived].kind = SourceKind::View { columns: Vec::new() };
-        let mut moving = Moving {
+        let mut moving = SlotRemapper {
             first,
             owners: joinable.owners,
             outer: None,

@@ -1,8 +1,8 @@
 //! Join method selection: index nested loop join, hash join, merge join (see `join::sorted`) or plain nested
 //! loop join.
 
-use super::graph::{Input, classes};
-use super::unit::Unit;
+use super::graph::{JoinInputEstimate, classes};
+use super::unit::JoinUnit;
 use crate::binder::Binder;
 use crate::candidates::{Candidate, best_of};
 use crate::condition::{equality, sides_of, walk};
@@ -14,7 +14,7 @@ use ilmenite_expr::{CmpOp, Comparer, Expr, Op};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 /// The description of a join whose left input is planned and whose method is still to be chosen.
-pub(super) struct Sides {
+pub(super) struct PendingJoin {
     pub kind: JoinKind,
     pub left: Node,
     /// Bit sets of the sources on each side of the join.
@@ -34,11 +34,11 @@ impl Binder<'_> {
         level: usize,
         kind: JoinKind,
         (left, left_set): (Node, u64),
-        right: Unit,
+        right: JoinUnit,
         on: Vec<Expr>,
         keeps_order: bool,
     ) -> Result<Node> {
-        let mut sides = Sides {
+        let mut sides = PendingJoin {
             kind,
             left_set,
             right_set: right.sources,
@@ -122,7 +122,7 @@ impl Binder<'_> {
     }
 
     /// Estimates the cardinality of the join according to its kind, and stores it in `sides.rows`.
-    fn count_rows(&mut self, level: usize, sides: &mut Sides, inputs: [Input; 2]) {
+    fn count_rows(&mut self, level: usize, sides: &mut PendingJoin, inputs: [JoinInputEstimate; 2]) {
         let both = sides.left_set | sides.right_set;
         let mut on = sides.on.iter().map(|on| (on.clone(), both)).collect();
         let classes = classes(&mut on);
@@ -136,7 +136,7 @@ impl Binder<'_> {
         };
     }
 
-    fn is_forced(&self, level: usize, unit: &Unit) -> bool {
+    fn is_forced(&self, level: usize, unit: &JoinUnit) -> bool {
         match unit.tree {
             FromTree::Source(source) => self.blocks[level].sources[source].hints.only.is_some(),
             FromTree::Join { .. } => false,
@@ -145,7 +145,7 @@ impl Binder<'_> {
 
     /// Builds a join that uses no index lookups: a merge join or hash join if there are equality predicates,
     /// and a nested loop join otherwise.
-    pub(super) fn by_rows(&self, level: usize, mut sides: Sides, mut right: Node) -> Node {
+    pub(super) fn by_rows(&self, level: usize, mut sides: PendingJoin, mut right: Node) -> Node {
         let merged = self.merged(level, &mut sides, &mut right);
         let (mut keys, mut conditions) = (Vec::new(), Vec::new());
         if merged.is_some() {

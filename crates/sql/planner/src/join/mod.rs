@@ -53,7 +53,7 @@ use crate::{JoinKind, Node, NodeKind};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op};
 use method::has_subquery;
-use unit::{Joined, Unit, flatten, mask};
+use unit::{FromPlan, JoinUnit, flatten, mask};
 
 /// The assumed number of input rows per output row when a join or filter below a LIMIT discards rows. If the
 /// true ratio is higher, the index lookups chosen under this assumption cost a few times as much as a hash
@@ -69,7 +69,7 @@ impl Binder<'_> {
         conditions: Vec<Expr>,
         order: &WantedOrder,
         limit: Option<u64>,
-    ) -> Result<Joined> {
+    ) -> Result<FromPlan> {
         // Predicates with side effects are evaluated last. They must see only rows that pass all other
         // predicates, and must see each row only after the previous row has been returned.
         let (last, conditions): (Vec<Expr>, _) = conditions.into_iter().partition(Expr::has_effect);
@@ -111,9 +111,9 @@ impl Binder<'_> {
                 self.inner_first(level, &mut tree);
             }
         }
-        let Joined { node, ordered } = self.plan_tree(level, tree, conditions, order, limit)?;
+        let FromPlan { node, ordered } = self.plan_tree(level, tree, conditions, order, limit)?;
         let node = crate::ops::filter(node, last);
-        Ok(Joined { node, ordered })
+        Ok(FromPlan { node, ordered })
     }
 
     /// Outer join simplification: converts an outer join to an inner join if a predicate above it rejects the
@@ -250,7 +250,7 @@ impl Binder<'_> {
         conditions: Vec<Expr>,
         order: &WantedOrder,
         limit: Option<u64>,
-    ) -> Result<Joined> {
+    ) -> Result<FromPlan> {
         self.plan_with(level, (tree, None), conditions, order, limit)
     }
 
@@ -258,11 +258,11 @@ impl Binder<'_> {
     fn plan_with(
         &mut self,
         level: usize,
-        (tree, more): (FromTree, Option<Unit>),
+        (tree, more): (FromTree, Option<JoinUnit>),
         mut pending: Vec<Expr>,
         order: &WantedOrder,
         limit: Option<u64>,
-    ) -> Result<Joined> {
+    ) -> Result<FromPlan> {
         let mut units = Vec::from_iter(more);
         let fixed_order = flatten(tree, &mut units, &mut pending);
         // Predicate pushdown. A predicate that references no table is applied on top of the joins, and a
@@ -312,7 +312,7 @@ impl Binder<'_> {
                 .is_some_and(|value| matches!(value, Datum::Int(n) if *n != 0))
         });
         if never {
-            return Ok(Joined {
+            return Ok(FromPlan {
                 node: Node::new(0.0, NodeKind::Empty),
                 ordered: true,
             });
@@ -324,7 +324,7 @@ impl Binder<'_> {
             let limit = limit.filter(|_| constants.is_empty() && late.is_empty());
             let joined = self.plan_unit(level, unit, order, limit)?;
             let late = late.into_iter().map(|(condition, _)| condition).collect();
-            Joined {
+            FromPlan {
                 node: self.kept(joined.node, late)?,
                 ..joined
             }
@@ -371,10 +371,10 @@ impl Binder<'_> {
     fn plan_unit(
         &mut self,
         level: usize,
-        unit: Unit,
+        unit: JoinUnit,
         order: &WantedOrder,
         limit: Option<u64>,
-    ) -> Result<Joined> {
+    ) -> Result<FromPlan> {
         match unit.tree {
             _ if !unit.distinct.is_empty() => self.plan_distinct(level, unit),
             FromTree::Source(source) => self.plan_source(level, source, unit.conditions, order, limit),
@@ -402,9 +402,9 @@ impl Binder<'_> {
                     let set = self.sources_of(level, c);
                     set != 0 && set & !right_set == 0
                 });
-                let right = Unit {
+                let right = JoinUnit {
                     conditions,
-                    ..Unit::of(*right)
+                    ..JoinUnit::of(*right)
                 };
                 if kind == JoinKind::Semi
                     && let Some(right) = self.as_leading(level, (&left, &below), (&right, &on), limit)?
@@ -436,7 +436,7 @@ impl Binder<'_> {
                 let mut node =
                     self.outer_join(level, kind, (outer.node, left_set), right, on, keeps_order)?;
                 sieve::sink(&mut node);
-                Ok(Joined {
+                Ok(FromPlan {
                     node: self.kept(node, above)?,
                     ordered: outer.ordered,
                 })

@@ -5,9 +5,9 @@
 use ilmenite_expr::{CmpOp, Expr, Op, SubqueryUse};
 
 use super::lookup::MAX_TABLES;
-use super::subquery::{Moving, source_of};
+use super::subquery::{SlotRemapper, source_of};
 use crate::JoinKind;
-use crate::binder::{Binder, Block, Joinable};
+use crate::binder::{Binder, FlattenableQuery, QueryBlock};
 use crate::condition::{equal_sides, is_fixed};
 use crate::tree::FromTree;
 
@@ -20,17 +20,17 @@ impl Binder<'_> {
         tree: &FromTree,
         conditions: &[Expr],
         selected: &Expr,
-    ) -> Option<Joinable> {
+    ) -> Option<FlattenableQuery> {
         let is_subquery = |condition: &Expr| matches!(condition.op, Op::Subquery { .. });
         let is_column = |expr: &Expr| matches!(expr.op, Op::Column { .. });
         if !conditions.iter().any(is_subquery) {
             return None;
         }
         let (nested, plain): (Vec<Expr>, Vec<Expr>) = conditions.iter().cloned().partition(is_subquery);
-        let own = Joinable::of(&self.blocks[level], tree, &plain, Vec::new(), true)?;
+        let own = FlattenableQuery::of(&self.blocks[level], tree, &plain, Vec::new(), true)?;
         // Work in a separate block, so that the query's own plan remains usable if the outer query does not
         // convert it to a join.
-        let (mut block, mut all) = (Block::default(), Vec::new());
+        let (mut block, mut all) = (QueryBlock::default(), Vec::new());
         let (mut tree, mut around) = own.copy_to(&mut block, None, &mut all);
         for condition in &nested {
             let Op::Subquery { id, usage, .. } = &condition.op else {
@@ -63,12 +63,12 @@ impl Binder<'_> {
             return None;
         }
         let selected = around.expr(&mut block, selected.clone());
-        Joinable::of(&block, &tree, &all, vec![selected], true)
+        FlattenableQuery::of(&block, &tree, &all, vec![selected], true)
     }
 
     /// Returns whether the join of the block's tables may have more rows than any one of them. It cannot if a
     /// row of one table determines the rows of all other tables through unique keys.
-    fn may_multiply(&self, block: &Block, conditions: &[Expr]) -> bool {
+    fn may_multiply(&self, block: &QueryBlock, conditions: &[Expr]) -> bool {
         let owner = |expr: &Expr| match expr.op {
             Op::Column { slot, .. } => block.owner(slot),
             _ => None,
@@ -95,15 +95,15 @@ impl Binder<'_> {
     }
 }
 
-impl Joinable {
+impl FlattenableQuery {
     /// Adds the subquery's tables to `block`, and its WHERE and ON predicates to `conditions`.
     fn copy_to(
         &self,
-        block: &mut Block,
+        block: &mut QueryBlock,
         outer: Option<Vec<Expr>>,
         conditions: &mut Vec<Expr>,
-    ) -> (FromTree, Moving) {
-        let mut moving = Moving {
+    ) -> (FromTree, SlotRemapper) {
+        let mut moving = SlotRemapper {
             first: block.sources.len(),
             owners: self.owners.clone(),
             outer,

@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 
 use ahash::AHashMap;
 
-use super::by_row::Runs;
-use super::graph::{Graph, Input, classes};
-use super::method::Sides;
-use super::unit::{Joined, Unit};
+use super::by_row::PerRowSubplan;
+use super::graph::{JoinGraph, JoinInputEstimate, classes};
+use super::method::PendingJoin;
+use super::unit::{FromPlan, JoinUnit};
 use crate::access::WantedOrder;
 use crate::binder::{Binder, SourceKind};
 use crate::candidates::{Candidate, best_of};
@@ -22,7 +22,7 @@ use crate::cost::{JOINED_ROW, hashed, kept, looked_up, paired};
 use crate::from::FromTree;
 use crate::ops::few_wanted;
 use crate::{JoinKind, Node, cost};
-use first::Leading;
+use first::DrivingTable;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
 
@@ -30,19 +30,19 @@ use ilmenite_expr::Expr;
 const ALL_WAYS: usize = 10;
 
 /// An input to join reordering.
-enum Side {
+enum ReorderInput {
     /// A base table or lateral table, whose access path depends on the inputs that it is joined to.
-    Unit(Unit),
+    Unit(JoinUnit),
     /// An input that is already planned. A derived table may also have an alternative plan that runs for each
     /// row of another input.
-    Rows(Box<Node>, Option<Runs>),
+    Rows(Box<Node>, Option<PerRowSubplan>),
     /// A predicate that contains a subquery, and the set of sources that it references.
     Condition(Expr, u64),
 }
 
 /// A plan for joining a set of inputs, with its estimated cost and cardinality.
 #[derive(Debug, Clone, Copy)]
-struct Way {
+struct JoinSubplan {
     cost: f64,
     rows: f64,
     /// The startup cost, which is the part of `cost` incurred before the first row is returned.
@@ -54,22 +54,22 @@ struct Way {
 }
 
 /// The result of join enumeration: the best plan for each set of inputs.
-struct Found {
-    ways: AHashMap<u64, Way>,
+struct JoinSearchResult {
+    ways: AHashMap<u64, JoinSubplan>,
     /// The alternatives compared for each set of inputs in the final plan. Empty unless `PlanMode::weighs` is
     /// set.
     candidates: BTreeMap<u64, Vec<Candidate>>,
 }
 
 /// A predicate and the bit set of sources that it references.
-type Tied = (Expr, u64);
+type PredicateWithSources = (Expr, u64);
 
-struct Search<'s, 'a> {
+struct JoinOrderSearch<'s, 'a> {
     binder: &'s Binder<'a>,
     level: usize,
-    sides: &'s [Side],
-    graph: &'s Graph,
-    ways: AHashMap<u64, Way>,
+    sides: &'s [ReorderInput],
+    graph: &'s JoinGraph,
+    ways: AHashMap<u64, JoinSubplan>,
     /// The fraction of the result rows that the query needs. It is below 1 only with a LIMIT.
     part: f64,
     /// A bit set of the sources that must stay leftmost because they determine the output order. It is 0 if
@@ -89,11 +89,11 @@ impl Binder<'_> {
     pub(super) fn order_joins(
         &mut self,
         level: usize,
-        mut units: Vec<Unit>,
-        (mut between, mut late): (Vec<Tied>, Vec<Tied>),
+        mut units: Vec<JoinUnit>,
+        (mut between, mut late): (Vec<PredicateWithSources>, Vec<PredicateWithSources>),
         mut fixed_order: bool,
         (order, limit): (&WantedOrder, Option<u64>),
-    ) -> Result<Joined> {
+    ) -> Result<FromPlan> {
         if !self.env.assigned.borrow().is_empty() {
             // A derived table such as `(SELECT @x := 1) AS start` must run before the rows that read the
             // variable. Move it to the right, because the right side of a join is evaluated first.
@@ -106,8 +106,11 @@ impl Binder<'_> {
         let mut classes = classes(&mut between);
         self.spread(level, &mut classes, &mut units);
         self.carry_lists(level, &classes, &mut units);
-        let (mut sides, mut inputs, mut queries) =
-            (Vec::<Side>::new(), Vec::new(), Vec::<(usize, Unit)>::new());
+        let (mut sides, mut inputs, mut queries) = (
+            Vec::<ReorderInput>::new(),
+            Vec::new(),
+            Vec::<(usize, JoinUnit)>::new(),
+        );
         for unit in units {
             // Do not consider per-row execution if the statement assigns user variables, because a derived
             // table that runs later would see different values.
@@ -120,16 +123,16 @@ impl Binder<'_> {
         }
         for (condition, sources) in late {
             let rows = cost::selectivity([&condition]);
-            sides.push(Side::Condition(condition, sources));
-            inputs.push(Input::of_condition(rows));
+            sides.push(ReorderInput::Condition(condition, sources));
+            inputs.push(JoinInputEstimate::of_condition(rows));
         }
         let graph = self.graph(level, inputs, classes, between);
         for (at, unit) in queries {
-            if let Side::Rows(_, runs) = &mut sides[at] {
+            if let ReorderInput::Rows(_, runs) = &mut sides[at] {
                 *runs = self.runs_of(level, &graph, (at, unit), limit)?;
             }
         }
-        let mut search = Search {
+        let mut search = JoinOrderSearch {
             binder: self,
             level,
             sides: &sides,
@@ -151,15 +154,15 @@ impl Binder<'_> {
             Some(first) => first,
             None => (search.found(all)?, None),
         };
-        let mut sides: Vec<Option<Side>> = sides.into_iter().map(Some).collect();
+        let mut sides: Vec<Option<ReorderInput>> = sides.into_iter().map(Some).collect();
         let joined = self.joined(level, (all, leading), &found, &graph, &mut sides)?;
-        Ok(Joined {
+        Ok(FromPlan {
             node: self.kept(joined, rest.into_iter().map(|(condition, _)| condition).collect())?,
             ordered: is_first,
         })
     }
 
-    fn is_without_tables(&self, level: usize, unit: &Unit) -> bool {
+    fn is_without_tables(&self, level: usize, unit: &JoinUnit) -> bool {
         let FromTree::Source(source) = unit.tree else {
             return false;
         };
@@ -171,25 +174,25 @@ impl Binder<'_> {
 
     /// Converts a unit to a join input. A unit that is not a table is planned immediately, because its plan
     /// does not depend on the join order.
-    fn side(&mut self, level: usize, unit: Unit) -> Result<(Side, Input)> {
+    fn side(&mut self, level: usize, unit: JoinUnit) -> Result<(ReorderInput, JoinInputEstimate)> {
         if let Some(input) = self.input(level, &unit)? {
-            return Ok((Side::Unit(unit), input));
+            return Ok((ReorderInput::Unit(unit), input));
         }
         self.check_is_whole(level, &unit)?;
         let sources = unit.sources;
         let node = self.plan_unit(level, unit, &[], None)?.node;
         let input = self.input_of(sources, &node);
-        Ok((Side::Rows(Box::new(node), None), input))
+        Ok((ReorderInput::Rows(Box::new(node), None), input))
     }
 
     /// Builds the operator tree for the chosen plan of `set`, consuming its inputs from `sides`.
     fn joined(
         &mut self,
         level: usize,
-        (set, leading): (u64, Option<Leading<'_>>),
-        found: &Found,
-        graph: &Graph,
-        sides: &mut [Option<Side>],
+        (set, leading): (u64, Option<DrivingTable<'_>>),
+        found: &JoinSearchResult,
+        graph: &JoinGraph,
+        sides: &mut [Option<ReorderInput>],
     ) -> Result<Node> {
         let way = found
             .ways
@@ -201,12 +204,12 @@ impl Binder<'_> {
         };
         if way.left == 0 {
             return match take(set)? {
-                Side::Unit(unit) => match leading {
+                ReorderInput::Unit(unit) => match leading {
                     Some(leading) => Ok(self.plan_table(&leading.request(level, &unit))?.node),
                     None => Ok(self.plan_unit(level, unit, &[], None)?.node),
                 },
-                Side::Rows(node, _) => Ok(*node),
-                Side::Condition(..) => Err(Error::bug(
+                ReorderInput::Rows(node, _) => Ok(*node),
+                ReorderInput::Condition(..) => Err(Error::bug(
                     "a subquery predicate was placed before the tables that it references",
                 )),
             };
@@ -227,7 +230,7 @@ impl Binder<'_> {
             graph,
             sides,
         )?;
-        let sides_of_join = |left: Node| Sides {
+        let sides_of_join = |left: Node| PendingJoin {
             kind: JoinKind::Inner,
             left,
             left_set: graph.sources(way.left),
@@ -237,8 +240,8 @@ impl Binder<'_> {
             keeps_order: leading.is_some(),
         };
         let node = match single {
-            Some(Side::Condition(condition, _)) => self.kept(left, vec![condition])?,
-            Some(Side::Unit(unit)) if way.by_index => {
+            Some(ReorderInput::Condition(condition, _)) => self.kept(left, vec![condition])?,
+            Some(ReorderInput::Unit(unit)) if way.by_index => {
                 let (sides, first) = (
                     sides_of_join(left),
                     ordered.map(|leading| (leading.order, leading.rows)),
@@ -257,18 +260,18 @@ impl Binder<'_> {
                 first.iter().for_each(|_| few_wanted(&mut node));
                 node
             }
-            Some(Side::Unit(unit)) => match self.query_of(level, &unit) {
+            Some(ReorderInput::Unit(unit)) => match self.query_of(level, &unit) {
                 Some(subquery) => self.by_run(level, sides_of_join(left), unit, subquery),
                 None => {
                     let right = self.plan_unit(level, unit, &[], None)?.node;
                     self.by_rows(level, sides_of_join(left), right)
                 }
             },
-            Some(Side::Rows(_, Some(runs))) if way.by_index => Node {
+            Some(ReorderInput::Rows(_, Some(runs))) if way.by_index => Node {
                 rows: way.rows,
                 ..self.by_run(level, sides_of_join(left), runs.unit, runs.subquery)
             },
-            Some(Side::Rows(right, _)) => self.by_rows(level, sides_of_join(left), *right),
+            Some(ReorderInput::Rows(right, _)) => self.by_rows(level, sides_of_join(left), *right),
             None => {
                 let right = self.joined(level, (right, None), found, graph, sides)?;
                 self.by_rows(level, sides_of_join(left), right)
@@ -278,21 +281,21 @@ impl Binder<'_> {
     }
 }
 
-impl Way {
+impl JoinSubplan {
     /// Returns the cost of producing the fraction `part` of the rows, including the full startup cost.
     fn price(&self, part: f64) -> f64 {
         self.before + (self.cost - self.before) * part
     }
 }
 
-impl Search<'_, '_> {
-    fn price(&self, way: &Way) -> f64 {
+impl JoinOrderSearch<'_, '_> {
+    fn price(&self, way: &JoinSubplan) -> f64 {
         way.price(self.part)
     }
 
     /// Finishes the search. If candidates are to be recorded, the alternatives are costed again, but only for
     /// the few sets in the final plan.
-    fn found(mut self, all: u64) -> Result<Found> {
+    fn found(mut self, all: u64) -> Result<JoinSearchResult> {
         let (binder, graph) = (self.binder, self.graph);
         let (mut candidates, mut open) = (
             BTreeMap::new(),
@@ -322,7 +325,7 @@ impl Search<'_, '_> {
             candidates.insert(set, best_of(weighed));
         }
         let ways = self.ways;
-        Ok(Found { ways, candidates })
+        Ok(JoinSearchResult { ways, candidates })
     }
 
     /// Initializes the search with a plan for each input that can be read independently.
@@ -336,8 +339,8 @@ impl Search<'_, '_> {
         {
             // An input that is not a table is assumed to compute all rows before it returns the first, so its
             // whole cost is startup cost.
-            let is_table = matches!(self.sides[at], Side::Unit(_));
-            let way = Way {
+            let is_table = matches!(self.sides[at], ReorderInput::Unit(_));
+            let way = JoinSubplan {
                 cost: input.cost,
                 before: if is_table { 0.0 } else { input.cost },
                 rows: input.rows,
@@ -369,12 +372,12 @@ impl Search<'_, '_> {
     }
 
     /// Returns the cheapest method for joining two sets of inputs, or the method that a hint requires.
-    fn join(&mut self, left: u64, right: u64, rows: f64) -> Result<Option<Way>> {
+    fn join(&mut self, left: u64, right: u64, rows: f64) -> Result<Option<JoinSubplan>> {
         let [Some(by_rows), by_index] = self.ways_to_join(left, right, rows)? else {
             return Ok(None);
         };
         let hints = &self.binder.blocks[self.level].hints;
-        let wanted = |by_index: &Way| {
+        let wanted = |by_index: &JoinSubplan| {
             hints.by_index & self.graph.sources(right) != 0
                 || (self.price(by_index) <= self.price(&by_rows)
                     && hints.by_hash & self.graph.sources(left | right) == 0)
@@ -384,7 +387,7 @@ impl Search<'_, '_> {
 
     /// Returns two candidate plans for joining the sets. The first buffers the right side (hash or nested
     /// loop join), and the second looks up the right side for each left row.
-    fn ways_to_join(&mut self, left: u64, right: u64, rows: f64) -> Result<[Option<Way>; 2]> {
+    fn ways_to_join(&mut self, left: u64, right: u64, rows: f64) -> Result<[Option<JoinSubplan>; 2]> {
         let Some(outer) = self.ways.get(&left).copied() else {
             return Ok([None; 2]);
         };
@@ -397,7 +400,7 @@ impl Search<'_, '_> {
         if self.goes_by_hints && (is_inner || !hints.allow(of_left, of_right)) {
             return Ok([None; 2]);
         }
-        let way = |cost: f64, before: f64, by_index| Way {
+        let way = |cost: f64, before: f64, by_index| JoinSubplan {
             cost: outer.cost + cost + rows * JOINED_ROW,
             before: outer.before + before,
             rows,
@@ -405,7 +408,7 @@ impl Search<'_, '_> {
             by_index,
         };
         let only = &self.sides[right.trailing_zeros() as usize];
-        if let (1, Side::Condition(condition, sources)) = (right.count_ones(), only) {
+        if let (1, ReorderInput::Condition(condition, sources)) = (right.count_ones(), only) {
             let possible = sources & !self.graph.sources(left) == 0;
             let cost = self.binder.cost_of_runs(condition, outer.rows);
             return Ok([possible.then(|| way(cost, 0.0, false)), None]);
@@ -428,8 +431,8 @@ impl Search<'_, '_> {
         let at = right.trailing_zeros() as usize;
         let unit = match &self.sides[at] {
             _ if !right.is_power_of_two() => return Ok(None),
-            Side::Unit(unit) => unit,
-            Side::Rows(_, Some(runs)) if runs.behind & left != 0 => return Ok(Some(runs.cost)),
+            ReorderInput::Unit(unit) => unit,
+            ReorderInput::Rows(_, Some(runs)) if runs.behind & left != 0 => return Ok(Some(runs.cost)),
             _ => return Ok(None),
         };
         let ties = self.graph.ties(left, right);
@@ -446,11 +449,11 @@ impl Search<'_, '_> {
         Ok(cost)
     }
 
-    fn keep(&mut self, set: u64, way: Option<Way>) {
+    fn keep(&mut self, set: u64, way: Option<JoinSubplan>) {
         let Some(way) = way else { return };
         let best = self.ways.entry(set).or_insert(way);
         // Break ties in favour of a left-deep plan in the order in which the tables are written.
-        let rank = |way: &Way| {
+        let rank = |way: &JoinSubplan| {
             let right = set & !way.left;
             (right.count_ones(), u64::MAX - right)
         };
@@ -491,7 +494,7 @@ impl Search<'_, '_> {
     fn greedily(&mut self) -> Result<u64> {
         let mut open: Vec<u64> = (0..self.sides.len()).map(|at| 1 << at).collect();
         while open.len() > 1 {
-            let mut best: Option<(f64, u64, Way)> = None;
+            let mut best: Option<(f64, u64, JoinSubplan)> = None;
             for &left in &open {
                 for &right in open.iter().filter(|right| **right != left) {
                     let rows = self.graph.rows(left | right);

@@ -4,7 +4,7 @@
 use ilmenite_error::Result;
 use ilmenite_expr::{Comparer, Expr, Op};
 
-use super::unit::{Joined, Unit, flatten};
+use super::unit::{FromPlan, JoinUnit, flatten};
 use crate::binder::Binder;
 use crate::condition::{equality, is_compared_as_itself};
 use crate::from::FromTree;
@@ -20,9 +20,9 @@ impl Binder<'_> {
         &mut self,
         level: usize,
         (left, below): (&FromTree, &[Expr]),
-        (right, on): (&Unit, &[Expr]),
+        (right, on): (&JoinUnit, &[Expr]),
         limit: Option<u64>,
-    ) -> Result<Option<Unit>> {
+    ) -> Result<Option<JoinUnit>> {
         let (mut distinct, mut tied) = (Vec::new(), 0);
         for condition in on
             .iter()
@@ -45,7 +45,7 @@ impl Binder<'_> {
         }
         let (mut units, mut conditions) = (Vec::new(), below.to_vec());
         let is_fixed = flatten(left.clone(), &mut units, &mut conditions);
-        let is_table = |unit: &Unit| !unit.is_outer_join() && unit.sources == tied;
+        let is_table = |unit: &JoinUnit| !unit.is_outer_join() && unit.sources == tied;
         let Some(mut table) = units
             .into_iter()
             .find(is_table)
@@ -75,7 +75,7 @@ impl Binder<'_> {
             alone.cost.min(limit as f64 / passing * cost::RUN)
         });
         // Require a factor of 2, because a subquery's row count is often badly underestimated.
-        Ok((2.0 * leading < following).then(|| Unit {
+        Ok((2.0 * leading < following).then(|| JoinUnit {
             distinct,
             ..right.clone()
         }))
@@ -83,7 +83,7 @@ impl Binder<'_> {
 
     /// Plans a deduplicated unit. It returns one row for each combination of the `distinct` columns, with
     /// NULL in all other slots.
-    pub(super) fn plan_distinct(&mut self, level: usize, unit: Unit) -> Result<Joined> {
+    pub(super) fn plan_distinct(&mut self, level: usize, unit: JoinUnit) -> Result<FromPlan> {
         let input = self.plan_tree(level, unit.tree, unit.conditions, &[], None)?.node;
         let mut row = vec![Expr::null(); self.blocks[level].width];
         for column in unit.distinct {
@@ -96,7 +96,7 @@ impl Binder<'_> {
             .map(|value| Comparer::for_type(value.field_type()))
             .collect();
         let input = Box::new(project(input, row));
-        Ok(Joined {
+        Ok(FromPlan {
             node: Node::new(input.rows, NodeKind::Distinct { input, keys }),
             ordered: false,
         })

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op};
 use ilmenite_types::TypeCode;
 
-use super::method::Sides;
+use super::method::PendingJoin;
 use crate::binder::Binder;
 use crate::condition::equality;
 use crate::ops::sort;
@@ -22,12 +22,17 @@ use crate::{JoinMethod, Node, NodeKind, Slot, SortKey};
 const MANY_ROWS: f64 = 10_000_000.0;
 
 /// The left and right sort keys of one join equality.
-type Pair = (SortKey, SortKey);
+type MergeKeyPair = (SortKey, SortKey);
 
 impl Binder<'_> {
     /// Returns the merge keys if a merge join should be used. In that case, the key equalities are removed
     /// from `sides.on`, and both inputs are made to return rows in key order.
-    pub(super) fn merged(&self, level: usize, sides: &mut Sides, right: &mut Node) -> Option<Vec<Pair>> {
+    pub(super) fn merged(
+        &self,
+        level: usize,
+        sides: &mut PendingJoin,
+        right: &mut Node,
+    ) -> Option<Vec<MergeKeyPair>> {
         let hinted = self.blocks[level].hints.by_merge;
         let is_hinted = sides.left_set & !hinted == 0 || sides.right_set & !hinted == 0;
         let may_be = (sides.left_set | sides.right_set) & self.blocks[level].hints.not_by_merge == 0;
@@ -45,8 +50,8 @@ impl Binder<'_> {
                 None => others.push(condition.clone()),
             }
         }
-        let left_key: fn(&Pair) -> &SortKey = |(left, _)| left;
-        let right_key: fn(&Pair) -> &SortKey = |(_, right)| right;
+        let left_key: fn(&MergeKeyPair) -> &SortKey = |(left, _)| left;
+        let right_key: fn(&MergeKeyPair) -> &SortKey = |(_, right)| right;
         let equated = slots(&pairs, right_key);
         let is_equated = |key: &Vec<Slot>| key.iter().all(|slot| equated.contains(slot));
         if pairs.is_empty() || !(is_hinted || self.keys_of_rows(right).iter().any(is_equated)) {
@@ -77,7 +82,7 @@ impl Binder<'_> {
     }
 
     /// Reorders `pairs` to match the sort order of the node's rows. Returns whether such an order exists.
-    fn arrange(&self, node: &Node, pairs: &mut [Pair], key: fn(&Pair) -> &SortKey) -> bool {
+    fn arrange(&self, node: &Node, pairs: &mut [MergeKeyPair], key: fn(&MergeKeyPair) -> &SortKey) -> bool {
         (0..pairs.len()).all(|done| {
             (done..pairs.len()).any(|next| {
                 pairs.swap(done, next);
@@ -114,13 +119,13 @@ fn keep_order(node: &mut Node) {
     }
 }
 
-fn slots(pairs: &[Pair], key: fn(&Pair) -> &SortKey) -> Vec<Slot> {
+fn slots(pairs: &[MergeKeyPair], key: fn(&MergeKeyPair) -> &SortKey) -> Vec<Slot> {
     pairs.iter().map(|pair| key(pair).slot).collect()
 }
 
 /// Returns the merge key for an equality, if both operands are columns and the comparison agrees with the
 /// sort order of each column.
-fn pair_of(condition: &Expr, left: &Expr, right: &Expr) -> Option<Pair> {
+fn pair_of(condition: &Expr, left: &Expr, right: &Expr) -> Option<MergeKeyPair> {
     let comparer = match &condition.op {
         Op::Compare(CmpOp::Eq, comparer) => comparer.clone(),
         _ => Comparer::Int,

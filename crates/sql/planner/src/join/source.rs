@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::lookup::index_merge;
-use super::unit::Joined;
-use crate::access::{Choice, Request, WantedOrder};
+use super::unit::FromPlan;
+use crate::access::{AccessRequest, CostedAccessPath, WantedOrder};
 use crate::binder::{Binder, SourceKind};
 use crate::condition::is_fixed;
 use crate::context::VirtualTable;
@@ -20,19 +20,19 @@ impl Binder<'_> {
         conditions: Vec<Expr>,
         order: &WantedOrder,
         limit: Option<u64>,
-    ) -> Result<Joined> {
+    ) -> Result<FromPlan> {
         let node = match &self.blocks[level].sources[source].kind {
             SourceKind::Table(_) => {
                 // If ORDER BY refers to another table, this scan can neither provide the order nor stop at
                 // the LIMIT.
                 let is_ordered =
                     order.is_empty() || self.blocks[level].ordered_by.is_none_or(|at| at == source);
-                let joined = self.plan_table(&Request {
+                let joined = self.plan_table(&AccessRequest {
                     order: if is_ordered { order } else { &[] },
                     limit: limit.filter(|_| is_ordered),
-                    ..Request::alone(level, source, &conditions)
+                    ..AccessRequest::alone(level, source, &conditions)
                 })?;
-                return Ok(Joined {
+                return Ok(FromPlan {
                     ordered: joined.ordered && is_ordered,
                     ..joined
                 });
@@ -56,18 +56,18 @@ impl Binder<'_> {
                 ));
             }
         };
-        Ok(Joined {
+        Ok(FromPlan {
             node,
             ordered: order.is_empty(),
         })
     }
 
-    pub(super) fn plan_table(&self, request: &Request<'_>) -> Result<Joined> {
+    pub(super) fn plan_table(&self, request: &AccessRequest<'_>) -> Result<FromPlan> {
         let mut paths = self.choose_paths(request)?;
         if paths.choices.len() == 1 {
             return self.plan_path(request, paths.choices.remove(0));
         }
-        let branch = Request {
+        let branch = AccessRequest {
             limit: None,
             ..*request
         };
@@ -75,13 +75,13 @@ impl Binder<'_> {
             .choices
             .into_iter()
             .map(|choice| Ok(self.plan_path(&branch, choice)?.node));
-        Ok(Joined {
+        Ok(FromPlan {
             node: index_merge(inputs.collect::<Result<_>>()?, paths.rows),
             ordered: request.order.is_empty(),
         })
     }
 
-    fn plan_path(&self, request: &Request<'_>, mut choice: Choice) -> Result<Joined> {
+    fn plan_path(&self, request: &AccessRequest<'_>, mut choice: CostedAccessPath) -> Result<FromPlan> {
         let (rows, ordered) = (choice.rows, choice.ordered);
         let candidates = std::mem::take(&mut choice.candidates);
         let mut scan = self.table_scan(request.level, request.source, choice)?;
@@ -92,7 +92,7 @@ impl Binder<'_> {
         }
         let rows = scan.limit.map_or(rows, |limit| rows.min(limit as f64));
         let node = Node::new(rows, NodeKind::Table(Arc::new(scan))).among(candidates);
-        Ok(Joined { node, ordered })
+        Ok(FromPlan { node, ordered })
     }
 
     fn plan_virtual(

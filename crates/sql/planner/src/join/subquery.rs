@@ -4,17 +4,17 @@
 //! - EXISTS and IN become inner joins if a unique key guarantees at most one match.
 //! - Any other IN is treated as EXISTS if it is correlated or there are few outer rows.
 //!
-//! The subquery must be a SELECT with only tables and predicates. Its bound form is saved as a `Joinable`.
+//! The subquery must be a SELECT with only tables and predicates. Its bound form is saved as a `FlattenableQuery`.
 //! When the outer query is planned, the subquery's tables become sources of the outer block that no name can
 //! refer to.
 
-use crate::access::Request;
-use crate::binder::{Binder, Block, IndexHints, Joinable, Source, SourceKind};
-use crate::condition::{Needs, equal_sides, is_compared_as_itself, is_fixed, is_volatile};
+use crate::access::AccessRequest;
+use crate::binder::{Binder, FlattenableQuery, IndexHints, QueryBlock, Source, SourceKind};
+use crate::condition::{EvalRequirements, equal_sides, is_compared_as_itself, is_fixed, is_volatile};
 use crate::from::FromTree;
 use crate::guard::work;
 use crate::switches::Optimization;
-use crate::{Extent, JoinKind, TableUse, cost};
+use crate::{JoinKind, PrivilegeExtent, ResolvedTable, cost};
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op, SubqueryUse};
 use ilmenite_types::FieldFlags;
@@ -22,11 +22,11 @@ use ilmenite_types::FieldFlags;
 /// The maximum number of tables in one query block, as in MySQL.
 pub(super) const MAX_SOURCES: usize = 61;
 
-impl Joinable {
+impl FlattenableQuery {
     /// Captures a bound query for conversion to a join. Returns `None` if the query involves more than base
     /// tables, inner joins and simple predicates.
     pub(crate) fn of(
-        block: &Block,
+        block: &QueryBlock,
         tree: &FromTree,
         conditions: &[Expr],
         selected: Vec<Expr>,
@@ -36,7 +36,7 @@ impl Joinable {
         tree.conditions(&mut exprs);
         if exprs
             .iter()
-            .any(|expr| !Needs::of([*expr]).nothing() || is_volatile(expr))
+            .any(|expr| !EvalRequirements::of([*expr]).nothing() || is_volatile(expr))
         {
             return None;
         }
@@ -56,7 +56,7 @@ impl Joinable {
             );
             plain.then_some(named)
         });
-        Some(Joinable {
+        Some(FlattenableQuery {
             tree: tree.clone(),
             conditions: conditions.to_vec(),
             selected,
@@ -160,7 +160,7 @@ impl Binder<'_> {
                 conditions.push(condition);
                 continue;
             }
-            let mut moving = Moving {
+            let mut moving = SlotRemapper {
                 first: self.blocks[level].sources.len(),
                 owners: joinable.owners,
                 outer: Some(outer),
@@ -233,12 +233,14 @@ impl Binder<'_> {
             .iter()
             .filter(|condition| self.sources_of(level, condition) == 1 << source);
         let own: Vec<Expr> = own.cloned().collect();
-        Ok(Some(self.choose_path(&Request::alone(level, source, &own))?.rows))
+        Ok(Some(
+            self.choose_path(&AccessRequest::alone(level, source, &own))?.rows,
+        ))
     }
 }
 
 pub(super) fn source_of(
-    (alias, database, table, hints): &(String, Option<String>, TableUse, IndexHints),
+    (alias, database, table, hints): &(String, Option<String>, ResolvedTable, IndexHints),
 ) -> Source {
     Source {
         alias: alias.clone(),
@@ -249,7 +251,7 @@ pub(super) fn source_of(
         key_slot: None,
         raw_slot: None,
         hints: hints.clone(),
-        readable: Extent::Table,
+        readable: PrivilegeExtent::Table,
         view: None,
         read_for: None,
     }
@@ -257,7 +259,7 @@ pub(super) fn source_of(
 
 /// Remaps the expressions and join tree of a subquery to the slots and sources of the block into which it is
 /// merged.
-pub(super) struct Moving {
+pub(super) struct SlotRemapper {
     /// The index of the subquery's first source in the destination block.
     pub first: usize,
     pub owners: Vec<(usize, usize)>,
@@ -266,8 +268,8 @@ pub(super) struct Moving {
     pub outer: Option<Vec<Expr>>,
 }
 
-impl Moving {
-    pub(super) fn expr(&mut self, block: &mut Block, mut expr: Expr) -> Expr {
+impl SlotRemapper {
+    pub(super) fn expr(&mut self, block: &mut QueryBlock, mut expr: Expr) -> Expr {
         match &expr.op {
             Op::Outer { slot, .. } => match &self.outer {
                 Some(outer) => outer[*slot].clone(),
@@ -288,7 +290,7 @@ impl Moving {
         }
     }
 
-    pub(super) fn tree(&mut self, block: &mut Block, tree: FromTree) -> FromTree {
+    pub(super) fn tree(&mut self, block: &mut QueryBlock, tree: FromTree) -> FromTree {
         match tree {
             FromTree::Source(at) => FromTree::Source(self.first + at),
             FromTree::Join {

@@ -7,7 +7,7 @@ use crate::from::FromTree;
 use crate::{JoinKind, Node};
 
 /// The plan for a block's FROM and WHERE clauses, and whether it returns rows in the requested order.
-pub(crate) struct Joined {
+pub(crate) struct FromPlan {
     pub node: Node,
     pub ordered: bool,
 }
@@ -15,7 +15,7 @@ pub(crate) struct Joined {
 /// An operand of an inner join that is reordered as a whole: a single source, or an outer join, semi-join or
 /// anti-join.
 #[derive(Clone)]
-pub(super) struct Unit {
+pub(super) struct JoinUnit {
     pub tree: FromTree,
     /// A bit set of the unit's sources.
     pub sources: u64,
@@ -26,9 +26,9 @@ pub(super) struct Unit {
     pub distinct: Vec<Expr>,
 }
 
-impl Unit {
-    pub(super) fn of(tree: FromTree) -> Unit {
-        Unit {
+impl JoinUnit {
+    pub(super) fn of(tree: FromTree) -> JoinUnit {
+        JoinUnit {
             sources: mask(&tree),
             tree,
             conditions: Vec::new(),
@@ -43,7 +43,7 @@ impl Unit {
 
 /// Flattens nested inner joins into `units` and `conditions`. Returns whether the join order is fixed, for
 /// example by STRAIGHT_JOIN.
-pub(super) fn flatten(tree: FromTree, units: &mut Vec<Unit>, conditions: &mut Vec<Expr>) -> bool {
+pub(super) fn flatten(tree: FromTree, units: &mut Vec<JoinUnit>, conditions: &mut Vec<Expr>) -> bool {
     match tree {
         FromTree::Join {
             kind: JoinKind::Inner,
@@ -60,7 +60,7 @@ pub(super) fn flatten(tree: FromTree, units: &mut Vec<Unit>, conditions: &mut Ve
             straight || left_fixed || right_fixed
         }
         other => {
-            units.push(Unit::of(other));
+            units.push(JoinUnit::of(other));
             false
         }
     }

@@ -2,7 +2,7 @@
 
 use ilmenite_codec::ColumnCodec;
 use ilmenite_error::Result;
-use ilmenite_table::Elements;
+use ilmenite_table::ArrayElementConverter;
 use ilmenite_types::{Datum, JsonKind};
 
 use super::{KeyBuilder, MAX_RANGES, Span, after};
@@ -14,7 +14,7 @@ impl KeyBuilder {
         &self,
         document: &Datum,
         any: bool,
-        elements: &Elements,
+        elements: &ArrayElementConverter,
         codec: &ColumnCodec,
     ) -> Result<Vec<Span>> {
         let Datum::Json(document) = document else {

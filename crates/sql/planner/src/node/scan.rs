@@ -9,7 +9,7 @@ use ilmenite_stats::TableStatistics;
 use super::Slot;
 use crate::partitions::PartitionedScan;
 use crate::ranges::ColumnBound;
-use crate::readers::Readers;
+use crate::readers::ScanDecoders;
 
 /// A scan of one table by one access path.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub struct TableScan {
     pub key_slot: Option<Slot>,
     /// The slot that receives the row's encoded value, which is needed for writing.
     pub raw_slot: Option<Slot>,
-    pub path: Path,
+    pub path: AccessPath,
     /// The partition pruning state. `None` if the table is not partitioned or the scan uses a global index.
     pub partitions: Option<Box<PartitionedScan>>,
     /// Whether the predicates restrict any usable key of the table, even one that the scan does not use.
@@ -43,7 +43,7 @@ pub struct TableScan {
     pub keep_order: bool,
     /// The number of rows after which the scan can stop, if a LIMIT has been pushed down.
     pub limit: Option<u64>,
-    pub skip: Option<Skip>,
+    pub skip: Option<SkipScanSpec>,
     /// The estimated number of rows in the key ranges, before filtering.
     pub scan_rows: f64,
     /// The estimated number of rows in the whole table. `None` if a hint forces the access path, in which
@@ -51,13 +51,13 @@ pub struct TableScan {
     pub table_rows: Option<f64>,
     /// The table's statistics and its current row count, if the statistics are usable.
     pub(crate) statistics: Option<(Arc<TableStatistics>, f64)>,
-    pub readers: Readers,
+    pub readers: ScanDecoders,
 }
 
 /// The parameters of a loose index scan, which reads only the first row for each distinct value of the
 /// leading `columns` key columns.
 #[derive(Debug, Clone, Copy)]
-pub struct Skip {
+pub struct SkipScanSpec {
     pub columns: usize,
     /// Whether to also read a group's first row with a non-NULL value in the next key column, if the group
     /// starts with NULL. MIN needs that row, because it ignores NULLs.
@@ -72,8 +72,8 @@ impl TableScan {
 
     pub(super) fn is_of_one_key(&self) -> bool {
         let bounds = match &self.path {
-            Path::Table { bounds, point: true } => bounds,
-            Path::Index {
+            AccessPath::Table { bounds, point: true } => bounds,
+            AccessPath::Index {
                 bounds,
                 point: true,
                 covering: true,
@@ -98,7 +98,7 @@ impl TableScan {
 }
 
 #[derive(Debug, Clone)]
-pub enum Path {
+pub enum AccessPath {
     /// A scan of the table's rows. `bounds` restrict the clustered primary key, and are empty for a full
     /// scan.
     Table { bounds: Vec<ColumnBound>, point: bool },
@@ -112,18 +112,18 @@ pub enum Path {
     },
 }
 
-impl Path {
+impl AccessPath {
     pub fn is_point(&self) -> bool {
         matches!(
             self,
-            Path::Table { point: true, .. } | Path::Index { point: true, .. }
+            AccessPath::Table { point: true, .. } | AccessPath::Index { point: true, .. }
         )
     }
 
     /// Returns the bounds on the leading columns of the path's key.
     pub(crate) fn bounds(&self) -> &[ColumnBound] {
         match self {
-            Path::Table { bounds, .. } | Path::Index { bounds, .. } => bounds,
+            AccessPath::Table { bounds, .. } | AccessPath::Index { bounds, .. } => bounds,
         }
     }
 }

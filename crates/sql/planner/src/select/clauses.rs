@@ -2,21 +2,21 @@
 
 use sqlparser::ast::{Distinct, GroupByExpr, GroupByWithModifier, Select, TableFactor};
 
-use super::items::Item;
+use super::items::BoundSelectItem;
 use crate::binder::{Binder, Clause};
 use crate::condition::{split_and, split_where};
 use crate::from::FromTree;
-use crate::query::{Tail, ordinal};
+use crate::query::{TrailingClauses, ordinal};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, WindowCall};
 
 /// The clauses of a SELECT after name resolution.
-pub(super) struct Clauses {
+pub(super) struct BoundSelect {
     /// The join tree, or `None` if there is no FROM clause.
     pub tree: Option<FromTree>,
     /// The conjuncts of the WHERE clause.
     pub conditions: Vec<Expr>,
-    pub items: Vec<Item>,
+    pub items: Vec<BoundSelectItem>,
     /// The GROUP BY expressions.
     pub keys: Vec<Expr>,
     /// The conjuncts of the HAVING clause.
@@ -30,7 +30,7 @@ pub(super) struct Clauses {
     pub windows: Vec<WindowCall>,
 }
 
-impl Clauses {
+impl BoundSelect {
     /// Returns the GROUP BY or DISTINCT expressions, for which the result has one row per combination of
     /// values.
     pub(super) fn one_row_of(&self) -> Option<Vec<&Expr>> {
@@ -49,7 +49,12 @@ impl Clauses {
 }
 
 impl Binder<'_> {
-    pub(super) fn clauses(&mut self, level: usize, select: &Select, tail: &Tail<'_>) -> Result<Clauses> {
+    pub(super) fn clauses(
+        &mut self,
+        level: usize,
+        select: &Select,
+        tail: &TrailingClauses<'_>,
+    ) -> Result<BoundSelect> {
         // `SELECT … FROM DUAL` is equivalent to a SELECT without FROM.
         let from_dual = matches!(&select.from[..], [one] if one.joins.is_empty() && is_dual(&one.relation));
         let mut tree = if from_dual {
@@ -104,7 +109,7 @@ impl Binder<'_> {
             Some(Distinct::Distinct) => true,
             Some(Distinct::On(_)) => return Err(Error::syntax("'ON'")),
         };
-        Ok(Clauses {
+        Ok(BoundSelect {
             tree,
             conditions,
             grouped,

@@ -4,35 +4,35 @@
 use ilmenite_catalog::{SchemaState, TableInfo};
 use ilmenite_types::FieldFlags;
 
-use crate::binder::{Binder, Block, Source, SourceKind};
+use crate::binder::{Binder, QueryBlock, Source, SourceKind};
 use crate::condition::walk;
 use crate::from::FromTree;
 use crate::{JoinKind, Node, NodeKind, Slot};
 use ilmenite_expr::{CmpOp, Expr, Op};
 
 /// A functional dependency: the slots in `needs` determine the slot `gives`.
-struct Rule {
+struct FunctionalDependency {
     needs: Vec<Slot>,
     gives: Slot,
 }
 
 /// The functional dependencies among a block's columns that follow from its FROM and WHERE clauses.
 #[derive(Default)]
-pub(super) struct Dependence {
-    rules: Vec<Rule>,
+pub(super) struct DependencySet {
+    rules: Vec<FunctionalDependency>,
     /// The unique keys of the sources, each paired with all slots of its source.
     keys: Vec<(Vec<Slot>, Vec<Slot>)>,
 }
 
-impl Dependence {
+impl DependencySet {
     pub(super) fn of(
         binder: &Binder<'_>,
         level: usize,
         tree: Option<&FromTree>,
         conditions: &[Expr],
-    ) -> Dependence {
+    ) -> DependencySet {
         let block = &binder.blocks[level];
-        let mut found = Dependence::default();
+        let mut found = DependencySet::default();
         found.equalities(conditions, &[], |_| true);
         if let Some(tree) = tree {
             found.joins(block, tree, &[]);
@@ -52,7 +52,7 @@ impl Dependence {
                             .iter()
                             .map(|read| source.slot_of(*read))
                             .collect::<Option<_>>()?;
-                        Some(Rule {
+                        Some(FunctionalDependency {
                             needs,
                             gives: source.slot_of(column)?,
                         })
@@ -63,7 +63,7 @@ impl Dependence {
     }
 
     /// Returns, for each slot, whether it is functionally dependent on the `grouped` expressions.
-    pub(super) fn determined(&self, block: &Block, grouped: &[Expr]) -> Vec<bool> {
+    pub(super) fn determined(&self, block: &QueryBlock, grouped: &[Expr]) -> Vec<bool> {
         let mut known = vec![false; block.width];
         for key in grouped {
             if let Op::Column { slot, .. } = &key.op {
@@ -106,13 +106,13 @@ impl Dependence {
                 needs.retain(|needed| needed != slot);
                 needs.extend(besides);
                 if of(*slot) {
-                    self.rules.push(Rule { needs, gives: *slot });
+                    self.rules.push(FunctionalDependency { needs, gives: *slot });
                 }
             }
         }
     }
 
-    fn joins(&mut self, block: &Block, tree: &FromTree, besides: &[Slot]) {
+    fn joins(&mut self, block: &QueryBlock, tree: &FromTree, besides: &[Slot]) {
         let FromTree::Join {
             kind,
             left,

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sqlparser::ast::{GroupByExpr, GroupByWithModifier};
 
-use super::clauses::Clauses;
+use super::clauses::BoundSelect;
 
-use super::items::Item;
+use super::items::BoundSelectItem;
 use super::rollup::{by_levels, grouping_of, order_of_levels, rolled_up};
 use crate::binder::{Binder, Clause};
 use crate::condition::{same_expr, walk};
@@ -92,10 +92,10 @@ impl Binder<'_> {
         &mut self,
         level: usize,
         mut input: Node,
-        clauses: &mut Clauses,
+        clauses: &mut BoundSelect,
         mut determined: Vec<bool>,
     ) -> Result<(Node, usize)> {
-        let Clauses {
+        let BoundSelect {
             keys,
             items,
             having,
@@ -194,11 +194,11 @@ impl Binder<'_> {
 /// Returns all expressions that are evaluated after grouping, each with its position and clause name for
 /// error messages.
 fn over_groups<'e>(
-    items: &'e mut [Item],
+    items: &'e mut [BoundSelectItem],
     having: &'e mut [Expr],
     order: &'e mut [(Expr, bool)],
     windows: &'e mut [WindowCall],
-) -> impl Iterator<Item = (&'e mut Expr, usize, &'static str)> {
+) -> impl Iterator<BoundSelectItem = (&'e mut Expr, usize, &'static str)> {
     let items = items.iter_mut().enumerate();
     let items = items.map(|(at, item)| (&mut item.expr, at + 1, "SELECT list"));
     let having = having.iter_mut().enumerate();

@@ -3,17 +3,17 @@
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{Expr as Ast, ObjectName, SelectItem, SelectItemQualifiedWildcardKind, Spanned};
 
-use crate::binder::{Binder, Block, Clause, Selected, SourceKind};
-use crate::context::Star;
+use crate::binder::{Binder, Clause, NamedSelectItem, QueryBlock, SourceKind};
+use crate::context::WildcardExpansion;
 use crate::from::split_name;
 use crate::text::{named_column, written};
-use crate::{Extent, Privilege, ResultColumn};
+use crate::{Privilege, PrivilegeExtent, ResultColumn};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op};
 use ilmenite_types::FieldFlags;
 
 /// A bound select list item.
-pub(super) struct Item {
+pub(super) struct BoundSelectItem {
     pub expr: Expr,
     pub column: ResultColumn,
 }
@@ -27,8 +27,8 @@ impl Binder<'_> {
         level: usize,
         projection: &[SelectItem],
         has_from: bool,
-    ) -> Result<Vec<Item>> {
-        let (mut items, mut counted) = (Vec::<Item>::with_capacity(projection.len()), 0);
+    ) -> Result<Vec<BoundSelectItem>> {
+        let (mut items, mut counted) = (Vec::<BoundSelectItem>::with_capacity(projection.len()), 0);
         for item in projection {
             // A subquery may reference the aliases of earlier select list items.
             self.names_known(level, &items);
@@ -45,13 +45,13 @@ impl Binder<'_> {
                     let expr = self.expr(level, Clause::Fields, ast)?;
                     let column = self.result_column(level, &expr, None, ast);
                     let expr = expr.into_selected();
-                    items.push(Item { expr, column });
+                    items.push(BoundSelectItem { expr, column });
                 }
                 SelectItem::ExprWithAlias { expr: ast, alias } => {
                     let expr = self.expr(level, Clause::Fields, ast)?;
                     let column = self.result_column(level, &expr, Some(alias.value.clone()), ast);
                     let expr = expr.into_selected();
-                    items.push(Item { expr, column });
+                    items.push(BoundSelectItem { expr, column });
                 }
                 SelectItem::Wildcard(options) => {
                     if !has_from {
@@ -98,9 +98,9 @@ impl Binder<'_> {
         Ok(items)
     }
 
-    fn names_known(&mut self, level: usize, items: &[Item]) {
+    fn names_known(&mut self, level: usize, items: &[BoundSelectItem]) {
         let selected = &mut self.blocks[level].selected;
-        let new = items[selected.len()..].iter().map(|item| Selected {
+        let new = items[selected.len()..].iter().map(|item| NamedSelectItem {
             name: item.column.name.clone(),
             expr: item.expr.clone(),
             is_column: !item.column.original_name.is_empty(),
@@ -115,7 +115,7 @@ impl Binder<'_> {
         level: usize,
         star: &AttachedToken,
         table: Option<&ObjectName>,
-        columns: impl Iterator<Item = (usize, usize)>,
+        columns: impl Iterator<BoundSelectItem = (usize, usize)>,
     ) {
         if !self.env.mode.describing || !self.views.is_empty() {
             return;
@@ -126,7 +126,7 @@ impl Binder<'_> {
             let source = &sources[source];
             (source.alias.clone(), source.column(column).0.to_owned())
         });
-        self.env.stars.borrow_mut().push(Star {
+        self.env.stars.borrow_mut().push(WildcardExpansion {
             place: span.start.column as usize - 1..span.end.column as usize - 1,
             columns: named.collect(),
         });
@@ -137,15 +137,15 @@ impl Binder<'_> {
     pub(super) fn check_all_read(&self, level: usize, source: usize) -> Result<()> {
         let source = &self.blocks[level].sources[source];
         match (source.readable, source.named_table()) {
-            (Extent::Columns, Some(table)) => self.env.check_all_columns(Privilege::Select, table),
+            (PrivilegeExtent::Columns, Some(table)) => self.env.check_all_columns(Privilege::Select, table),
             _ => Ok(()),
         }
     }
 
-    pub(super) fn column_item(&mut self, level: usize, source: usize, column: usize) -> Item {
+    pub(super) fn column_item(&mut self, level: usize, source: usize, column: usize) -> BoundSelectItem {
         let expr = self.blocks[level].column_expr(source, column);
         let column = column_of(&self.blocks[level], source, column, None, &expr);
-        Item { expr, column }
+        BoundSelectItem { expr, column }
     }
 
     fn result_column(&self, level: usize, expr: &Expr, alias: Option<String>, ast: &Ast) -> ResultColumn {
@@ -182,7 +182,13 @@ impl Binder<'_> {
     }
 }
 
-fn column_of(block: &Block, source: usize, column: usize, name: Option<String>, expr: &Expr) -> ResultColumn {
+fn column_of(
+    block: &QueryBlock,
+    source: usize,
+    column: usize,
+    name: Option<String>,
+    expr: &Expr,
+) -> ResultColumn {
     let (source, column) = block.as_named(source, column);
     let may_be_missing = block.optional & 1 << source != 0;
     let source = &block.sources[source];

@@ -4,15 +4,15 @@
 
 use sqlparser::ast::{Query, SetExpr};
 
-use super::clauses::Clauses;
-use super::items::Item;
-use crate::binder::{Binder, FoundByKey, Keying};
+use super::clauses::BoundSelect;
+use super::items::BoundSelectItem;
+use crate::binder::{Binder, CorrelationPredicates, DecorrelationState};
 use crate::condition::walk;
 use crate::from::FromTree;
 use crate::guard::work;
 use crate::ops::keep_digits;
 use crate::switches::Optimization;
-use crate::{KeyOfRows, KeyedPlan, Needs, QueryPlan, ResultColumn, cost};
+use crate::{CorrelationKey, DecorrelatedPlan, EvalRequirements, QueryPlan, ResultColumn, cost};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op};
 
@@ -26,7 +26,7 @@ impl Binder<'_> {
         by_row: &QueryPlan,
         outer: &[Expr],
         all_digits: bool,
-    ) -> Option<Box<KeyedPlan>> {
+    ) -> Option<Box<DecorrelatedPlan>> {
         if outer.is_empty()
             || !self.env.may(Optimization::SubqueryByKey)
             || !is_one_select(query)
@@ -39,7 +39,7 @@ impl Binder<'_> {
         let (depth, ctes, views) = (self.depth, self.ctes.len(), self.views.len());
         let carrier = self.open_block(Some(level));
         self.blocks[carrier].carrier = true;
-        self.keying = Some(Keying { carrier, found: None });
+        self.keying = Some(DecorrelationState { carrier, found: None });
         let plan = self.query_under(query, Some(carrier));
         // Restore the binder's state, because a failed attempt may have left blocks, CTEs or views open.
         self.blocks.truncate(carrier + 1);
@@ -56,7 +56,7 @@ impl Binder<'_> {
             keep_digits(&mut plan.root, 0..found.width);
         }
         let worth_after = work(&plan.root) / (work(&by_row.root) + cost::RUN);
-        Some(Box::new(KeyedPlan {
+        Some(Box::new(DecorrelatedPlan {
             plan,
             width: found.width,
             keys: found.keys,
@@ -68,7 +68,7 @@ impl Binder<'_> {
 
     /// If this block is the subquery being decorrelated, removes its correlation predicates from `clauses`
     /// and adds their columns to the select list.
-    pub(super) fn take_keys(&mut self, level: usize, clauses: &mut Clauses) -> Result<()> {
+    pub(super) fn take_keys(&mut self, level: usize, clauses: &mut BoundSelect) -> Result<()> {
         // The subquery being decorrelated is the block directly inside the carrier block.
         if self
             .keying
@@ -112,12 +112,12 @@ impl Binder<'_> {
                 if clauses.grouped {
                     clauses.keys.push(inner.clone());
                 }
-                keys.push(KeyOfRows {
+                keys.push(CorrelationKey {
                     at,
                     outer: outer.clone(),
                     comparer,
                 });
-            } else if plain && Needs::of([&condition]).nothing() {
+            } else if plain && EvalRequirements::of([&condition]).nothing() {
                 conditions.push(over_items(condition, &mut clauses.items, width));
             } else {
                 return Err(cannot());
@@ -129,7 +129,7 @@ impl Binder<'_> {
         let groups_all = clauses.grouped && clauses.keys.len() == keys.len();
         clauses.order.clear();
         if let Some(keying) = &mut self.keying {
-            keying.found = Some(FoundByKey {
+            keying.found = Some(CorrelationPredicates {
                 width,
                 keys,
                 conditions,
@@ -175,9 +175,9 @@ impl Binder<'_> {
             _ => return None,
         };
         let [a, b] = &condition.args[..] else { return None };
-        let is_inner = |expr: &Expr| !self.reads_around(expr) && Needs::of([expr]).nothing();
+        let is_inner = |expr: &Expr| !self.reads_around(expr) && EvalRequirements::of([expr]).nothing();
         let is_outer = |expr: &Expr| {
-            let mut only = expr.has_outer() && Needs::of([expr]).nothing();
+            let mut only = expr.has_outer() && EvalRequirements::of([expr]).nothing();
             walk(expr, &mut |node| {
                 only &= !matches!(node.op, Op::Column { .. }) && !node.op.is_volatile()
             });
@@ -201,11 +201,11 @@ pub(crate) fn is_one_select(query: &Query) -> bool {
 
 /// Returns the position of `expr` among the extra output columns that follow the first `width` columns,
 /// appending it if necessary.
-fn place(items: &mut Vec<Item>, expr: &Expr, width: usize) -> usize {
+fn place(items: &mut Vec<BoundSelectItem>, expr: &Expr, width: usize) -> usize {
     if let Some(at) = items[width..].iter().position(|item| item.expr == *expr) {
         return width + at;
     }
-    items.push(Item {
+    items.push(BoundSelectItem {
         column: ResultColumn::computed("", expr.field_type().clone()),
         expr: expr.clone(),
     });
@@ -213,7 +213,7 @@ fn place(items: &mut Vec<Item>, expr: &Expr, width: usize) -> usize {
 }
 
 /// Rewrites a predicate to read the query's output row, and appends the columns that it needs to `items`.
-fn over_items(mut condition: Expr, items: &mut Vec<Item>, width: usize) -> Expr {
+fn over_items(mut condition: Expr, items: &mut Vec<BoundSelectItem>, width: usize) -> Expr {
     if matches!(condition.op, Op::Column { .. }) {
         let at = place(items, &condition, width);
         return Expr::column(at, condition.field_type().clone(), "")

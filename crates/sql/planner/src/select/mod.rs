@@ -28,14 +28,14 @@ pub(crate) use keyed::is_one_select;
 
 use sqlparser::ast::{ObjectName, Select};
 
-use crate::binder::{Binder, Joinable};
+use crate::binder::{Binder, FlattenableQuery};
 use crate::from::split_name;
 use crate::ops::filter;
-use crate::query::Tail;
+use crate::query::TrailingClauses;
 
 use crate::QueryPlan;
-use clauses::Clauses;
-use dependence::Dependence;
+use clauses::BoundSelect;
+use dependence::DependencySet;
 use ilmenite_error::{Error, Result};
 
 use nulls::mark_never_null;
@@ -45,7 +45,7 @@ impl Binder<'_> {
         &mut self,
         select: &Select,
         parent: Option<usize>,
-        tail: Tail<'_>,
+        tail: TrailingClauses<'_>,
     ) -> Result<QueryPlan> {
         refuse_unknown(select)?;
         let level = self.open_block(parent);
@@ -55,7 +55,7 @@ impl Binder<'_> {
         plan
     }
 
-    fn select_in(&mut self, level: usize, select: &Select, tail: Tail<'_>) -> Result<QueryPlan> {
+    fn select_in(&mut self, level: usize, select: &Select, tail: TrailingClauses<'_>) -> Result<QueryPlan> {
         let mut clauses = self.clauses(level, select, &tail)?;
         let keys = clauses.grouped.then_some(&clauses.keys[..]);
         mark_never_null(&self.blocks[level], &mut clauses.items, keys);
@@ -71,7 +71,7 @@ impl Binder<'_> {
             tail.skips_locked() || tail.limit.as_ref().is_some_and(|limit| limit.varies);
         // Compute functional dependencies on the query as written, before any rewrites.
         let determined = clauses.grouped.then(|| {
-            let dependence = Dependence::of(self, level, clauses.tree.as_ref(), &clauses.conditions);
+            let dependence = DependencySet::of(self, level, clauses.tree.as_ref(), &clauses.conditions);
             dependence.determined(&self.blocks[level], &clauses.keys)
         });
         self.narrow(level, &mut clauses, tail.asked.conditions);
@@ -93,12 +93,17 @@ impl Binder<'_> {
 
     /// Captures a nested query for flattening into its outer query, if it consists only of tables and
     /// predicates.
-    fn joinable(&self, level: usize, clauses: &Clauses, tail: &Tail<'_>) -> Option<Joinable> {
+    fn joinable(
+        &self,
+        level: usize,
+        clauses: &BoundSelect,
+        tail: &TrailingClauses<'_>,
+    ) -> Option<FlattenableQuery> {
         let by_row = !clauses.grouped && clauses.windows.is_empty();
         let plain = level > 0 && by_row && clauses.having.is_empty() && tail.limit.is_none();
         let tree = clauses.tree.as_ref().filter(|_| plain)?;
         let selected = clauses.items.iter().map(|item| item.expr.clone()).collect();
-        Joinable::of(
+        FlattenableQuery::of(
             &self.blocks[level],
             tree,
             &clauses.conditions,

@@ -4,7 +4,7 @@
 use ilmenite_expr::{Expr, Op};
 use ilmenite_types::FieldType;
 
-use super::clauses::Clauses;
+use super::clauses::BoundSelect;
 use crate::binder::Binder;
 use crate::condition::{keeps_groups, over_columns};
 use crate::switches::Optimization;
@@ -12,7 +12,7 @@ use crate::switches::Optimization;
 impl Binder<'_> {
     /// Applies the logical rewrites to `clauses`. `asked` holds the outer query's predicates on the result
     /// columns.
-    pub(super) fn narrow(&mut self, level: usize, clauses: &mut Clauses, asked: &[Expr]) {
+    pub(super) fn narrow(&mut self, level: usize, clauses: &mut BoundSelect, asked: &[Expr]) {
         let Some(mut tree) = clauses.tree.take() else {
             return;
         };
@@ -57,7 +57,7 @@ impl Binder<'_> {
 
 /// Rewrites a predicate on the result columns as a WHERE predicate. Returns `None` unless it accepts or
 /// rejects each group and each window partition as a whole.
-fn of_rows_read(clauses: &Clauses, condition: &Expr) -> Option<Expr> {
+fn of_rows_read(clauses: &BoundSelect, condition: &Expr) -> Option<Expr> {
     if !clauses.one_by_one() && !keeps_groups(condition) {
         return None;
     }

@@ -3,13 +3,13 @@
 
 use ilmenite_expr::{Expr, Op};
 
-use super::items::Item;
+use super::items::BoundSelectItem;
 use crate::Slot;
-use crate::binder::{Block, SourceKind};
+use crate::binder::{QueryBlock, SourceKind};
 
 /// Sets `never_null` on each select list item. It must run before the items are rewritten. `keys` holds the
 /// grouping keys if the query aggregates.
-pub(super) fn mark_never_null(block: &Block, items: &mut [Item], keys: Option<&[Expr]>) {
+pub(super) fn mark_never_null(block: &QueryBlock, items: &mut [BoundSelectItem], keys: Option<&[Expr]>) {
     // An aggregate without GROUP BY returns a row even for empty input, and all plain columns are NULL in
     // that row.
     let is_one_group = keys.is_some_and(|keys| keys.is_empty());
@@ -26,7 +26,7 @@ pub(super) fn mark_never_null(block: &Block, items: &mut [Item], keys: Option<&[
 }
 
 /// Returns whether the slot is non-NULL in every row that the FROM clause produces.
-fn has_values(block: &Block, slot: Slot) -> bool {
+fn has_values(block: &QueryBlock, slot: Slot) -> bool {
     let Some((at, column)) = block.owner(slot) else {
         return false;
     };

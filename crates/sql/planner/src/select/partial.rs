@@ -11,7 +11,7 @@ use crate::condition::walk;
 use crate::ops::project;
 use crate::switches::Optimization;
 use crate::text::expr_text;
-use crate::{Aggregate, Join, JoinMethod, Needs, Node, NodeKind, Slot};
+use crate::{Aggregate, EvalRequirements, Join, JoinMethod, Node, NodeKind, Slot};
 
 /// The minimum average number of rows per partial group. With fewer rows, the extra aggregation costs as much
 /// as the joins save.
@@ -21,7 +21,7 @@ const ROWS_OF_GROUP: f64 = 20.0;
 const LEFT_BY_JOINS: f64 = 0.5;
 
 /// The position in the join tree at which partial aggregation is inserted.
-struct Place {
+struct PartialAggregatePosition {
     /// The number of joins above the partial aggregation, following their left inputs.
     depth: usize,
     /// The grouping keys of the partial aggregation, with their slots. They are the columns that the
@@ -49,7 +49,7 @@ impl Binder<'_> {
     }
 
     /// Returns the lowest position in the join tree at which partial aggregation is valid and worthwhile.
-    fn place_of_first_step(&self, level: usize, aggregate: &Aggregate) -> Option<Place> {
+    fn place_of_first_step(&self, level: usize, aggregate: &Aggregate) -> Option<PartialAggregatePosition> {
         let args = columns_of(aggregate.calls.iter().flat_map(|call| &call.args));
         if !args.iter().all(|(_, column)| self.is_stored(level, column)) {
             return None;
@@ -68,7 +68,7 @@ impl Binder<'_> {
             right.extend(&join.right_slots);
             if !takes_groups(join)
                 || args.iter().any(|(slot, _)| right.contains(slot))
-                || !Needs::of(read.iter().copied()).nothing()
+                || !EvalRequirements::of(read.iter().copied()).nothing()
                 || read.iter().any(|expr| expr.is_volatile())
             {
                 break;
@@ -88,7 +88,7 @@ impl Binder<'_> {
                 && groups.max(1.0) * ROWS_OF_GROUP <= node.rows
                 && aggregate.input.rows >= node.rows * LEFT_BY_JOINS
             {
-                found = Some(Place { depth, keys, groups });
+                found = Some(PartialAggregatePosition { depth, keys, groups });
             }
         }
         found
@@ -152,10 +152,10 @@ fn in_two_steps(
     mut whole: Aggregate,
     rows: f64,
     parts: &[Vec<AggregateCall>],
-    place: Place,
+    place: PartialAggregatePosition,
     width: usize,
 ) -> Result<Node> {
-    let Place { depth, keys, groups } = place;
+    let PartialAggregatePosition { depth, keys, groups } = place;
     let mut first_step: Vec<AggregateCall> = Vec::new();
     let mut second_step: Vec<AggregateCall> = Vec::new();
     let mut row = vec![Expr::null(); width];

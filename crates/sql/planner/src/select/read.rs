@@ -5,20 +5,20 @@ use ilmenite_error::Result;
 use ilmenite_expr::{AggregateCall, AggregateKind, Expr, Op, WindowCall};
 use ilmenite_types::{FieldType, TypeCode};
 
-use super::clauses::Clauses;
-use crate::access::Request;
+use super::clauses::BoundSelect;
+use crate::access::AccessRequest;
 use crate::binder::Binder;
 use crate::ops::{few_wanted, filter, limited, one_after_another, sort_key};
-use crate::query::Tail;
+use crate::query::TrailingClauses;
 use crate::switches::Optimization;
 use crate::tree::FromTree;
-use crate::{Limit, Needs, Node, NodeKind, SortKey, cost};
+use crate::{EvalRequirements, Limit, Node, NodeKind, SortKey, cost};
 
 /// The maximum number of columns in a key. No longer ORDER BY prefix needs to be tried.
 const MAX_COLUMNS: usize = 17;
 
 /// A prefix of the ORDER BY keys whose order a key of one table provides.
-struct Beginning {
+struct OrderPrefix {
     keys: Vec<(Expr, bool)>,
     /// The same prefix as (column position, descending) pairs of that table.
     order: Vec<(usize, bool)>,
@@ -31,8 +31,8 @@ impl Binder<'_> {
     pub(super) fn read(
         &mut self,
         level: usize,
-        clauses: &mut Clauses,
-        tail: &Tail<'_>,
+        clauses: &mut BoundSelect,
+        tail: &TrailingClauses<'_>,
     ) -> Result<(Node, bool)> {
         let conditions = std::mem::take(&mut clauses.conditions);
         let Some(tree) = clauses.tree.take() else {
@@ -48,7 +48,7 @@ impl Binder<'_> {
         if let FromTree::Source(source) = tree
             && self.blocks[level].sources[source].table().is_some()
         {
-            let request = Request::alone(level, source, &conditions);
+            let request = AccessRequest::alone(level, source, &conditions);
             let most = beginning
                 .as_ref()
                 .map_or(f64::INFINITY, |first| first.rows as f64);
@@ -105,10 +105,10 @@ impl Binder<'_> {
     fn beginning(
         &mut self,
         level: usize,
-        clauses: &Clauses,
+        clauses: &BoundSelect,
         conditions: &[Expr],
         limit: &Limit,
-    ) -> Result<Option<Beginning>> {
+    ) -> Result<Option<OrderPrefix>> {
         let applies = self.env.may(Optimization::PartialOrder)
             && clauses.windows.is_empty()
             && !self.blocks[level].rollup;
@@ -159,15 +159,15 @@ impl Binder<'_> {
                 .filter(|condition| self.sources_of(level, condition) == 1 << source);
             let own: Vec<Expr> = own.cloned().collect();
             if self
-                .choose_path(&Request {
+                .choose_path(&AccessRequest {
                     order: &order,
                     limit: Some(rows),
-                    ..Request::alone(level, source, &own)
+                    ..AccessRequest::alone(level, source, &own)
                 })?
                 .ordered
             {
                 let keys = sorted[..len].to_vec();
-                return Ok((!is_all).then_some(Beginning { keys, order, rows }));
+                return Ok((!is_all).then_some(OrderPrefix { keys, order, rows }));
             }
         }
         Ok(None)
@@ -176,7 +176,12 @@ impl Binder<'_> {
     /// Tries the MIN/MAX optimization and the loose index scan, which read only a few rows of each group.
     /// `most` is the cost to beat: that of reading the first groups in full, if a LIMIT needs only those
     /// groups.
-    fn few_of_each(&mut self, request: &Request<'_>, clauses: &Clauses, most: f64) -> Result<Option<Node>> {
+    fn few_of_each(
+        &mut self,
+        request: &AccessRequest<'_>,
+        clauses: &BoundSelect,
+        most: f64,
+    ) -> Result<Option<Node>> {
         let keys = match clauses.one_row_of() {
             Some(keys) => keys,
             None if !clauses.grouped => return Ok(None),
@@ -193,8 +198,8 @@ impl Binder<'_> {
 
     /// Applies the MIN/MAX optimization if the query computes only MIN and MAX of a table's columns. For each
     /// aggregate, the plan reads the first non-NULL value in index order.
-    fn ends(&mut self, request: &Request<'_>, clauses: &Clauses) -> Result<Option<Node>> {
-        let Request {
+    fn ends(&mut self, request: &AccessRequest<'_>, clauses: &BoundSelect) -> Result<Option<Node>> {
+        let AccessRequest {
             level,
             source,
             conditions,
@@ -230,7 +235,8 @@ impl Binder<'_> {
         };
         // The predicates are planned once for each aggregate, but a subquery can be converted to a join only
         // once.
-        if !Needs::of(conditions).subqueries.is_empty() || conditions.iter().any(Expr::is_volatile) {
+        if !EvalRequirements::of(conditions).subqueries.is_empty() || conditions.iter().any(Expr::is_volatile)
+        {
             return Ok(None);
         }
         let mut inputs = Vec::new();
@@ -245,7 +251,7 @@ impl Binder<'_> {
     }
 
     /// Converts ORDER BY to the column positions of a single table, and records that table in
-    /// `Block::ordered_by`. Returns `None` if the keys are not all columns of one table.
+    /// `QueryBlock::ordered_by`. Returns `None` if the keys are not all columns of one table.
     pub(crate) fn wanted_order(
         &mut self,
         level: usize,
@@ -273,7 +279,7 @@ impl Binder<'_> {
     }
 }
 
-fn leading(mut input: Node, clauses: &Clauses, beginning: &Beginning, limit: &Limit) -> Node {
+fn leading(mut input: Node, clauses: &BoundSelect, beginning: &OrderPrefix, limit: &Limit) -> Node {
     let keys = beginning
         .keys
         .iter()

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use ilmenite_types::{FieldType, TypeCode};
 
-use super::clauses::Clauses;
+use super::clauses::BoundSelect;
 use crate::binder::Binder;
 use crate::condition::{is_fixed, is_volatile, same_expr, walk};
 use crate::ops::{cut, limited, project, sort, sort_key, whole_row};
-use crate::query::Tail;
+use crate::query::TrailingClauses;
 use crate::text::expr_text;
-use crate::{Limit, Needs, Node, NodeKind, QueryPlan, ResultColumn, SortKey};
+use crate::{EvalRequirements, Limit, Node, NodeKind, QueryPlan, ResultColumn, SortKey};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, Expr, Op, SqlMode};
 
@@ -21,11 +21,11 @@ impl Binder<'_> {
         &mut self,
         level: usize,
         node: Node,
-        clauses: Clauses,
-        tail: Tail<'_>,
+        clauses: BoundSelect,
+        tail: TrailingClauses<'_>,
         ordered: bool,
     ) -> Result<QueryPlan> {
-        let Clauses {
+        let BoundSelect {
             items,
             order,
             distinct,
@@ -49,10 +49,10 @@ impl Binder<'_> {
         // Apply ORDER BY and LIMIT before the projection, so that select list subqueries run only for the
         // rows that are returned.
         let runs_late = limit.is_some()
-            && !Needs::of(&exprs).subqueries.is_empty()
+            && !EvalRequirements::of(&exprs).subqueries.is_empty()
             && order
                 .iter()
-                .all(|(key, _)| !is_volatile(key) && Needs::of([key]).subqueries.is_empty());
+                .all(|(key, _)| !is_volatile(key) && EvalRequirements::of([key]).subqueries.is_empty());
         if !grouped && !distinct && (runs_late || sets_variables(&exprs, &order)) {
             node = self.arranged(level, node, std::mem::take(&mut order), limit.take());
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use sqlparser::ast::{NamedWindowDefinition, WindowType};
 
-use super::clauses::Clauses;
+use super::clauses::BoundSelect;
 use crate::binder::{Binder, same_name};
 use crate::condition::same_expr;
 use crate::ops::{project, sort, whole_row};
@@ -46,16 +46,16 @@ impl Binder<'_> {
         &mut self,
         input: Node,
         width: usize,
-        clauses: &mut Clauses,
+        clauses: &mut BoundSelect,
     ) -> Result<(Node, usize)> {
-        let mut row = Row::new(width);
-        let mut windows: Vec<Sorted> = Vec::new();
+        let mut row = WindowInputProjection::new(width);
+        let mut windows: Vec<WindowGroup> = Vec::new();
         let mut places = Vec::with_capacity(clauses.windows.len());
         for mut call in std::mem::take(&mut clauses.windows) {
             for expr in call.exprs_mut().0 {
                 *expr = row.placed(std::mem::replace(expr, Expr::null()));
             }
-            let same = |window: &Sorted| {
+            let same = |window: &WindowGroup| {
                 window.calls[0].partition == call.partition && window.calls[0].order == call.order
             };
             let at = match windows.iter().position(same) {
@@ -66,7 +66,7 @@ impl Binder<'_> {
                         .order
                         .iter()
                         .map(|(expr, descending)| row.key(expr, *descending));
-                    windows.push(Sorted {
+                    windows.push(WindowGroup {
                         partition,
                         order: order.collect(),
                         calls: Vec::new(),
@@ -86,7 +86,7 @@ impl Binder<'_> {
             false => input,
         };
         let mut results = Vec::with_capacity(windows.len());
-        for Sorted {
+        for WindowGroup {
             partition,
             order,
             calls,
@@ -127,7 +127,7 @@ impl Binder<'_> {
 }
 
 /// A group of window functions that have the same PARTITION BY and ORDER BY, and therefore share one sort.
-struct Sorted {
+struct WindowGroup {
     partition: Vec<SortKey>,
     order: Vec<SortKey>,
     calls: Vec<WindowCall>,
@@ -135,14 +135,14 @@ struct Sorted {
 
 /// The projection below the window operators: the input row, followed by the computed sort keys and
 /// arguments.
-struct Row {
+struct WindowInputProjection {
     width: usize,
     exprs: Vec<Expr>,
 }
 
-impl Row {
-    fn new(width: usize) -> Row {
-        Row {
+impl WindowInputProjection {
+    fn new(width: usize) -> WindowInputProjection {
+        WindowInputProjection {
             width,
             exprs: whole_row(width),
         }

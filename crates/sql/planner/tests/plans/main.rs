@@ -15,11 +15,11 @@ mod world;
 
 use std::path::Path;
 
-use world::World;
+use world::MockPlanContext;
 
 #[test]
 fn plans_match_the_golden_scripts() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
-    let plans = ilmenite_golden::check(&dir, "plan", World::take);
+    let plans = ilmenite_golden::check(&dir, "plan", MockPlanContext::take);
     assert!(plans >= 800, "only {plans} plans");
 }

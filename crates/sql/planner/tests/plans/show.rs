@@ -7,15 +7,15 @@ use std::fmt::Write;
 use ilmenite_error::Result;
 use ilmenite_expr::{EvalContext, Expr};
 use ilmenite_planner::{
-    AssignmentPlan, ExplainRow, InsertSource, LoadItem, LoadPlan, Node, NodeKind, Path, Planned, PlannedKind,
-    QueryPlan, TableScan, TableUse, UsedVariables, explain,
+    AccessPath, AssignmentPlan, ExplainRow, InsertSource, LoadItem, LoadPlan, Node, NodeKind,
+    PlannedStatement, PlannedStatementKind, QueryPlan, ResolvedTable, TableScan, UsedVariables, explain,
 };
 
-pub(crate) fn planned(planned: &Planned, eval: &EvalContext) -> String {
+pub(crate) fn planned(planned: &PlannedStatement, eval: &EvalContext) -> String {
     let mut text = rows(&explain(planned, eval));
     match &planned.kind {
-        PlannedKind::Query { plan, .. } => query_extras(plan, &mut text),
-        PlannedKind::Insert(plan) => {
+        PlannedStatementKind::Query { plan, .. } => query_extras(plan, &mut text),
+        PlannedStatementKind::Insert(plan) => {
             let columns = &plan.table.info.columns;
             let names: Vec<&str> = plan
                 .columns
@@ -50,7 +50,7 @@ pub(crate) fn planned(planned: &Planned, eval: &EvalContext) -> String {
                 assigned(&plan.table, assignment, &mut text);
             }
         }
-        PlannedKind::Update(plan) => {
+        PlannedStatementKind::Update(plan) => {
             for assignment in &plan.assignments {
                 assigned(&plan.targets[assignment.target].table, assignment, &mut text);
             }
@@ -58,7 +58,7 @@ pub(crate) fn planned(planned: &Planned, eval: &EvalContext) -> String {
                 text.push_str("ignore\n");
             }
         }
-        PlannedKind::Delete(plan) => {
+        PlannedStatementKind::Delete(plan) => {
             for target in &plan.targets {
                 let _ = writeln!(text, "delete {}", target.table.info.name);
             }
@@ -92,8 +92,8 @@ pub(crate) fn load(plan: &LoadPlan, used: &UsedVariables) -> String {
 }
 
 /// Formats the key ranges of a single-table query, without the table or index prefix.
-pub(crate) fn keys(planned: &Planned, eval: &EvalContext) -> Result<String> {
-    let PlannedKind::Query { plan, .. } = &planned.kind else {
+pub(crate) fn keys(planned: &PlannedStatement, eval: &EvalContext) -> Result<String> {
+    let PlannedStatementKind::Query { plan, .. } = &planned.kind else {
         panic!("no query");
     };
     keys_under(&plan.root, eval)
@@ -101,8 +101,8 @@ pub(crate) fn keys(planned: &Planned, eval: &EvalContext) -> Result<String> {
 
 fn keys_of(scan: &TableScan, eval: &EvalContext) -> Result<String> {
     let (name, bounds) = match &scan.path {
-        Path::Table { bounds, .. } => ("rows", bounds),
-        Path::Index { index, bounds, .. } => {
+        AccessPath::Table { bounds, .. } => ("rows", bounds),
+        AccessPath::Index { index, bounds, .. } => {
             let index = scan.table.index_by_id(*index).expect("an index of the table");
             (index.name.original.as_str(), bounds)
         }
@@ -141,7 +141,7 @@ fn given(value: &Option<Expr>) -> String {
     value.as_ref().map_or("default".into(), Expr::to_string)
 }
 
-fn assigned(table: &TableUse, assignment: &AssignmentPlan, text: &mut String) {
+fn assigned(table: &ResolvedTable, assignment: &AssignmentPlan, text: &mut String) {
     let (table, column) = (&table.info.name, &table.info.columns[assignment.column].name);
     let automatic = if assignment.automatic { " (automatic)" } else { "" };
     let _ = writeln!(text, "set {table}.{column} = {}{automatic}", assignment.value);

@@ -78,10 +78,10 @@ pub(crate) fn table(create: &CreateTable, id: i64) -> TableInfo {
 }
 
 /// An index column: its name, its prefix length, and whether it is descending.
-type Part = (String, Option<u64>, bool);
+type IndexColumnSpec = (String, Option<u64>, bool);
 
 fn index_of(table: &TableInfo, def: &IndexDef) -> IndexInfo {
-    let parts: Vec<Part> = def
+    let parts: Vec<IndexColumnSpec> = def
         .parts
         .iter()
         .map(|part| match part {
@@ -97,8 +97,14 @@ fn index_of(table: &TableInfo, def: &IndexDef) -> IndexInfo {
     index(table, def.name.as_deref(), &parts, unique, primary)
 }
 
-fn index(table: &TableInfo, name: Option<&str>, parts: &[Part], unique: bool, primary: bool) -> IndexInfo {
-    let part = |(name, length, descending): &Part| {
+fn index(
+    table: &TableInfo,
+    name: Option<&str>,
+    parts: &[IndexColumnSpec],
+    unique: bool,
+    primary: bool,
+) -> IndexInfo {
+    let part = |(name, length, descending): &IndexColumnSpec| {
         let column = table
             .column(name)
             .unwrap_or_else(|| panic!("a key on {name}, which is no column"));

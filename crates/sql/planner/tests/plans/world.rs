@@ -27,8 +27,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BuildOptions, EvalContext, SqlMode, StatementFacts, UserVariable};
 use ilmenite_parser::{Ddl, LexMode, Statement, literal_value, parse_single};
 use ilmenite_planner::{
-    Extent, PlanContext, PlanEnv, PlanMode, Privilege, Rights, TableUse, VirtualColumn, VirtualTable, plan,
-    plan_expression, plan_load, same_name,
+    PlanContext, PlanEnv, PlanMode, Privilege, PrivilegeChecker, PrivilegeExtent, ResolvedTable,
+    VirtualColumn, VirtualTable, plan, plan_expression, plan_load, same_name,
 };
 use ilmenite_store::Timestamp;
 use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
@@ -40,8 +40,8 @@ const NOW_MICROS: i64 = 1_714_979_289_000_000;
 const ROWS: f64 = 10_000.0;
 
 #[derive(Debug)]
-pub(crate) struct World {
-    tables: Vec<TableUse>,
+pub(crate) struct MockPlanContext {
+    tables: Vec<ResolvedTable>,
     database: Option<String>,
     sql_mode: SqlMode,
     collation: Collation,
@@ -53,9 +53,9 @@ pub(crate) struct World {
     shows_keys: bool,
 }
 
-impl Default for World {
+impl Default for MockPlanContext {
     fn default() -> Self {
-        World {
+        MockPlanContext {
             tables: Vec::new(),
             database: Some("d".into()),
             sql_mode: SqlMode::default(),
@@ -70,7 +70,7 @@ impl Default for World {
     }
 }
 
-impl World {
+impl MockPlanContext {
     /// Processes one input of the script and returns its output.
     pub(crate) fn take(&mut self, input: &str) -> String {
         if let Some(path) = input.strip_prefix("file ") {
@@ -128,7 +128,7 @@ impl World {
         }
     }
 
-    fn named(&mut self, name: &str) -> &mut TableUse {
+    fn named(&mut self, name: &str) -> &mut ResolvedTable {
         let found = self
             .tables
             .iter_mut()
@@ -180,7 +180,7 @@ impl World {
                 Ddl::CreateTable(create) => {
                     let id = self.tables.len() as i64 + 1;
                     let database = create.table.database.as_deref().or(self.database.as_deref());
-                    self.tables.push(TableUse {
+                    self.tables.push(ResolvedTable {
                         database: database.unwrap_or("d").into(),
                         info: Arc::new(table::table(create, id)),
                         rows: ROWS,
@@ -238,7 +238,7 @@ impl World {
     }
 }
 
-impl Rights for World {
+impl PrivilegeChecker for MockPlanContext {
     fn check(&self, privilege: Privilege, database: &str, table: &str) -> Result<()> {
         let object = format!("{database}.{table}");
         if self.denied.contains(&(privilege, object)) {
@@ -247,15 +247,15 @@ impl Rights for World {
         Ok(())
     }
 
-    fn extent(&self, privilege: Privilege, database: &str, table: &str) -> Result<Extent> {
+    fn extent(&self, privilege: Privilege, database: &str, table: &str) -> Result<PrivilegeExtent> {
         self.check(privilege, database, table)?;
         let table = format!("{database}.{table}.");
         let mut denied = self.denied.iter();
         Ok(
             if denied.any(|(of, object)| *of == privilege && object.starts_with(&table)) {
-                Extent::Columns
+                PrivilegeExtent::Columns
             } else {
-                Extent::Table
+                PrivilegeExtent::Table
             },
         )
     }
@@ -274,8 +274,8 @@ impl Rights for World {
     }
 }
 
-impl PlanContext for World {
-    fn rights_in_views(&self) -> &dyn Rights {
+impl PlanContext for MockPlanContext {
+    fn rights_in_views(&self) -> &dyn PrivilegeChecker {
         self
     }
 
@@ -283,8 +283,8 @@ impl PlanContext for World {
         self.database.as_deref()
     }
 
-    fn table(&self, database: &str, table: &str, _in_view: bool) -> Result<&TableUse> {
-        let is_it = |found: &&TableUse| {
+    fn table(&self, database: &str, table: &str, _in_view: bool) -> Result<&ResolvedTable> {
+        let is_it = |found: &&ResolvedTable| {
             same_name(&found.database, database) && same_name(&found.info.name.original, table)
         };
         let found = self.tables.iter().find(is_it);
@@ -292,8 +292,9 @@ impl PlanContext for World {
     }
 
     fn virtual_table(&self, database: &str, table: &str) -> Option<Arc<dyn VirtualTable>> {
-        let found = database.eq_ignore_ascii_case(Things::SCHEMA) && table.eq_ignore_ascii_case(Things::NAME);
-        found.then(|| Arc::new(Things::new()) as Arc<dyn VirtualTable>)
+        let found = database.eq_ignore_ascii_case(MockVirtualTable::SCHEMA)
+            && table.eq_ignore_ascii_case(MockVirtualTable::NAME);
+        found.then(|| Arc::new(MockVirtualTable::new()) as Arc<dyn VirtualTable>)
     }
 
     fn user_variable(&self, name: &str) -> Option<&UserVariable> {
@@ -311,11 +312,11 @@ impl PlanContext for World {
 }
 
 /// The only virtual table in the tests, `information_schema.things`.
-struct Things {
+struct MockVirtualTable {
     columns: Vec<VirtualColumn>,
 }
 
-impl Things {
+impl MockVirtualTable {
     const SCHEMA: &'static str = "information_schema";
     const NAME: &'static str = "things";
 
@@ -324,7 +325,7 @@ impl Things {
             name,
             field_type: FieldType::new(tp),
         };
-        Things {
+        MockVirtualTable {
             columns: vec![
                 column("TABLE_SCHEMA", TypeCode::VarString),
                 column("TABLE_NAME", TypeCode::VarString),
@@ -334,7 +335,7 @@ impl Things {
     }
 }
 
-impl VirtualTable for Things {
+impl VirtualTable for MockVirtualTable {
     fn schema(&self) -> &'static str {
         Self::SCHEMA
     }

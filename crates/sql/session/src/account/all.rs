@@ -2,8 +2,8 @@
 
 use std::ops::Deref;
 
-use super::{Account, AccountKey, Change, choose};
-use crate::privilege::Rights;
+use super::{Account, AccountChange, AccountKey, choose};
+use crate::privilege::EffectivePrivileges;
 use ilmenite_error::Result;
 use ilmenite_parser::parse_roles;
 
@@ -77,7 +77,7 @@ impl Accounts {
     }
 
     /// Returns the account's effective privileges while `roles` are active.
-    pub(crate) fn rights(&self, account: &Account, roles: &[AccountKey]) -> Rights {
+    pub(crate) fn rights(&self, account: &Account, roles: &[AccountKey]) -> EffectivePrivileges {
         let others = self.reach(roles).into_iter();
         let others = others.filter(|role| role.key() != account.key());
         let grants = std::iter::once(account).chain(others);
@@ -85,16 +85,17 @@ impl Accounts {
     }
 
     /// Returns the account's privileges with all of its granted roles active.
-    pub(crate) fn most_rights(&self, account: &Account) -> Rights {
+    pub(crate) fn most_rights(&self, account: &Account) -> EffectivePrivileges {
         let roles: Vec<AccountKey> = account.roles.iter().map(|granted| granted.role.clone()).collect();
         self.rights(account, &roles)
     }
 
     /// Returns the accounts that would result from applying `changes`.
-    pub(crate) fn after(&self, changes: &[Change]) -> Accounts {
-        let is_among = |account: &Account, changes: &[Change]| {
-            let is =
-                |(user, host, _): &Change| *user == account.user && host.eq_ignore_ascii_case(&account.host);
+    pub(crate) fn after(&self, changes: &[AccountChange]) -> Accounts {
+        let is_among = |account: &Account, changes: &[AccountChange]| {
+            let is = |(user, host, _): &AccountChange| {
+                *user == account.user && host.eq_ignore_ascii_case(&account.host)
+            };
             changes.iter().any(is)
         };
         let kept = self.iter().filter(|account| !is_among(account, changes));

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ilmenite_catalog::Pinned;
+use ilmenite_catalog::PinOutcome;
 
 use crate::privilege::{Grants, PrivilegeSet};
 use crate::testing::{Captured, Node, run};
@@ -225,7 +225,7 @@ async fn kill_cancels_the_job_but_a_client_disconnect_does_not() {
         let mut pins = node.engine.catalog.pins(77, "other");
         assert!(matches!(
             pins.pin(&node.engine.catalog.view(), id, true),
-            Pinned::As(..)
+            PinOutcome::As(..)
         ));
         let mut waiting = node.session();
         let statement = waiting.statement.clone();

@@ -7,7 +7,7 @@ use ilmenite_backup::Manifest;
 use ilmenite_catalog::{Name, TableInfo};
 use ilmenite_ddl::schema::{check_database_name, check_table_name, rename_constraints};
 use ilmenite_error::{Result, WarningLevel, code};
-use ilmenite_parser::{Backup, BackupOf};
+use ilmenite_parser::{Backup, BackupSelection};
 
 use super::database_of;
 use crate::context::SessionContext;
@@ -18,7 +18,7 @@ pub(super) fn rename(ctx: &mut SessionContext, backup: &Backup, manifest: &mut M
     let (Some(to), Some(only)) = (&backup.to, manifest.databases.first_mut()) else {
         return Ok(());
     };
-    if let BackupOf::Tables(_) = backup.of {
+    if let BackupSelection::Tables(_) = backup.of {
         only.info.name = Name::new(database_of(ctx, to)?);
         check_table_name(&to.name)?;
         for table in &mut only.tables {

@@ -46,7 +46,7 @@ pub(super) fn alter_table(
         None => ctx.collation_of(&target.schema.original),
     };
     let column_ctx = ctx.columns(new_collation(clauses, &target, collation, ctx)?);
-    let mut altering = Altering {
+    let mut altering = AlterTableTranslator {
         target,
         column_ctx,
         ctx,
@@ -62,7 +62,7 @@ pub(super) fn alter_table(
     for clause in clauses {
         altering.clause(clause)?;
     }
-    let Altering {
+    let AlterTableTranslator {
         target, mut actions, ..
     } = altering;
     if let Some(change) = division {
@@ -154,7 +154,7 @@ fn beside_others() -> Error {
 }
 
 /// The state of translating one ALTER TABLE statement, clause by clause.
-struct Altering<'a> {
+struct AlterTableTranslator<'a> {
     target: Target,
     column_ctx: ColumnContext,
     ctx: &'a TranslateContext<'a>,
@@ -164,7 +164,7 @@ struct Altering<'a> {
     drops_primary_key: bool,
 }
 
-impl Altering<'_> {
+impl AlterTableTranslator<'_> {
     fn clause(&mut self, clause: &AlterAction) -> Result<()> {
         let action = match clause {
             AlterAction::AddColumn {

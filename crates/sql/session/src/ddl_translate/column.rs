@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use ilmenite_catalog::{CheckInfo, ColumnInfo, Generated, Name, SchemaState};
+use ilmenite_catalog::{CheckInfo, ColumnInfo, GeneratedColumnInfo, Name, SchemaState};
 use ilmenite_types::{Charset, DateFlags, Datum, FieldFlags, FieldType, TypeCode};
 use sqlparser::ast as sql;
 
@@ -85,9 +85,9 @@ pub(super) fn column_info(def: &ColumnDef, ctx: &ColumnContext) -> Result<Column
 
 /// Translates the generation expression of a column, and rejects DEFAULT, AUTO_INCREMENT and ON UPDATE on a
 /// generated column.
-fn generated(def: &ColumnDef) -> Result<Generated> {
+fn generated(def: &ColumnDef) -> Result<GeneratedColumnInfo> {
     let Some(generated) = &def.generated else {
-        return Ok(Generated::default());
+        return Ok(GeneratedColumnInfo::default());
     };
     let given = [
         (def.default.is_some(), "DEFAULT"),
@@ -101,10 +101,10 @@ fn generated(def: &ColumnDef) -> Result<Generated> {
         let what = "Defining a virtual generated column as primary key";
         return Err(Error::unsupported_on_generated_column(what));
     }
-    Ok(Generated {
+    Ok(GeneratedColumnInfo {
         expression: generated.expression.clone(),
         stored: generated.stored,
-        ..Generated::default()
+        ..GeneratedColumnInfo::default()
     })
 }
 

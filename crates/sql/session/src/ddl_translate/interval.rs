@@ -13,24 +13,24 @@ pub(super) const MAX_PARTITIONS: u64 = 8192;
 
 /// The exclusive upper bound of a RANGE partition.
 #[derive(Debug, Clone, Copy, PartialEq, PartialOrd)]
-enum End {
+enum PartitionUpperBound {
     Number(i128),
     Moment(Time),
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Width {
+enum IntervalWidth {
     Number(i128),
     Months(i64),
     Micros(i64),
 }
 
-impl Width {
-    fn given(number: i64, unit: Option<&str>) -> Width {
-        let seconds = |seconds: i64| Width::Micros(number.saturating_mul(seconds * 1_000_000));
-        let months = |months: i64| Width::Months(number.saturating_mul(months));
+impl IntervalWidth {
+    fn given(number: i64, unit: Option<&str>) -> IntervalWidth {
+        let seconds = |seconds: i64| IntervalWidth::Micros(number.saturating_mul(seconds * 1_000_000));
+        let months = |months: i64| IntervalWidth::Months(number.saturating_mul(months));
         match unit {
-            None => Width::Number(number.into()),
+            None => IntervalWidth::Number(number.into()),
             Some("YEAR") => months(12),
             Some("QUARTER") => months(3),
             Some("MONTH") => months(1),
@@ -43,17 +43,19 @@ impl Width {
     }
 
     /// Returns the interval between two bounds, or `None` if `second` is not greater than `first`.
-    fn between(first: End, second: End) -> Option<Width> {
+    fn between(first: PartitionUpperBound, second: PartitionUpperBound) -> Option<IntervalWidth> {
         Some(match (first, second) {
             _ if second <= first => return None,
-            (End::Number(first), End::Number(second)) => Width::Number(second - first),
-            (End::Moment(first), End::Moment(second)) => {
+            (PartitionUpperBound::Number(first), PartitionUpperBound::Number(second)) => {
+                IntervalWidth::Number(second - first)
+            }
+            (PartitionUpperBound::Moment(first), PartitionUpperBound::Moment(second)) => {
                 let month = |time: &Time| i64::from(time.year()) * 12 + i64::from(time.month());
                 // The last days of two months also count as a whole number of months apart.
                 let months = month(&second) - month(&first);
                 match first.add_months(months) {
-                    Ok(reached) if reached == second => Width::Months(months),
-                    _ => Width::Micros(second.micros_since(&first).ok()?),
+                    Ok(reached) if reached == second => IntervalWidth::Months(months),
+                    _ => IntervalWidth::Micros(second.micros_since(&first).ok()?),
                 }
             }
             _ => return None,
@@ -61,17 +63,19 @@ impl Width {
     }
 }
 
-impl End {
+impl PartitionUpperBound {
     /// Returns this bound advanced by `times` intervals, or `None` if the result is out of range.
-    fn after(self, width: Width, times: i64) -> Option<End> {
+    fn after(self, width: IntervalWidth, times: i64) -> Option<PartitionUpperBound> {
         Some(match (self, width) {
-            (End::Number(first), Width::Number(width)) => End::Number(first + width * i128::from(times)),
-            (End::Moment(first), Width::Months(months)) => {
-                End::Moment(first.add_months(months.checked_mul(times)?).ok()?)
+            (PartitionUpperBound::Number(first), IntervalWidth::Number(width)) => {
+                PartitionUpperBound::Number(first + width * i128::from(times))
             }
-            (End::Moment(first), Width::Micros(micros)) => {
+            (PartitionUpperBound::Moment(first), IntervalWidth::Months(months)) => {
+                PartitionUpperBound::Moment(first.add_months(months.checked_mul(times)?).ok()?)
+            }
+            (PartitionUpperBound::Moment(first), IntervalWidth::Micros(micros)) => {
                 let reached = first.add_micros(micros.checked_mul(times)?).ok()?;
-                End::Moment(reached.with_kind(first.kind()))
+                PartitionUpperBound::Moment(reached.with_kind(first.kind()))
             }
             _ => return None,
         })
@@ -80,24 +84,24 @@ impl End {
 
 /// A callback that evaluates a constant expression and returns the value in the catalog's text form. The
 /// second argument names the clause or partition, for error messages.
-pub(super) type ValueOf<'v> = &'v dyn Fn(&str, &str) -> Result<String>;
+pub(super) type BoundEvaluator<'v> = &'v dyn Fn(&str, &str) -> Result<String>;
 
 /// Computes interval partitions for a table that is, or will be, partitioned by RANGE.
-pub(super) struct Intervals<'v> {
-    pub value_of: ValueOf<'v>,
+pub(super) struct IntervalPartitioner<'v> {
+    pub value_of: BoundEvaluator<'v>,
     /// The type of the partitioning column or expression.
     pub ty: FieldType,
     /// Whether the table uses RANGE COLUMNS with a single column, as opposed to an expression.
     pub is_column: bool,
 }
 
-impl Intervals<'_> {
+impl IntervalPartitioner<'_> {
     /// Generates the partitions of an INTERVAL clause. `width` must be positive.
     pub(super) fn definitions(&self, by: &PartitionInterval, width: i64) -> Result<Vec<PartitionDefinition>> {
-        let width = Width::given(width, by.unit);
+        let width = IntervalWidth::given(width, by.unit);
         let first = self.given(&by.first, "FIRST PARTITION")?;
         let last = self.given(&by.last, "LAST PARTITION")?;
-        if by.unit.is_some() != matches!(first, End::Moment(_)) {
+        if by.unit.is_some() != matches!(first, PartitionUpperBound::Moment(_)) {
             let what = "INTERVAL: numeric bounds cannot be used with a unit, and date bounds cannot be used \
                  without one";
             return Err(Error::unsupported_ddl(what));
@@ -147,7 +151,7 @@ impl Intervals<'_> {
             known = &known[1..];
         }
         let known = known.iter().map(|one| self.end(&one.less_than[0]));
-        let known: Vec<End> = known.collect::<Result<_>>()?;
+        let known: Vec<PartitionUpperBound> = known.collect::<Result<_>>()?;
         let other_widths = || {
             Error::unsupported_ddl("LAST PARTITION on a table whose partition bounds are not evenly spaced")
         };
@@ -156,7 +160,7 @@ impl Intervals<'_> {
                 "LAST PARTITION on a table with fewer than two partitions",
             ));
         };
-        let width = Width::between(first, second).ok_or_else(other_widths)?;
+        let width = IntervalWidth::between(first, second).ok_or_else(other_widths)?;
         let ends = self.ends(first, width, last)?;
         match ends.strip_prefix(&known[..]) {
             Some([]) => Err(Error::unsupported_ddl(format!(
@@ -169,7 +173,12 @@ impl Intervals<'_> {
     }
 
     /// Returns all bounds from `first` to `last`, inclusive, spaced by `width`.
-    fn ends(&self, first: End, width: Width, last: End) -> Result<Vec<End>> {
+    fn ends(
+        &self,
+        first: PartitionUpperBound,
+        width: IntervalWidth,
+        last: PartitionUpperBound,
+    ) -> Result<Vec<PartitionUpperBound>> {
         let mut ends = vec![first];
         let mut reached = first;
         while reached < last {
@@ -190,7 +199,7 @@ impl Intervals<'_> {
         }
     }
 
-    fn definition(&self, end: End) -> PartitionDefinition {
+    fn definition(&self, end: PartitionUpperBound) -> PartitionDefinition {
         let text = self.text(end);
         definition(&format!("P_LT_{}", text.trim_matches('\'')), text)
     }
@@ -201,7 +210,10 @@ impl Intervals<'_> {
         match self.is_column {
             _ if self.ty.is_time() => {
                 let date = Time::from_date(0, 1, 1, DateFlags::ZEROS);
-                date.map_or_else(|_| String::new(), |date| self.text(End::Moment(date)))
+                date.map_or_else(
+                    |_| String::new(),
+                    |date| self.text(PartitionUpperBound::Moment(date)),
+                )
             }
             true => self.ty.integer_range().0.to_string(),
             false if self.ty.is_unsigned() => "0".to_owned(),
@@ -209,26 +221,26 @@ impl Intervals<'_> {
         }
     }
 
-    fn given(&self, expression: &str, of: &str) -> Result<End> {
+    fn given(&self, expression: &str, of: &str) -> Result<PartitionUpperBound> {
         self.end(&(self.value_of)(expression, of)?)
     }
 
     /// Parses a bound from the catalog's text form.
-    fn end(&self, text: &str) -> Result<End> {
+    fn end(&self, text: &str) -> Result<PartitionUpperBound> {
         if let Ok(number) = text.parse() {
-            return Ok(End::Number(number));
+            return Ok(PartitionUpperBound::Number(number));
         }
         match Datum::parse_default(text.trim_matches('\''), &self.ty, DateFlags::ZEROS)? {
-            Datum::Time(time) => Ok(End::Moment(time)),
+            Datum::Time(time) => Ok(PartitionUpperBound::Moment(time)),
             _ => Err(Error::partition_value_type()),
         }
     }
 
     /// Formats a bound in the catalog's text form.
-    fn text(&self, end: End) -> String {
+    fn text(&self, end: PartitionUpperBound) -> String {
         match end {
-            End::Number(number) => number.to_string(),
-            End::Moment(time) => {
+            PartitionUpperBound::Number(number) => number.to_string(),
+            PartitionUpperBound::Moment(time) => {
                 let text = Datum::Time(time).to_default(&self.ty);
                 format!("'{}'", text.unwrap_or_default())
             }

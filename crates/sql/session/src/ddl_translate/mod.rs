@@ -24,7 +24,7 @@ use ilmenite_types::{Collation, DateFlags};
 use jiff::tz::TimeZone;
 
 use crate::context::Warnings;
-use crate::own_tables::OwnTables;
+use crate::own_tables::TemporaryTables;
 pub(crate) use column::with_sequences_of;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{CharsetOptions, Ddl, OnlineOptions, Recover, TableName, TableOptions};
@@ -43,7 +43,7 @@ use index::index_spec;
 pub(crate) struct TranslateContext<'a> {
     pub database: Option<&'a str>,
     pub view: &'a SchemaView,
-    pub own_tables: &'a OwnTables,
+    pub own_tables: &'a TemporaryTables,
     /// The value of `collation_server`.
     pub server_collation: Collation,
     /// The value of `default_collation_for_utf8mb4`.

@@ -8,13 +8,14 @@ use ilmenite_ddl::PartitionChange as NewPartitions;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, StatementFacts};
 use ilmenite_parser::{
-    PartitionBy, PartitionChange, PartitionDef, PartitionMethod, PartitionOf, PartitionValue, PartitionValues,
+    PartitionBy, PartitionChange, PartitionDef, PartitionKeyDef, PartitionMethod, PartitionValue,
+    PartitionValues,
 };
-use ilmenite_table::{Owner, TableExpr, may_be_listed};
+use ilmenite_table::{ExprOwner, TableExpr, may_be_listed};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use super::TranslateContext;
-use super::interval::{Intervals, MAX_PARTITIONS, ValueOf};
+use super::interval::{BoundEvaluator, IntervalPartitioner, MAX_PARTITIONS};
 
 /// Translates a PARTITION BY clause for a table with the given `columns`.
 pub(super) fn partition_info(
@@ -29,15 +30,15 @@ pub(super) fn partition_info(
         PartitionMethod::Key => PartitionKind::Key,
     };
     let (expression, names) = match &by.of {
-        PartitionOf::Expression(text) => (text.clone(), Vec::new()),
-        PartitionOf::Columns(names) => (String::new(), names.iter().map(Name::new).collect()),
+        PartitionKeyDef::Expression(text) => (text.clone(), Vec::new()),
+        PartitionKeyDef::Columns(names) => (String::new(), names.iter().map(Name::new).collect()),
     };
-    let values = Values {
+    let values = PartitionValueTranslator {
         kind,
         types: match &by.of {
-            PartitionOf::Expression(_) => None,
-            PartitionOf::Columns(_) if kind == PartitionKind::Key => None,
-            PartitionOf::Columns(_) => Some(types_of(&names, columns)?),
+            PartitionKeyDef::Expression(_) => None,
+            PartitionKeyDef::Columns(_) if kind == PartitionKind::Key => None,
+            PartitionKeyDef::Columns(_) => Some(types_of(&names, columns)?),
         },
         ctx,
     };
@@ -117,7 +118,7 @@ pub(super) fn partition_change(
         return Ok(NewPartitions::Add(Vec::new()));
     };
     let by_columns = partition.expression.is_empty() && partition.kind != PartitionKind::Key;
-    let values = Values {
+    let values = PartitionValueTranslator {
         kind: partition.kind,
         types: match by_columns {
             true => Some(types_of(&partition.columns, &table.columns)?),
@@ -180,14 +181,14 @@ fn types_of(names: &[Name], columns: &[ColumnInfo]) -> Result<Vec<FieldType>> {
     types.collect()
 }
 
-struct Values<'c> {
+struct PartitionValueTranslator<'c> {
     kind: PartitionKind,
     /// The column types for RANGE COLUMNS and LIST COLUMNS. `None` for other partitioning methods.
     types: Option<Vec<FieldType>>,
     ctx: &'c TranslateContext<'c>,
 }
 
-impl Values<'_> {
+impl PartitionValueTranslator<'_> {
     fn definitions(&self, by: &PartitionBy) -> Result<Vec<PartitionDefinition>> {
         let defined = by.partitions.len() as u64;
         let count = match by.count {
@@ -301,8 +302,8 @@ impl Values<'_> {
         &self,
         expression: &str,
         columns: &[ColumnInfo],
-        value_of: ValueOf<'v>,
-    ) -> Result<Intervals<'v>> {
+        value_of: BoundEvaluator<'v>,
+    ) -> Result<IntervalPartitioner<'v>> {
         let ty = match self.types.as_deref() {
             _ if self.kind != PartitionKind::Range => {
                 return Err(Error::unsupported_ddl(
@@ -310,7 +311,7 @@ impl Values<'_> {
                 ));
             }
             None => {
-                let made = TableExpr::new(columns, expression, Owner::Partitions)?;
+                let made = TableExpr::new(columns, expression, ExprOwner::Partitions)?;
                 made.expr.field_type().clone()
             }
             Some([ty]) if ty.is_integer() || matches!(ty.tp, TypeCode::Date | TypeCode::DateTime) => {
@@ -322,7 +323,7 @@ impl Values<'_> {
                 return Err(Error::unsupported_ddl(what));
             }
         };
-        Ok(Intervals {
+        Ok(IntervalPartitioner {
             value_of,
             ty,
             is_column: self.types.is_some(),
@@ -330,7 +331,7 @@ impl Values<'_> {
     }
 
     fn evaluate(&self, text: &str) -> Result<(Datum, FieldType)> {
-        let expr = TableExpr::new(&[], text, Owner::Partitions)?.expr;
+        let expr = TableExpr::new(&[], text, ExprOwner::Partitions)?.expr;
         let eval = EvalContext::new(StatementFacts {
             now_micros: self.ctx.now.as_microsecond(),
             time_zone: self.ctx.time_zone.clone(),

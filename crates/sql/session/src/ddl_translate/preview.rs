@@ -6,7 +6,8 @@ use std::sync::Arc;
 use ilmenite_catalog::{IndexInfo, SchemaState, TableId, TableInfo};
 use ilmenite_ddl::schema::begin_alter;
 use ilmenite_ddl::{
-    AlterAction as Action, BuildEstimate, DataLoss, DdlStatement, JobRequest, Preview, RowsKnown, Work,
+    AlterAction as Action, BuildEstimate, ChangeWorkKind, DataLoss, DdlPreview, DdlStatement, JobRequest,
+    RowCountSource,
 };
 use ilmenite_error::{Result, WarningLevel};
 use ilmenite_parser::Ddl;
@@ -19,7 +20,7 @@ use super::view::create_view;
 use crate::context::SessionContext;
 use crate::own_tables::preview_own;
 use crate::statement::changed_plans;
-use crate::steering::Question;
+use crate::steering::NodeRequest;
 
 /// One row of EXPLAIN output for a schema change: an effect, a resource estimate or a blocker.
 #[derive(Serialize, Default)]
@@ -116,16 +117,16 @@ async fn of_job(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> 
     Ok(rows)
 }
 
-fn work(ctx: &SessionContext, preview: &Preview) -> Vec<PreviewRow> {
+fn work(ctx: &SessionContext, preview: &DdlPreview) -> Vec<PreviewRow> {
     let (how, info) = match preview.work {
-        Work::LockedCopy => (
+        ChangeWorkKind::LockedCopy => (
             "blocking",
             "every row is copied; writes to the table wait until the job ends",
         ),
-        Work::Schema if !preview.losses.is_empty() => ("instant", "no row is read or written"),
-        Work::Schema => ("instant", "only the schema changes, no row is read or written"),
-        Work::Check => ("online", "every row is validated; reads and writes continue"),
-        Work::Build => (
+        ChangeWorkKind::Schema if !preview.losses.is_empty() => ("instant", "no row is read or written"),
+        ChangeWorkKind::Schema => ("instant", "only the schema changes, no row is read or written"),
+        ChangeWorkKind::Check => ("online", "every row is validated; reads and writes continue"),
+        ChangeWorkKind::Build => (
             "online",
             "every row is indexed or rewritten; reads and writes continue",
         ),
@@ -135,9 +136,11 @@ fn work(ctx: &SessionContext, preview: &Preview) -> Vec<PreviewRow> {
         return vec![PreviewRow::new(preview.kind.as_str(), how, info)];
     };
     info += &match build.rows_known {
-        RowsKnown::Counted => "; the row count is exact".into(),
-        RowsKnown::ByStatistics(error) => format!("; row count estimated from statistics, {}", within(error)),
-        RowsKnown::ByStore => {
+        RowCountSource::Counted => "; the row count is exact".into(),
+        RowCountSource::ByStatistics(error) => {
+            format!("; row count estimated from statistics, {}", within(error))
+        }
+        RowCountSource::ByStore => {
             "; row count estimated by the store and possibly too high, run ANALYZE TABLE for a better \
              estimate"
                 .into()
@@ -328,7 +331,7 @@ pub(crate) async fn in_the_way(ctx: &SessionContext, tables: Vec<TableId>) -> Re
     let sees_all = ctx.check(Privilege::Process, "", "").is_ok();
     let mut open = Vec::new();
     for (node, users) in ctx
-        .ask_all(ctx.engine.users_of(&tables), Question::UsersOf(tables))
+        .ask_all(ctx.engine.users_of(&tables), NodeRequest::UsersOf(tables))
         .await?
     {
         match users {

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use ilmenite_catalog::{ColumnInfo, SchemaView, TableInfo};
 use ilmenite_ddl::schema::build_table;
-use ilmenite_ddl::{AlterAction as Action, DdlError, DdlStatement, JobId, JobRequest, JobSettings, Verify};
+use ilmenite_ddl::{
+    AlterAction as Action, DdlError, DdlStatement, JobId, JobRequest, JobSettings, VerifyLevel,
+};
 use ilmenite_types::{Collation, DateFlags, Datum, offset_seconds};
 use jiff::tz::TimeZone;
 
@@ -206,9 +208,9 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
         max_write_speed_bytes: number("tidb_ddl_reorg_max_write_speed")?,
         cloud_storage_uri,
         verify: match &*globals.get("ilmenite_ddl_verify") {
-            "sort" => Verify::Sort,
-            "off" => Verify::Off,
-            _ => Verify::Full,
+            "sort" => VerifyLevel::Sort,
+            "off" => VerifyLevel::Off,
+            _ => VerifyLevel::Full,
         },
         service_scope: ctx.engine.catalog.service_scope(),
         session: Some(ctx.txn.session_id()),

@@ -10,7 +10,9 @@ use ilmenite_catalog::{Definer, Name, TableInfo, ViewAlgorithm, ViewCheck, ViewI
 use ilmenite_ddl::{CreateView as NewView, DdlStatement};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{self as parser, CreateView, Statement as Parsed, parse_single};
-use ilmenite_planner::{PlannedKind, Privilege, ResultColumn, Star, is_updatable, same_name};
+use ilmenite_planner::{
+    PlannedStatementKind, Privilege, ResultColumn, WildcardExpansion, is_updatable, same_name,
+};
 use sqlparser::ast::{ObjectName, Query, Statement, Visit, Visitor};
 use sqlparser::tokenizer::Location;
 
@@ -45,7 +47,7 @@ pub(super) async fn create_view(ctx: &mut SessionContext, create: &CreateView) -
     if tables.names(&database, &create.view.name) && (create.replace || create.alter) {
         return Err(Error::no_such_table(&database, &create.view.name));
     }
-    let PlannedKind::Query { plan, .. } = &planned.kind else {
+    let PlannedStatementKind::Query { plan, .. } = &planned.kind else {
         return Err(Error::bug("the view definition is not a query"));
     };
     let names = column_names(create, &plan.columns)?;
@@ -157,7 +159,7 @@ fn definer(ctx: &mut SessionContext, create: &CreateView, database: &str) -> Res
 fn lasting_text(
     text: &str,
     query: &Query,
-    stars: &[Star],
+    stars: &[WildcardExpansion],
     current: Option<&str>,
     database: &str,
 ) -> Result<String> {
@@ -182,7 +184,7 @@ fn lasting_text(
         ));
     }
     if let Some(current) = current.filter(|current| !same_name(current, database)) {
-        let mut tables = Unqualified::default();
+        let mut tables = UnqualifiedTableFinder::default();
         let _ = query.visit(&mut tables);
         let qualified = |start: usize| (start..start, format!("{}.", identifier(current)));
         edits.extend(tables.starts.into_iter().map(qualified));
@@ -202,14 +204,14 @@ fn lasting_text(
 
 /// Finds the positions of table names that have no database qualifier.
 #[derive(Default)]
-struct Unqualified {
+struct UnqualifiedTableFinder {
     /// For each enclosing query, the names of its CTEs and the text position from which each name is in
     /// scope.
     ctes: Vec<Vec<(String, Location)>>,
     starts: Vec<usize>,
 }
 
-impl Visitor for Unqualified {
+impl Visitor for UnqualifiedTableFinder {
     type Break = ();
 
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {

@@ -14,8 +14,8 @@ use futures::FutureExt;
 use ilmenite_base::ErrorClass;
 use ilmenite_base::redact::redact_uri;
 use ilmenite_ddl::{
-    DdlStatement, FirstRows, ImportInto as Import, ImportPreview, JobId, JobRequest, JobSettings, SourceFile,
-    TableName, Verify, find_files, local_path,
+    DdlStatement, ImportInto as Import, ImportPreview, ImportRowSample, JobId, JobRequest, JobSettings,
+    SourceFile, TableName, VerifyLevel, find_files, local_path,
 };
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
@@ -27,7 +27,7 @@ use crate::admin::setting;
 use crate::context::SessionContext;
 use crate::ddl_translate::{PreviewRow, in_the_way, job_settings, wait_for_end};
 use crate::server_files::check_file;
-use crate::statement::{Reading, first_rows, prepare_import};
+use crate::statement::{ImportReadSettings, first_rows, prepare_import};
 
 pub(crate) use explained::explained;
 pub(crate) use shown::{cancel, groups, job_rows, jobs};
@@ -135,7 +135,7 @@ pub(crate) async fn explain_import(ctx: &SessionContext, import: &ImportInto) ->
 pub(crate) async fn look(ctx: &SessionContext, request: &JobRequest) -> Result<ImportPreview> {
     let (first, wrong) = match first_rows(ctx, request.statement.as_import()?, false).await {
         Ok(first) => (first, None),
-        Err(error) if error.class() == ErrorClass::User => (FirstRows::default(), Some(error)),
+        Err(error) if error.class() == ErrorClass::User => (ImportRowSample::default(), Some(error)),
         Err(error) => return Err(error),
     };
     ctx.statement.check()?;
@@ -223,7 +223,11 @@ async fn precheck(ctx: &SessionContext, request: &JobRequest) -> Result<()> {
 
 /// Previews the import. The call is cancellable, because it reads from the store, which may be slow or
 /// unavailable.
-async fn foresee(ctx: &SessionContext, request: &JobRequest, first: &FirstRows) -> Result<ImportPreview> {
+async fn foresee(
+    ctx: &SessionContext,
+    request: &JobRequest,
+    first: &ImportRowSample,
+) -> Result<ImportPreview> {
     let preview = ctx.engine.ddl.preview_import(request, first).boxed();
     let preview = ctx.statement.cancel.run_until_cancelled(preview).await;
     Ok(preview.ok_or_else(|| ctx.statement.stop_error())??)
@@ -245,10 +249,10 @@ pub(crate) async fn request_of(
         settings.max_write_speed_bytes = bytes;
     }
     if import.without_checksum {
-        settings.verify = Verify::Off;
+        settings.verify = VerifyLevel::Off;
     }
     load.file.clear();
-    let reading = Reading::of(ctx, load, format_of(import, &job.files)?, &settings.time_zone)?;
+    let reading = ImportReadSettings::of(ctx, load, format_of(import, &job.files)?, &settings.time_zone)?;
     job.reading = serde_json::to_value(&reading).map_err(|error| Error::bug(error.to_string()))?;
     let part_bytes = part_bytes(import, job.bytes());
     prepare_import(ctx, &mut job, &reading, part_bytes).await?;

@@ -46,15 +46,15 @@ pub(crate) async fn cancel(ctx: &mut SessionContext, id: JobId) -> Result<Statem
 }
 
 /// An import job that is visible to the current user.
-struct Seen {
+struct VisibleImport {
     row: JobRow,
     import: Import,
     status: &'static str,
 }
 
-impl Seen {
-    fn of(ctx: &SessionContext, row: JobRow, job: &Job) -> Option<Seen> {
-        Some(Seen {
+impl VisibleImport {
+    fn of(ctx: &SessionContext, row: JobRow, job: &Job) -> Option<VisibleImport> {
+        Some(VisibleImport {
             import: is_seen(ctx, job)?.clone(),
             status: match (&job.error, row.end_time, row.state.as_str()) {
                 (Some(DdlError::JobCancelled), Some(_), _) => "cancelled",
@@ -68,13 +68,13 @@ impl Seen {
         })
     }
 
-    async fn all(ctx: &SessionContext) -> Result<Vec<Seen>> {
+    async fn all(ctx: &SessionContext) -> Result<Vec<VisibleImport>> {
         let mut all = Vec::new();
         for row in ctx.engine.ddl.jobs(HISTORY_JOBS).await? {
             if row.job_type == JOB_TYPE
                 && let Some(job) = ctx.engine.ddl.job_details(row.job_id).await?
             {
-                all.extend(Seen::of(ctx, row, &job));
+                all.extend(VisibleImport::of(ctx, row, &job));
             }
         }
         Ok(all)
@@ -156,8 +156,8 @@ pub(crate) async fn jobs(ctx: &SessionContext, id: Option<JobId>) -> Result<RowS
     let seen = match id {
         Some(id) => find(ctx, id)
             .await
-            .map(|(row, job)| Vec::from_iter(Seen::of(ctx, row, &job)))?,
-        None => Seen::all(ctx).await?,
+            .map(|(row, job)| Vec::from_iter(VisibleImport::of(ctx, row, &job)))?,
+        None => VisibleImport::all(ctx).await?,
     };
     let zone = &ctx.vars.time_zone;
     for seen in &seen {
@@ -205,8 +205,8 @@ pub(crate) async fn groups(ctx: &SessionContext, key: Option<&str>) -> Result<Ro
     let mut columns = vec![text_column("Group_Key", 256), int_column("Total_Jobs")];
     columns.extend(COUNTED.map(|(name, _)| int_column(name)));
     columns.extend(["First_Job_Create_Time", "Last_Job_Update_Time"].map(datetime_column));
-    let mut groups = BTreeMap::<String, Vec<Seen>>::new();
-    for seen in Seen::all(ctx).await? {
+    let mut groups = BTreeMap::<String, Vec<VisibleImport>>::new();
+    for seen in VisibleImport::all(ctx).await? {
         let own = &seen.import.group_key;
         if !own.is_empty() && key.is_none_or(|key| key == own) {
             groups.entry(own.clone()).or_default().push(seen);
@@ -221,7 +221,10 @@ pub(crate) async fn groups(ctx: &SessionContext, key: Option<&str>) -> Result<Ro
             jobs.iter().map(|job| job.row.create_time).min(),
             zone,
         )?);
-        row.push(maybe_datetime(jobs.iter().map(Seen::updated).max(), zone)?);
+        row.push(maybe_datetime(
+            jobs.iter().map(VisibleImport::updated).max(),
+            zone,
+        )?);
         rows.rows.push(row);
     }
     Ok(rows)
@@ -230,7 +233,7 @@ pub(crate) async fn groups(ctx: &SessionContext, key: Option<&str>) -> Result<Ro
 /// Returns the rows of `mysql.tidb_import_jobs`.
 pub(crate) async fn job_rows(ctx: &SessionContext) -> Result<Vec<Row>> {
     let zone = &ctx.vars.time_zone;
-    let row = |seen: &Seen| {
+    let row = |seen: &VisibleImport| {
         let (row, import) = (&seen.row, &seen.import);
         let json = |value| ilmenite_types::Json::from_value(&value).map(Datum::Json);
         Ok(vec![
@@ -252,7 +255,7 @@ pub(crate) async fn job_rows(ctx: &SessionContext) -> Result<Vec<Row>> {
             row.error.clone().map_or(Datum::Null, Datum::text),
         ])
     };
-    Seen::all(ctx).await?.iter().map(row).collect()
+    VisibleImport::all(ctx).await?.iter().map(row).collect()
 }
 
 /// Formats a byte count in binary units, such as `1.5MiB`.

@@ -3,7 +3,7 @@
 
 use std::io::Write;
 
-use ilmenite_backup::Layout;
+use ilmenite_backup::ExportLayout;
 use ilmenite_base::off_the_runtime;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::ResultSink;
@@ -13,7 +13,7 @@ use ilmenite_sort::ObjectStorage;
 
 use crate::context::SessionContext;
 use crate::export::{max_file_bytes, write_query};
-use crate::scratch::{Scratch, no_room};
+use crate::scratch::{StatementTempDir, no_room};
 
 /// The target size of a staged file. Each file is read by one thread.
 const FILE_BYTES: u64 = 32 << 20;
@@ -26,14 +26,14 @@ pub(super) async fn fetch(
     import: &ImportInto,
     load: &LoadData,
     sink: &mut dyn ResultSink,
-) -> Result<(Option<Scratch>, String)> {
+) -> Result<(Option<StatementTempDir>, String)> {
     let scratch = match &import.source {
         ImportSource::Uri => return Ok((None, load.file.clone())),
         ImportSource::Client => receive(ctx, &load.file, &ending_of(&load.file), sink).await?,
         ImportSource::Query(text) => {
-            let scratch = Scratch::new(&ctx.engine.spill_dir)?;
+            let scratch = StatementTempDir::new(&ctx.engine.spill_dir)?;
             let storage = ObjectStorage::local(scratch.path()).map_err(Error::import_cannot_read)?;
-            let layout = Layout {
+            let layout = ExportLayout {
                 // SQL is the format that preserves every value exactly.
                 format: FileFormat::Sql,
                 compression: None,
@@ -69,11 +69,11 @@ pub(crate) async fn receive(
     name: &str,
     own: &str,
     sink: &mut dyn ResultSink,
-) -> Result<Scratch> {
+) -> Result<StatementTempDir> {
     if !ctx.engine.globals.flag("local_infile") {
         return Err(Error::local_infile_disabled());
     }
-    let scratch = Scratch::new(&ctx.engine.spill_dir)?;
+    let scratch = StatementTempDir::new(&ctx.engine.spill_dir)?;
     let file = std::fs::File::create(scratch.path().join(own)).map_err(no_room)?;
     let mut file = std::io::BufWriter::with_capacity(BUFFER_BYTES, file);
     sink.request_file(name).await?;

@@ -5,15 +5,15 @@ use futures::future::BoxFuture;
 use ilmenite_store::Timestamp;
 use ilmenite_types::Datum;
 
-use super::define::{Definition, Source, maybe_text, maybe_uint, timestamp, yes_no};
+use super::define::{VirtualRowSource, VirtualTableDefinition, maybe_text, maybe_uint, timestamp, yes_no};
 use crate::context::SessionContext;
-use crate::steering::Question;
+use crate::steering::NodeRequest;
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_planner::Privilege;
 
-pub(super) const TABLES: &[Definition] = &[
-    Definition {
+pub(super) const TABLES: &[VirtualTableDefinition] = &[
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "CLUSTER_INFO",
         // The first eight columns match TiDB's table.
@@ -43,9 +43,9 @@ pub(super) const TABLES: &[Definition] = &[
             DISK_FREE_BYTES bigint unsigned
             STORE_SECONDS double
             OBJECT_RETRIES bigint unsigned",
-        source: Source::Store(nodes),
+        source: VirtualRowSource::Store(nodes),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "CLUSTER_CONFIG",
         // The first four columns match TiDB's table.
@@ -57,7 +57,7 @@ pub(super) const TABLES: &[Definition] = &[
             SOURCE varchar(16)
             DEFAULT_VALUE text
             DIFFERS_BY_NODE varchar(3)",
-        source: Source::Store(config),
+        source: VirtualRowSource::Store(config),
     },
 ];
 
@@ -66,7 +66,7 @@ fn config<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Re
     async move {
         ctx.check(Privilege::Process, "", "")?;
         let own = ctx.engine.node_settings();
-        let nodes = ctx.ask_all(own, Question::NodeSettings).await?;
+        let nodes = ctx.ask_all(own, NodeRequest::NodeSettings).await?;
         let mut rows = Vec::new();
         for (address, settings) in &nodes {
             let node = [Datum::text("tidb"), Datum::text(address)];

@@ -4,7 +4,7 @@ use ilmenite_catalog::ColumnInfo;
 use ilmenite_types::{DateFlags, Datum, FieldFlags, FieldType, TypeCode, default_bytes};
 use jiff::tz::TimeZone;
 
-use super::define::{Definition, Source, maybe_text, yes_no};
+use super::define::{VirtualRowSource, VirtualTableDefinition, maybe_text, yes_no};
 use super::keys::column_key;
 use super::objects::table_entries;
 use super::{keys, type_name, type_text};
@@ -14,7 +14,7 @@ use ilmenite_executor::Row;
 use ilmenite_executor::VirtualFilter;
 use ilmenite_planner::Privilege;
 
-pub(super) const TABLES: &[Definition] = &[Definition {
+pub(super) const TABLES: &[VirtualTableDefinition] = &[VirtualTableDefinition {
     schema: "information_schema",
     name: "COLUMNS",
     columns: "
@@ -40,7 +40,7 @@ pub(super) const TABLES: &[Definition] = &[Definition {
         COLUMN_COMMENT text not null
         GENERATION_EXPRESSION longtext not null
         SRS_ID int unsigned",
-    source: Source::Memory(columns),
+    source: VirtualRowSource::Memory(columns),
 }];
 
 /// Returns the maximum length of a string type in characters and in bytes, or `None` for other types.

@@ -8,7 +8,7 @@ use ilmenite_stats::TableStatistics;
 use ilmenite_types::Datum;
 
 use super::columns::quotes_escaped;
-use super::define::{Definition, Source, maybe_text, yes_no};
+use super::define::{VirtualRowSource, VirtualTableDefinition, maybe_text, yes_no};
 use super::objects::stored_tables;
 use super::{Key, checks, foreign_keys, keys};
 use crate::context::SessionContext;
@@ -19,8 +19,8 @@ use ilmenite_executor::VirtualFilter;
 /// The number of tables whose statistics are read in one batch.
 const TABLES_AT_ONCE: usize = 64;
 
-pub(super) const TABLES: &[Definition] = &[
-    Definition {
+pub(super) const TABLES: &[VirtualTableDefinition] = &[
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "STATISTICS",
         columns: "
@@ -42,9 +42,9 @@ pub(super) const TABLES: &[Definition] = &[
             INDEX_COMMENT varchar(2048) not null
             IS_VISIBLE varchar(3) not null
             EXPRESSION longtext",
-        source: Source::Store(statistics),
+        source: VirtualRowSource::Store(statistics),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "KEY_COLUMN_USAGE",
         columns: "
@@ -60,9 +60,9 @@ pub(super) const TABLES: &[Definition] = &[
             REFERENCED_TABLE_SCHEMA varchar(64)
             REFERENCED_TABLE_NAME varchar(64)
             REFERENCED_COLUMN_NAME varchar(64)",
-        source: Source::Memory(key_column_usage),
+        source: VirtualRowSource::Memory(key_column_usage),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "TABLE_CONSTRAINTS",
         columns: "
@@ -73,9 +73,9 @@ pub(super) const TABLES: &[Definition] = &[
             TABLE_NAME varchar(64) not null
             CONSTRAINT_TYPE varchar(11) not null
             ENFORCED varchar(3) not null",
-        source: Source::Memory(table_constraints),
+        source: VirtualRowSource::Memory(table_constraints),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "CHECK_CONSTRAINTS",
         columns: "
@@ -83,9 +83,9 @@ pub(super) const TABLES: &[Definition] = &[
             CONSTRAINT_SCHEMA varchar(64) not null
             CONSTRAINT_NAME varchar(64) not null
             CHECK_CLAUSE longtext not null",
-        source: Source::Memory(check_constraints),
+        source: VirtualRowSource::Memory(check_constraints),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "REFERENTIAL_CONSTRAINTS",
         columns: "
@@ -100,9 +100,9 @@ pub(super) const TABLES: &[Definition] = &[
             DELETE_RULE enum('NO ACTION','RESTRICT','CASCADE','SET NULL','SET DEFAULT') not null
             TABLE_NAME varchar(64) not null
             REFERENCED_TABLE_NAME varchar(64) not null",
-        source: Source::Memory(referential_constraints),
+        source: VirtualRowSource::Memory(referential_constraints),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "INNODB_FOREIGN",
         columns: "
@@ -111,9 +111,9 @@ pub(super) const TABLES: &[Definition] = &[
             REF_NAME varchar(129)
             N_COLS bigint not null
             TYPE bigint unsigned not null",
-        source: Source::Memory(innodb_foreign),
+        source: VirtualRowSource::Memory(innodb_foreign),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "INNODB_FOREIGN_COLS",
         columns: "
@@ -121,7 +121,7 @@ pub(super) const TABLES: &[Definition] = &[
             FOR_COL_NAME varchar(64) not null
             REF_COL_NAME varchar(64) not null
             POS int unsigned not null",
-        source: Source::Memory(innodb_foreign_cols),
+        source: VirtualRowSource::Memory(innodb_foreign_cols),
     },
 ];
 

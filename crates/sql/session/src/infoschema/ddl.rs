@@ -9,7 +9,7 @@ use ilmenite_store::Timestamp;
 use ilmenite_table::row_text;
 use ilmenite_types::{Datum, Time, TimeKind};
 
-use super::define::{Definition, Source, maybe_text};
+use super::define::{VirtualRowSource, VirtualTableDefinition, maybe_text};
 use crate::context::SessionContext;
 use ilmenite_error::Result;
 use ilmenite_executor::Row;
@@ -19,8 +19,8 @@ use ilmenite_planner::Privilege;
 /// The number of finished jobs that these tables list, unless the query selects a single job by id.
 const HISTORY_JOBS: usize = 1000;
 
-pub(super) const TABLES: &[Definition] = &[
-    Definition {
+pub(super) const TABLES: &[VirtualTableDefinition] = &[
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "DDL_JOBS",
         columns: "
@@ -63,9 +63,9 @@ pub(super) const TABLES: &[Definition] = &[
             VERIFIED text
             UNDONE_BY bigint
             OFFERS varchar(16)",
-        source: Source::Store(jobs),
+        source: VirtualRowSource::Store(jobs),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "DDL_SUBTASKS",
         columns: "
@@ -89,9 +89,9 @@ pub(super) const TABLES: &[Definition] = &[
             RETRIES int unsigned
             NEXT_TRY datetime(6)
             BOTTLENECK varchar(16)",
-        source: Source::Store(subtasks),
+        source: VirtualRowSource::Store(subtasks),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "DDL_SAMPLES",
         columns: "
@@ -103,9 +103,9 @@ pub(super) const TABLES: &[Definition] = &[
             BYTES_PER_SECOND double
             STATEMENT_P99_SECONDS double
             ERROR text",
-        source: Source::Store(samples),
+        source: VirtualRowSource::Store(samples),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "DDL_BLOCKERS",
         columns: "
@@ -117,9 +117,9 @@ pub(super) const TABLES: &[Definition] = &[
             AGE_SECONDS double
             TABLE_ID bigint
             TABLE_NAME varchar(64)",
-        source: Source::Store(blockers),
+        source: VirtualRowSource::Store(blockers),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "DDL_CONFLICTS",
         columns: "
@@ -131,7 +131,7 @@ pub(super) const TABLES: &[Definition] = &[
             HANDLES text
             FIRST_ROW text
             SECOND_ROW text",
-        source: Source::Store(conflicts),
+        source: VirtualRowSource::Store(conflicts),
     },
 ];
 

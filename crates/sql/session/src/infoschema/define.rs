@@ -47,7 +47,7 @@ const VIEWS: &[&str] = &[
 
 /// The source of a virtual table's rows.
 #[derive(Clone, Copy)]
-pub(super) enum Source {
+pub(super) enum VirtualRowSource {
     /// The table exists for client compatibility and is always empty.
     Empty,
     /// The rows are computed synchronously from in-memory state.
@@ -57,21 +57,21 @@ pub(super) enum Source {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Definition {
+pub(super) struct VirtualTableDefinition {
     pub schema: &'static str,
     pub name: &'static str,
     /// One line per column: the name, the type and optionally `not null`.
     pub columns: &'static str,
-    pub source: Source,
+    pub source: VirtualRowSource,
 }
 
 pub(crate) struct Table {
-    definition: Definition,
+    definition: VirtualTableDefinition,
     columns: Vec<VirtualColumn>,
 }
 
 impl Table {
-    pub(super) fn new(definition: &Definition) -> Table {
+    pub(super) fn new(definition: &VirtualTableDefinition) -> Table {
         Table {
             definition: *definition,
             columns: parse_columns(definition.columns),
@@ -81,9 +81,9 @@ impl Table {
     /// Returns the table's rows, with one datum per column. Rows that do not match `filter` may be omitted.
     pub(crate) async fn rows(&self, ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
         let mut rows = match self.definition.source {
-            Source::Empty => Vec::new(),
-            Source::Memory(make) => make(ctx, filter)?,
-            Source::Store(make) => make(ctx, filter).await?,
+            VirtualRowSource::Empty => Vec::new(),
+            VirtualRowSource::Memory(make) => make(ctx, filter)?,
+            VirtualRowSource::Store(make) => make(ctx, filter).await?,
         };
         rows.iter_mut().try_for_each(|row| self.fit(row))?;
         Ok(rows)

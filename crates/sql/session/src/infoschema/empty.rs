@@ -1,15 +1,15 @@
 //! Defines tables that have MySQL's columns but are always empty. They exist because some clients query them
 //! and would fail on an error.
 
-use super::define::{Definition, Source};
+use super::define::{VirtualRowSource, VirtualTableDefinition};
 
 macro_rules! empty {
     ($($schema:literal $name:literal $columns:literal;)*) => {
-        pub(super) const TABLES: &[Definition] = &[$(Definition {
+        pub(super) const TABLES: &[VirtualTableDefinition] = &[$(VirtualTableDefinition {
             schema: $schema,
             name: $name,
             columns: $columns,
-            source: Source::Empty,
+            source: VirtualRowSource::Empty,
         }),*];
     };
 }

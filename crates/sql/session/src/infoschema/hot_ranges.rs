@@ -13,13 +13,13 @@ use ilmenite_planner::Privilege;
 use ilmenite_store::KeyRange;
 use ilmenite_types::Datum;
 
-use super::define::{Definition, MEASURED_AT_ONCE, Source, timestamp};
+use super::define::{MEASURED_AT_ONCE, VirtualRowSource, VirtualTableDefinition, timestamp};
 use crate::context::SessionContext;
 use crate::quote::key_text;
-use crate::steering::Question;
+use crate::steering::NodeRequest;
 use crate::written_keys::MINUTES;
 
-pub(super) const TABLES: &[Definition] = &[Definition {
+pub(super) const TABLES: &[VirtualTableDefinition] = &[VirtualTableDefinition {
     schema: "information_schema",
     name: "HOT_RANGES",
     columns: "
@@ -29,7 +29,7 @@ pub(super) const TABLES: &[Definition] = &[Definition {
         END_KEY varchar(256)
         MINUTE timestamp
         ROWS_WRITTEN bigint unsigned",
-    source: Source::Store(ranges),
+    source: VirtualRowSource::Store(ranges),
 }];
 
 fn ranges<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
@@ -39,7 +39,7 @@ fn ranges<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'
         // Maps each table or partition id to its samples: (key, minute, number of rows).
         let mut written: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let own = engine.written_rows.keys.minutes();
-        for (address, minutes) in ctx.ask_all(own, Question::WrittenKeys).await? {
+        for (address, minutes) in ctx.ask_all(own, NodeRequest::WrittenKeys).await? {
             let silent = || Error::other(ErrorClass::Transient, format!("node {address} did not answer"));
             let minutes = minutes.ok_or_else(silent)?.into_iter();
             for minute in minutes.filter(|minute| minute.number + MINUTES > now) {

@@ -3,7 +3,7 @@
 use ilmenite_types::{Datum, Json};
 use serde_json::{Map, Value, json};
 
-use super::define::{Definition, Source, maybe_uint, timestamp};
+use super::define::{VirtualRowSource, VirtualTableDefinition, maybe_uint, timestamp};
 use crate::account::Account;
 use crate::context::SessionContext;
 use crate::privilege::PrivilegeSet;
@@ -12,8 +12,8 @@ use ilmenite_executor::Row;
 use ilmenite_executor::VirtualFilter;
 use ilmenite_planner::Privilege;
 
-pub(super) const TABLES: &[Definition] = &[
-    Definition {
+pub(super) const TABLES: &[VirtualTableDefinition] = &[
+    VirtualTableDefinition {
         schema: "mysql",
         name: "user",
         columns: "
@@ -68,9 +68,9 @@ pub(super) const TABLES: &[Definition] = &[
             Password_reuse_time smallint unsigned
             Password_require_current enum('N','Y')
             User_attributes json",
-        source: Source::Memory(users),
+        source: VirtualRowSource::Memory(users),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "mysql",
         name: "db",
         columns: "
@@ -96,9 +96,9 @@ pub(super) const TABLES: &[Definition] = &[
             Execute_priv enum('N','Y') not null
             Event_priv enum('N','Y') not null
             Trigger_priv enum('N','Y') not null",
-        source: Source::Memory(databases),
+        source: VirtualRowSource::Memory(databases),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "mysql",
         name: "tables_priv",
         columns: "
@@ -110,9 +110,9 @@ pub(super) const TABLES: &[Definition] = &[
             Timestamp timestamp
             Table_priv varchar(255) not null
             Column_priv varchar(64) not null",
-        source: Source::Memory(table_grants),
+        source: VirtualRowSource::Memory(table_grants),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "mysql",
         name: "columns_priv",
         columns: "
@@ -123,9 +123,9 @@ pub(super) const TABLES: &[Definition] = &[
             Column_name char(64) not null
             Timestamp timestamp
             Column_priv varchar(64) not null",
-        source: Source::Memory(column_grants),
+        source: VirtualRowSource::Memory(column_grants),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "mysql",
         name: "global_grants",
         columns: "
@@ -133,9 +133,9 @@ pub(super) const TABLES: &[Definition] = &[
             HOST char(255) not null
             PRIV char(32) not null
             WITH_GRANT_OPTION enum('N','Y') not null",
-        source: Source::Memory(dynamic_grants),
+        source: VirtualRowSource::Memory(dynamic_grants),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "mysql",
         name: "role_edges",
         columns: "
@@ -144,9 +144,9 @@ pub(super) const TABLES: &[Definition] = &[
             TO_HOST char(255) not null
             TO_USER char(32) not null
             WITH_ADMIN_OPTION enum('N','Y') not null",
-        source: Source::Memory(role_edges),
+        source: VirtualRowSource::Memory(role_edges),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "mysql",
         name: "default_roles",
         columns: "
@@ -154,9 +154,9 @@ pub(super) const TABLES: &[Definition] = &[
             USER char(32) not null
             DEFAULT_ROLE_HOST char(255) not null
             DEFAULT_ROLE_USER char(32) not null",
-        source: Source::Memory(default_roles),
+        source: VirtualRowSource::Memory(default_roles),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "mysql",
         name: "help_topic",
         columns: "
@@ -166,17 +166,17 @@ pub(super) const TABLES: &[Definition] = &[
             description text not null
             example text not null
             url text not null",
-        source: Source::Empty,
+        source: VirtualRowSource::Empty,
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "mysql",
         name: "time_zone_name",
         columns: "
             Name char(64) not null
             Time_zone_id int unsigned not null",
-        source: Source::Empty,
+        source: VirtualRowSource::Empty,
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "mysql",
         name: "tidb_import_jobs",
         columns: "
@@ -196,7 +196,7 @@ pub(super) const TABLES: &[Definition] = &[
             step varchar(64) not null
             summary json not null
             error_message text",
-        source: Source::Store(|ctx, _| Box::pin(crate::import::job_rows(ctx))),
+        source: VirtualRowSource::Store(|ctx, _| Box::pin(crate::import::job_rows(ctx))),
     },
 ];
 

@@ -7,7 +7,7 @@ use ilmenite_catalog::{ColumnInfo, Name, SchemaRef, SchemaState, SchemaView, Tab
 use ilmenite_planner::virtual_schema;
 use ilmenite_types::{Datum, FieldFlags};
 
-use super::define::{COLLATION, Definition, Source};
+use super::define::{COLLATION, VirtualRowSource, VirtualTableDefinition};
 use super::registry::{resolve, tables};
 use crate::context::SessionContext;
 use ilmenite_error::{Error, Result};
@@ -16,7 +16,7 @@ use ilmenite_executor::VirtualFilter;
 use ilmenite_parser::TableName;
 use ilmenite_planner::VirtualTable;
 
-pub(super) const TABLES: &[Definition] = &[Definition {
+pub(super) const TABLES: &[VirtualTableDefinition] = &[VirtualTableDefinition {
     schema: "information_schema",
     name: "SCHEMATA",
     columns: "
@@ -26,7 +26,7 @@ pub(super) const TABLES: &[Definition] = &[Definition {
         DEFAULT_COLLATION_NAME varchar(64) not null
         SQL_PATH binary(0)
         DEFAULT_ENCRYPTION enum('NO','YES') not null",
-    source: Source::Memory(schemata),
+    source: VirtualRowSource::Memory(schemata),
 }];
 
 /// A stored table, a view or a virtual table.

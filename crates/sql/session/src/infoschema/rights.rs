@@ -2,7 +2,7 @@
 
 use ilmenite_types::Datum;
 
-use super::define::{Definition, Source, maybe_text, yes_no};
+use super::define::{VirtualRowSource, VirtualTableDefinition, maybe_text, yes_no};
 use crate::account::{Account, AccountKey};
 use crate::context::SessionContext;
 use crate::privilege::PrivilegeSet;
@@ -12,8 +12,8 @@ use ilmenite_executor::Row;
 use ilmenite_executor::VirtualFilter;
 use ilmenite_planner::Privilege;
 
-pub(super) const TABLES: &[Definition] = &[
-    Definition {
+pub(super) const TABLES: &[VirtualTableDefinition] = &[
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "USER_PRIVILEGES",
         columns: "
@@ -21,9 +21,9 @@ pub(super) const TABLES: &[Definition] = &[
             TABLE_CATALOG varchar(512) not null
             PRIVILEGE_TYPE varchar(64) not null
             IS_GRANTABLE varchar(3) not null",
-        source: Source::Memory(user_privileges),
+        source: VirtualRowSource::Memory(user_privileges),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "SCHEMA_PRIVILEGES",
         columns: "
@@ -32,9 +32,9 @@ pub(super) const TABLES: &[Definition] = &[
             TABLE_SCHEMA varchar(64) not null
             PRIVILEGE_TYPE varchar(64) not null
             IS_GRANTABLE varchar(3) not null",
-        source: Source::Memory(schema_privileges),
+        source: VirtualRowSource::Memory(schema_privileges),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "TABLE_PRIVILEGES",
         columns: "
@@ -44,9 +44,9 @@ pub(super) const TABLES: &[Definition] = &[
             TABLE_NAME varchar(64) not null
             PRIVILEGE_TYPE varchar(64) not null
             IS_GRANTABLE varchar(3) not null",
-        source: Source::Memory(table_privileges),
+        source: VirtualRowSource::Memory(table_privileges),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "COLUMN_PRIVILEGES",
         columns: "
@@ -57,18 +57,18 @@ pub(super) const TABLES: &[Definition] = &[
             COLUMN_NAME varchar(64) not null
             PRIVILEGE_TYPE varchar(64) not null
             IS_GRANTABLE varchar(3) not null",
-        source: Source::Memory(column_privileges),
+        source: VirtualRowSource::Memory(column_privileges),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "USER_ATTRIBUTES",
         columns: "
             USER char(32) not null
             HOST char(255) not null
             ATTRIBUTE longtext",
-        source: Source::Memory(user_attributes),
+        source: VirtualRowSource::Memory(user_attributes),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "APPLICABLE_ROLES",
         columns: "
@@ -81,9 +81,9 @@ pub(super) const TABLES: &[Definition] = &[
             IS_GRANTABLE varchar(3) not null
             IS_DEFAULT varchar(3)
             IS_MANDATORY varchar(3) not null",
-        source: Source::Memory(applicable_roles),
+        source: VirtualRowSource::Memory(applicable_roles),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "ENABLED_ROLES",
         columns: "
@@ -91,9 +91,9 @@ pub(super) const TABLES: &[Definition] = &[
             ROLE_HOST varchar(255)
             IS_DEFAULT varchar(3)
             IS_MANDATORY varchar(3) not null",
-        source: Source::Memory(enabled_roles),
+        source: VirtualRowSource::Memory(enabled_roles),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "ROLE_TABLE_GRANTS",
         columns: "
@@ -106,9 +106,9 @@ pub(super) const TABLES: &[Definition] = &[
             TABLE_NAME char(64) not null
             PRIVILEGE_TYPE varchar(255) not null
             IS_GRANTABLE varchar(3) not null",
-        source: Source::Memory(role_table_grants),
+        source: VirtualRowSource::Memory(role_table_grants),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "ROLE_COLUMN_GRANTS",
         columns: "
@@ -122,7 +122,7 @@ pub(super) const TABLES: &[Definition] = &[
             COLUMN_NAME char(64) not null
             PRIVILEGE_TYPE varchar(255) not null
             IS_GRANTABLE varchar(3) not null",
-        source: Source::Memory(role_column_grants),
+        source: VirtualRowSource::Memory(role_column_grants),
     },
 ];
 

@@ -5,7 +5,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use ilmenite_types::{Charset, Collation, Datum};
 
-use super::define::{Definition, Source, maybe_text};
+use super::define::{VirtualRowSource, VirtualTableDefinition, maybe_text};
 use super::keywords::OTHER;
 use crate::context::SessionContext;
 use crate::registry::Process;
@@ -14,8 +14,8 @@ use ilmenite_executor::Row;
 use ilmenite_executor::VirtualFilter;
 use ilmenite_parser::reserved_words;
 
-pub(super) const TABLES: &[Definition] = &[
-    Definition {
+pub(super) const TABLES: &[VirtualTableDefinition] = &[
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "ENGINES",
         columns: "
@@ -25,9 +25,9 @@ pub(super) const TABLES: &[Definition] = &[
             TRANSACTIONS varchar(3)
             XA varchar(3)
             SAVEPOINTS varchar(3)",
-        source: Source::Memory(engines),
+        source: VirtualRowSource::Memory(engines),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "CHARACTER_SETS",
         columns: "
@@ -35,9 +35,9 @@ pub(super) const TABLES: &[Definition] = &[
             DEFAULT_COLLATE_NAME varchar(64) not null
             DESCRIPTION varchar(2048) not null
             MAXLEN int unsigned not null",
-        source: Source::Memory(character_sets),
+        source: VirtualRowSource::Memory(character_sets),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "COLLATIONS",
         columns: "
@@ -48,25 +48,25 @@ pub(super) const TABLES: &[Definition] = &[
             IS_COMPILED varchar(3) not null
             SORTLEN int unsigned not null
             PAD_ATTRIBUTE enum('PAD SPACE','NO PAD') not null",
-        source: Source::Memory(collations),
+        source: VirtualRowSource::Memory(collations),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "COLLATION_CHARACTER_SET_APPLICABILITY",
         columns: "
             COLLATION_NAME varchar(64) not null
             CHARACTER_SET_NAME varchar(64) not null",
-        source: Source::Memory(applicability),
+        source: VirtualRowSource::Memory(applicability),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "KEYWORDS",
         columns: "
             WORD varchar(128)
             RESERVED int",
-        source: Source::Memory(keywords),
+        source: VirtualRowSource::Memory(keywords),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "PLUGINS",
         columns: "
@@ -81,9 +81,9 @@ pub(super) const TABLES: &[Definition] = &[
             PLUGIN_DESCRIPTION longtext
             PLUGIN_LICENSE varchar(80)
             LOAD_OPTION varchar(64) not null",
-        source: Source::Memory(plugins),
+        source: VirtualRowSource::Memory(plugins),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "PROCESSLIST",
         columns: "
@@ -96,9 +96,9 @@ pub(super) const TABLES: &[Definition] = &[
             STATE varchar(64)
             INFO varchar(65535)
             MEM bigint unsigned",
-        source: Source::Memory(process_list),
+        source: VirtualRowSource::Memory(process_list),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "CLUSTER_PROCESSLIST",
         columns: "
@@ -112,9 +112,9 @@ pub(super) const TABLES: &[Definition] = &[
             STATE varchar(64)
             INFO varchar(65535)
             MEM bigint unsigned",
-        source: Source::Store(cluster_process_list),
+        source: VirtualRowSource::Store(cluster_process_list),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "performance_schema",
         name: "processlist",
         columns: "
@@ -127,7 +127,7 @@ pub(super) const TABLES: &[Definition] = &[
             STATE varchar(64)
             INFO longtext
             MEM bigint unsigned",
-        source: Source::Memory(process_list),
+        source: VirtualRowSource::Memory(process_list),
     },
 ];
 

@@ -13,33 +13,35 @@ use ilmenite_types::Datum;
 use serde::de::DeserializeOwned;
 
 use super::ddl::datetime;
-use super::define::{Definition, Source, maybe_text, maybe_uint, timestamp};
+use super::define::{VirtualRowSource, VirtualTableDefinition, maybe_text, maybe_uint, timestamp};
 use crate::context::SessionContext;
-use crate::steering::Question;
-use crate::summary::{Executions, IndexName, IndexUse, Report, Sample, digest_hex};
+use crate::steering::NodeRequest;
+use crate::summary::{IndexName, IndexUse, Report, Sample, SummaryRow, digest_hex};
 
 /// Defines a per-node table and its `CLUSTER_` variant. `$report` returns this node's data and the request
 /// that fetches the same data from other nodes. `$rows` converts that data to rows.
 macro_rules! of_node_and_cluster {
     ($name:literal, $report:ident, $rows:ident, $columns:literal) => {
         &[
-            Definition {
+            VirtualTableDefinition {
                 schema: "information_schema",
                 name: $name,
                 columns: $columns,
-                source: Source::Memory(|ctx, filter| Ok($rows(ctx, filter, $report(ctx).0))),
+                source: VirtualRowSource::Memory(|ctx, filter| Ok($rows(ctx, filter, $report(ctx).0))),
             },
-            Definition {
+            VirtualTableDefinition {
                 schema: "information_schema",
                 name: concat!("CLUSTER_", $name),
                 columns: concat!("INSTANCE varchar(64)\n", $columns),
-                source: Source::Store(|ctx, filter| of_all(ctx, filter, $report(ctx), $rows).boxed()),
+                source: VirtualRowSource::Store(|ctx, filter| {
+                    of_all(ctx, filter, $report(ctx), $rows).boxed()
+                }),
             },
         ]
     };
 }
 
-pub(super) const SUMMARY: &[Definition] = of_node_and_cluster!(
+pub(super) const SUMMARY: &[VirtualTableDefinition] = of_node_and_cluster!(
     "STATEMENTS_SUMMARY",
     statements,
     summary_rows,
@@ -70,7 +72,7 @@ pub(super) const SUMMARY: &[Definition] = of_node_and_cluster!(
      PREV_PLAN_DIGEST varchar(64)"
 );
 
-pub(super) const SLOW: &[Definition] = of_node_and_cluster!(
+pub(super) const SLOW: &[VirtualTableDefinition] = of_node_and_cluster!(
     "SLOW_QUERY",
     slow_statements,
     slow_rows,
@@ -88,7 +90,7 @@ pub(super) const SLOW: &[Definition] = of_node_and_cluster!(
      Prev_plan_digest varchar(64)"
 );
 
-pub(super) const INDEX_USAGE: &[Definition] = of_node_and_cluster!(
+pub(super) const INDEX_USAGE: &[VirtualTableDefinition] = of_node_and_cluster!(
     "TIDB_INDEX_USAGE",
     index_uses,
     usage_rows,
@@ -100,24 +102,24 @@ pub(super) const INDEX_USAGE: &[Definition] = of_node_and_cluster!(
      COUNTED_SINCE timestamp"
 );
 
-fn statements(ctx: &SessionContext) -> (Report<Executions>, Question) {
+fn statements(ctx: &SessionContext) -> (Report<SummaryRow>, NodeRequest) {
     let user = ctx.only_of();
     (
         ctx.engine.summary.statements(user),
-        Question::Statements(user.map(str::to_owned)),
+        NodeRequest::Statements(user.map(str::to_owned)),
     )
 }
 
-fn slow_statements(ctx: &SessionContext) -> (Report<Executions>, Question) {
+fn slow_statements(ctx: &SessionContext) -> (Report<SummaryRow>, NodeRequest) {
     let user = ctx.only_of();
     (
         ctx.engine.summary.slow_statements(user),
-        Question::SlowStatements(user.map(str::to_owned)),
+        NodeRequest::SlowStatements(user.map(str::to_owned)),
     )
 }
 
-fn index_uses(ctx: &SessionContext) -> (Report<(IndexName, IndexUse)>, Question) {
-    (ctx.engine.summary.index_uses(), Question::IndexUses)
+fn index_uses(ctx: &SessionContext) -> (Report<(IndexName, IndexUse)>, NodeRequest) {
+    (ctx.engine.summary.index_uses(), NodeRequest::IndexUses)
 }
 
 /// Collects the rows from all nodes. Fails if a node does not respond, because partial totals would be
@@ -125,7 +127,7 @@ fn index_uses(ctx: &SessionContext) -> (Report<(IndexName, IndexUse)>, Question)
 async fn of_all<T: DeserializeOwned>(
     ctx: &SessionContext,
     filter: &VirtualFilter,
-    (own, question): (T, Question),
+    (own, question): (T, NodeRequest),
     rows_of: fn(&SessionContext, &VirtualFilter, T) -> Vec<Row>,
 ) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
@@ -156,8 +158,8 @@ fn index_names(sample: &Sample) -> Datum {
     )
 }
 
-fn summary_rows(ctx: &SessionContext, _: &VirtualFilter, report: Report<Executions>) -> Vec<Row> {
-    let row = |Executions { key, sample, totals }| {
+fn summary_rows(ctx: &SessionContext, _: &VirtualFilter, report: Report<SummaryRow>) -> Vec<Row> {
+    let row = |SummaryRow { key, sample, totals }| {
         let (key, count) = (key.as_ref(), totals.count.max(1));
         let indexes = index_names(&sample);
         vec![
@@ -191,8 +193,8 @@ fn summary_rows(ctx: &SessionContext, _: &VirtualFilter, report: Report<Executio
     report.rows.into_iter().map(row).collect()
 }
 
-fn slow_rows(ctx: &SessionContext, _: &VirtualFilter, report: Report<Executions>) -> Vec<Row> {
-    let row = |Executions { key, sample, totals }| {
+fn slow_rows(ctx: &SessionContext, _: &VirtualFilter, report: Report<SummaryRow>) -> Vec<Row> {
+    let row = |SummaryRow { key, sample, totals }| {
         let key = key.unwrap_or_default();
         vec![
             datetime(ctx, totals.last_ms),

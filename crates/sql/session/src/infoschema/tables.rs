@@ -7,7 +7,9 @@ use ilmenite_codec::{record_range, table_range};
 use ilmenite_store::{KeyRange, Timestamp};
 use ilmenite_types::{Datum, FieldFlags};
 
-use super::define::{Definition, MEASURED_AT_ONCE, Source, maybe_text, maybe_uint, timestamp, yes_no};
+use super::define::{
+    MEASURED_AT_ONCE, VirtualRowSource, VirtualTableDefinition, maybe_text, maybe_uint, timestamp, yes_no,
+};
 use super::keys;
 use super::objects::{TableLike, stored_tables, table_entries};
 use super::partitions::partition_columns;
@@ -16,8 +18,8 @@ use ilmenite_error::Result;
 use ilmenite_executor::Row;
 use ilmenite_executor::VirtualFilter;
 
-pub(super) const TABLES: &[Definition] = &[
-    Definition {
+pub(super) const TABLES: &[VirtualTableDefinition] = &[
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "TABLES",
         columns: "
@@ -42,9 +44,9 @@ pub(super) const TABLES: &[Definition] = &[
             CHECKSUM bigint
             CREATE_OPTIONS varchar(256)
             TABLE_COMMENT text",
-        source: Source::Store(tables),
+        source: VirtualRowSource::Store(tables),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "PARTITIONS",
         columns: "
@@ -73,9 +75,9 @@ pub(super) const TABLES: &[Definition] = &[
             PARTITION_COMMENT text not null
             NODEGROUP varchar(256)
             TABLESPACE_NAME varchar(268)",
-        source: Source::Store(partitions),
+        source: VirtualRowSource::Store(partitions),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "TIDB_INDEXES",
         columns: "
@@ -92,7 +94,7 @@ pub(super) const TABLES: &[Definition] = &[
             IS_VISIBLE varchar(64)
             CLUSTERED varchar(64)
             IS_GLOBAL bigint",
-        source: Source::Memory(tidb_indexes),
+        source: VirtualRowSource::Memory(tidb_indexes),
     },
 ];
 
@@ -102,18 +104,18 @@ const MEASURED: &[&str] = &["TABLE_ROWS", "AVG_ROW_LENGTH", "DATA_LENGTH", "INDE
 
 /// The store's estimate of a table's row count and size.
 #[derive(Debug, Clone, Copy, Default)]
-struct Size {
+struct TableSizeEstimate {
     rows: u64,
     data_bytes: u64,
     index_bytes: u64,
 }
 
-impl Size {
-    async fn of(ctx: &SessionContext, table: &TableInfo) -> Result<Size> {
-        let mut size = Size::default();
+impl TableSizeEstimate {
+    async fn of(ctx: &SessionContext, table: &TableInfo) -> Result<TableSizeEstimate> {
+        let mut size = TableSizeEstimate::default();
         // For a partitioned table, the keys under the table's own id belong to global indexes.
         let mut sizes = stream::iter(table.ids_in_keys())
-            .map(|id| Size::of_one(ctx, id))
+            .map(|id| TableSizeEstimate::of_one(ctx, id))
             .buffer_unordered(MEASURED_AT_ONCE);
         while let Some(one) = sizes.try_next().await? {
             size.rows += one.rows;
@@ -124,13 +126,13 @@ impl Size {
     }
 
     /// Estimates the size of the keys under one table id or partition id.
-    async fn of_one(ctx: &SessionContext, table: TableId) -> Result<Size> {
+    async fn of_one(ctx: &SessionContext, table: TableId) -> Result<TableSizeEstimate> {
         let both = try_join(
             measure(ctx, record_range(table)),
             measure(ctx, table_range(table)),
         );
         let ((rows, data_bytes), (_, all_bytes)) = both.await?;
-        Ok(Size {
+        Ok(TableSizeEstimate {
             rows,
             data_bytes,
             index_bytes: all_bytes.saturating_sub(data_bytes),
@@ -189,8 +191,8 @@ async fn stored(
     table: &TableRef,
 ) -> Result<Row> {
     let size = match filter.reads(MEASURED) {
-        true => Size::of(ctx, table).await?,
-        false => Size::default(),
+        true => TableSizeEstimate::of(ctx, table).await?,
+        false => TableSizeEstimate::default(),
     };
     let next_id = match filter.reads(&["AUTO_INCREMENT"]) {
         true => auto_increment(ctx, table).await?,
@@ -279,8 +281,8 @@ fn partitions<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFutu
             ctx.statement.check()?;
             for (at, id) in table.physical_ids().enumerate() {
                 let size = match filter.reads(MEASURED) {
-                    true => Size::of_one(ctx, id).await?,
-                    false => Size::default(),
+                    true => TableSizeEstimate::of_one(ctx, id).await?,
+                    false => TableSizeEstimate::default(),
                 };
                 let definition = table.partition.as_ref().map(|of| &of.definitions[at]);
                 let mut row = vec![

@@ -6,15 +6,15 @@
 use ilmenite_catalog::OpenTransaction;
 use ilmenite_types::Datum;
 
-use super::define::{Definition, Source, maybe_text, timestamp};
+use super::define::{VirtualRowSource, VirtualTableDefinition, maybe_text, timestamp};
 use crate::context::SessionContext;
 use crate::registry::Process;
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_planner::Privilege;
 
-pub(super) const TABLES: &[Definition] = &[
-    Definition {
+pub(super) const TABLES: &[VirtualTableDefinition] = &[
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "INNODB_TRX",
         columns: "
@@ -43,9 +43,9 @@ pub(super) const TABLES: &[Definition] = &[
             trx_is_read_only int not null
             trx_autocommit_non_locking int not null
             trx_schedule_weight bigint unsigned",
-        source: Source::Memory(innodb_trx),
+        source: VirtualRowSource::Memory(innodb_trx),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "performance_schema",
         name: "metadata_locks",
         columns: "
@@ -60,9 +60,9 @@ pub(super) const TABLES: &[Definition] = &[
             SOURCE varchar(64)
             OWNER_THREAD_ID bigint unsigned
             OWNER_EVENT_ID bigint unsigned",
-        source: Source::Memory(metadata_locks),
+        source: VirtualRowSource::Memory(metadata_locks),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "performance_schema",
         name: "threads",
         columns: "
@@ -84,9 +84,9 @@ pub(super) const TABLES: &[Definition] = &[
             CONNECTION_TYPE varchar(16)
             THREAD_OS_ID bigint unsigned
             RESOURCE_GROUP varchar(64)",
-        source: Source::Memory(threads),
+        source: VirtualRowSource::Memory(threads),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "performance_schema",
         name: "events_transactions_current",
         columns: "
@@ -98,7 +98,7 @@ pub(super) const TABLES: &[Definition] = &[
             TRX_ID bigint unsigned
             TIMER_WAIT bigint unsigned
             AUTOCOMMIT enum('YES','NO') not null",
-        source: Source::Memory(events),
+        source: VirtualRowSource::Memory(events),
     },
 ];
 

@@ -3,9 +3,9 @@
 
 use ilmenite_types::Datum;
 
-use super::define::{Definition, Source, maybe_text, yes_no};
+use super::define::{VirtualRowSource, VirtualTableDefinition, maybe_text, yes_no};
 use crate::context::SessionContext;
-use crate::variables::{Effect, Kind, Scope, Scopes, VARIABLES};
+use crate::variables::{Scope, VARIABLES, VariableEffect, VariableKind, VariableScopes};
 use ilmenite_error::Result;
 use ilmenite_executor::Row;
 use ilmenite_executor::VirtualFilter;
@@ -16,8 +16,8 @@ const VARIABLE: &str = "
     VARIABLE_NAME varchar(64) not null
     VARIABLE_VALUE varchar(1024)";
 
-pub(super) const TABLES: &[Definition] = &[
-    Definition {
+pub(super) const TABLES: &[VirtualTableDefinition] = &[
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "SQL_FEATURES",
         columns: "
@@ -26,9 +26,9 @@ pub(super) const TABLES: &[Definition] = &[
             SUPPORT varchar(8) not null
             CODE int unsigned
             EXAMPLE varchar(256)",
-        source: Source::Memory(|_, _| Ok(features())),
+        source: VirtualRowSource::Memory(|_, _| Ok(features())),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "information_schema",
         name: "VARIABLES_INFO",
         columns: "
@@ -41,31 +41,31 @@ pub(super) const TABLES: &[Definition] = &[
             POSSIBLE_VALUES varchar(256)
             IS_NOOP varchar(3) not null
             SUPPORT varchar(8) not null",
-        source: Source::Memory(variables_info),
+        source: VirtualRowSource::Memory(variables_info),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "performance_schema",
         name: "session_variables",
         columns: VARIABLE,
-        source: Source::Memory(|ctx, filter| variables(ctx, filter, Scope::Any)),
+        source: VirtualRowSource::Memory(|ctx, filter| variables(ctx, filter, Scope::Any)),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "performance_schema",
         name: "global_variables",
         columns: VARIABLE,
-        source: Source::Memory(|ctx, filter| variables(ctx, filter, Scope::Global)),
+        source: VirtualRowSource::Memory(|ctx, filter| variables(ctx, filter, Scope::Global)),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "performance_schema",
         name: "session_status",
         columns: VARIABLE,
-        source: Source::Memory(status),
+        source: VirtualRowSource::Memory(status),
     },
-    Definition {
+    VirtualTableDefinition {
         schema: "performance_schema",
         name: "global_status",
         columns: VARIABLE,
-        source: Source::Memory(status),
+        source: VirtualRowSource::Memory(status),
     },
 ];
 
@@ -132,26 +132,26 @@ fn variables_info(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Ro
         }
         let scope = match def.scopes {
             _ if def.read_only => "NONE",
-            Scopes::Global => "GLOBAL",
-            Scopes::Session => "SESSION",
-            Scopes::Both => "SESSION,GLOBAL",
+            VariableScopes::Global => "GLOBAL",
+            VariableScopes::Session => "SESSION",
+            VariableScopes::Both => "SESSION,GLOBAL",
         };
         let (low, high, possible) = match def.kind {
-            Kind::Bool => (None, None, Some("OFF,ON".to_owned())),
-            Kind::Enum(names) => (None, None, Some(names.join(","))),
-            Kind::Int { min, max } => (Some(min.to_string()), Some(max.to_string()), None),
-            Kind::UInt { min, max } | Kind::Bytes { min, max } => {
+            VariableKind::Bool => (None, None, Some("OFF,ON".to_owned())),
+            VariableKind::Enum(names) => (None, None, Some(names.join(","))),
+            VariableKind::Int { min, max } => (Some(min.to_string()), Some(max.to_string()), None),
+            VariableKind::UInt { min, max } | VariableKind::Bytes { min, max } => {
                 (Some(min.to_string()), Some(max.to_string()), None)
             }
-            Kind::UIntOrMinusOne { max } => (Some("-1".to_owned()), Some(max.to_string()), None),
-            Kind::Double { min, max } => (Some(min.to_string()), Some(max.to_string()), None),
+            VariableKind::UIntOrMinusOne { max } => (Some("-1".to_owned()), Some(max.to_string()), None),
+            VariableKind::Double { min, max } => (Some(min.to_string()), Some(max.to_string()), None),
             _ => (None, None, None),
         };
         let support = match def.effect {
             _ if def.read_only => "refused",
-            Effect::Done | Effect::Holds => "done",
-            Effect::Fixed => "refused",
-            Effect::None => "warned",
+            VariableEffect::Done | VariableEffect::Holds => "done",
+            VariableEffect::Fixed => "refused",
+            VariableEffect::None => "warned",
         };
         rows.push(vec![
             Datum::text(def.name),
@@ -161,7 +161,7 @@ fn variables_info(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Ro
             maybe_text(low),
             maybe_text(high),
             maybe_text(possible),
-            yes_no(def.effect == Effect::None),
+            yes_no(def.effect == VariableEffect::None),
             Datum::text(support),
         ]);
     }

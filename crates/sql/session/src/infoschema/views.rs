@@ -2,16 +2,16 @@
 
 use ilmenite_types::Datum;
 
-use super::define::{Definition, Source, yes_no};
+use super::define::{VirtualRowSource, VirtualTableDefinition, yes_no};
 use super::objects::{TableLike, table_entries};
 use crate::context::SessionContext;
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_planner::Privilege;
 
-pub(super) const TABLES: &[Definition] = &[VIEWS, SEQUENCES];
+pub(super) const TABLES: &[VirtualTableDefinition] = &[VIEWS, SEQUENCES];
 
-const SEQUENCES: Definition = Definition {
+const SEQUENCES: VirtualTableDefinition = VirtualTableDefinition {
     schema: "information_schema",
     name: "SEQUENCES",
     columns: "
@@ -26,7 +26,7 @@ const SEQUENCES: Definition = Definition {
         MIN_VALUE bigint
         START bigint
         COMMENT varchar(64)",
-    source: Source::Memory(sequences),
+    source: VirtualRowSource::Memory(sequences),
 };
 
 fn sequences(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
@@ -53,7 +53,7 @@ fn sequences(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
-const VIEWS: Definition = Definition {
+const VIEWS: VirtualTableDefinition = VirtualTableDefinition {
     schema: "information_schema",
     name: "VIEWS",
     columns: "
@@ -67,7 +67,7 @@ const VIEWS: Definition = Definition {
         SECURITY_TYPE varchar(7)
         CHARACTER_SET_CLIENT varchar(64) not null
         COLLATION_CONNECTION varchar(64) not null",
-    source: Source::Memory(views),
+    source: VirtualRowSource::Memory(views),
 };
 
 fn views(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {

@@ -13,7 +13,7 @@ use super::select::{copy_rows, create_like, create_with_rows};
 use crate::context::SessionContext;
 use crate::ddl_translate::{run, translated};
 use crate::quote::{identifier, quoted};
-use crate::statement::Discard;
+use crate::statement::DiscardSink;
 use crate::variables::Scope;
 
 /// The placeholder name of a table while it is being filled. It cannot collide with a real table, because
@@ -135,7 +135,7 @@ pub(super) fn temporary_table(
 }
 
 /// The targets of a DROP TABLE, split into temporary and permanent tables.
-pub(super) struct ToDrop {
+pub(super) struct DropTargets {
     /// The database and name of each temporary table to drop.
     pub(super) owned: Vec<(String, String)>,
     /// The statement that drops the permanent tables, if there are any.
@@ -150,7 +150,7 @@ pub(super) fn to_drop(
     tables: &[TableName],
     if_exists: bool,
     temporary: bool,
-) -> Result<Option<ToDrop>> {
+) -> Result<Option<DropTargets>> {
     let mut others = Vec::new();
     let mut owned = Vec::new();
     for table in tables {
@@ -180,7 +180,7 @@ pub(super) fn to_drop(
         if_exists,
         temporary,
     });
-    Ok(Some(ToDrop { owned, others }))
+    Ok(Some(DropTargets { owned, others }))
 }
 
 async fn drop_tables(
@@ -189,11 +189,11 @@ async fn drop_tables(
     if_exists: bool,
     temporary: bool,
 ) -> Result<Option<StatementOutcome>> {
-    let Some(ToDrop { owned, others }) = to_drop(ctx, tables, if_exists, temporary)? else {
+    let Some(DropTargets { owned, others }) = to_drop(ctx, tables, if_exists, temporary)? else {
         return Ok(None);
     };
     if let Some(others) = others {
-        Box::pin(run(ctx, &others, &mut Discard)).await?;
+        Box::pin(run(ctx, &others, &mut DiscardSink)).await?;
     }
     for (database, name) in owned {
         ctx.drop_own(&database, &name).await;
@@ -222,7 +222,7 @@ fn own_actions(statement: DdlStatement) -> Result<Vec<Action>> {
 }
 
 /// The planned result of ALTER TABLE on a temporary table.
-pub(super) struct Altered {
+pub(super) struct TemporaryTableAlteration {
     new: TableInfo,
     moved: String,
     renamed: String,
@@ -239,7 +239,7 @@ pub(super) fn altered(
     database: &str,
     name: &str,
     old: TableInfo,
-) -> Result<Altered> {
+) -> Result<TemporaryTableAlteration> {
     let actions = own_actions(translated(ctx, ddl)?)?;
     let mut new = old.clone();
     let (subjobs, after) = begin_alter(&mut new, 0, &actions, "UTC")?;
@@ -295,7 +295,7 @@ pub(super) fn altered(
         Some((identifier(&column.name.original), value))
     });
     let kept = kept.collect();
-    Ok(Altered {
+    Ok(TemporaryTableAlteration {
         new,
         moved,
         renamed,

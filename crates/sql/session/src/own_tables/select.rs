@@ -19,10 +19,10 @@ use super::change::{BEING_FILLED, is_there, own, take_place};
 use crate::context::SessionContext;
 use crate::ddl_translate::{submit_and_wait, table_with};
 use crate::quote::identifier;
-use crate::statement::{Discard, column_definitions, describe_for_view, run_query_or_dml};
+use crate::statement::{DiscardSink, column_definitions, describe_for_view, run_query_or_dml};
 
 /// The table that CREATE TABLE … SELECT will create, and the query that supplies its rows.
-pub(super) struct ToFill {
+pub(super) struct CreateSelectPlan {
     database: String,
     pub(super) info: TableInfo,
     columns: Vec<String>,
@@ -35,7 +35,7 @@ pub(super) async fn to_fill(
     ctx: &mut SessionContext,
     create: &CreateTable,
     text: &str,
-) -> Result<Option<ToFill>> {
+) -> Result<Option<CreateSelectPlan>> {
     let database = ctx.database_of(&create.table)?.to_owned();
     let name = &create.table.name;
     let view = ctx.engine.catalog.view();
@@ -63,7 +63,7 @@ pub(super) async fn to_fill(
     let (planned, tables) = describe_for_view(ctx, statement).await?;
     let selected = column_definitions(&planned, &tables)?;
     let columns: Vec<String> = selected.iter().map(|c| identifier(&c.name.original)).collect();
-    Ok(Some(ToFill {
+    Ok(Some(CreateSelectPlan {
         database,
         info: table_with(ctx, create, selected)?,
         columns,
@@ -207,7 +207,7 @@ async fn fill(
     on_duplicate: Option<OnDuplicate>,
 ) -> Result<StatementOutcome> {
     let insert = insert_of((database, BEING_FILLED), columns, query, on_duplicate)?;
-    Box::pin(run_query_or_dml(ctx, &insert, &[], &mut Discard)).await
+    Box::pin(run_query_or_dml(ctx, &insert, &[], &mut DiscardSink)).await
 }
 
 fn insert_of(

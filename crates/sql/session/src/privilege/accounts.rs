@@ -7,7 +7,7 @@ mod tests;
 use std::time::Duration;
 
 use super::{Privilege, grant, roles};
-use crate::account::{Account, AccountKey, Accounts, CACHING_SHA2, Change, Credential, NATIVE};
+use crate::account::{Account, AccountChange, AccountKey, Accounts, CACHING_SHA2, Credential, NATIVE};
 use crate::context::SessionContext;
 use crate::quote::grantee;
 use crate::requirement::Requirement;
@@ -34,7 +34,7 @@ pub(crate) async fn run_account(ctx: &mut SessionContext, statement: &Statement)
 /// they are recomputed if any account changes before they are written.
 async fn change(
     ctx: &mut SessionContext,
-    mut compute: impl FnMut(&mut SessionContext, u64) -> Result<(&'static str, Vec<Change>)>,
+    mut compute: impl FnMut(&mut SessionContext, u64) -> Result<(&'static str, Vec<AccountChange>)>,
 ) -> Result<()> {
     ctx.table_locks.check_unfrozen()?;
     let engine = ctx.engine.clone();
@@ -62,7 +62,7 @@ fn changes_of(
     ctx: &mut SessionContext,
     statement: &Statement,
     now_ms: u64,
-) -> Result<(&'static str, Vec<Change>)> {
+) -> Result<(&'static str, Vec<AccountChange>)> {
     Ok(match statement {
         Statement::Create {
             users,
@@ -184,7 +184,7 @@ pub(super) fn check_may_grant(ctx: &SessionContext, account: &Account) -> Result
 }
 
 /// Rejects changes that would leave no unlocked account able to administer accounts.
-fn check_administrator_left(ctx: &SessionContext, operation: &str, changes: &[Change]) -> Result<()> {
+fn check_administrator_left(ctx: &SessionContext, operation: &str, changes: &[AccountChange]) -> Result<()> {
     let administered = |accounts: &Accounts| {
         let mut unlocked = accounts.iter().filter(|account| !account.locked);
         unlocked.any(|account| accounts.most_rights(account).administer())
@@ -286,7 +286,7 @@ fn create(
     default_roles: Option<&RoleChoice>,
     options: &UserOptions,
     now_ms: u64,
-) -> Result<Vec<Change>> {
+) -> Result<Vec<AccountChange>> {
     ctx.check(Privilege::CreateUser, "", "")?;
     let required = requirement(ctx, options)?.unwrap_or_default();
     let roles = match default_roles {
@@ -317,8 +317,8 @@ fn create(
 }
 
 /// Returns whether the account exists or is created earlier in the same statement.
-pub(super) fn is_taken(ctx: &SessionContext, made: &[Change], user: &str, host: &str) -> bool {
-    let is = |(of, at, _): &Change| of == user && at.eq_ignore_ascii_case(host);
+pub(super) fn is_taken(ctx: &SessionContext, made: &[AccountChange], user: &str, host: &str) -> bool {
+    let is = |(of, at, _): &AccountChange| of == user && at.eq_ignore_ascii_case(host);
     ctx.engine.find_account(user, host).is_some() || made.iter().any(is)
 }
 
@@ -392,7 +392,7 @@ fn alter(
     if_exists: bool,
     options: &UserOptions,
     now_ms: u64,
-) -> Result<Vec<Change>> {
+) -> Result<Vec<AccountChange>> {
     let required = requirement(ctx, options)?;
     let (mut changes, mut missing) = (Vec::new(), Vec::new());
     for (name, auth) in users {
@@ -450,7 +450,7 @@ fn drop_accounts(
     operation: &str,
     names: &[AccountName],
     if_exists: bool,
-) -> Result<Vec<Change>> {
+) -> Result<Vec<AccountChange>> {
     let accounts = ctx.engine.accounts();
     let (mut gone, mut missing) = (Vec::new(), Vec::new());
     for name in names {
@@ -480,7 +480,7 @@ fn drop_accounts(
     Ok(changes)
 }
 
-fn rename(ctx: &SessionContext, renames: &[(AccountName, AccountName)]) -> Result<Vec<Change>> {
+fn rename(ctx: &SessionContext, renames: &[(AccountName, AccountName)]) -> Result<Vec<AccountChange>> {
     ctx.check(Privilege::CreateUser, "", "")?;
     let mut changes = Vec::new();
     for (from, to) in renames {

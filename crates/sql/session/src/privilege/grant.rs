@@ -3,37 +3,37 @@
 use super::accounts::{check_may_change, check_may_grant, resolve};
 use super::grants::ColumnGrants;
 use super::{Grants, Privilege, PrivilegeSet};
-use crate::account::Change;
+use crate::account::AccountChange;
 use crate::context::SessionContext;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_parser::{AccountName, GrantLevel, PrivilegeName};
 
 /// A grant level with the current database resolved, and with names in lowercase as grants store them.
-enum Level {
+enum ResolvedGrantLevel {
     Global,
     Database(String),
     Table(String, String),
 }
 
-fn level_of(ctx: &SessionContext, level: &GrantLevel) -> Result<Level> {
+fn level_of(ctx: &SessionContext, level: &GrantLevel) -> Result<ResolvedGrantLevel> {
     let current = || ctx.current_database().map(str::to_lowercase);
     Ok(match level {
-        GrantLevel::Global => Level::Global,
-        GrantLevel::Database(Some(name)) => Level::Database(name.to_lowercase()),
-        GrantLevel::Database(None) => Level::Database(current()?),
+        GrantLevel::Global => ResolvedGrantLevel::Global,
+        GrantLevel::Database(Some(name)) => ResolvedGrantLevel::Database(name.to_lowercase()),
+        GrantLevel::Database(None) => ResolvedGrantLevel::Database(current()?),
         GrantLevel::Table(table) => {
             let database = match &table.database {
                 Some(database) => database.to_lowercase(),
                 None => current()?,
             };
-            Level::Table(database, table.name.to_lowercase())
+            ResolvedGrantLevel::Table(database, table.name.to_lowercase())
         }
     })
 }
 
 /// The privileges listed in a GRANT or REVOKE statement.
 #[derive(Default)]
-struct Named {
+struct NamedPrivileges {
     /// The privileges on the whole object.
     whole: PrivilegeSet,
     /// The privileges on individual columns.
@@ -42,19 +42,19 @@ struct Named {
     all: bool,
 }
 
-impl Named {
+impl NamedPrivileges {
     /// Resolves privilege names, and rejects privileges that are invalid at `level`.
-    fn read(names: &[PrivilegeName], level: &Level) -> Result<Named> {
-        let mut named = Named::default();
+    fn read(names: &[PrivilegeName], level: &ResolvedGrantLevel) -> Result<NamedPrivileges> {
+        let mut named = NamedPrivileges::default();
         for PrivilegeName { name, columns } in names {
             let set = match name.as_str() {
                 "USAGE" => PrivilegeSet::NONE,
                 "ALL" => {
                     named.all = true;
                     match level {
-                        Level::Global => PrivilegeSet::all_global(),
-                        Level::Database(_) => PrivilegeSet::all_database(),
-                        Level::Table(..) => PrivilegeSet::all_table(),
+                        ResolvedGrantLevel::Global => PrivilegeSet::all_global(),
+                        ResolvedGrantLevel::Database(_) => PrivilegeSet::all_database(),
+                        ResolvedGrantLevel::Table(..) => PrivilegeSet::all_table(),
                     }
                 }
                 name => PrivilegeSet::of([one(name, level)?]),
@@ -63,7 +63,7 @@ impl Named {
                 named.whole = named.whole.union(set);
                 continue;
             }
-            if !matches!(level, Level::Table(..)) {
+            if !matches!(level, ResolvedGrantLevel::Table(..)) {
                 return Err(Error::illegal_grant());
             }
             if set.is_empty() || !set.iter().all(Privilege::applies_to_column) {
@@ -78,23 +78,23 @@ impl Named {
     }
 }
 
-fn one(name: &str, level: &Level) -> Result<Privilege> {
+fn one(name: &str, level: &ResolvedGrantLevel) -> Result<Privilege> {
     let privilege = Privilege::parse(name).ok_or_else(|| Error::dynamic_privilege_not_registered(name))?;
     match level {
-        Level::Database(_) if privilege.is_administrative() => {
+        ResolvedGrantLevel::Database(_) if privilege.is_administrative() => {
             Err(Error::wrong_usage("DB GRANT", "GLOBAL PRIVILEGES"))
         }
-        Level::Table(..) if !privilege.applies_to_table() => Err(Error::illegal_grant()),
+        ResolvedGrantLevel::Table(..) if !privilege.applies_to_table() => Err(Error::illegal_grant()),
         _ => Ok(privilege),
     }
 }
 
 /// Checks that the user holds each named privilege, and GRANT OPTION, at `level`.
-fn check_granter(ctx: &SessionContext, level: &Level, named: &Named) -> Result<()> {
+fn check_granter(ctx: &SessionContext, level: &ResolvedGrantLevel, named: &NamedPrivileges) -> Result<()> {
     let (database, table) = match level {
-        Level::Global => ("", ""),
-        Level::Database(database) => (database.as_str(), ""),
-        Level::Table(database, table) => (database.as_str(), table.as_str()),
+        ResolvedGrantLevel::Global => ("", ""),
+        ResolvedGrantLevel::Database(database) => (database.as_str(), ""),
+        ResolvedGrantLevel::Table(database, table) => (database.as_str(), table.as_str()),
     };
     let grants = &ctx.privileges.grants;
     let dynamic = named.whole.dynamic();
@@ -111,23 +111,25 @@ fn check_granter(ctx: &SessionContext, level: &Level, named: &Named) -> Result<(
         set.iter().all(|p| grants.has_column(p, database, table, column))
     };
     let has = |privilege| match level {
-        Level::Database(pattern) => grants.has_on_all(privilege, pattern),
+        ResolvedGrantLevel::Database(pattern) => grants.has_on_all(privilege, pattern),
         _ => grants.has(privilege, database, table),
     };
     if needed.all(has) && columns.all(has_column) {
         return Ok(());
     }
     Err(match level {
-        Level::Global => Error::access_denied(&ctx.user, &ctx.host, "YES"),
-        Level::Database(database) => Error::db_access_denied(&ctx.user, &ctx.host, database),
-        Level::Table(_, table) => Error::table_access_denied("GRANT", &ctx.user, &ctx.host, table),
+        ResolvedGrantLevel::Global => Error::access_denied(&ctx.user, &ctx.host, "YES"),
+        ResolvedGrantLevel::Database(database) => Error::db_access_denied(&ctx.user, &ctx.host, database),
+        ResolvedGrantLevel::Table(_, table) => {
+            Error::table_access_denied("GRANT", &ctx.user, &ctx.host, table)
+        }
     })
 }
 
 /// Checks that the table (error 1146) and its named columns (error 1054) exist. CREATE may be granted on a
 /// table that does not exist yet.
-fn check_objects(ctx: &SessionContext, level: &Level, named: &Named) -> Result<()> {
-    let Level::Table(database, table) = level else {
+fn check_objects(ctx: &SessionContext, level: &ResolvedGrantLevel, named: &NamedPrivileges) -> Result<()> {
+    let ResolvedGrantLevel::Table(database, table) = level else {
         return Ok(());
     };
     let view = ctx.engine.catalog.view();
@@ -153,9 +155,9 @@ pub(super) fn grant(
     level: &GrantLevel,
     users: &[AccountName],
     with_grant_option: bool,
-) -> Result<Vec<Change>> {
+) -> Result<Vec<AccountChange>> {
     let level = level_of(ctx, level)?;
-    let mut named = Named::read(privileges, &level)?;
+    let mut named = NamedPrivileges::read(privileges, &level)?;
     check_granter(ctx, &level, &named)?;
     check_objects(ctx, &level, &named)?;
     let dynamic = named.whole.dynamic();
@@ -171,16 +173,16 @@ pub(super) fn grant(
         check_may_grant(ctx, &account)?;
         let grants = &mut account.grants;
         match &level {
-            Level::Global => {
+            ResolvedGrantLevel::Global => {
                 add(&mut grants.global, named.whole);
                 if with_grant_option {
                     add(&mut grants.passed_on, dynamic);
                 }
             }
-            Level::Database(database) => {
+            ResolvedGrantLevel::Database(database) => {
                 add(grants.databases.entry(database.clone()).or_default(), named.whole);
             }
-            Level::Table(database, table) => {
+            ResolvedGrantLevel::Table(database, table) => {
                 let tables = grants.tables.entry(database.clone()).or_default();
                 add(tables.entry(table.clone()).or_default(), named.whole);
                 let tables = grants.columns.entry(database.clone()).or_default();
@@ -202,9 +204,9 @@ pub(super) fn revoke(
     level: &GrantLevel,
     users: &[AccountName],
     if_exists: bool,
-) -> Result<Vec<Change>> {
+) -> Result<Vec<AccountChange>> {
     let level = level_of(ctx, level)?;
-    let named = Named::read(privileges, &level)?;
+    let named = NamedPrivileges::read(privileges, &level)?;
     check_granter(ctx, &level, &named)?;
     let mut changes = Vec::new();
     for name in users {
@@ -232,11 +234,16 @@ fn is_missing(error: &Error) -> bool {
 
 /// Revokes the named privileges from one account's grants. Fails with error 1141 or 1147 if the account has
 /// no grant on the object.
-fn take(grants: &mut Grants, level: &Level, named: &Named, (user, host): (&str, &str)) -> Result<()> {
+fn take(
+    grants: &mut Grants,
+    level: &ResolvedGrantLevel,
+    named: &NamedPrivileges,
+    (user, host): (&str, &str),
+) -> Result<()> {
     match level {
         // As in MySQL 8, a global REVOKE ALL removes the grants at every level.
-        Level::Global if named.all => *grants = Grants::default(),
-        Level::Global => {
+        ResolvedGrantLevel::Global if named.all => *grants = Grants::default(),
+        ResolvedGrantLevel::Global => {
             let dynamic = named.whole.dynamic();
             grants.global = grants.global.minus(named.whole).minus(dynamic);
             grants.passed_on = match named.whole.has(Privilege::GrantOption) {
@@ -244,12 +251,12 @@ fn take(grants: &mut Grants, level: &Level, named: &Named, (user, host): (&str, 
                 false => grants.passed_on.minus(dynamic),
             };
         }
-        Level::Database(database) => {
+        ResolvedGrantLevel::Database(database) => {
             let missing = || Error::no_such_grant(user, host);
             let held = grants.databases.get_mut(database).ok_or_else(missing)?;
             *held = held.minus(named.whole);
         }
-        Level::Table(database, table) => {
+        ResolvedGrantLevel::Table(database, table) => {
             let set = grants
                 .tables
                 .get_mut(database)
@@ -273,7 +280,7 @@ fn take(grants: &mut Grants, level: &Level, named: &Named, (user, host): (&str, 
     Ok(())
 }
 
-pub(super) fn revoke_all(ctx: &SessionContext, users: &[AccountName]) -> Result<Vec<Change>> {
+pub(super) fn revoke_all(ctx: &SessionContext, users: &[AccountName]) -> Result<Vec<AccountChange>> {
     ctx.check(Privilege::CreateUser, "", "")?;
     let mut changes = Vec::new();
     for name in users {

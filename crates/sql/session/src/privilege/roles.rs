@@ -3,9 +3,9 @@
 
 use super::accounts::{check_may_grant, check_name, existing_accounts, missing_users, own, resolve};
 use super::{Privilege, UserPrivileges};
-use crate::account::{Account, AccountKey, Accounts, CACHING_SHA2, Change, Credential};
+use crate::account::{Account, AccountChange, AccountKey, Accounts, CACHING_SHA2, Credential};
 use crate::context::SessionContext;
-use crate::engine::Engine;
+use crate::engine::NodeServices;
 use crate::quote::{authorization, grantee};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{AccountName, RoleChoice};
@@ -13,7 +13,7 @@ use ilmenite_parser::{AccountName, RoleChoice};
 impl UserPrivileges {
     /// Returns the privileges of a definer: an account on whose behalf something runs without the account
     /// being logged in.
-    pub(crate) fn of_definer(engine: &Engine, user: &str, host: &str) -> Option<Self> {
+    pub(crate) fn of_definer(engine: &NodeServices, user: &str, host: &str) -> Option<Self> {
         let accounts = engine.accounts();
         let account = accounts.definer(user, host)?;
         let roles = first_roles(engine, &accounts, account);
@@ -22,7 +22,7 @@ impl UserPrivileges {
 }
 
 /// Returns the roles that are active immediately after login.
-pub(crate) fn first_roles(engine: &Engine, accounts: &Accounts, account: &Account) -> Vec<AccountKey> {
+pub(crate) fn first_roles(engine: &NodeServices, accounts: &Accounts, account: &Account) -> Vec<AccountKey> {
     let mut roles = accounts.roles_of(account);
     if !engine.globals.flag("activate_all_roles_on_login") {
         roles.retain(|role| account.default_roles.contains(role));
@@ -105,7 +105,7 @@ pub(super) fn create(
     ctx: &mut SessionContext,
     names: &[AccountName],
     if_not_exists: bool,
-) -> Result<Vec<Change>> {
+) -> Result<Vec<AccountChange>> {
     check_either(ctx, Privilege::CreateRole)?;
     let (mut changes, mut existing) = (Vec::new(), Vec::new());
     for name in names {
@@ -158,10 +158,10 @@ pub(super) fn grant(
     names: &[AccountName],
     users: &[AccountName],
     with_admin_option: bool,
-) -> Result<Vec<Change>> {
+) -> Result<Vec<AccountChange>> {
     let accounts = ctx.engine.accounts();
     let roles = grantable(ctx, names)?;
-    let mut changes: Vec<Change> = Vec::new();
+    let mut changes: Vec<AccountChange> = Vec::new();
     for name in users {
         let (user, host) = resolve(ctx, name);
         let missing = || Error::unknown_authorization(authorization(&user, &host));
@@ -191,7 +191,7 @@ pub(super) fn revoke(
     names: &[AccountName],
     users: &[AccountName],
     if_exists: bool,
-) -> Result<Vec<Change>> {
+) -> Result<Vec<AccountChange>> {
     let accounts = ctx.engine.accounts();
     let mut there: Vec<AccountName> = Vec::new();
     for name in names {
@@ -223,7 +223,7 @@ pub(super) fn set_default(
     choice: &RoleChoice,
     users: &[AccountName],
     if_exists: bool,
-) -> Result<Vec<Change>> {
+) -> Result<Vec<AccountChange>> {
     let accounts = ctx.engine.accounts();
     let (mut changes, mut missing) = (Vec::new(), Vec::new());
     for name in users {

@@ -22,7 +22,7 @@ use crate::rowset::RowSet;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::VirtualFilter;
 use ilmenite_executor::{ResultSink, StatementOutcome};
-use ilmenite_parser::{EmptyShow, Show, ShowFilter, ShowWhat, TableName};
+use ilmenite_parser::{EmptyShow, Show, ShowFilter, ShowTarget, TableName};
 use ilmenite_planner::{Privilege, ResultColumn};
 use ilmenite_planner::{VirtualTable, virtual_schema};
 
@@ -46,7 +46,7 @@ pub(crate) async fn run(
 
 async fn rows(ctx: &SessionContext, show: &Show) -> Result<RowSet> {
     match &show.what {
-        ShowWhat::Databases => {
+        ShowTarget::Databases => {
             let shown = with_pattern("Database", show);
             let all = VirtualFilter::default();
             let mut found =
@@ -54,26 +54,26 @@ async fn rows(ctx: &SessionContext, show: &Show) -> Result<RowSet> {
             found.columns[0].name = shown;
             Ok(found)
         }
-        ShowWhat::Tables { database, full } => tables(ctx, database.as_deref(), *full, show),
-        ShowWhat::TableStatus { database } => {
+        ShowTarget::Tables { database, full } => tables(ctx, database.as_deref(), *full, show),
+        ShowTarget::TableStatus { database } => {
             let of = VirtualFilter::equal("TABLE_SCHEMA", &database_of(ctx, database.as_deref())?);
             project(ctx, INFORMATION, "TABLES", &of, TABLE_STATUS).await
         }
-        ShowWhat::OpenTables { database } => {
+        ShowTarget::OpenTables { database } => {
             if database.is_some() {
                 database_of(ctx, database.as_deref())?;
             }
             Ok(RowSet::new(columns(OPEN_TABLES)))
         }
-        ShowWhat::Columns { table, full, column } => {
+        ShowTarget::Columns { table, full, column } => {
             table_columns(ctx, table, *full, column.as_deref()).await
         }
-        ShowWhat::Indexes { table } => {
+        ShowTarget::Indexes { table } => {
             let of = filter_of(ctx, table)?;
             project(ctx, INFORMATION, "STATISTICS", &of, INDEXES).await
         }
-        ShowWhat::CreateTable(table) => create::table(ctx, table).await,
-        ShowWhat::CreateView(table) => {
+        ShowTarget::CreateTable(table) => create::table(ctx, table).await,
+        ShowTarget::CreateView(table) => {
             let found = find_table(ctx, table)?;
             match &found {
                 TableLike::View(schema, view) => create::view(ctx, &schema.name.original, view),
@@ -83,11 +83,11 @@ async fn rows(ctx: &SessionContext, show: &Show) -> Result<RowSet> {
                 }
             }
         }
-        ShowWhat::CreateSequence(name) => create::sequence(ctx, name),
-        ShowWhat::CreateDatabase { name, if_not_exists } => create::database(ctx, name, *if_not_exists),
-        ShowWhat::CreateUser(name) => account::create_user(ctx, name),
-        ShowWhat::Grants { account, using } => account::grants(ctx, account.as_ref(), using),
-        ShowWhat::Variables { global } => {
+        ShowTarget::CreateSequence(name) => create::sequence(ctx, name),
+        ShowTarget::CreateDatabase { name, if_not_exists } => create::database(ctx, name, *if_not_exists),
+        ShowTarget::CreateUser(name) => account::create_user(ctx, name),
+        ShowTarget::Grants { account, using } => account::grants(ctx, account.as_ref(), using),
+        ShowTarget::Variables { global } => {
             let table = if *global {
                 "global_variables"
             } else {
@@ -95,7 +95,7 @@ async fn rows(ctx: &SessionContext, show: &Show) -> Result<RowSet> {
             };
             project(ctx, PERFORMANCE, table, &VirtualFilter::default(), VARIABLE).await
         }
-        ShowWhat::Status { global } => {
+        ShowTarget::Status { global } => {
             let table = if *global {
                 "global_status"
             } else {
@@ -103,22 +103,22 @@ async fn rows(ctx: &SessionContext, show: &Show) -> Result<RowSet> {
             };
             project(ctx, PERFORMANCE, table, &VirtualFilter::default(), VARIABLE).await
         }
-        ShowWhat::Warnings { errors_only, limit } => Ok(diagnostics::warnings(ctx, *errors_only, *limit)),
-        ShowWhat::WarningCount { errors_only } => Ok(diagnostics::count(ctx, *errors_only)),
-        ShowWhat::ProcessList { full } => process_list(ctx, *full).await,
-        ShowWhat::Engines => whole(ctx, "ENGINES", ENGINES).await,
-        ShowWhat::EngineStatus => diagnostics::engine_status(ctx),
-        ShowWhat::Charset => whole(ctx, "CHARACTER_SETS", CHARSETS).await,
-        ShowWhat::Collation => whole(ctx, "COLLATIONS", COLLATIONS).await,
-        ShowWhat::Plugins => whole(ctx, "PLUGINS", PLUGINS).await,
-        ShowWhat::Privileges => Ok(privileges()),
-        ShowWhat::Regions { table, index } => regions::rows(ctx, table, index.as_deref()).await,
-        ShowWhat::Transfers(what) => backup::show(ctx, *what).await,
-        ShowWhat::BackupLogs => backup::show_log(ctx).await,
-        ShowWhat::ImportGroups(key) => crate::import::groups(ctx, key.as_deref()).await,
-        ShowWhat::Statistics(view) => statistics::rows(ctx, *view).await,
-        ShowWhat::Imports(id) => crate::import::jobs(ctx, *id).await,
-        ShowWhat::Empty(what) => empty(ctx, *what).await,
+        ShowTarget::Warnings { errors_only, limit } => Ok(diagnostics::warnings(ctx, *errors_only, *limit)),
+        ShowTarget::WarningCount { errors_only } => Ok(diagnostics::count(ctx, *errors_only)),
+        ShowTarget::ProcessList { full } => process_list(ctx, *full).await,
+        ShowTarget::Engines => whole(ctx, "ENGINES", ENGINES).await,
+        ShowTarget::EngineStatus => diagnostics::engine_status(ctx),
+        ShowTarget::Charset => whole(ctx, "CHARACTER_SETS", CHARSETS).await,
+        ShowTarget::Collation => whole(ctx, "COLLATIONS", COLLATIONS).await,
+        ShowTarget::Plugins => whole(ctx, "PLUGINS", PLUGINS).await,
+        ShowTarget::Privileges => Ok(privileges()),
+        ShowTarget::Regions { table, index } => regions::rows(ctx, table, index.as_deref()).await,
+        ShowTarget::Transfers(what) => backup::show(ctx, *what).await,
+        ShowTarget::BackupLogs => backup::show_log(ctx).await,
+        ShowTarget::ImportGroups(key) => crate::import::groups(ctx, key.as_deref()).await,
+        ShowTarget::Statistics(view) => statistics::rows(ctx, *view).await,
+        ShowTarget::Imports(id) => crate::import::jobs(ctx, *id).await,
+        ShowTarget::Empty(what) => empty(ctx, *what).await,
     }
 }
 
@@ -126,7 +126,7 @@ const INFORMATION: &str = "information_schema";
 const PERFORMANCE: &str = "performance_schema";
 
 /// A column of a virtual table, and the column's name in SHOW output.
-type Pick = (&'static str, &'static str);
+type ShowColumnMapping = (&'static str, &'static str);
 
 /// Reads the rows of a virtual table that pass `filter`, keeping and renaming the columns in `picks`.
 async fn project(
@@ -134,7 +134,7 @@ async fn project(
     schema: &str,
     table: &str,
     filter: &VirtualFilter,
-    picks: &[Pick],
+    picks: &[ShowColumnMapping],
 ) -> Result<RowSet> {
     let source = infoschema::resolve(schema, table)
         .ok_or_else(|| Error::bug(format!("no virtual table {schema}.{table}")))?;
@@ -163,7 +163,7 @@ async fn project(
     Ok(found)
 }
 
-async fn whole(ctx: &SessionContext, table: &str, picks: &[Pick]) -> Result<RowSet> {
+async fn whole(ctx: &SessionContext, table: &str, picks: &[ShowColumnMapping]) -> Result<RowSet> {
     project(ctx, INFORMATION, table, &VirtualFilter::default(), picks).await
 }
 
@@ -325,9 +325,9 @@ async fn empty(ctx: &SessionContext, what: EmptyShow) -> Result<RowSet> {
     Ok(RowSet::new(columns(list)))
 }
 
-const VARIABLE: &[Pick] = &[("VARIABLE_NAME", "Variable_name"), ("VARIABLE_VALUE", "Value")];
+const VARIABLE: &[ShowColumnMapping] = &[("VARIABLE_NAME", "Variable_name"), ("VARIABLE_VALUE", "Value")];
 
-const TABLE_STATUS: &[Pick] = &[
+const TABLE_STATUS: &[ShowColumnMapping] = &[
     ("TABLE_NAME", "Name"),
     ("ENGINE", "Engine"),
     ("VERSION", "Version"),
@@ -348,7 +348,7 @@ const TABLE_STATUS: &[Pick] = &[
     ("TABLE_COMMENT", "Comment"),
 ];
 
-const COLUMNS: &[Pick] = &[
+const COLUMNS: &[ShowColumnMapping] = &[
     ("COLUMN_NAME", "Field"),
     ("COLUMN_TYPE", "Type"),
     ("IS_NULLABLE", "Null"),
@@ -357,7 +357,7 @@ const COLUMNS: &[Pick] = &[
     ("EXTRA", "Extra"),
 ];
 
-const FULL_COLUMNS: &[Pick] = &[
+const FULL_COLUMNS: &[ShowColumnMapping] = &[
     ("COLUMN_NAME", "Field"),
     ("COLUMN_TYPE", "Type"),
     ("COLLATION_NAME", "Collation"),
@@ -369,7 +369,7 @@ const FULL_COLUMNS: &[Pick] = &[
     ("COLUMN_COMMENT", "Comment"),
 ];
 
-const INDEXES: &[Pick] = &[
+const INDEXES: &[ShowColumnMapping] = &[
     ("TABLE_NAME", "Table"),
     ("NON_UNIQUE", "Non_unique"),
     ("INDEX_NAME", "Key_name"),
@@ -387,7 +387,7 @@ const INDEXES: &[Pick] = &[
     ("EXPRESSION", "Expression"),
 ];
 
-const PROCESSES: &[Pick] = &[
+const PROCESSES: &[ShowColumnMapping] = &[
     ("ID", "Id"),
     ("USER", "User"),
     ("HOST", "Host"),
@@ -398,7 +398,7 @@ const PROCESSES: &[Pick] = &[
     ("INFO", "Info"),
 ];
 
-const ENGINES: &[Pick] = &[
+const ENGINES: &[ShowColumnMapping] = &[
     ("ENGINE", "Engine"),
     ("SUPPORT", "Support"),
     ("COMMENT", "Comment"),
@@ -407,14 +407,14 @@ const ENGINES: &[Pick] = &[
     ("SAVEPOINTS", "Savepoints"),
 ];
 
-const CHARSETS: &[Pick] = &[
+const CHARSETS: &[ShowColumnMapping] = &[
     ("CHARACTER_SET_NAME", "Charset"),
     ("DESCRIPTION", "Description"),
     ("DEFAULT_COLLATE_NAME", "Default collation"),
     ("MAXLEN", "Maxlen"),
 ];
 
-const COLLATIONS: &[Pick] = &[
+const COLLATIONS: &[ShowColumnMapping] = &[
     ("COLLATION_NAME", "Collation"),
     ("CHARACTER_SET_NAME", "Charset"),
     ("ID", "Id"),
@@ -424,7 +424,7 @@ const COLLATIONS: &[Pick] = &[
     ("PAD_ATTRIBUTE", "Pad_attribute"),
 ];
 
-const PLUGINS: &[Pick] = &[
+const PLUGINS: &[ShowColumnMapping] = &[
     ("PLUGIN_NAME", "Name"),
     ("PLUGIN_STATUS", "Status"),
     ("PLUGIN_TYPE", "Type"),
@@ -432,7 +432,7 @@ const PLUGINS: &[Pick] = &[
     ("PLUGIN_LICENSE", "License"),
 ];
 
-const TRIGGERS: &[Pick] = &[
+const TRIGGERS: &[ShowColumnMapping] = &[
     ("TRIGGER_NAME", "Trigger"),
     ("EVENT_MANIPULATION", "Event"),
     ("EVENT_OBJECT_TABLE", "Table"),
@@ -446,7 +446,7 @@ const TRIGGERS: &[Pick] = &[
     ("DATABASE_COLLATION", "Database Collation"),
 ];
 
-const EVENTS: &[Pick] = &[
+const EVENTS: &[ShowColumnMapping] = &[
     ("EVENT_SCHEMA", "Db"),
     ("EVENT_NAME", "Name"),
     ("DEFINER", "Definer"),
@@ -464,7 +464,7 @@ const EVENTS: &[Pick] = &[
     ("DATABASE_COLLATION", "Database Collation"),
 ];
 
-const ROUTINES: &[Pick] = &[
+const ROUTINES: &[ShowColumnMapping] = &[
     ("ROUTINE_SCHEMA", "Db"),
     ("ROUTINE_NAME", "Name"),
     ("ROUTINE_TYPE", "Type"),

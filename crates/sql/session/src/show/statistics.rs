@@ -7,7 +7,7 @@ use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_parser::StatisticsView;
 use ilmenite_planner::Privilege;
-use ilmenite_stats::written::{self, Written};
+use ilmenite_stats::written::{self, WriteCounters};
 use ilmenite_stats::{ColumnStatistics, TableStatistics};
 use ilmenite_store::Timestamp;
 use ilmenite_types::Datum;
@@ -97,7 +97,7 @@ pub(super) async fn rows(ctx: &SessionContext, view: StatisticsView) -> Result<R
             }
             None => Vec::new(),
             Some(statistics) => {
-                let shown = Shown {
+                let shown = StatisticsFormatter {
                     ctx,
                     table: &table,
                     statistics,
@@ -125,17 +125,17 @@ pub(super) async fn rows(ctx: &SessionContext, view: StatisticsView) -> Result<R
 }
 
 /// Returns the percentage of the table that is unmodified since it was last analyzed.
-fn healthy(written: &Written) -> i64 {
+fn healthy(written: &WriteCounters) -> i64 {
     ((1.0 - written.part_since_analyzed()).max(0.0) * 100.0).round() as i64
 }
 
-struct Shown<'a> {
+struct StatisticsFormatter<'a> {
     ctx: &'a SessionContext,
     table: &'a TableInfo,
     statistics: &'a TableStatistics,
 }
 
-impl<'a> Shown<'a> {
+impl<'a> StatisticsFormatter<'a> {
     fn time(&self) -> Result<Datum> {
         datetime(Timestamp(self.statistics.version), &self.ctx.vars.time_zone)
     }

@@ -18,16 +18,19 @@ use ilmenite_catalog::{TableId, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ReadView, ResultSink, Row, SpillDir, StatementOutcome, SubqueryRows, send};
 use ilmenite_expr::EvalContext;
-use ilmenite_formats::{Column, Content, FileFormat, FileWriter};
+use ilmenite_formats::{Column, FileFormat, FileSchema, FileWriter};
 use ilmenite_parser::{DataFormat, Ddl, LexMode, LoadData, Statement, parse_single};
 use ilmenite_planner::{
-    InsertPlan, InsertSource, Node, NodeKind, PlanMode, Planned, PlannedKind, QueryPlan, ResultColumn,
+    InsertPlan, InsertSource, Node, NodeKind, PlanMode, PlannedStatement, PlannedStatementKind, QueryPlan,
+    ResultColumn,
 };
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 use sqlparser::ast::{SetExpr, Statement as Ast};
 
 use super::eval_context::{begin_run, eval_context};
-use super::load::{Files, is_new, least_bytes, numbers_rows, slots_are_free, try_import, why_no_import};
+use super::load::{
+    ImportInputFiles, is_new, least_bytes, numbers_rows, slots_are_free, try_import, why_no_import,
+};
 use super::plan::{access, plan};
 use super::run::{run_planned, until_stopped};
 use super::run_query_or_dml;
@@ -36,7 +39,7 @@ use crate::context::SessionContext;
 use crate::ddl_translate::{self, check_rights, job_settings};
 use crate::own_tables::{NewTable, as_insert};
 use crate::quote::identifier;
-use crate::scratch::{Scratch, no_room};
+use crate::scratch::{StatementTempDir, no_room};
 use crate::summary::DigestedPlan;
 use crate::txn::StatementTxn;
 
@@ -111,7 +114,7 @@ pub(super) async fn creates_by_import(ctx: &mut SessionContext, ddl: &Ddl) -> Re
     let (tables, eval) = (tables_with(ctx, &new).await?, eval_context(ctx, true, &[]));
     let read_ts = ctx.engine.store.timestamp().await?;
     let planned = plan(ctx, &new.insert, &tables, &eval, read_ts, PlanMode::default()).await?;
-    let is_tried = Copying::of(ctx, &planned).await?.is_some();
+    let is_tried = BulkCopy::of(ctx, &planned).await?.is_some();
     Ok(is_tried)
 }
 
@@ -155,7 +158,7 @@ async fn plan_and_copy(
     let eval = eval_context(ctx, true, &[]);
     let planned = plan(ctx, statement, &tables, &eval, work.read_ts, PlanMode::default()).await?;
     let plan = DigestedPlan::new(planned);
-    let copying = Copying::of(ctx, &plan.planned).await?;
+    let copying = BulkCopy::of(ctx, &plan.planned).await?;
     if new.is_some() && copying.is_none() {
         // Return before publishing the plan, because a statement can publish only one and the fallback has
         // its own.
@@ -171,8 +174,8 @@ async fn plan_and_copy(
 }
 
 /// An INSERT … SELECT that qualifies for a bulk import.
-pub(super) struct Copying<'p> {
-    planned: &'p Planned,
+pub(super) struct BulkCopy<'p> {
+    planned: &'p PlannedStatement,
     query: &'p QueryPlan,
     table: TableRef,
     /// The LOAD DATA statement that imports the dumped rows.
@@ -183,8 +186,8 @@ pub(super) struct Copying<'p> {
 
 /// Returns the insert plan and its source query, if the statement is a plain INSERT … SELECT with no feature
 /// that rules out a bulk import.
-fn plain_insert(planned: &Planned) -> Option<(&InsertPlan, &QueryPlan)> {
-    let PlannedKind::Insert(insert) = &planned.kind else {
+fn plain_insert(planned: &PlannedStatement) -> Option<(&InsertPlan, &QueryPlan)> {
+    let PlannedStatementKind::Insert(insert) = &planned.kind else {
         return None;
     };
     let InsertSource::Query(query) = &insert.source else {
@@ -263,10 +266,13 @@ fn is_text(ty: &FieldType) -> bool {
     ty.is_blob() || matches!(ty.tp, TypeCode::Varchar | TypeCode::VarString | TypeCode::String)
 }
 
-impl<'p> Copying<'p> {
+impl<'p> BulkCopy<'p> {
     /// Checks whether a statement that runs in its own transaction qualifies for a bulk import. Returns
     /// `None` if it does not.
-    pub(super) async fn of(ctx: &SessionContext, planned: &'p Planned) -> Result<Option<Copying<'p>>> {
+    pub(super) async fn of(
+        ctx: &SessionContext,
+        planned: &'p PlannedStatement,
+    ) -> Result<Option<BulkCopy<'p>>> {
         let Some((insert, query)) = plain_insert(planned) else {
             return Ok(None);
         };
@@ -300,7 +306,7 @@ impl<'p> Copying<'p> {
         if why_no_import(ctx, &load, &table).await?.is_some() {
             return Ok(None);
         }
-        Ok(Some(Copying {
+        Ok(Some(BulkCopy {
             planned,
             query,
             table,
@@ -333,7 +339,7 @@ impl<'p> Copying<'p> {
         if eval.warnings.count() > 0 || dump.bytes < least_bytes(ctx)? {
             return Ok(None);
         }
-        let files = Files {
+        let files = ImportInputFiles {
             uri: format!("{}*", dump.scratch.uri),
             format: DataFormat::Sql,
             source: match is_new(&self.table) {
@@ -362,9 +368,9 @@ impl<'p> Copying<'p> {
             field_type: column.field_type.clone(),
         };
         let mut dump = Dump {
-            scratch: Scratch::new(&ctx.engine.spill_dir)?,
+            scratch: StatementTempDir::new(&ctx.engine.spill_dir)?,
             spill_dir: ctx.engine.spill_dir.clone(),
-            content: Content {
+            content: FileSchema {
                 table: "rows".into(),
                 names_columns: false,
                 columns: self.query.columns.iter().map(column).collect(),
@@ -397,9 +403,9 @@ impl<'p> Copying<'p> {
 /// A temporary SQL dump of a query's rows. Each file is a concatenation of chunks, and each chunk is a valid
 /// dump on its own.
 struct Dump {
-    scratch: Scratch,
+    scratch: StatementTempDir,
     spill_dir: Arc<SpillDir>,
-    content: Content,
+    content: FileSchema,
     file_bytes: u64,
     piece: Option<FileWriter>,
     /// The total size of all files.

@@ -2,7 +2,7 @@
 
 use ilmenite_catalog::{ColumnInfo, Name, SchemaState};
 use ilmenite_error::{Error, Result};
-use ilmenite_planner::{Planned, PlannedKind, ResultColumn, same_name};
+use ilmenite_planner::{PlannedStatement, PlannedStatementKind, ResultColumn, same_name};
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 
 use super::tables::StatementTables;
@@ -14,8 +14,11 @@ const INT_DIGITS: i32 = 10;
 
 /// Returns the column definitions for a query's result. A direct reference to a table column inherits that
 /// column's attributes, except AUTO_INCREMENT. Other columns are derived from their type alone.
-pub(crate) fn column_definitions(planned: &Planned, tables: &StatementTables) -> Result<Vec<ColumnInfo>> {
-    let PlannedKind::Query { plan, .. } = &planned.kind else {
+pub(crate) fn column_definitions(
+    planned: &PlannedStatement,
+    tables: &StatementTables,
+) -> Result<Vec<ColumnInfo>> {
+    let PlannedStatementKind::Query { plan, .. } = &planned.kind else {
         return Err(Error::bug(
             "cannot derive column definitions from a statement that is not a query",
         ));

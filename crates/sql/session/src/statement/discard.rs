@@ -8,10 +8,10 @@ use ilmenite_executor::{OkInfo, ResultSink, Row};
 use ilmenite_planner::ResultColumn;
 
 /// A result sink that discards all rows.
-pub(crate) struct Discard;
+pub(crate) struct DiscardSink;
 
 #[async_trait::async_trait]
-impl ResultSink for Discard {
+impl ResultSink for DiscardSink {
     async fn columns(&mut self, _columns: &Arc<[ResultColumn]>) -> Result<()> {
         Ok(())
     }

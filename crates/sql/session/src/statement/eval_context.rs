@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use crate::context::SessionContext;
 use crate::engine::{SERVER_VERSION, SERVER_VERSION_DETAIL};
-use crate::variables::{Kind, Scope, find};
+use crate::variables::{Scope, VariableKind, find};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BuildOptions, EvalContext, StatementFacts, Subqueries, UserVariable, Variables};
 use ilmenite_planner::UsedVariables;
@@ -53,20 +53,20 @@ fn system_variable(ctx: &SessionContext, name: &str, global: bool) -> Result<Dat
 }
 
 /// Converts a system variable's text to the value that `SELECT @@x` returns.
-fn variable_datum(kind: Kind, text: &str) -> Datum {
+fn variable_datum(kind: VariableKind, text: &str) -> Datum {
     let bytes = || Datum::Bytes(text.to_owned().into_bytes().into());
     match kind {
-        Kind::Bool => match text {
+        VariableKind::Bool => match text {
             "ON" => Datum::Int(1),
             "OFF" => Datum::Int(0),
             _ => bytes(),
         },
-        Kind::Int { .. } => text.parse().map_or_else(|_| bytes(), Datum::Int),
-        Kind::UInt { .. } | Kind::UIntOrMinusOne { .. } | Kind::Bytes { .. } => {
+        VariableKind::Int { .. } => text.parse().map_or_else(|_| bytes(), Datum::Int),
+        VariableKind::UInt { .. } | VariableKind::UIntOrMinusOne { .. } | VariableKind::Bytes { .. } => {
             text.parse().map_or_else(|_| bytes(), Datum::UInt)
         }
-        Kind::Double { .. } => text.parse().map_or_else(|_| bytes(), Datum::Double),
-        Kind::Charset { nullable: true } if text.is_empty() => Datum::Null,
+        VariableKind::Double { .. } => text.parse().map_or_else(|_| bytes(), Datum::Double),
+        VariableKind::Charset { nullable: true } if text.is_empty() => Datum::Null,
         _ => bytes(),
     }
 }
@@ -75,13 +75,13 @@ fn variable_datum(kind: Kind, text: &str) -> Datum {
 pub(crate) fn variable_type(name: &str) -> Result<FieldType> {
     let (_, def) = find(name)?;
     let mut ty = match def.kind {
-        Kind::Bool | Kind::Int { .. } => FieldType::new(TypeCode::LongLong),
-        Kind::UInt { .. } | Kind::UIntOrMinusOne { .. } | Kind::Bytes { .. } => {
+        VariableKind::Bool | VariableKind::Int { .. } => FieldType::new(TypeCode::LongLong),
+        VariableKind::UInt { .. } | VariableKind::UIntOrMinusOne { .. } | VariableKind::Bytes { .. } => {
             let mut ty = FieldType::new(TypeCode::LongLong);
             ty.flags.set(FieldFlags::UNSIGNED, true);
             ty
         }
-        Kind::Double { .. } => FieldType::new(TypeCode::Double),
+        VariableKind::Double { .. } => FieldType::new(TypeCode::Double),
         _ => FieldType::new(TypeCode::VarString),
     };
     ty.flen = match ty.tp {

@@ -8,7 +8,7 @@ use ilmenite_types::Datum;
 use sqlparser::ast::Expr;
 
 use super::eval_context::{build_options, eval_context};
-use super::kept::Kept;
+use super::kept::CollectingSink;
 use super::run::run_planned;
 use super::tables::{PlanView, StatementTables};
 use crate::context::SessionContext;
@@ -47,7 +47,7 @@ async fn compute(ctx: &mut SessionContext, expr: &Expr, params: &[Datum]) -> Res
         PlanMode::default(),
     );
     let planned = ilmenite_planner::plan_expression(env, expr)?;
-    let mut kept = Kept::default();
+    let mut kept = CollectingSink::default();
     run_planned(ctx, &planned, &eval, work, &mut kept).await?;
     let value = kept.rows.pop().and_then(|row| row.into_iter().next());
     match (value, &*kept.columns) {

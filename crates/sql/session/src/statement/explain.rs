@@ -8,8 +8,8 @@ use ilmenite_types::{Datum, FieldType, TypeCode};
 use serde::Serialize;
 use sqlparser::ast::Statement;
 
-use super::copy::{Copying, creates_by_import, may_copy};
-use super::discard::Discard;
+use super::copy::{BulkCopy, creates_by_import, may_copy};
+use super::discard::DiscardSink;
 use super::eval_context::eval_context;
 use super::plan::{is_dml, plan};
 use super::run_query_or_dml;
@@ -17,7 +17,7 @@ use super::tables::StatementTables;
 use crate::context::SessionContext;
 use crate::ddl_translate::{PreviewRow, preview};
 use ilmenite_error::{Error, Result};
-use ilmenite_executor::{Measured, Profile, ResultSink, Row, StatementOutcome};
+use ilmenite_executor::{OperatorStatistics, Profile, ResultSink, Row, StatementOutcome};
 use ilmenite_parser::{Ddl, Explain, ExplainFormat, ExplainTarget};
 use ilmenite_planner::{ExplainRow, PlanMode, Privilege, ResultColumn};
 
@@ -131,13 +131,13 @@ async fn explain_inner(
     let planned = plan(ctx, statement, &tables, &eval, read_ts, mode).await?;
     check_views_shown(ctx, &tables)?;
     let mut rows = ilmenite_planner::explain(&planned, &eval);
-    if may_copy(ctx, statement, params) && Box::pin(Copying::of(ctx, &planned)).await?.is_some() {
+    if may_copy(ctx, statement, params) && Box::pin(BulkCopy::of(ctx, &planned)).await?.is_some() {
         rows[0].info = TRIED.into();
     }
     let mut profile = None;
     if analyze {
         let ran = Arc::<Profile>::default();
-        let mut nowhere = Discard;
+        let mut nowhere = DiscardSink;
         let run = run_query_or_dml(ctx, statement, params, &mut nowhere);
         // The future is boxed so that it does not enlarge the futures of its callers.
         let outcome = Box::pin(ran.clone().of(run)).await?;
@@ -297,7 +297,7 @@ fn measured(
         // If the first row is not an operator, it represents the statement itself.
         return ((at == 0).then(|| affected.to_string()), None);
     };
-    let Some(Measured {
+    let Some(OperatorStatistics {
         rows,
         left_out,
         spilled_bytes,

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use ilmenite_base::ErrorClass;
-use ilmenite_ddl::{FileText, FirstRows, ImportInto, JobWarning, Remarks, TakeRows};
+use ilmenite_ddl::{
+    ImportDiagnostics, ImportFileReader, ImportInto, ImportRowSample, ImportRowSink, JobWarning,
+};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{Format, StoredRows};
 use ilmenite_parser::{DataFormat, LoadData, LoadTarget};
@@ -14,10 +16,10 @@ use serde::{Deserialize, Serialize};
 
 use super::eval_context::eval_context;
 use super::load::{gives_numbers, plan, tables_of};
-use super::records::{Piece, Records};
+use super::records::{RecordChunk, Records};
 use super::tables::StatementTables;
 use crate::context::SessionContext;
-use crate::engine::Engine;
+use crate::engine::NodeServices;
 use crate::privilege::UserPrivileges;
 use crate::variables::Scope;
 
@@ -47,20 +49,20 @@ const WINDOWS_AT_ONCE: usize = 16;
 const FIRST_PIECES: usize = 2;
 
 /// Specifies which rows of a file to convert, and where to send them.
-pub(crate) enum Wanted<'a> {
-    All(&'a mut dyn TakeRows),
+pub(crate) enum ImportRowRequest<'a> {
+    All(&'a mut dyn ImportRowSink),
     /// Converts only the first rows, as a preview. If they take values from a sequence, they are not
     /// retained, because the import will get different values, and they are converted only if `may_use_up`
     /// allows consuming those values.
     First {
-        kept: &'a mut FirstRows,
+        kept: &'a mut ImportRowSample,
         may_use_up: bool,
     },
 }
 
 /// The settings for reading an import's files, as stored in the job.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Reading {
+pub(crate) struct ImportReadSettings {
     load: LoadData,
     variables: Vec<(String, String)>,
     #[serde(default)]
@@ -70,7 +72,7 @@ pub(crate) struct Reading {
     users: [String; 3],
 }
 
-impl Reading {
+impl ImportReadSettings {
     /// Captures the session's settings for an import. `load` must include its database and omit the URI,
     /// which can contain secrets. `time_zone` must have the same meaning on all nodes.
     pub(crate) fn of(
@@ -78,7 +80,7 @@ impl Reading {
         load: LoadData,
         format: DataFormat,
         time_zone: &str,
-    ) -> Result<Reading> {
+    ) -> Result<ImportReadSettings> {
         let value = |name: &&str| {
             Ok((
                 (*name).to_owned(),
@@ -90,7 +92,7 @@ impl Reading {
         let now = format!("{}.{:06}", now_micros / 1_000_000, now_micros % 1_000_000);
         variables.push(("timestamp".into(), now));
         variables.push(("time_zone".into(), time_zone.into()));
-        Ok(Reading {
+        Ok(ImportReadSettings {
             load,
             variables,
             format,
@@ -114,7 +116,7 @@ async fn target_of(ctx: &SessionContext, import: &ImportInto, load: &LoadData) -
 pub(crate) async fn prepare_import(
     ctx: &SessionContext,
     import: &mut ImportInto,
-    reading: &Reading,
+    reading: &ImportReadSettings,
     part_bytes: Option<u64>,
 ) -> Result<()> {
     let (load, cancel) = (&reading.load, &ctx.statement.cancel);
@@ -134,7 +136,7 @@ pub(crate) async fn prepare_import(
             file.divisions = places.collect();
             continue;
         }
-        let text = FileText::open(&import.uri, file, 0..bytes, cancel).await?;
+        let text = ImportFileReader::open(&import.uri, file, 0..bytes, cancel).await?;
         let windows = places
             .map(|at| text.reader()(at..bytes.min(at + WINDOW_BYTES)))
             .collect::<Vec<_>>();
@@ -158,11 +160,11 @@ pub(crate) async fn first_rows(
     ctx: &SessionContext,
     import: &ImportInto,
     may_use_up: bool,
-) -> Result<FirstRows> {
-    let mut first = FirstRows::default();
+) -> Result<ImportRowSample> {
+    let mut first = ImportRowSample::default();
     if let Some(file) = import.first_file() {
-        let text = FileText::open(&import.uri, file, 0..file.bytes, &ctx.statement.cancel).await?;
-        let wanted = Wanted::First {
+        let text = ImportFileReader::open(&import.uri, file, 0..file.bytes, &ctx.statement.cancel).await?;
+        let wanted = ImportRowRequest::First {
             kept: &mut first,
             may_use_up,
         };
@@ -173,9 +175,9 @@ pub(crate) async fn first_rows(
 
 /// An internal session for converting rows. Named locks taken by its expressions are released when it is
 /// dropped, even if the conversion is cancelled.
-struct Own(SessionContext);
+struct ImportSession(SessionContext);
 
-impl Drop for Own {
+impl Drop for ImportSession {
     fn drop(&mut self) {
         self.0.engine.user_locks.abandon_all(self.0.connection_id);
     }
@@ -183,20 +185,20 @@ impl Drop for Own {
 
 /// Converts a part of a file into rows, in a separate internal session.
 pub(crate) async fn make_rows(
-    engine: &Arc<Engine>,
+    engine: &Arc<NodeServices>,
     import: &ImportInto,
-    text: FileText,
-    wanted: Wanted<'_>,
-) -> Result<Remarks> {
-    let reading = Reading::deserialize(&import.reading);
+    text: ImportFileReader,
+    wanted: ImportRowRequest<'_>,
+) -> Result<ImportDiagnostics> {
+    let reading = ImportReadSettings::deserialize(&import.reading);
     let reading = reading.map_err(|error| {
         Error::other(
             ErrorClass::Permanent,
             format!("the stored settings of the import job are corrupt: {error}"),
         )
     })?;
-    let mut session = Own(SessionContext::internal(engine));
-    let Own(ctx) = &mut session;
+    let mut session = ImportSession(SessionContext::internal(engine));
+    let ImportSession(ctx) = &mut session;
     for (name, value) in &reading.variables {
         ctx.vars.set_by_name(name, value);
     }
@@ -260,11 +262,11 @@ fn heed(ctx: &mut SessionContext, load: &mut LoadData, records: &Records) -> Res
 async fn make(
     ctx: &mut SessionContext,
     import: &ImportInto,
-    reading: Reading,
-    text: FileText,
-    mut wanted: Wanted<'_>,
-) -> Result<Remarks> {
-    let Reading { mut load, format, .. } = reading;
+    reading: ImportReadSettings,
+    text: ImportFileReader,
+    mut wanted: ImportRowRequest<'_>,
+) -> Result<ImportDiagnostics> {
+    let ImportReadSettings { mut load, format, .. } = reading;
     let [user, account, roles] = reading.users;
     ctx.users = Arc::new(ilmenite_expr::UserNames { user, account, roles });
     let mut records = Records::open(format, text, &ctx.vars.time_zone)?;
@@ -281,15 +283,15 @@ async fn make(
     if stored.may_wait()
         && matches!(
             wanted,
-            Wanted::First {
+            ImportRowRequest::First {
                 may_use_up: false,
                 ..
             }
         )
     {
-        return Ok(Remarks::default());
+        return Ok(ImportDiagnostics::default());
     }
-    stored.is_trial = matches!(wanted, Wanted::First { .. });
+    stored.is_trial = matches!(wanted, ImportRowRequest::First { .. });
     // A table that has not been created yet has no AUTO_INCREMENT counter.
     if (import.found.in_place || stored.is_trial) && is_numbered && import.creates.is_none() {
         stored.next_auto_id = Some(ctx.engine.catalog.next_auto_id(plan.table.info.id).await?);
@@ -300,8 +302,8 @@ async fn make(
         batch.clear();
         let (ends, out) = (piece.is_end(), keeps.then_some(&mut batch));
         let taken = match piece {
-            Piece::Text(text) => stored.take_text(&text, out).await,
-            Piece::Fields(fields) => stored.take_fields(fields, out).await,
+            RecordChunk::Text(text) => stored.take_text(&text, out).await,
+            RecordChunk::Fields(fields) => stored.take_fields(fields, out).await,
         };
         let end = records.text.part().end;
         if ends && end < records.text.file().bytes && !stored.ends_with_line() {
@@ -322,14 +324,14 @@ async fn make(
             return Err(Error::import_precheck_failed(said));
         }
         match &mut wanted {
-            Wanted::All(_) if stored.is_ahead => {
+            ImportRowRequest::All(_) if stored.is_ahead => {
                 let said = "some rows have explicit AUTO_INCREMENT values that concurrent inserts could also be \
                      assigned";
                 return Err(Error::import_precheck_failed(said));
             }
-            Wanted::All(_) if batch.is_empty() => {}
-            Wanted::All(rows) => rows.take(&mut batch, records.share_read()).await?,
-            Wanted::First { kept, .. } => {
+            ImportRowRequest::All(_) if batch.is_empty() => {}
+            ImportRowRequest::All(rows) => rows.take(&mut batch, records.share_read()).await?,
+            ImportRowRequest::First { kept, .. } => {
                 batch.iter().for_each(|(key, row)| kept.rows.push(key, row));
                 kept.share = if ends { 1.0 } else { records.share_read() };
                 kept.are_ahead = stored.is_ahead;
@@ -344,12 +346,16 @@ async fn make(
     if records.lost_nanoseconds {
         eval.warn(Error::import_lost_nanoseconds());
     }
-    let warnings = eval.warnings.list().into_iter().take(Remarks::MAX_WARNINGS);
+    let warnings = eval
+        .warnings
+        .list()
+        .into_iter()
+        .take(ImportDiagnostics::MAX_WARNINGS);
     let warning = |warning: ilmenite_error::Warning| JobWarning {
         code: warning.code,
         message: warning.message,
     };
-    Ok(Remarks {
+    Ok(ImportDiagnostics {
         warnings: warnings.map(warning).collect(),
         skipped: stored.skipped,
         first_auto_id: stored.first_auto_id(),

@@ -9,13 +9,13 @@ use ilmenite_executor::{OkInfo, ResultSink, Row};
 use ilmenite_planner::ResultColumn;
 
 #[derive(Default)]
-pub(crate) struct Kept {
+pub(crate) struct CollectingSink {
     pub columns: Arc<[ResultColumn]>,
     pub rows: Vec<Row>,
 }
 
 #[async_trait]
-impl ResultSink for Kept {
+impl ResultSink for CollectingSink {
     async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
         self.columns = columns.clone();
         Ok(())

@@ -13,7 +13,7 @@ use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{ColumnInfo, TableInfo};
 use ilmenite_ddl::{DdlError, JobSettings, TableName};
 use ilmenite_error::{Error, Result, code};
-use ilmenite_executor::{Loaded, ResultSink, StatementOutcome, load};
+use ilmenite_executor::{LoadDataSummary, ResultSink, StatementOutcome, load};
 use ilmenite_parser::{
     DataFormat, Explain, ExplainTarget, ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate,
 };
@@ -97,7 +97,7 @@ async fn run(
     };
     let result = end(ctx, work, result).await;
     take_over(ctx, &eval, &variables);
-    let Loaded { inserted, skipped } = result?;
+    let LoadDataSummary { inserted, skipped } = result?;
     if let Some(first) = inserted.first_generated {
         ctx.last_insert_id = first;
     }
@@ -196,7 +196,11 @@ pub(super) fn plan(
 
 /// Finishes a load, and commits it if the statement runs in its own transaction. On a deadlock, the whole
 /// transaction is rolled back.
-async fn end(ctx: &mut SessionContext, mut work: StatementTxn, result: Result<Loaded>) -> Result<Loaded> {
+async fn end(
+    ctx: &mut SessionContext,
+    mut work: StatementTxn,
+    result: Result<LoadDataSummary>,
+) -> Result<LoadDataSummary> {
     let error: Error = match result {
         Ok(loaded) => return work.commit(&ctx.txn).await.map(|()| loaded),
         Err(error) => error,
@@ -338,16 +342,16 @@ fn uri_of(path: &Path, least_bytes: u64) -> Option<String> {
 }
 
 /// The input files of a bulk import that replaces a statement.
-pub(super) struct Files {
+pub(super) struct ImportInputFiles {
     pub uri: String,
     pub format: DataFormat,
     /// The description of the source that is shown to users.
     pub source: String,
 }
 
-impl Files {
-    fn of(statement: &LoadData, uri: String) -> Files {
-        Files {
+impl ImportInputFiles {
+    fn of(statement: &LoadData, uri: String) -> ImportInputFiles {
+        ImportInputFiles {
             uri,
             format: DataFormat::Csv,
             source: format!("LOAD DATA {}", statement.file),
@@ -360,7 +364,7 @@ async fn as_import(
     ctx: &SessionContext,
     statement: &LoadData,
     table: &TableInfo,
-    files: Files,
+    files: ImportInputFiles,
 ) -> Result<(ImportInto, ilmenite_ddl::ImportInto, JobSettings)> {
     let mut load = LoadData {
         local: false,
@@ -409,7 +413,7 @@ async fn load_by_import(
     let Some(uri) = uri_of(path, least_bytes(ctx)?) else {
         return Ok(None);
     };
-    try_import(ctx, statement, table, Files::of(statement, uri)).await
+    try_import(ctx, statement, table, ImportInputFiles::of(statement, uri)).await
 }
 
 /// Submits the import job and waits for it. Returns `None` if nothing was imported and the caller must use a
@@ -418,7 +422,7 @@ pub(super) async fn try_import(
     ctx: &mut SessionContext,
     statement: &LoadData,
     table: &TableInfo,
-    files: Files,
+    files: ImportInputFiles,
 ) -> Result<Option<StatementOutcome>> {
     if !slots_are_free(ctx).await? {
         return Ok(None);
@@ -539,7 +543,8 @@ async fn as_imported(
     table: &TableInfo,
     uri: String,
 ) -> Result<Vec<PreviewRow>> {
-    let (import, job, settings) = as_import(ctx, statement, table, Files::of(statement, uri)).await?;
+    let (import, job, settings) =
+        as_import(ctx, statement, table, ImportInputFiles::of(statement, uri)).await?;
     let request = request_of(ctx, &import, import.load.clone(), job, settings).await?;
     let preview = look(ctx, &request).await?;
     if let Some(refusal) = preview.refusals.first() {

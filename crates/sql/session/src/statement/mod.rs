@@ -42,7 +42,7 @@ use sqlparser::ast::Statement;
 use crate::context::SessionContext;
 use crate::summary::DigestedPlan;
 use eval_context::eval_context;
-pub(crate) use kept::Kept;
+pub(crate) use kept::CollectingSink;
 use plan::{access, is_dml, plan};
 use run::run_planned;
 use tables::StatementTables;
@@ -50,10 +50,10 @@ use tables::StatementTables;
 pub(crate) use binding::binding;
 pub(crate) use copy::{change_or_copy, run_or_copy};
 pub(crate) use definitions::column_definitions;
-pub(crate) use discard::Discard;
+pub(crate) use discard::DiscardSink;
 pub(crate) use evaluate::{evaluate, evaluate_variable};
 pub(crate) use explain::explain;
-pub(crate) use import::{Reading, Wanted, first_rows, make_rows, prepare_import};
+pub(crate) use import::{ImportReadSettings, ImportRowRequest, first_rows, make_rows, prepare_import};
 pub(crate) use load::{explain_load, load_data};
 pub(crate) use prepared::{PreparedPlan, describe, describe_for_view, run_prepared};
 pub(crate) use recommend::recommend;
@@ -107,7 +107,7 @@ pub(crate) async fn run_query_into(
     params: &[Datum],
     variables: &[String],
 ) -> Result<StatementOutcome> {
-    let mut kept = Kept::default();
+    let mut kept = CollectingSink::default();
     let mode = PlanMode {
         all_digits: true,
         ..PlanMode::default()

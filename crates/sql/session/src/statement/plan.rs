@@ -6,7 +6,7 @@ use std::time::Instant;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{LONG_BYTES, compute_aside};
 use ilmenite_expr::EvalContext;
-use ilmenite_planner::{PlanEnv, PlanMode, Planned};
+use ilmenite_planner::{PlanEnv, PlanMode, PlannedStatement};
 use ilmenite_store::Timestamp;
 use sqlparser::ast::{LockType, Statement};
 
@@ -45,7 +45,7 @@ pub(super) async fn plan(
     eval: &EvalContext,
     read_ts: Timestamp,
     mode: PlanMode,
-) -> Result<Planned> {
+) -> Result<PlannedStatement> {
     if tables.rows_since(ctx.txn.mode(&ctx.vars)) > read_ts.0 {
         return Err(Error::table_changed());
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use ilmenite_catalog::Pinned;
+use ilmenite_catalog::PinOutcome;
 use ilmenite_store::{Timestamp, TxnMode};
 use ilmenite_types::{Collation, Datum, TimeKind};
 use sqlparser::ast::Statement;
@@ -20,7 +20,7 @@ use crate::summary::DigestedPlan;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_expr::EvalContext;
-use ilmenite_planner::{PlanMode, Planned, PlannedKind, ResultColumn, Switches};
+use ilmenite_planner::{OptimizerSwitches, PlanMode, PlannedStatement, PlannedStatementKind, ResultColumn};
 
 /// The cached plan of a prepared statement, together with everything that its validity depends on.
 pub(crate) struct PreparedPlan {
@@ -70,7 +70,7 @@ struct Settings {
     sql_mode: u64,
     bindings: u64,
     div_precision_increment: u8,
-    switches: Switches,
+    switches: OptimizerSwitches,
     time_zone: jiff::tz::TimeZone,
     collation: Collation,
     utf8mb4_collation: Collation,
@@ -123,7 +123,7 @@ pub(crate) async fn describe(ctx: &mut SessionContext, statement: &Statement) ->
     let result = describe_inner(ctx, statement).await;
     ctx.txn.statement_done();
     Ok(match result?.0.kind {
-        PlannedKind::Query { plan, .. } => plan.columns,
+        PlannedStatementKind::Query { plan, .. } => plan.columns,
         _ => Arc::default(),
     })
 }
@@ -132,7 +132,7 @@ pub(crate) async fn describe(ctx: &mut SessionContext, statement: &Statement) ->
 pub(crate) async fn describe_for_view(
     ctx: &mut SessionContext,
     statement: &Statement,
-) -> Result<(Planned, StatementTables)> {
+) -> Result<(PlannedStatement, StatementTables)> {
     let result = describe_inner(ctx, statement).await;
     ctx.txn.statement_done();
     result
@@ -141,7 +141,7 @@ pub(crate) async fn describe_for_view(
 async fn describe_inner(
     ctx: &mut SessionContext,
     statement: &Statement,
-) -> Result<(Planned, StatementTables)> {
+) -> Result<(PlannedStatement, StatementTables)> {
     let tables = StatementTables::to_describe(ctx, statement).await?;
     let mode = PlanMode {
         describing: true,
@@ -315,7 +315,7 @@ fn same_tables(ctx: &SessionContext, tables: &StatementTables) -> Result<bool> {
             ctx.check_own_locks(&view, &named.database, found, named.access.writes)?;
         }
         match ctx.txn.pin(&view, found.id, named.access.writes)? {
-            Pinned::As(pinned) if Arc::ptr_eq(&pinned, &named.found.info) => {}
+            PinOutcome::As(pinned) if Arc::ptr_eq(&pinned, &named.found.info) => {}
             _ => return Ok(false),
         }
     }

@@ -13,10 +13,10 @@ use ilmenite_ddl::{IndexPart, IndexSpec};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, Row, StatementOutcome};
 use ilmenite_parser::{Statement, parse_single};
-use ilmenite_planner::{Planned, Privilege};
+use ilmenite_planner::{PlannedStatement, Privilege};
 use ilmenite_types::Datum;
 
-use super::trial::{Trial, rows_read};
+use super::trial::{HypotheticalPlanner, rows_read};
 use crate::context::SessionContext;
 use crate::quote::identifier;
 use crate::rowset::{RowSet, text_column, uint_column};
@@ -60,7 +60,7 @@ async fn recommendations(ctx: &SessionContext, text: &str) -> Result<Vec<Row>> {
     let Statement::Query(statement) = &parsed.statement else {
         return Err(Error::wrong_arguments("RECOMMEND INDEX"));
     };
-    let mut trial = Trial::new(ctx, statement, parsed.params > 0).await?;
+    let mut trial = HypotheticalPlanner::new(ctx, statement, parsed.params > 0).await?;
     // Skip tables that the user may not read, such as the underlying tables of a view.
     let is_shown = |database: &str, table: &str| ctx.check(Privilege::Select, database, table).is_ok();
     let named = trial
@@ -102,10 +102,14 @@ async fn recommendations(ctx: &SessionContext, text: &str) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
-impl Trial<'_> {
+impl HypotheticalPlanner<'_> {
     /// Returns the columns of the best hypothetical index on `table`, and the estimated rows read with that
     /// index. The list is empty if no index helps.
-    async fn best_index(&mut self, table: &TableRef, present: &Planned) -> Result<(Vec<usize>, f64)> {
+    async fn best_index(
+        &mut self,
+        table: &TableRef,
+        present: &PlannedStatement,
+    ) -> Result<(Vec<usize>, f64)> {
         let mut candidates = BTreeSet::new();
         present.outline(&mut |step| {
             let scans = step.scan.iter().filter(|scan| scan.table.id == table.id);

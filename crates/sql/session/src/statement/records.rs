@@ -7,10 +7,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_base::background;
-use ilmenite_ddl::{DdlError, FileText};
+use ilmenite_ddl::{DdlError, ImportFileReader};
 use ilmenite_error::Result;
 use ilmenite_executor::Row;
-use ilmenite_formats::{DumpReader, Heading, ParquetFile, ReadAt};
+use ilmenite_formats::{DumpHeader, DumpReader, ParquetFile, ReadAt};
 use ilmenite_parser::DataFormat;
 use jiff::tz::TimeZone;
 use parking_lot::Mutex;
@@ -20,22 +20,22 @@ use tokio::sync::mpsc;
 pub(super) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// A chunk of an import file. An empty chunk marks the end.
-pub(super) enum Piece {
+pub(super) enum RecordChunk {
     Text(Bytes),
     Fields(Vec<Row>),
 }
 
-impl Piece {
+impl RecordChunk {
     pub(super) fn is_end(&self) -> bool {
         match self {
-            Piece::Text(text) => text.is_empty(),
-            Piece::Fields(rows) => rows.is_empty(),
+            RecordChunk::Text(text) => text.is_empty(),
+            RecordChunk::Fields(rows) => rows.is_empty(),
         }
     }
 }
 
 pub(super) struct Records {
-    pub text: FileText,
+    pub text: ImportFileReader,
     pub lost_nanoseconds: bool,
     reader: Reader,
 }
@@ -48,7 +48,7 @@ enum Reader {
     Dump(Box<DumpReader>),
     Parquet {
         batches: mpsc::Receiver<ilmenite_formats::Result<Batch>>,
-        file: Arc<Fetched>,
+        file: Arc<BlockingFileReader>,
         share_read: f64,
     },
 }
@@ -62,7 +62,7 @@ struct Batch {
 type Fetch = Box<dyn Fn(Range<u64>) -> BoxFuture<'static, ilmenite_ddl::Result<Bytes>> + Send + Sync>;
 
 /// A blocking random-access reader over an asynchronously fetched file, for use on the Parquet thread.
-struct Fetched {
+struct BlockingFileReader {
     bytes: u64,
     fetch: Fetch,
     runtime: Handle,
@@ -71,7 +71,7 @@ struct Fetched {
     failure: Mutex<Option<DdlError>>,
 }
 
-impl ReadAt for Fetched {
+impl ReadAt for BlockingFileReader {
     fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -86,7 +86,7 @@ impl ReadAt for Fetched {
 
 impl Records {
     /// Opens a reader for `format`. `zone` is the time zone to which absolute timestamps are converted.
-    pub(super) fn open(format: DataFormat, text: FileText, zone: &TimeZone) -> Result<Records> {
+    pub(super) fn open(format: DataFormat, text: ImportFileReader, zone: &TimeZone) -> Result<Records> {
         let reader = match format {
             DataFormat::Csv => Reader::Csv {
                 at_start: text.part().start == 0,
@@ -108,7 +108,7 @@ impl Records {
     }
 
     /// Returns the header of an SQL dump, which is available after the first rows have been read.
-    pub(super) fn heading(&self) -> Option<&Heading> {
+    pub(super) fn heading(&self) -> Option<&DumpHeader> {
         match &self.reader {
             Reader::Dump(dump) => dump.heading(),
             _ => None,
@@ -123,7 +123,7 @@ impl Records {
         }
     }
 
-    pub(super) async fn next(&mut self) -> Result<Piece> {
+    pub(super) async fn next(&mut self) -> Result<RecordChunk> {
         let text = &mut self.text;
         match &mut self.reader {
             Reader::Csv { at_start } => {
@@ -135,7 +135,7 @@ impl Records {
                         piece = text.next().await?;
                     }
                 }
-                Ok(Piece::Text(piece))
+                Ok(RecordChunk::Text(piece))
             }
             Reader::Dump(dump) => loop {
                 let piece = text.next().await?;
@@ -144,7 +144,7 @@ impl Records {
                     std::iter::from_fn(|| dump.next_row().transpose()).collect();
                 let rows = rows.map_err(|error| text.cannot_read(error))?;
                 if !rows.is_empty() || piece.is_empty() {
-                    return Ok(Piece::Fields(rows));
+                    return Ok(RecordChunk::Fields(rows));
                 }
             },
             Reader::Parquet {
@@ -167,15 +167,15 @@ impl Records {
                 let batch = batch.ok_or_else(|| text.cannot_read("the Parquet file is corrupt"))?;
                 let batch = batch.map_err(|error| text.cannot_read(error))?;
                 (*share_read, self.lost_nanoseconds) = (batch.share_read, batch.lost_nanoseconds);
-                Ok(Piece::Fields(batch.rows))
+                Ok(RecordChunk::Fields(batch.rows))
             }
         }
     }
 }
 
 /// Starts reading a Parquet file on a dedicated thread, which exits when the returned reader is dropped.
-fn read_parquet(text: &FileText, zone: TimeZone) -> Result<Reader> {
-    let file = Arc::new(Fetched {
+fn read_parquet(text: &ImportFileReader, zone: TimeZone) -> Result<Reader> {
+    let file = Arc::new(BlockingFileReader {
         bytes: text.file().bytes,
         fetch: Box::new(text.reader()),
         runtime: Handle::current(),

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use ilmenite_error::{Result, code};
 use ilmenite_executor::{
-    Done, Newest, Profile, ResultSink, Retries, StatementEnv, StatementOutcome, SubqueryRows, attempt, send,
+    AttemptResult, CurrentReadOptions, Profile, ResultSink, Retries, StatementEnv, StatementOutcome,
+    SubqueryRows, attempt, send,
 };
 use ilmenite_expr::{EvalContext, Subqueries};
-use ilmenite_planner::{Planned, PlannedKind};
+use ilmenite_planner::{PlannedStatement, PlannedStatementKind};
 use ilmenite_store::TxnMode;
 
 use super::eval_context::{RunVariables, begin_run, take_over};
@@ -17,7 +18,7 @@ use crate::variables::Isolation;
 
 pub(super) async fn run_planned(
     ctx: &mut SessionContext,
-    planned: &Planned,
+    planned: &PlannedStatement,
     eval: &EvalContext,
     mut work: StatementTxn,
     sink: &mut dyn ResultSink,
@@ -40,7 +41,9 @@ pub(super) async fn run_planned(
         work.begin_again(&ctx.txn).await?;
     }
     match &planned.kind {
-        PlannedKind::Query { plan, .. } if plan.lock.is_none() && !locks_within || work.is_plain_read() => {
+        PlannedStatementKind::Query { plan, .. }
+            if plan.lock.is_none() && !locks_within || work.is_plain_read() =>
+        {
             work.settle_read(&ctx.txn, &ctx.statement, planned.reads_one_key())
                 .await?;
             let read_ts = work.read_ts;
@@ -85,7 +88,7 @@ pub(super) async fn until_stopped<T>(
 
 async fn run_transactional(
     ctx: &mut SessionContext,
-    planned: &Planned,
+    planned: &PlannedStatement,
     eval: &EvalContext,
     rows: Arc<SubqueryRows>,
     variables: &RunVariables,
@@ -129,12 +132,12 @@ async fn run_transactional(
 /// transaction as it was before the attempt.
 async fn try_once(
     ctx: &SessionContext,
-    planned: &Planned,
+    planned: &PlannedStatement,
     eval: &EvalContext,
     rows: Arc<SubqueryRows>,
     work: &mut StatementTxn,
     number: u32,
-) -> Result<Done> {
+) -> Result<AttemptResult> {
     let env = ctx.statement_env();
     let (own, isolation, read_ts) = (work.is_own(), work.isolation, work.read_ts);
     let transaction = work.transaction()?;
@@ -152,7 +155,7 @@ async fn try_once(
     } else {
         env.store.timestamp().await?
     };
-    let newest = Newest { as_of, locks_first };
+    let newest = CurrentReadOptions { as_of, locks_first };
     // A statement's own transaction needs no savepoint, because it is restarted as a whole.
     let savepoint = (!own).then(|| transaction.savepoint());
     let attempted = {
@@ -180,11 +183,11 @@ async fn finish(
     ctx: &mut SessionContext,
     eval: &EvalContext,
     variables: &RunVariables,
-    done: Done,
+    done: AttemptResult,
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     let set = take_over(ctx, eval, variables);
-    if let Done::Insert(inserted) = &done
+    if let AttemptResult::Insert(inserted) = &done
         && let Some(first) = inserted.first_generated
     {
         ctx.last_insert_id = first;

@@ -4,11 +4,12 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use ilmenite_catalog::{Pinned, Referral, SchemaView, TableId, TableInfo, TableRef};
+use ilmenite_catalog::{ForeignKeyBackReference, PinOutcome, SchemaView, TableId, TableInfo, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::UserVariable;
 use ilmenite_planner::{
-    Extent, PlanContext, Privilege, Rights, TableUse, VirtualTable, same_name, split_name, virtual_schema,
+    PlanContext, Privilege, PrivilegeChecker, PrivilegeExtent, ResolvedTable, VirtualTable, same_name,
+    split_name, virtual_schema,
 };
 use ilmenite_store::TxnMode;
 use ilmenite_types::{Collation, FieldType};
@@ -35,7 +36,7 @@ pub(super) struct NamedTable {
     pub database: String,
     pub name: String,
     pub access: Access,
-    pub found: TableUse,
+    pub found: ResolvedTable,
 }
 
 /// The way in which a statement reaches and uses a table.
@@ -187,7 +188,8 @@ impl StatementTables {
                 continue;
             }
             check_ties_stand(&ctx.engine.catalog.view(), &named.found.info)?;
-            let follows = |r: &Referral| r.on_delete.changes_rows() || r.on_update.changes_rows();
+            let follows =
+                |r: &ForeignKeyBackReference| r.on_delete.changes_rows() || r.on_update.changes_rows();
             let parents = keys.own.iter().filter_map(|key| Some((key.parent?.table, false)));
             let children = keys.referred_by.iter().map(|r| (r.child.table, follows(r)));
             for (id, writes) in parents.chain(children).collect::<Vec<_>>() {
@@ -225,7 +227,7 @@ impl StatementTables {
         if let Some(info) = ctx.own_tables.find(database, table).filter(|_| !access.in_view) {
             ctx.own_tables.check_whole(info.id, &ctx.engine.catalog).await?;
             let known = ctx.engine.known_tables.get(&ctx.engine.store, info).await?;
-            let found = TableUse {
+            let found = ResolvedTable {
                 database: database.into(),
                 info: info.clone(),
                 rows: known.rows,
@@ -250,11 +252,11 @@ impl StatementTables {
                 ctx.check_own_locks(&view, database, found, access.writes)?;
             }
             match ctx.txn.pin(&view, found.id, access.writes)? {
-                Pinned::As(info) => {
+                PinOutcome::As(info) => {
                     let schema = view
                         .schema(database)
                         .map_or(database, |schema| schema.name.original.as_str());
-                    let mut found = TableUse {
+                    let mut found = ResolvedTable {
                         database: schema.into(),
                         info,
                         rows: 0.0,
@@ -279,9 +281,9 @@ impl StatementTables {
                     self.put(database.to_owned(), table.to_owned(), access, found);
                     return Ok(behind);
                 }
-                Pinned::Changed => attempts += 1,
-                Pinned::Deadlocked => return Err(Error::deadlock()),
-                Pinned::Locked => {
+                PinOutcome::Changed => attempts += 1,
+                PinOutcome::Deadlocked => return Err(Error::deadlock()),
+                PinOutcome::Locked => {
                     let wait = lock_wait.get_or_insert_with(|| TableLockWait::begin(ctx));
                     wait.until_changed(ctx).await?;
                 }
@@ -302,7 +304,7 @@ impl StatementTables {
         since.max().unwrap_or_default()
     }
 
-    pub(super) fn put(&mut self, database: String, name: String, access: Access, found: TableUse) {
+    pub(super) fn put(&mut self, database: String, name: String, access: Access, found: ResolvedTable) {
         self.tables.push(NamedTable {
             database,
             name,
@@ -321,7 +323,7 @@ impl StatementTables {
                 in_view: false,
                 tied: false,
             },
-            found: TableUse {
+            found: ResolvedTable {
                 database: database.into(),
                 info,
                 rows: 0.0,
@@ -334,7 +336,7 @@ impl StatementTables {
     }
 
     /// Returns the resolved table with this name, or error 1146 if there is none.
-    pub(super) fn find(&self, database: &str, table: &str, in_view: bool) -> Result<&TableUse> {
+    pub(super) fn find(&self, database: &str, table: &str, in_view: bool) -> Result<&ResolvedTable> {
         self.tables
             .iter()
             .filter(|named| named.access.in_view == in_view)
@@ -407,17 +409,17 @@ impl PlanView<'_> {
     }
 }
 
-impl Rights for PlanView<'_> {
+impl PrivilegeChecker for PlanView<'_> {
     fn check(&self, privilege: Privilege, database: &str, table: &str) -> Result<()> {
         if self.is_own(database, table) {
             return Ok(());
         }
-        Rights::check(self.rights, privilege, database, table)
+        PrivilegeChecker::check(self.rights, privilege, database, table)
     }
 
-    fn extent(&self, privilege: Privilege, database: &str, table: &str) -> Result<Extent> {
+    fn extent(&self, privilege: Privilege, database: &str, table: &str) -> Result<PrivilegeExtent> {
         if self.is_own(database, table) {
-            return Ok(Extent::Table);
+            return Ok(PrivilegeExtent::Table);
         }
         self.rights.extent(privilege, database, table)
     }
@@ -432,7 +434,7 @@ impl Rights for PlanView<'_> {
 }
 
 impl PlanContext for PlanView<'_> {
-    fn switches(&self) -> ilmenite_planner::Switches {
+    fn switches(&self) -> ilmenite_planner::OptimizerSwitches {
         self.ctx.vars.switches
     }
 
@@ -440,11 +442,11 @@ impl PlanContext for PlanView<'_> {
         self.database
     }
 
-    fn table(&self, database: &str, table: &str, in_view: bool) -> Result<&TableUse> {
+    fn table(&self, database: &str, table: &str, in_view: bool) -> Result<&ResolvedTable> {
         self.tables.find(database, table, in_view || self.of_view)
     }
 
-    fn rights_in_views(&self) -> &dyn Rights {
+    fn rights_in_views(&self) -> &dyn PrivilegeChecker {
         self.rights
     }
 

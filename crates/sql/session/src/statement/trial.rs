@@ -6,34 +6,34 @@ use std::collections::BTreeMap;
 use ilmenite_catalog::TableRef;
 use ilmenite_error::Result;
 use ilmenite_parser::{Statement, parse_single};
-use ilmenite_planner::{PlanMode, Planned};
+use ilmenite_planner::{PlanMode, PlannedStatement};
 use ilmenite_store::Timestamp;
 
 use super::eval_context::eval_context;
 use super::plan::{is_dml, plan};
 use super::tables::StatementTables;
 use crate::context::SessionContext;
-use crate::steering::Question;
+use crate::steering::NodeRequest;
 use crate::summary::Sample;
 
 /// The maximum number of a table's statements to plan again. The statements with the highest total execution
 /// time are chosen.
 const STATEMENTS_MAX: usize = 50;
 
-pub(super) struct Trial<'a> {
+pub(super) struct HypotheticalPlanner<'a> {
     ctx: &'a SessionContext,
     statement: &'a sqlparser::ast::Statement,
     pub tables: StatementTables,
     has_params: bool,
 }
 
-impl<'a> Trial<'a> {
+impl<'a> HypotheticalPlanner<'a> {
     pub(super) async fn new(
         ctx: &'a SessionContext,
         statement: &'a sqlparser::ast::Statement,
         has_params: bool,
-    ) -> Result<Trial<'a>> {
-        Ok(Trial {
+    ) -> Result<HypotheticalPlanner<'a>> {
+        Ok(HypotheticalPlanner {
             ctx,
             statement,
             tables: StatementTables::to_describe(ctx, statement).await?,
@@ -41,7 +41,7 @@ impl<'a> Trial<'a> {
         })
     }
 
-    pub(super) async fn plan(&self) -> Result<Planned> {
+    pub(super) async fn plan(&self) -> Result<PlannedStatement> {
         // Yield between plans, because the planner never yields and callers build many hypothetical plans in
         // a row.
         tokio::task::yield_now().await;
@@ -64,7 +64,7 @@ impl<'a> Trial<'a> {
     }
 }
 
-pub(super) fn rows_read(planned: &Planned) -> f64 {
+pub(super) fn rows_read(planned: &PlannedStatement) -> f64 {
     let mut rows = 0.0;
     planned.outline(&mut |step| rows += step.rows_read);
     rows
@@ -88,7 +88,7 @@ pub(crate) async fn changed_plans(ctx: &mut SessionContext, supposed: &TableRef)
     };
     let name = format!("{}.{}", schema.name.original, supposed.name.original);
     let user = ctx.only_of();
-    let question = Question::Statements(user.map(str::to_owned));
+    let question = NodeRequest::Statements(user.map(str::to_owned));
     let reports = ctx.ask_all(ctx.engine.summary.statements(user), question).await?;
     // Maps (database, digest) to a sample, the execution count and the total time in nanoseconds.
     let mut seen: BTreeMap<_, (Sample, u64, u64)> = BTreeMap::new();
@@ -129,7 +129,9 @@ async fn both_ways(ctx: &SessionContext, text: &str, supposed: &TableRef) -> Opt
     let Statement::Query(statement) = &parsed.statement else {
         return None;
     };
-    let mut trial = Trial::new(ctx, statement, parsed.params > 0).await.ok()?;
+    let mut trial = HypotheticalPlanner::new(ctx, statement, parsed.params > 0)
+        .await
+        .ok()?;
     let present = trial.plan().await.ok()?;
     trial.tables.suppose(supposed);
     match trial.plan().await {

@@ -8,7 +8,9 @@ use ilmenite_catalog::{ColumnInfo, Name, SchemaView, TableInfo, TableRef, ViewIn
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::SqlMode;
 use ilmenite_parser::{LexMode, Statement as Parsed, Statements};
-use ilmenite_planner::{PlanEnv, PlanMode, Planned, TableUse, ViewUse, is_updatable, same_name};
+use ilmenite_planner::{
+    PlanEnv, PlanMode, PlannedStatement, ResolvedTable, ResolvedView, is_updatable, same_name,
+};
 use ilmenite_store::Timestamp;
 use ilmenite_types::FieldFlags;
 use sqlparser::ast::{Query, Statement, TableFactor, TableWithJoins};
@@ -45,7 +47,7 @@ impl ViewSource<'_> {
 
     /// Returns the view's query and privileges for use in a statement. Fails with error 1449 if the definer's
     /// account no longer exists.
-    pub(super) fn for_use(&self, ctx: &SessionContext) -> Result<ViewUse> {
+    pub(super) fn for_use(&self, ctx: &SessionContext) -> Result<ResolvedView> {
         let definer = &self.view.definer;
         let own = &ctx.privileges;
         let rights: Option<Arc<UserPrivileges>> = match self.view.security {
@@ -59,7 +61,7 @@ impl ViewSource<'_> {
                 Some(Arc::new(rights.ok_or_else(gone)?))
             }
         };
-        Ok(ViewUse {
+        Ok(ResolvedView {
             statements: statements(ctx, self.view)?,
             rights: rights.map(|rights| rights as _),
         })
@@ -109,7 +111,7 @@ fn described_view(ctx: &SessionContext, database: &str, table: &TableInfo) -> Re
 }
 
 /// Plans the view's query against the current schema, with all privileges.
-fn describe(ctx: &SessionContext, source: ViewSource<'_>) -> Result<(Planned, StatementTables)> {
+fn describe(ctx: &SessionContext, source: ViewSource<'_>) -> Result<(PlannedStatement, StatementTables)> {
     let schema = ctx.engine.catalog.view();
     let tables = StatementTables::unpinned(ctx, &schema, source)?;
     let rights = UserPrivileges::internal();
@@ -133,7 +135,7 @@ fn describe(ctx: &SessionContext, source: ViewSource<'_>) -> Result<(Planned, St
 
 /// Derives a view's column definitions from its query's result.
 pub(crate) fn view_columns(
-    planned: &Planned,
+    planned: &PlannedStatement,
     tables: &StatementTables,
     names: impl IntoIterator<Item = Name>,
 ) -> Result<Vec<ColumnInfo>> {
@@ -218,14 +220,14 @@ impl StatementTables {
                     };
                     names.extend(source.names(ctx)?);
                     let statements = statements(ctx, view)?;
-                    Some(Arc::new(ViewUse {
+                    Some(Arc::new(ResolvedView {
                         statements,
                         rights: None,
                     }))
                 }
                 None => None,
             };
-            let found = TableUse {
+            let found = ResolvedTable {
                 database: database.as_str().into(),
                 info: info.clone(),
                 rows: 0.0,

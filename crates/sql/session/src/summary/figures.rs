@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// The key of a summary entry. It includes the user, so that one user is never shown a sample that contains
 /// another user's values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Key {
+pub(crate) struct SummaryKey {
     pub digest: u64,
     pub database: Option<String>,
     pub user: String,
@@ -117,9 +117,9 @@ impl Counters {
 
 /// A row of the statement summary or of the slow statement list.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Executions {
+pub(crate) struct SummaryRow {
     /// The entry's key, or `None` for the row that aggregates all evicted entries.
-    pub key: Option<Key>,
+    pub key: Option<SummaryKey>,
     pub sample: Sample,
     pub totals: Totals,
 }
@@ -139,7 +139,7 @@ pub(crate) struct Report<T> {
     pub rows: Vec<T>,
 }
 
-impl Report<Executions> {
+impl Report<SummaryRow> {
     /// Truncates long strings if their combined size exceeds `bytes`.
     pub(crate) fn within(mut self, bytes: usize) -> Self {
         let samples = self.rows.iter_mut().map(|row| &mut row.sample);

@@ -17,7 +17,7 @@ use ilmenite_catalog::SchemaView;
 use parking_lot::Mutex;
 
 use figures::Counters;
-pub(crate) use figures::{Executions, IndexName, IndexUse, Key, Report, Sample, Totals, digest_hex};
+pub(crate) use figures::{IndexName, IndexUse, Report, Sample, SummaryKey, SummaryRow, Totals, digest_hex};
 pub(crate) use recorder::{DigestedPlan, Execution, Recorder};
 
 /// The number of recent slow statements retained in memory. The log contains all slow statements.
@@ -27,14 +27,14 @@ const SLOW_KEPT: usize = 200;
 pub(crate) struct Summary {
     is_on: AtomicBool,
     state: Mutex<State>,
-    slow: Mutex<VecDeque<Executions>>,
+    slow: Mutex<VecDeque<SummaryRow>>,
 }
 
 #[derive(Default)]
 struct State {
     since_ms: Option<u64>,
     max_entries: usize,
-    entries: BTreeMap<Key, Entry>,
+    entries: BTreeMap<SummaryKey, Entry>,
     evicted: Counters,
     /// The index usage of evicted entries. It is retained so that an index does not appear unused just
     /// because the statement that needs it is rare.
@@ -109,7 +109,7 @@ impl Summary {
             .entries
             .get(&key)
             .and_then(|entry| entry.sample.previous_plan);
-        let row = Executions {
+        let row = SummaryRow {
             key: Some(key),
             sample: execution.sample(previous),
             totals: execution.totals,
@@ -121,19 +121,19 @@ impl Summary {
     }
 
     /// Returns the summary rows of one user, or of all users if `None`.
-    pub(crate) fn statements(&self, user: Option<&str>) -> Report<Executions> {
+    pub(crate) fn statements(&self, user: Option<&str>) -> Report<SummaryRow> {
         let state = self.state.lock();
         let entries = state
             .entries
             .iter()
             .filter(|(key, _)| user.is_none_or(|user| key.user == user));
-        let rows = entries.map(|(key, entry)| Executions {
+        let rows = entries.map(|(key, entry)| SummaryRow {
             key: Some(key.clone()),
             sample: entry.sample.clone(),
             totals: entry.counters.read(),
         });
         let totals = state.evicted.read();
-        let others = (user.is_none() && totals.count > 0).then(|| Executions {
+        let others = (user.is_none() && totals.count > 0).then(|| SummaryRow {
             key: None,
             sample: Sample::default(),
             totals,
@@ -145,8 +145,8 @@ impl Summary {
     }
 
     /// Returns the slow statements of one user, or of all users if `None`, newest first.
-    pub(crate) fn slow_statements(&self, user: Option<&str>) -> Report<Executions> {
-        let is_shown = |row: &&Executions| user.is_none() || user == row.key.as_ref().map(|key| &*key.user);
+    pub(crate) fn slow_statements(&self, user: Option<&str>) -> Report<SummaryRow> {
+        let is_shown = |row: &&SummaryRow| user.is_none() || user == row.key.as_ref().map(|key| &*key.user);
         Report {
             since_ms: None,
             rows: self.slow.lock().iter().filter(is_shown).cloned().collect(),
@@ -167,9 +167,9 @@ impl Summary {
 
 impl State {
     /// Returns the digest of the plan that the statement of `key` used most recently.
-    fn last_plan(&self, key: &Key) -> Option<u64> {
+    fn last_plan(&self, key: &SummaryKey) -> Option<u64> {
         key.plan?;
-        let with = |plan| Key {
+        let with = |plan| SummaryKey {
             plan: Some(plan),
             ..key.clone()
         };
@@ -193,7 +193,7 @@ impl State {
             .map(|(key, entry)| (entry.counters.read().last_ms, key))
             .collect();
         ages.select_nth_unstable_by_key(going - 1, |(last_ms, _)| *last_ms);
-        let oldest: Vec<Key> = ages.into_iter().take(going).map(|(_, key)| key.clone()).collect();
+        let oldest: Vec<SummaryKey> = ages.into_iter().take(going).map(|(_, key)| key.clone()).collect();
         for entry in oldest.iter().filter_map(|key| self.entries.remove(key)) {
             self.evicted.add(&entry.counters.read());
             entry.add_uses(&mut self.evicted_uses);

@@ -6,29 +6,29 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use ahash::AHashMap;
 use ilmenite_catalog::Catalog;
-use ilmenite_parser::{Digest, Parsed};
-use ilmenite_planner::Planned;
+use ilmenite_parser::{Digest, ParsedStatement};
+use ilmenite_planner::PlannedStatement;
 
 use super::Summary;
-use super::figures::{Counters, Key, Sample, Totals};
+use super::figures::{Counters, Sample, SummaryKey, Totals};
 
 /// The maximum number of counters that a session caches. The whole cache is cleared when it is full.
 const KNOWN_MAX: usize = 1024;
 
 /// A plan together with its digest, so that a cached plan is hashed only once.
 pub(crate) struct DigestedPlan {
-    pub planned: Planned,
+    pub planned: PlannedStatement,
     pub digest: u64,
 }
 
-impl AsRef<Planned> for DigestedPlan {
-    fn as_ref(&self) -> &Planned {
+impl AsRef<PlannedStatement> for DigestedPlan {
+    fn as_ref(&self) -> &PlannedStatement {
         &self.planned
     }
 }
 
 impl DigestedPlan {
-    pub(crate) fn new(planned: Planned) -> Arc<Self> {
+    pub(crate) fn new(planned: PlannedStatement) -> Arc<Self> {
         let digest = planned.digest();
         Arc::new(DigestedPlan { planned, digest })
     }
@@ -36,7 +36,7 @@ impl DigestedPlan {
 
 /// A statement execution that has just finished.
 pub(crate) struct Execution<'a> {
-    pub parsed: &'a Parsed,
+    pub parsed: &'a ParsedStatement,
     pub kind: &'static str,
     pub plan: Option<&'a DigestedPlan>,
     pub database: &'a Option<String>,
@@ -46,8 +46,8 @@ pub(crate) struct Execution<'a> {
 }
 
 impl Execution<'_> {
-    pub(super) fn key(&self) -> Key {
-        Key {
+    pub(super) fn key(&self) -> SummaryKey {
+        SummaryKey {
             digest: self.parsed.digest.hash,
             database: self.database.clone(),
             user: self.user.to_owned(),

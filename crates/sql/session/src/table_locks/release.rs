@@ -6,9 +6,9 @@ use ilmenite_catalog::{LockHolder, SessionId};
 use ilmenite_ddl::{DdlStatement, JobId, JobRequest, JobSettings};
 use ilmenite_error::Result;
 
-use crate::engine::Engine;
+use crate::engine::NodeServices;
 
-pub(super) async fn release(engine: &Engine, session: SessionId) -> Result<JobId> {
+pub(super) async fn release(engine: &NodeServices, session: SessionId) -> Result<JobId> {
     let request = JobRequest {
         statement: DdlStatement::UnlockTables { session, all: true },
         query: "UNLOCK TABLES".into(),
@@ -19,7 +19,7 @@ pub(super) async fn release(engine: &Engine, session: SessionId) -> Result<JobId
 
 /// Releases the table locks of sessions that no longer exist. Each node handles its own sessions, and the DDL
 /// owner handles the sessions of nodes whose lease has expired.
-pub(crate) async fn release_abandoned(engine: &Engine) -> Result<()> {
+pub(crate) async fn release_abandoned(engine: &NodeServices) -> Result<()> {
     let view = engine.catalog.view();
     let mut sessions = BTreeSet::new();
     for holder in view.locks().flat_map(|lock| &lock.holders) {

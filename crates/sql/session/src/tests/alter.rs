@@ -16,7 +16,7 @@ const WRITERS: i64 = 3;
 const BASE: i64 = 1000;
 
 /// The value of column `a` for each row id, according to the acknowledged writes.
-type Acknowledged = BTreeMap<i64, i64>;
+type AcknowledgedRows = BTreeMap<i64, i64>;
 
 /// Inserts, updates and deletes random rows until `stop` is set, and returns the rows that should remain.
 /// Each writer uses a disjoint set of ids.
@@ -25,8 +25,8 @@ async fn write_until(
     stop: Arc<AtomicBool>,
     written: Arc<AtomicU64>,
     writer: i64,
-) -> Acknowledged {
-    let mut known = Acknowledged::new();
+) -> AcknowledgedRows {
+    let mut known = AcknowledgedRows::new();
     while !stop.load(Ordering::Relaxed) {
         let any = |n: f64| (rng::fraction() * n) as i64;
         let (id, a) = (any(30.0) * WRITERS + writer, any(90.0));
@@ -76,7 +76,7 @@ async fn change(table: &str, changes: &[&str]) {
         ok(s, "ADMIN CHECK TABLE t").await;
     }
     stop.store(true, Ordering::Relaxed);
-    let mut expected: Acknowledged = (0..400).map(|n| (BASE + n, n % 90)).collect();
+    let mut expected: AcknowledgedRows = (0..400).map(|n| (BASE + n, n % 90)).collect();
     for writer in writers {
         expected.extend(writer.await.unwrap());
     }

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use ilmenite_base::memory::Tracker;
+use ilmenite_base::memory::MemoryTracker;
 use ilmenite_executor::StopReason;
-use ilmenite_stats::{Detail, Gathering, TableStatistics};
+use ilmenite_stats::{StatisticsCollector, StatisticsDetail, TableStatistics};
 use ilmenite_store::rows::pairs_at;
 use ilmenite_store::{
     CommitRequest, GcHold, Ingest, KeyRange, KvBatch, LockRequest, Region, Result, Scan, ScanOptions, Store,
@@ -25,7 +25,7 @@ const NODES: usize = 3;
 
 /// A gate that lets a test observe and pause the full table scans of all nodes.
 #[derive(Default)]
-struct Gate {
+struct ScanGate {
     is_shut: bool,
     came: BTreeSet<usize>,
     /// The number of region lookups made by all nodes.
@@ -34,16 +34,16 @@ struct Gate {
 
 /// One node's wrapper around the shared store. The wrapper sends full table scans through the gate and
 /// reports every region as large.
-struct Shared {
+struct GatedSharedStore {
     store: StoreRef,
     node: usize,
-    gate: Arc<watch::Sender<Gate>>,
+    gate: Arc<watch::Sender<ScanGate>>,
 }
 
-struct Gated(Box<dyn Scan>, watch::Receiver<Gate>);
+struct GatedTableScan(Box<dyn Scan>, watch::Receiver<ScanGate>);
 
 #[async_trait]
-impl Scan for Gated {
+impl Scan for GatedTableScan {
     async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
         self.1.wait_for(|gate| !gate.is_shut).await.unwrap();
         self.0.next_batch(batch).await
@@ -51,7 +51,7 @@ impl Scan for Gated {
 }
 
 #[async_trait]
-impl Store for Shared {
+impl Store for GatedSharedStore {
     fn scan(&self, range: KeyRange, ts: Timestamp, options: ScanOptions) -> Result<Box<dyn Scan>> {
         let is_of_rows = options.bypass_cache && range.start.starts_with(b"t");
         let scan = self.store.scan(range, ts, options)?;
@@ -59,7 +59,7 @@ impl Store for Shared {
             return Ok(scan);
         }
         self.gate.send_if_modified(|gate| gate.came.insert(self.node));
-        Ok(Box::new(Gated(scan, self.gate.subscribe())))
+        Ok(Box::new(GatedTableScan(scan, self.gate.subscribe())))
     }
 
     async fn regions(&self, range: &KeyRange) -> Result<Vec<Region>> {
@@ -133,7 +133,7 @@ impl Store for Shared {
 struct Cluster {
     nodes: Vec<Node>,
     store: StoreRef,
-    gate: Arc<watch::Sender<Gate>>,
+    gate: Arc<watch::Sender<ScanGate>>,
     _directory: tempfile::TempDir,
 }
 
@@ -143,7 +143,7 @@ impl Cluster {
         let mut cluster = Cluster {
             nodes: Vec::new(),
             store: embedded_store(directory.path()),
-            gate: Arc::new(watch::Sender::new(Gate::default())),
+            gate: Arc::new(watch::Sender::new(ScanGate::default())),
             _directory: directory,
         };
         cluster.grow_to(1).await;
@@ -162,7 +162,7 @@ impl Cluster {
     async fn grow_to(&mut self, nodes: usize) {
         for node in self.nodes.len()..nodes {
             let (store, gate) = (self.store.clone(), self.gate.clone());
-            let shared = Arc::new(Shared { store, node, gate });
+            let shared = Arc::new(GatedSharedStore { store, node, gate });
             let node = Node::open_on(shared, tempfile::tempdir().unwrap()).await;
             self.nodes.push(node);
         }
@@ -170,9 +170,9 @@ impl Cluster {
 
     /// Closes the gate, so that full table scans block, and resets the gate's counters.
     fn shut(&self) {
-        self.gate.send_replace(Gate {
+        self.gate.send_replace(ScanGate {
             is_shut: true,
-            ..Gate::default()
+            ..ScanGate::default()
         });
     }
 
@@ -316,7 +316,7 @@ async fn abandoned_analyze_stops_and_cleans_up() {
 
 #[test]
 fn auto_analyze_adapts_to_the_available_memory() {
-    let tracker = Arc::new(Tracker::default());
+    let tracker = Arc::new(MemoryTracker::default());
     for (quota_mib, taken_mib) in [(20, 16), (3, 2)] {
         tracker.set_quota(quota_mib << 20);
         let _held = take_memory(&tracker).unwrap();
@@ -329,11 +329,11 @@ async fn low_memory_shrinks_the_sample_but_counts_all_rows() {
     let mut cluster = Cluster::of_one_node().await;
     cluster.grow_to(NODES).await;
     let engine = &cluster.nodes[0].engine;
-    let gathering = Gathering {
+    let gathering = StatisticsCollector {
         store: engine.store.clone(),
         table: engine.catalog.view().table("test", "t").unwrap().clone(),
         only: None,
-        detail: Detail::default(),
+        detail: StatisticsDetail::default(),
         memory_bytes: 256 << 10,
         cancel: CancellationToken::new(),
     };
@@ -372,7 +372,7 @@ async fn table_sizes_are_computed_only_if_the_query_reads_size_columns() {
         ),
         ("SHOW TABLE STATUS", true),
     ] {
-        cluster.gate.send_replace(Gate::default());
+        cluster.gate.send_replace(ScanGate::default());
         ok(s, asked).await;
         assert_eq!(cluster.gate.borrow().surveyed > 0, is_measured, "{asked}");
     }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use futures::FutureExt;
-use ilmenite_backup::{Ids, Manifest, Request, Work};
+use ilmenite_backup::{BackupJobRequest, BackupOperation, Manifest, TableIdMapping};
 use ilmenite_store::{CommitOptions, run_txn};
 use ilmenite_task::{TaskSpec, TaskState};
 
@@ -348,12 +348,12 @@ async fn restore_is_reported_finished_only_after_its_tables_are_published() {
     // two steps.
     let storage = ilmenite_sort::ObjectStorage::from_uri(&uri).unwrap();
     let manifest = Manifest::read(&storage, None, &a.statement.cancel).await.unwrap();
-    let old = Ids::in_keys_of(manifest.tables().map(|table| &table.info));
+    let old = TableIdMapping::in_keys_of(manifest.tables().map(|table| &table.info));
     let claimed = a.claim_tables(old.len()).await.unwrap();
-    let request = Request {
-        work: Work::Restore {
+    let request = BackupJobRequest {
+        work: BackupOperation::Restore {
             manifest,
-            ids: Ids::new(old, claimed.ids.start),
+            ids: TableIdMapping::new(old, claimed.ids.start),
             is_local: false,
             checksum: false,
         },

@@ -266,8 +266,8 @@ async fn repeated_flush_request_persists_modified_row_counts_once() {
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY)").await;
     ok(s, "INSERT INTO t VALUES (1), (2), (3)").await;
-    let answerer = crate::engine::Engine::answerer(std::sync::Arc::downgrade(&node.engine));
-    let question = serde_json::to_string(&crate::steering::Question::TellWrittenRows).unwrap();
+    let answerer = crate::engine::NodeServices::answerer(std::sync::Arc::downgrade(&node.engine));
+    let question = serde_json::to_string(&crate::steering::NodeRequest::TellWrittenRows).unwrap();
     for _ in 0..2 {
         while answerer(question.clone()).await == "false" {}
         let stored = ilmenite_stats::written::of_all(&node.engine.store).await.unwrap();

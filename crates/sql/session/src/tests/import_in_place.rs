@@ -10,16 +10,16 @@ use crate::testing::{Node, run};
 /// The number of rows in the imported file. Their `id` and `name` values start at 1.
 const ROWS: usize = 1000;
 
-struct Import {
+struct ThrottledImport {
     node: Node,
     files: tempfile::TempDir,
     id: String,
 }
 
-impl Import {
+impl ThrottledImport {
     /// Starts a throttled import into a table that holds one row, with id 0. Returns once the import has
     /// ingested the unique index on `name` but not yet the rows.
-    async fn held(with: &str) -> (Import, SessionContext) {
+    async fn held(with: &str) -> (ThrottledImport, SessionContext) {
         let (node, files) = (Node::open().await, tempfile::tempdir().unwrap());
         let mut session = node.session();
         let s = &mut session;
@@ -45,7 +45,7 @@ impl Import {
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        (Import { node, files, id }, session)
+        (ThrottledImport { node, files, id }, session)
     }
 
     /// Removes the throttle, waits for the import to end, and returns its status and result message.
@@ -78,7 +78,7 @@ async fn table_id(s: &mut SessionContext) -> String {
 /// checksum. Only writes to the imported keys block.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_writes_block_only_on_imported_keys() {
-    let (import, mut s) = Import::held("").await;
+    let (import, mut s) = ThrottledImport::held("").await;
     let (s, reader) = (&mut s, &mut import.node.session());
     let before = table_id(s).await;
     ok(s, "INSERT INTO t VALUES (-1, -1, ''), (-2, -2, '')").await;
@@ -98,7 +98,7 @@ async fn concurrent_writes_block_only_on_imported_keys() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrently_inserted_row_keeps_its_key_and_fails_the_import() {
-    let (import, mut s) = Import::held("").await;
+    let (import, mut s) = ThrottledImport::held("").await;
     let s = &mut s;
     ok(s, "INSERT INTO t VALUES (900, -1, 'xxx')").await;
     let ended = import.end(s).await;
@@ -123,7 +123,7 @@ async fn concurrently_inserted_row_keeps_its_key_and_fails_the_import() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn import_restarts_after_writes_to_its_keys_and_applies_its_conflict_rule() {
     for (with, deleted, pad) in [("", 900, "1000"), (", on_duplicate_key = 'ignore'", 901, "0")] {
-        let (import, mut s) = Import::held(with).await;
+        let (import, mut s) = ThrottledImport::held(with).await;
         let s = &mut s;
         let before = table_id(s).await;
         ok(s, "INSERT INTO t VALUES (900, -1, '')").await;
@@ -138,7 +138,7 @@ async fn import_restarts_after_writes_to_its_keys_and_applies_its_conflict_rule(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn blocked_writer_proceeds_when_the_import_is_cancelled() {
-    let (import, mut s) = Import::held("").await;
+    let (import, mut s) = ThrottledImport::held("").await;
     let (s, writer) = (&mut s, &mut import.node.session());
     let cancel = format!("CANCEL IMPORT JOB {}", import.id);
     tokio::join!(biased; ok(writer, "INSERT INTO t VALUES (7, 7, '')"), ok(s, &cancel));

@@ -1,6 +1,6 @@
 //! Tests that each optimization reduces the number of rows read and that no optimization changes a result.
 
-use ilmenite_planner::Switches;
+use ilmenite_planner::OptimizerSwitches;
 
 use super::{fails, numbers, ok, rows};
 use crate::context::SessionContext;
@@ -424,7 +424,7 @@ async fn optimizations_do_not_change_results() {
         off,
         &format!(
             "SET optimizer_switch = '{}'",
-            Switches::default().to_string().replace("=on", "=off")
+            OptimizerSwitches::default().to_string().replace("=on", "=off")
         ),
     )
     .await;
@@ -448,7 +448,7 @@ async fn optimizations_do_not_change_results() {
 async fn optimizer_switch_flags_are_set_individually() {
     let node = Node::open().await;
     let ctx = &mut node.session();
-    let all = Switches::default().to_string();
+    let all = OptimizerSwitches::default().to_string();
     assert_eq!(rows(ctx, "SELECT @@optimizer_switch").await, [&all[..]]);
     ok(ctx, "SET optimizer_switch = 'semijoin=off'").await;
     ok(ctx, "SET optimizer_switch = 'skip_scan=off,mrr=off'").await;

@@ -9,7 +9,7 @@ use super::{ok, rows};
 use crate::context::SessionContext;
 use crate::statement::{PreparedPlan, describe, run_prepared};
 use crate::testing::{Captured, Node};
-use ilmenite_base::memory::Tracker;
+use ilmenite_base::memory::MemoryTracker;
 use ilmenite_executor::StatementContext;
 use ilmenite_parser::{LexMode, Statement, parse_single};
 
@@ -153,7 +153,7 @@ async fn operators_spill_or_fail_to_stay_within_the_memory_quota() {
         assert!(!pairs[pairs.len() - 1].is_empty(), "{query}");
     }
     let small = |s: &mut SessionContext| {
-        let memory = Arc::new(Tracker::new(1));
+        let memory = Arc::new(MemoryTracker::new(1));
         memory.set_quota(150_000);
         s.statement = Arc::new(StatementContext::new("".into(), memory));
     };

@@ -12,7 +12,7 @@ use super::SessionTxn;
 use crate::variables::Isolation;
 
 /// The storage for a connection's transaction between statements.
-pub(super) type Slot = Arc<Mutex<Option<Transaction>>>;
+pub(super) type TxnSlot = Arc<Mutex<Option<Transaction>>>;
 
 /// The transaction in which a statement runs. This is either the connection's transaction, borrowed until
 /// this value is dropped, or a single-statement transaction.
@@ -21,15 +21,15 @@ pub(crate) struct StatementTxn {
     /// transaction.
     pub(super) txn: Option<Transaction>,
     /// The slot to which the transaction is returned on drop. `None` for a single-statement transaction.
-    pub(super) home: Option<Home>,
+    pub(super) home: Option<TxnReturnSlot>,
     pub isolation: Isolation,
     /// The snapshot timestamp for plain reads. For an autocommit read or a transaction's first read, it is
     /// `Timestamp::MAX` until `settle_read` chooses it.
     pub read_ts: Timestamp,
 }
 
-pub(super) struct Home {
-    pub slot: Slot,
+pub(super) struct TxnReturnSlot {
+    pub slot: TxnSlot,
     /// Whether the user has created savepoints, whose undo data must be retained after the statement.
     pub has_savepoints: bool,
 }

@@ -10,12 +10,13 @@ use ilmenite_types::Datum;
 
 use super::table::{DATABASE_CHARSET, DATABASE_COLLATION};
 use super::{
-    Effect, Kind, SetValue, TypedVars, VARIABLES, VarDef, check_client_charset, find, position, quota,
+    SetValue, TypedVars, VARIABLES, VarDef, VariableEffect, VariableKind, check_client_charset, find,
+    position, quota,
 };
 use crate::context::SessionContext;
 use crate::privilege;
 use crate::statement::{evaluate, evaluate_variable};
-use crate::storage::{Purpose, open_storage};
+use crate::storage::{StorageAccess, open_storage};
 use crate::table_locks::set_read_only;
 use crate::txn::Characteristics;
 use crate::webhook_target::WebhookTarget;
@@ -27,7 +28,7 @@ use ilmenite_planner::Privilege;
 use ilmenite_types::{Charset, Collation};
 
 /// A validated assignment, to be applied after the whole statement has been validated.
-enum Change {
+enum PendingAssignment {
     Session {
         at: usize,
         text: String,
@@ -70,13 +71,13 @@ async fn prepare(
     ctx: &mut SessionContext,
     item: &SetItem,
     params: &[Datum],
-    changes: &mut Vec<Change>,
+    changes: &mut Vec<PendingAssignment>,
 ) -> Result<()> {
     match item {
         SetItem::Variable { scope, name, value } => {
             variable(ctx, *scope, name, value, params, changes).await?
         }
-        SetItem::UserVariable { name, value } => changes.push(Change::UserVariable {
+        SetItem::UserVariable { name, value } => changes.push(PendingAssignment::UserVariable {
             name: name.clone(),
             variable: evaluate_variable(ctx, value, params).await?,
         }),
@@ -101,7 +102,7 @@ async fn prepare(
                 if ctx.txn.in_transaction() {
                     return Err(Error::cant_change_tx());
                 }
-                changes.push(Change::NextTransaction {
+                changes.push(PendingAssignment::NextTransaction {
                     isolation: isolation.clone(),
                     read_only: *read_only,
                 });
@@ -120,9 +121,9 @@ async fn prepare(
                 };
                 changes.push(if *scope == SetScope::Global {
                     ctx.check(Privilege::SystemVariablesAdmin, "", "")?;
-                    Change::Global { at, text }
+                    PendingAssignment::Global { at, text }
                 } else {
-                    Change::Session { at, text }
+                    PendingAssignment::Session { at, text }
                 });
             }
         }
@@ -136,9 +137,9 @@ async fn prepare(
     Ok(())
 }
 
-fn session(changes: &mut Vec<Change>, name: &str, text: &str) {
+fn session(changes: &mut Vec<PendingAssignment>, name: &str, text: &str) {
     if let Some(at) = position(name) {
-        changes.push(Change::Session {
+        changes.push(PendingAssignment::Session {
             at,
             text: text.to_string(),
         });
@@ -149,7 +150,7 @@ fn names(
     ctx: &SessionContext,
     charset: Option<&str>,
     collate: Option<&str>,
-    changes: &mut Vec<Change>,
+    changes: &mut Vec<PendingAssignment>,
 ) -> Result<()> {
     let name = charset.unwrap_or("utf8mb4");
     let found = Charset::by_name(name).ok_or_else(|| Error::unknown_charset(name))?;
@@ -181,7 +182,7 @@ async fn variable(
     name: &str,
     value: &SetExpr,
     params: &[Datum],
-    changes: &mut Vec<Change>,
+    changes: &mut Vec<PendingAssignment>,
 ) -> Result<()> {
     let (at, def) = find(name)?;
     if def.read_only {
@@ -200,7 +201,7 @@ async fn variable(
     }
     if global {
         ctx.check(Privilege::SystemVariablesAdmin, "", "")?;
-        if def.kind == Kind::Roles {
+        if def.kind == VariableKind::Roles {
             ctx.check(Privilege::RoleAdmin, "", "")?;
         }
     }
@@ -211,18 +212,18 @@ async fn variable(
     };
     if value == SetValue::Default {
         changes.push(match global {
-            true => Change::GlobalDefault { at },
-            false => Change::Session {
+            true => PendingAssignment::GlobalDefault { at },
+            false => PendingAssignment::Session {
                 at,
                 text: ctx.vars.default_of(&ctx.engine.globals, at).to_string(),
             },
         });
         return Ok(());
     }
-    if def.kind == Kind::StorageUri {
+    if def.kind == VariableKind::StorageUri {
         probe(ctx, def, &value.text()).await?;
     }
-    if def.kind == Kind::WebhookUrl && !value.text().is_empty() {
+    if def.kind == VariableKind::WebhookUrl && !value.text().is_empty() {
         let refused = |why| Error::variable_refused(def.name, WebhookTarget::shown(&value.text()), why);
         WebhookTarget::parse(&value.text()).map_err(refused)?;
     }
@@ -237,12 +238,12 @@ async fn variable(
     };
     if !text.eq_ignore_ascii_case(def.default) {
         match def.effect {
-            Effect::Done | Effect::Holds => {}
-            Effect::Fixed => {
+            VariableEffect::Done | VariableEffect::Holds => {}
+            VariableEffect::Fixed => {
                 let reason = format!("only '{}' is supported", def.default);
                 return Err(Error::variable_refused(def.name, text, reason));
             }
-            Effect::None => ctx.warnings.warn(&Error::variable_without_effect(def.name)),
+            VariableEffect::None => ctx.warnings.warn(&Error::variable_without_effect(def.name)),
         }
     }
     // Any session may lower its quota. Raising it above the global value requires the privilege to change
@@ -255,7 +256,7 @@ async fn variable(
         ctx.check(Privilege::SystemVariablesAdmin, "", "")?;
     }
     if matches!(def.name, "last_insert_id" | "identity") {
-        changes.push(Change::LastInsertId(text.parse().unwrap_or(0)));
+        changes.push(PendingAssignment::LastInsertId(text.parse().unwrap_or(0)));
         return Ok(());
     }
     // Some variables are set in pairs: a character set with its collation, and `max_join_size` with
@@ -265,15 +266,15 @@ async fn variable(
     {
         let text = other_text.to_string();
         changes.push(if global {
-            Change::Global { at, text }
+            PendingAssignment::Global { at, text }
         } else {
-            Change::Session { at, text }
+            PendingAssignment::Session { at, text }
         });
     }
     changes.push(if global {
-        Change::Global { at, text }
+        PendingAssignment::Global { at, text }
     } else {
-        Change::Session { at, text }
+        PendingAssignment::Session { at, text }
     });
     Ok(())
 }
@@ -345,7 +346,7 @@ pub(crate) async fn set_by_hints(
         }
     }
     for change in changes {
-        if let Change::Session { at, text } = change {
+        if let PendingAssignment::Session { at, text } = change {
             ctx.vars.set(at, &text);
         }
     }
@@ -377,14 +378,14 @@ async fn probe(ctx: &SessionContext, def: &VarDef, uri: &str) -> Result<()> {
         return Ok(());
     }
     let refused = |detail: String| Error::variable_refused(def.name, redact_uri(uri), detail);
-    open_storage(ctx, uri, Purpose::ReadAndWrite, refused)
+    open_storage(ctx, uri, StorageAccess::ReadAndWrite, refused)
         .await
         .map(drop)
 }
 
-async fn apply(ctx: &mut SessionContext, change: Change) -> Result<()> {
+async fn apply(ctx: &mut SessionContext, change: PendingAssignment) -> Result<()> {
     match change {
-        Change::Session { at, text } => {
+        PendingAssignment::Session { at, text } => {
             let name = VARIABLES[at].name;
             if name == "autocommit" && text == "ON" && !ctx.vars.autocommit {
                 // Enabling autocommit commits the open transaction.
@@ -392,13 +393,13 @@ async fn apply(ctx: &mut SessionContext, change: Change) -> Result<()> {
             }
             ctx.vars.set(at, &text);
         }
-        Change::Global { at, text } => set_global(ctx, at, Some(&text)).await?,
-        Change::GlobalDefault { at } => set_global(ctx, at, None).await?,
-        Change::UserVariable { name, variable } => {
+        PendingAssignment::Global { at, text } => set_global(ctx, at, Some(&text)).await?,
+        PendingAssignment::GlobalDefault { at } => set_global(ctx, at, None).await?,
+        PendingAssignment::UserVariable { name, variable } => {
             ctx.user_vars.insert(name, variable);
         }
-        Change::LastInsertId(id) => ctx.last_insert_id = id,
-        Change::NextTransaction { isolation, read_only } => {
+        PendingAssignment::LastInsertId(id) => ctx.last_insert_id = id,
+        PendingAssignment::NextTransaction { isolation, read_only } => {
             let isolation = isolation.as_deref().and_then(super::Isolation::parse);
             ctx.txn.set_next(Characteristics { isolation, read_only });
         }

@@ -1,6 +1,6 @@
 //! Defines system variable metadata and validates the values assigned to variables.
 
-use ilmenite_ddl::Window;
+use ilmenite_ddl::BuildWindow;
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use crate::account::mandatory_roles;
@@ -9,7 +9,7 @@ use ilmenite_types::{Charset, Collation};
 
 /// The scopes in which a variable has a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Scopes {
+pub(crate) enum VariableScopes {
     Global,
     Session,
     Both,
@@ -17,7 +17,7 @@ pub(crate) enum Scopes {
 
 /// The type of a variable, which determines its valid values and their format.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) enum Kind {
+pub(crate) enum VariableKind {
     /// A boolean. SHOW prints ON or OFF, and SELECT returns 1 or 0.
     Bool,
     Int {
@@ -64,7 +64,7 @@ pub(crate) enum Kind {
 
 /// The effect of setting a variable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub(crate) enum VariableEffect {
     /// The variable is implemented: the server reads its value.
     Done,
     /// The server ignores the value, but its behaviour satisfies every possible value.
@@ -78,13 +78,13 @@ pub(crate) enum Effect {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct VarDef {
     pub name: &'static str,
-    pub scopes: Scopes,
-    pub kind: Kind,
+    pub scopes: VariableScopes,
+    pub kind: VariableKind,
     pub default: &'static str,
     pub read_only: bool,
     /// Whether the value is computed from session state instead of being stored by SET.
     pub computed: bool,
-    pub effect: Effect,
+    pub effect: VariableEffect,
     /// Whether the variable applies to this node only and is not persisted.
     pub instance: bool,
     /// Whether the variable can be read with `@@session.` although only SET GLOBAL can change it.
@@ -94,7 +94,12 @@ pub(crate) struct VarDef {
 }
 
 impl VarDef {
-    pub(super) const fn new(name: &'static str, scopes: Scopes, kind: Kind, default: &'static str) -> Self {
+    pub(super) const fn new(
+        name: &'static str,
+        scopes: VariableScopes,
+        kind: VariableKind,
+        default: &'static str,
+    ) -> Self {
         VarDef {
             name,
             scopes,
@@ -102,7 +107,7 @@ impl VarDef {
             default,
             read_only: false,
             computed: false,
-            effect: Effect::Done,
+            effect: VariableEffect::Done,
             instance: false,
             session_readable: false,
             alias_of: None,
@@ -110,7 +115,7 @@ impl VarDef {
     }
     pub(super) const fn read_only(mut self) -> Self {
         self.read_only = true;
-        self.computed = matches!(self.scopes, Scopes::Session);
+        self.computed = matches!(self.scopes, VariableScopes::Session);
         self
     }
     pub(super) const fn computed(mut self) -> Self {
@@ -118,15 +123,15 @@ impl VarDef {
         self
     }
     pub(super) const fn no_effect(mut self) -> Self {
-        self.effect = Effect::None;
+        self.effect = VariableEffect::None;
         self
     }
     pub(super) const fn holds(mut self) -> Self {
-        self.effect = Effect::Holds;
+        self.effect = VariableEffect::Holds;
         self
     }
     pub(super) const fn only_default(mut self) -> Self {
-        self.effect = Effect::Fixed;
+        self.effect = VariableEffect::Fixed;
         self
     }
     pub(super) const fn instance(mut self) -> Self {
@@ -143,11 +148,11 @@ impl VarDef {
     }
 
     pub(crate) fn has_session(&self) -> bool {
-        self.scopes != Scopes::Global
+        self.scopes != VariableScopes::Global
     }
 
     pub(crate) fn has_global(&self) -> bool {
-        self.scopes != Scopes::Session
+        self.scopes != VariableScopes::Session
     }
 }
 
@@ -209,7 +214,7 @@ impl SetValue {
 }
 
 /// The canonical text of a value, and whether the value was clamped to the variable's range.
-pub(crate) struct Normalized {
+pub(crate) struct NormalizedValue {
     pub text: String,
     pub clamped: bool,
 }
@@ -228,17 +233,17 @@ pub(crate) fn check_client_charset(charset: &Charset) -> Result<()> {
 impl VarDef {
     /// Validates `value` and converts it to the canonical form that is stored and shown. Out-of-range numbers
     /// are clamped, as in MySQL, and the caller adds warning 1292.
-    pub(crate) fn normalize(&self, value: &SetValue) -> Result<Normalized> {
+    pub(crate) fn normalize(&self, value: &SetValue) -> Result<NormalizedValue> {
         let wrong = || Error::wrong_value_for_variable(self.name, value.text());
-        let exact = |text: String| Ok(Normalized { text, clamped: false });
+        let exact = |text: String| Ok(NormalizedValue { text, clamped: false });
         if *value == SetValue::Null {
             return match self.kind {
-                Kind::Charset { nullable: true } => exact(String::new()),
+                VariableKind::Charset { nullable: true } => exact(String::new()),
                 _ => Err(wrong()),
             };
         }
         match self.kind {
-            Kind::Bool => {
+            VariableKind::Bool => {
                 let on = match value.integer() {
                     Some(0) => false,
                     Some(1) => true,
@@ -251,13 +256,13 @@ impl VarDef {
                 };
                 exact(if on { "ON" } else { "OFF" }.into())
             }
-            Kind::Int { min, max } => self.clamp(value, i128::from(min), i128::from(max)),
-            Kind::UInt { min, max } => self.clamp(value, i128::from(min), i128::from(max)),
-            Kind::UIntOrMinusOne { max } => match value.integer() {
+            VariableKind::Int { min, max } => self.clamp(value, i128::from(min), i128::from(max)),
+            VariableKind::UInt { min, max } => self.clamp(value, i128::from(min), i128::from(max)),
+            VariableKind::UIntOrMinusOne { max } => match value.integer() {
                 Some(-1) => exact("-1".into()),
                 _ => self.clamp(value, 0, i128::from(max)),
             },
-            Kind::Bytes { min, max } => {
+            VariableKind::Bytes { min, max } => {
                 if let SetValue::Text(text) = value
                     && let Some(bytes) = parse_bytes(text)
                 {
@@ -265,7 +270,7 @@ impl VarDef {
                 }
                 self.clamp(value, i128::from(min), i128::from(max))
             }
-            Kind::Double { min, max } => {
+            VariableKind::Double { min, max } => {
                 let number = match value {
                     SetValue::Double(n) => Some(*n),
                     SetValue::Int(n) => Some(*n as f64),
@@ -277,12 +282,12 @@ impl VarDef {
                     .filter(|n: &f64| n.is_finite())
                     .ok_or_else(|| Error::wrong_type_for_variable(self.name))?;
                 let cut = number.clamp(min, max);
-                Ok(Normalized {
+                Ok(NormalizedValue {
                     text: cut.to_string(),
                     clamped: cut != number,
                 })
             }
-            Kind::Enum(names) => {
+            VariableKind::Enum(names) => {
                 let found = match value.integer() {
                     Some(n) => usize::try_from(n).ok().and_then(|n| names.get(n)),
                     None => {
@@ -292,8 +297,8 @@ impl VarDef {
                 };
                 exact(found.ok_or_else(wrong)?.to_string())
             }
-            Kind::Text | Kind::StorageUri | Kind::WebhookUrl => exact(value.text()),
-            Kind::ServiceScope => {
+            VariableKind::Text | VariableKind::StorageUri | VariableKind::WebhookUrl => exact(value.text()),
+            VariableKind::ServiceScope => {
                 let text = value.text().to_lowercase();
                 let legal = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
                 if text.len() > 64 || !text.chars().all(legal) {
@@ -301,12 +306,12 @@ impl VarDef {
                 }
                 exact(text)
             }
-            Kind::Window => exact(self.well_formed(value).ok_or_else(wrong)?),
-            Kind::Roles => {
+            VariableKind::Window => exact(self.well_formed(value).ok_or_else(wrong)?),
+            VariableKind::Roles => {
                 mandatory_roles(&value.text()).map_err(|_| wrong())?;
                 exact(value.text())
             }
-            Kind::Charset { .. } => {
+            VariableKind::Charset { .. } => {
                 let text = value.text();
                 let charset = Charset::by_name(&text).ok_or_else(|| Error::unknown_charset(&text))?;
                 if self.name == "character_set_client" {
@@ -314,7 +319,7 @@ impl VarDef {
                 }
                 exact(charset.name.into())
             }
-            Kind::Collation => {
+            VariableKind::Collation => {
                 let text = value.text();
                 exact(
                     Collation::by_name(&text)
@@ -323,24 +328,24 @@ impl VarDef {
                         .into(),
                 )
             }
-            Kind::SqlMode => exact(super::sql_mode_text(value)?),
-            Kind::TimeZone => exact(super::time_zone_text(&value.text())?),
+            VariableKind::SqlMode => exact(super::sql_mode_text(value)?),
+            VariableKind::TimeZone => exact(super::time_zone_text(&value.text())?),
         }
     }
 
     /// Returns the trimmed value if it is empty or a valid time window.
     fn well_formed(&self, value: &SetValue) -> Option<String> {
         let text = value.text().trim().to_owned();
-        let is_window = Window::parse(&text, "+00:00").is_some();
+        let is_window = BuildWindow::parse(&text, "+00:00").is_some();
         (text.is_empty() || is_window).then_some(text)
     }
 
-    fn clamp(&self, value: &SetValue, min: i128, max: i128) -> Result<Normalized> {
+    fn clamp(&self, value: &SetValue, min: i128, max: i128) -> Result<NormalizedValue> {
         let number = value
             .integer()
             .ok_or_else(|| Error::wrong_type_for_variable(self.name))?;
         let cut = number.clamp(min, max);
-        Ok(Normalized {
+        Ok(NormalizedValue {
             text: cut.to_string(),
             clamped: cut != number,
         })

@@ -20,9 +20,9 @@ pub(crate) use assign::{run_set, set_by_hints};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::SqlMode;
 use ilmenite_parser::Completion;
-use ilmenite_planner::{Guards, Switches};
+use ilmenite_planner::{OptimizerSwitches, SafetyLimits};
 use ilmenite_types::{Charset, Collation, offset_seconds, time_zone};
-pub(crate) use kind::{Effect, Kind, Scopes, SetValue, VarDef, check_client_charset};
+pub(crate) use kind::{SetValue, VarDef, VariableEffect, VariableKind, VariableScopes, check_client_charset};
 
 /// The definitions of all system variables, sorted by name for binary search.
 pub(crate) static VARIABLES: LazyLock<Vec<VarDef>> = LazyLock::new(|| {
@@ -132,9 +132,9 @@ pub(crate) struct TypedVars {
     /// The slow query log threshold. 0 disables slow query logging.
     pub slow_statement_ms: u64,
     /// The limits set by `sql_safe_updates`, `max_join_size` and `sql_big_selects`.
-    pub guards: Guards,
+    pub guards: SafetyLimits,
     /// The flags of `optimizer_switch`.
-    pub switches: Switches,
+    pub switches: OptimizerSwitches,
     /// The value of `tidb_enable_non_prepared_plan_cache`.
     pub keeps_text_plans: bool,
     /// The value of `completion_type`.
@@ -193,7 +193,7 @@ impl TypedVars {
             slow_statement_ms: number("ilmenite_slow_statement_ms"),
             keeps_text_plans: flag("tidb_enable_non_prepared_plan_cache"),
             switches: switches(&value("optimizer_switch")),
-            guards: Guards {
+            guards: SafetyLimits {
                 safe_updates: flag("sql_safe_updates"),
                 max_join_size: match flag("sql_big_selects") {
                     true => u64::MAX,
@@ -220,8 +220,8 @@ impl TypedVars {
     }
 }
 
-fn switches(text: &str) -> Switches {
-    Switches::default().changed(text).unwrap_or_default().0
+fn switches(text: &str) -> OptimizerSwitches {
+    OptimizerSwitches::default().changed(text).unwrap_or_default().0
 }
 
 /// Parses `tidb_mem_quota_query` as bytes. 0 and -1 mean no limit and become `u64::MAX`.
@@ -390,8 +390,8 @@ impl SessionVars {
         let (at, def) = find(name)?;
         let value = self.get_raw(globals, at, def, scope)?;
         Ok(match def.kind {
-            Kind::StorageUri => ilmenite_base::redact::redact_uri(&value).into(),
-            Kind::WebhookUrl if !value.is_empty() => {
+            VariableKind::StorageUri => ilmenite_base::redact::redact_uri(&value).into(),
+            VariableKind::WebhookUrl if !value.is_empty() => {
                 crate::webhook_target::WebhookTarget::shown(&value).into()
             }
             _ => value,

@@ -1,6 +1,6 @@
 //! Defines the name, scope, type and default of the system variables. More TiDB variables are in `tidb`.
 
-use super::kind::{Kind, Kind::*, Scopes, VarDef};
+use super::kind::{VarDef, VariableKind, VariableKind::*, VariableScopes};
 
 const READ_COMMITTED_AND_SO_ON: &[&str] = &[
     "READ-UNCOMMITTED",
@@ -28,28 +28,28 @@ const U32_MAX: u64 = u32::MAX as u64;
 /// 2^63 - 1, which MySQL uses as "unlimited" in most places.
 const I64_MAX: u64 = i64::MAX as u64;
 
-pub(super) const fn global(name: &'static str, kind: Kind, default: &'static str) -> VarDef {
-    VarDef::new(name, Scopes::Global, kind, default)
+pub(super) const fn global(name: &'static str, kind: VariableKind, default: &'static str) -> VarDef {
+    VarDef::new(name, VariableScopes::Global, kind, default)
 }
-pub(super) const fn session(name: &'static str, kind: Kind, default: &'static str) -> VarDef {
-    VarDef::new(name, Scopes::Session, kind, default)
+pub(super) const fn session(name: &'static str, kind: VariableKind, default: &'static str) -> VarDef {
+    VarDef::new(name, VariableScopes::Session, kind, default)
 }
-pub(super) const fn both(name: &'static str, kind: Kind, default: &'static str) -> VarDef {
-    VarDef::new(name, Scopes::Both, kind, default)
+pub(super) const fn both(name: &'static str, kind: VariableKind, default: &'static str) -> VarDef {
+    VarDef::new(name, VariableScopes::Both, kind, default)
 }
 /// Defines a read-only global variable, which is constant for the process's lifetime or computed.
-const fn fixed(name: &'static str, kind: Kind, default: &'static str) -> VarDef {
-    VarDef::new(name, Scopes::Global, kind, default).read_only()
+const fn fixed(name: &'static str, kind: VariableKind, default: &'static str) -> VarDef {
+    VarDef::new(name, VariableScopes::Global, kind, default).read_only()
 }
 /// Defines a read-only session variable whose value is computed.
-const fn computed(name: &'static str, kind: Kind) -> VarDef {
-    VarDef::new(name, Scopes::Session, kind, "0").read_only()
+const fn computed(name: &'static str, kind: VariableKind) -> VarDef {
+    VarDef::new(name, VariableScopes::Session, kind, "0").read_only()
 }
-const fn up_to(max: f64) -> Kind {
+const fn up_to(max: f64) -> VariableKind {
     Double { min: 0.0, max }
 }
 
-const fn uint(min: u64, max: u64) -> Kind {
+const fn uint(min: u64, max: u64) -> VariableKind {
     UInt { min, max }
 }
 
@@ -58,7 +58,7 @@ const fn uint(min: u64, max: u64) -> Kind {
 pub(super) const DATABASE_CHARSET: &str = "character_set_database";
 pub(super) const DATABASE_COLLATION: &str = "collation_database";
 
-/// The variable definitions, sorted by name. A modifier such as `no_effect` sets the variable's `Effect`. A
+/// The variable definitions, sorted by name. A modifier such as `no_effect` sets the variable's `VariableEffect`. A
 /// settable variable without such a modifier is implemented.
 pub(super) const VARIABLES: &[VarDef] = &[
     global("activate_all_roles_on_login", Bool, "OFF"),

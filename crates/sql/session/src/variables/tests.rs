@@ -64,7 +64,13 @@ fn settable_variables_are_read_by_code_or_marked_as_ignored() {
         .filter(|def| !def.read_only && def.alias_of.is_none())
     {
         let read = sources.contains(&format!("\"{}\"", def.name));
-        assert_eq!(read, def.effect == Effect::Done, "{}: {:?}", def.name, def.effect);
+        assert_eq!(
+            read,
+            def.effect == VariableEffect::Done,
+            "{}: {:?}",
+            def.name,
+            def.effect
+        );
     }
 }
 

@@ -2,16 +2,16 @@
 //! effect. Most of the implemented TiDB variables are in `table`.
 
 use super::kind::{
-    Kind::{self, Bool, Double, Int, Text},
     VarDef,
+    VariableKind::{self, Bool, Double, Int, Text},
 };
 use super::table::{both, global, session};
 
-const NUMBER: Kind = Int {
+const NUMBER: VariableKind = Int {
     min: -1,
     max: i64::MAX,
 };
-const REAL: Kind = Double { min: -1.0, max: 1e18 };
+const REAL: VariableKind = Double { min: -1.0, max: 1e18 };
 
 pub(super) const VARIABLES: &[VarDef] = &[
     both("tidb_adaptive_closest_read_threshold", NUMBER, "4096").no_effect(),

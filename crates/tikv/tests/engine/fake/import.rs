@@ -8,7 +8,7 @@ use ilmenite_proto::kvrpcpb::Op;
 use tokio_stream::StreamExt;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::Trouble;
+use super::FakeFault;
 use super::mvcc::Write;
 use super::services::{Answer, BoxStream, Store, no};
 
@@ -55,9 +55,9 @@ impl ImportSst for Store {
         }
         let mut world = self.world.lock();
         match world.trouble("Write") {
-            Some(Trouble::Refuse(e)) => return Ok(Response::new(import_error(e))),
-            Some(Trouble::Status(message)) => return Err(Status::unknown(message)),
-            Some(Trouble::Fail) => return Err(Status::unavailable("planned: failed")),
+            Some(FakeFault::Refuse(e)) => return Ok(Response::new(import_error(e))),
+            Some(FakeFault::Status(message)) => return Err(Status::unknown(message)),
+            Some(FakeFault::Fail) => return Err(Status::unavailable("planned: failed")),
             _ => {}
         }
         let region = world.regions.iter().find(|r| r.id == meta.region_id).cloned();

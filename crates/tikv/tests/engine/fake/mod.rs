@@ -36,7 +36,7 @@ pub(crate) struct FakeRegion {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Trouble {
+pub(crate) enum FakeFault {
     /// Returns this region error without executing the request.
     Refuse(Box<errorpb::Error>),
     /// Executes the request, then fails the call.
@@ -50,14 +50,14 @@ pub(crate) enum Trouble {
     Delay(Duration),
 }
 
-struct Planned {
+struct PlannedFault {
     method: &'static str,
-    trouble: Trouble,
+    trouble: FakeFault,
     times: usize,
 }
 
 #[derive(Default)]
-pub(crate) struct World {
+pub(crate) struct FakeClusterState {
     pub mvcc: Mvcc,
     pub regions: Vec<FakeRegion>,
     /// The store addresses, indexed by store ID minus one.
@@ -67,7 +67,7 @@ pub(crate) struct World {
     pub pd_leader: usize,
     last_ts: u64,
     next_id: u64,
-    planned: Vec<Planned>,
+    planned: Vec<PlannedFault>,
     pub calls: HashMap<&'static str, usize>,
     /// The (request source, resource group) pairs seen for each method.
     pub sources: HashMap<&'static str, BTreeSet<(String, String)>>,
@@ -78,7 +78,7 @@ pub(crate) struct World {
     pub holes: usize,
 }
 
-impl World {
+impl FakeClusterState {
     pub(crate) fn timestamp(&mut self) -> u64 {
         let now = ilmenite_base::clock::wall_ms();
         self.last_ts = (now << 18).max(self.last_ts + 1);
@@ -129,7 +129,7 @@ impl World {
         of_method.insert((context.request_source.clone(), group.resource_group_name));
     }
 
-    fn trouble(&mut self, method: &'static str) -> Option<Trouble> {
+    fn trouble(&mut self, method: &'static str) -> Option<FakeFault> {
         *self.calls.entry(method).or_default() += 1;
         let planned = self
             .planned
@@ -205,13 +205,13 @@ pub(crate) fn encode(raw: &[u8]) -> Bytes {
 }
 
 /// The fake cluster. Dropping it closes its sockets.
-pub(crate) struct Fake {
-    pub world: Arc<Mutex<World>>,
+pub(crate) struct FakeCluster {
+    pub world: Arc<Mutex<FakeClusterState>>,
     stops: Vec<CancellationToken>,
     pd_stops: Vec<CancellationToken>,
 }
 
-impl Drop for Fake {
+impl Drop for FakeCluster {
     fn drop(&mut self) {
         for stop in self.stops.iter().chain(&self.pd_stops) {
             stop.cancel();
@@ -241,13 +241,13 @@ fn serve<F: Future<Output = ()>>(
     (address, stop)
 }
 
-impl Fake {
+impl FakeCluster {
     pub(crate) async fn start(stores: usize) -> Self {
         Self::start_with(stores, 1).await
     }
 
     pub(crate) async fn start_with(stores: usize, pds: usize) -> Self {
-        let world = Arc::new(Mutex::new(World {
+        let world = Arc::new(Mutex::new(FakeClusterState {
             regions: vec![FakeRegion {
                 id: 1,
                 start: Bytes::new(),
@@ -258,9 +258,9 @@ impl Fake {
                 },
                 leader: 1,
             }],
-            ..World::default()
+            ..FakeClusterState::default()
         }));
-        let mut fake = Fake {
+        let mut fake = FakeCluster {
             world: world.clone(),
             stops: Vec::new(),
             pd_stops: Vec::new(),
@@ -289,8 +289,8 @@ impl Fake {
         Arc::new(TikvStore::connect(&self.url(), options).await.unwrap())
     }
 
-    pub(crate) fn plan(&self, method: &'static str, times: usize, trouble: Trouble) {
-        self.world.lock().planned.push(Planned {
+    pub(crate) fn plan(&self, method: &'static str, times: usize, trouble: FakeFault) {
+        self.world.lock().planned.push(PlannedFault {
             method,
             trouble,
             times,
@@ -300,7 +300,7 @@ impl Fake {
     pub(crate) fn refuse(&self, method: &'static str, times: usize, fill: impl FnOnce(&mut errorpb::Error)) {
         let mut e = Box::<errorpb::Error>::default();
         fill(&mut e);
-        self.plan(method, times, Trouble::Refuse(e));
+        self.plan(method, times, FakeFault::Refuse(e));
     }
 
     /// Clears all pending injected faults.

@@ -8,10 +8,15 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::services::{Answer, BoxStream, Shared, no, raw};
-use super::{CLUSTER, FakeRegion, Trouble, World, peer};
+use super::services::{Answer, BoxStream, SharedClusterState, no, raw};
+use super::{CLUSTER, FakeClusterState, FakeFault, FakeRegion, peer};
 
-pub(super) async fn serve_pd(world: Shared, id: usize, listener: TcpListenerStream, stop: CancellationToken) {
+pub(super) async fn serve_pd(
+    world: SharedClusterState,
+    id: usize,
+    listener: TcpListenerStream,
+    stop: CancellationToken,
+) {
     let serving = tonic::transport::Server::builder()
         .add_service(PdServer::new(FakePd { world, id }))
         .serve_with_incoming(listener);
@@ -22,18 +27,18 @@ pub(super) async fn serve_pd(world: Shared, id: usize, listener: TcpListenerStre
 }
 
 struct FakePd {
-    world: Shared,
+    world: SharedClusterState,
     id: usize,
 }
 
 impl FakePd {
-    fn lead(&self, method: &'static str) -> Result<parking_lot::MutexGuard<'_, World>, Status> {
+    fn lead(&self, method: &'static str) -> Result<parking_lot::MutexGuard<'_, FakeClusterState>, Status> {
         let mut world = self.world.lock();
         if world.pd_leader != self.id {
             return Err(Status::unavailable("not leader"));
         }
         match world.trouble(method) {
-            Some(Trouble::Fail) => Err(Status::unavailable("planned: failed")),
+            Some(FakeFault::Fail) => Err(Status::unavailable("planned: failed")),
             _ => Ok(world),
         }
     }
@@ -46,7 +51,7 @@ fn header() -> Option<ResponseHeader> {
     })
 }
 
-fn store_meta(world: &World, id: u64) -> metapb::Store {
+fn store_meta(world: &FakeClusterState, id: u64) -> metapb::Store {
     metapb::Store {
         id,
         address: world.stores[id as usize - 1].clone(),
@@ -55,7 +60,7 @@ fn store_meta(world: &World, id: u64) -> metapb::Store {
     }
 }
 
-fn region_response(world: &World, region: Option<&FakeRegion>) -> GetRegionResponse {
+fn region_response(world: &FakeClusterState, region: Option<&FakeRegion>) -> GetRegionResponse {
     GetRegionResponse {
         header: header(),
         region: region.map(|r| world.meta(r)),
@@ -264,7 +269,7 @@ impl Pd for FakePd {
         let r = r.into_inner();
         let id = String::from_utf8_lossy(&r.service_id).into_owned();
         world.services.entry("gc_worker".into()).or_insert((0, i64::MAX));
-        let least = |world: &World| {
+        let least = |world: &FakeClusterState| {
             world
                 .services
                 .iter()

@@ -19,14 +19,14 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{FakeRegion, Trouble, World};
+use super::{FakeClusterState, FakeFault, FakeRegion};
 
-pub(super) type Shared = Arc<Mutex<World>>;
+pub(super) type SharedClusterState = Arc<Mutex<FakeClusterState>>;
 pub(super) type Answer<T> = Result<Response<T>, Status>;
 pub(super) type BoxStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 pub(super) async fn serve_store(
-    world: Shared,
+    world: SharedClusterState,
     id: u64,
     listener: TcpListenerStream,
     stop: CancellationToken,
@@ -45,7 +45,7 @@ pub(super) async fn serve_store(
 
 #[derive(Clone)]
 pub(super) struct Store {
-    pub(super) world: Shared,
+    pub(super) world: SharedClusterState,
     pub(super) id: u64,
 }
 
@@ -64,13 +64,13 @@ impl Store {
         method: &'static str,
         ctx: Option<pb::Context>,
         refused: impl FnOnce(Box<errorpb::Error>) -> R,
-        work: impl FnOnce(&mut World, &FakeRegion, &pb::Context) -> R,
+        work: impl FnOnce(&mut FakeClusterState, &FakeRegion, &pb::Context) -> R,
     ) -> Answer<R> {
         let trouble = self.world.lock().trouble(method);
         match trouble {
-            Some(Trouble::Refuse(e)) => return Ok(Response::new(refused(e))),
-            Some(Trouble::Fail) => return Err(Status::unavailable("planned: failed")),
-            Some(Trouble::Delay(d)) => tokio::time::sleep(d).await,
+            Some(FakeFault::Refuse(e)) => return Ok(Response::new(refused(e))),
+            Some(FakeFault::Fail) => return Err(Status::unavailable("planned: failed")),
+            Some(FakeFault::Delay(d)) => tokio::time::sleep(d).await,
             _ => {}
         }
         let answer = {
@@ -83,7 +83,7 @@ impl Store {
             }
         };
         match trouble {
-            Some(Trouble::LoseReply) => Err(Status::unavailable("planned: reply lost")),
+            Some(FakeFault::LoseReply) => Err(Status::unavailable("planned: reply lost")),
             _ => Ok(Response::new(answer)),
         }
     }
@@ -440,7 +440,7 @@ impl Tikv for Store {
     ) -> Answer<pb::UnsafeDestroyRangeResponse> {
         let r = r.into_inner();
         let mut world = self.world.lock();
-        if let Some(Trouble::Fail) = world.trouble("UnsafeDestroyRange") {
+        if let Some(FakeFault::Fail) = world.trouble("UnsafeDestroyRange") {
             return Err(Status::unavailable("planned: failed"));
         }
         assert!(

@@ -3,10 +3,10 @@
 use ilmenite_error::Result;
 use ilmenite_types::Datum;
 
-use super::Target;
+use super::ColumnConverter;
 use crate::value;
 
-impl Target<'_> {
+impl ColumnConverter<'_> {
     fn elems(&self) -> &[String] {
         self.ty.elems.as_deref().unwrap_or_default()
     }

@@ -14,10 +14,10 @@ const MAX_DIGITS: usize = 18;
 
 /// A fast converter from well-formed strings to the type of one column.
 #[derive(Debug, Clone, Copy)]
-pub struct PlainText(Kind);
+pub struct FastTextConverter(FastPathKind);
 
 #[derive(Debug, Clone, Copy)]
-enum Kind {
+enum FastPathKind {
     Integer { least: i128, greatest: i128 },
     Decimal { precision: usize, scale: usize },
     Date,
@@ -26,31 +26,31 @@ enum Kind {
     Nothing,
 }
 
-impl PlainText {
+impl FastTextConverter {
     /// Creates a converter from strings of type `from` to the type `column`.
-    pub fn new(from: &FieldType, column: &FieldType) -> PlainText {
+    pub fn new(from: &FieldType, column: &FieldType) -> FastTextConverter {
         let (precision, scale) = (column.flen as usize, column.decimal as usize);
-        PlainText(match column.tp {
+        FastTextConverter(match column.tp {
             TypeCode::Tiny | TypeCode::Short | TypeCode::Int24 | TypeCode::Long | TypeCode::LongLong => {
                 let (least, greatest) = int_limits(column);
-                Kind::Integer { least, greatest }
+                FastPathKind::Integer { least, greatest }
             }
             TypeCode::NewDecimal
                 if !column.is_unsigned() && (1..=MAX_DIGITS).contains(&precision) && scale <= precision =>
             {
-                Kind::Decimal { precision, scale }
+                FastPathKind::Decimal { precision, scale }
             }
-            TypeCode::Date if column.decimal <= 0 => Kind::Date,
-            TypeCode::DateTime => Kind::DateTime {
+            TypeCode::Date if column.decimal <= 0 => FastPathKind::Date,
+            TypeCode::DateTime => FastPathKind::DateTime {
                 fsp: column.decimal.clamp(0, 6) as u8,
             },
             _ if column.is_string() && !column.collation.is_binary() && !from.collation.is_binary() => {
-                Kind::Ascii {
+                FastPathKind::Ascii {
                     max_bytes: max_length(column),
                     is_padded: column.tp == TypeCode::String,
                 }
             }
-            _ => Kind::Nothing,
+            _ => FastPathKind::Nothing,
         })
     }
 
@@ -62,28 +62,28 @@ impl PlainText {
             return false;
         };
         match self.0 {
-            Kind::Integer { least, greatest } => match integer(text) {
+            FastPathKind::Integer { least, greatest } => match integer(text) {
                 Some(number) if !(least..=greatest).contains(&i128::from(number)) => return false,
                 Some(number) if least == 0 => *value = Datum::UInt(number as u64),
                 Some(number) => *value = Datum::Int(number),
                 None => return false,
             },
-            Kind::Decimal { precision, scale } => match unscaled(text, precision, scale) {
+            FastPathKind::Decimal { precision, scale } => match unscaled(text, precision, scale) {
                 Some(number) => *value = Datum::Decimal(Decimal::of_unscaled(number.into(), scale as u8)),
                 None => return false,
             },
-            Kind::Date => match time(text, TimeKind::Date, 0) {
+            FastPathKind::Date => match time(text, TimeKind::Date, 0) {
                 Some(time) => *value = Datum::Time(time),
                 None => return false,
             },
-            Kind::DateTime { fsp } => match time(text, TimeKind::DateTime, fsp) {
+            FastPathKind::DateTime { fsp } => match time(text, TimeKind::DateTime, fsp) {
                 Some(time) => *value = Datum::Time(time),
                 None => return false,
             },
-            Kind::Ascii { max_bytes, is_padded } => {
+            FastPathKind::Ascii { max_bytes, is_padded } => {
                 return text.len() <= max_bytes && !(is_padded && text.ends_with(b" ")) && text.is_ascii();
             }
-            Kind::Nothing => return false,
+            FastPathKind::Nothing => return false,
         }
         true
     }
@@ -197,7 +197,7 @@ mod tests {
                 for text in texts() {
                     let text = Datum::Bytes(text.into());
                     let mut value = text.clone();
-                    let expected = match PlainText::new(&from, &column).convert(&mut value) {
+                    let expected = match FastTextConverter::new(&from, &column).convert(&mut value) {
                         true => convert_for_column(text.clone(), &from, &column, "c", &ctx).unwrap(),
                         false => text.clone(),
                     };
@@ -207,7 +207,8 @@ mod tests {
                         "{text:?} as {column:?}"
                     );
                     assert_eq!(ctx.warnings.count(), 0, "{text:?} as {column:?}");
-                    converted += usize::from(PlainText::new(&from, &column).convert(&mut text.clone()));
+                    converted +=
+                        usize::from(FastTextConverter::new(&from, &column).convert(&mut text.clone()));
                 }
             }
             assert!(converted > 100, "{tp:?}: {converted}");

@@ -11,8 +11,8 @@ use fancy_regex::{CompileError, Input, Regex, RegexBuilder};
 use ilmenite_base::off_the_runtime;
 use ilmenite_error::{Error, Result};
 
-use super::syntax::Translated;
-use super::{Flags, Groups};
+use super::syntax::TranslatedPattern;
+use super::{CaptureRanges, RegexFlags};
 use crate::context::EvalContext;
 
 /// The number of bytes that can be scanned in a few milliseconds. One step scans the text at most once, so
@@ -24,7 +24,7 @@ const STEP_BYTES: usize = 64;
 const MAX_STEPS: usize = 1 << 22;
 const STEPS_PER_BYTE: usize = 64;
 
-pub(super) fn compile(made: &Translated, flags: Flags, max_bytes: usize) -> Result<Regex> {
+pub(super) fn compile(made: &TranslatedPattern, flags: RegexFlags, max_bytes: usize) -> Result<Regex> {
     let mut builder = RegexBuilder::new(&made.pattern);
     builder
         .case_insensitive(flags.ignores_case)
@@ -45,10 +45,15 @@ pub(super) fn compile(made: &Translated, flags: Flags, max_bytes: usize) -> Resu
 }
 
 /// Returns the first match at or after byte `from`.
-pub(super) fn find(regex: &Regex, text: &str, from: usize, ctx: &EvalContext) -> Result<Option<Groups>> {
+pub(super) fn find(
+    regex: &Regex,
+    text: &str,
+    from: usize,
+    ctx: &EvalContext,
+) -> Result<Option<CaptureRanges>> {
     let stride = (FEW_BYTES / (text.len() + STEP_BYTES)).max(1);
     let search = |max_steps: usize| {
-        let text = Counted {
+        let text = StepCountingInput {
             text,
             steps: Cell::new(0),
             max_steps,
@@ -60,7 +65,7 @@ pub(super) fn find(regex: &Regex, text: &str, from: usize, ctx: &EvalContext) ->
             Some(found.map(|groups| groups.iter().collect()))
         }));
         found.unwrap_or_else(|why| {
-            if why.is::<Stopped>() {
+            if why.is::<SearchAborted>() {
                 None
             } else {
                 resume_unwind(why)
@@ -72,9 +77,9 @@ pub(super) fn find(regex: &Regex, text: &str, from: usize, ctx: &EvalContext) ->
     found.ok_or_else(|| ctx.check_cancelled().err().unwrap_or_else(Error::regexp_time_out))
 }
 
-struct Stopped;
+struct SearchAborted;
 
-struct Counted<'a> {
+struct StepCountingInput<'a> {
     text: &'a str,
     steps: Cell<usize>,
     max_steps: usize,
@@ -83,18 +88,18 @@ struct Counted<'a> {
     ctx: &'a EvalContext,
 }
 
-impl Counted<'_> {
+impl StepCountingInput<'_> {
     fn step(&self) -> &str {
         let steps = self.steps.get() + 1;
         self.steps.set(steps);
         if steps > self.max_steps || steps.is_multiple_of(self.stride) && self.ctx.cancel.is_cancelled() {
-            resume_unwind(Box::new(Stopped));
+            resume_unwind(Box::new(SearchAborted));
         }
         self.text
     }
 }
 
-impl Input for Counted<'_> {
+impl Input for StepCountingInput<'_> {
     type Match<'t>
         = Range<usize>
     where

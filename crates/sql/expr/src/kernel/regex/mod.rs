@@ -40,7 +40,7 @@ const FEW_STEPS: usize = 1 << 19;
 
 /// The options in the `match_type` argument of MySQL's regular expression functions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Flags {
+pub(crate) struct RegexFlags {
     pub ignores_case: bool,
     pub by_lines: bool,
     pub dot_is_all: bool,
@@ -48,13 +48,13 @@ pub(crate) struct Flags {
     pub unix_lines: bool,
 }
 
-enum Engine {
+enum RegexEngine {
     Linear(meta::Regex),
     Backtracking(fancy_regex::Regex),
 }
 
 pub(crate) struct Regex {
-    engine: Engine,
+    engine: RegexEngine,
     bytes: usize,
     places: usize,
     groups: usize,
@@ -62,27 +62,27 @@ pub(crate) struct Regex {
 
 /// The byte ranges of the whole match (index 0) and of each capture group. A group that did not participate
 /// is `None`.
-pub(crate) type Groups = Vec<Option<Range<usize>>>;
+pub(crate) type CaptureRanges = Vec<Option<Range<usize>>>;
 
 #[derive(Clone, PartialEq, Eq, Hash)]
-struct Key {
+struct RegexCacheKey {
     pattern: Bytes,
-    flags: Flags,
+    flags: RegexFlags,
     ends_line: bool,
 }
 
 #[derive(Clone)]
-struct ByBytes;
+struct RegexMemoryWeighter;
 
-impl Weighter<Key, Arc<Regex>> for ByBytes {
-    fn weight(&self, key: &Key, regex: &Arc<Regex>) -> u64 {
+impl Weighter<RegexCacheKey, Arc<Regex>> for RegexMemoryWeighter {
+    fn weight(&self, key: &RegexCacheKey, regex: &Arc<Regex>) -> u64 {
         (key.pattern.len() + regex.bytes + SCRATCH_BYTES) as u64
     }
 }
 
 /// The process-wide cache of compiled patterns. Compiling costs as much as thousands of matches, and
 /// applications use few distinct patterns.
-static KEPT: LazyLock<Cache<Key, Arc<Regex>, ByBytes>> = LazyLock::new(|| {
+static KEPT: LazyLock<Cache<RegexCacheKey, Arc<Regex>, RegexMemoryWeighter>> = LazyLock::new(|| {
     let mut options = OptionsBuilder::new();
     // Use a single shard, because a large pattern must fit within one shard's capacity.
     options.shards(1).weight_capacity(KEPT_BYTES as u64);
@@ -90,7 +90,7 @@ static KEPT: LazyLock<Cache<Key, Arc<Regex>, ByBytes>> = LazyLock::new(|| {
     let options = options.build().expect("both capacities are given");
     Cache::with_options(
         options,
-        ByBytes,
+        RegexMemoryWeighter,
         DefaultHashBuilder::default(),
         DefaultLifecycle::default(),
     )
@@ -99,11 +99,11 @@ static KEPT: LazyLock<Cache<Key, Arc<Regex>, ByBytes>> = LazyLock::new(|| {
 impl Regex {
     /// Returns the compiled form of `pattern` that is suitable for searching `text`, from the cache if
     /// possible.
-    pub(crate) fn of(pattern: Bytes, flags: Flags, text: &str) -> Result<Arc<Regex>> {
+    pub(crate) fn of(pattern: Bytes, flags: RegexFlags, text: &str) -> Result<Arc<Regex>> {
         // `$` also matches before a final line terminator. That requires lookahead, so use it only for texts
         // that end with a line terminator.
         let ends_line = text.ends_with(['\n', '\r']) && pattern.contains(&b'$');
-        let mut key = Key {
+        let mut key = RegexCacheKey {
             pattern,
             flags,
             ends_line,
@@ -118,7 +118,7 @@ impl Regex {
         Ok(regex)
     }
 
-    fn compile(key: &Key) -> Result<Regex> {
+    fn compile(key: &RegexCacheKey) -> Result<Regex> {
         let flags = key.flags;
         let made = syntax::translate(&String::from_utf8_lossy(&key.pattern), flags, key.ends_line)?;
         let (places, groups) = (made.places, made.groups);
@@ -127,7 +127,7 @@ impl Regex {
             // The library does not report memory use, so estimate it. Most patterns use a small fraction of
             // the limit.
             return Ok(Regex {
-                engine: Engine::Backtracking(regex),
+                engine: RegexEngine::Backtracking(regex),
                 bytes: MAX_PATTERN_BYTES / 4,
                 places,
                 groups,
@@ -152,7 +152,7 @@ impl Regex {
             places,
             groups,
             bytes: regex.memory_usage(),
-            engine: Engine::Linear(regex),
+            engine: RegexEngine::Linear(regex),
         })
     }
 
@@ -169,8 +169,8 @@ impl Regex {
 
     pub(crate) fn is_match(&self, text: &str, ctx: &EvalContext) -> Result<bool> {
         self.bounded(text.len(), 0, || match &self.engine {
-            Engine::Linear(regex) => Ok(regex.is_match(text)),
-            Engine::Backtracking(regex) => Ok(backtrack::find(regex, text, 0, ctx)?.is_some()),
+            RegexEngine::Linear(regex) => Ok(regex.is_match(text)),
+            RegexEngine::Backtracking(regex) => Ok(backtrack::find(regex, text, 0, ctx)?.is_some()),
         })
     }
 
@@ -181,7 +181,7 @@ impl Regex {
         text: &'a str,
         from: usize,
         ctx: &'a EvalContext,
-    ) -> impl Iterator<Item = Result<(Range<usize>, Groups)>> + 'a {
+    ) -> impl Iterator<Item = Result<(Range<usize>, CaptureRanges)>> + 'a {
         let mut next = Some(from);
         std::iter::from_fn(move || {
             let groups = match self.find(text, next.take()?, ctx) {
@@ -197,24 +197,24 @@ impl Regex {
         })
     }
 
-    fn find(&self, text: &str, from: usize, ctx: &EvalContext) -> Result<Option<Groups>> {
+    fn find(&self, text: &str, from: usize, ctx: &EvalContext) -> Result<Option<CaptureRanges>> {
         ctx.check_cancelled()?;
         self.bounded(text.len() - from, self.groups, || match &self.engine {
-            Engine::Linear(regex) => {
+            RegexEngine::Linear(regex) => {
                 let mut found = regex.create_captures();
                 regex.search_captures(&Input::new(text).range(from..), &mut found);
                 let groups = found.iter().map(|span| span.map(|span| span.range()));
                 Ok(found.is_match().then(|| groups.collect()))
             }
-            Engine::Backtracking(regex) => backtrack::find(regex, text, from, ctx),
+            RegexEngine::Backtracking(regex) => backtrack::find(regex, text, from, ctx),
         })
     }
 
     /// Returns the index of the capture group with this name.
     pub(crate) fn group(&self, name: &str) -> Option<usize> {
         match &self.engine {
-            Engine::Linear(regex) => regex.group_info().to_index(PatternID::ZERO, name),
-            Engine::Backtracking(regex) => regex.capture_names().position(|own| own == Some(name)),
+            RegexEngine::Linear(regex) => regex.group_info().to_index(PatternID::ZERO, name),
+            RegexEngine::Backtracking(regex) => regex.capture_names().position(|own| own == Some(name)),
         }
     }
 }

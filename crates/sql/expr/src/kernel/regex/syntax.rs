@@ -5,9 +5,9 @@ use std::fmt::Write;
 
 use ilmenite_error::{Error, Result};
 
-use super::Flags;
+use super::RegexFlags;
 
-pub(super) struct Translated {
+pub(super) struct TranslatedPattern {
     pub pattern: String,
     pub needs_backtracking: bool,
     /// An upper bound on the number of parts into which groups and word boundaries split the pattern.
@@ -46,16 +46,16 @@ const CLASSES: &[(&str, &str)] = &[
 
 /// Translates an ICU pattern. `ends_line` means that the pattern will be used on texts that end with a line
 /// terminator.
-pub(super) fn translate(pattern: &str, flags: Flags, ends_line: bool) -> Result<Translated> {
+pub(super) fn translate(pattern: &str, flags: RegexFlags, ends_line: bool) -> Result<TranslatedPattern> {
     if pattern.is_empty() {
         return Err(Error::regexp_illegal_argument());
     }
     if pattern.len() > MAX_BYTES {
         return Err(Error::regexp_too_big());
     }
-    let mut reader = Reader {
+    let mut reader = PatternTranslator {
         rest: pattern,
-        made: Translated {
+        made: TranslatedPattern {
             pattern: String::with_capacity(pattern.len()),
             needs_backtracking: false,
             parts: 1,
@@ -80,13 +80,13 @@ fn large_sets(pattern: &str) -> usize {
             .count()
 }
 
-struct Reader<'a> {
+struct PatternTranslator<'a> {
     rest: &'a str,
-    made: Translated,
+    made: TranslatedPattern,
     end_looks_ahead: bool,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> PatternTranslator<'a> {
     fn next(&mut self) -> Option<char> {
         let next = self.rest.chars().next()?;
         self.rest = &self.rest[next.len_utf8()..];

@@ -7,10 +7,10 @@ use ahash::AHashMap;
 
 use ilmenite_error::Result;
 
-use super::{ALL_WAYS, Found, Search, Side, Way};
-use crate::access::{Request, WantedOrder};
+use super::{ALL_WAYS, JoinOrderSearch, JoinSearchResult, JoinSubplan, ReorderInput};
+use crate::access::{AccessRequest, WantedOrder};
 use crate::cost;
-use crate::join::unit::Unit;
+use crate::join::unit::JoinUnit;
 
 /// The maximum number of single-row tables that are tried as the input preceding the table that provides the
 /// order.
@@ -18,7 +18,7 @@ const MAX_BEFORE: usize = 2;
 
 /// The driving table, whose scan order determines the order of the joined rows.
 #[derive(Clone, Copy)]
-pub(super) struct Leading<'o> {
+pub(super) struct DrivingTable<'o> {
     pub order: &'o WantedOrder,
     /// The approximate number of rows needed from the table.
     pub rows: u64,
@@ -27,19 +27,19 @@ pub(super) struct Leading<'o> {
     pub behind: u64,
 }
 
-impl<'o> Leading<'o> {
+impl<'o> DrivingTable<'o> {
     /// Returns the access path request for the first rows, in order, of the unit's only table.
-    pub(super) fn request(self, level: usize, unit: &'o Unit) -> Request<'o> {
-        Request {
+    pub(super) fn request(self, level: usize, unit: &'o JoinUnit) -> AccessRequest<'o> {
+        AccessRequest {
             order: self.order,
             limit: Some(self.rows),
             about: true,
-            ..Request::alone(level, unit.sources.trailing_zeros() as usize, &unit.conditions)
+            ..AccessRequest::alone(level, unit.sources.trailing_zeros() as usize, &unit.conditions)
         }
     }
 }
 
-impl Search<'_, '_> {
+impl JoinOrderSearch<'_, '_> {
     /// Returns a plan that produces the first `limit` rows in `order` without sorting, if that is cheaper
     /// than joining all rows and sorting them.
     pub(super) fn for_first_rows<'o>(
@@ -48,7 +48,7 @@ impl Search<'_, '_> {
         fixed_order: bool,
         order: &'o WantedOrder,
         limit: u64,
-    ) -> Result<Option<(Found, Option<Leading<'o>>)>> {
+    ) -> Result<Option<(JoinSearchResult, Option<DrivingTable<'o>>)>> {
         let Some(whole) = self.ways.get(&all) else {
             return Ok(None);
         };
@@ -60,7 +60,7 @@ impl Search<'_, '_> {
         let mut fronts = vec![0];
         if !order.is_empty() && !fixed_order && self.sides.len() <= ALL_WAYS {
             for (at, side) in self.sides.iter().enumerate() {
-                if let (Side::Unit(unit), true) = (
+                if let (ReorderInput::Unit(unit), true) = (
                     side,
                     fronts.len() <= MAX_BEFORE && self.graph.inputs[at].rows <= 1.0,
                 ) {
@@ -70,7 +70,7 @@ impl Search<'_, '_> {
         }
         let (mut least, mut best) = (whole.cost + sorting, None);
         for behind in fronts {
-            let mut search = Search {
+            let mut search = JoinOrderSearch {
                 part: (limit as f64 / whole.rows.max(1.0)).min(1.0),
                 ways: AHashMap::new(),
                 lookups: BTreeMap::new(),
@@ -98,11 +98,11 @@ impl Search<'_, '_> {
     }
 
     /// Makes the ORDER BY table the driving table of the join, if one of its keys provides the order.
-    fn lead<'o>(&mut self, order: &'o WantedOrder, behind: u64) -> Result<Option<Leading<'o>>> {
+    fn lead<'o>(&mut self, order: &'o WantedOrder, behind: u64) -> Result<Option<DrivingTable<'o>>> {
         let (binder, graph) = (self.binder, self.graph);
         let source = binder.blocks[self.level].ordered_by.map_or(0, |at| 1 << at);
         let own = graph.inputs_of(source);
-        let Some(Side::Unit(unit)) = self
+        let Some(ReorderInput::Unit(unit)) = self
             .sides
             .get(own.trailing_zeros() as usize)
             .filter(|_| own != behind)
@@ -110,7 +110,7 @@ impl Search<'_, '_> {
             return Ok(None);
         };
         let rows = graph.rows(own | behind);
-        let leading = Leading {
+        let leading = DrivingTable {
             order,
             rows: (rows * self.part).ceil() as u64,
             behind,
@@ -131,7 +131,7 @@ impl Search<'_, '_> {
         let Some(cost) = cost else {
             return Ok(None);
         };
-        let way = Way {
+        let way = JoinSubplan {
             cost,
             before: cost,
             rows,
