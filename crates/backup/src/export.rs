@@ -20,7 +20,9 @@ use serde_json::{Value, json};
 
 use crate::copy::{one_timestamp, outputs, parse};
 use crate::error::{Error, Result};
-use crate::files::{ExportFileSetWriter, ExportLayout, ExportedFile, delete_files, file_stem, write_sums};
+use crate::export_files::{
+    ExportFileSetWriter, ExportLayout, ExportedFile, delete_files, file_stem, write_sums,
+};
 use crate::jobs::{Backups, SubtaskThrottle, failed};
 use crate::scope::BackupScope;
 use crate::snapshot::{self, MultiRangeScan};

@@ -11,10 +11,10 @@
 //!
 //! - `copy`: the backup task. It protects a snapshot from garbage collection, copies key ranges and writes
 //!   the `manifest`.
-//! - `restore`: the restore task. It ingests the runs under new table ids (`ids`) that no schema refers to
+//! - `restore`: the restore task. It ingests the runs under new table ids (`id_mapping`) that no schema refers to
 //!   yet. The submitting session then makes all tables visible atomically.
-//! - `export`: the export task. It writes rows, not key-value pairs, to `files` that other programs can read.
-//! - `log`: builds a backup from any point in time that an archived log covers.
+//! - `export`: the export task. It writes rows, not key-value pairs, to `export_files` that other programs can read.
+//! - `from_log`: builds a backup from any point in time that an archived log covers.
 //! - `jobs`: the job record of each task, which holds the storage URI and the cancellation flag.
 //! - `scope` and `snapshot`: select the tables and read their keys at one timestamp.
 
@@ -24,10 +24,10 @@
 mod copy;
 mod error;
 mod export;
-mod files;
-mod ids;
+mod export_files;
+mod from_log;
+mod id_mapping;
 mod jobs;
-mod log;
 mod manifest;
 mod restore;
 mod scope;
@@ -36,10 +36,12 @@ mod snapshot;
 pub use copy::BackupSpec;
 pub use error::{Error, Result};
 pub use export::{ExportSpec, ExportTotals};
-pub use files::{ExportFileSetWriter, ExportLayout, ExportedFile, delete_files, file_stem, write_sums};
-pub use ids::TableIdMapping;
+pub use export_files::{
+    ExportFileSetWriter, ExportLayout, ExportedFile, delete_files, file_stem, write_sums,
+};
+pub use from_log::back_up_log;
+pub use id_mapping::TableIdMapping;
 pub use ilmenite_ship::pinned;
 pub use jobs::{BackupJobRequest, BackupOperation, Backups, BackupsConfig, JobStatus, forget_places};
-pub use log::back_up_log;
 pub use manifest::{DatabaseBackup, Manifest, TableBackup};
 pub use scope::BackupScope;

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use ilmenite_catalog::doomed;
+use ilmenite_catalog::pending_deletion;
 use ilmenite_sort::PlannedRange;
 use ilmenite_store::{GcHold, KeyRange, KvBatch, Scan, ScanOptions, StoreRef, Timestamp};
 use ilmenite_task::TaskId;
@@ -19,7 +19,7 @@ const PIECES_OF_SLOT: u64 = 4;
 const BATCH_BYTES: usize = 1 << 20;
 
 fn hold_id(task: TaskId) -> String {
-    format!("{}{task}", doomed::HOLD_PREFIX)
+    format!("{}{task}", pending_deletion::HOLD_PREFIX)
 }
 
 /// Protects the MVCC versions at `at`, and the key ranges of the tables at that time, from garbage
@@ -40,7 +40,7 @@ pub(crate) async fn hold(
     let safe_point = store.gc_safe_point().await?;
     if safe_point <= ts {
         held?;
-        let gone = doomed::since(store, ts).await?;
+        let gone = pending_deletion::since(store, ts).await?;
         let ranges = ranges(store, scope, ts).await?;
         let is_wanted = |gone: &KeyRange| {
             let next = ranges.partition_point(|range| range.end <= gone.start);

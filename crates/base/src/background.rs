@@ -8,13 +8,13 @@
 
 mod runtime;
 #[cfg(target_os = "linux")]
-mod steward;
-#[cfg(target_os = "linux")]
 mod thread;
+#[cfg(target_os = "linux")]
+mod watchdog;
 
 /// A no-op watchdog for systems other than Linux, where thread placement is left to the OS.
 #[cfg(not(target_os = "linux"))]
-mod steward {
+mod watchdog {
     pub fn start_steward() {}
     pub fn leaves_a_processor(_per_second: f64) -> bool {
         false

@@ -6,28 +6,28 @@
 //! - [`background`], [`pacing`]: low-priority threads, and their throttling to a statement latency target.
 //! - [`off_the_runtime`], [`lanes`]: running CPU-heavy work without delaying other async tasks.
 //! - [`memory`]: memory accounting, per-client quotas and the process limit.
-//! - [`processors`], [`disk`], `descriptors`: CPU utilization, free disk space and the open file limit.
+//! - [`cpu`], [`disk`], `open_file_limit`: CPU utilization, free disk space and the open file limit.
 //! - [`metrics`]: Prometheus metric constructors.
 //! - [`redact`]: removes secrets from object storage URIs.
 
-mod aside;
 pub mod background;
+mod blocking;
 pub mod clock;
-pub mod descriptors;
+pub mod cpu;
 pub mod disk;
 mod error_class;
 pub mod lanes;
 pub mod memory;
 pub mod metrics;
 mod notifier;
+pub mod open_file_limit;
 pub mod pacing;
-pub mod processors;
 pub mod redact;
 mod retry;
 pub mod rng;
 mod simulated;
 
-pub use aside::off_the_runtime;
+pub use blocking::off_the_runtime;
 pub use error_class::ErrorClass;
 pub use notifier::{Notifier, Subscription};
 pub use retry::{RetryPolicy, RetryState};

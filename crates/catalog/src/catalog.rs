@@ -21,14 +21,14 @@ use crate::bootstrap::bootstrap;
 use crate::clock::{Clock, SystemClock};
 use crate::error::{Error, Result};
 use crate::format;
-use crate::local::LocalNodeState;
 use crate::mdl::TransactionPins;
 use crate::meta::MetaReader;
 use crate::metrics::METRICS;
 use crate::node::{Addresses, NodeHealth, NodeThrottling, node_number, running_nodes};
+use crate::node_state::LocalNodeState;
 use crate::owner::Ownership;
 use crate::pins::{Blocker, OpenTransaction, PinReleaseWatch};
-use crate::sync::{SchemaFollowerState, SyncRequests};
+use crate::schema_sync::{SchemaFollowerState, SyncRequests};
 use crate::wake::{TOPICS, Topic, WakeTransport, WakeupState};
 use crate::{SchemaVersion, SchemaView, keys};
 

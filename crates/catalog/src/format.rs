@@ -7,8 +7,8 @@
 //! new format adds a step to `UPGRADES` that converts the rows of the previous format. Steps work on raw JSON
 //! and bytes, because the older version's Rust types no longer exist.
 
+mod collation_weights;
 mod locks;
-mod weights;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -24,7 +24,7 @@ use crate::keys;
 pub(crate) type Upgrade = for<'a> fn(&'a StoreRef) -> BoxFuture<'a, Result<()>>;
 
 /// The upgrade steps in order. The first converts format 1, written by release 0.1.0, to format 2.
-pub(crate) const UPGRADES: &[Upgrade] = &[weights::keep, locks::gather, exclude_older_nodes];
+pub(crate) const UPGRADES: &[Upgrade] = &[collation_weights::keep, locks::gather, exclude_older_nodes];
 
 /// Format 4 changes no row. It adds job steps and retained columns, which a node of format 3 would misread or discard.
 fn exclude_older_nodes(_: &StoreRef) -> BoxFuture<'_, Result<()>> {

@@ -5,8 +5,8 @@
 //! - `view`: an in-memory snapshot of one schema version.
 //! - `pins`, `mdl`: metadata locks, which record the table versions that open transactions use.
 //! - `locks`, `user_locks`: cluster-wide table locks and `GET_LOCK` locks.
-//! - `local`: the node's in-memory state that transactions read.
-//! - `doomed`: key ranges pending deletion, which wait for backups and exports.
+//! - `node_state`: the node's in-memory state that transactions read.
+//! - `pending_deletion`: key ranges pending deletion, which wait for backups and exports.
 //! - `wake`: notifying other nodes of changes.
 //! - `catalog`: one node's `Catalog` and its background tasks.
 //!
@@ -14,11 +14,11 @@
 //! all of that state, so these modules refer to each other.
 //!
 //! - `node`, `owner`: node registration and leases, and the election of the DDL owner.
-//! - `sync`: the owner's wait until every node uses a new schema version.
+//! - `schema_sync`: the owner's wait until every node uses a new schema version.
 //! - `auto_id`, `sequences`: AUTO_INCREMENT values, row ids and sequence values.
 //! - `settings`: global variables, accounts and SQL bindings.
-//! - `calls`: requests between nodes.
-//! - `private`: session temporary tables.
+//! - `node_requests`: requests between nodes.
+//! - `temporary_tables`: session temporary tables.
 //!
 //! This crate does not know what DDL jobs do. It only uses a job id to label a wait and its blockers, and
 //! provides a notification topic for jobs.
@@ -28,31 +28,30 @@
 
 mod auto_id;
 mod bootstrap;
-mod calls;
 mod catalog;
 mod clock;
-pub mod doomed;
 mod error;
 mod format;
 mod keys;
-mod local;
 mod locks;
 mod mdl;
 mod meta;
 mod metrics;
 mod model;
 mod node;
+mod node_requests;
+mod node_state;
 mod owner;
+pub mod pending_deletion;
 mod pins;
-mod private;
+mod schema_sync;
 mod sequences;
 mod settings;
-mod sync;
+mod temporary_tables;
 mod user_locks;
 mod view;
 mod wake;
 
-pub use calls::{CallHandler, CallResponse};
 pub use catalog::{Catalog, CatalogConfig};
 pub use clock::{Clock, SystemClock};
 pub use error::{Error, Result};
@@ -61,6 +60,7 @@ pub use mdl::{PinOutcome, TransactionPins};
 pub use meta::{AffectedTable, Meta, MetaReader, SchemaDiff};
 pub use model::*;
 pub use node::{NODE_NUMBERS, NodeHealth, NodeInfo, NodeThrottling};
+pub use node_requests::{CallHandler, CallResponse};
 pub use owner::{OwnerInfo, OwnerTerm};
 pub use pins::{Blocker, OpenTransaction, UsedTable};
 pub use settings::{Settings, SettingsMark};

@@ -17,8 +17,8 @@ use ilmenite_store::{CommitOptions, LeaseEnd, StoreRef, Timestamp};
 use tokio::time::Instant;
 
 use crate::error::{Error, Result};
-use crate::local::LocalNodeState;
 use crate::locks::admitted;
+use crate::node_state::LocalNodeState;
 use crate::pins::{HeldPins, Pin, TransactionEntry};
 use crate::{SchemaView, SessionId, TableId, TableRef};
 

@@ -2,15 +2,15 @@
 //! JSON names and encoding.
 
 mod check;
-mod division;
 mod foreign_key;
 mod generated;
-mod global;
-mod kept;
-mod obstacle;
+mod global_index;
 mod partition;
+mod repartitioning;
+mod retained;
 mod sequence;
 mod temporary;
+mod unsupported;
 mod view;
 
 use std::sync::Arc;
@@ -19,16 +19,16 @@ use ilmenite_types::FieldType;
 use serde::{Deserialize, Deserializer, Serialize};
 
 pub use check::{CheckInfo, Checks};
-pub use division::RepartitionTarget;
 pub use foreign_key::{
     ForeignKey, ForeignKeyBackReference, ForeignKeyTarget, ForeignKeys, KeyPath, ReferentialAction,
 };
 pub use generated::{GeneratedColumnInfo, GoSetMember};
-pub use global::GlobalIndexInfo;
-pub use kept::{NonUndoableJobs, RetainedColumn, RetainedIndex};
-pub use obstacle::{UnsupportedScope, UnusableReason};
+pub use global_index::GlobalIndexInfo;
 pub use partition::{PartitionDefinition, PartitionInfo, PartitionKind};
+pub use repartitioning::RepartitionTarget;
+pub use retained::{NonUndoableJobs, RetainedColumn, RetainedIndex};
 pub use sequence::SequenceInfo;
+pub use unsupported::{UnsupportedScope, UnusableReason};
 pub use view::{Definer, ViewAlgorithm, ViewCheck, ViewInfo, ViewSecurity};
 
 pub type SchemaId = i64;

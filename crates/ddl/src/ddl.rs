@@ -15,10 +15,10 @@ use crate::error::{DdlError, Result};
 use crate::ids::JobId;
 use crate::import::{ImportRowParser, ImportRowSample};
 use crate::job::{Job, JobStage, JobState, JobStore, JobType};
-use crate::pacer::{BuildThrottler, ThrottleLimits};
 use crate::statement::{
     AlterAction, DdlStatement, JobChange, JobOutcome, JobRequest, ReversibleChange, TableName, UndoRequest,
 };
+use crate::throttle::{BuildThrottler, ThrottleLimits};
 use crate::validate::ValidateKind;
 use crate::worker::{DdlPreview, ImportPreview, Worker};
 

@@ -10,7 +10,7 @@
 //!   `ilmenite_table`.
 //! - `import`: IMPORT INTO, which loads a table from files.
 //! - `validate`: checks existing rows against a new constraint or column type.
-//! - `window`, `pacer`: the time window in which builds may run, and their throttling.
+//! - `window`, `throttle`: the time window in which builds may run, and their throttling.
 //! - `events`: job events for the webhook.
 //! - `progress`, `samples`: a build's progress and ETA, and its throughput history.
 //!
@@ -27,12 +27,12 @@ mod ids;
 mod import;
 mod job;
 #[cfg(test)]
-mod model;
-mod pacer;
+mod model_check;
 mod progress;
 mod samples;
 pub mod schema;
 mod statement;
+mod throttle;
 mod validate;
 mod view;
 mod window;
@@ -52,10 +52,10 @@ pub use job::{
     BuildCost, Conflict, DeleteRange, EventKind, InvolvedObject, Job, JobEvent, JobStage, JobState, JobType,
     ReorgMeta, VerifiedIndex,
 };
-pub use pacer::ThrottleLimits;
 pub use progress::JobProgress;
 pub use samples::{JobSample, JobSamples};
 pub use statement::*;
+pub use throttle::ThrottleLimits;
 pub use view::{BlockerRow, ConflictRow, JobRow, SubtaskRow};
 pub use window::BuildWindow;
 pub use worker::{

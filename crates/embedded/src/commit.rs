@@ -19,7 +19,7 @@ use ilmenite_base::off_the_runtime;
 
 use crate::core::Core;
 use crate::format;
-use crate::gap::KeyGapCache;
+use crate::key_gap::KeyGapCache;
 use crate::locks::CommitLocks;
 use crate::metrics::count_conflict;
 use crate::staged::{StagedCommit, View};

@@ -92,7 +92,7 @@ struct State {
 
 impl CompactionScheduler {
     pub(crate) fn new() -> Arc<Self> {
-        let others = ilmenite_base::processors::count() - 1;
+        let others = ilmenite_base::cpu::count() - 1;
         CompactionScheduler::at_once(others.clamp(1, MAX_MERGING))
     }
 

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::commit::queue::Queue;
+use crate::disk_space::{self, WritePurpose};
 use crate::error;
-use crate::failure::WriteFailureMonitor;
 use crate::gc::Gc;
 use crate::keyspaces::Keyspaces;
 use crate::log::{Log, LogRecordBuilder};
@@ -14,10 +14,10 @@ use crate::options::EmbeddedOptions;
 use crate::oracle::Oracle;
 use crate::preallocate::Preallocation;
 use crate::shutdown::Shutdown;
-use crate::space::{self, WritePurpose};
 use crate::staged::PendingIngestTable;
 use crate::transactions::Transactions;
 use crate::watermark::BatchCounters;
+use crate::write_failure::WriteFailureMonitor;
 use ilmenite_store::{Result, Timestamp};
 
 pub(crate) struct Core {
@@ -78,6 +78,6 @@ impl Core {
 
     /// Returns `DiskFull` if there is too little free disk space for a write with this purpose.
     pub(crate) fn check_space(&self, purpose: WritePurpose) -> Result<()> {
-        space::check(&self.path, self.options.reserve_disk_bytes, purpose)
+        disk_space::check(&self.path, self.options.reserve_disk_bytes, purpose)
     }
 }

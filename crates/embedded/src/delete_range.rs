@@ -10,12 +10,12 @@ use fjall::{Readable, UserKey};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::core::Core;
+use crate::disk_space::WritePurpose;
 use crate::format;
 use crate::keyspaces::Keyspaces;
 use crate::log::{LogRecordBuilder, Record};
 use crate::meta;
 use crate::segment::{Segment, segments};
-use crate::space::WritePurpose;
 use ilmenite_store::{Error, KeyRange, Result, prefix_end};
 
 /// The maximum number of entries, and of key bytes, that one batch removes.

@@ -1,6 +1,6 @@
 //! The forward iterator that reads use to visit a keyspace's entries in a snapshot.
 //!
-//! The iterator normally reads SSTs and the memtable directly (see `tables`). It falls back to fjall's
+//! The iterator normally reads SSTs and the memtable directly (see `sst`). It falls back to fjall's
 //! iterator while a memtable is being flushed, or if the set of SSTs has changed since the snapshot.
 
 use std::ops::Bound;
@@ -9,7 +9,7 @@ use fjall::{Keyspace, Readable, Snapshot, UserKey, UserValue};
 
 use crate::format::SUFFIX_LEN;
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
-use crate::tables::{ReadBounds, RowCopyOptions, SstIter};
+use crate::sst::{ReadBounds, RowCopyOptions, SstIter};
 use ilmenite_store::{KvBatch, Timestamp};
 
 pub(crate) enum EntryIter {

@@ -4,7 +4,7 @@
 //! validates key order and range, because fjall only asserts them. It then sends copies of the batches to the
 //! thread through a small bounded channel.
 
-mod write_out;
+mod incremental_sync;
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -17,15 +17,15 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::compaction::IngestPriorityGuard;
 use crate::core::Core;
+use crate::disk_space::WritePurpose;
 use crate::error::map_io;
 use crate::format;
 use crate::keyspaces::VersionedKeyspace;
 use crate::metrics::METRICS;
-use crate::space::WritePurpose;
 use crate::staged::pending;
 use ilmenite_base::background;
 use ilmenite_store::{Error, Ingest, IngestSummary, KeyRange, KvBatch, Result, Timestamp};
-use write_out::{IncrementalSstSync, MANY_RUNS};
+use incremental_sync::{IncrementalSstSync, MANY_RUNS};
 
 /// The maximum number of batches queued for the writer thread, excluding the batch being written.
 const QUEUED_BATCHES: usize = 2;

@@ -24,15 +24,15 @@ use ilmenite_store::{Error, KeyRange, Result, Timestamp, prefix_end};
 use crate::compaction::CompactionScheduler;
 use crate::error::map_error;
 use crate::format;
-use crate::garbage::GarbageCounter;
+use crate::garbage_counter::GarbageCounter;
+use crate::keyspace_list;
 use crate::meta;
 use crate::metrics::METRICS;
 use crate::options::{EmbeddedOptions, PartitionFn, ReadThresholds};
 use crate::range_cache::{RangeCache, RangeCaches};
-use crate::registry;
 use crate::shutdown::Shutdown;
+use crate::sst::SstVersionTracker;
 use crate::staged::{PieceRegistry, View};
-use crate::tables::SstVersionTracker;
 
 const DEFAULT_NAME: &str = "default";
 const META_NAME: &str = "meta";
@@ -360,7 +360,7 @@ impl Keyspaces {
         self.meta
             .insert(registered_key(&name), [])
             .map_err(|e| self.map_error(e))?;
-        registry::sweep(&self.path);
+        keyspace_list::sweep(&self.path);
         METRICS.keyspaces_created.inc();
         let prefix = Bytes::copy_from_slice(prefix);
         let keyspace =
@@ -406,7 +406,7 @@ impl Keyspaces {
             self.map.write().insert(keyspace.prefix.clone(), keyspace.clone());
             return Err(self.map_error(e));
         }
-        registry::sweep(&self.path);
+        keyspace_list::sweep(&self.path);
         METRICS.keyspaces_dropped.inc();
         self.any_dropped.store(true, Ordering::Relaxed);
         Ok(())

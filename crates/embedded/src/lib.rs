@@ -12,8 +12,8 @@
 //! marker* is an MVCC version that records a deletion, whereas a *tombstone* removes an entry from fjall.
 //!
 //! **Data and shared state.** A value is stored under its key and commit timestamp (`format`) in one of the
-//! `keyspaces`. The store's own metadata is unversioned (`meta`). `registry` keeps fjall's list of keyspaces
-//! small, and `backlog` limits the work that fjall queues at startup. `oracle` allocates timestamps.
+//! `keyspaces`. The store's own metadata is unversioned (`meta`). `keyspace_list` keeps fjall's list of keyspaces
+//! small, and `startup_backlog` limits the work that fjall queues at startup. `oracle` allocates timestamps.
 //! `transactions` tracks active transactions and their `locks`, and `twophase::index` tracks prewrite locks.
 //! `core` holds the state that all modules share.
 //!
@@ -22,7 +22,7 @@
 //! committer thread (`commit::committer`) merges all queued requests into one fjall batch, takes commit
 //! timestamps from the oracle, numbers the batch (`watermark`) and syncs it to journal blocks that were
 //! allocated in advance (`preallocate`). The committer then updates the range caches, makes the timestamps
-//! visible, counts obsolete versions (`garbage`) and wakes the callers. `memtables` bounds the size of
+//! visible, counts obsolete versions (`garbage_counter`) and wakes the callers. `memtables` bounds the size of
 //! memtables and journals.
 //!
 //! **Read path.** A point read (`read`) first tries the `range_cache`, which holds the newest rows of hot
@@ -30,7 +30,7 @@
 //! fjall snapshot. A `scan` splits its range by keyspace (`segment`) and iterates over each part with a
 //! cursor (`scan::cursor`), which switches to the range cache where most entries are old versions. `lookup`
 //! reads many keys or short ranges in one pass. Forward reads get their `entries` directly from SSTs
-//! (`tables`) where possible, bypassing fjall's slower iterator.
+//! (`sst`) where possible, bypassing fjall's slower iterator.
 //!
 //! **Bulk operations.** `ingest` writes sorted pairs at a given timestamp directly to SSTs, bypassing the
 //! journal and the memtable. The pairs become visible atomically at the end, and newer versions still take
@@ -55,7 +55,7 @@
 //! **Replication.** `log` records all changes in one ordered log, and applies such a log to replica
 //! directories.
 //!
-//! **Full or failing disks.** `space` decides which writes may use the reserved disk space. `failure` handles
+//! **Full or failing disks.** `disk_space` decides which writes may use the reserved disk space. `write_failure` handles
 //! the state after a failed write.
 //!
 //! **Other modules.** `error` converts fjall's errors, `compaction` throttles compactions, and `metrics`
@@ -63,21 +63,21 @@
 
 pub mod twophase;
 
-mod backlog;
 mod commit;
 mod compaction;
 mod core;
 mod delete_range;
+mod disk_space;
 mod entries;
 mod error;
-mod failure;
 mod format;
-mod gap;
-mod garbage;
+mod garbage_counter;
 mod gc;
 mod gc_holds;
 mod ingest;
 mod journal;
+mod key_gap;
+mod keyspace_list;
 mod keyspaces;
 mod locks;
 mod log;
@@ -93,18 +93,18 @@ mod preallocate;
 mod range_cache;
 mod read;
 mod regions;
-mod registry;
 mod scan;
 mod segment;
 mod server;
 mod shutdown;
-mod space;
+mod sst;
 mod staged;
+mod startup_backlog;
 mod store;
 mod sweep;
-mod tables;
 mod transactions;
 mod watermark;
+mod write_failure;
 
 pub use log::{BaseBackupReader, LogPosition, LogRecords, Replica, StoreLog, log_directory};
 pub use options::{EmbeddedOptions, LogOptions, PartitionFn, ReadThresholds};

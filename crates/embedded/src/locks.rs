@@ -9,8 +9,8 @@
 //! never waits for a pessimistic lock, so only lock requests can be part of a cycle.
 
 mod guards;
-mod stamps;
-mod waits;
+mod lock_history;
+mod wait_graph;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -25,11 +25,11 @@ use crate::metrics::METRICS;
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
 use guards::LockReservation;
-use stamps::LockHistory;
-use waits::WaitGraph;
+use lock_history::LockHistory;
+use wait_graph::WaitGraph;
 
 pub(crate) use guards::{AcquiredLocks, CommitLocks, HeldKeys};
-pub use waits::LockWait;
+pub use wait_graph::LockWait;
 
 const SHARDS: usize = 64;
 /// The approximate capacity, in locks, to which a shard shrinks after a large transaction has enlarged it.

@@ -10,8 +10,8 @@ use crate::core::Core;
 use crate::entries::EntryIter;
 use crate::format;
 use crate::keyspaces::VersionedKeyspace;
+use crate::sst::{ReadBounds, RowCopyOptions};
 use crate::staged::View;
-use crate::tables::{ReadBounds, RowCopyOptions};
 use ilmenite_store::{KeyRange, KvBatch, Result, Timestamp, prefix_end};
 
 /// A forward-only reader of one partition's rows at a timestamp.

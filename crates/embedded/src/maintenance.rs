@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use crate::core::Core;
+use crate::disk_space::{self, WritePurpose};
 use crate::log::LogRecordBuilder;
-use crate::space::{self, WritePurpose};
 use crate::staged;
 use crate::twophase;
 use ilmenite_store::{Result, Timestamp};
@@ -47,7 +47,7 @@ pub(crate) fn run(core: &Core) {
 /// space.
 fn free_dropped(core: &Core) -> Result<()> {
     core.keyspaces
-        .free_dropped(space::free_bytes(&core.path)? / 2, &core.shutdown)
+        .free_dropped(disk_space::free_bytes(&core.path)? / 2, &core.shutdown)
 }
 
 /// Runs one garbage collection round and returns the number of versions removed. If `any` is set, it sweeps

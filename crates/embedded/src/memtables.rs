@@ -9,20 +9,20 @@
 //! journals. Large journals slow down a restart, which replays them, and they keep the memtables of dropped
 //! keyspaces in memory.
 
-mod retired;
+mod obsolete_ssts;
 
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
 use fjall::{AbstractTree, Keyspace, SeqNo};
 
+use crate::disk_space;
 use crate::format;
 use crate::keyspaces::Keyspaces;
 use crate::shutdown::Shutdown;
-use crate::space;
 use ilmenite_base::off_the_runtime;
 use ilmenite_store::{Mutation, Result, Timestamp};
-use retired::ObsoleteSsts;
+use obsolete_ssts::ObsoleteSsts;
 
 const LARGE_COMMIT_BYTES: usize = 256 << 10;
 /// The maximum number of unflushed sealed memtables that a keyspace may have before a large commit waits.
@@ -141,7 +141,7 @@ impl<'s> MemtableMonitor<'s> {
         let most_bytes = FULL_MEMTABLES * keyspaces.memtable_bytes;
         // Flush only if the SSTs fit on the disk. A failed flush would make the store read-only, even after a
         // restart, so that no data could be dropped to free space.
-        let free_bytes = space::free_bytes(&keyspaces.path)?;
+        let free_bytes = disk_space::free_bytes(&keyspaces.path)?;
 
         let journal_bytes = keyspaces.db.journal_disk_space();
         let journal_bytes = journal_bytes.map_err(|e| keyspaces.map_error(e))?;

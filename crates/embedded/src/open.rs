@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use fjall::PersistMode;
 
-use crate::backlog;
 use crate::commit::committer;
 use crate::commit::queue::Queue;
 use crate::compaction::{self, CompactionScheduler};
 use crate::core::Core;
 use crate::delete_range;
-use crate::failure::WriteFailureMonitor;
+use crate::disk_space::{self, WritePurpose};
 use crate::gc::Gc;
 use crate::gc_holds;
 use crate::journal::BatchMark;
+use crate::keyspace_list;
 use crate::keyspaces::Keyspaces;
 use crate::locks::LockTable;
 use crate::log;
@@ -24,13 +24,13 @@ use crate::meta;
 use crate::options::EmbeddedOptions;
 use crate::oracle::{Clock, Oracle, PersistBound};
 use crate::preallocate::Preallocation;
-use crate::registry;
 use crate::shutdown::Shutdown;
-use crate::space::{self, WritePurpose};
 use crate::staged;
+use crate::startup_backlog;
 use crate::transactions::Transactions;
 use crate::twophase;
 use crate::watermark::{self, BatchCounters, LockedDirectory};
+use crate::write_failure::WriteFailureMonitor;
 use ilmenite_store::format::Format;
 use ilmenite_store::{Result, Timestamp};
 
@@ -119,8 +119,8 @@ fn open_engine(path: &Arc<Path>, options: &EmbeddedOptions) -> Result<Arc<Keyspa
     let turns = CompactionScheduler::new();
     let filters = compaction::filter_factory(&turns);
     let db = watermark::guarded(path, || {
-        registry::compact(path)?;
-        backlog::reduce(path, backlog::MAX_TASKS)?;
+        keyspace_list::compact(path)?;
+        startup_backlog::reduce(path, startup_backlog::MAX_TASKS)?;
         fjall::Database::builder(path)
             .worker_threads(compaction::THREADS)
             .cache_size(options.cache_bytes - range_cache_bytes)
@@ -181,7 +181,7 @@ fn check_batches(path: &Path, keyspaces: &Keyspaces, opened: &LockedDirectory) -
 fn persist_bound(keyspaces: Arc<Keyspaces>, options: &EmbeddedOptions, sync: bool) -> PersistBound {
     let (reserve_bytes, two_phase) = (options.reserve_disk_bytes, options.two_phase);
     let store = move |bound: Timestamp| {
-        space::check(&keyspaces.path, reserve_bytes, WritePurpose::Upkeep)?;
+        disk_space::check(&keyspaces.path, reserve_bytes, WritePurpose::Upkeep)?;
         keyspaces
             .meta
             .insert(meta::TIMESTAMP_BOUND, bound.0.to_be_bytes())

@@ -1,7 +1,7 @@
 //! Forward and reverse range scans at an MVCC timestamp.
 
 mod cursor;
-mod renewed;
+mod snapshot_renewal;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,12 +15,12 @@ use crate::keyspaces::Keyspaces;
 use crate::options::ReadThresholds;
 use crate::range_cache::fill::fill;
 use crate::segment::{Segment, segments};
+use crate::sst::RowCopyOptions;
 use crate::staged::View;
-use crate::tables::RowCopyOptions;
 use cursor::Cursor;
 use ilmenite_base::background;
 use ilmenite_store::{KeyRange, KvBatch, Result, Scan, ScanOptions, Timestamp};
-pub(crate) use renewed::RenewedScan;
+pub(crate) use snapshot_renewal::RenewedScan;
 
 /// The maximum number of ranges that one scan loads into the range cache. A long scan reads most rows only
 /// once, so caching all of them would not help.

@@ -4,11 +4,11 @@
 use bytes::Bytes;
 use fjall::PersistMode;
 
+use crate::disk_space::WritePurpose;
 use crate::gc::GcHoldRow;
 use crate::gc_holds;
 use crate::meta;
 use crate::regions;
-use crate::space::WritePurpose;
 use crate::store::EmbeddedStore;
 use crate::twophase::TwoPhase;
 use ilmenite_store::{KeyRange, Region, Result, Timestamp};

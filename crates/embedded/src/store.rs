@@ -11,10 +11,10 @@ use crate::commit;
 use crate::core::Core;
 use crate::delete_range::delete_range;
 use crate::format;
-use crate::gap::KeyGapCache;
 use crate::gc::GcHoldRow;
 use crate::gc_holds;
 use crate::ingest::EmbeddedIngest;
+use crate::key_gap::KeyGapCache;
 use crate::lookup;
 use crate::maintenance::collect_garbage;
 use crate::metrics::count_conflict;
@@ -23,8 +23,8 @@ use crate::options::EmbeddedOptions;
 use crate::read;
 use crate::regions::regions;
 use crate::scan::{EmbeddedScan, RenewedScan};
+use crate::sst::seal_long_memtables;
 use crate::staged::{self, EmbeddedStage, View};
-use crate::tables::seal_long_memtables;
 use ilmenite_store::{
     CommitRequest, Error, GcHold, Ingest, KeyRange, KvBatch, LockRequest, Region, Result, Scan, ScanOptions,
     StagedWrites, Store, Timestamp,
@@ -310,11 +310,11 @@ impl Store for EmbeddedStore {
 
     fn disk_shortfall(&self) -> u64 {
         let reserve = self.core.options.reserve_disk_bytes;
-        crate::space::free_bytes(&self.core.path).map_or(0, |free| reserve.saturating_sub(free))
+        crate::disk_space::free_bytes(&self.core.path).map_or(0, |free| reserve.saturating_sub(free))
     }
 
     fn reserve_at(&self, dir: &std::path::Path) -> Option<u64> {
-        crate::space::share_a_disk(&self.core.path, dir).then_some(self.core.options.reserve_disk_bytes)
+        crate::disk_space::share_a_disk(&self.core.path, dir).then_some(self.core.options.reserve_disk_bytes)
     }
 
     fn shipping(&self) -> Option<ilmenite_store::LogShippingStatus> {
@@ -326,7 +326,7 @@ impl Store for EmbeddedStore {
         Some(ilmenite_store::StoreResourceUsage {
             cache_bytes: db.cache_size(),
             cache_limit_bytes: db.cache_capacity(),
-            disk_free_bytes: crate::space::free_bytes(&self.core.path).ok()?,
+            disk_free_bytes: crate::disk_space::free_bytes(&self.core.path).ok()?,
         })
     }
 

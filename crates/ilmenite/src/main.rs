@@ -17,8 +17,8 @@ mod check;
 mod client;
 mod config;
 mod demo;
+mod file_permissions;
 mod logging;
-mod private;
 mod restart;
 mod serve;
 mod shipping;
@@ -110,8 +110,8 @@ enum Command {
 fn main() -> ExitCode {
     let matches = Cli::command().get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit());
-    private::keep_files_private();
-    ilmenite_base::descriptors::raise_limit();
+    file_permissions::keep_files_private();
+    ilmenite_base::open_file_limit::raise_limit();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(e) => return failed(&format!("cannot start: {e}")),

@@ -18,7 +18,7 @@ use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::config::{ServerArgs, Switch};
-use crate::private;
+use crate::file_permissions;
 use crate::shipping::InProcessStore;
 
 /// The grace period for running statements after SIGTERM.
@@ -282,7 +282,7 @@ async fn connect(url: &str, args: &ServerArgs) -> Result<(StoreRef, PathBuf), St
                 port => format!("ilmenite-{port}"),
             };
             let dir = std::env::temp_dir().join(name);
-            let made = private::make_among_others(&dir);
+            let made = file_permissions::make_among_others(&dir);
             (dir, made)
         }
     };

@@ -14,7 +14,7 @@ use ilmenite_store::{Store, StoreRef, Timestamp};
 use serde::Deserialize;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::private;
+use crate::file_permissions;
 
 /// The time allowed at shutdown for shipping the rest of the log.
 const LAST_SEGMENT: Duration = Duration::from_secs(2);
@@ -136,7 +136,7 @@ impl InProcessStore {
                 leader: None,
             },
         };
-        private::close_to_others(dir);
+        file_permissions::close_to_others(dir);
         Ok(opened)
     }
 
@@ -239,7 +239,7 @@ pub(crate) async fn restore_store(args: RestoreStoreArgs) -> Result<(), String> 
     let reached = ilmenite_ship::restore(&storage, &args.store, &options, args.until).await;
     let reached = reached.map_err(|e| e.to_string())?;
     let store: StoreRef = Arc::new(open(&args.store, options).await?);
-    private::close_to_others(&args.store);
+    file_permissions::close_to_others(&args.store);
     ilmenite_node::become_another_cluster(&store)
         .await
         .map_err(|e| e.to_string())?;

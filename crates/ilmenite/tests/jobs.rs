@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use support::load::{TABLE, create};
-use support::raw::CuttableProxy;
+use support::raw_client::CuttableProxy;
 use support::{Server, admin_check, job, rows, run, value, wait_until, within};
 
 const SLOW: &str = "ALTER TABLE w ADD INDEX i_c (c)";

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use mysql_async::prelude::Queryable;
 use support::load::{TABLE, create};
-use support::raw::RawMysqlClient;
+use support::raw_client::RawMysqlClient;
 use support::{Server, admin_check, binary, output, rows, run, value, wait_until, within};
 
 #[tokio::test(flavor = "multi_thread")]

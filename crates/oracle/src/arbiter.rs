@@ -7,7 +7,7 @@
 use crate::check::{Case, CaseRunner, Difference};
 use crate::client::Outcome;
 use crate::compare::{ComparisonMode, difference, is_repeated};
-use crate::make::Dialect;
+use crate::generator::Dialect;
 use crate::server::Server;
 use crate::tree::Style;
 

@@ -7,7 +7,7 @@ use mysql_async::Value;
 
 use crate::client::{Client, Outcome};
 use crate::compare::{ComparisonMode, difference, fault};
-use crate::make::DEFAULT_SETTINGS;
+use crate::generator::DEFAULT_SETTINGS;
 use crate::server::Server;
 use crate::tree::{Style, Tree};
 

@@ -1,19 +1,19 @@
 //! Differential testing for Ilmenite. Generates random tables and statements, and obtains each result in two
 //! ways that must agree. The reference server in a comparison is called the *peer*.
 //!
-//! - [`make`] generates tables, queries and DML from a seed, as trees of SQL text ([`tree`]).
+//! - [`generator`] generates tables, queries and DML from a seed, as trees of SQL text ([`tree`]).
 //! - [`round`] chooses the next test case, and [`check`] runs it. A case compares Ilmenite with MySQL or
 //!   MariaDB, or with itself: with different indexes or join orders, as a prepared statement, partitioned
 //!   three ways by a predicate, through a DELETE, or before and after an ALTER or a commit.
 //! - [`compare`] decides whether two outcomes are equivalent. [`arbiter`] consults additional servers about a
-//!   difference, and [`known`] lists accepted differences that no server confirms.
+//!   difference, and [`known_differences`] lists accepted differences that no server confirms.
 //! - [`history`] runs long sequences of schema changes on one table, and compares the table with MySQL's
 //!   after each step.
-//! - [`letters`](mod@letters) compares the order and equality of characters with MySQL or MariaDB, for each
+//! - [`collation_order`](mod@letters) compares the order and equality of characters with MySQL or MariaDB, for each
 //!   collation.
-//! - [`pairs`](mod@pairs) compares every function on every pair of types with MySQL or MariaDB.
+//! - [`type_pairs`](mod@pairs) compares every function on every pair of types with MySQL or MariaDB.
 //! - [`reduce`] minimizes a failing case.
-//! - [`server`] starts the servers, [`client`] sends statements to them, and [`zones`] loads time zone data
+//! - [`server`] starts the servers, [`client`] sends statements to them, and [`time_zones`] loads time zone data
 //!   into the reference servers.
 //!
 //! The techniques come from SQLancer's oracles (ternary logic partitioning, non-optimizing reference engine
@@ -21,24 +21,24 @@
 //! The reducer uses hierarchical delta debugging.
 
 mod arbiter;
-mod chance;
 mod check;
 mod client;
+mod collation_order;
 mod compare;
+mod generator;
 mod history;
-mod known;
-mod letters;
-mod make;
-mod pairs;
+mod known_differences;
 mod reduce;
+mod rng;
 mod round;
 mod run;
 mod server;
+mod time_zones;
 mod tree;
-mod zones;
+mod type_pairs;
 
+pub use collation_order::letters;
 pub use history::{HistorySettings, HistoryStore, histories};
-pub use letters::letters;
-pub use pairs::pairs;
 pub use round::Theme;
 pub use run::{ComparisonTarget, Settings, run};
+pub use type_pairs::pairs;

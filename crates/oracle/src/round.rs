@@ -7,9 +7,9 @@ use std::fmt::Write;
 use crate::check::{Case, CaseRunner, Difference, OracleKind};
 use crate::client::Outcome;
 use crate::compare::{BY_ORDER, ComparisonMode};
-use crate::make::{Dialect, GeneratedQuery, SqlGenerator, TIED_TABLES};
+use crate::generator::{Dialect, GeneratedQuery, SqlGenerator, TIED_TABLES};
+use crate::time_zones::ZONES;
 use crate::tree::{Style, Tree};
-use crate::zones::ZONES;
 
 /// The number of test statements per round.
 const STATEMENTS: usize = 80;

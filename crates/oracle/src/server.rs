@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use crate::client::{Client, Outcome, ServerEndpoint};
-use crate::make::Dialect;
+use crate::generator::Dialect;
 
 /// The startup timeout. It is long enough for debug builds on a busy machine.
 const START: Duration = Duration::from_secs(90);
@@ -182,7 +182,7 @@ impl Server {
         };
         server.answers().await?;
         let mut client = Client::new(server.place.clone());
-        for sql in crate::zones::statements() {
+        for sql in crate::time_zones::statements() {
             if let Outcome::Error { text, .. } | Outcome::Broken(text) = client.run(&sql).await {
                 return Err(format!(
                     "cannot load time zones into {}: {text}",

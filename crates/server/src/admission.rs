@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use ilmenite_base::descriptors;
+use ilmenite_base::open_file_limit;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -59,7 +59,7 @@ pub(crate) struct AuthenticatedConnectionGuard<'a>(&'a Admission);
 impl UnauthenticatedConnections {
     pub(crate) fn at_most(max: usize) -> UnauthenticatedConnections {
         UnauthenticatedConnections {
-            max: max.min(descriptors::limit() / 3),
+            max: max.min(open_file_limit::limit() / 3),
             places: Arc::default(),
         }
     }

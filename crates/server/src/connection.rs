@@ -18,9 +18,9 @@ use ilmenite_types::{Collation, Datum};
 use mysql_common::constants::{CapabilityFlags, StatusFlags};
 use tokio_util::sync::CancellationToken;
 
-use crate::clients::MonitoredClient;
 use crate::cursor::{FetchOutcome, READ_ONLY, send_rows};
-use crate::idle::IdleTimer;
+use crate::disconnect_monitor::MonitoredClient;
+use crate::idle_timer::IdleTimer;
 use crate::packet::{MalformedPacket, PacketIo, ReadError, Reader};
 use crate::reply::{put_end, put_eof, put_error, put_ok};
 use crate::sink::Sink;

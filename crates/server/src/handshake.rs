@@ -12,8 +12,8 @@ use mysql_common::constants::{CapabilityFlags, StatusFlags};
 use tokio_rustls::TlsAcceptor;
 
 use crate::compress::Compression;
-use crate::keys::PasswordKey;
 use crate::packet::{MalformedPacket, PacketIo, ReadError, Reader};
+use crate::password_key::PasswordKey;
 
 pub(crate) const NATIVE: &str = "mysql_native_password";
 pub(crate) const CACHING_SHA2: &str = "caching_sha2_password";

@@ -15,9 +15,9 @@ use ilmenite_session::NodeServices;
 use prometheus::TextEncoder;
 use serde_json::json;
 
-use crate::door::{RequestPeer, StatusListener, with_peer};
 use crate::peers::is_of_a_node;
 use crate::shuffle;
+use crate::status_listener::{RequestPeer, StatusListener, with_peer};
 
 /// The number of finished jobs listed in addition to all active jobs, as in ADMIN SHOW DDL JOBS.
 const HISTORY_JOBS: usize = 100;

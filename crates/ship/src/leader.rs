@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::archive::{Archive, Segment};
 use crate::error::{Error, Result};
-use crate::{ShipOptions, bases, blocking};
+use crate::{ShipOptions, base_backup, blocking};
 
 /// The retry policy for object store requests. It retries forever, because every caller that waits on
 /// shipping has its own timeout.
@@ -187,7 +187,7 @@ struct Shipper {
 impl Shipper {
     async fn run(mut self, fenced: CancellationToken) {
         let (archive, log) = (Archive::new(&self.options.storage), self.log.clone());
-        let keeping = bases::keep(archive, log.clone(), self.next.clone(), self.options.retention);
+        let keeping = base_backup::keep(archive, log.clone(), self.next.clone(), self.options.retention);
         tokio::select! {
             () = self.keep_shipping() => {}
             () = keeping => {}

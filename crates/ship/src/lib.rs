@@ -4,7 +4,7 @@
 //! - `archive` defines the stored objects. *Segments* are consecutively numbered pieces of the log. *Base
 //!   backups* hold the whole store at one log position.
 //! - `leader` writes segments.
-//! - `bases` writes base backups and deletes data that is older than the retention period.
+//! - `base_backup` writes base backups and deletes data that is older than the retention period.
 //! - `pins` protect data from deletion while a restore reads it.
 //! - `follower` applies base backups and segments to a replica.
 //!
@@ -18,7 +18,7 @@
 //! its own monotonic clock, so wall-clock skew does not matter.
 
 mod archive;
-mod bases;
+mod base_backup;
 mod error;
 mod follower;
 mod leader;

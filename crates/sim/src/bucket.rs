@@ -9,8 +9,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_sort::{Backend, BackendError, BackendResult, ObjectEntry, StorageErrorKind};
 
+use crate::bucket_state::{BucketFault, BucketState};
 use crate::link::{Link, Target};
-use crate::objects::{BucketFault, BucketState};
 use crate::world::World;
 
 /// A node's client for the simulated bucket.

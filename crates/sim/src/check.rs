@@ -249,7 +249,11 @@ fn leftovers(sim: &Sim) -> Vec<String> {
     ] {
         let rows = sim.world.pairs(prefix.as_bytes());
         if !rows.is_empty() {
-            let keys: Vec<_> = rows.iter().take(3).map(|(k, _)| crate::shown::shown(k)).collect();
+            let keys: Vec<_> = rows
+                .iter()
+                .take(3)
+                .map(|(k, _)| crate::trace_format::shown(k))
+                .collect();
             left.push(format!("{} rows under {prefix}: {keys:?}", rows.len()));
         }
     }
@@ -280,7 +284,7 @@ fn leftovers(sim: &Sim) -> Vec<String> {
             .locks
             .iter()
             .take(5)
-            .map(|(k, ts)| (crate::shown::shown(k), ts))
+            .map(|(k, ts)| (crate::trace_format::shown(k), ts))
             .collect();
         left.push(format!("{} locks: {locks:?}", core.memory.locks.len()));
     }

@@ -5,14 +5,14 @@
 //!
 //! - `settings.rs` derives the configuration from a seed, and `run.rs` drives a run from setup to the final
 //!   checks.
-//! - `world.rs` holds the state that all nodes share. `core.rs` and `objects.rs` contain the data of the two
+//! - `world.rs` holds the state that all nodes share. `store_state.rs` and `bucket_state.rs` contain the data of the two
 //!   stores, which nodes access through `store.rs` and `bucket.rs`.
 //! - `link.rs` is a node's connection to the stores, where crashes, freezes and network partitions take
 //!   effect.
-//! - `node.rs` assembles a node, `kinds.rs` wraps its task kinds, and `sim.rs` tracks the running nodes.
+//! - `node.rs` assembles a node, `task_kinds.rs` wraps its task kinds, and `sim.rs` tracks the running nodes.
 //! - `dml.rs`, `jobs.rs` and `recover.rs` are the clients, and `oracle.rs` records the outcomes that they
 //!   observed.
-//! - `nemesis.rs` injects faults, and `newer.rs` simulates a newer Ilmenite version that shares the store.
+//! - `nemesis.rs` injects faults, and `newer_version.rs` simulates a newer Ilmenite version that shares the store.
 //! - `check.rs` checks the invariants, and `mutation.rs` defines deliberate bugs that the checks must detect.
 //!
 //! Determinism relies on these rules:
@@ -24,25 +24,25 @@
 //! A test checks that two runs of the same seed produce the same event hash.
 
 pub mod bucket;
+pub mod bucket_state;
 pub mod check;
-pub mod core;
 pub mod dml;
 pub mod jobs;
-pub mod kinds;
 pub mod link;
 pub mod log;
 pub mod mutation;
 pub mod nemesis;
 pub mod network;
-pub mod newer;
+pub mod newer_version;
 pub mod node;
-pub mod objects;
 pub mod oracle;
 pub mod recover;
 pub mod run;
 pub mod settings;
-mod shown;
 pub mod sim;
 pub mod store;
+pub mod store_state;
 pub mod table;
+pub mod task_kinds;
+mod trace_format;
 pub mod world;

@@ -91,7 +91,7 @@ fn many(arguments: &Arguments) -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let threads = arguments.threads.unwrap_or_else(ilmenite_base::processors::count);
+    let threads = arguments.threads.unwrap_or_else(ilmenite_base::cpu::count);
     let deadline = arguments
         .minutes
         .map(|minutes| Instant::now() + Duration::from_secs_f64(minutes * 60.0));

@@ -2,7 +2,7 @@
 //! Each bug is injected into the simulated store or into a wrapped task kind, so the code under test needs no
 //! test switches.
 
-use crate::core::InjectedStoreBugs;
+use crate::store_state::InjectedStoreBugs;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Mutation {

@@ -9,12 +9,12 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
-use crate::core::LOCK_TTL;
+use crate::bucket_state::BucketFault;
 use crate::link::Target;
-use crate::newer;
+use crate::newer_version;
 use crate::node::Node;
-use crate::objects::BucketFault;
 use crate::sim::Sim;
+use crate::store_state::LOCK_TTL;
 
 /// Injects random faults for the configured duration, and then waits until all faults have ended.
 pub async fn run(sim: Arc<Sim>, seed: u64) {
@@ -39,7 +39,7 @@ pub async fn run(sim: Arc<Sim>, seed: u64) {
         if troubles.newer_program && rng.random_bool(0.2) {
             let number = rng.random_range(0..sim.settings.tables);
             let (lasts, adds) = (ms(&mut rng, 0..8_000), rng.random_bool(0.7));
-            under_way.spawn(newer::visit(sim.clone(), number, lasts, adds));
+            under_way.spawn(newer_version::visit(sim.clone(), number, lasts, adds));
             continue;
         }
         match rng.random_range(0..10) {
@@ -196,7 +196,7 @@ pub fn move_regions(sim: &Sim, rng: &mut StdRng) {
 }
 
 /// Splits regions at up to `n` random table keys.
-pub fn split_regions(core: &mut crate::core::SimStoreState, n: usize, rng: &mut StdRng) {
+pub fn split_regions(core: &mut crate::store_state::SimStoreState, n: usize, rng: &mut StdRng) {
     let keys: Vec<_> = core
         .memory
         .data

@@ -14,12 +14,12 @@ use ilmenite_task::{SubtaskPlacement, Tasks};
 use tokio_util::sync::CancellationToken;
 
 use crate::bucket::SimObjects;
-use crate::kinds::{self, PlannerSizeOverrides};
+use crate::bucket_state::SCRATCH;
 use crate::link::{Link, LinkClock};
 use crate::mutation::Mutation;
 use crate::network::SimShuffle;
-use crate::objects::SCRATCH;
 use crate::store::SimStore;
+use crate::task_kinds::{self, PlannerSizeOverrides};
 use crate::world::World;
 
 /// The configuration shared by all nodes of a simulation.
@@ -82,7 +82,7 @@ impl Node {
         };
         let (world_of_kinds, link_of_kinds) = (world.clone(), link.clone());
         let wrap = move |kinds| {
-            kinds::wrap(
+            task_kinds::wrap(
                 kinds,
                 settings.sizes,
                 settings.mutation,

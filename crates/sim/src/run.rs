@@ -14,7 +14,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::check;
-use crate::core::BEGIN_MS;
 use crate::dml;
 use crate::jobs;
 use crate::log::Log;
@@ -23,6 +22,7 @@ use crate::nemesis;
 use crate::recover;
 use crate::settings::Settings;
 use crate::sim::Sim;
+use crate::store_state::BEGIN_MS;
 use crate::table::{self, Change};
 use crate::world::World;
 

@@ -6,9 +6,9 @@ use ilmenite_ddl::VerifyLevel;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::kinds::PlannerSizeOverrides;
 use crate::mutation::Mutation;
 use crate::node::NodeSettings;
+use crate::task_kinds::PlannerSizeOverrides;
 use crate::world::SimFaultRates;
 
 /// The kinds of fault that are enabled for a run, in addition to the per-request faults in `SimFaultRates`.

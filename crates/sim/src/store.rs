@@ -11,9 +11,9 @@ use ilmenite_store::{
 };
 use tokio::time::Instant;
 
-use crate::core::{LOCK_TTL, SimLockOutcome};
 use crate::link::{Link, Target};
-use crate::shown::{shown, value_shown};
+use crate::store_state::{LOCK_TTL, SimLockOutcome};
+use crate::trace_format::{shown, value_shown};
 use crate::world::{SimCommitFault, World};
 
 #[derive(Clone)]

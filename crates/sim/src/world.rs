@@ -16,12 +16,12 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::core::{InjectedStoreBugs, LOCK_TTL, SchemaChange, SimStoreState, outline};
+use crate::bucket_state::BucketState;
 use crate::link::Link;
 use crate::log::Log;
 use crate::network::Listeners;
-use crate::objects::BucketState;
 use crate::oracle::Oracle;
+use crate::store_state::{InjectedStoreBugs, LOCK_TTL, SchemaChange, SimStoreState, outline};
 
 /// The maximum delay of a randomly delayed commit, in milliseconds.
 const MAX_LATE_MS: u64 = 2500;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ilmenite_ddl::{AlterAction, DdlError, Job, JobStage, JobState};
+use ilmenite_sim::bucket_state::BucketFault;
 use ilmenite_sim::jobs::{self, finished_jobs, live_jobs};
 use ilmenite_sim::link::Target;
 use ilmenite_sim::node::Node;
-use ilmenite_sim::objects::BucketFault;
 use ilmenite_sim::run::{self, Trace, run_course};
 use ilmenite_sim::settings::Settings;
 use ilmenite_sim::sim::Sim;

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::part::{PartialStatistics, SLACK};
+use crate::partial::{PartialStatistics, SLACK};
 use crate::{StatisticsDetail, TableStatistics};
 
 /// The most memory that collecting one table's statistics can make use of.
@@ -78,7 +78,7 @@ impl StatisticsCollector {
         survey: TableSurvey,
         seen: impl Fn(u64) + Send + Sync + 'static,
     ) -> Result<TableStatistics> {
-        let cores = ilmenite_base::processors::count();
+        let cores = ilmenite_base::cpu::count();
         let ranges = survey.cut(cores as u32);
         let workers = cores.min(ranges.len()).max(1);
         let share = self.memory_bytes / workers as u64;
@@ -182,7 +182,7 @@ impl StatisticsCollector {
     pub async fn conclude(&self, sum: PartialStatistics, survey: &TableSurvey) -> Result<TableStatistics> {
         let mut made = sum.statistics();
         if self.only.is_some() {
-            let before = crate::stored::read(&self.store, &[self.table.id]).await?.pop();
+            let before = crate::storage::read(&self.store, &[self.table.id]).await?.pop();
             made.keep_others(before.flatten().unwrap_or_default(), &self.table);
         }
         Ok(TableStatistics {

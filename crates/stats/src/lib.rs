@@ -3,31 +3,31 @@
 //!
 //! - `gather` scans a table, either on all local cores or in pieces on several nodes. Each key range is read
 //!   at its own snapshot, and the table is never held in memory as a whole.
-//! - `part` accumulates mergeable partial statistics for a subset of the rows, and `sample` holds the sampled
+//! - `partial` accumulates mergeable partial statistics for a subset of the rows, and `sample` holds the sampled
 //!   rows.
-//! - `shape` builds the frequent values and histogram buckets from a sample.
+//! - `histogram` builds the frequent values and histogram buckets from a sample.
 //! - `model` defines the resulting statistics and estimates the selectivity of value ranges.
-//! - `stored` persists statistics in the store.
-//! - `written` counts modified rows, to detect stale statistics.
+//! - `storage` persists statistics in the store.
+//! - `write_counters` counts modified rows, to detect stale statistics.
 //!
-//! Values are bytes in key encoding, so only `part` needs to know column types. Unreadable statistics never
+//! Values are bytes in key encoding, so only `partial` needs to know column types. Unreadable statistics never
 //! cause a failure: they are treated as missing, and the caller falls back to default estimates.
 
 // Hash iteration order is nondeterministic, and a simulation run must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]
 
 mod gather;
+mod histogram;
 mod model;
-mod part;
+mod partial;
 mod sample;
-mod shape;
-mod stored;
-pub mod written;
+mod storage;
+pub mod write_counters;
 
 pub use gather::{SAMPLE_BYTES, StatisticsCollector, TableSurvey};
+pub use histogram::StatisticsDetail;
 pub use model::{
     Bucket, ColumnStatistics, FrequentValue, IndexStatistics, RetainedRow, TableStatistics, ValueRange,
 };
-pub use part::{PREFIX_CHARS, PartialStatistics, is_gathered};
-pub use shape::StatisticsDetail;
-pub use stored::{add_index, read, remove, remove_orphans, write};
+pub use partial::{PREFIX_CHARS, PartialStatistics, is_gathered};
+pub use storage::{add_index, read, remove, remove_orphans, write};

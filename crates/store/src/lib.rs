@@ -22,8 +22,8 @@ pub mod format;
 pub mod lock_records;
 #[cfg(feature = "testing")]
 pub mod memory;
-mod pending;
-mod ranges;
+mod multi_range_read;
+mod pending_ingest;
 pub mod rows;
 mod txn;
 
@@ -31,6 +31,6 @@ pub use api::*;
 pub use batch::KvBatch;
 pub use digest::{EntryDigest, entry_hash};
 pub use error::{Error, Result};
-pub use pending::{IngestConflict, PendingIngestScan, PendingIngests};
-pub use ranges::read_first_ranges;
+pub use multi_range_read::read_first_ranges;
+pub use pending_ingest::{IngestConflict, PendingIngestScan, PendingIngests};
 pub use txn::{CommitOptions, Savepoint, Transaction, TxnMode, run_txn};

@@ -1,10 +1,10 @@
 //! Engine-independent transactions: a write buffer over a snapshot, with savepoints. A transaction that
-//! outgrows its buffer stages its writes in the store before the commit (see `large`).
+//! outgrows its buffer stages its writes in the store before the commit (see `staging`).
 
-mod large;
 mod locked_row;
 mod merged_scan;
-mod snapshot;
+mod snapshot_corrections;
+mod staging;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -18,10 +18,10 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_base::RetryPolicy;
 
-use large::{ROOM_BYTES, StagingState};
 use locked_row::LockedRow;
 use merged_scan::MergedScan;
-use snapshot::SnapshotCorrections;
+use snapshot_corrections::SnapshotCorrections;
+use staging::{ROOM_BYTES, StagingState};
 
 use crate::{
     Check, CommitRequest, Durability, Error, KeyRange, LeaseEnd, LockRequest, Mutation, Precondition, Result,

@@ -1,9 +1,9 @@
 //! Implements ADMIN CHECK TABLE, ADMIN CHECK INDEX and ADMIN CHECKSUM TABLE. Each reads a single snapshot and
 //! uses bounded memory.
 
-mod places;
-mod search;
-mod sums;
+mod digests;
+mod mismatch_search;
+mod partition_placement;
 mod values;
 
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, Result};
 use crate::limiter::ByteRateLimiter;
-pub use places::has_misplaced_row;
-use search::MismatchSearch;
+use mismatch_search::MismatchSearch;
+pub use partition_placement::has_misplaced_row;
 
 pub use values::ValueCheck;
 
@@ -48,7 +48,7 @@ impl TableCheckContext {
     pub fn new(cancel: CancellationToken) -> Self {
         TableCheckContext {
             cancel,
-            workers: ilmenite_base::processors::count(),
+            workers: ilmenite_base::cpu::count(),
             named: 1,
             limiter: ByteRateLimiter::default(),
             pairs: AtomicU64::new(0),
@@ -179,7 +179,7 @@ pub async fn compare_table_at(
         }
     }
     let ids: Vec<IndexId> = stored.iter().map(|index| index.id).collect();
-    let (due, there) = sums::compare(store, table, ids, ts, checking).await?;
+    let (due, there) = digests::compare(store, table, ids, ts, checking).await?;
     let mut reports = Vec::with_capacity(stored.len());
     for (at, index) in stored.into_iter().enumerate() {
         let differences = match due[at] == there[at] {

@@ -6,7 +6,7 @@ use ilmenite_expr::{EvalContext, StatementFacts, convert_for_column};
 use ilmenite_types::{Datum, Time, TimeKind, TypeCode};
 use jiff::tz::TimeZone;
 
-use crate::derive::{ExprOwner, TableExpr};
+use crate::generated_columns::{ExprOwner, TableExpr};
 
 /// Evaluates a column's default at the time `now` in the session time zone `zone`. The result has the format
 /// of `ColumnInfo::origin_default`. Fails for a default that differs from row to row, such as UUID().

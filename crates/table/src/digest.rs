@@ -7,10 +7,10 @@ use ilmenite_codec::key::{decode_record_handle, decode_table_id};
 use ilmenite_store::EntryDigest;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
 
-use crate::copier::RepartitionCopier;
-use crate::derive::RowExtender;
 use crate::error::Result;
+use crate::generated_columns::RowExtender;
 use crate::limiter::ByteRateLimiter;
+use crate::repartition_copier::RepartitionCopier;
 
 /// A scan that computes the digest of a key range at a snapshot.
 pub struct RangeDigest<'a> {

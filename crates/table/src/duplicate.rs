@@ -8,9 +8,9 @@ use ilmenite_codec::{Handle, RowDecoder};
 use ilmenite_types::{Datum, FieldType};
 use jiff::tz::TimeZone;
 
-use crate::derive::array_text;
 use crate::encoding::{handle_layout, row_column};
 use crate::error::{Error, Result};
+use crate::generated_columns::array_text;
 
 /// The maximum lengths, in bytes, of a displayed row and of each value in it.
 const ROW_BYTES_MAX: usize = 1000;

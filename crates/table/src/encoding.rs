@@ -13,8 +13,8 @@ use ilmenite_types::{DateFlags, Datum, TypeCode};
 use jiff::tz::TimeZone;
 
 use crate::change::RowId;
-use crate::derive::{array_of, cell_type};
 use crate::error::{Error, Result};
+use crate::generated_columns::{array_of, cell_type};
 
 /// The layout of opaque common handles, which remain after a table's clustered key is dropped.
 const COMMON_ROW_IDS: HandleLayout = HandleLayout::Common { columns: Vec::new() };

@@ -6,18 +6,18 @@
 //!   its schema state and enforces foreign keys. `change.rs` defines its inputs and results, and `batch.rs`
 //!   buffers the encoded entries.
 //! - `encoding.rs`: builds row and index codecs from catalog definitions.
-//! - `derive.rs`: evaluates generated columns and CHECK constraints. [`RowExtender`] adds unstored generated
+//! - `generated_columns.rs`: evaluates generated columns and CHECK constraints. [`RowExtender`] adds unstored generated
 //!   columns to a stored row. DML, index builds and consistency checks all encode index entries from such
 //!   rows.
-//! - `note.rs`: records the keys that DML touches in a unique index that is being built.
+//! - `unique_key_notes.rs`: records the keys that DML touches in a unique index that is being built.
 //! - `duplicate.rs`: formats duplicate key errors.
 //! - `locked_keys.rs`: writes the keys that a transaction only locked, so that TiKV's Lock records do not
 //!   hide backfilled versions.
 //! - `partition.rs` ([`Partitioner`]): maps rows to partitions, for writes and for partition pruning.
-//! - `copier.rs` ([`RepartitionCopier`]): produces the rows and entries of a table that is being repartitioned.
+//! - `repartition_copier.rs` ([`RepartitionCopier`]): produces the rows and entries of a table that is being repartitioned.
 //! - `convert.rs` ([`RowConverter`]): converts rows to the storage layout of another table with the same
 //!   definition. `handle_maker.rs` computes their handles.
-//! - `new_types.rs`: validates values against a column's new type while the type is being changed.
+//! - `type_change.rs`: validates values against a column's new type while the type is being changed.
 //! - `check.rs`: compares indexes with their table and computes checksums. `digest.rs`, `ranges.rs` and
 //!   `scan.rs` compute digests of key ranges in parallel, and `limiter.rs` throttles the reads.
 //!
@@ -50,23 +50,23 @@ mod batch;
 mod change;
 mod check;
 mod convert;
-mod copier;
 mod default_value;
-mod derive;
 mod digest;
 mod duplicate;
 mod encoding;
 mod error;
-mod greatest;
+mod generated_columns;
 mod handle_maker;
+mod key_bounds;
 mod limiter;
 mod locked_keys;
-mod new_types;
-mod note;
-mod overtaken;
 mod partition;
 mod ranges;
+mod repartition_copier;
 mod scan;
+mod snapshot_correction;
+mod type_change;
+mod unique_key_notes;
 mod writer;
 
 pub use change::{OldRow, Row, RowChange, RowId, RowOutcome, WriteOptions};
@@ -75,26 +75,26 @@ pub use check::{
     checksum_table_at, compare_table_at, has_misplaced_row,
 };
 pub use convert::RowConverter;
-pub use copier::{RepartitionCopier, ranges_only_in};
 pub use default_value::default_value_at;
-pub use derive::{
-    AS_IT_WAS, ArrayElementConverter, CheckConstraintValidator, ExprOwner, RowExtender, TableExpr,
-    is_looked_at, newest_column,
-};
 pub use digest::RangeDigest;
 pub use duplicate::{decode_duplicate, duplicate_error, handle_text, row_text};
 pub use encoding::{
     IndexCodec, TableCodec, handle_layout, index_layout, is_in_handle, missing_value, row_column,
 };
 pub use error::{Error, Result};
-pub use greatest::{greatest_auto_id, row_handles};
+pub use generated_columns::{
+    AS_IT_WAS, ArrayElementConverter, CheckConstraintValidator, ExprOwner, RowExtender, TableExpr,
+    is_looked_at, newest_column,
+};
 pub use handle_maker::HandleMaker;
+pub use key_bounds::{greatest_auto_id, row_handles};
 pub use limiter::ByteRateLimiter;
 pub use locked_keys::{has_lockable_backfill, rewrites_rows, write_locked_keys};
-pub use new_types::{TypeChangeValidator, TypeChangeViolation};
-pub use note::{all_notes, append_note_prefix, note_owner, note_range, split_note};
-pub use overtaken::{correct_snapshot, take_snapshot};
 pub use partition::{Partitioner, StoredRowPartitioner, check_partitions, may_be_listed};
 pub use ranges::{SizedKeyRange, cut_range, part_bytes, whole_tables};
+pub use repartition_copier::{RepartitionCopier, ranges_only_in};
 pub use scan::{options as scan_options, stored as stored_scan_options};
+pub use snapshot_correction::{correct_snapshot, take_snapshot};
+pub use type_change::{TypeChangeValidator, TypeChangeViolation};
+pub use unique_key_notes::{all_notes, append_note_prefix, note_owner, note_range, split_note};
 pub use writer::{ChildKeyEncoder, Orphan, OrphanRowFinder, TableWriter};

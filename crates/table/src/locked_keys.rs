@@ -23,9 +23,9 @@ use ilmenite_codec::HandleRef;
 use ilmenite_codec::key::{decode_record_handle, decode_table_id, index_prefix, record_range};
 use ilmenite_store::{Check, Transaction};
 
-use crate::derive::{RowExtender, is_looked_at};
 use crate::error::Result;
-use crate::note::append_note;
+use crate::generated_columns::{RowExtender, is_looked_at};
+use crate::unique_key_notes::append_note;
 
 /// Returns whether a job may be ingesting keys of this table that transactions can lock.
 pub fn has_lockable_backfill(table: &TableInfo) -> bool {

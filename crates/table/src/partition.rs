@@ -5,7 +5,7 @@
 //! of a partitioning expression has a separate key encoding.
 
 mod rules;
-mod stored;
+mod stored_rows;
 
 use std::sync::Arc;
 
@@ -16,10 +16,10 @@ use ilmenite_expr::{EvalContext, Expr, value as convert};
 use ilmenite_types::{DateFlags, Datum, FieldType, TypeCode};
 use jiff::tz::TimeZone;
 
-use crate::derive::{ExprOwner, TableExpr};
 use crate::error::{Error, Result};
+use crate::generated_columns::{ExprOwner, TableExpr};
 pub use rules::{check_partitions, may_be_listed};
-pub use stored::StoredRowPartitioner;
+pub use stored_rows::StoredRowPartitioner;
 
 /// The key that sorts after all others. It represents a partition bound whose first value is MAXVALUE.
 const AFTER_ALL: u8 = 0xff;

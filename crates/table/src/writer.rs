@@ -1,12 +1,12 @@
 //! Applies batches of row changes to a table and its indexes. `TableWriter` compiles the encoders once per
 //! table version.
 
-mod copies;
-mod current;
+mod double_write;
 mod foreign_key;
+mod locking;
 mod orphans;
-mod pass;
-mod places;
+mod partition_routing;
+mod row_write;
 
 use std::sync::Arc;
 
@@ -22,18 +22,18 @@ use parking_lot::Mutex;
 
 use crate::batch::{EncodedBatchBuilder, EncodedRowBatch};
 use crate::change::{OldRow, Row, RowChange, RowOutcome, WriteOptions};
-use crate::copier::RepartitionCopier;
-use crate::derive::{RowExpressions, RowExtender};
 use crate::duplicate::precedence;
 use crate::encoding::{IndexCodec, TableCodec};
 use crate::error::{Error, Result};
-use crate::new_types::TypeChangeValidator;
+use crate::generated_columns::{RowExpressions, RowExtender};
 use crate::partition::Partitioner;
+use crate::repartition_copier::RepartitionCopier;
+use crate::type_change::TypeChangeValidator;
 pub use foreign_key::ChildKeyEncoder;
 use foreign_key::ForeignKeyLink;
 pub use orphans::{Orphan, OrphanRowFinder};
-use pass::RowChangeWriter;
-use places::BatchPartitions;
+use partition_routing::BatchPartitions;
+use row_write::RowChangeWriter;
 
 /// The maximum encoded size of a batch of rows, in bytes. The limit exists because offsets within a batch are
 /// 32 bits wide.

@@ -12,8 +12,8 @@ use ilmenite_store::{Error, KeyRange, Result};
 use ilmenite_tls::PemFiles;
 
 use crate::faults::Faults;
-use crate::files::PendingFiles;
 use crate::ids::ClusterIdAllocator;
+use crate::import_files::PendingFiles;
 use crate::lock_records::LockRecordModel;
 use crate::regions::Regions;
 

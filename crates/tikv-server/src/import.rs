@@ -14,11 +14,11 @@ use ilmenite_proto::metapb::RegionEpoch;
 use ilmenite_store::{Ingest, KeyRange, KvBatch, Store, Timestamp};
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::call::{target, with_faults};
 use crate::cluster::Cluster;
 use crate::convert::RegionResult;
-use crate::files::PendingFile;
+use crate::import_files::PendingFile;
 use crate::pd::status;
+use crate::region_request::{target, with_faults};
 
 /// The approximate size of the batches passed to the engine.
 const BATCH_BYTES: usize = 256 << 10;

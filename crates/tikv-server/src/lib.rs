@@ -7,26 +7,26 @@
 //! clients.
 //!
 //! The main modules are:
-//! - `pd`, `tikv`, `import` and `extra`: the PD, transactional, SST import, debug and fault injection
+//! - `pd`, `tikv`, `import` and `debug_services`: the PD, transactional, SST import, debug and fault injection
 //!   services.
-//! - `call`: the handling that all region requests share.
+//! - `region_request`: the handling that all region requests share.
 //! - `convert`: conversion between protocol messages and the embedded engine's types.
 //! - `cluster`, `regions` and `ids`: the shared state, the region map and the ID allocator.
 //! - `incoming`: connection setup and TLS.
 //! - `faults` and `lock_records`: simulated failures for tests.
 
-mod call;
 mod cluster;
 mod convert;
-mod extra;
+mod debug_services;
 mod faults;
-mod files;
 mod ids;
 mod import;
+mod import_files;
 mod incoming;
 mod keys;
 mod lock_records;
 mod pd;
+mod region_request;
 mod regions;
 mod tikv;
 
@@ -39,7 +39,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use ilmenite_base::background::BackgroundRuntime;
-use ilmenite_base::processors;
+use ilmenite_base::cpu;
 use ilmenite_embedded::EmbeddedStore;
 use ilmenite_proto::debugpb::debug_server::DebugServer;
 use ilmenite_proto::ilmenitepb::ilmenite_server::IlmeniteServer;
@@ -125,7 +125,7 @@ impl Server {
                 "serving the store"
             );
 
-            let background = BackgroundRuntime::new("store-rows", processors::count())
+            let background = BackgroundRuntime::new("store-rows", cpu::count())
                 .map_err(|e| ServeError::Failed(format!("cannot start the background threads: {e}")))?;
             let (usual, for_background) = parted(incoming::connections(listener, tls.map(Arc::new)));
             let (stop, stopped) = watch::channel(false);
@@ -220,12 +220,14 @@ async fn serve(
         .http2_keepalive_interval(Some(Duration::from_secs(10)))
         .http2_keepalive_timeout(Some(Duration::from_secs(20)))
         .add_service(sized!(PdServer::new(pd::PdService(cluster.clone()))))
-        .add_service(sized!(TikvServer::new(call::TikvService(cluster.clone()))))
+        .add_service(sized!(TikvServer::new(region_request::TikvService(
+            cluster.clone()
+        ))))
         .add_service(sized!(ImportSstServer::new(import::ImportService(
             cluster.clone()
         ))))
-        .add_service(DebugServer::new(extra::DebugService(cluster.clone())))
-        .add_service(IlmeniteServer::new(extra::IlmeniteService(cluster)))
+        .add_service(DebugServer::new(debug_services::DebugService(cluster.clone())))
+        .add_service(IlmeniteServer::new(debug_services::IlmeniteService(cluster)))
         .serve_with_incoming_shutdown(connections, until_stopped(stopped))
         .await;
     if let Err(e) = served {

@@ -17,8 +17,8 @@ use tonic::{Code, Request};
 
 use crate::backoff::BackoffReason;
 use crate::cluster::Cluster;
-use crate::links::is_row_store;
 use crate::resolve::{LockResolution, is_pessimistic};
+use crate::store_connections::is_row_store;
 use crate::{key, region};
 
 /// The maximum row count of a region whose exact size is requested. TiKV scans the whole region to compute

@@ -7,7 +7,7 @@ use std::time::Duration;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use ilmenite_base::background::BackgroundRuntime;
-use ilmenite_base::processors;
+use ilmenite_base::cpu;
 use ilmenite_proto::BACKGROUND_WINDOW_BYTES;
 use ilmenite_store::{Error, Result};
 use ilmenite_tls::{PemFiles, ReloadableTls, client_config};
@@ -82,10 +82,10 @@ impl Dialer {
         let tls =
             tls.map_err(|e| Error::Invalid(format!("cannot set up TLS for cluster connections: {e}")))?;
 
-        let background =
-            BackgroundRuntime::new("store-rows", processors::count().div_ceil(PROCESSORS_A_THREAD)).map_err(
-                |e| Error::Unavailable(format!("cannot start the threads for cluster connections: {e}")),
-            )?;
+        let background = BackgroundRuntime::new("store-rows", cpu::count().div_ceil(PROCESSORS_A_THREAD))
+            .map_err(|e| {
+                Error::Unavailable(format!("cannot start the threads for cluster connections: {e}"))
+            })?;
         Ok(Dialer {
             tls: tls.map(Arc::new),
             usual: Handle::current(),

@@ -18,14 +18,14 @@ use tonic::{Request, Status};
 use crate::backoff::Backoff;
 use crate::channel::{Dialer, is_connect_error, text};
 use crate::leader_change::SUSPECT_AFTER;
-use crate::links::StoreConnections;
 use crate::metrics::METRICS;
 use crate::options::TikvOptions;
 use crate::outcome::OutcomeCache;
 use crate::pd::Pd;
-use crate::reaction::{RegionCacheUpdate, RequestFailure, RetryDecision, plan};
 use crate::region::{Region, RegionBatch, RegionCache};
 use crate::request::{OF_BUILDS, RegionRequest};
+use crate::retry_policy::{RegionCacheUpdate, RequestFailure, RetryDecision, plan};
+use crate::store_connections::StoreConnections;
 
 /// The maximum number of cleanups and secondary commits running in the background. Beyond this limit, the
 /// caller runs the work inline.

@@ -4,9 +4,9 @@
 //! The lower layers route requests:
 //! - `channel`: gRPC connections, with or without TLS.
 //! - `pd`: timestamps, and the locations of regions and stores.
-//! - `links`: the connections to each store.
+//! - `store_connections`: the connections to each store.
 //! - `region`: the region cache.
-//! - `request` and `reaction`: a single request to a region, and the retry policy for each kind of failure.
+//! - `request` and `retry_policy`: a single request to a region, and the retry policy for each kind of failure.
 //! - `cluster`: requests routed by key, with retries.
 //! - `resolve` and `outcome`: resolution of other transactions' locks, and a cache of those transactions'
 //!   outcomes.
@@ -17,7 +17,7 @@
 //!   locks.
 //! - `flush`: pipelined transactions, which are too large for a single commit.
 //! - `ingest`, `admin` (regions, key versions and range deletion) and `gc`. These three first resolve
-//!   leftover locks through `left_locks`.
+//!   leftover locks through `leftover_locks`.
 //!
 //! Every call has a deadline, and retries are bounded in count and time. Dropping a future cancels the call
 //! that it awaits, but a commit or cleanup that has started continues in the background.
@@ -33,21 +33,21 @@ mod ingest;
 mod key;
 mod key_error;
 mod leader_change;
-mod left_locks;
-mod links;
+mod leftover_locks;
 mod lock;
 mod metrics;
 mod options;
 mod outcome;
 mod pd;
-mod reaction;
 mod read;
 mod region;
 mod registry;
 mod request;
 mod resolve;
+mod retry_policy;
 mod scan;
 mod store;
+mod store_connections;
 mod version;
 
 pub use options::TikvOptions;

@@ -360,7 +360,7 @@ impl Cluster {
             match status {
                 LockOwnerStatus::Ended(outcome) => {
                     // An ingest's locks may be older than committed versions of the same keys, so they cannot
-                    // be read through. See `ingest::log`.
+                    // be read through. See `ingest::raft_log`.
                     let may_be_ingest = outcome == Outcome::Committed(Timestamp(start_ts).next());
                     if !again && !may_be_ingest {
                         match outcome {

@@ -2,7 +2,7 @@
 
 use ilmenite_proto::metapb::Store;
 
-use crate::links::is_row_store;
+use crate::store_connections::is_row_store;
 
 /// The first safe TiKV version. Earlier releases can be left with inconsistent MVCC state when an ingest
 /// races with foreground writes.

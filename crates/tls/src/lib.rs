@@ -1,7 +1,7 @@
 //! Builds TLS server and client configurations from PEM files. `ReloadableTls` reloads a configuration when its files
 //! are replaced.
 
-mod fresh;
+mod reload;
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-pub use fresh::ReloadableTls;
+pub use reload::ReloadableTls;
 
 /// The paths of the PEM files for one TLS endpoint.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

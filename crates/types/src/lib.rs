@@ -20,7 +20,7 @@ mod default;
 mod error;
 mod field_type;
 pub mod json;
-mod shortest;
+mod shortest_digits;
 mod text;
 pub mod time;
 pub mod uvarint;

@@ -1,6 +1,6 @@
 //! Formats values as the MySQL text protocol does, and parses values from text.
 
-use crate::shortest::{count_digits, has_few_fractions, shortest};
+use crate::shortest_digits::{count_digits, has_few_fractions, shortest};
 use crate::{
     Collation, DateFlags, Datum, Decimal, Duration, Error, FieldFlags, FieldType, Json, Result, Time,
     TimeKind, TypeCode,

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ilmenite_base::processors::CpuUsage;
+use ilmenite_base::cpu::CpuUsage;
 
 use crate::peers::{DATABASE, Ilmenite, Peer, mysql};
 use crate::process::{self, say};

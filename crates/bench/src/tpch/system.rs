@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
-use super::answer::Row;
+use super::compare::Row;
 use super::data::Table;
 use crate::peers::mysql::{self, Address};
 

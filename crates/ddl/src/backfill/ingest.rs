@@ -15,7 +15,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::conflict::add_duplicates;
-use super::distinct::{DistinctCounts, KeyColumns};
+use super::distinct_counts::{DistinctCounts, KeyColumns};
 use super::meta::{
     BuildMeta, COPIES, IngestMeta, IngestOutput, MergeMeta, MergeOutput, cancelled, parse, sort_error,
     store_error, value,

@@ -13,7 +13,7 @@ use ilmenite_task::TaskError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::distinct::DistinctCounts;
+use super::distinct_counts::DistinctCounts;
 use super::shuffle::ShuffleLayout;
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;

@@ -4,8 +4,8 @@
 //! The entries are written to sorted runs or pushed to the nodes of a shuffle. Keys are sorted without the
 //! prefix that all keys of an index share.
 
-mod copying;
-mod importing;
+mod import_rows;
+mod row_copy;
 
 use ilmenite_base::background;
 use ilmenite_codec::IndexEncoder;
@@ -18,7 +18,7 @@ use ilmenite_task::{Bottleneck, Progress, SubtaskContext, TaskError};
 use serde_json::Value;
 
 use super::conflict::add_duplicates;
-use super::distinct::DistinctCounts;
+use super::distinct_counts::DistinctCounts;
 use super::ingest::{self, observed};
 use super::meta::{
     AS_READ, BackfillRowSource, BuildFailure, BuildMeta, COPIES, ReadIndexOutput, ReadMeta, ReadOutput,
@@ -30,7 +30,7 @@ use super::{Backfill, statistics};
 use crate::error::DdlError;
 use crate::import::READING_BYTES;
 use crate::validate::RangeValidator;
-use copying::RowCopyState;
+use row_copy::RowCopyState;
 
 pub(super) async fn run(
     engine: &Backfill,

@@ -14,7 +14,7 @@ use ilmenite_task::{SubtaskContext, TaskError};
 use serde_json::Value;
 
 use super::Backfill;
-use super::distinct::DistinctCounts;
+use super::distinct_counts::DistinctCounts;
 use super::meta::{BuildMeta, COPIES, IngestOutput, PartialStatisticsFile, cancelled, value};
 use crate::error::DdlError;
 

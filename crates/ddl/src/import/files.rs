@@ -43,7 +43,7 @@ impl SourceFile {
     /// one.
     pub fn packing(&self) -> (&str, Option<&str>) {
         let is_packed = |ending: &str| {
-            super::unpack::ENDINGS
+            super::decompress::ENDINGS
                 .iter()
                 .any(|known| known.eq_ignore_ascii_case(ending))
         };

@@ -16,20 +16,20 @@
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId, SchemaState, TableInfo};
 use ilmenite_types::FieldFlags;
 
+use super::clause_order::in_order;
 use super::column::{check_auto_increment, check_column_count, default_if_required};
-use super::derived::{
+use super::expressions::{
     begin_checks, begin_renames, check_names_read, check_readers, drop_unused, end_checks, end_renames,
     hide_expressions, settle,
 };
 use super::foreign_key::{add_foreign_key, implicit_index_changes, last_made_number};
-use super::kept::forget_kept;
-use super::order::in_order;
 use super::partition::check_action;
 use super::publish::publish_alter;
 use super::resolve::{ActionRejection, ResolvedIds, resolve};
-use super::retype::{begin_retype, end_retype};
+use super::retention::forget_kept;
 use super::row_keys::{begin_numbering, change_row_keys, cluster_by};
 use super::subjob::SubJob;
+use super::type_change::{begin_retype, end_retype};
 use super::uncluster::{changes_clustered_key, ends_clustered_key, forget_unmade, make_key_plain};
 use super::{build_index, forbid_nulls, leaves_clustered_key, recompute_key_flags, remove_column};
 use crate::error::{DdlError, Result};

@@ -9,7 +9,7 @@ use ilmenite_error::Error;
 use ilmenite_types::TypeCode;
 
 use super::check_name;
-use super::compare::keeps_values;
+use super::column_diff::keeps_values;
 use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, ForeignKeySpec, IndexPart, IndexSpec};
 

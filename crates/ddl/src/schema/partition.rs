@@ -10,7 +10,7 @@ use ilmenite_error::Error;
 use ilmenite_table::Partitioner;
 use ilmenite_types::FieldType;
 
-use super::compare::is_read_alike;
+use super::column_diff::is_read_alike;
 use super::index::{GLOBAL_AND_CLUSTERED, over_partitions};
 use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, PartitionChange};

@@ -4,10 +4,10 @@ use ilmenite_catalog::{CheckInfo, ColumnId, ColumnInfo, IndexId, IndexInfo, Sche
 use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 
 use super::column::{default_if_required, implicit_default, is_text, place_column};
-use super::derived::{end_renames, put_check, retype_hidden_columns};
+use super::expressions::{end_renames, put_check, retype_hidden_columns};
 use super::foreign_key::foreign_key_of;
-use super::retype::{end_retype, length_in, settle_copy};
 use super::subjob::SubJob;
+use super::type_change::{end_retype, length_in, settle_copy};
 use super::{recompute_key_flags, reorder_columns};
 use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, ColumnPosition, ForeignKeySpec};

@@ -4,7 +4,7 @@ use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId, IndexInfo, Name, SchemaSta
 use ilmenite_error::Error;
 
 use super::column::{check_column, check_default, find_public};
-use super::derived::check_modified;
+use super::expressions::check_modified;
 use super::{MAX_KEYS, check_name, check_table_name};
 use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, ColumnPosition, IndexSpec};

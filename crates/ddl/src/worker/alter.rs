@@ -97,7 +97,8 @@ impl Step<'_> {
             table.id = copy.targets[0];
             self.replace_table(&schema, &old, &mut table).await?;
             table.rows_since = self.txn.start_ts().0;
-            ilmenite_stats::written::begin_with(self.txn, table.id, self.job.row_count, Some(old.id)).await?;
+            ilmenite_stats::write_counters::begin_with(self.txn, table.id, self.job.row_count, Some(old.id))
+                .await?;
         }
         // Updates the state kept outside the table definition: the auto-increment counter and the name
         // mapping.

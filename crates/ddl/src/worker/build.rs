@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::Worker;
 use super::import::{begin_anew_without_writers, begins_anew_with_a_sort, note_read};
 use super::outcome::{StepAction, StepError, StepResult};
-use crate::backfill::distinct::{DistinctCounts, KeyColumns};
+use crate::backfill::distinct_counts::{DistinctCounts, KeyColumns};
 use crate::backfill::meta::{
     BACKFILL_KIND, BuildFailure, BuildMeta, COPIES, FINISH_KIND, FinishOutput, INGEST_STEP, IngestOutput,
     READ_STEP, RESOLVING_KIND, ReadOutput, SHUFFLING_KIND, VERIFY_STEP, VerifyPart, parse, value,

@@ -2,7 +2,7 @@
 
 use ilmenite_catalog::{SchemaInfo, SchemaState, TableInfo};
 
-use super::objects::unknown_table;
+use super::schema_objects::unknown_table;
 use super::step::Step;
 use crate::error::{DdlError, Result};
 use crate::job::JobStage;

@@ -13,9 +13,9 @@ use ilmenite_store::{KeyRange, KvBatch, Region};
 use ilmenite_table::{SizedKeyRange, cut_range};
 
 use super::Worker;
-use super::rates::BuildHistory;
+use super::build_history::BuildHistory;
+use super::cost_model::{AvailableWorkers, BuildStrategy};
 use super::sample::{RowCountSource, SampledEntries, TableSample};
-use super::way::{AvailableWorkers, BuildStrategy};
 use crate::backfill::StorageLocation;
 use crate::backfill::shuffle::{RangeOwner, SampledIndex, ShuffleLayout, ShuffleNode};
 use crate::backfill::sizing::{MIN_INGEST_BYTES, ingest_target_bytes, merge_budget_bytes, sorters};

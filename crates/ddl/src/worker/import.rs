@@ -7,7 +7,7 @@ use ilmenite_table::row_handles;
 use super::Worker;
 use super::outcome::{StepError, StepResult};
 use super::step::Step;
-use crate::backfill::captured::{conflicts_table, last_captured_id};
+use crate::backfill::conflicts_table::{conflicts_table, last_captured_id};
 use crate::backfill::meta::ReadOutput;
 use crate::error::{DdlError, Result};
 use crate::import::{ImportDiagnostics, ImportInto, OnDuplicate};
@@ -355,7 +355,7 @@ impl Step<'_> {
         // Recording the row count triggers automatic ANALYZE in case the task produced no statistics.
         let entries = self.job.statement.as_import()?.found.made.entries;
         let rows = entries.saturating_sub(captured) / (1 + new.maintained_indexes().count() as u64);
-        ilmenite_stats::written::begin_with(self.txn, new.id, rows, Some(old.id)).await?;
+        ilmenite_stats::write_counters::begin_with(self.txn, new.id, rows, Some(old.id)).await?;
         self.done(SchemaState::Public);
         Ok(())
     }
@@ -368,7 +368,7 @@ impl Step<'_> {
             self.txn.publish(self.job.snapshot);
         }
         // Recording the row count triggers automatic ANALYZE if the import added many rows.
-        ilmenite_stats::written::add(self.txn, table.id, self.job.row_count).await?;
+        ilmenite_stats::write_counters::add(self.txn, table.id, self.job.row_count).await?;
         self.done(SchemaState::Public);
         Ok(())
     }
@@ -386,7 +386,7 @@ impl Step<'_> {
         Meta::new(self.txn)
             .raise_row_id(schema.id, table.id, last_id)
             .await?;
-        ilmenite_stats::written::begin_with(self.txn, table.id, captured, None).await?;
+        ilmenite_stats::write_counters::begin_with(self.txn, table.id, captured, None).await?;
         Ok(captured)
     }
 

@@ -3,7 +3,8 @@
 
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{
-    IndexInfo, LockMode, Meta, Name, NonUndoableJobs, RepartitionTarget, SchemaState, TableInfo, doomed,
+    IndexInfo, LockMode, Meta, Name, NonUndoableJobs, RepartitionTarget, SchemaState, TableInfo,
+    pending_deletion,
 };
 use ilmenite_error::Error;
 use ilmenite_store::KeyRange;
@@ -183,7 +184,7 @@ impl Step<'_> {
             let gone = &stored.value.range;
             let meets = |range: &KeyRange| gone.start < range.end && range.start < gone.end;
             if ranges.iter().any(meets) {
-                if doomed::oldest_reader(self.txn.store()).await?.is_some() {
+                if pending_deletion::oldest_reader(self.txn.store()).await?.is_some() {
                     return Err(DdlError::unsupported(
                         "return to the table's earlier partitioning while a running BACKUP or EXPORT \
                          retains the rows of that layout; try again after it finishes",

@@ -5,8 +5,8 @@
 use ilmenite_catalog::{Meta, Name, SchemaInfo, SchemaState, SchemaVersion, TableId, TableInfo};
 use ilmenite_store::{KeyRange, Timestamp, Transaction};
 
-use super::names::StepCatalog;
-use super::objects::{TEMPORARY, check_kind, unknown_table};
+use super::schema_objects::{TEMPORARY, check_kind, unknown_table};
+use super::step_catalog::StepCatalog;
 use crate::error::{DdlError, Result};
 use crate::job::{Job, JobStage, JobState};
 use crate::schema::{

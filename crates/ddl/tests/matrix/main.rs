@@ -13,8 +13,8 @@
 mod cell;
 #[path = "../common/mod.rs"]
 mod common;
+mod fixture;
 mod run;
-mod world;
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
@@ -22,10 +22,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use cell::{Action, Cell, Counts, STATE_WRITES, Scenario, Size, cells, points, sample};
+use fixture::MatrixFixture;
 use futures::FutureExt;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use world::MatrixFixture;
 
 /// The regression cells, which have exposed a bug and are run every time.
 const FOUND: [&str; 1] = [

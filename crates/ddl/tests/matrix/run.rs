@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 
 use crate::cell::{Action, Cell, Kind};
 use crate::common::Node;
-use crate::world::{MatrixFixture, cancel_if_asked, open, outcome, request, undisturbed, write_meanwhile};
+use crate::fixture::{MatrixFixture, cancel_if_asked, open, outcome, request, undisturbed, write_meanwhile};
 
 /// The number of times that a transient error is injected.
 const PASSING: u64 = 2;

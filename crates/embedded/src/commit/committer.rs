@@ -14,13 +14,13 @@ use parking_lot::RwLockReadGuard;
 use super::queue::QueuedRequest;
 use super::write::{CommitAt, WriteRequest};
 use crate::core::Core;
+use crate::disk_space::WritePurpose;
 use crate::format;
 use crate::keyspaces::VersionedKeyspace;
 use crate::log::LogRecordBuilder;
 use crate::meta;
 use crate::metrics::{METRICS, count_conflict};
 use crate::read;
-use crate::space::WritePurpose;
 use ilmenite_store::{Error, Result, Timestamp};
 
 /// The approximate size of a batch in the journal, excluding its requests.

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use fjall::{UserKey, UserValue};
 
+use crate::disk_space::WritePurpose;
 use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::Keyspaces;
-use crate::space::WritePurpose;
 use crate::staged::StagedCommit;
 use crate::transactions::Transactions;
 use crate::twophase::{LockKind, LockRecord};

@@ -12,8 +12,8 @@ use super::record::{Record, RecordFields};
 use super::{LogPosition, is_replica};
 use crate::core::Core;
 use crate::delete_range::delete_range;
+use crate::disk_space::WritePurpose;
 use crate::options::EmbeddedOptions;
-use crate::space::WritePurpose;
 use crate::{meta, open, staged, twophase};
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 

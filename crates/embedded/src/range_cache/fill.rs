@@ -8,8 +8,8 @@ use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use crate::meta;
 use crate::metrics::METRICS;
+use crate::sst::ReadBounds;
 use crate::staged::View;
-use crate::tables::ReadBounds;
 use ilmenite_store::{KvBatch, Result, Timestamp};
 
 /// The maximum number of entries scanned to fill one cached range.

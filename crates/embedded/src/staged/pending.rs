@@ -14,8 +14,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 
+use super::pending_state::{OpenPendingIngest, ended};
 use super::read_back::EmbeddedReadBack;
-use super::under_way::{OpenPendingIngest, ended};
 use super::wait::end_key;
 use super::{PieceStatus, StagedPiece, rows};
 use crate::core::Core;

@@ -21,7 +21,7 @@ use crate::format;
 use crate::keyspaces::Keyspaces;
 use crate::read;
 use crate::segment::{Segment, segments};
-use crate::tables::ReadBounds;
+use crate::sst::ReadBounds;
 use ilmenite_store::{Error, IngestConflict, KeyRange, KvBatch, PendingIngestScan, Result, Timestamp};
 
 /// The maximum total time to wait for transactions that locked keys before those keys were ingested.

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
-use super::under_way::ended;
+use super::pending_state::ended;
 use super::{PieceStatus, Pieces, StagedPiece};
 use crate::commit;
 use crate::commit::write::{PlainWrite, WriteRequest};

@@ -11,13 +11,13 @@ use super::rows;
 use super::wait::end_key;
 use crate::commit;
 use crate::core::Core;
+use crate::disk_space::WritePurpose;
 use crate::format;
-use crate::gap::KeyGapCache;
 use crate::ingest::{EmbeddedIngest, MERGE_PAUSE, MERGE_PAUSES};
+use crate::key_gap::KeyGapCache;
 use crate::keyspaces::VersionedKeyspace;
 use crate::read;
 use crate::scan::EmbeddedScan;
-use crate::space::WritePurpose;
 use ilmenite_store::{
     Check, Ingest, KeyRange, KvBatch, Mutation, Result, Scan, ScanOptions, StagedWrites, Timestamp,
 };

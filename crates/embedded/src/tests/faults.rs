@@ -449,7 +449,7 @@ async fn newer_format_is_rejected_and_the_error_names_the_required_release() {
 async fn keyspace_list_stays_small_after_many_creates_and_drops() {
     let dir = tempfile::tempdir().unwrap();
     let mut s = open(&dir);
-    let tables = crate::registry::folder(&s.core.path).join("tables");
+    let tables = crate::keyspace_list::folder(&s.core.path).join("tables");
     let sizes = || -> Vec<u64> {
         std::fs::read_dir(&tables)
             .unwrap()

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use tokio::sync::OwnedMutexGuard;
 
 use super::error::{TxnError, TxnResult, aborted};
+use super::persistence::{FinalStatus, lock_value, status_row, version_of};
 use super::record::{LockInfo, LockRecord};
-use super::stored::{FinalStatus, lock_value, status_row, version_of};
 use super::{Guard, TwoPhase};
 use crate::commit;
 use crate::commit::write::{CommitAt, PlainWrite, WriteRequest};

@@ -7,8 +7,8 @@ use ahash::RandomState;
 use bytes::Bytes;
 
 use super::error::{Assertion, ConflictReason, TxnError, TxnResult, aborted};
+use super::persistence::FinalStatus;
 use super::record::{LockKind, LockRecord};
-use super::stored::FinalStatus;
 use super::{Guard, TwoPhase};
 use crate::commit::write::{CommitAt, PlainWrite, VersionWrite, WriteRequest};
 use crate::keyspaces::Keyspaces;

@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::TwoPhase;
 use super::error::{TxnError, TxnResult, aborted};
+use super::persistence;
 use super::record::{self, LockInfo, LockKind, LockRecord};
-use super::stored;
 use crate::read;
 use crate::scan::EmbeddedScan;
 use crate::staged::View;
@@ -113,7 +113,7 @@ impl TwoPhase {
         for key in keys {
             let value = match self.index().own(key, start_ts).map(|lock| lock.kind) {
                 None => continue,
-                Some(LockKind::Put) => Some(stored::lock_value(&self.core.keyspaces, key)?),
+                Some(LockKind::Put) => Some(persistence::lock_value(&self.core.keyspaces, key)?),
                 Some(LockKind::Delete) => None,
                 Some(LockKind::Lock | LockKind::Pessimistic) => {
                     return Err(aborted(format!(
@@ -299,7 +299,7 @@ impl TwoPhase {
 
     /// Returns the value stored in the key's prewrite lock.
     pub fn lock_value(&self, key: &Bytes) -> TxnResult<Bytes> {
-        Ok(stored::lock_value(&self.core.keyspaces, key)?)
+        Ok(persistence::lock_value(&self.core.keyspaces, key)?)
     }
 }
 

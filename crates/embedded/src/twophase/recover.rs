@@ -9,8 +9,8 @@ use fjall::{PersistMode, Readable};
 
 use super::TwoPhase;
 use super::error::TxnError;
+use super::persistence::{FinalStatus, final_status, version_of};
 use super::record::{self, LockRecord};
-use super::stored::{FinalStatus, final_status, version_of};
 use crate::core::Core;
 use crate::locks::TryLock;
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};

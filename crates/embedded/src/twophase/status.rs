@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::TwoPhase;
 use super::error::{TxnError, TxnResult};
+use super::persistence::FinalStatus;
 use super::record::{LockInfo, LockRecord};
-use super::stored::FinalStatus;
 use ilmenite_store::Timestamp;
 
 #[derive(Debug, Clone)]

@@ -8,7 +8,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row, Value};
 
-use super::load::DemoClientStats;
+use super::workload::DemoClientStats;
 
 /// A progress indicator: a bar on a terminal, or periodic lines of text otherwise.
 pub(super) struct DemoProgressBar {

@@ -11,7 +11,7 @@ pub(crate) mod compaction;
 pub(crate) mod http;
 pub(crate) mod job;
 pub(crate) mod load;
-pub(crate) mod raw;
+pub(crate) mod raw_client;
 pub(crate) mod s3;
 pub(crate) mod sysbench;
 pub(crate) mod tidb;

@@ -2,7 +2,7 @@
 //! error 1421 match MySQL 8.0.
 
 use super::support::Server;
-use super::support::raw::RawMysqlClient;
+use super::support::raw_client::RawMysqlClient;
 
 const DEPRECATE_EOF: u32 = 1 << 24;
 const AUTOCOMMIT: u16 = 0x02;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use mysql_async::{Conn, Error, Params, prelude::Queryable};
 
-use super::support::raw::RawMysqlClient;
+use super::support::raw_client::RawMysqlClient;
 use super::support::{Server, rows, run, value, within};
 use super::{connect_as, number, refused};
 

@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use super::support::raw::RawMysqlClient;
+use super::support::raw_client::RawMysqlClient;
 use super::support::{Server, run, seed, within};
 
 /// Returns how long each randomized test runs.

@@ -4,20 +4,20 @@
 #[path = "../support/mod.rs"]
 mod support;
 
-mod accepted;
 mod access;
-mod around_rights;
-mod bounded;
 mod certificates;
-mod computing;
+mod cpu_bound;
 mod cursors;
+mod expensive_statements;
 mod features;
 mod fuzz;
-mod large;
+mod large_transactions;
 mod memory;
+mod no_silent_ignore;
 mod nodes;
+mod privilege_escalation;
+mod privileges;
 mod protocol;
-mod rights;
 mod roles;
 mod storage;
 mod table_locks;

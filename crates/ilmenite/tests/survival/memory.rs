@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error};
 
-use super::support::raw::RawMysqlClient;
+use super::support::raw_client::RawMysqlClient;
 use super::support::{Server, rows, run, value, within};
 use super::{connect_as, number, refused};
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 
-use super::support::raw::RawMysqlClient;
+use super::support::raw_client::RawMysqlClient;
 use super::support::{Server, rows, run, wait_until};
 use super::{connect_as, number};
 
@@ -505,7 +505,7 @@ async fn failed_change_user_and_connection_reset_clear_session_state() {
 async fn incomplete_http_requests_do_not_exhaust_file_descriptors() {
     let server = Server::start().await;
     let mut strangers = Vec::new();
-    ilmenite_base::descriptors::raise_limit();
+    ilmenite_base::open_file_limit::raise_limit();
     for _ in 0..2200 {
         let mut tcp = TcpStream::connect(server.status_address()).expect("connected");
         tcp.write_all(b"G").expect("begun");

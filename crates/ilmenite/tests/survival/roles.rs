@@ -3,7 +3,7 @@
 use mysql_async::prelude::Queryable;
 
 use super::support::cluster::StoreProcess;
-use super::support::raw::RawMysqlClient;
+use super::support::raw_client::RawMysqlClient;
 use super::support::{Server, code, rows, run, value, wait_until};
 use super::{connect_as, refused};
 

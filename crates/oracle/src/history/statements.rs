@@ -4,8 +4,8 @@
 //! The column `id` is never dropped or renamed. It always receives an explicit value, because the servers
 //! leave different gaps in generated IDs.
 
-use super::shape::{Column, ParsedTableDefinition};
-use crate::chance::OracleRng;
+use super::table_definition::{Column, ParsedTableDefinition};
+use crate::rng::OracleRng;
 
 /// A group of column types between which most values can be converted, with sample values.
 struct ConvertibleTypes {

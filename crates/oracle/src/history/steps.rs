@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::pair::{ComparedServers, HistoryResult, HistoryStopReason, succeeded};
-use super::shape::ParsedTableDefinition;
+use super::server_pair::{ComparedServers, HistoryResult, HistoryStopReason, succeeded};
 use super::statements::{Generator, PARENT};
+use super::table_definition::ParsedTableDefinition;
 use crate::client::{Client, Outcome};
 
 const STEPS: usize = 30;

@@ -123,7 +123,7 @@ impl<'p> AggregateExecutor<'p> {
                     let part = part_of(&round.hasher, &key);
                     return parts[part].write(&row);
                 }
-                let firsts = super::simple::values(&self.node.firsts, &row, eval)?;
+                let firsts = super::basic_operators::values(&self.node.firsts, &row, eval)?;
                 let bytes = key.len() as u64
                     + GROUP_BYTES
                     + row_bytes(&values)

@@ -24,7 +24,7 @@ use crate::runtime::{
     BATCH_ROWS, MemoryGuard, ReadView, Runtime, SubqueryRows, SubqueryRunner, build, collect, row_bytes,
 };
 use crate::scan::TableAccess;
-use crate::tables::WritableTable;
+use crate::table_cache::WritableTable;
 use crate::update::{UpdateCounts, delete_rows, meets_rows_once, update_rows, with_new_values};
 use crate::write::{WriteContext, check_row, derived};
 

@@ -21,7 +21,7 @@ use ilmenite_table::{IndexCodec, OldRow, Row, RowChange, RowOutcome, WriteOption
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use crate::insert::WRITE_ROWS;
-use crate::tables::WritableTable;
+use crate::table_cache::WritableTable;
 use crate::write::WriteContext;
 
 /// The maximum number of levels that a change may cascade through, as in MySQL.

@@ -13,7 +13,7 @@ use ilmenite_types::Datum;
 use crate::result::Row;
 use crate::spill::SpillDir;
 use crate::statement::StatementContext;
-use crate::tables::TableCache;
+use crate::table_cache::TableCache;
 
 #[derive(Clone, Copy)]
 pub struct StatementEnv<'a> {

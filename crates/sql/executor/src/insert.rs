@@ -10,7 +10,7 @@ use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use super::attempt::AttemptContext;
 use super::runtime::Runtime;
-use super::tables::WritableTable;
+use super::table_cache::WritableTable;
 use super::update::{RowAssigner, changed};
 use super::write::{
     GeneratedRowIds, RowInsertOutcome, WriteContext, changed_handle, column_value, constant_default,

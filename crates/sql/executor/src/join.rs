@@ -1,35 +1,35 @@
 //! Row-based join operators.
 //!
 //! - `index`: index nested-loop join.
-//! - `hash`: hash join and nested-loop join. `parts` spills a hash join that does not fit in memory.
+//! - `hash`: hash join and nested-loop join. `grace_hash` spills a hash join that does not fit in memory.
 //! - `merge`: merge join of sorted inputs.
 //!
 //! This module itself implements semi-joins and the apply operator.
 
+mod grace_hash;
 mod hash;
 mod index;
 mod merge;
-mod parts;
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use ilmenite_types::Datum;
 
+use super::basic_operators::{group_key, values};
 use super::runtime::{BATCH_ROWS, Executor, Runtime, build as build_node, holds};
-use super::simple::{group_key, values};
-use crate::aside::PartitionMerger;
 use crate::cte::CteExecutor;
-use crate::members::SubqueryValueSet;
-use crate::once::Distinct;
+use crate::deduplication::Distinct;
 use crate::result::Row;
+use crate::spill_partitions::PartitionMerger;
+use crate::value_set::SubqueryValueSet;
+use grace_hash::GraceJoinPartitioner;
 use hash::HashJoin;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, SubqueryId};
 use ilmenite_planner::{EvalRequirements, Join, JoinKind, JoinMethod, SemiJoin, Slot, SubqueryResultMode};
 use index::IndexJoin;
 use merge::MergeJoin;
-use parts::GraceJoinPartitioner;
 
 pub(crate) fn build<'p>(join: &'p Join) -> Result<Box<dyn Executor + 'p>> {
     Ok(match &join.method {

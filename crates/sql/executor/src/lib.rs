@@ -4,53 +4,53 @@
 //! use. This crate does not depend on sessions.
 //!
 //! - Framework: `runtime` defines the operator interface, in which operators pull batches of rows from their
-//!   inputs, and runs subqueries. `keyed` decorrelates subqueries at run time.
-//! - Row-based operators: `scan`, `intersect` (index intersection), `join`, `agg`, `sort`, `window`, `sets`,
-//!   `once` (DISTINCT), `cte`, `recursive` and `simple`.
-//! - Vectorized execution: `columns` runs plan fragments that read many rows, in parallel on all cores.
-//! - Spilling: `spill` writes rows to temporary files, `aside` hash-partitions them for joins and set
-//!   operations, and `partition` gives window functions random access to them.
+//!   inputs, and runs subqueries. `decorrelation` decorrelates subqueries at run time.
+//! - Row-based operators: `scan`, `index_intersection` (index intersection), `join`, `agg`, `sort`, `window`, `set_operations`,
+//!   `deduplication` (DISTINCT), `cte`, `recursive_cte` and `basic_operators`.
+//! - Vectorized execution: `vectorized` runs plan fragments that read many rows, in parallel on all cores.
+//! - Spilling: `spill` writes rows to temporary files, `spill_partitions` hash-partitions them for joins and set
+//!   operations, and `window_partition` gives window functions random access to them.
 //! - Statements: `query` sends rows to the client, `attempt` runs one attempt of a statement that writes or
 //!   locks, and `retry` decides whether to try again.
 //! - Writes: `insert`, `update` and `write` build and write rows, `cascade` applies foreign key actions,
-//!   `load` implements LOAD DATA, and `tables` caches the writers of each table version.
+//!   `load` implements LOAD DATA, and `table_cache` caches the writers of each table version.
 //! - Support: `statement` (cancellation, time slices and memory), `progress` (SHOW PROCESSLIST), `profile`
 //!   (EXPLAIN ANALYZE), `result` (result delivery) and `spool` (cursor buffers).
 
 #![warn(unreachable_pub)]
 
 mod agg;
-mod aside;
 mod attempt;
+mod basic_operators;
 mod cascade;
-mod columns;
 mod cte;
+mod decorrelation;
+mod deduplication;
 mod env;
+mod index_intersection;
 mod insert;
-mod intersect;
 mod join;
-mod keyed;
 mod load;
-mod members;
-mod once;
-mod partition;
 mod profile;
 mod progress;
 mod query;
-mod recursive;
+mod recursive_cte;
 mod result;
 mod retry;
 mod runtime;
 mod scan;
-mod sets;
-mod simple;
+mod set_operations;
 mod sort;
 mod spill;
+mod spill_partitions;
 mod spool;
 mod statement;
-mod tables;
+mod table_cache;
 mod update;
+mod value_set;
+mod vectorized;
 mod window;
+mod window_partition;
 mod write;
 
 pub use attempt::{AttemptResult, CurrentReadOptions, attempt};
@@ -66,4 +66,4 @@ pub use runtime::{ReadView, SubqueryRows};
 pub use spill::SpillDir;
 pub use spool::{Spool, SpoolFiles};
 pub use statement::{LONG_BYTES, RunningPlan, StatementContext, StopReason, compute_aside, compute_detached};
-pub use tables::TableCache;
+pub use table_cache::TableCache;

@@ -20,7 +20,7 @@ use crate::env::StatementEnv;
 use crate::insert::{DuplicateKeyAction, InsertSummary, WRITE_ROWS, write_rows};
 use crate::result::{ResultSink, Row};
 use crate::retry::Retries;
-use crate::tables::WritableTable;
+use crate::table_cache::WritableTable;
 use crate::write::WriteContext;
 
 pub use records::Format;

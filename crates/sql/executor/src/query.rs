@@ -7,10 +7,10 @@ use bytes::Bytes;
 use ilmenite_store::{self as store, Transaction, TxnMode};
 use ilmenite_types::Datum;
 
+use super::basic_operators::limit_values;
 use super::runtime::{
     MemoryGuard, ReadView, Runtime, SubqueryRows, SubqueryRunner, build, collect, row_bytes,
 };
-use super::simple::limit_values;
 use crate::attempt::AttemptContext;
 use crate::env::StatementEnv;
 use crate::result::{ResultSink, Row};

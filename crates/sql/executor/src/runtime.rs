@@ -1,8 +1,8 @@
 //! The infrastructure that all operators share: the `Executor` trait, operator construction, the read
 //! snapshot, expression evaluation and subquery execution.
 
-mod guard;
-mod runs;
+mod memory_guard;
+mod subquery_results;
 
 use std::sync::{Arc, Weak};
 
@@ -16,19 +16,19 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use super::cte::MaterializedRows;
-use super::keyed::{DecorrelatedSubquery, EmptyAggregateCache, LazyInSubquery, SubqueryLookup};
+use super::decorrelation::{DecorrelatedSubquery, EmptyAggregateCache, LazyInSubquery, SubqueryLookup};
 use crate::env::StatementEnv;
-use crate::members::{SubqueryValueSet, extremes};
 use crate::profile::{ProfiledExecutor, operator_of};
 use crate::result::Row;
 use crate::spill::SpillWriter;
 use crate::statement::{LONG_BYTES, compute_aside};
-pub(crate) use guard::MemoryGuard;
+use crate::value_set::{SubqueryValueSet, extremes};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, EvalContext, Expr, RecordedCalls, Subqueries, SubqueryId};
 use ilmenite_planner::{EvalRequirements, Node, NodeKind, SemiJoin, SubqueryPlan, SubqueryResultMode};
-pub use runs::SubqueryRows;
-use runs::{CACHED_ROWS, SubqueryResult, SubqueryResultCache};
+pub(crate) use memory_guard::MemoryGuard;
+pub use subquery_results::SubqueryRows;
+use subquery_results::{CACHED_ROWS, SubqueryResult, SubqueryResultCache};
 
 /// The target number of rows in a batch.
 pub(crate) const BATCH_ROWS: usize = 1024;
@@ -202,34 +202,42 @@ pub(crate) fn build_rows(node: &Node) -> Result<Box<dyn Executor + '_>> {
 }
 
 fn build_as(node: &Node, in_columns: bool) -> Result<Box<dyn Executor + '_>> {
-    use super::recursive::{RecursiveExecutor, WorkingTableScan};
-    use super::{agg, columns, cte, join, once, scan, sets, simple, sort, window};
-    if in_columns && let Some(executor) = columns::build(node) {
+    use super::recursive_cte::{RecursiveExecutor, WorkingTableScan};
+    use super::{
+        agg, basic_operators, cte, deduplication, join, scan, set_operations, sort, vectorized, window,
+    };
+    if in_columns && let Some(executor) = vectorized::build(node) {
         return Ok(executor);
     }
     let executor: Box<dyn Executor + '_> = match &node.kind {
-        NodeKind::Dual { width } => Box::new(simple::Dual::new(*width)),
-        NodeKind::Empty => Box::new(simple::Empty),
+        NodeKind::Dual { width } => Box::new(basic_operators::Dual::new(*width)),
+        NodeKind::Empty => Box::new(basic_operators::Empty),
         NodeKind::Table(table) => Box::new(scan::TableExecutor::new(table)),
-        NodeKind::Virtual(table) => Box::new(simple::VirtualTableExecutor::new(table)),
-        NodeKind::Derived(derived) => Box::new(simple::DerivedTableExecutor::new(derived)?),
+        NodeKind::Virtual(table) => Box::new(basic_operators::VirtualTableExecutor::new(table)),
+        NodeKind::Derived(derived) => Box::new(basic_operators::DerivedTableExecutor::new(derived)?),
         NodeKind::Cte(scan) => Box::new(cte::CteExecutor::new(scan.subquery)),
         NodeKind::Recursive(node) => Box::new(RecursiveExecutor::new(node)?),
-        NodeKind::JsonTable { document, table } => Box::new(simple::JsonRows::new(document, table)),
+        NodeKind::JsonTable { document, table } => Box::new(basic_operators::JsonRows::new(document, table)),
         NodeKind::Working { subquery } => Box::new(WorkingTableScan::new(*subquery)),
-        NodeKind::Expand { input, keys } => Box::new(simple::RollupExpandExecutor::new(build(input)?, *keys)),
-        NodeKind::Values { rows } => Box::new(simple::Values::new(rows)),
-        NodeKind::Filter { input, conditions } => Box::new(simple::Filter::new(build(input)?, conditions)),
+        NodeKind::Expand { input, keys } => {
+            Box::new(basic_operators::RollupExpandExecutor::new(build(input)?, *keys))
+        }
+        NodeKind::Values { rows } => Box::new(basic_operators::Values::new(rows)),
+        NodeKind::Filter { input, conditions } => {
+            Box::new(basic_operators::Filter::new(build(input)?, conditions))
+        }
         NodeKind::Join(node) => join::build(node)?,
         NodeKind::SemiJoin(node) => Box::new(join::SemiJoinExecutor::new(node)?),
         NodeKind::Aggregate(node) => Box::new(agg::AggregateExecutor::new(node)?),
         NodeKind::Window(node) => Box::new(window::WindowExecutor::new(node)?),
-        NodeKind::Project { input, exprs } => Box::new(simple::Project::new(build(input)?, exprs)),
-        NodeKind::Distinct { input, keys } => Box::new(once::Distinct::new(build(input)?, keys)),
+        NodeKind::Project { input, exprs } => Box::new(basic_operators::Project::new(build(input)?, exprs)),
+        NodeKind::Distinct { input, keys } => Box::new(deduplication::Distinct::new(build(input)?, keys)),
         NodeKind::Sort { input, keys, limit } => {
             Box::new(sort::SortExecutor::new(build(input)?, keys, limit.as_ref()))
         }
-        NodeKind::Limit { input, limit } => Box::new(simple::LimitExecutor::new(build(input)?, limit)),
+        NodeKind::Limit { input, limit } => {
+            Box::new(basic_operators::LimitExecutor::new(build(input)?, limit))
+        }
         NodeKind::Leading {
             input,
             keys,
@@ -241,11 +249,14 @@ fn build_as(node: &Node, in_columns: bool) -> Result<Box<dyn Executor + '_>> {
             limit,
             *of_groups,
         )),
-        NodeKind::Cut { input, width } => {
-            Box::new(simple::TruncateColumnsExecutor::new(build(input)?, *width))
+        NodeKind::Cut { input, width } => Box::new(basic_operators::TruncateColumnsExecutor::new(
+            build(input)?,
+            *width,
+        )),
+        NodeKind::SetOp(node) => Box::new(set_operations::SetOpExecutor::new(node)?),
+        NodeKind::Union(node) | NodeKind::IndexMerge(node) => {
+            Box::new(set_operations::UnionExecutor::new(node))
         }
-        NodeKind::SetOp(node) => Box::new(sets::SetOpExecutor::new(node)?),
-        NodeKind::Union(node) | NodeKind::IndexMerge(node) => Box::new(sets::UnionExecutor::new(node)),
     };
     Ok(match operator_of(node) {
         None => executor,

@@ -10,7 +10,7 @@ use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
 
 use super::runtime::{Executor, MemoryGuard, Runtime, detach, holds};
-use crate::intersect::IntersectedRowKeys;
+use crate::index_intersection::IntersectedRowKeys;
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::EvalContext;

@@ -4,8 +4,8 @@ use std::cmp::Ordering;
 
 use async_trait::async_trait;
 
+use super::basic_operators::limit_values;
 use super::runtime::{BATCH_BYTES, BATCH_ROWS, Executor, MemoryGuard, Runtime, row_bytes};
-use super::simple::limit_values;
 use super::spill::{SpillReader, SpillWriter};
 use crate::result::Row;
 use ilmenite_error::Result;

@@ -15,7 +15,7 @@ use ilmenite_types::{Datum, TimeKind};
 
 use super::insert::WRITE_ROWS;
 use super::runtime::Runtime;
-use super::tables::WritableTable;
+use super::table_cache::WritableTable;
 use super::write::{WriteContext, changed_handle, check_row, column_value, derived, follow, id_of, to_utc};
 use crate::result::Row;
 use ilmenite_error::{Error, Result};

@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use async_trait::async_trait;
 use ilmenite_types::Datum;
 
-use super::partition::{Partition, WindowPartitionBuilder};
 use super::runtime::{Executor, MemoryGuard, Runtime, build};
+use super::window_partition::{Partition, WindowPartitionBuilder};
 use crate::result::Row;
 use ilmenite_error::Result;
 use ilmenite_expr::{

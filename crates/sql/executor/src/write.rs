@@ -11,7 +11,7 @@ use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 use jiff::tz::TimeZone;
 
 use super::insert::InsertSummary;
-use super::tables::WritableTable;
+use super::table_cache::WritableTable;
 use crate::env::StatementEnv;
 use crate::result::Row;
 use ilmenite_error::{Error, Result, code};

@@ -15,10 +15,10 @@ use jiff::tz::TimeZone;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use crate::blocking_calls::BlockingCalls;
 use crate::mode::SqlMode;
 use crate::types;
 use crate::value::text_of;
-use crate::wait::BlockingCalls;
 
 /// Collects the warnings of a statement. Stores at most `max_error_count` warnings, but counts all of them.
 #[derive(Debug)]

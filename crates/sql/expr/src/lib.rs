@@ -11,9 +11,9 @@
 //!    and derives the collation and the result type. `types.rs` constructs the result types.
 //! 4. `node.rs` defines the compiled form, `Expr`: an operator with its operands and type. All typing
 //!    decisions are made at compile time, not per row. `display.rs` formats an expression, `equal.rs`
-//!    compares two expressions, and `never_null.rs` infers nullability.
+//!    compares two expressions, and `nullability.rs` infers nullability.
 //! 5. `eval` evaluates an `Expr` for one row. It evaluates the operands and passes their values to a kernel
-//!    or a function. Evaluation is synchronous, so `wait.rs` handles functions that must block, such as
+//!    or a function. Evaluation is synchronous, so `blocking_calls.rs` handles functions that must block, such as
 //!    `SLEEP`.
 //! 6. `kernel` implements the operators on values: arithmetic, comparison, pattern matching, casts, intervals
 //!    and column assignment. Kernels do not depend on expressions. They use `value` for conversions between
@@ -27,20 +27,20 @@
 //! names, and add test cases under `src/tests/values`.
 
 mod agg;
+mod blocking_calls;
 mod build;
-pub mod columns;
 mod context;
 mod display;
-mod elements;
 mod equal;
 mod eval;
 mod func;
+mod json_elements;
 mod json_table;
 mod json_value;
 mod kernel;
 mod mode;
-mod never_null;
 mod node;
+mod nullability;
 mod options;
 mod scope;
 #[cfg(test)]
@@ -48,19 +48,20 @@ mod tests;
 mod types;
 mod typing;
 pub mod value;
-mod wait;
+pub mod vectorized;
 mod window;
 
 pub use agg::{call::AggregateCall, call::AggregateKind, key::append_group_key, state::AggregateState};
+pub use blocking_calls::RecordedCalls;
 pub use build::{ExprBuilder, words_of_call};
 pub use context::{
     DeferredWarnings, EvalContext, LockWait, SequenceFuture, Sequences, StatementFacts, Subqueries,
     SubqueryId, UserLocks, UserNames, UserVariable, Variables,
 };
-pub use elements::RequiredElements;
+pub use json_elements::RequiredElements;
 pub use json_table::JsonTable;
 pub use kernel::assign::convert_for_column;
-pub use kernel::assign::plain::FastTextConverter;
+pub use kernel::assign::fast_path::FastTextConverter;
 pub use kernel::compare::{CmpOp, Comparer};
 pub use mode::SqlMode;
 pub use node::{Coercibility, Expr, Op, SubqueryUse};
@@ -70,5 +71,4 @@ pub use typing::cast::coerced;
 pub use typing::collation::common_type;
 pub use typing::compare::comparison;
 pub use value::text_of;
-pub use wait::RecordedCalls;
 pub use window::{Frame, FrameBound, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows};

@@ -1,13 +1,13 @@
 //! Tests expression evaluation against MySQL's behaviour. This file holds the shared helpers.
 
 mod aggregates;
-mod batches;
-mod columns;
 mod conversion;
 mod errors;
-mod extremes;
+mod extreme_values;
 mod functions;
+mod typed_columns;
 mod values;
+mod vectorized_eval;
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};

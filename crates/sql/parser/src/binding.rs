@@ -12,9 +12,9 @@ use sqlparser::ast::{
 };
 
 use crate::ast::{BindingStatement, Statement};
-use crate::changes::is_delete_ignore;
 use crate::cursor::{Cursor, Parse, ParseFailure};
 use crate::lexer::lossy;
+use crate::update_delete::is_delete_ignore;
 
 /// Parses a binding statement. Returns `None` if the statement is of another kind.
 pub(crate) fn binding(c: &mut Cursor, text: &[u8]) -> Parse<Option<Statement>> {

@@ -8,7 +8,7 @@ use ahash::RandomState;
 use ilmenite_base::memory::{MemoryReservation, MemoryTracker};
 use parking_lot::Mutex;
 
-use super::heads::InsertPrefixCache;
+use super::insert_prefix_cache::InsertPrefixCache;
 use super::{LexMode, ParsedStatement, Statement, parse_within, values};
 use ilmenite_error::Result;
 

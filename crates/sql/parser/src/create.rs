@@ -11,9 +11,9 @@ use super::foreign_key::foreign_key;
 use super::index::{create_index, index_name, key, online_options, starts_key};
 use super::options::{database_options, table_options};
 use super::partition::partition_by;
-use super::programs;
 use super::role;
 use super::sequence::sequence;
+use super::stored_programs;
 use super::view::{self, LONGEST_PREFIX};
 use ilmenite_error::Error;
 
@@ -195,7 +195,7 @@ pub(crate) fn drop(c: &mut Cursor) -> Parse<Statement> {
     if c.word("ROLE") {
         return role::drop_role(c);
     }
-    if let Some(statement) = programs::drop(c)? {
+    if let Some(statement) = stored_programs::drop(c)? {
         return Ok(statement);
     }
     let global = c.words(&["GLOBAL", "TEMPORARY"]);

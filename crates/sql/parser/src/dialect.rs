@@ -8,9 +8,9 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
-use super::forms;
 use super::lexer::NotText;
 use super::reserved::is_reserved;
+use super::special_syntax;
 
 /// The precedence of unary signs and BINARY, which bind more tightly than any binary operator.
 pub(crate) const SIGN: u8 = 47;
@@ -133,7 +133,9 @@ impl Dialect for Mysql {
                 let introducer = word.value.clone();
                 return not_text(parser, introducer, 1).map(Ok);
             }
-            Token::Word(word) if word.quote_style.is_none() => return forms::parse(parser, word.keyword),
+            Token::Word(word) if word.quote_style.is_none() => {
+                return special_syntax::parse(parser, word.keyword);
+            }
             _ => return None,
         };
         parser.advance_token();
@@ -150,10 +152,10 @@ impl Dialect for Mysql {
         precedence: u8,
     ) -> Option<Result<sqlparser::ast::Expr, ParserError>> {
         use sqlparser::ast::{BinaryOperator, Expr};
-        if forms::at_sounds_like(parser) {
-            return Some(forms::sounds_like(parser, expr, precedence));
+        if special_syntax::at_sounds_like(parser) {
+            return Some(special_syntax::sounds_like(parser, expr, precedence));
         }
-        if let Some(parsed) = forms::beside_queries(parser, expr) {
+        if let Some(parsed) = special_syntax::beside_queries(parser, expr) {
             return Some(parsed);
         }
         let op = match &parser.peek_token_ref().token {
@@ -200,7 +202,9 @@ impl Dialect for Mysql {
             Token::Word(word) if word.quote_style.is_none() && word.keyword == Keyword::MOD => {
                 Some(Ok(self.prec_value(Precedence::MulDivModOp)))
             }
-            Token::Word(_) if forms::at_sounds_like(parser) => Some(Ok(self.prec_value(Precedence::Like))),
+            Token::Word(_) if special_syntax::at_sounds_like(parser) => {
+                Some(Ok(self.prec_value(Precedence::Like)))
+            }
             _ => None,
         }
     }

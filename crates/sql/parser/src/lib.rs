@@ -9,11 +9,11 @@
 //!    `modifiers` removes modifiers and hints, `rewrite` bridges small differences between MySQL's grammar
 //!    and sqlparser's, and `table_lists` turns `(a, b)` in FROM into joins.
 //! 3. `statement` identifies the statement and parses the short ones. It passes queries and DML to sqlparser,
-//!    extended by `dialect`, `forms` (expressions with special syntax) and `changes` (extra clauses of UPDATE
+//!    extended by `dialect`, `special_syntax` (expressions with special syntax) and `update_delete` (extra clauses of UPDATE
 //!    and DELETE). `column_names` names result columns that have no alias.
 //! 4. Other statements have their own modules: `create`, `alter` and `view` (which share `column`, `index`
 //!    and `options`), `show`, `admin`, `set`, `account`, `password`, `grant`, `role`, `load_data`, `import`,
-//!    `analyze`, `binding` (SQL plan bindings) and `programs` (stored programs, which are not supported).
+//!    `analyze`, `binding` (SQL plan bindings) and `stored_programs` (stored programs, which are not supported).
 //!
 //! Supporting modules:
 //!
@@ -41,7 +41,6 @@ mod backup;
 mod binding;
 mod cache;
 mod canonical;
-mod changes;
 mod column;
 mod column_names;
 mod create;
@@ -51,12 +50,11 @@ mod dialect;
 mod digest;
 mod features;
 mod foreign_key;
-mod forms;
 mod grant;
-mod heads;
 mod hint;
 mod import;
 mod index;
+mod insert_prefix_cache;
 mod keywords;
 mod lexer;
 mod literal;
@@ -65,7 +63,6 @@ mod modifiers;
 mod options;
 mod partition;
 mod password;
-mod programs;
 mod reserved;
 mod rewrite;
 mod role;
@@ -73,11 +70,14 @@ mod secrets;
 mod sequence;
 mod set;
 mod show;
+mod special_syntax;
 mod statement;
+mod stored_programs;
 mod table_lists;
 mod template;
 #[cfg(test)]
 mod tests;
+mod update_delete;
 mod values;
 mod view;
 mod with_options;
@@ -91,19 +91,19 @@ pub use ast::{account::*, backup::*, ddl::*, load::*, name::*, sequence::*, set:
 pub use binding::Hints;
 pub use cache::{ParseCache, Statements};
 pub use canonical::expression_text;
-pub use changes::{is_delete_ignore, with_before};
 use cursor::{Cursor, ParseFailure};
 pub use digest::Digest;
 pub use features::{Feature, FeatureKind, Support, all_features};
-use heads::InsertPrefixCache;
 pub use hint::{Hint, hints};
 use ilmenite_base::memory::{MemoryReservation, MemoryTracker};
 use ilmenite_error::{Error, Result};
+use insert_prefix_cache::InsertPrefixCache;
 pub use lexer::{LexMode, lossy};
 pub use literal::literal_value;
 pub use options::SHOWN_TABLE_OPTIONS;
 use secrets::{has_secrets, masked};
 pub use template::Template;
+pub use update_delete::{is_delete_ignore, with_before};
 pub use values::{Literal, packed_rows};
 
 /// The maximum number of characters that a syntax error quotes, as in MySQL.
@@ -315,7 +315,7 @@ fn parse_one(
         },
         Statement::Query(mut query) if aside.delete_ignores => {
             if let sqlparser::ast::Statement::Delete(delete) = &mut *query {
-                changes::set_ignores(delete);
+                update_delete::set_ignores(delete);
             }
             Statement::Query(query)
         }

@@ -6,7 +6,7 @@ use super::account;
 use super::ast::*;
 use super::column::charset_words;
 use super::cursor::{Cursor, Parse};
-use super::programs;
+use super::stored_programs;
 
 pub(crate) fn show(c: &mut Cursor) -> Parse<Statement> {
     c.expect_word("SHOW")?;
@@ -191,7 +191,7 @@ fn create(c: &mut Cursor) -> Parse<ShowTarget> {
     if c.word("USER") {
         return Ok(ShowTarget::CreateUser(account::account_name(c)?));
     }
-    programs::show(c)
+    stored_programs::show(c)
 }
 
 fn variables_and_status(c: &mut Cursor) -> Option<ShowTarget> {

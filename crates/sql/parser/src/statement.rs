@@ -6,8 +6,8 @@ use sqlparser::tokenizer::Token;
 use super::ast::*;
 use super::cursor::{Cursor, Parse, ParseFailure};
 use super::{
-    account, admin, alter, analyze, backup, changes, column_names, create, features, grant, import,
-    load_data, programs, set, show,
+    account, admin, alter, analyze, backup, column_names, create, features, grant, import, load_data, set,
+    show, stored_programs, update_delete,
 };
 use ilmenite_error::Error;
 
@@ -91,7 +91,7 @@ fn one(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         "ANALYZE" | "OPTIMIZE" | "CHECK" | "REPAIR" | "CHECKSUM" => maintain(c),
         "CALL" => {
             c.word("CALL");
-            programs::call(c)
+            stored_programs::call(c)
         }
         _ => c.stop(),
     }
@@ -100,7 +100,7 @@ fn one(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
 /// Parses a query or DML statement with sqlparser, and names its result columns as MySQL does.
 pub(crate) fn query(c: &mut Cursor, text: &[u8]) -> Parse<Box<sql::Statement>> {
     let statement = c.sql(|p| p.parse_statement())?;
-    let mut statement = changes::behind_with(statement).map_err(ParseFailure::Error)?;
+    let mut statement = update_delete::behind_with(statement).map_err(ParseFailure::Error)?;
     match &statement {
         sql::Statement::Query(_)
         | sql::Statement::Insert(_)

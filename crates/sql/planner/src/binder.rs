@@ -1,23 +1,34 @@
 //! The binder's state for one statement: its query blocks (one for each SELECT being bound), subqueries and
 //! CTEs.
 
+pub(crate) mod aggregate_scope;
+pub(crate) mod ast_clone;
+pub(crate) mod block_scope;
+pub(crate) mod defaults;
+pub(crate) mod derived_table;
+pub(crate) mod from;
+pub(crate) mod join_tree;
+pub(crate) mod json_table;
+pub(crate) mod name_resolution;
+pub(crate) mod named_windows;
 mod slots;
+pub(crate) mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::indexed::is_utc;
+use crate::rewrite::generated_column_substitution::is_utc;
 use ilmenite_catalog::{ColumnInfo, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Coercibility, ColumnName, Expr, SubqueryId, WindowCall};
 use ilmenite_types::FieldType;
 use sqlparser::ast::NamedWindowDefinition;
 
-use super::arrays::IndexedArray;
 use crate::context::{PlanEnv, PrivilegeChecker, ResolvedTable, VirtualTable};
 use crate::hints::JoinHints;
-use crate::tree::FromTree;
+use crate::physical::multi_valued_index::IndexedArray;
 use crate::{CorrelationKey, Privilege, PrivilegeExtent, QueryPlan, ResultColumn, Slot, SubqueryPlan};
+use join_tree::FromTree;
 
 /// A CTE that is in scope. Its query is not bound until the CTE is first referenced.
 #[derive(Clone)]
@@ -123,7 +134,7 @@ pub(crate) struct Binder<'a> {
     /// The IDs of the subqueries that a `NO_SEMIJOIN` hint excludes from semi-join conversion.
     pub as_written: BTreeSet<usize>,
     /// The information needed to replan expensive uncorrelated subqueries, by subquery ID. See
-    /// `join::by_row`.
+    /// `join::join_predicate_pushdown`.
     pub origins: BTreeMap<usize, ReplannableQuery>,
     /// The number of times that a query has been replanned in this statement.
     pub planned_again: usize,

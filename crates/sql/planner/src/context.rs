@@ -13,8 +13,8 @@ use ilmenite_store::Timestamp;
 use ilmenite_types::FieldType;
 use sqlparser::ast::{Query, Statement};
 
+use crate::optimizer_switch::{Optimization, OptimizerSwitches};
 use crate::privilege::{Privilege, PrivilegeExtent};
-use crate::switches::{Optimization, OptimizerSwitches};
 
 /// The privileges of a user.
 pub trait PrivilegeChecker {

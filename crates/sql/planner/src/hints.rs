@@ -7,7 +7,7 @@ use sqlparser::ast::{self, OptimizerHint, TableIndexHintType};
 
 use crate::binder::{Binder, IndexHints, same_name};
 use crate::context::ResolvedTable;
-use crate::switches::Optimization;
+use crate::optimizer_switch::Optimization;
 
 /// The join hints of one SELECT, UPDATE or DELETE. Each set of tables is a bit set of source indexes.
 #[derive(Debug, Clone, Default)]

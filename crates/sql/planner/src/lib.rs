@@ -9,35 +9,35 @@
 //! Binding:
 //! - `binder` holds the state for one statement: a *block* for each SELECT, identified by its *level*, and a
 //!   *source* for each entry in that block's FROM clause.
-//! - `from` adds the sources and builds the join tree (`tree`). `view`, `derived` and `json_table` handle
+//! - `from` adds the sources and builds the join tree (`join_tree`). `view`, `derived_table` and `json_table` handle
 //!   views, derived tables and JSON_TABLE.
-//! - `resolve` resolves column names and binds subqueries, and `names` exposes a block to the expression
-//!   builder. `aggregates` assigns each aggregate to its query, and `window` resolves named windows.
+//! - `name_resolution` resolves column names and binds subqueries, and `block_scope` exposes a block to the expression
+//!   builder. `aggregate_scope` assigns each aggregate to its query, and `named_windows` resolves named windows.
 //! - `privilege` defines the privileges that binding checks.
 //!
 //! Statements:
-//! - `query` handles WITH, ORDER BY and LIMIT, and `select` plans one SELECT. `sets` plans set operations,
-//!   `recursive` plans recursive CTEs, and `locks` plans nested locking reads.
+//! - `query` handles WITH, ORDER BY and LIMIT, and `select` plans one SELECT. `set_operations` plans set operations,
+//!   `recursive_cte` plans recursive CTEs, and `locking_reads` plans nested locking reads.
 //! - `dml` plans INSERT, UPDATE, DELETE and LOAD DATA, with column defaults from `defaults`.
 //!
 //! Optimization:
 //! - `join` performs predicate pushdown, subquery unnesting and join reordering. `condition` analyzes
 //!   predicates.
-//! - `access` selects each table's access path, using `cost` for the cost model and `estimate` for
+//! - `access` selects each table's access path, using `cost` for the cost model and `cardinality` for
 //!   cardinality estimation.
-//! - `ranges` derives key ranges from predicates, and `partitions` prunes partitions. `indexed` and `arrays`
+//! - `range_analysis` derives key ranges from predicates, and `partition_pruning` prunes partitions. `generated_column_substitution` and `multi_valued_index`
 //!   match predicates to expression indexes and multi-valued indexes.
-//! - `hints` applies optimizer hints, and `switches` implements `optimizer_switch`.
+//! - `hints` applies optimizer hints, and `optimizer_switch` implements `optimizer_switch`.
 //!
 //! Plans:
-//! - `node` defines the operator tree, and `ops` has helpers that build it.
-//! - `readers` precomputes each scan's decoders. At execution time, `keys` builds the encoded key ranges,
-//!   using `bounds` to convert values to column types.
-//! - `explain` and `text` format a plan for EXPLAIN, and `candidates` records the alternatives that were
+//! - `node` defines the operator tree, and `node_builders` has helpers that build it.
+//! - `scan_decoders` precomputes each scan's decoders. At execution time, `key_ranges` builds the encoded key ranges,
+//!   using `bound_conversion` to convert values to column types.
+//! - `explain` and `expr_format` format a plan for EXPLAIN, and `candidates` records the alternatives that were
 //!   considered.
-//! - `digest` computes plan digests, and `kept` decides when a cached plan should be replaced by a custom
+//! - `digest` computes plan digests, and `custom_plan` decides when a cached plan should be replaced by a custom
 //!   plan.
-//! - `guard` enforces `sql_safe_updates` and `max_join_size`.
+//! - `safety_limits` enforces `sql_safe_updates` and `max_join_size`.
 //!
 //! # Row layout
 //!
@@ -48,58 +48,39 @@
 //!
 //! # Tests
 //!
-//! The tests are golden EXPLAIN scripts in `tests/golden`. `tests/plans/world.rs` documents the script
+//! The tests are golden EXPLAIN scripts in `tests/golden`. `tests/plans/mock_context.rs` documents the script
 //! syntax.
 
-mod access;
-mod aggregates;
-mod arrays;
 mod binder;
-mod bounds;
-mod candidates;
 mod condition;
 mod context;
-mod copy;
-mod cost;
-mod defaults;
-mod derived;
+mod custom_plan;
 mod digest;
 mod dml;
-mod estimate;
 mod explain;
-mod from;
-mod guard;
+mod expr_format;
 mod hints;
-mod indexed;
-mod inputs;
-mod join;
-mod json_table;
-mod kept;
-mod keys;
 mod lock_mode;
-mod locks;
-mod names;
-mod node;
-mod ops;
-mod partitions;
+mod locking_reads;
+mod optimizer_switch;
 mod privilege;
 mod query;
-mod ranges;
-mod readers;
-mod recursive;
-mod resolve;
+mod recursive_cte;
+mod safety_limits;
 mod select;
-mod sets;
+mod set_operations;
 mod spans;
 mod statement;
-mod switches;
-mod text;
-mod tree;
-mod view;
-mod window;
 
+pub use crate::binder::from::split_name;
+pub use crate::binder::view::is_updatable;
+pub use crate::physical::candidates::Candidate;
+pub use crate::physical::key_ranges::{BytesRange, KeyBuilder};
+pub use crate::physical::node::*;
+pub use crate::physical::partition_pruning::PartitionedScan;
+pub use crate::physical::range_analysis::ColumnBound;
+pub use crate::physical::scan_decoders::{EntryReader, ScanDecoders};
 pub use binder::same_name;
-pub use candidates::Candidate;
 pub use condition::EvalRequirements;
 pub use context::{
     PlanContext, PlanEnv, PlanMode, PrivilegeChecker, ResolvedTable, ResolvedView, UsedVariables,
@@ -111,16 +92,9 @@ pub use dml::plan::{
     RowCheck, TargetTable, UpdatePlan,
 };
 pub use explain::{ExplainRow, explain};
-pub use from::split_name;
-pub use guard::SafetyLimits;
-pub use keys::{BytesRange, KeyBuilder};
 pub use lock_mode::{LockMode, LockWait};
-pub use node::*;
-pub use partitions::PartitionedScan;
+pub use optimizer_switch::OptimizerSwitches;
 pub use privilege::{Privilege, PrivilegeExtent};
 pub use query::limit_number;
-pub use ranges::ColumnBound;
-pub use readers::{EntryReader, ScanDecoders};
+pub use safety_limits::SafetyLimits;
 pub use statement::{PlannedStatement, PlannedStatementKind, plan, plan_expression, plan_load};
-pub use switches::OptimizerSwitches;
-pub use view::is_updatable;

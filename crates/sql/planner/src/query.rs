@@ -6,10 +6,10 @@ use sqlparser::ast::{
 };
 
 use super::binder::{Binder, Clause, NamedSelectItem};
-use super::inputs::levels;
-use super::ops::{cut, limited, project, sort, sort_key};
 use super::{Limit, LockMode, LockWait, QueryPlan, SortKey};
 use crate::ResultColumn;
+use crate::physical::node_builders::{cut, limited, project, sort, sort_key};
+use crate::physical::traversal::levels;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
 

@@ -10,8 +10,8 @@ use crate::context::{PlanEnv, UsedVariables, WildcardExpansion};
 use crate::dml::{
     DeletePlan, InsertPlan, LoadPlan, UpdatePlan, bind_delete, bind_insert, bind_load, bind_update,
 };
-use crate::inputs::visit;
-use crate::ops::keep_digits;
+use crate::physical::node_builders::keep_digits;
+use crate::physical::traversal::visit;
 use crate::query::PushdownRequest;
 use crate::{AccessPath, InsertSource, Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan};
 

@@ -1,8 +1,8 @@
 //! User accounts: their credentials, roles and granted privileges. The catalog stores one row for each
 //! account.
 
-mod all;
 mod password;
+mod snapshot;
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -18,14 +18,14 @@ use sha1::Sha1;
 use sha2::{Digest, Sha256};
 
 use crate::privilege::Grants;
-use crate::requirement::Requirement;
 use crate::tls::TlsClient;
+use crate::tls_requirement::Requirement;
 use crate::wildcard;
-pub(crate) use all::{Accounts, mandatory_roles};
 use ilmenite_error::{Error, Result};
 use ilmenite_types::Json;
 use parking_lot::Mutex;
 pub(crate) use password::{FailedLogins, PasswordRules};
+pub(crate) use snapshot::{Accounts, mandatory_roles};
 
 pub(crate) const NATIVE: &str = "mysql_native_password";
 pub(crate) const CACHING_SHA2: &str = "caching_sha2_password";

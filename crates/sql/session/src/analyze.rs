@@ -1,21 +1,21 @@
 //! Statements that manage optimizer statistics: ANALYZE TABLE, DROP STATS, LOCK STATS, UNLOCK STATS and FLUSH
 //! STATS_DELTA.
 
+use ilmenite_base::cpu;
 use ilmenite_base::lanes::{self, Lane};
-use ilmenite_base::processors;
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, SchemaState, TableInfo, TableRef};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::StatementOutcome;
 use ilmenite_parser::{AnalyzeOptions, AnalyzeSelection, GrantLevel, StatisticsChange, TableName};
 use ilmenite_planner::Privilege;
-use ilmenite_stats::written::{self, WriteCounters};
+use ilmenite_stats::write_counters::{self, WriteCounters};
 use ilmenite_stats::{SAMPLE_BYTES, StatisticsCollector, StatisticsDetail, TableStatistics, is_gathered};
 use ilmenite_types::TypeCode;
 
 use crate::admin::find_table;
 use crate::auto_analyze::{self, keep_gathered};
 use crate::context::SessionContext;
-use crate::steering::NodeRequest;
+use crate::node_requests::NodeRequest;
 
 /// The maximum number of histogram buckets, and also of most frequent values (TopN).
 const MAX_KEPT: u64 = 1024;
@@ -100,7 +100,9 @@ fn named_columns(ctx: &mut SessionContext, table: &TableInfo, names: &[String]) 
 
 /// Returns the warning text for a table whose statistics are locked, or `None` if they are not locked.
 async fn locked(ctx: &SessionContext, table: &TableInfo) -> Result<Option<String>> {
-    let is_locked = written::of_table(&ctx.engine.store, table.id).await?.locked;
+    let is_locked = write_counters::of_table(&ctx.engine.store, table.id)
+        .await?
+        .locked;
     let name = &table.name;
     Ok(is_locked
         .then(|| format!("The statistics of {name} are locked and were not updated; run UNLOCK STATS first")))
@@ -126,7 +128,7 @@ async fn gather(
     tokio::task::yield_now().await;
     let statement = ctx.statement.clone();
     let seen = move |rows: u64| statement.progress.set_rows(rows);
-    let found = auto_analyze::gather(&ctx.engine, gathering, processors::count(), seen).await;
+    let found = auto_analyze::gather(&ctx.engine, gathering, cpu::count(), seen).await;
     found.map_err(|error| ctx.statement.check().err().unwrap_or(error))
 }
 
@@ -307,7 +309,7 @@ pub(crate) async fn change_statistics(
             StatisticsChange::Lock => written.locked = true,
             StatisticsChange::Unlock => written.locked = false,
         };
-        written::update(&engine.store, table.id, options, changed).await?;
+        write_counters::update(&engine.store, table.id, options, changed).await?;
     }
     Ok(StatementOutcome::default())
 }

@@ -9,11 +9,11 @@ use ilmenite_base::memory::{MemoryReservation, MemoryTracker};
 use ilmenite_base::{ErrorClass, clock};
 use ilmenite_catalog::{TableId, TableRef};
 use ilmenite_error::{Error, Result, code};
-use ilmenite_stats::written::{self, AnalyzeCheckpoint, WriteCounters};
+use ilmenite_stats::write_counters::{self, AnalyzeCheckpoint, WriteCounters};
 use ilmenite_stats::{SAMPLE_BYTES, StatisticsCollector, StatisticsDetail, TableStatistics, TableSurvey};
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::NodeServices;
+use crate::node_services::NodeServices;
 
 /// The interval at which modified row counts are flushed to the store and tables are checked for stale
 /// statistics.
@@ -109,9 +109,9 @@ pub(crate) async fn analyze_next(
         .parse()
         .unwrap_or_default();
     let mut most: Option<(f64, TableRef)> = None;
-    for (id, written) in written::of_all(&engine.store).await? {
+    for (id, written) in write_counters::of_all(&engine.store).await? {
         let Some(table) = engine.catalog.view().table_by_id(id).cloned() else {
-            written::forget(&engine.store, id, engine.catalog.commit_options()?).await?;
+            write_counters::forget(&engine.store, id, engine.catalog.commit_options()?).await?;
             continue;
         };
         if table.obstacle.is_some() {
@@ -142,7 +142,7 @@ pub(crate) async fn analyze_next(
     // as a failure, so the table remains due.
     if kept.as_ref().is_err_and(|e| e.code != code::table_changed) && !stop.is_cancelled() {
         let failed = |written: &mut WriteCounters| written.failed_at = written.rows;
-        written::update(&engine.store, table.id, engine.catalog.commit_options()?, failed).await?;
+        write_counters::update(&engine.store, table.id, engine.catalog.commit_options()?, failed).await?;
     }
     kept.map(|_| Some(table))
 }
@@ -155,7 +155,7 @@ pub(crate) async fn keep_gathered(
     gathered: impl Future<Output = Result<TableStatistics>>,
 ) -> Result<TableStatistics> {
     engine.tell_written_rows().await?;
-    let before = written::of_table(&engine.store, table).await?.rows;
+    let before = write_counters::of_table(&engine.store, table).await?.rows;
     let found = gathered.await?;
     let options = engine.catalog.commit_options()?;
     ilmenite_stats::write(&engine.store, table, &found, options).await?;
@@ -164,7 +164,7 @@ pub(crate) async fn keep_gathered(
         rows: found.rows,
     };
     let keep = move |written: &mut WriteCounters| written.analyzed = Some(analyzed);
-    written::update(&engine.store, table, options, keep).await?;
+    write_counters::update(&engine.store, table, options, keep).await?;
     engine.known_tables.forget(table);
     Ok(found)
 }

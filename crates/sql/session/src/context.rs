@@ -12,13 +12,13 @@ use ilmenite_parser::{LexMode, ParsedStatement, TableName};
 use ilmenite_planner::{Privilege, PrivilegeChecker, virtual_schema};
 use ilmenite_types::{Collation, Datum};
 
-use crate::engine::NodeServices;
-use crate::own_tables::TemporaryTables;
+use crate::node_services::NodeServices;
 use crate::privilege::UserPrivileges;
 use crate::quote::authorization;
 use crate::sequences::SessionSequences;
 use crate::summary::DigestedPlan;
 use crate::table_locks::TableLocks;
+use crate::temporary_tables::TemporaryTables;
 use crate::tls::TlsClient;
 use crate::txn::SessionTxn;
 use crate::variables::{Scope, SessionVars};

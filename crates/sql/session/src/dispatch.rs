@@ -16,7 +16,7 @@ use crate::session::Session;
 use crate::statement::{self, PreparedPlan, evaluate};
 use crate::summary::{Execution, Totals};
 use crate::txn::Characteristics;
-use crate::{admin, analyze, backup, import, logged, privilege, show, table_locks, variables};
+use crate::{admin, analyze, backup, import, privilege, show, statement_log, table_locks, variables};
 use ilmenite_error::WarningLevel;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::StopReason;
@@ -161,7 +161,7 @@ impl Session {
                 .unwrap_or_default();
             tracing::error!(
                 connection = self.ctx.connection_id,
-                statement = &*logged::shortened(&statement.text),
+                statement = &*statement_log::shortened(&statement.text),
                 panic = text,
                 "a statement panicked"
             );
@@ -243,7 +243,7 @@ impl Session {
         recorder.record(&ctx.engine.summary, &execution);
         let slow_ms = ctx.vars.slow_statement_ms;
         if slow_ms > 0 && nanos / 1_000_000 >= slow_ms && ctx.engine.globals.flag("slow_query_log") {
-            logged::slow(ctx, &execution);
+            statement_log::slow(ctx, &execution);
         }
     }
 
@@ -306,11 +306,11 @@ impl Session {
         params: &[Datum],
         sink: &mut dyn ResultSink,
     ) -> Result<StatementOutcome> {
-        if !logged::is_audited(&parsed.statement) {
+        if !statement_log::is_audited(&parsed.statement) {
             return self.run_one(parsed, params, sink).await;
         }
         let result = Box::pin(self.run_one(parsed, params, sink)).await;
-        logged::audit(&self.ctx, &parsed.text, &result);
+        statement_log::audit(&self.ctx, &parsed.text, &result);
         result
     }
 

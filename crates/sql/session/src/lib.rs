@@ -6,15 +6,15 @@
 //! - `ddl_translate` turns schema changes into jobs for the DDL worker.
 //! - `variables` implements system variables and SET.
 //! - `privilege` and `account` implement accounts, GRANT and related statements. `login` authenticates users,
-//!   `guesses` throttles password guessing, and `decoy` hides which accounts exist.
+//!   `login_throttle` throttles password guessing, and `decoy_account` hides which accounts exist.
 //! - `admin` and `show` implement ADMIN and SHOW, and `infoschema` provides `information_schema`.
 //! - `backup` implements BACKUP and RESTORE, `export` implements EXPORT, and `import` implements IMPORT INTO.
 //!   `server_files` and `storage` restrict the files and object stores that statements may access.
-//! - `steering` sends KILL and other requests to all nodes.
-//! - `logged` writes the slow query and audit logs, `summary` aggregates statements by digest, and
-//!   `written_keys` samples the keys that they write.
+//! - `node_requests` sends KILL and other requests to all nodes.
+//! - `statement_log` writes the slow query and audit logs, `summary` aggregates statements by digest, and
+//!   `write_key_sampler` samples the keys that they write.
 //! - [`NodeServices`] holds the services that all sessions of a node share.
-//! - `memory` stops the largest consumer when the process is close to its memory limit.
+//! - `memory_watchdog` stops the largest consumer when the process is close to its memory limit.
 //!
 //! The crate does no network I/O for clients: the server passes text in and receives rows through
 //! `ResultSink`.
@@ -32,58 +32,58 @@ mod backup;
 mod bindings;
 mod connection_ids;
 mod context;
+mod ddl_keywords;
 mod ddl_translate;
-mod decoy;
+mod decoy_account;
 mod dispatch;
-mod engine;
 mod export;
-mod guesses;
 mod import;
 mod infoschema;
-mod known_tables;
-mod logged;
 mod login;
-mod memory;
-mod open;
-mod own_tables;
+mod login_throttle;
+mod memory_watchdog;
+mod modified_row_counts;
+mod node_requests;
+mod node_services;
 mod prepared;
 mod privilege;
 mod quote;
 mod registry;
-mod requirement;
 mod rowset;
 mod scratch;
 mod sequences;
 mod server_files;
 mod session;
 mod show;
+mod startup;
 mod statement;
-mod steering;
+mod statement_log;
 mod storage;
 mod summary;
 mod table_locks;
-mod templates;
+mod table_stats_cache;
+mod template_plan_cache;
+mod temporary_tables;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod tls_requirement;
 mod txn;
 mod user_locks;
 mod variables;
-mod verbs;
 mod webhook_target;
 mod wildcard;
-mod written_keys;
-mod written_rows;
+mod write_key_sampler;
 
 pub use account::{Login, same};
-pub use engine::{NodeServices, NodeServicesConfig, NodeSetting};
+pub use ddl_keywords::SCHEMA_CHANGE_VERBS;
 pub use login::Caller;
-pub use open::open;
+pub use node_services::{NodeServices, NodeServicesConfig, NodeSetting};
 pub use prepared::PreparedInfo;
 pub use quote::{identifier, quoted};
 pub use session::{ConnectionInfo, Session};
+pub use startup::open;
 pub use tls::{ClientCertificate, TlsClient};
-pub use verbs::SCHEMA_CHANGE_VERBS;
 pub use webhook_target::WebhookTarget;

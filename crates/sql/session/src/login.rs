@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use ilmenite_error::{Error, Result};
 
 use crate::account::{Login, USER_CHARS_MAX};
-use crate::engine::NodeServices;
+use crate::node_services::NodeServices;
 use crate::tls::TlsClient;
 
 /// The client that is attempting to log in.

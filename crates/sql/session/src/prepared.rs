@@ -9,7 +9,7 @@ use ilmenite_base::memory::MemoryReservation;
 use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
 
 use crate::dispatch::StatementWork;
-use crate::engine::NodeServices;
+use crate::node_services::NodeServices;
 use crate::session::Session;
 use crate::statement::{self, PreparedPlan, describe};
 use crate::variables::set_by_hints;

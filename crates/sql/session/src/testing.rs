@@ -11,7 +11,7 @@ use ilmenite_store::StoreRef;
 use ilmenite_types::Datum;
 
 use crate::context::SessionContext;
-use crate::engine::{NodeServices, NodeServicesConfig};
+use crate::node_services::{NodeServices, NodeServicesConfig};
 use crate::privilege::{Grants, UserPrivileges};
 use crate::{admin, analyze, backup, import, privilege, show, statement, table_locks, variables};
 use ilmenite_error::Result;

@@ -19,8 +19,8 @@ use ilmenite_store::{CommitOptions, LeaseEnd, Savepoint, StoreRef, Timestamp, Tr
 use ilmenite_table::{has_lockable_backfill, take_snapshot, write_locked_keys};
 use parking_lot::Mutex;
 
+use crate::modified_row_counts::ModifiedRowCounts;
 use crate::variables::{Isolation, TypedVars};
-use crate::written_rows::ModifiedRowCounts;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::PinnedTables;
 pub(crate) use statement::{Access, StatementTxn};

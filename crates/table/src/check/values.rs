@@ -9,10 +9,10 @@ use ilmenite_store::{KeyRange, KvBatch, StoreRef, Timestamp};
 use ilmenite_types::Datum;
 use tokio_util::sync::CancellationToken;
 
-use crate::derive::{CheckConstraintValidator, RowExtender, is_looked_at};
 use crate::duplicate::{handle_text, push_value};
 use crate::encoding::{handle_layout, is_in_handle, missing_value, row_column};
 use crate::error::{Error, Result};
+use crate::generated_columns::{CheckConstraintValidator, RowExtender, is_looked_at};
 
 /// A validator that finds rows whose values violate the table's definition.
 pub struct ValueCheck<'t> {

@@ -10,8 +10,8 @@ use sqlparser::ast::{
 };
 
 use super::{PartitionMapping, Partitioner};
-use crate::derive::{ExprOwner, TableExpr};
 use crate::error::{Error, Result};
+use crate::generated_columns::{ExprOwner, TableExpr};
 
 const MAX_PARTITIONS: usize = 8192;
 

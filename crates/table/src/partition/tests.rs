@@ -3,7 +3,7 @@ use ilmenite_types::{DateFlags, Datum, FieldType, TypeCode};
 use jiff::tz::TimeZone;
 
 use super::{Partitioner, check_partitions};
-use crate::derive::tests::table;
+use crate::generated_columns::tests::table;
 
 fn partitioned(kind: PartitionKind, of: &str, values: &[&[&str]]) -> TableInfo {
     let mut table = table(&["id", "a"]);

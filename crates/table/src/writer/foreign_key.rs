@@ -15,7 +15,7 @@ use ilmenite_codec::key::{INDEX_PREFIX_LEN, entry_to_int_record_key, entry_to_re
 use ilmenite_codec::{Handle, HandleRef, IndexColumn, IndexEncoder, IndexLayout};
 use ilmenite_store::{KeyRange, ScanOptions, Timestamp, Transaction};
 
-use super::current::CurrentKeyValues;
+use super::locking::CurrentKeyValues;
 use super::{RowChangeWriter, TableWriter};
 use crate::batch::{BatchEntry, EncodedBatchBuilder, EncodedRowBatch};
 use crate::change::{RowChange, RowOutcome, WriteOptions};

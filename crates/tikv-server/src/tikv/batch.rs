@@ -12,7 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::{locks, read, txn};
-use crate::call::TikvService;
+use crate::region_request::TikvService;
 
 /// The maximum number of concurrent commands per stream. Further commands wait, which applies backpressure to
 /// the client.

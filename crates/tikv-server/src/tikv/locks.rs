@@ -8,9 +8,9 @@ use ilmenite_embedded::twophase::{LockedKey, PessimisticLock};
 use ilmenite_proto::kvrpcpb::*;
 use ilmenite_store::{KeyRange, Timestamp};
 
-use crate::call::TikvService;
 use crate::convert::{RegionResult, key_error, lock_info, wait_entry};
 use crate::keys::own;
+use crate::region_request::TikvService;
 use crate::regions::RegionInfo;
 
 /// The maximum and default lock wait. A client that wants to wait longer must retry, which lets it detect

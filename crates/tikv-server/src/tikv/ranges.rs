@@ -7,10 +7,10 @@ use ilmenite_proto::kvrpcpb::*;
 use ilmenite_store::{KeyRange, Store};
 use tonic::Status;
 
-use crate::call::{TikvService, target, with_faults};
 use crate::convert::{self, RegionResult, key_error};
 use crate::faults::FaultTarget;
 use crate::keys::own;
+use crate::region_request::{TikvService, target, with_faults};
 use crate::regions::RegionInfo;
 
 async fn remove(s: &TikvService, range: KeyRange) -> Result<(), TxnError> {

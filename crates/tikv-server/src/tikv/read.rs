@@ -7,8 +7,8 @@ use ilmenite_embedded::twophase::{ScannedPair, TxnError, TxnResult, VersionKind}
 use ilmenite_proto::kvrpcpb::*;
 use ilmenite_store::{KeyRange, Timestamp};
 
-use crate::call::TikvService;
 use crate::convert::{self, RegionResult, key_error};
+use crate::region_request::TikvService;
 use crate::regions::RegionInfo;
 
 /// The maximum size of a value inlined in its write record. Longer values are reported separately.

@@ -7,9 +7,9 @@ use ilmenite_embedded::twophase::{CheckStatusRequest, FinalStatus, PrewriteResul
 use ilmenite_proto::kvrpcpb::*;
 use ilmenite_store::Timestamp;
 
-use crate::call::TikvService;
 use crate::convert::{self, RegionResult, key_error, lock_info};
 use crate::keys::own;
+use crate::region_request::TikvService;
 use crate::regions::RegionInfo;
 
 pub(super) async fn prewrite(

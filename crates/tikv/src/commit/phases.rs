@@ -13,8 +13,8 @@ use ilmenite_proto::kvrpcpb::{
 use ilmenite_store::{Error, Result, Timestamp};
 
 use super::check::{check_not_too_late, check_required};
+use super::lock_conflict::LockConflictWaiter;
 use super::plan::CommitPlan;
-use super::standoff::LockConflictWaiter;
 use crate::backoff::{Backoff, BackoffReason};
 use crate::cluster::Cluster;
 use crate::key::MAX_ENTRY_BYTES;

@@ -23,8 +23,8 @@ use crate::backoff::{Backoff, BackoffReason};
 use crate::cluster::Cluster;
 use crate::key;
 use crate::metrics::METRICS;
-use crate::reaction::RequestFailure;
 use crate::region::Region;
+use crate::retry_policy::RequestFailure;
 
 /// The timeout for writing one SST file. A store that exceeds it is treated as unreachable.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(120);

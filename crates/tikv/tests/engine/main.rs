@@ -1,17 +1,17 @@
 //! Tests the engine against in-process fakes of PD and TiKV.
 
+mod commit_outcomes;
+mod error_context;
 mod failover;
 mod fake;
 mod gc;
 mod ingest;
-mod late;
-mod left_locks;
+mod late_requests;
+mod leftover_locks;
 mod locks;
 mod long_commits;
-mod names;
-mod outcomes;
 mod pd;
-mod refusals;
+mod region_errors;
 
 mod rules {
     use ilmenite_store::StoreRef;

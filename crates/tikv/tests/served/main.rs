@@ -3,10 +3,10 @@
 
 mod support;
 
-mod builds;
-mod large;
+mod fault_injection;
+mod index_builds;
+mod pipelined_transactions;
 mod restarts;
-mod trouble;
 
 mod rules {
     use ilmenite_store::StoreRef;

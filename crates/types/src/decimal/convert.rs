@@ -6,7 +6,7 @@ use std::str::FromStr;
 use ethnum::{I256, U256};
 
 use super::{Decimal, MAX_PRECISION, MAX_SCALE, div_round, out_of_range, pow10};
-use crate::shortest::shortest;
+use crate::shortest_digits::shortest;
 use crate::{Error, Result};
 
 /// The result of [`Decimal::parse_prefix`].

@@ -9,7 +9,7 @@ use ilmenite_expr::{AggregateCall, AggregateKind, AggregateState, Comparer, appe
 use ilmenite_types::Datum;
 
 use super::Group;
-use crate::once::RowDeduplicator;
+use crate::deduplication::RowDeduplicator;
 use crate::result::Row;
 use crate::runtime::Runtime;
 use crate::statement::{LONG_BYTES, compute_aside};

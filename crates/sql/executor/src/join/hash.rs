@@ -6,10 +6,10 @@ use async_trait::async_trait;
 use ilmenite_types::Datum;
 
 use super::JoinMatcher;
-use super::parts::GraceJoinPartitioner;
-use crate::aside::PartitionMerger;
+use super::grace_hash::GraceJoinPartitioner;
 use crate::result::Row;
 use crate::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, build as build_node, row_bytes};
+use crate::spill_partitions::PartitionMerger;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, EvalContext, Expr, append_group_key};
 use ilmenite_planner::{EvalRequirements, Join};

@@ -19,7 +19,7 @@ use super::records::{Format, Record, RecordReader};
 use crate::env::StatementEnv;
 use crate::insert::{InsertSummary, WRITE_ROWS, waits};
 use crate::result::Row;
-use crate::tables::WritableTable;
+use crate::table_cache::WritableTable;
 use crate::write::{
     WriteContext, column_value, constant_default, default_value, follow, id_of, number_on_trial, number_rows,
 };

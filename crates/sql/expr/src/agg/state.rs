@@ -12,7 +12,7 @@ use super::concat;
 use super::key::append_group_key;
 use crate::context::EvalContext;
 use crate::kernel::arith::divide;
-use crate::kernel::bytes::bit;
+use crate::kernel::binary_bitwise::bit;
 use crate::kernel::compare::Comparer;
 use crate::node::Expr;
 use crate::types::{self, EvalType};

@@ -14,7 +14,7 @@ use crate::func;
 use crate::kernel::time_unit::IntervalUnit;
 use crate::node::{Expr, Op};
 use crate::types;
-use crate::typing::{control, time};
+use crate::typing::{control_flow, time};
 use crate::window::WindowFunction;
 
 /// Returns the arguments of a call that look like column names but are keywords or other names: time units,
@@ -113,16 +113,16 @@ impl ExprBuilder<'_> {
         let wrong_count = || Error::wrong_param_count(name);
         match (name, args) {
             ("IF", [condition, then, otherwise]) => {
-                let case = control::case(self.operands(&[condition, then, otherwise])?, "if")?;
+                let case = control_flow::case(self.operands(&[condition, then, otherwise])?, "if")?;
                 self.finish(case)
             }
             ("IFNULL", [_, _]) | ("COALESCE", [_, ..]) => {
-                let coalesce = control::coalesce(self.operands(args)?, &name.to_lowercase())?;
+                let coalesce = control_flow::coalesce(self.operands(args)?, &name.to_lowercase())?;
                 self.finish(coalesce)
             }
             ("NULLIF", [a, b]) => {
                 let (a, b) = (self.operand(a)?, self.operand(b)?);
-                let null_if = control::null_if(a, b)?;
+                let null_if = control_flow::null_if(a, b)?;
                 self.finish(null_if)
             }
             ("GROUPING", [_, ..]) => {

@@ -5,7 +5,7 @@ use ilmenite_types::Datum;
 use sqlparser::ast::Expr as Ast;
 
 use super::ExprBuilder;
-use super::once::VolatileBindings;
+use super::volatile_bindings::VolatileBindings;
 use crate::kernel::compare::{CmpOp, Comparer, InSet};
 use crate::kernel::like::escape_of;
 use crate::mode::SqlMode;

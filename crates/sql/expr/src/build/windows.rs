@@ -206,7 +206,7 @@ impl ExprBuilder<'_> {
         let mut limit = match (distance, kind) {
             (_, EvalType::String | EvalType::Json) => return Err(Error::window_range_order(window)),
             (Ast::Interval(interval), EvalType::Time | EvalType::Duration) => {
-                let unit = super::forms::unit_of(interval)?;
+                let unit = super::special_forms::unit_of(interval)?;
                 let amount = self.distance(&interval.value, window)?;
                 time::date_arith(value.clone(), amount, unit, subtract)
             }

@@ -1,7 +1,7 @@
 //! Converts values to a column's type for storage, following MySQL's rules for assignment.
 
-mod members;
-pub(crate) mod plain;
+mod enum_set;
+pub(crate) mod fast_path;
 
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
@@ -183,7 +183,7 @@ impl ColumnConverter<'_> {
         let number = match value {
             Datum::Int(n) => i128::from(*n),
             Datum::UInt(n) => i128::from(*n),
-            Datum::Bytes(b) => match plain::integer(b) {
+            Datum::Bytes(b) => match fast_path::integer(b) {
                 Some(n) => n.into(),
                 None => value::to_i128(&Datum::Decimal(self.number_of_text(b, "integer")?), self.ctx)?,
             },

@@ -6,7 +6,7 @@
 //! `mode ansi_quotes`, `mode no_backslash_escapes`, `mode pipes_as_concat` or `mode plain`.
 
 mod mutations;
-mod tree;
+mod tree_printer;
 
 use std::fmt::Write;
 use std::path::PathBuf;
@@ -69,7 +69,11 @@ fn shown(parsed: &ParsedStatement, input: &str, mode: LexMode) -> String {
             }
         }
         None => {
-            let _ = writeln!(text, "{}", tree::shown(&format!("{:?}", parsed.statement)));
+            let _ = writeln!(
+                text,
+                "{}",
+                tree_printer::shown(&format!("{:?}", parsed.statement))
+            );
         }
     }
     if parsed.params > 0 {

@@ -8,19 +8,19 @@ use sqlparser::ast::{
     Values,
 };
 
-use super::plan::{AssignmentPlan, InsertPlan, InsertSource, LiteralRows, OnDuplicatePlan, RowCheck};
-use super::row::{
+use super::assignment::{
     add_on_update, assignment_column, own_column, own_source, refuse_generated, row_block, target, value,
     value_or_default,
 };
+use super::plan::{AssignmentPlan, InsertPlan, InsertSource, LiteralRows, OnDuplicatePlan, RowCheck};
 use super::source_columns::SourceColumns;
-use super::through::{InsertDestination, check_given};
+use super::updatable_view::{InsertDestination, check_given};
+use crate::binder::defaults::all_defaults;
+use crate::binder::from::split_name;
 use crate::binder::{Binder, SourceKind, VisibleColumn};
 use crate::context::{PlanEnv, ResolvedTable};
-use crate::defaults::all_defaults;
-use crate::from::split_name;
-use crate::ops::keep_digits;
-use crate::partitions::{ids_of, named_partitions};
+use crate::physical::node_builders::keep_digits;
+use crate::physical::partition_pruning::{ids_of, named_partitions};
 use crate::query::PushdownRequest;
 use crate::{Privilege, PrivilegeExtent};
 use ilmenite_error::{Error, Result};

@@ -10,7 +10,7 @@ use sqlparser::ast::{
     Assignment, Expr as Ast, GroupByExpr, Ident, Query, SelectItem, SetExpr, Visit, Visitor,
 };
 
-use super::row::own_source;
+use super::assignment::own_source;
 use crate::binder::{Binder, DerivedColumn, SourceKind, VisibleColumn, same_name};
 use crate::context::ResolvedTable;
 
@@ -65,7 +65,7 @@ impl SourceColumns {
         if self.names.is_empty() {
             return None;
         }
-        let mut query = crate::copy::copied(query);
+        let mut query = crate::binder::ast_clone::copied(query);
         if let SetExpr::Select(select) = query.body.as_mut() {
             let columns = self.names.iter().map(|name| match &name[..] {
                 [column] => Ast::Identifier(column.clone()),

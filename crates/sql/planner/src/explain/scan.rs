@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use super::{ExplainWriter, Operator, TreePrefix};
 use crate::condition::is_fixed;
-use crate::text::list_text;
+use crate::expr_format::list_text;
 use crate::{AccessPath, TableScan};
 
 impl ExplainWriter<'_> {

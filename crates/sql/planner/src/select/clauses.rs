@@ -2,10 +2,10 @@
 
 use sqlparser::ast::{Distinct, GroupByExpr, GroupByWithModifier, Select, TableFactor};
 
-use super::items::BoundSelectItem;
+use super::select_list::BoundSelectItem;
+use crate::binder::from::FromTree;
 use crate::binder::{Binder, Clause};
 use crate::condition::{split_and, split_where};
-use crate::from::FromTree;
 use crate::query::{TrailingClauses, ordinal};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, WindowCall};

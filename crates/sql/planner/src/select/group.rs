@@ -7,12 +7,12 @@ use sqlparser::ast::{GroupByExpr, GroupByWithModifier};
 
 use super::clauses::BoundSelect;
 
-use super::items::BoundSelectItem;
 use super::rollup::{by_levels, grouping_of, order_of_levels, rolled_up};
+use super::select_list::BoundSelectItem;
 use crate::binder::{Binder, Clause};
 use crate::condition::{same_expr, walk};
+use crate::expr_format::expr_text;
 use crate::query::ordinal;
-use crate::text::expr_text;
 use crate::{Aggregate, Node};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Expr, Op, SqlMode, WindowCall};

@@ -7,8 +7,8 @@ use ilmenite_expr::Expr;
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 
 use crate::condition::same_expr;
-use crate::ops::{cut, project, sort, sort_key, whole_row};
-use crate::text::expr_text;
+use crate::expr_format::expr_text;
+use crate::physical::node_builders::{cut, project, sort, sort_key, whole_row};
 use crate::{Node, NodeKind};
 
 /// Expands each input row of `width` slots into one copy for each rollup level. Returns the new plan and its

@@ -14,13 +14,13 @@ use ilmenite_parser::Ddl;
 use ilmenite_planner::Privilege;
 use serde::Serialize;
 
-use super::rights::check_rights;
+use super::privileges::check_rights;
 use super::run::{job_settings, translated};
 use super::view::create_view;
 use crate::context::SessionContext;
-use crate::own_tables::preview_own;
+use crate::node_requests::NodeRequest;
 use crate::statement::changed_plans;
-use crate::steering::NodeRequest;
+use crate::temporary_tables::preview_own;
 
 /// One row of EXPLAIN output for a schema change: an effect, a resource estimate or a blocker.
 #[derive(Serialize, Default)]

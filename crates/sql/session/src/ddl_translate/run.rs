@@ -11,14 +11,14 @@ use ilmenite_types::{Collation, DateFlags, Datum, offset_seconds};
 use jiff::tz::TimeZone;
 
 use super::create::create_table;
+use super::privileges::check_rights;
 use super::progress::{beside, follow, report};
-use super::rights::check_rights;
 use super::view::create_view;
 use super::{TranslateContext, translate};
 use crate::context::{SessionContext, Warnings};
-use crate::own_tables::run_own;
 use crate::rowset::{RowSet, int_column};
 use crate::table_locks::renames_of;
+use crate::temporary_tables::run_own;
 use crate::variables::Scope;
 use ilmenite_error::WarningLevel;
 use ilmenite_error::{Error, Result};

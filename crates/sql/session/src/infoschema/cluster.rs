@@ -7,7 +7,7 @@ use ilmenite_types::Datum;
 
 use super::define::{VirtualRowSource, VirtualTableDefinition, maybe_text, maybe_uint, timestamp, yes_no};
 use crate::context::SessionContext;
-use crate::steering::NodeRequest;
+use crate::node_requests::NodeRequest;
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_planner::Privilege;

@@ -15,9 +15,9 @@ use ilmenite_types::Datum;
 
 use super::define::{MEASURED_AT_ONCE, VirtualRowSource, VirtualTableDefinition, timestamp};
 use crate::context::SessionContext;
+use crate::node_requests::NodeRequest;
 use crate::quote::key_text;
-use crate::steering::NodeRequest;
-use crate::written_keys::MINUTES;
+use crate::write_key_sampler::MINUTES;
 
 pub(super) const TABLES: &[VirtualTableDefinition] = &[VirtualTableDefinition {
     schema: "information_schema",

@@ -10,7 +10,7 @@ use ilmenite_planner::{VirtualTable, virtual_schema};
 
 use super::define::Table;
 use super::{
-    cluster, columns, constraints, ddl, empty, mysql, objects, rights, server, statements, transactions,
+    cluster, columns, constraints, ddl, empty, mysql, objects, privileges, server, statements, transactions,
     variables, views,
 };
 use crate::context::SessionContext;
@@ -28,7 +28,7 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
         columns::TABLES,
         constraints::TABLES,
         server::TABLES,
-        rights::TABLES,
+        privileges::TABLES,
         variables::TABLES,
         mysql::TABLES,
         ddl::TABLES,

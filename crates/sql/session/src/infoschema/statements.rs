@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use super::ddl::datetime;
 use super::define::{VirtualRowSource, VirtualTableDefinition, maybe_text, maybe_uint, timestamp};
 use crate::context::SessionContext;
-use crate::steering::NodeRequest;
+use crate::node_requests::NodeRequest;
 use crate::summary::{IndexName, IndexUse, Report, Sample, SummaryRow, digest_hex};
 
 /// Defines a per-node table and its `CLUSTER_` variant. `$report` returns this node's data and the request

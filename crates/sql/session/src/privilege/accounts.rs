@@ -10,7 +10,7 @@ use super::{Privilege, grant, roles};
 use crate::account::{Account, AccountChange, AccountKey, Accounts, CACHING_SHA2, Credential, NATIVE};
 use crate::context::SessionContext;
 use crate::quote::grantee;
-use crate::requirement::Requirement;
+use crate::tls_requirement::Requirement;
 use ilmenite_base::RetryPolicy;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::StatementOutcome;

@@ -5,7 +5,7 @@ use super::accounts::{check_may_grant, check_name, existing_accounts, missing_us
 use super::{Privilege, UserPrivileges};
 use crate::account::{Account, AccountChange, AccountKey, Accounts, CACHING_SHA2, Credential};
 use crate::context::SessionContext;
-use crate::engine::NodeServices;
+use crate::node_services::NodeServices;
 use crate::quote::{authorization, grantee};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{AccountName, RoleChoice};

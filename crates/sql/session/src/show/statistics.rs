@@ -7,7 +7,7 @@ use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_parser::StatisticsView;
 use ilmenite_planner::Privilege;
-use ilmenite_stats::written::{self, WriteCounters};
+use ilmenite_stats::write_counters::{self, WriteCounters};
 use ilmenite_stats::{ColumnStatistics, TableStatistics};
 use ilmenite_store::Timestamp;
 use ilmenite_types::Datum;
@@ -80,7 +80,7 @@ pub(super) async fn rows(ctx: &SessionContext, view: StatisticsView) -> Result<R
     };
     let engine = &ctx.engine;
     engine.tell_written_rows().await?;
-    let written: AHashMap<_, _> = written::of_all(&engine.store).await?.into_iter().collect();
+    let written: AHashMap<_, _> = write_counters::of_all(&engine.store).await?.into_iter().collect();
     let mut found = RowSet::new(columns(&[TABLE, more].concat()));
     for (schema, table) in stored_tables(ctx, &VirtualFilter::default()) {
         let names = [&*schema.name.original, &*table.name.original, ""];

@@ -8,7 +8,7 @@ use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 use parking_lot::Mutex;
 
 use crate::context::SessionContext;
-use crate::engine::{SERVER_VERSION, SERVER_VERSION_DETAIL};
+use crate::node_services::{SERVER_VERSION, SERVER_VERSION_DETAIL};
 use crate::variables::{Scope, VariableKind, find};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BuildOptions, EvalContext, StatementFacts, Subqueries, UserVariable, Variables};

@@ -7,8 +7,8 @@ use ilmenite_planner::{PlanEnv, PlanMode};
 use ilmenite_types::Datum;
 use sqlparser::ast::Expr;
 
+use super::collecting_sink::CollectingSink;
 use super::eval_context::{build_options, eval_context};
-use super::kept::CollectingSink;
 use super::run::run_planned;
 use super::tables::{PlanView, StatementTables};
 use crate::context::SessionContext;

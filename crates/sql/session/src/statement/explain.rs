@@ -8,7 +8,7 @@ use ilmenite_types::{Datum, FieldType, TypeCode};
 use serde::Serialize;
 use sqlparser::ast::Statement;
 
-use super::copy::{BulkCopy, creates_by_import, may_copy};
+use super::bulk_copy::{BulkCopy, creates_by_import, may_copy};
 use super::discard::DiscardSink;
 use super::eval_context::eval_context;
 use super::plan::{is_dml, plan};

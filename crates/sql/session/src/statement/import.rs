@@ -19,7 +19,7 @@ use super::load::{gives_numbers, plan, tables_of};
 use super::records::{RecordChunk, Records};
 use super::tables::StatementTables;
 use crate::context::SessionContext;
-use crate::engine::NodeServices;
+use crate::node_services::NodeServices;
 use crate::privilege::UserPrivileges;
 use crate::variables::Scope;
 

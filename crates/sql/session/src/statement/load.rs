@@ -18,7 +18,7 @@ use ilmenite_parser::{
     DataFormat, Explain, ExplainTarget, ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate,
 };
 use ilmenite_planner::{LoadPlan, PlanEnv, PlanMode, plan_load};
-use ilmenite_stats::written;
+use ilmenite_stats::write_counters;
 use ilmenite_store::Timestamp;
 use ilmenite_types::FieldFlags;
 
@@ -29,7 +29,7 @@ use super::run::until_stopped;
 use super::tables::{PlanView, StatementTables};
 use crate::context::SessionContext;
 use crate::ddl_translate::{PreviewRow, job_settings, wait_for_end};
-use crate::import::{explain_import, explained, job_of, look, receive, request_of, submit};
+use crate::import::{explain, explain_import, job_of, look, receive, request_of, submit};
 use crate::server_files::check_file;
 use crate::txn::Access;
 use crate::txn::StatementTxn;
@@ -299,7 +299,7 @@ pub(super) async fn why_no_import(
     if !is_unused {
         return Ok(Some("the table has already allocated AUTO_INCREMENT values"));
     }
-    let is_locked = written::of_table(store, table.id).await?.locked;
+    let is_locked = write_counters::of_table(store, table.id).await?.locked;
     Ok(is_locked.then_some("the table's statistics are locked"))
 }
 

@@ -16,7 +16,7 @@ use ilmenite_parser::{Statement, parse_single};
 use ilmenite_planner::{PlannedStatement, Privilege};
 use ilmenite_types::Datum;
 
-use super::trial::{HypotheticalPlanner, rows_read};
+use super::hypothetical::{HypotheticalPlanner, rows_read};
 use crate::context::SessionContext;
 use crate::quote::identifier;
 use crate::rowset::{RowSet, text_column, uint_column};

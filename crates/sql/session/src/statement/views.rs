@@ -15,8 +15,8 @@ use ilmenite_store::Timestamp;
 use ilmenite_types::FieldFlags;
 use sqlparser::ast::{Query, Statement, TableFactor, TableWithJoins};
 
-use super::definitions::column_definitions;
 use super::eval_context::{build_options, eval_context};
+use super::result_columns::column_definitions;
 use super::tables::{Access, PlanView, StatementTables, names_in};
 use crate::context::{SessionContext, lex_mode};
 use crate::privilege::UserPrivileges;

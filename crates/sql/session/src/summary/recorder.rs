@@ -10,7 +10,7 @@ use ilmenite_parser::{Digest, ParsedStatement};
 use ilmenite_planner::PlannedStatement;
 
 use super::Summary;
-use super::figures::{Counters, Sample, SummaryKey, Totals};
+use super::counters::{Counters, Sample, SummaryKey, Totals};
 
 /// The maximum number of counters that a session caches. The whole cache is cleared when it is full.
 const KNOWN_MAX: usize = 1024;

@@ -6,7 +6,7 @@ use ilmenite_catalog::{LockHolder, SessionId};
 use ilmenite_ddl::{DdlStatement, JobId, JobRequest, JobSettings};
 use ilmenite_error::Result;
 
-use crate::engine::NodeServices;
+use crate::node_services::NodeServices;
 
 pub(super) async fn release(engine: &NodeServices, session: SessionId) -> Result<JobId> {
     let request = JobRequest {

@@ -230,7 +230,9 @@ async fn flush_stats_delta_persists_modified_row_counts() {
         ok(s, &format!("INSERT INTO t VALUES ({id})")).await;
         ok(s, &format!("FLUSH STATS_DELTA {flush}")).await;
         assert_eq!(s.warnings.count(), warnings, "{flush}");
-        let stored = ilmenite_stats::written::of_all(&node.engine.store).await.unwrap();
+        let stored = ilmenite_stats::write_counters::of_all(&node.engine.store)
+            .await
+            .unwrap();
         assert_eq!(stored.iter().map(|(_, written)| written.rows).sum::<u64>(), id);
     }
     node.stop().await;
@@ -255,7 +257,9 @@ async fn modified_rows_are_counted_when_a_large_transaction_spills() {
     }
     ok(s, "COMMIT").await;
     ok(s, "FLUSH STATS_DELTA t").await;
-    let stored = ilmenite_stats::written::of_all(&node.engine.store).await.unwrap();
+    let stored = ilmenite_stats::write_counters::of_all(&node.engine.store)
+        .await
+        .unwrap();
     assert_eq!(stored.iter().map(|(_, written)| written.rows).sum::<u64>(), 80);
     node.stop().await;
 }
@@ -266,11 +270,13 @@ async fn repeated_flush_request_persists_modified_row_counts_once() {
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY)").await;
     ok(s, "INSERT INTO t VALUES (1), (2), (3)").await;
-    let answerer = crate::engine::NodeServices::answerer(std::sync::Arc::downgrade(&node.engine));
-    let question = serde_json::to_string(&crate::steering::NodeRequest::TellWrittenRows).unwrap();
+    let answerer = crate::node_services::NodeServices::answerer(std::sync::Arc::downgrade(&node.engine));
+    let question = serde_json::to_string(&crate::node_requests::NodeRequest::TellWrittenRows).unwrap();
     for _ in 0..2 {
         while answerer(question.clone()).await == "false" {}
-        let stored = ilmenite_stats::written::of_all(&node.engine.store).await.unwrap();
+        let stored = ilmenite_stats::write_counters::of_all(&node.engine.store)
+            .await
+            .unwrap();
         assert_eq!(stored.iter().map(|(_, written)| written.rows).sum::<u64>(), 3);
     }
     node.stop().await;

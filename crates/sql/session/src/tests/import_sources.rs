@@ -257,8 +257,11 @@ async fn uri_requires_file_privilege_and_expressions_run_as_the_calling_user() {
     use ilmenite_planner::Privilege::{Alter, Delete, Insert, Select, Update};
     let node = Node::open().await;
     ok(&mut node.session(), "CREATE TABLE t (id INT, who TEXT)").await;
-    let ann =
-        &mut super::objects::session_of(&node, "ann", &[("t", &[Select, Insert, Update, Delete, Alter])]);
+    let ann = &mut super::views_and_temporary_tables::session_of(
+        &node,
+        "ann",
+        &[("t", &[Select, Insert, Update, Delete, Alter])],
+    );
     for uri in ["file:///tmp/f.csv", "s3://b/f.csv?endpoint=http://127.0.0.1:1"] {
         assert_eq!(
             fails(ann, &format!("IMPORT INTO t FROM '{uri}'")).await,

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::objects::keys_left;
+use super::views_and_temporary_tables::keys_left;
 use super::{fails, ok, plan, rows};
 use crate::context::SessionContext;
 use crate::testing::{Node, run};

@@ -1,0 +1,299 @@
+//! Resolves unique key conflicts in an import by deciding which rows to skip.
+//!
+//! Conflicts are known only after all rows have been read, and there can be any number of them, so they are
+//! also found by an external sort:
+//!
+//! 1. *read-keys* assigns each row a [`InputRowPosition`], its position in the whole input, and saves the row in a run
+//!    under that position. The row's unique keys are sorted separately, each with the position as its value.
+//!    *merge-keys* is an ordinary merge-sort.
+//! 2. *collect-conflicts* reads the unique keys in order. Among the rows that share a key, the first or the
+//!    last wins, and the others are marked as losers. The marks are sorted by position.
+//! 3. *read-index* merges the rows saved by one read-keys subtask with the marks, which sort directly before
+//!    their rows, and continues with the rows that did not lose.
+//!
+//! REPLACE deletes a row as soon as a later row has any of its keys, even if the later row is itself
+//! replaced, so this algorithm matches REPLACE exactly. IGNORE skips a row only if it conflicts with a row
+//! that is *kept*. The result is the same unless a row wins one key and loses another, and that case is
+//! rejected with an error. In capture mode no row wins, and read-index ignores the marks on rows that the
+//! table already had.
+
+use ilmenite_error::Error;
+use ilmenite_sort::{
+    DuplicatePolicy, Merge, MergeOptions, ObjectStorage, RunMeta, RunSorter, SortedRun, SorterOptions,
+};
+use ilmenite_store::{KeyRange, KvBatch};
+use ilmenite_task::{Plan, PlanInput, SubtaskContext, TaskError};
+use serde_json::Value;
+
+use super::Backfill;
+use super::conflicts_table::ConflictRowEncoder;
+use super::ingest::{observed, report};
+use super::meta::{
+    AS_READ, BackfillRowSource, BuildMeta, INGEST_STEP, IngestMeta, READ_STEP, ReadMeta, ReadOutput,
+    SavedRows, parse, sort_error, value,
+};
+use super::plan::{outputs, to_read};
+use super::sizing::{BATCH_BYTES, merge_budget_bytes};
+use crate::error::DdlError;
+use crate::import::OnDuplicate;
+
+/// A row's position in the import's input: the ordinal of the subtask that read the row, followed by the
+/// number of rows that the subtask had read before. Both are big-endian.
+pub(super) type InputRowPosition = [u8; PLACE_BYTES];
+const PLACE_BYTES: usize = 12;
+
+/// The tag bytes that follow a row position in a run key, in sort order. `ROW` is followed by the row's
+/// record key.
+const WON: u8 = 0;
+const LOST: u8 = 1;
+const ROW: u8 = 2;
+
+pub(super) fn place(ordinal: u32, row: u64) -> InputRowPosition {
+    let mut place = [0; PLACE_BYTES];
+    place[..4].copy_from_slice(&ordinal.to_be_bytes());
+    place[4..].copy_from_slice(&row.to_be_bytes());
+    place
+}
+
+/// Replaces the contents of `key` with the run key under which a row is saved.
+pub(super) fn row_key(place: &InputRowPosition, record: &[u8], key: &mut Vec<u8>) {
+    key.clear();
+    key.extend(place.iter().chain(&[ROW]).chain(record));
+}
+
+fn places_of(ordinal: u32) -> KeyRange {
+    KeyRange::prefix(&ordinal.to_be_bytes())
+}
+
+fn damaged() -> TaskError {
+    DdlError::bug("an entry in a sorted run has no valid row position").into()
+}
+
+/// Runs a collect-conflicts subtask over one range of the unique keys. The output lists the runs that hold
+/// the conflict marks.
+pub(super) async fn collect(
+    engine: &Backfill,
+    context: &SubtaskContext,
+    meta: &BuildMeta,
+) -> Result<Value, TaskError> {
+    let part: IngestMeta = parse(&context.subtask.meta)?;
+    let storage = observed(engine.storage(meta).await?, context);
+    // The planner assumed that a whole slot's memory is available for merging the runs. The sorter for marks
+    // gets the memory that the merge does not need, but at least its minimum, even if that exceeds the slot.
+    let (budget, marks_bytes) = (engine.slot_budget_bytes(), RunSorter::min_budget_bytes(&storage));
+    let merge_bytes = ilmenite_sort::least_merge_bytes(&part.runs).max(merge_budget_bytes(budget) / 2);
+    let marks_bytes = marks_bytes.max(merge_budget_bytes(budget).saturating_sub(merge_bytes));
+    let _memory = engine
+        .take_memory((merge_bytes + marks_bytes) as u64, context)
+        .await?;
+    let options = merging(merge_bytes);
+    let keys = Merge::new(
+        &storage,
+        &part.runs,
+        part.range.range(),
+        &options,
+        &context.cancel,
+    );
+    let mut keys = keys.map_err(sort_error)?;
+    let subtask = &context.subtask;
+    let options = SorterOptions {
+        budget_bytes: marks_bytes,
+        prefix: engine.run_prefix(context.task.id, subtask.step, subtask.ordinal, subtask.attempt),
+        duplicates: DuplicatePolicy::Allow,
+        in_memory_allowed: false,
+    };
+    let mut contest = ConflictArbiter {
+        rule: rule_of(meta),
+        marks: RunSorter::new(&storage, options, &context.cancel).map_err(sort_error)?,
+        key: Vec::new(),
+        winner: InputRowPosition::default(),
+        is_contested: false,
+    };
+    let mut batch = KvBatch::new();
+    while keys.next_batch(&mut batch).await.map_err(sort_error)? {
+        for (key, place) in batch.iter() {
+            contest
+                .meet(key, place.try_into().map_err(|_| damaged())?)
+                .await?;
+        }
+        report(context, &storage, keys.emitted(), part.range.entries);
+    }
+    contest.end_key().await?;
+    match contest.marks.finish().await.map_err(sort_error)?.run {
+        SortedRun::Stored(runs) => Ok(value(&runs.iter().map(to_read).collect::<Vec<_>>())?),
+        SortedRun::InMemory(_) => Err(DdlError::bug(
+            "conflict marks stayed in memory instead of being written to sorted runs",
+        )
+        .into()),
+    }
+}
+
+fn rule_of(meta: &BuildMeta) -> OnDuplicate {
+    let import = meta.import.as_ref();
+    import.map(|import| import.on_duplicate).unwrap_or_default()
+}
+
+fn merging(budget_bytes: usize) -> MergeOptions {
+    MergeOptions {
+        budget_bytes,
+        batch_bytes: BATCH_BYTES,
+        duplicates: DuplicatePolicy::Allow,
+    }
+}
+
+/// Chooses the winner among the rows that share a unique key, and marks the losers. Rows with the same key
+/// arrive in arbitrary order.
+struct ConflictArbiter {
+    rule: OnDuplicate,
+    marks: RunSorter,
+    key: Vec<u8>,
+    winner: InputRowPosition,
+    is_contested: bool,
+}
+
+impl ConflictArbiter {
+    async fn meet(&mut self, key: &[u8], place: InputRowPosition) -> Result<(), TaskError> {
+        if key != self.key {
+            self.end_key().await?;
+            key.clone_into(&mut self.key);
+            self.winner = place;
+        } else if place != self.winner {
+            let wins = (place > self.winner) == (self.rule == OnDuplicate::Replace);
+            let loser = if wins {
+                std::mem::replace(&mut self.winner, place)
+            } else {
+                place
+            };
+            self.is_contested = true;
+            self.mark(loser, LOST).await?;
+        }
+        Ok(())
+    }
+
+    async fn end_key(&mut self) -> Result<(), TaskError> {
+        match (std::mem::take(&mut self.is_contested), self.rule) {
+            (true, OnDuplicate::Ignore) => self.mark(self.winner, WON).await,
+            (true, OnDuplicate::Capture) => self.mark(self.winner, LOST).await,
+            _ => Ok(()),
+        }
+    }
+
+    async fn mark(&mut self, place: InputRowPosition, mark: u8) -> Result<(), TaskError> {
+        let mut key = [mark; PLACE_BYTES + 1];
+        key[..PLACE_BYTES].copy_from_slice(&place);
+        self.marks.add(&key, &[]).await.map_err(sort_error)
+    }
+}
+
+/// Plans the read-index step with one subtask for each read-keys subtask.
+pub(super) fn plan_reading(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
+    let reads: Vec<ReadOutput> = outputs(input.earlier.get(READ_STEP))?;
+    let marks: Vec<Vec<RunMeta>> = outputs(input.earlier.get(INGEST_STEP))?;
+    let mut subtasks = Vec::new();
+    for (ordinal, read) in (0..).zip(reads) {
+        let kept = read.indexes.iter().filter(|index| index.index_id == AS_READ);
+        let mut runs: Vec<RunMeta> = kept.flat_map(|index| &index.runs).map(to_read).collect();
+        let (rows, bytes) = (
+            runs.iter().map(RunMeta::entries).sum(),
+            runs.iter().map(RunMeta::raw_bytes).sum(),
+        );
+        let own = places_of(ordinal);
+        runs.extend(
+            marks
+                .iter()
+                .flatten()
+                .filter(|run| run.intersects(&own.start, &own.end))
+                .cloned(),
+        );
+        let as_read = SavedRows {
+            runs,
+            bytes,
+            is_new: read.rows > 0,
+            remarks: read.remarks,
+        };
+        subtasks.push(value(&ReadMeta::of(BackfillRowSource::AsRead(as_read), rows))?);
+    }
+    let marks: u64 = marks.iter().flatten().map(RunMeta::entries).sum();
+    let reason = format!("{} input parts with {marks} conflict marks", subtasks.len());
+    Ok(Plan { subtasks, reason })
+}
+
+/// A reader of the rows saved by one read-keys subtask that skips the rows that lost a conflict.
+pub(super) struct SurvivingRowReader<'a> {
+    meta: &'a BuildMeta,
+    merge: Merge,
+    batch: KvBatch,
+    /// The conflict marks seen so far for the next row.
+    has_won: bool,
+    has_lost: bool,
+    /// Whether all rows are kept regardless of their marks. This applies to the table's existing rows in
+    /// capture mode.
+    keeps_all: bool,
+    capturing: Option<ConflictRowEncoder>,
+    /// The rows skipped in the last batch, encoded as rows of the conflicts table.
+    pub captured: KvBatch,
+    pub left_out: u64,
+}
+
+impl<'a> SurvivingRowReader<'a> {
+    pub(super) fn new(
+        storage: &ObjectStorage,
+        context: &SubtaskContext,
+        meta: &'a BuildMeta,
+        as_read: &SavedRows,
+        budget_bytes: usize,
+    ) -> Result<Self, TaskError> {
+        let places = places_of(context.subtask.ordinal);
+        let merge = Merge::new(
+            storage,
+            &as_read.runs,
+            places,
+            &merging(budget_bytes),
+            &context.cancel,
+        );
+        let capturing = match &meta.import {
+            Some(import) => ConflictRowEncoder::new(import, &meta.table, context.subtask.ordinal)?,
+            None => None,
+        };
+        Ok(SurvivingRowReader {
+            meta,
+            merge: merge.map_err(sort_error)?,
+            batch: KvBatch::new(),
+            has_won: false,
+            has_lost: false,
+            keeps_all: capturing.is_some() && !as_read.is_new,
+            capturing,
+            captured: KvBatch::new(),
+            left_out: 0,
+        })
+    }
+
+    /// Replaces the contents of `rows` with the next batch, keyed by record key. The batch may be empty.
+    /// Returns `false` at the end of the input.
+    pub(super) async fn next_batch(&mut self, rows: &mut KvBatch) -> Result<bool, TaskError> {
+        rows.clear();
+        self.captured.clear();
+        let has_more = self.merge.next_batch(&mut self.batch).await.map_err(sort_error)?;
+        for (key, row) in self.batch.iter() {
+            match key.get(PLACE_BYTES..).ok_or_else(damaged)? {
+                [WON] => self.has_won = true,
+                [LOST] => self.has_lost = !self.keeps_all,
+                [ROW, record @ ..] => match [&mut self.has_won, &mut self.has_lost].map(std::mem::take) {
+                    [_, false] => rows.push(record, row),
+                    [false, true] => {
+                        self.left_out += 1;
+                        if let Some(capturing) = &mut self.capturing {
+                            capturing.add(record, row, &mut self.captured)?;
+                        }
+                    }
+                    [true, true] => {
+                        let chained = Error::import_conflicts_chained(&self.meta.table.name);
+                        return Err(DdlError::from(chained).into());
+                    }
+                },
+                _ => return Err(damaged()),
+            }
+        }
+        Ok(has_more)
+    }
+}

@@ -1,0 +1,620 @@
+//! The durable record of one schema change, with TiDB's state names and numbers, and its location in the
+//! store.
+
+mod cost;
+mod event;
+mod kind;
+mod locked_copy;
+mod pauses;
+mod rows;
+mod scheduling;
+mod undo_record;
+
+pub(crate) use cost::BUILD_STEPS;
+pub use cost::BuildCost;
+pub(crate) use event::EVENT_PREFIX;
+pub use event::{EventKind, JobEvent};
+pub use kind::JobType;
+pub(crate) use locked_copy::LockedCopy;
+use pauses::PauseHistory;
+pub use rows::DeleteRange;
+pub(crate) use rows::{
+    DroppedTable, JobStore, ObjectSweep, SAMPLES_PREFIX, delete_range_job, delete_range_key, dropped_key,
+    history_key, job_key, samples_key, source_key, storage_key, sweep_key,
+};
+pub(crate) use undo_record::UndoRecord;
+
+use ilmenite_catalog::{SchemaId, SchemaState, SchemaVersion, SessionId, TableId, TableInfo};
+use ilmenite_store::Timestamp;
+use ilmenite_task::RetryStatus;
+use serde::{Deserialize, Serialize};
+
+use crate::error::DdlError;
+use crate::ids::JobId;
+use crate::schema::SubJob;
+use crate::statement::{DdlStatement, JobSettings, JobWarning};
+use crate::window::BuildWindow;
+
+/// The state of a job. The numbers and the transitions are TiDB's:
+///
+/// - Success: queueing → running → done → synced → history.
+/// - Error: running → rollingback → rollback done → history.
+/// - ADMIN CANCEL: → cancelling → rollingback or cancelled.
+/// - ADMIN PAUSE: → pausing → paused.
+/// - ADMIN RESUME: → queueing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
+#[serde(try_from = "u8", into = "u8")]
+#[repr(u8)]
+pub enum JobState {
+    #[default]
+    None = 0,
+    Running = 1,
+    RollingBack = 2,
+    RollbackDone = 3,
+    Done = 4,
+    Cancelled = 5,
+    Synced = 6,
+    Cancelling = 7,
+    Queueing = 8,
+    Paused = 9,
+    Pausing = 10,
+}
+
+impl JobState {
+    const ALL: [JobState; 11] = [
+        JobState::None,
+        JobState::Running,
+        JobState::RollingBack,
+        JobState::RollbackDone,
+        JobState::Done,
+        JobState::Cancelled,
+        JobState::Synced,
+        JobState::Cancelling,
+        JobState::Queueing,
+        JobState::Paused,
+        JobState::Pausing,
+    ];
+
+    /// Returns the name that ADMIN SHOW DDL JOBS prints.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            JobState::None => "none",
+            JobState::Running => "running",
+            JobState::RollingBack => "rollingback",
+            JobState::RollbackDone => "rollback done",
+            JobState::Done => "done",
+            JobState::Cancelled => "cancelled",
+            JobState::Synced => "synced",
+            JobState::Cancelling => "cancelling",
+            JobState::Queueing => "queueing",
+            JobState::Paused => "paused",
+            JobState::Pausing => "pausing",
+        }
+    }
+
+    /// Returns whether the job only remains to be moved to the history.
+    pub fn is_finished(self) -> bool {
+        matches!(
+            self,
+            JobState::Done | JobState::RollbackDone | JobState::Cancelled | JobState::Synced
+        )
+    }
+}
+
+impl TryFrom<u8> for JobState {
+    type Error = String;
+
+    fn try_from(n: u8) -> Result<Self, String> {
+        JobState::ALL
+            .into_iter()
+            .find(|s| *s as u8 == n)
+            .ok_or_else(|| format!("unknown job state {n}"))
+    }
+}
+
+impl From<JobState> for u8 {
+    fn from(state: JobState) -> u8 {
+        state as u8
+    }
+}
+
+/// The next step of a job. Each step is one transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum JobStage {
+    /// Resolves names, checks the statement and makes the first schema change.
+    #[default]
+    Begin,
+    /// The tables that the first change needs, such as those being dropped or renamed, are locked. Waits for
+    /// the transactions that already use them, then makes the change.
+    Locked,
+    /// New constraints are enforced for all writes. Takes a snapshot and submits the task that validates the
+    /// existing rows. A job that builds indexes validates the rows during its table scan instead.
+    Validate,
+    /// The validation task is running.
+    Validating,
+    /// New indexes are delete-only. Moves them to write-only.
+    DeleteOnly,
+    /// New indexes are write-only. Takes the snapshot, moves them to write-reorganization and submits the
+    /// backfill task.
+    WriteOnly,
+    /// The backfill task is running.
+    Backfill,
+    /// All index entries are ingested. Waits for every transaction that checked a unique key before the
+    /// ingestion finished.
+    Barrier,
+    /// Submits the task that reconciles unique keys and verifies the indexes.
+    Reconcile,
+    /// The reconciliation and verification task is running.
+    Verify,
+    /// The indexes are built and verified. The job waits for `ADMIN COMPLETE DDL JOBS`, which verifies them
+    /// again and publishes them.
+    Postponed,
+    /// Makes the whole change visible.
+    Publish,
+    /// Removes the objects that the statement drops, one schema state per step.
+    Dropping,
+    /// Removes the objects that the statement added, one schema state per step, after an error or a
+    /// cancellation.
+    RollingBack,
+    /// Moves the job to the history.
+    Finish,
+}
+
+/// The settings and counters of a job's index build.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReorgMeta {
+    pub concurrency: u32,
+    pub batch_size: u32,
+    pub max_write_speed: u64,
+    /// Whether the sort uses object storage. The URI contains credentials, so it is stored in a separate row
+    /// that is never displayed.
+    pub use_cloud_storage: bool,
+    pub target_scope: String,
+    pub verify: crate::VerifyLevel,
+    /// The time window in which the build may run, in the syntax of `BuildWindow`. Empty means any time.
+    pub window: String,
+    /// Whether a build that cannot continue pauses instead of rolling back (`ilmenite_ddl_manual_recovery`).
+    pub manual_recovery: bool,
+    /// Whether index entries may be shuffled between nodes and sorted in memory (`ilmenite_ddl_shuffle`).
+    pub shuffles: bool,
+    /// The build's attempt number, from 0. A long pause or a lost snapshot restarts the build in a new round.
+    pub round: u32,
+    /// The number of entries that the build ingested, over all its indexes.
+    pub ingested: u64,
+}
+
+/// The durable record of a schema change, from submission until it is archived in the history.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Job {
+    pub id: JobId,
+    #[serde(rename = "type")]
+    pub kind: JobType,
+    pub state: JobState,
+    pub stage: JobStage,
+    /// The schema state of the objects that are being added or dropped.
+    pub schema_state: SchemaState,
+    pub schema_id: SchemaId,
+    pub table_id: TableId,
+    pub schema_name: String,
+    pub table_name: String,
+    #[serde(rename = "raw_args")]
+    pub statement: DdlStatement,
+    /// The resolved actions of an ALTER TABLE. The first step fills them in.
+    #[serde(rename = "multi_schema_info", default)]
+    pub subjobs: Vec<SubJob>,
+    /// The databases and tables that the job involves. The owner runs jobs that involve the same object
+    /// serially.
+    #[serde(rename = "involving_schema_info")]
+    pub involving: Vec<InvolvedObject>,
+    pub query: String,
+    #[serde(rename = "reorg_meta", default)]
+    pub reorg: ReorgMeta,
+    #[serde(rename = "warning", default)]
+    pub warnings: Vec<JobWarning>,
+    /// The error that caused the job's rollback.
+    #[serde(rename = "err", default)]
+    pub error: Option<DdlError>,
+    /// Whether all existing rows must be validated before the change becomes visible.
+    #[serde(default)]
+    pub validates: bool,
+    /// Whether the job repartitions the table by copying its rows.
+    #[serde(default)]
+    pub copies_rows: bool,
+    /// The shadow table that an import fills and that will replace the existing table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successor: Option<Box<TableInfo>>,
+    /// Whether the job drops a clustered primary key. Existing rows keep their keys, which become row ids.
+    #[serde(default)]
+    pub leaves_key: bool,
+    /// Whether the job's foreign keys are still to be added to the table, because they need indexes that the
+    /// job is building.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub foreign_keys_wait: bool,
+    /// The state of the row copy that the job makes under a table lock before it publishes the change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) locked_copy: Option<LockedCopy>,
+    /// The last error of the current step, and the time of the next attempt.
+    #[serde(default)]
+    pub retry: Option<RetryStatus>,
+    #[serde(rename = "err_count", default)]
+    pub error_count: u32,
+    #[serde(default)]
+    pub row_count: u64,
+    /// The cost estimated when the build started. `taken` is the measured cost.
+    #[serde(default)]
+    pub estimated: Option<BuildCost>,
+    #[serde(default)]
+    pub taken: Option<BuildCost>,
+    /// The shuffle layout, passed in memory from the estimate to the backfill task. It is persisted in the
+    /// task's row.
+    #[serde(skip)]
+    pub(crate) layout: Option<crate::backfill::shuffle::ShuffleLayout>,
+    /// The entry count and checksum with which each new index passed verification.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub verified: Vec<VerifiedIndex>,
+    /// The timestamp at which the build scans rows and ingests entries. Zero if the snapshot has not been
+    /// taken or was released.
+    #[serde(rename = "snapshot_ver", default)]
+    pub snapshot: Timestamp,
+    /// The time of submission.
+    pub start_ts: Timestamp,
+    /// The time of the first step.
+    #[serde(default)]
+    pub real_start_ts: Timestamp,
+    #[serde(rename = "finish_ts", default)]
+    pub end_ts: Timestamp,
+    /// The last schema version that this job wrote. A new owner waits until all nodes have this version
+    /// before it continues the job.
+    #[serde(default)]
+    pub last_schema_version: SchemaVersion,
+    /// The tables changed by `last_schema_version`.
+    #[serde(default)]
+    pub changed_tables: Vec<TableId>,
+    /// Whether the wait for `last_schema_version` can be skipped, because that version restores the schema
+    /// from before the job.
+    #[serde(default)]
+    pub skip_wait: bool,
+    /// The time limit for each wait for transactions, in seconds (`lock_wait_timeout`).
+    #[serde(default)]
+    pub lock_wait_seconds: Option<u64>,
+    /// The session that submitted the job.
+    #[serde(default)]
+    pub session: Option<SessionId>,
+    #[serde(default)]
+    pub by_administrator: bool,
+    /// Whether `foreign_key_checks` is off. Foreign keys may then reference missing tables, and referenced
+    /// tables may be dropped.
+    #[serde(default)]
+    pub loose_foreign_keys: bool,
+    /// The name of the submitting session's time zone.
+    #[serde(default = "utc")]
+    pub time_zone: String,
+    /// The number of key ranges that the job has scheduled for deletion so far.
+    #[serde(default)]
+    pub delete_ranges: u32,
+    /// The dropped or truncated partitions whose entries must still be removed from global indexes.
+    #[serde(default)]
+    pub gone_partitions: Vec<TableId>,
+    /// Whether the outcome may be reported to the client before the job finishes. It is set when the outcome
+    /// is certain but transactions delay the remaining steps, and when the job is postponed.
+    #[serde(default)]
+    pub told: bool,
+    #[serde(default)]
+    pub pause_reason: String,
+    #[serde(default)]
+    pub paused_ts: Timestamp,
+    /// The most recent completed pauses, which are excluded when the job's speed is computed.
+    #[serde(default, skip_serializing_if = "PauseHistory::is_empty")]
+    pub(crate) pauses: PauseHistory,
+    /// The time at which a paused job resumes automatically, in Unix milliseconds on the store's clock. 0
+    /// means that it must be resumed manually.
+    #[serde(default)]
+    pub goes_on_at_ms: u64,
+    /// Whether the built indexes stay invisible until `ADMIN COMPLETE DDL JOBS`
+    /// (`ilmenite_ddl_postpone_publish`).
+    #[serde(default)]
+    pub postpones: bool,
+    /// Whether the job's events are sent to a webhook.
+    #[serde(default)]
+    pub announces: bool,
+    /// The length of the undo window, in seconds (from `ilmenite_ddl_undo_hours`).
+    #[serde(default)]
+    pub undo_seconds: u64,
+    /// The information needed to undo the job, if it can be undone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo: Option<UndoRecord>,
+    /// The tables that the job dropped and that were retained for recovery.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept_tables: Vec<TableId>,
+    /// The conflicts that made the build fail, such as duplicate values of a unique key, recorded for
+    /// diagnosis.
+    #[serde(default)]
+    pub conflicts: Vec<Conflict>,
+}
+
+fn utc() -> String {
+    "+00:00".into()
+}
+
+/// The entry count and checksum (a sum of hashes) of an index. Verification found that both match the table's
+/// rows.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VerifiedIndex {
+    pub name: String,
+    pub entries: u64,
+    pub hash: String,
+}
+
+/// A value that occurs in more than one row of a unique key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Conflict {
+    pub index: String,
+    /// The decoded key value, formatted as `v1-v2`.
+    pub entry: String,
+    /// The handles of the conflicting rows, as text.
+    pub handles: Vec<String>,
+    /// The storage keys of the first two conflicting rows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<Vec<u8>>,
+}
+
+/// A database or table that a job involves. A `table` of `None` means the whole database, and an empty
+/// `schema` means all databases.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct InvolvedObject {
+    pub schema: String,
+    pub table: Option<String>,
+}
+
+impl InvolvedObject {
+    pub(crate) fn everything() -> Self {
+        InvolvedObject {
+            schema: String::new(),
+            table: None,
+        }
+    }
+
+    pub fn conflicts_with(&self, other: &InvolvedObject) -> bool {
+        let same_table = match (&self.table, &other.table) {
+            (Some(a), Some(b)) => a == b,
+            _ => true,
+        };
+        self.schema.is_empty() || other.schema.is_empty() || (self.schema == other.schema && same_table)
+    }
+}
+
+impl Job {
+    pub fn new(
+        id: JobId,
+        statement: DdlStatement,
+        query: String,
+        settings: &JobSettings,
+        now: Timestamp,
+    ) -> Self {
+        let involving = statement.involving();
+        let (schema_name, table_name) = statement.subject();
+        let postpones = settings.postpones && statement.adds_index();
+        let announces = settings.announces && !statement.is_about_locks();
+        let undo_seconds = if statement.undoes().is_some() {
+            0
+        } else {
+            settings.undo_seconds
+        };
+        Job {
+            id,
+            kind: JobType::of(&statement),
+            state: JobState::Queueing,
+            stage: JobStage::Begin,
+            schema_state: SchemaState::None,
+            schema_id: 0,
+            table_id: 0,
+            schema_name,
+            table_name,
+            statement,
+            subjobs: Vec::new(),
+            involving,
+            query,
+            reorg: ReorgMeta {
+                concurrency: settings.concurrency,
+                batch_size: settings.batch_size,
+                max_write_speed: settings.max_write_speed_bytes,
+                use_cloud_storage: !settings.cloud_storage_uri.is_empty(),
+                target_scope: settings.service_scope.clone(),
+                verify: settings.verify,
+                window: settings.window.clone(),
+                manual_recovery: settings.manual_recovery,
+                shuffles: settings.shuffles,
+                round: 0,
+                ingested: 0,
+            },
+            warnings: Vec::new(),
+            error: None,
+            validates: false,
+            copies_rows: false,
+            successor: None,
+            leaves_key: false,
+            foreign_keys_wait: false,
+            locked_copy: None,
+            retry: None,
+            error_count: 0,
+            row_count: 0,
+            estimated: None,
+            taken: None,
+            layout: None,
+            verified: Vec::new(),
+            snapshot: Timestamp::ZERO,
+            start_ts: now,
+            real_start_ts: Timestamp::ZERO,
+            end_ts: Timestamp::ZERO,
+            last_schema_version: 0,
+            changed_tables: Vec::new(),
+            skip_wait: false,
+            lock_wait_seconds: settings.lock_wait_seconds,
+            session: settings.session.clone(),
+            by_administrator: settings.by_administrator,
+            loose_foreign_keys: !settings.foreign_key_checks,
+            time_zone: settings.time_zone.clone(),
+            delete_ranges: 0,
+            gone_partitions: Vec::new(),
+            told: false,
+            pause_reason: String::new(),
+            paused_ts: Timestamp::ZERO,
+            pauses: PauseHistory::default(),
+            goes_on_at_ms: 0,
+            postpones,
+            announces,
+            undo_seconds,
+            undo: None,
+            kept_tables: Vec::new(),
+            conflicts: Vec::new(),
+        }
+    }
+
+    /// Returns whether the job scans or writes a table's rows. Such jobs run distributed tasks and have a
+    /// separate concurrency limit.
+    pub fn is_reorg(&self) -> bool {
+        self.adds_index() || self.validates || self.copies_rows || self.statement.imports()
+    }
+
+    /// Returns whether the build must write sorted runs to object storage even if its entries would fit in
+    /// memory.
+    pub(crate) fn always_writes_runs(&self) -> bool {
+        self.reorg.use_cloud_storage && !self.reorg.shuffles && !self.statement.imports()
+    }
+
+    pub(crate) fn adds_index(&self) -> bool {
+        self.statement.adds_index() || self.builds_indexes()
+    }
+
+    /// Returns whether the job builds an index, including a replacement for an existing index. An ADD INDEX
+    /// clause may build nothing, because it can be skipped or become the clustered key.
+    pub(crate) fn builds_indexes(&self) -> bool {
+        self.subjobs.iter().any(|s| s.added_index().is_some())
+    }
+
+    /// Returns whether the job adds an index or a column.
+    pub(crate) fn adds(&self) -> bool {
+        let mut subjobs = self.subjobs.iter();
+        subjobs.any(|s| s.added_index().is_some() || s.added_column().is_some())
+    }
+
+    /// Returns whether publishing switches to copies of columns, indexes or rows, or changes the meaning of
+    /// row keys. Such a job needs an exclusive table lock while it publishes.
+    pub(crate) fn replaces(&self) -> bool {
+        let replaces = |s: &SubJob| s.stands_in_for.is_some() || s.numbered_column().is_some();
+        self.leaves_key || self.copies_rows || self.subjobs.iter().any(replaces)
+    }
+
+    /// Returns whether the job is an import that ingests into the existing table instead of a shadow table.
+    pub(crate) fn imports_in_place(&self) -> bool {
+        self.statement
+            .import()
+            .is_some_and(|import| import.found.in_place)
+    }
+
+    /// Returns the timestamp of an in-place import's unpublished ingestion. See `Found::pending_ts`.
+    pub(crate) fn pending_ts(&self) -> Option<Timestamp> {
+        self.statement.import()?.found.pending_ts
+    }
+
+    /// Returns whether a step of this job may need table locks.
+    pub(crate) fn needs_locks(&self) -> bool {
+        self.statement.needs_locks() || self.replaces()
+    }
+
+    pub fn conflicts_with(&self, other: &Job) -> bool {
+        self.involving
+            .iter()
+            .any(|a| other.involving.iter().any(|b| a.conflicts_with(b)))
+    }
+
+    /// Returns the keys of the current round's tasks, in execution order.
+    pub(crate) fn task_keys(&self) -> [String; 3] {
+        [self.validate_key(), self.backfill_key(), self.finish_key()]
+    }
+
+    pub fn validate_key(&self) -> String {
+        format!("ddl/validate/{}/{}", self.id, self.reorg.round)
+    }
+
+    /// Returns the key of the backfill task, `ddl/backfill/<job>/<round>`. The key of the reconciliation and
+    /// verification task appends `/finish`.
+    pub fn backfill_key(&self) -> String {
+        format!("ddl/backfill/{}/{}", self.id, self.reorg.round)
+    }
+
+    pub fn finish_key(&self) -> String {
+        format!("ddl/backfill/{}/{}/finish", self.id, self.reorg.round)
+    }
+
+    /// Restarts the build in a new round, whose first step takes a new snapshot. Entries that were already
+    /// ingested are harmless, because the new snapshot is newer than all of them.
+    pub(crate) fn begin_anew(&mut self) {
+        self.snapshot = Timestamp::ZERO;
+        self.reorg.round += 1;
+        self.stage = match self.stage {
+            JobStage::Validate | JobStage::Validating => JobStage::Validate,
+            JobStage::Verify if self.validates && !self.builds_indexes() => JobStage::Validate,
+            _ => JobStage::WriteOnly,
+        };
+        self.row_count = 0;
+    }
+
+    /// Resumes a paused job by queueing it again.
+    pub(crate) fn go_on(&mut self, now: Timestamp) {
+        self.state = JobState::Queueing;
+        self.pause_reason.clear();
+        if self.paused_ts != Timestamp::ZERO {
+            self.pauses.add(self.paused_ts.millis()..now.millis());
+        }
+        self.paused_ts = Timestamp::ZERO;
+        self.goes_on_at_ms = 0;
+    }
+
+    /// Starts pausing the job if it is outside its time window, and returns whether it did.
+    pub(crate) fn pause_outside_window(&mut self, now: Timestamp) -> bool {
+        let Some((window, opens_ms)) = self.waits_for_window(now) else {
+            return false;
+        };
+        let (when, opens) = (&self.reorg.window, window.local(opens_ms));
+        self.pause_reason = format!("outside the DDL time window {when}; resumes at {opens}");
+        self.state = JobState::Pausing;
+        self.goes_on_at_ms = opens_ms;
+        true
+    }
+
+    /// Returns the job's time window and its next opening in Unix milliseconds, if the window is closed and
+    /// the job is building or validating.
+    pub(crate) fn waits_for_window(&self, now: Timestamp) -> Option<(BuildWindow, u64)> {
+        use JobStage::*;
+        let builds = matches!(
+            self.stage,
+            Validate | Validating | DeleteOnly | WriteOnly | Backfill | Barrier | Reconcile | Verify
+        );
+        if !builds || self.state != JobState::Running || self.reorg.window.is_empty() {
+            return None;
+        }
+        let window = BuildWindow::parse(&self.reorg.window, &self.time_zone)?;
+        let opens = window.opens_at(now.millis());
+        (opens > now.millis()).then_some((window, opens))
+    }
+
+    /// Returns the id of the garbage collection hold on the job's snapshot. Each snapshot has a separate
+    /// hold, because moving a single hold would leave the previous snapshot unprotected, and a delayed commit
+    /// that records that snapshot may still succeed.
+    pub fn hold_id(&self) -> String {
+        format!("{}{}", hold_prefix(self.id), self.snapshot)
+    }
+}
+
+/// Returns the id prefix of all garbage collection holds of a job.
+pub(crate) fn hold_prefix(job: JobId) -> String {
+    format!("ddl/{job}/")
+}
+
+/// Returns the job that owns a garbage collection hold, or `None` if the hold does not belong to a job.
+pub(crate) fn hold_job(hold_id: &str) -> Option<JobId> {
+    hold_id.strip_prefix("ddl/")?.split('/').next()?.parse().ok()
+}

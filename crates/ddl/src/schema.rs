@@ -1,0 +1,133 @@
+//! Implements schema changes as pure functions on `TableInfo`.
+//!
+//! These functions resolve the names in a statement, check whether the change is allowed, and compute the
+//! table definition for each schema state. They perform no I/O: the DDL worker reads the definition, calls
+//! them, and writes the result.
+
+mod alter;
+mod clause_order;
+mod column;
+mod column_diff;
+mod create_table;
+mod exchange;
+mod expressions;
+mod foreign_key;
+mod index;
+mod partition;
+mod publish;
+mod resolve;
+mod retention;
+mod row_keys;
+mod sequence;
+mod subjob;
+mod type_change;
+mod uncluster;
+mod undo;
+
+pub use alter::{begin_alter, drop_step, finished_table, rollback_alter, rollback_step};
+pub(crate) use column_diff::{gains_members, lossy_columns};
+pub use create_table::{build_table, copy_table};
+pub(crate) use exchange::{check_exchange, have_same_layout};
+pub(crate) use foreign_key::check_tied_values;
+pub use foreign_key::{own_path, rename_constraints, tie};
+pub(crate) use index::duplicate_indexes;
+use index::forbid_nulls;
+pub use index::{build_index, recompute_key_flags};
+pub(crate) use partition::{change_partitions, divide};
+pub use publish::publish_alter;
+pub(crate) use retention::{keep_columns, keep_dropped};
+pub(crate) use row_keys::change_row_keys;
+pub use row_keys::forget_row_keys;
+pub(crate) use sequence::define_sequence;
+pub use subjob::SubJob;
+pub use uncluster::leaves_clustered_key;
+pub(crate) use undo::reversible;
+
+use ilmenite_catalog::{CheckInfo, ColumnId, ColumnInfo, SchemaState, TableInfo};
+
+use crate::error::{DdlError, Result};
+
+pub const MAX_NAME_CHARS: usize = 64;
+pub const MAX_COLUMNS: usize = 1017;
+pub const MAX_KEYS: usize = 64;
+pub const MAX_KEY_PARTS: usize = 16;
+pub const MAX_KEY_BYTES: usize = 3072;
+
+pub(crate) fn check_name(name: &str, wrong: impl FnOnce(String) -> DdlError) -> Result<()> {
+    if name.is_empty() || name.ends_with(' ') || name.contains('\0') {
+        return Err(wrong(name.to_owned()));
+    }
+    check_name_length(name)
+}
+
+pub(crate) fn check_name_length(name: &str) -> Result<()> {
+    if name.chars().count() > MAX_NAME_CHARS {
+        return Err(DdlError::NameTooLong {
+            name: name.to_owned(),
+        });
+    }
+    Ok(())
+}
+
+pub fn check_database_name(name: &str) -> Result<()> {
+    check_name(name, |name| DdlError::WrongDatabaseName { name })
+}
+
+pub fn check_table_name(name: &str) -> Result<()> {
+    check_name(name, |name| DdlError::WrongTableName { name })
+}
+
+/// Returns whether every row must be scanned before the change can become visible. That is the case if
+/// writers already enforce a constraint that existing rows have not been validated against, or if existing
+/// rows lack a column that is computed from other columns. The `validate` task performs the scan.
+pub fn goes_through_rows(table: &TableInfo) -> bool {
+    let is_new = |check: &CheckInfo| check.enforced && check.state != SchemaState::Public;
+    let is_lacking = |column: &ColumnInfo| ilmenite_table::is_looked_at(table, column);
+    let mut columns = table.columns.iter();
+    columns.any(|column| column.changing_type.is_some() || is_lacking(column))
+        || table.checks.list.iter().any(is_new)
+        || table
+            .foreign_keys
+            .own
+            .iter()
+            .any(|key| key.state != SchemaState::Public)
+}
+
+/// Applies `change`, which may reorder, add or remove columns, and then updates the offsets in columns and
+/// index parts so that they refer to the same columns. Columns are matched by id, because two columns can
+/// have the same name while one is being dropped and the other added.
+pub(crate) fn reorder_columns(table: &mut TableInfo, change: impl FnOnce(&mut TableInfo)) -> Result<()> {
+    let before: Vec<ColumnId> = table.columns.iter().map(|c| c.id).collect();
+    change(table);
+    for (offset, column) in table.columns.iter_mut().enumerate() {
+        column.offset = offset;
+    }
+    let TableInfo {
+        columns,
+        indexes,
+        kept_indexes,
+        ..
+    } = table;
+    let kept = kept_indexes.iter_mut().map(|kept| &mut kept.index);
+    for index in indexes.iter_mut().chain(kept) {
+        for part in &mut index.columns {
+            let id = before.get(part.offset).copied();
+            let column = columns.iter().find(|c| Some(c.id) == id).ok_or_else(|| {
+                DdlError::bug(format!(
+                    "index {} refers to a column that no longer exists: {}",
+                    index.name, part.name
+                ))
+            })?;
+            part.offset = column.offset;
+            part.name = column.name.clone();
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn remove_column(table: &mut TableInfo, id: Option<ColumnId>) -> Result<()> {
+    match id {
+        Some(id) => reorder_columns(table, |table| table.columns.retain(|c| c.id != id)),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,224 @@
+//! Compares a table's old and new definitions to determine how a schema change affects the values in existing
+//! rows.
+
+use std::collections::BTreeSet;
+
+use ilmenite_catalog::{ColumnInfo, IndexInfo, SchemaState, TableInfo};
+use ilmenite_codec::ColumnCodec;
+use ilmenite_table::{handle_layout, is_in_handle};
+use ilmenite_types::{FieldFlags, FieldType, TypeCode};
+
+use super::expressions::condition_reads;
+use super::leaves_clustered_key;
+use crate::error::Result;
+
+/// The work needed to change one column from its old definition to its new one.
+pub(super) struct ColumnDiff<'t> {
+    pub old: ColumnInfo,
+    pub new: &'t ColumnInfo,
+    /// Whether existing rows must be validated, because some old values may not fit the new type.
+    pub looks: bool,
+    /// Whether the column needs a shadow column, because its values are encoded differently in rows or index
+    /// keys, or must be recomputed.
+    pub copies: bool,
+}
+
+pub(super) struct TableColumnDiff<'t> {
+    /// One entry per existing column that the table keeps.
+    pub changes: Vec<ColumnDiff<'t>>,
+    /// The names of the columns for which expressions may produce different results after the change.
+    pub differing: BTreeSet<String>,
+}
+
+/// Compares the table's current columns with its final columns, regardless of which actions cause the
+/// differences.
+pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<TableColumnDiff<'t>> {
+    let pairs: Vec<_> = after
+        .columns
+        .iter()
+        .filter_map(|new| Some((known(before, new)?, new)))
+        .collect();
+    let differing = differing(&pairs);
+    let read = &names_read(before)? | &names_read(after)?;
+    let leaves_key = leaves_clustered_key(before, after);
+    let handle = handle_layout(before)?;
+    let mut changes = Vec::with_capacity(pairs.len());
+    for (old, new) in pairs {
+        let mut parts = before.indexes.iter().flat_map(|index| &index.columns);
+        let is_indexed = parts.any(|part| part.offset == old.offset);
+        let is_read = read.contains(&old.name.lower);
+        let is_kept = is_indexed || is_read;
+        // A virtual column takes its new type immediately, unless it is indexed or another expression depends
+        // on it.
+        if new.is_virtual() && !is_kept {
+            continue;
+        }
+        let (o, n) = (&old.field_type, &new.field_type);
+        let (was, is) = (ColumnCodec::new(o)?, ColumnCodec::new(n)?);
+        // An integer handle is stored in the row key rather than in the row value, and its bits are the same
+        // whether signed or unsigned.
+        let is_key = before.handle_column().is_some_and(|key| key.id == old.id) && n.is_integer();
+        let rewrites = !is_key && (!keeps_values(o, n) || !is.has_cells_of(&was));
+        let looks = (n.is_not_null() && !o.is_not_null()) || !n.holds_all_of(o);
+        let differs = differing.contains(&new.name.lower);
+        changes.push(ColumnDiff {
+            looks,
+            copies: rewrites
+                || changes_key_prefix(before, after, old)
+                || (is_indexed && !is.has_keys_of(&was))
+                || (differs && (is_read || new.is_generated() || (is_indexed && !are_values_alike(o, n))))
+                || (looks && new.is_virtual())
+                || (leaves_key && is_in_handle(&handle, old)?),
+            old: old.clone(),
+            new,
+        });
+    }
+    Ok(TableColumnDiff { changes, differing })
+}
+
+/// Returns whether an index has a prefix of the column before the change, and the whole column after it.
+fn changes_key_prefix(before: &TableInfo, after: &TableInfo, column: &ColumnInfo) -> bool {
+    let length = |table: &TableInfo, index: &IndexInfo| {
+        let mut parts = index.columns.iter();
+        let part = parts.find(|part| table.columns[part.offset].id == column.id);
+        part.map(|part| part.length)
+    };
+    before.indexes.iter().any(|old| {
+        // The primary key is also matched by its flag, because a clustered key may already have a new id.
+        let new = after
+            .indexes
+            .iter()
+            .find(|new| new.id == old.id || (new.primary && old.primary));
+        let lengths = length(before, old).zip(new.and_then(|new| length(after, new)));
+        lengths.is_some_and(|(old, new)| old != new)
+    })
+}
+
+/// Returns the columns whose values the change rounds, truncates or replaces without an error.
+pub(crate) fn lossy_columns<'t>(before: &TableInfo, after: &'t TableInfo) -> Vec<&'t ColumnInfo> {
+    let is_lossy = |new: &&ColumnInfo| {
+        let old = known(before, new).filter(|old| !old.is_generated());
+        old.is_some_and(|old| new.is_generated() || rounds(&old.field_type, &new.field_type))
+    };
+    after.public_columns().filter(is_lossy).collect()
+}
+
+fn rounds(old: &FieldType, new: &FieldType) -> bool {
+    use TypeCode as T;
+    // The number of digits after the decimal point, or `None` if it is not fixed.
+    let scale = |ty: &FieldType| match ty.tp {
+        T::Float | T::Double => u32::try_from(ty.decimal).ok(),
+        T::NewDecimal | T::DateTime | T::Timestamp | T::Duration => Some(ty.decimal.max(0).unsigned_abs()),
+        T::Date | T::Year | T::Bit => Some(0),
+        _ => ty.is_integer().then_some(0),
+    };
+    let loses_part = match (old.tp, new.tp) {
+        (T::DateTime | T::Timestamp, T::Date | T::Duration | T::Year) | (T::Date, T::Duration | T::Year) => {
+            true
+        }
+        (T::Duration, T::Date | T::Year) => true,
+        (T::Float | T::Tiny | T::Short | T::Int24 | T::Year, T::Float) => false,
+        (T::LongLong, T::Double) | (_, T::Float) => true,
+        (T::NewDecimal, T::Double) => old.flen > 15,
+        _ => false,
+    };
+    let has_digits = !matches!(old.tp, T::Enum | T::Set);
+    loses_part || (has_digits && scale(new).is_some_and(|new| scale(old).is_none_or(|old| old > new)))
+}
+
+/// Returns whether an ENUM or SET column gains members. A transaction that uses the old definition would read
+/// values without the new members and write those truncated values back.
+pub(crate) fn gains_members(before: &TableInfo, after: &TableInfo) -> bool {
+    let members = |column: &ColumnInfo| column.field_type.elems.as_ref().map_or(0, |all| all.len());
+    let gains = |new: &ColumnInfo| known(before, new).is_some_and(|old| members(old) < members(new));
+    after.columns.iter().any(gains)
+}
+
+fn known<'t>(before: &'t TableInfo, new: &ColumnInfo) -> Option<&'t ColumnInfo> {
+    let old = before.column_by_id(new.id);
+    old.filter(|old| old.state == SchemaState::Public)
+}
+
+/// Returns the names of the columns that generated columns, CHECK constraints and partial index conditions
+/// depend on.
+fn names_read(table: &TableInfo) -> Result<BTreeSet<String>> {
+    let columns = table
+        .columns
+        .iter()
+        .flat_map(|column| column.generated.reads.keys().cloned());
+    let checks = table.checks.list.iter().flat_map(|check| &check.columns);
+    let mut read: BTreeSet<String> = columns.chain(checks.map(|name| name.lower.clone())).collect();
+    for index in &table.indexes {
+        read.extend(condition_reads(table, index)?);
+    }
+    Ok(read)
+}
+
+/// Returns the names of the columns that may evaluate differently after the change: columns whose new type
+/// behaves differently in expressions, generated columns with a new expression or a wider type, and all
+/// columns computed from these.
+fn differing(pairs: &[(&ColumnInfo, &ColumnInfo)]) -> BTreeSet<String> {
+    let mut differing = BTreeSet::new();
+    loop {
+        let known = differing.len();
+        for (old, new) in pairs {
+            let differs = !is_read_alike(&old.field_type, &new.field_type)
+                || (new.is_generated() && old.generated.expression != new.generated.expression)
+                || (new.is_generated() && admits_more(&old.field_type, &new.field_type))
+                || new.generated.reads.keys().any(|name| differing.contains(name));
+            if differs {
+                differing.insert(new.name.lower.clone());
+            }
+        }
+        if differing.len() == known {
+            return differing;
+        }
+    }
+}
+
+/// Returns whether a generated column may hold a value that was clipped to fit the old type, and fits the new one.
+fn admits_more(old: &FieldType, new: &FieldType) -> bool {
+    !old.holds_all_of(new) || (old.is_not_null() && !new.is_not_null())
+}
+
+/// Returns whether expressions give the same result for a value under both types.
+pub(super) fn is_read_alike(old: &FieldType, new: &FieldType) -> bool {
+    // ZEROFILL and BIT values are padded to this width when they are converted to strings.
+    let width =
+        |ty: &FieldType| (ty.flags.has(FieldFlags::ZEROFILL) || ty.tp == TypeCode::Bit).then_some(ty.flen);
+    width(old) == width(new) && are_values_alike(old, new)
+}
+
+fn are_values_alike(old: &FieldType, new: &FieldType) -> bool {
+    if old.is_integer() && new.is_integer() {
+        return old.is_unsigned() == new.is_unsigned();
+    }
+    keeps_values(old, new)
+        && old.collation.name() == new.collation.name()
+        && old.is_unsigned() == new.is_unsigned()
+        && (old.is_string() || old.decimal == new.decimal)
+}
+
+/// Returns whether a value that fits both types stays unchanged when it is converted from the old type to the
+/// new one.
+pub(super) fn keeps_values(old: &FieldType, new: &FieldType) -> bool {
+    if old.is_integer() && new.is_integer() {
+        return true;
+    }
+    if old.is_string() && new.is_string() {
+        // BINARY(n) pads its values, and CHAR(n) strips trailing spaces.
+        let is_filled = new.is_binary_string() && old.flen != new.flen;
+        return new.tp != TypeCode::String || (old.tp == new.tp && !is_filled);
+    }
+    match (&old.elems, &new.elems) {
+        _ if old.tp != new.tp => false,
+        // ENUM and SET members are stored by position.
+        (Some(old), Some(new)) => old.starts_with(new) || new.starts_with(old),
+        // A FLOAT or DOUBLE with a different number of decimals rounds its values.
+        _ => {
+            !matches!(new.tp, TypeCode::Float | TypeCode::Double)
+                || new.decimal < 0
+                || new.decimal == old.decimal
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Builds a complete table definition for CREATE TABLE and CREATE TABLE … LIKE.
+
+use ilmenite_catalog::{IndexInfo, Name, SchemaState, TableInfo};
+use ilmenite_error::Error;
+use ilmenite_types::FieldFlags;
+
+use super::column::{check_auto_increment, check_column, check_column_count};
+use super::expressions::{check_readers, define_check, define_column, hide_expressions, put_check};
+use super::foreign_key::{add_foreign_key, with_needed_keys};
+use super::index::GLOBAL_AND_CLUSTERED;
+use super::partition::name_key_columns;
+use super::row_keys::forget_row_keys;
+use super::{build_index, check_table_name, forbid_nulls, recompute_key_flags};
+use crate::error::{CommentedObject, DdlError, Result};
+use crate::statement::CreateTable;
+
+const MAX_TABLE_COMMENT_CHARS: usize = 2048;
+
+/// Builds the table that the statement describes, in public state and with id 0.
+pub fn build_table(create: &CreateTable) -> Result<TableInfo> {
+    let given = &create.table;
+    let indexes = with_needed_keys(&create.indexes, &create.foreign_keys);
+    check_table_name(&given.name.original)?;
+    check_column_count(given.columns.len())?;
+    if given.comment.chars().count() > MAX_TABLE_COMMENT_CHARS {
+        let name = given.name.original.clone();
+        return Err(DdlError::CommentTooLong {
+            what: CommentedObject::Table,
+            name,
+            max: MAX_TABLE_COMMENT_CHARS,
+        });
+    }
+    let mut table = TableInfo {
+        id: 0,
+        state: SchemaState::Public,
+        ..given.clone()
+    };
+    table.indexes = Vec::with_capacity(indexes.len());
+    table.pk_is_handle = false;
+    table.is_common_handle = false;
+    table.common_handle_version = 0;
+    for offset in 0..table.columns.len() {
+        let (earlier, rest) = table.columns.split_at_mut(offset);
+        let column = &mut rest[0];
+        if earlier.iter().any(|c| c.name.lower == column.name.lower) {
+            return Err(DdlError::DuplicateColumn {
+                name: column.name.original.clone(),
+            });
+        }
+        check_column(column)?;
+        column.id = offset as i64 + 1;
+        column.offset = offset;
+        column.state = SchemaState::Public;
+        column.origin_default = None;
+    }
+    table.max_col_id = table.columns.len() as i64;
+    for offset in 0..table.columns.len() {
+        let mut column = table.columns[offset].clone();
+        define_column(&table.columns, &mut column)?;
+        table.columns[offset] = column;
+    }
+    for mut check in std::mem::take(&mut table.checks).list {
+        define_check(&table, &mut check)?;
+        put_check(&mut table, &check, SchemaState::Public);
+    }
+    if let Some(primary) = indexes.iter().find(|i| i.primary) {
+        forbid_nulls(&mut table, primary);
+    }
+    // Build the primary key first, as SHOW lists it, and then named keys before unnamed ones, so that
+    // generated names do not collide with explicit names.
+    let mut order: Vec<usize> = (0..indexes.len()).collect();
+    order.sort_by_key(|&i| (!indexes[i].primary, indexes[i].name.is_none()));
+    let mut built: Vec<(usize, IndexInfo)> = Vec::new();
+    for position in order {
+        let spec = hide_expressions(&mut table, &indexes[position], SchemaState::Public)?;
+        let index = build_index(&table, &spec, SchemaState::Public)?;
+        table.indexes.push(index.clone());
+        built.push((position, index));
+    }
+    built.sort_by_key(|(position, index)| (!index.primary, *position));
+    table.indexes = built.into_iter().map(|(_, index)| index).collect();
+    cluster(&mut table, create.clustered)?;
+    for (i, index) in table.indexes.iter_mut().enumerate() {
+        index.id = i as i64 + 1;
+    }
+    table.max_idx_id = table.indexes.len() as i64;
+    recompute_key_flags(&mut table);
+    check_auto_increment(&table)?;
+    check_readers(&table, &table)?;
+    let mut made = 0;
+    for spec in &create.foreign_keys {
+        add_foreign_key(&mut table, spec, SchemaState::Public, &mut made)?;
+    }
+    name_key_columns(&mut table)?;
+    ilmenite_table::check_partitions(&table)?;
+    Ok(table)
+}
+
+/// Chooses the row handle: an integer primary key, the encoded primary key columns (a common handle), or a
+/// hidden row id.
+fn cluster(table: &mut TableInfo, clustered: Option<bool>) -> Result<()> {
+    let Some(at) = table.indexes.iter().position(|i| i.primary) else {
+        return Ok(());
+    };
+    let descends = table.indexes[at].columns.iter().any(|part| part.descending);
+    if descends && clustered == Some(true) {
+        return Err(DdlError::unsupported(
+            "descending column in a clustered primary key; declare the key NONCLUSTERED",
+        ));
+    }
+    if descends || clustered == Some(false) {
+        return Ok(());
+    }
+    if table.indexes[at].is_global() {
+        return Err(DdlError::unsupported(GLOBAL_AND_CLUSTERED));
+    }
+    // A clustered key is unique across all partitions, so global indexes need no partition id in their keys.
+    for index in &mut table.indexes {
+        index.global.version = 0;
+    }
+    if let [only] = &table.indexes[at].columns[..] {
+        let offset = only.offset;
+        if table.columns[offset].field_type.is_integer() {
+            // As in TiDB, an integer clustered primary key is not listed as an index.
+            table.indexes.remove(at);
+            table.pk_is_handle = true;
+            table.columns[offset]
+                .field_type
+                .flags
+                .set(FieldFlags::PRI_KEY, true);
+            return Ok(());
+        }
+    }
+    table.is_common_handle = true;
+    table.common_handle_version = 1;
+    Ok(())
+}
+
+/// Builds the definition for CREATE TABLE … LIKE. It has the same columns and public indexes, but no objects
+/// from schema changes in progress. No rows are copied.
+pub fn copy_table(like: &TableInfo, name: &Name) -> Result<TableInfo> {
+    check_table_name(&name.original)?;
+    if like.ends_with_transaction {
+        return Err(Error::not_on_temporary_table("create table like").into());
+    }
+    let mut table = like.clone().settled();
+    table.id = 0;
+    table.name = name.clone();
+    table.state = SchemaState::Public;
+    table.auto_inc_id = 0;
+    table.foreign_keys = Default::default();
+    forget_row_keys(&mut table);
+    // Ids and origin defaults are preserved, so that EXCHANGE PARTITION between the two tables needs no copy.
+    // CHECK constraints are renamed after the new table.
+    for (number, check) in (1..).zip(&mut table.checks.list) {
+        check.name = Name::new(format!("{name}_chk_{number}"));
+        check.table = name.clone();
+    }
+    recompute_key_flags(&mut table);
+    Ok(table)
+}

@@ -1,0 +1,355 @@
+//! Plans column type changes.
+//!
+//! If the new type stores values in the same way, the change needs no work, or only a validation of every row
+//! if the new type is narrower ([`ilmenite_table::TypeChangeValidator`]).
+//!
+//! Otherwise, or if the keys of an index on the column would change, the job adds a *shadow column* (called a
+//! copy in the code): an invisible column that is computed from the original and stored in every row. Each
+//! generated column, CHECK constraint or index that depends on the column also gets a shadow copy. These
+//! copies read the shadow column, because names in new objects resolve to new columns
+//! ([`ilmenite_table::TableExpr`]). The publish step holds an exclusive lock on the table while the copies'
+//! values and entries replace those of the originals, so the old and new definitions are never in use at the
+//! same time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ilmenite_catalog::{
+    CheckInfo, Checks, ColumnId, ColumnInfo, GeneratedColumnInfo, GoSetMember, IndexColumn, IndexInfo,
+    SchemaState, TableInfo,
+};
+use ilmenite_table::AS_IT_WAS;
+use ilmenite_types::{FieldFlags, FieldType, TypeCode};
+
+use super::column_diff::{TableColumnDiff, compare};
+use super::expressions::condition_reads;
+use super::index::{check_parts, over_partitions};
+use super::resolve::ResolvedIds;
+use super::subjob::SubJob;
+use super::{leaves_clustered_key, remove_column};
+use crate::error::{DdlError, Result};
+use crate::ids::JobId;
+use crate::statement::{AlterAction, IndexSpec};
+
+/// Compares the table's current columns with its final columns, regardless of which actions cause the
+/// differences, and adds the required shadow columns, indexes and validations to `before`. Returns the
+/// subjobs that build the shadow objects, as additional actions of the statement. `zone` is the session's
+/// time zone, which is used for conversions between TIMESTAMP and other types.
+pub(super) fn begin_retype(
+    before: &mut TableInfo,
+    after: &TableInfo,
+    job: JobId,
+    zone: &str,
+) -> Result<Vec<SubJob>> {
+    // Check the key lengths again, because a new character set may use more bytes per character.
+    after
+        .indexes
+        .iter()
+        .try_for_each(|index| check_parts(after, index))?;
+    let TableColumnDiff { changes, differing } = compare(before, after)?;
+    super::partition::check_rows_stay(before, &differing)?;
+    let mut copies = Vec::new();
+    let mut copied = BTreeMap::new();
+    for change in changes {
+        let (offset, new) = (change.old.offset, change.new);
+        if change.copies {
+            let copy = add_copy(before, offset, new, zone)?;
+            copied.insert(offset, copy.offset);
+            copies.push(stand_in(
+                AlterAction::AddColumn {
+                    column: Box::new(copy.clone()),
+                    position: None,
+                    if_not_exists: false,
+                },
+                ResolvedIds {
+                    column_id: Some(copy.id),
+                    ..ResolvedIds::default()
+                },
+                new.id,
+            ));
+        } else if change.looks {
+            before.columns[offset].changing_type = Some(new.field_type.clone());
+        }
+    }
+    copy_checks(before, after, &differing);
+    // Indexes come first, because they must be published while the shadow columns are still separate from the
+    // originals.
+    let mut all = copy_indexes(before, after, &copied, &differing, job)?;
+    all.append(&mut copies);
+    Ok(all)
+}
+
+fn stand_in(action: AlterAction, about: ResolvedIds, of: i64) -> SubJob {
+    SubJob {
+        stands_in_for: Some(of),
+        ..SubJob::new(action, about, None)
+    }
+}
+
+/// Clears the temporary state of type changes after the change is published or rolled back.
+pub(super) fn end_retype(table: &mut TableInfo) {
+    for column in &mut table.columns {
+        column.changing_type = None;
+    }
+    let names = table
+        .checks
+        .list
+        .iter()
+        .filter(|check| check.state == SchemaState::Public);
+    let names: Vec<String> = names.map(|check| check.name.lower.clone()).collect();
+    // Remove the shadow copies of CHECK constraints and keep the public originals.
+    let is_copy = |check: &CheckInfo| check.state != SchemaState::Public && names.contains(&check.name.lower);
+    table.checks.list.retain(|check| !is_copy(check));
+}
+
+/// Adds a write-only copy of each enforced CHECK constraint that reads a changed column, so that the
+/// constraint is also enforced on the new values.
+fn copy_checks(before: &mut TableInfo, after: &TableInfo, differing: &BTreeSet<String>) {
+    let Checks { list, max_id } = &mut before.checks;
+    let concerned = |check: &&CheckInfo| {
+        check.enforced
+            && after
+                .checks
+                .find(&check.name.lower)
+                .is_some_and(|kept| kept.enforced)
+            && check.columns.iter().any(|read| differing.contains(&read.lower))
+    };
+    for mut copy in list.iter().filter(concerned).cloned().collect::<Vec<_>>() {
+        *max_id += 1;
+        copy.id = *max_id;
+        copy.state = SchemaState::WriteOnly;
+        list.push(copy);
+    }
+}
+
+/// Adds the shadow column for the column at `offset`, whose final definition is `new`. The shadow column has
+/// the real column name so that error messages show it. Lookups by name still find the original, which comes
+/// first.
+fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) -> Result<ColumnInfo> {
+    let of = &table.columns[offset];
+    let mut field_type = new.field_type.clone();
+    for flag in [
+        FieldFlags::PRI_KEY,
+        FieldFlags::UNIQUE_KEY,
+        FieldFlags::MULTIPLE_KEY,
+        FieldFlags::AUTO_INCREMENT,
+        FieldFlags::ON_UPDATE_NOW,
+    ] {
+        field_type.flags.set(flag, false);
+    }
+    let generated = match new.is_generated() {
+        true => new.generated.clone(),
+        false => GeneratedColumnInfo {
+            expression: converted(of, &field_type, zone)?,
+            stored: true,
+            reads: [(of.name.lower.clone(), GoSetMember {})].into(),
+            hidden: false,
+        },
+    };
+    table.max_col_id += 1;
+    let copy = ColumnInfo {
+        id: table.max_col_id,
+        name: new.name.clone(),
+        offset: table.columns.len(),
+        field_type,
+        state: SchemaState::WriteOnly,
+        default: None,
+        default_is_expr: false,
+        origin_default: None,
+        comment: String::new(),
+        generated: GeneratedColumnInfo {
+            // Not marked hidden, because hidden columns are removed when no index uses them, and a shadow
+            // column may have no index.
+            hidden: false,
+            ..generated
+        },
+        changing_type: None,
+        changing_name: None,
+        first_id: None,
+        unknown: Default::default(),
+    };
+    table.columns.push(copy.clone());
+    Ok(copy)
+}
+
+/// Returns the SQL expression that yields the column's current value for a shadow column of type `ty`.
+fn converted(column: &ColumnInfo, ty: &FieldType, zone: &str) -> Result<String> {
+    let name = format!("`{AS_IT_WAS}`.`{}`", column.name.original.replace('`', "``"));
+    let is_instant = |ty: &FieldType| ty.tp == TypeCode::Timestamp;
+    let moved = |what: &str, from: &str, to: &str| format!("CONVERT_TZ({what}, '{from}', '{to}')");
+    // CONVERT_TZ returns NULL for the zero date, which is the same in every time zone, so fall back to the
+    // original value.
+    let or_as_it_is = |value: String| format!("COALESCE({value}, {name})");
+    // Expressions in table definitions see TIMESTAMP values in UTC.
+    match (is_instant(&column.field_type), is_instant(ty)) {
+        (true, false) => Ok(or_as_it_is(moved(&name, "+00:00", zone))),
+        (false, true) if column.field_type.is_time() => {
+            // CONVERT_TZ leaves times before the minimum TIMESTAMP unchanged. In zones east of UTC, such a
+            // time could then pass for a valid TIMESTAMP, so it is shifted explicitly.
+            let first = "'1970-01-01 00:00:01'";
+            let (first_here, in_utc) = (moved(first, "+00:00", zone), moved(&name, zone, "+00:00"));
+            let early = format!("TIMESTAMPADD(SECOND, TIMESTAMPDIFF(SECOND, {first_here}, {first}), {name})");
+            Ok(or_as_it_is(format!(
+                "IF({name} < {first_here}, {early}, {in_utc})"
+            )))
+        }
+        (false, true) => Err(DdlError::unsupported(format!(
+            "modify column '{}': convert it to DATETIME first, and then to TIMESTAMP",
+            column.name
+        ))),
+        _ => Ok(name),
+    }
+}
+
+/// Adds a shadow index for each index whose entries change: because one of its columns is converted or
+/// dropped, or because the clustered primary key is removed. `copied` maps the offset of each converted
+/// column to the offset of its shadow column.
+fn copy_indexes(
+    before: &mut TableInfo,
+    after: &TableInfo,
+    copied: &BTreeMap<usize, usize>,
+    differing: &BTreeSet<String>,
+    job: JobId,
+) -> Result<Vec<SubJob>> {
+    let leaves_key = leaves_clustered_key(before, after);
+    let all_anew = leaves_key && before.is_common_handle;
+    let mut copies = Vec::new();
+    // Indexes that the same statement drops are not in `after`, so they are not copied.
+    for kept in &after.indexes {
+        if before.kept_index(kept.id).is_some() {
+            // A retained index is restored unchanged.
+            continue;
+        }
+        let known = before.indexes.iter().position(|index| index.id == kept.id);
+        let mut index = known.map_or(kept, |at| &before.indexes[at]).clone();
+        let is_new = index.state != SchemaState::Public;
+        // Unique index entries that contain NULL have the row id in their key, and row ids can repeat across
+        // partitions.
+        let global = over_partitions(after, kept.is_global(), kept.unique, &kept.columns);
+        if known.is_some() && !is_new && !all_anew {
+            let is_copied = index.columns.iter().any(|part| copied.contains_key(&part.offset));
+            let has_others = condition_reads(after, kept)?.any(|name| differing.contains(&name));
+            let is_laid_out_alike = global.version <= index.global.version;
+            if !is_copied && !has_others && is_laid_out_alike && kept.columns.len() == index.columns.len() {
+                continue;
+            }
+        }
+        index.columns = parts_in(before, after, kept, copied)?;
+        index.global.version = index.global.version.max(global.version);
+        // No other index can be the primary key while the clustered key still exists.
+        index.primary &= !leaves_key;
+        index.value_version = if all_anew { 2 } else { 1 };
+        if let Some(at) = known.filter(|_| is_new) {
+            // An index that this statement adds needs no shadow copy and is redefined in place.
+            before.indexes[at] = index;
+            continue;
+        }
+        index.name = kept.name.clone();
+        index.state = SchemaState::DeleteOnly;
+        index.building_job = Some(job);
+        index.readable_since = 0;
+        let spec = IndexSpec {
+            name: Some(kept.name.clone()),
+            columns: Vec::new(),
+            unique: index.unique,
+            primary: kept.primary,
+            invisible: index.invisible,
+            comment: index.comment.clone(),
+            condition: None,
+            global: index.is_global(),
+            implicit: index.implicit,
+            if_not_exists: false,
+        };
+        if known.is_some() {
+            before.max_idx_id += 1;
+            index.id = before.max_idx_id;
+        }
+        let about = ResolvedIds {
+            index_id: Some(index.id),
+            ..ResolvedIds::default()
+        };
+        let action = AlterAction::AddIndex(spec);
+        copies.push(match known {
+            Some(_) => stand_in(action, about, kept.id),
+            // This index replaces the clustered key, which had no entries, so it is built as an ordinary new
+            // index.
+            None => SubJob::new(action, about, None),
+        });
+        before.indexes.push(index);
+    }
+    Ok(copies)
+}
+
+/// Maps the parts of an index in `after` to the columns of `before`, using shadow columns where they exist.
+fn parts_in(
+    before: &TableInfo,
+    after: &TableInfo,
+    index: &IndexInfo,
+    copied: &BTreeMap<usize, usize>,
+) -> Result<Vec<IndexColumn>> {
+    let mut parts = index.columns.clone();
+    for part in &mut parts {
+        let ColumnInfo {
+            id, ref field_type, ..
+        } = after.columns[part.offset];
+        let own = before.columns.iter().position(|column| column.id == id);
+        let own =
+            own.ok_or_else(|| DdlError::bug(format!("indexed column {id} is missing from the table")))?;
+        part.offset = copied.get(&own).copied().unwrap_or(own);
+        part.name = before.columns[part.offset].name.clone();
+        part.length = length_in(part.length, field_type);
+    }
+    Ok(parts)
+}
+
+/// Returns the prefix length of an index part for a column of type `ty`, or -1 if the prefix covers the whole
+/// column.
+pub(super) fn length_in(length: i32, ty: &FieldType) -> i32 {
+    match ty.is_string() && (ty.is_blob() || length < ty.flen) {
+        true => length,
+        false => -1,
+    }
+}
+
+/// Swaps a shadow column or index into place, so that the original with id `of` uses the shadow's values or
+/// entries from now on. The job must hold an exclusive lock on the table.
+pub(super) fn settle_copy(table: &mut TableInfo, subjob: &SubJob, of: i64) -> Result<()> {
+    let gone = || {
+        DdlError::bug(format!(
+            "column or index {of}, or its shadow copy, is missing from the table"
+        ))
+    };
+    if let Some(id) = subjob.added_index() {
+        let at = table
+            .indexes
+            .iter()
+            .position(|index| index.id == id)
+            .ok_or_else(gone)?;
+        let copy = table.indexes.remove(at);
+        let index = table
+            .indexes
+            .iter_mut()
+            .find(|index| index.id == of)
+            .ok_or_else(gone)?;
+        index.id = copy.id;
+        index.value_version = copy.value_version;
+        index.global = copy.global;
+        index.columns = copy.columns;
+        return Ok(());
+    }
+    let position = |id: ColumnId| table.columns.iter().position(|column| column.id == id);
+    let (copy, own) = subjob
+        .added_column()
+        .and_then(position)
+        .zip(position(of))
+        .ok_or_else(gone)?;
+    for part in table.indexes.iter_mut().flat_map(|index| &mut index.columns) {
+        if part.offset == copy {
+            part.offset = own;
+        }
+    }
+    table.columns[own].first_id.get_or_insert(of);
+    table.columns[own].id = table.columns[copy].id;
+    table.columns[own].origin_default = None;
+    table.columns[copy].id = of;
+    remove_column(table, Some(of))
+}

@@ -1,0 +1,347 @@
+//! Throttles this node's builds, either to meet a statement latency target on all nodes
+//! (`ilmenite_ddl_target_p99_ms`) or to a fixed percentage of time (`ilmenite_ddl_max_time_percent`). It also
+//! publishes this node's latency and health to the other nodes.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ilmenite_base::cpu::{self, CpuUsage};
+use ilmenite_base::pacing::{ALL, BackgroundActivity, LatencyHistogram, StatementLoad, ThrottleController};
+use ilmenite_base::{background, memory};
+use ilmenite_catalog::{Catalog, NodeHealth, NodeThrottling};
+use ilmenite_sort::MemoryBudget;
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use crate::error::Result;
+
+/// The interval between measurements of statement latency. `HOLDING_ROUND` is used instead while a latency
+/// target is set.
+const ROUND: Duration = Duration::from_secs(1);
+const HOLDING_ROUND: Duration = Duration::from_millis(250);
+/// The minimum number of statements for a meaningful p99. Measurement rounds are combined until it is
+/// reached, for at most `MAX_WHILE`.
+const MIN_STATEMENTS: u64 = 500;
+const MAX_WHILE: Duration = Duration::from_secs(3);
+/// A node that runs fewer statements than this in a measurement period counts as idle.
+const FEW_STATEMENTS: u64 = 6;
+/// The timeout for reading the other nodes' latencies.
+const PATIENCE: Duration = Duration::from_millis(500);
+/// A change in the builds' time share that exceeds this threshold is published to the other nodes
+/// immediately.
+const NEWS: u32 = ALL / 5;
+/// The number of recent measurement rounds from which the CPU cost per statement is estimated.
+const COSTED_ROUNDS: usize = 5;
+/// A round is ignored in the CPU cost estimate if its statement rate was lower than the current rate by more
+/// than this factor, because all unrelated CPU use was attributed to its few statements.
+const TOO_FEW: f64 = 20.0;
+
+/// The throttling limits for a node's builds.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct ThrottleLimits {
+    /// The target for the p99 statement latency. With `None`, builds use all the capacity that statements
+    /// leave idle.
+    pub target_p99: Option<Duration>,
+    /// The maximum percentage of time for which each build thread may run.
+    pub max_percent: u32,
+}
+
+pub(crate) struct BuildThrottler {
+    catalog: Arc<Catalog>,
+    memory: MemoryBudget,
+    pace: Mutex<ThrottleLimits>,
+    demand: Mutex<CpuDemandEstimator>,
+}
+
+impl BuildThrottler {
+    pub(crate) fn new(catalog: Arc<Catalog>, memory: MemoryBudget) -> Arc<BuildThrottler> {
+        let pace = ThrottleLimits {
+            target_p99: None,
+            max_percent: 100,
+        };
+        Arc::new(BuildThrottler {
+            catalog,
+            memory,
+            pace: Mutex::new(pace),
+            demand: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn set(&self, pace: ThrottleLimits) {
+        *self.pace.lock() = pace;
+    }
+
+    pub(crate) fn pace(&self) -> ThrottleLimits {
+        *self.pace.lock()
+    }
+
+    /// Returns the CPU utilization of statements. See `BuildCost::load`.
+    pub(crate) fn load(&self) -> f64 {
+        self.demand.lock().load()
+    }
+
+    /// Returns the number of CPUs to which build threads are restricted, or 0 for no restriction. See
+    /// `BuildCost::processors`.
+    pub(crate) fn processors(&self) -> u32 {
+        match background::leaves_a_processor(self.demand.lock().per_second) {
+            true => cpu::count() as u32 - 1,
+            false => 0,
+        }
+    }
+
+    /// Returns the fraction of time for which build threads may run. See `BuildCost::share`.
+    pub(crate) fn share(&self) -> f64 {
+        let pace = *self.pace.lock();
+        let borne = match (pace.target_p99, self.catalog.node_info().pace.share) {
+            (None, _) | (_, 0) => ALL,
+            (_, shown) => shown,
+        };
+        f64::from((pace.max_percent * ALL / 100).clamp(1, borne)) / f64::from(ALL)
+    }
+
+    /// Runs the throttling control loop until `stop` fires. Statement latency is measured even without a
+    /// target, because a build's history shows the latency during the build.
+    pub(crate) async fn run(&self, stop: CancellationToken) {
+        let (mut meter, mut governor, mut busy) = (
+            LatencyMeter::default(),
+            ThrottleController::default(),
+            CpuUsage::from_now(),
+        );
+        let (mut own, mut has_worked, mut hinders, mut held_to) = (StatementLoad::Idle, false, false, ALL);
+        loop {
+            let round = self.pace.lock().target_p99.map_or(ROUND, |_| HOLDING_ROUND);
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => return,
+                () = tokio::time::sleep(round) => {}
+            }
+            let (pace, has_just_worked) = (*self.pace.lock(), background::has_worked());
+            has_worked |= has_just_worked;
+            let (statements, judged) = meter.round(round);
+            let busy_share = busy.share();
+            self.note_health(busy_share);
+            let without_builds = busy_share.filter(|_| !has_just_worked);
+            self.demand.lock().note(round, statements, without_builds);
+            if let Some(load) = judged {
+                own = load;
+                match pace.target_p99 {
+                    Some(target) => {
+                        let others = self.of_others().await;
+                        let work = BackgroundActivity {
+                            is_here: has_worked,
+                            hinders_elsewhere: others.iter().flatten().any(|pace| pace.hinders),
+                        };
+                        governor.judge(worst(own, others.as_deref()), target, work);
+                    }
+                    None => governor = ThrottleController::default(),
+                }
+                hinders = has_worked && governor.hinders() && pace.target_p99.is_some();
+                has_worked = false;
+            }
+            let borne = pace.target_p99.map_or(ALL, |_| governor.share());
+            let share = borne.min(pace.max_percent * ALL / 100);
+            if std::mem::replace(&mut held_to, share) != share {
+                background::hold_to(share);
+            }
+            let micros = |time: Duration| time.as_micros() as u64;
+            let shown = NodeThrottling {
+                p99_micros: match own {
+                    StatementLoad::P99(p99) => micros(p99),
+                    _ => 0,
+                },
+                share,
+                hinders,
+                anyway_micros: governor.p99_anyway().map_or(0, micros),
+            };
+            self.show(shown, pace.target_p99);
+        }
+    }
+
+    /// Returns the other nodes' latencies and time shares, or `None` if they cannot be read in time.
+    async fn of_others(&self) -> Option<Vec<NodeThrottling>> {
+        let catalog = &self.catalog;
+        // No other node runs statements on a store that this node uses exclusively.
+        if catalog.is_alone() {
+            return Some(Vec::new());
+        }
+        let nodes = tokio::time::timeout(PATIENCE, catalog.live_nodes())
+            .await
+            .ok()?
+            .ok()?;
+        let others = nodes.iter().filter(|node| node.id != catalog.node_id());
+        Some(others.map(|node| node.pace).collect())
+    }
+
+    fn show(&self, pace: NodeThrottling, target: Option<Duration>) {
+        let shown = self.catalog.node_info().pace;
+        let is_over =
+            |pace: NodeThrottling| target.is_some_and(|of| u128::from(pace.p99_micros) > of.as_micros());
+        let has_changed = shown.share > 0 && pace.share.abs_diff(shown.share) > NEWS;
+        let is_news = has_changed || is_over(pace) != is_over(shown) || pace.hinders != shown.hinders;
+        self.catalog.show_pace(pace, is_news);
+    }
+
+    fn note_health(&self, busy: Option<f64>) {
+        let budget = self.memory.status();
+        self.catalog.show_health(NodeHealth {
+            busy_percent: busy.map(|share| (share * 100.0).round() as u8),
+            memory_bytes: memory::resident_bytes(),
+            memory_limit_bytes: memory::limit(),
+            build_bytes: budget.held_bytes,
+            build_budget_bytes: budget.limit_bytes,
+            object_retries: ilmenite_sort::object_retries(),
+            ..NodeHealth::default()
+        });
+    }
+
+    /// Returns the latencies and time shares of all nodes. This node's values are current, and the other
+    /// nodes' values date from their last lease renewal.
+    pub(crate) async fn paces(&self) -> Result<Vec<NodeThrottling>> {
+        let mut nodes = self.catalog.live_nodes().await?;
+        nodes.retain(|node| node.id != self.catalog.node_id());
+        nodes.push(self.catalog.node_info());
+        Ok(nodes.iter().map(|node| node.pace).collect())
+    }
+
+    /// Returns a human-readable explanation of how much builds are throttled and why, or `None` if they are
+    /// not throttled.
+    pub(crate) async fn reason(&self) -> Option<String> {
+        let pace = *self.pace.lock();
+        let by_hand = || {
+            format!(
+                "throttled to {} % by ilmenite_ddl_max_time_percent",
+                pace.max_percent
+            )
+        };
+        let by_hand = (pace.max_percent < 100).then(by_hand);
+        let Some(target) = pace.target_p99 else {
+            return by_hand;
+        };
+        let paces = self.paces().await.ok()?;
+        let shares = paces.iter().map(|pace| pace.share).filter(|share| *share > 0);
+        let (share, p99_micros) = shares.min().zip(paces.iter().map(|pace| pace.p99_micros).max())?;
+        if share >= pace.max_percent * ALL / 100 {
+            return by_hand;
+        }
+        let anyway = match paces.iter().map(|pace| pace.anyway_micros).max()? {
+            0 => String::new(),
+            micros => format!(" ({:.2} ms without builds)", micros as f64 / 1000.0),
+        };
+        Some(format!(
+            "throttled to {} %: p99 statement latency is {:.2} ms{anyway}, target {} ms",
+            share * 100 / ALL,
+            p99_micros as f64 / 1000.0,
+            target.as_micros() as f64 / 1000.0
+        ))
+    }
+}
+
+/// A collector of this node's statement latencies.
+#[derive(Default)]
+struct LatencyMeter {
+    latencies: LatencyHistogram,
+    gathered_for: Duration,
+}
+
+impl LatencyMeter {
+    /// Returns the number of statements that finished in a measurement round, and their latency. The latency
+    /// is `None` until enough statements have been collected.
+    fn round(&mut self, round: Duration) -> (u64, Option<StatementLoad>) {
+        let before = self.latencies.statements();
+        self.latencies.gather();
+        self.gathered_for += round;
+        let statements = self.latencies.statements();
+        let load = (statements >= MIN_STATEMENTS || self.gathered_for >= MAX_WHILE).then(|| {
+            let p99 = std::mem::take(self).latencies.p99();
+            match statements < FEW_STATEMENTS {
+                true => StatementLoad::Idle,
+                false => StatementLoad::P99(p99),
+            }
+        });
+        (statements - before, load)
+    }
+}
+
+/// An estimator of the CPU utilization of statements and their clients. The total CPU utilization of a single
+/// round would mislead: a compaction, or the row count for an estimate, ends before the build starts, and the
+/// statements' part cannot be measured while background work runs.
+#[derive(Default)]
+struct CpuDemandEstimator {
+    /// The statement rate per second and the CPU cost per statement (in seconds of the whole machine), for
+    /// each recent usable round.
+    costs: VecDeque<(f64, f64)>,
+    /// The statement rate in the last round. `busy` is the total CPU utilization in that round.
+    per_second: f64,
+    busy: Option<f64>,
+}
+
+impl CpuDemandEstimator {
+    /// Records a measurement round in which `statements` statements finished. `busy` is the total CPU
+    /// utilization, or `None` if it is unknown or includes background work.
+    fn note(&mut self, round: Duration, statements: u64, busy: Option<f64>) {
+        self.busy = busy;
+        if statements <= FEW_STATEMENTS {
+            self.per_second = 0.0;
+            return;
+        }
+        self.per_second = statements as f64 / round.as_secs_f64();
+        if let Some(busy) = busy {
+            self.costs.push_front((self.per_second, busy / self.per_second));
+            self.costs.truncate(COSTED_ROUNDS);
+        }
+    }
+
+    /// Returns the statements' CPU utilization, from 0 to 1. It uses the lower quartile of the recent costs
+    /// per statement, because unrelated work can only inflate them. The result is capped at the last round's
+    /// total utilization.
+    fn load(&self) -> f64 {
+        let telling = self
+            .costs
+            .iter()
+            .filter(|round| round.0 * TOO_FEW >= self.per_second);
+        let mut costs: Vec<f64> = telling.map(|round| round.1).collect();
+        costs.sort_by(f64::total_cmp);
+        let cost = costs.get(costs.len() / 4);
+        cost.map_or(0.0, |cost| (cost * self.per_second).min(self.busy.unwrap_or(1.0)))
+    }
+}
+
+/// Returns the worst statement latency of all nodes, because a build on this node can delay other nodes'
+/// statements through the shared store.
+fn worst(own: StatementLoad, others: Option<&[NodeThrottling]>) -> StatementLoad {
+    let Some(others) = others else {
+        return StatementLoad::Unknown;
+    };
+    let slowest = others.iter().map(|pace| pace.p99_micros).max().unwrap_or(0);
+    let slowest = Duration::from_micros(slowest);
+    match own {
+        StatementLoad::P99(own) => StatementLoad::P99(own.max(slowest)),
+        own if slowest.is_zero() => own,
+        _ => StatementLoad::P99(slowest),
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn statement_load_excludes_unrelated_cpu_use() {
+    let mut demand = CpuDemandEstimator::default();
+    let mut percent = |statements, busy| {
+        demand.note(ROUND, statements, busy);
+        (demand.load() * 100.0).round() as u32
+    };
+    assert_eq!(percent(1000, None), 0, "nothing is made up");
+    assert_eq!(percent(1000, Some(0.5)), 50);
+    assert_eq!(percent(1000, Some(0.9)), 50, "beside a compaction");
+    assert_eq!(percent(0, Some(0.9)), 0);
+    assert_eq!(percent(600, None), 30, "while statistics are gathered");
+    assert_eq!(percent(9000, None), 100);
+    let of_dearer_ones: Vec<u32> = (0..4).map(|_| percent(1000, Some(0.8))).collect();
+    assert_eq!(of_dearer_ones, [50, 80, 80, 80]);
+    assert_eq!(percent(1000, Some(0.4)), 40, "cheaper ones have come");
+    for _ in 0..COSTED_ROUNDS {
+        percent(10, Some(0.1));
+    }
+    percent(1000, Some(0.5));
+    assert_eq!(percent(1000, None), 50, "after rounds with hardly any");
+}

@@ -1,0 +1,302 @@
+//! Runs DDL jobs on the owner node, advancing each job step by step until it moves to the history.
+//!
+//! Jobs on the same table or database run in id order, and jobs on different tables run concurrently. Each
+//! step is one transaction (see `step`), which commits only if the owner's term is still valid and the job's
+//! row is unchanged. After a step, the worker waits until every node has the new schema version (see
+//! `driver`). Any node can therefore take over between two steps, and a former owner cannot change anything.
+//!
+//! Notifications wake the worker, and polling is the fallback for changes made on other nodes.
+
+mod actual_cost;
+mod alter;
+mod build;
+mod build_history;
+mod cleanup;
+mod cost_model;
+mod create;
+mod data_loss;
+mod driver;
+mod estimate;
+mod exchange;
+mod failure;
+mod foreign_keys;
+mod global_index_cleanup;
+mod import;
+mod import_preview;
+mod locked_copy;
+mod locks;
+mod new_foreign_keys;
+mod outcome;
+mod partitions;
+mod postpone;
+mod preview;
+mod retention;
+mod row_keys;
+mod sample;
+mod schema_objects;
+mod step;
+mod step_catalog;
+mod submit;
+mod table_recovery;
+mod undo;
+mod validate;
+
+pub use data_loss::{DataLoss, discarded_by_alter};
+pub use estimate::{BuildEstimate, EstimatedIndex, ImportEstimate};
+pub use import_preview::ImportPreview;
+pub use preview::{ChangeWorkKind, DdlPreview};
+pub use sample::RowCountSource;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ilmenite_base::{Notifier, RetryPolicy};
+use ilmenite_catalog::{Catalog, OwnerTerm, TableId, Topic};
+use ilmenite_store::rows::StoredMetadataRow;
+use ilmenite_store::{StoreRef, Timestamp};
+use ilmenite_task::Tasks;
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use crate::error::{DdlError, Result};
+use crate::ids::JobId;
+use crate::job::{Job, JobStage, JobState, JobStore};
+
+/// The maximum number of concurrent jobs that change only metadata. `MAX_REORG_JOBS` is the limit for jobs
+/// that scan or write rows.
+const MAX_GENERAL_JOBS: usize = 10;
+const MAX_REORG_JOBS: usize = 10;
+
+/// A node's DDL worker, with the state that it shares with the public API.
+pub(crate) struct Worker {
+    pub store: StoreRef,
+    pub catalog: Arc<Catalog>,
+    pub tasks: Arc<Tasks>,
+    pub backfill: Arc<crate::backfill::Backfill>,
+    pub pacer: Arc<crate::throttle::BuildThrottler>,
+    pub rows: JobStore,
+    pub retry: RetryPolicy,
+    pub poll: Duration,
+    /// How long a paused build retains its snapshot and the garbage collection hold on it.
+    pub pause_hold: Duration,
+    /// Signalled when this node changes a job, to wake the dispatcher and waiting clients.
+    pub changed: Notifier,
+    /// Signalled when this node stops driving a job, to wake the background cleanup.
+    pub ended: Notifier,
+    /// The job and table ids that may have key ranges scheduled for deletion.
+    pub to_reap: Mutex<BTreeSet<JobId>>,
+    pub stop: CancellationToken,
+    /// The jobs that this node is currently driving.
+    pub live: Mutex<BTreeMap<JobId, Arc<RunningJob>>>,
+    /// The version (`update_ts`) of each table that all nodes are known to have loaded.
+    pub synced: Mutex<BTreeMap<TableId, u64>>,
+    /// Serializes the steps of different jobs. Schema versions are allocated one at a time, so concurrent
+    /// steps would conflict in the store.
+    pub version_lock: tokio::sync::Mutex<()>,
+}
+
+/// The in-memory handle of a job that this node is driving.
+#[derive(Default)]
+pub(crate) struct RunningJob {
+    interrupt: Mutex<CancellationToken>,
+    pub status: Mutex<RunningJobStatus>,
+}
+
+/// The transient status of a job, known only to the node that drives it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct RunningJobStatus {
+    /// The job state that the driver last read from the job's row.
+    pub seen: JobState,
+    /// The transactions and nodes that the job is waiting for.
+    pub blockers: Vec<ilmenite_catalog::Blocker>,
+}
+
+impl RunningJob {
+    /// Interrupts the driver's current wait, so that it reads the job's row again.
+    pub(crate) fn interrupt(&self) {
+        self.interrupt.lock().cancel();
+    }
+
+    /// Returns a fresh interrupt token for the driver's next iteration. It must be called before the job's
+    /// row is read, so that no interrupt is missed.
+    fn arm(&self) -> CancellationToken {
+        let token = CancellationToken::new();
+        *self.interrupt.lock() = token.clone();
+        token
+    }
+}
+
+impl Worker {
+    pub(crate) fn notify(&self) {
+        self.changed.notify();
+        self.catalog.wake_others(Topic::Jobs);
+    }
+
+    pub(crate) fn interrupt(&self, id: JobId) {
+        if let Some(live) = self.live.lock().get(&id) {
+            live.interrupt();
+        }
+        self.notify();
+    }
+
+    /// Dispatches jobs whenever this node is the owner, until the worker stops.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut changed = self.changed.subscribe();
+        let mut owner = self.catalog.owner_changed();
+        loop {
+            changed.mark_seen();
+            if let Some(term) = self.catalog.owner_term()
+                && let Err(error) = self.dispatch(&term).await
+            {
+                tracing::warn!(%error, "the queue of DDL jobs could not be read");
+            }
+            tokio::select! {
+                biased;
+                _ = self.stop.cancelled() => return,
+                _ = changed.notified() => {}
+                _ = owner.notified() => {}
+                _ = tokio::time::sleep(self.poll) => {}
+            }
+        }
+    }
+
+    /// Starts every job that is ready to run.
+    async fn dispatch(self: &Arc<Self>, term: &OwnerTerm) -> Result<()> {
+        let jobs = self.rows.jobs().await?;
+        let mut running: BTreeSet<JobId> = self.live.lock().keys().copied().collect();
+        // A timestamp is fetched only if some job is waiting or has a time window.
+        let has_no_window = |job: &Job| running.contains(&job.id) && job.reorg.window.is_empty();
+        let now = match jobs.iter().all(|job| has_no_window(&job.value)) {
+            true => Timestamp::ZERO,
+            false => self.store.timestamp().await?,
+        };
+        for stored in &jobs {
+            let job = &stored.value;
+            if running.contains(&job.id) {
+                // The cancel or pause command may have come from another node. The driver is interrupted only
+                // once, so that it can still back off between retries while it carries out the command.
+                if matches!(job.state, JobState::Cancelling | JobState::Pausing) {
+                    self.interrupt_unless_seen(job.id, job.state);
+                } else if job.waits_for_window(now).is_some()
+                    && let Some(live) = self.live.lock().get(&job.id)
+                {
+                    live.interrupt();
+                }
+                continue;
+            }
+            if job.state == JobState::Paused && job.goes_on_at_ms > 0 && job.goes_on_at_ms <= now.millis() {
+                let mut next = job.clone();
+                next.go_on(now);
+                // If the row was changed concurrently, the next dispatch sees the change.
+                self.rows
+                    .replace(stored, &next, self.catalog.commit_options()?)
+                    .await?;
+                self.notify();
+                continue;
+            }
+            if job.is_postponed() || (job.state == JobState::Paused && !self.pause_is_over(job, now)) {
+                continue;
+            }
+            // Cancelling or pausing a job that has not started changes only the job's own row, so it need not
+            // wait in the queue.
+            let untouched =
+                job.stage == JobStage::Begin && matches!(job.state, JobState::Cancelling | JobState::Pausing);
+            if !untouched {
+                let view = self.catalog.view();
+                let waits_for = |other: &Job| {
+                    // The other job may have just started, before its row shows that.
+                    (running.contains(&other.id) && job.conflicts_with(other)) || job.waits_for(other, &view)
+                };
+                if !job.lockers(&view).is_empty()
+                    || job.kept_still_by(&view).is_some()
+                    || jobs.iter().any(|other| waits_for(&other.value))
+                {
+                    if job.has_queued_too_long(now) {
+                        self.leave_queue(stored).await?;
+                    }
+                    continue;
+                }
+                // Jobs that unlock tables, pause, cancel or roll back are exempt from the concurrency limit,
+                // because they release resources that other jobs wait for.
+                let leaves = job.statement.unlocks()
+                    || matches!(
+                        job.state,
+                        JobState::Cancelling | JobState::Pausing | JobState::RollingBack
+                    );
+                let (max, same_pool) = if job.is_reorg() {
+                    (MAX_REORG_JOBS, true)
+                } else {
+                    (MAX_GENERAL_JOBS, false)
+                };
+                let in_pool = |s: &&StoredMetadataRow<Job>| {
+                    running.contains(&s.value.id) && s.value.is_reorg() == same_pool
+                };
+                if !leaves && jobs.iter().filter(in_pool).count() >= max {
+                    continue;
+                }
+            }
+            running.insert(job.id);
+            self.start(job.id, term.clone(), untouched);
+        }
+        Ok(())
+    }
+
+    /// Cancels a queued job that has waited for earlier jobs or table locks longer than its
+    /// `lock_wait_timeout`.
+    async fn leave_queue(&self, stored: &StoredMetadataRow<Job>) -> Result<()> {
+        let mut next = stored.value.clone();
+        next.state = JobState::Cancelling;
+        next.error = Some(DdlError::LockWaitTimeout);
+        let options = self.catalog.commit_options()?;
+        // If the row was changed concurrently, the next dispatch sees the change.
+        self.rows.replace(stored, &next, options).await?;
+        self.notify();
+        Ok(())
+    }
+
+    fn interrupt_unless_seen(&self, id: JobId, state: JobState) {
+        if let Some(live) = self.live.lock().get(&id)
+            && live.status.lock().seen != state
+        {
+            live.interrupt();
+        }
+    }
+
+    /// Returns whether a build has been paused so long that its snapshot must be released. A build that waits
+    /// for its time window keeps the snapshot, because it would otherwise restart in every window and never
+    /// finish.
+    fn pause_is_over(&self, job: &Job, now: Timestamp) -> bool {
+        let is_long = job.paused_ts.0 != 0 && job.paused_ts.plus(self.pause_hold) < now;
+        match job.snapshot {
+            // The snapshot is already released, but an import's unpublished ingestion at that snapshot may
+            // still have to be abandoned.
+            Timestamp::ZERO => job.pending_ts().is_some(),
+            _ => job.goes_on_at_ms == 0 && is_long,
+        }
+    }
+
+    /// Spawns the driver of a job. `untouched` means that the job bypasses the queue order, only to be paused
+    /// or cancelled before its first step.
+    fn start(self: &Arc<Self>, id: JobId, term: OwnerTerm, untouched: bool) {
+        let live = Arc::new(RunningJob::default());
+        self.live.lock().insert(id, live.clone());
+        let worker = self.clone();
+        tokio::spawn(async move {
+            let driver = worker.clone();
+            // The driver runs in a separate task, so that a panic affects only this job's step.
+            let driven = {
+                let term = term.clone();
+                tokio::spawn(async move { driver.drive(id, term, &live, untouched).await }).await
+            };
+            if let Err(error) = driven
+                && error.is_panic()
+            {
+                worker.panicked(id, &term, error.into_panic()).await;
+            }
+            worker.live.lock().remove(&id);
+            worker.reap_soon(id);
+            worker.notify();
+        });
+    }
+}

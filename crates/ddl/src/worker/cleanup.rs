@@ -1,0 +1,323 @@
+//! Background cleanup. It deletes the key ranges of dropped objects. It also removes the orphans that a
+//! crashed or stalled node can leave: sort files, garbage collection holds, and the keys noted by DML for
+//! reconciling a unique index.
+
+use std::time::Duration;
+
+use ilmenite_catalog::pending_deletion;
+use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
+use ilmenite_task::Task;
+
+use super::Worker;
+use crate::backfill::StorageLocation;
+use crate::error::{DdlError, Result};
+use crate::ids::JobId;
+use crate::job::{delete_range_job, hold_job};
+use ilmenite_table::{all_notes, note_owner, note_range};
+
+/// The interval between periodic scans for orphaned data.
+const SCRUB_INTERVAL: Duration = Duration::from_secs(600);
+/// The interval at which the sweeper checks for due work.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
+/// After each scan for expired retained objects, the next scan is delayed by this multiple of the scan's
+/// duration.
+const KEPT_REST: u32 = 200;
+const HOLDS_INTERVAL: Duration = Duration::from_secs(30);
+/// The interval between full listings of the ranges to delete, which find ranges whose notification was
+/// missed. A listing scans the tombstones of all recent jobs, so it is too expensive to run after each job.
+const RANGES_INTERVAL: Duration = Duration::from_secs(30);
+
+impl Worker {
+    /// Deletes scheduled key ranges until the worker stops. It also removes orphaned data at the start of
+    /// each owner term and periodically.
+    pub(crate) async fn run_reaper(self: std::sync::Arc<Self>) {
+        // Only this node can clean up its local sort directory, so it does that even if it is not the owner.
+        if let Err(error) = self.scrub_scratch().await {
+            tracing::warn!(%error, "failed to remove leftover files from the sort directory at startup");
+        }
+        let mut ended = self.ended.subscribe();
+        let mut scrubbed: Option<(ilmenite_catalog::OwnerTerm, tokio::time::Instant)> = None;
+        let mut listed: Option<(ilmenite_catalog::OwnerTerm, tokio::time::Instant)> = None;
+        loop {
+            ended.mark_seen();
+            if let Some(term) = self.catalog.owner_term() {
+                let due = listed
+                    .as_ref()
+                    .is_none_or(|(of, at)| *of != term || at.elapsed() > RANGES_INTERVAL);
+                if due {
+                    match self.list_ranges().await {
+                        Ok(()) => listed = Some((term.clone(), tokio::time::Instant::now())),
+                        Err(error) => {
+                            tracing::warn!(%error, "failed to list the key ranges scheduled for deletion; retrying later")
+                        }
+                    }
+                }
+                if let Err(error) = self.delete_ranges().await {
+                    tracing::warn!(%error, "failed to delete the key ranges of dropped objects; retrying later");
+                }
+                let due = scrubbed
+                    .as_ref()
+                    .is_none_or(|(of, at)| *of != term || at.elapsed() > SCRUB_INTERVAL);
+                if due {
+                    match self.scrub().await {
+                        Ok(()) => scrubbed = Some((term, tokio::time::Instant::now())),
+                        Err(error) => {
+                            tracing::warn!(%error, "failed to clean up orphaned DDL data; retrying later")
+                        }
+                    }
+                }
+            }
+            tokio::select! {
+                biased;
+                _ = self.stop.cancelled() => return,
+                _ = ended.notified() => {}
+                _ = tokio::time::sleep(self.poll) => {}
+            }
+        }
+    }
+
+    /// Periodically removes the leftover objects of finished tasks, orphaned garbage collection holds and
+    /// expired retained objects, until the worker stops.
+    pub(crate) async fn run_sweeper(self: std::sync::Arc<Self>) {
+        let mut holds_at: Option<tokio::time::Instant> = None;
+        let mut short_since = None;
+        let mut kept_due = tokio::time::Instant::now();
+        loop {
+            if self.catalog.owner_term().is_some() {
+                if let Err(error) = self.sweep().await {
+                    tracing::warn!(%error, "failed to check object storage for leftovers of finished tasks; retrying later");
+                }
+                let began = tokio::time::Instant::now();
+                if began >= kept_due {
+                    if let Err(error) = self.release_retained(&mut short_since).await {
+                        tracing::warn!(%error, "objects retained for an undo could not be released; retrying later");
+                    }
+                    // The scan is rate-limited because it reads all retained tables, and thousands of tables
+                    // can be dropped in a day.
+                    kept_due = tokio::time::Instant::now() + began.elapsed() * KEPT_REST;
+                }
+                if holds_at.is_none_or(|at| at.elapsed() > HOLDS_INTERVAL) {
+                    match self.release_orphaned_holds().await {
+                        Ok(()) => holds_at = Some(tokio::time::Instant::now()),
+                        Err(error) => {
+                            tracing::warn!(%error, "failed to check for orphaned garbage collection holds; retrying later")
+                        }
+                    }
+                }
+            }
+            tokio::select! {
+                biased;
+                _ = self.stop.cancelled() => return,
+                _ = tokio::time::sleep(SWEEP_INTERVAL) => {}
+            }
+        }
+    }
+
+    async fn sweep(&self) -> Result<()> {
+        let sweeps = self.rows.sweeps().await?;
+        if sweeps.is_empty() {
+            return Ok(());
+        }
+        let now_ms = self.store.timestamp().await?.millis();
+        for stored in sweeps.iter().filter(|s| s.value.next_look_ms <= now_ms) {
+            let (task, looks) = (stored.value.task_id, stored.value.looks);
+            let swept = match self
+                .backfill
+                .open_storage(StorageLocation::Uri(&stored.value.uri))
+            {
+                Ok(storage) => self.backfill.delete_objects(&storage, task).await,
+                Err(error) => Err(error),
+            };
+            match swept {
+                Ok(0) => {}
+                Ok(objects) => tracing::info!(
+                    task,
+                    looks,
+                    objects,
+                    "deleted leftover objects of a finished task"
+                ),
+                // The next scheduled pass retries the deletion.
+                Err(error) => {
+                    tracing::warn!(task, looks, %error, "failed to delete leftover objects of a finished task")
+                }
+            }
+            self.rows
+                .swept(stored, stored.value.looked(now_ms).as_ref())
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Notifies the background cleanup that key ranges may have been scheduled for deletion under `id`.
+    pub(super) fn reap_soon(&self, id: JobId) {
+        self.to_reap.lock().insert(id);
+        self.ended.notify();
+    }
+
+    /// Lists all ranges scheduled for deletion, to find the ranges left by a previous owner or by a commit
+    /// with an unknown outcome.
+    async fn list_ranges(&self) -> Result<()> {
+        for stored in self.rows.delete_ranges().await? {
+            let id = delete_range_job(&stored.key).ok_or_else(|| {
+                DdlError::permanent("the record of a key range scheduled for deletion has a corrupt key")
+            })?;
+            self.to_reap.lock().insert(id);
+        }
+        Ok(())
+    }
+
+    async fn delete_ranges(&self) -> Result<()> {
+        let ids = self.to_reap.lock().clone();
+        for id in ids {
+            // The id is removed before its ranges are read, so that a concurrent notification is not lost.
+            self.to_reap.lock().remove(&id);
+            let all_gone = self.delete_ranges_of(id).await;
+            if !matches!(all_gone, Ok(true)) {
+                self.to_reap.lock().insert(id);
+            }
+            all_gone?;
+        }
+        Ok(())
+    }
+
+    /// Deletes a job's ranges if the job is in the history. By then every node has loaded the change, and
+    /// every transaction that could read the ranges has ended. Ranges that an older backup still reads are
+    /// left for later. Returns whether all ranges are deleted.
+    async fn delete_ranges_of(&self, id: JobId) -> Result<bool> {
+        let ranges = self.rows.delete_ranges_of(id).await?;
+        if !ranges.is_empty() && self.rows.job(id).await?.is_some() {
+            return Ok(false);
+        }
+        let mut due = Vec::new();
+        for stored in &ranges {
+            if pending_deletion::may_delete(&self.store, &stored.key, &stored.value.range).await? {
+                due.push(stored);
+            }
+        }
+        let of_keys = due.iter().map(|stored| stored.value.range.clone()).collect();
+        self.store.delete_ranges(of_keys).await?;
+        for stored in &due {
+            self.rows.range_deleted(stored).await?;
+            tracing::info!(
+                job = id,
+                what = stored.value.what,
+                "deleted an obsolete key range"
+            );
+        }
+        Ok(due.len() == ranges.len())
+    }
+
+    /// Removes the sort files, statistics and reconciliation notes that belong to no active job or existing
+    /// table.
+    pub(crate) async fn scrub(&self) -> Result<()> {
+        self.scrub_scratch().await?;
+        pending_deletion::forget_old(&self.store).await?;
+        // An import's shadow table has statistics before it appears in the schema, and before this node loads
+        // that schema.
+        let live = self.rows.jobs().await?;
+        let successors = live.iter().filter_map(|job| job.value.successor.as_ref());
+        let mut coming: Vec<i64> = successors.map(|successor| successor.id).collect();
+        coming.extend(live.iter().map(|job| job.value.table_id));
+        let is_there =
+            |table: i64| coming.contains(&table) || self.catalog.view().table_by_id(table).is_some();
+        ilmenite_stats::remove_orphans(&self.store, is_there).await?;
+        let notes = self.noted_indexes().await?;
+        let jobs = self.rows.jobs().await?;
+        for (table, index) in notes {
+            let owned = jobs.iter().any(|job| {
+                job.value.table_id == table
+                    && job.value.subjobs.iter().any(|s| s.added_index() == Some(index))
+            });
+            let to_be_deleted = self
+                .rows
+                .delete_ranges()
+                .await?
+                .iter()
+                .any(|d| d.value.range == note_range(table, index));
+            if !owned && !to_be_deleted {
+                self.store.delete_range(note_range(table, index)).await?;
+                tracing::info!(
+                    table,
+                    index,
+                    "deleted orphaned reconciliation records of a unique index build"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Releases the garbage collection holds of finished jobs, which a stalled former owner may have set. The
+    /// holds are listed before the jobs, so a new job's hold is never mistaken for an orphan.
+    async fn release_orphaned_holds(&self) -> Result<()> {
+        let holds = self.store.gc_holds().await?;
+        let of_jobs: Vec<_> = holds
+            .iter()
+            .filter_map(|hold| Some((hold, hold_job(&hold.id)?)))
+            .collect();
+        if of_jobs.is_empty() {
+            return Ok(());
+        }
+        let jobs = self.rows.jobs().await?;
+        for (hold, job) in of_jobs {
+            if !jobs.iter().any(|live| live.value.id == job) {
+                self.store.release_gc_hold(&hold.id).await?;
+                tracing::info!(
+                    hold = hold.id,
+                    "released the orphaned garbage collection hold of a finished DDL job"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the files of inactive tasks from this node's sort directory. The files are listed before the
+    /// tasks, so the files of a task that starts in between are not affected.
+    async fn scrub_scratch(&self) -> Result<()> {
+        let storage = self.backfill.scratch()?;
+        let listed = self.backfill.tasks_with_objects(&storage).await?;
+        let tasks: Vec<Task> = self.tasks.list().await?;
+        for id in listed {
+            if !tasks.iter().any(|task| task.id == id && !task.state.is_final()) {
+                let objects = self.backfill.delete_objects(&storage, id).await?;
+                tracing::info!(
+                    task = id,
+                    objects,
+                    "deleted orphaned files from the sort directory"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the table and index ids of all indexes that have reconciliation notes. It performs one short
+    /// scan per index.
+    async fn noted_indexes(&self) -> Result<Vec<(i64, i64)>> {
+        let ts = self.store.timestamp().await?;
+        let mut rest = all_notes();
+        let mut found = Vec::new();
+        loop {
+            let options = ScanOptions {
+                key_only: true,
+                limit: 1,
+                ..Default::default()
+            };
+            let mut scan = self.store.scan(rest.clone(), ts, options)?;
+            let mut batch = KvBatch::new();
+            if !scan.next_batch(&mut batch).await? || batch.is_empty() {
+                return Ok(found);
+            }
+            let owner = note_owner(batch.key(0)).ok_or_else(|| {
+                DdlError::permanent("a reconciliation record of a unique index build has a corrupt key")
+            })?;
+            found.push(owner);
+            let of_index = note_range(owner.0, owner.1);
+            if of_index.end.is_empty() {
+                return Ok(found);
+            }
+            rest = KeyRange {
+                start: of_index.end,
+                end: rest.end,
+            };
+        }
+    }
+}

@@ -1,0 +1,559 @@
+//! Tests several SQL node processes that share one store. Any node accepts statements, one node is the DDL
+//! owner, all nodes run subtasks, and the cluster survives the loss of any node.
+
+mod locking_writers;
+mod shuffle;
+#[path = "../support/mod.rs"]
+mod support;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use mysql_async::prelude::Queryable;
+use mysql_async::{Conn, Error};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use support::changes::{BUILDS, CHANGES, Change, SYSBENCH_BUILD};
+use support::cluster::{Cluster, RegionChaos, bring_stores_back, elect_without, take_store_away};
+use support::load::{TABLE, WriteWorkload, create};
+use support::sysbench::{Sysbench, figure};
+use support::{Server, admin_check, job, rows, run, seed, stores_are_ours, wait_until, within};
+
+/// Serializes the tests. Each test runs four or more processes, so concurrent tests would distort each
+/// other's timings.
+static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+/// Adds an index to an empty table through each of three nodes in turn. Guards against a hang with global
+/// sort when another node is the DDL owner (tidb#49770).
+#[tokio::test(flavor = "multi_thread")]
+async fn add_index_on_an_empty_table_is_fast_on_three_nodes() {
+    let _turn = TURN.lock().await;
+    within(170, "the rounds", async {
+        let cluster = Cluster::start(3, &[], &[]).await;
+        let mut conns: Vec<Conn> = Vec::new();
+        for node in &cluster.nodes {
+            conns.push(node.connect().await);
+        }
+        run(
+            &mut conns[0],
+            "CREATE TABLE t (a INT NOT NULL PRIMARY KEY, b INT, c VARCHAR(20))",
+        )
+        .await;
+        let mut times = Vec::new();
+        for round in 0..100 {
+            let at = round % conns.len();
+            let began = Instant::now();
+            run(&mut conns[at], "ALTER TABLE t ADD INDEX i_b (b, c)").await;
+            times.push(began.elapsed());
+            // Every node can use the new index immediately.
+            for conn in &mut conns {
+                let plan = format!(
+                    "{:?}",
+                    rows(conn, "EXPLAIN SELECT b, c FROM t FORCE INDEX (i_b) WHERE b = 1").await
+                );
+                assert!(plan.contains("index:i_b"), "round {round}: {plan}");
+            }
+            run(&mut conns[(at + 1) % 3], "ALTER TABLE t DROP INDEX i_b").await;
+        }
+        times.sort();
+        let (median, worst) = (times[50], times[99]);
+        println!("3 nodes: 100 × ADD INDEX on an empty table: median {median:?}, worst {worst:?}");
+        let limit = Duration::from_millis(if cfg!(debug_assertions) { 2000 } else { 150 });
+        assert!(median < limit, "median {median:?}, at most {limit:?} expected");
+        let jobs = job::jobs(&mut conns[0], 200).await;
+        assert!(jobs.iter().all(|job| job.state == "synced"));
+        assert!(cluster.objects().is_empty());
+    })
+    .await;
+}
+
+/// Returns the number of requests that the node has sent to the store, by RPC method.
+async fn requests(node: &Server) -> BTreeMap<String, i64> {
+    let mut sums = BTreeMap::new();
+    for line in node.get("/metrics").await.lines() {
+        let Some(rest) = line.strip_prefix("ilmenite_tikv_requests_total{method=\"") else {
+            continue;
+        };
+        let (method, rest) = rest.split_once('"').expect("a method");
+        let count = rest
+            .rsplit(' ')
+            .next()
+            .and_then(|count| count.parse::<i64>().ok());
+        *sums.entry(method.to_owned()).or_default() += count.expect("a count");
+    }
+    sums
+}
+
+/// Returns the number of store requests that the statements need, in total and by method. The node's
+/// background work adds noise, so the minimum over several rounds is used.
+async fn cost(node: &Server, conn: &mut Conn, rounds: usize, texts: &[&str]) -> (i64, BTreeMap<String, i64>) {
+    let mut least: Option<(i64, BTreeMap<String, i64>)> = None;
+    for _ in 0..rounds {
+        let before = requests(node).await;
+        for text in texts {
+            run(conn, text).await;
+        }
+        let mut cost = requests(node).await;
+        for (method, count) in before {
+            *cost.entry(method).or_default() -= count;
+        }
+        cost.retain(|_, count| *count > 0);
+        let sum = cost.values().sum();
+        if least.as_ref().is_none_or(|(known, _)| sum < *known) {
+            least = Some((sum, cost));
+        }
+    }
+    least.expect("a round")
+}
+
+/// Limits the number of requests per statement, because round trips dominate the cost of a remote store.
+#[tokio::test(flavor = "multi_thread")]
+async fn statements_stay_within_their_store_request_budget() {
+    let _turn = TURN.lock().await;
+    within(170, "the statements", async {
+        let cluster = Cluster::start(1, &[], &[]).await;
+        let node = &cluster.nodes[0];
+        let mut conn = node.connect().await;
+        run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY, b INT)").await;
+        run(&mut conn, "CREATE TABLE e (a INT PRIMARY KEY, b INT)").await;
+        let rows: Vec<String> = (1..=10).map(|a| format!("({a}, 0)")).collect();
+        run(&mut conn, &format!("INSERT INTO t VALUES {}", rows.join(", "))).await;
+        let updates: Vec<String> = (1..=10)
+            .map(|a| format!("UPDATE t SET b = b + 1 WHERE a = {a}"))
+            .collect();
+        let ten: Vec<&str> = ["BEGIN"]
+            .into_iter()
+            .chain(updates.iter().map(String::as_str))
+            .chain(["COMMIT"])
+            .collect();
+        let add_index = ["ALTER TABLE e ADD INDEX i (b)"];
+        let mut seen = Vec::new();
+        for (what, rounds, texts, most) in [
+            // One request reads the row.
+            ("a point select", 30, &["SELECT b FROM t WHERE a = 3"][..], 1),
+            // One request each gets a timestamp, locks and reads the row, and commits.
+            ("an update of a row", 30, &[&*updates[2]][..], 3),
+            // Ten locking reads, one commit, and a timestamp at the start and at the end.
+            ("ten updates and their commit", 10, &ten[..], 13),
+        ] {
+            let (sum, cost) = cost(node, &mut conn, rounds, texts).await;
+            println!("{what}: {sum} requests: {cost:?}");
+            seen.push((what, sum, most));
+        }
+        let mut least = i64::MAX;
+        for _ in 0..5 {
+            let (sum, cost) = cost(node, &mut conn, 1, &add_index).await;
+            println!("an index on an empty table: {sum} requests: {cost:?}");
+            least = least.min(sum);
+            run(&mut conn, "ALTER TABLE e DROP INDEX i").await;
+        }
+        seen.push(("an index on an empty table", least, 210));
+        for (what, sum, most) in seen {
+            assert!(sum <= most, "{what}: {sum} requests, at most {most} expected");
+        }
+    })
+    .await;
+}
+
+/// While a job waits for a transaction on another node, every node reports that transaction as the blocker.
+#[tokio::test(flavor = "multi_thread")]
+async fn blocking_transaction_is_reported_on_every_node() {
+    let _turn = TURN.lock().await;
+    within(120, "the test", async {
+        let cluster = Cluster::start(3, &[], &[]).await;
+        let mut conns: Vec<Conn> = Vec::new();
+        for node in &cluster.nodes {
+            conns.push(node.connect().await);
+        }
+        run(
+            &mut conns[0],
+            "CREATE TABLE b (a INT NOT NULL PRIMARY KEY, b INT)",
+        )
+        .await;
+        run(&mut conns[0], "INSERT INTO b VALUES (1, 1)").await;
+        let owner = cluster.owner(&mut conns[0]).await;
+        let other = (owner + 1) % 3;
+        let mut blocker = cluster.nodes[other].connect().await;
+        let id = rows(&mut blocker, "SELECT CONNECTION_ID()")
+            .await
+            .remove(0)
+            .remove(0);
+        blocker.query_drop("BEGIN").await.expect("begun");
+        blocker
+            .query_drop("UPDATE b SET b = 2 WHERE a = 1")
+            .await
+            .expect("updated");
+        let mut alter = cluster.nodes[owner].connect().await;
+        let alter = tokio::spawn(async move { run(&mut alter, "ALTER TABLE b ADD INDEX i (b)").await });
+        for (at, conn) in conns.iter_mut().enumerate() {
+            let deadline = Instant::now() + Duration::from_secs(20);
+            loop {
+                let shown = format!(
+                    "{:?}",
+                    rows(conn, "SELECT * FROM information_schema.ddl_blockers").await
+                );
+                let jobs = format!("{:?}", job::newest(conn).await);
+                if shown.contains(&format!("\"{id}\""))
+                    && shown.contains("UPDATE b SET b = 2")
+                    && jobs.contains("connection")
+                {
+                    break;
+                }
+                assert!(Instant::now() < deadline, "node {at}: {shown}; {jobs}");
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        }
+        assert!(!alter.is_finished());
+        blocker.query_drop("COMMIT").await.expect("committed");
+        alter.await.expect("the ALTER goes through");
+        for conn in &mut conns {
+            assert_eq!(
+                rows(conn, "SELECT a FROM b FORCE INDEX (i) WHERE b = 2").await,
+                [["1"]]
+            );
+        }
+    })
+    .await;
+}
+
+/// The duration of a node's lease. `AFTER_LEASE` is the time allowed for a job to finish after the lease
+/// expires.
+const LEASE: Duration = Duration::from_secs(15);
+const AFTER_LEASE: Duration = Duration::from_secs(if cfg!(debug_assertions) { 90 } else { 15 });
+const FREEZE: Duration = Duration::from_secs(15);
+
+/// A failure that is injected into the cluster during a build.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum ProcessFailure {
+    Kill,
+    Freeze,
+    /// Kills the store with SIGKILL and restarts it.
+    KillStore,
+}
+
+/// Runs `count` rounds of two concurrent schema changes, with a workload on all nodes. Each round injects a
+/// failure into one process. The rounds cycle through `changes`.
+async fn rounds(
+    count: usize,
+    changes: &[Change],
+    rows_count: i64,
+    seed: u64,
+    blows: &[ProcessFailure],
+    regions_move: bool,
+    sysbench: Option<Sysbench>,
+) {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let mut cluster = Cluster::start(3, &["--testing", "--region-bytes", "4194304"], &[]).await;
+    let mut conn = cluster.nodes[0].connect().await;
+    create(&mut conn, rows_count).await;
+    let sql = "SELECT TABLE_ID FROM information_schema.ddl_jobs WHERE TABLE_NAME = 'w' LIMIT 1";
+    let table_id = rows(&mut conn, sql).await[0][0]
+        .parse()
+        .expect("a number in TABLE_ID");
+    let mut load = WriteWorkload::new(6, rows_count, seed);
+    // A real TiKV splits and moves regions automatically.
+    let regions_move = regions_move && stores_are_ours();
+    let chaos = regions_move.then(|| RegionChaos::start(cluster.store.address(), table_id, seed));
+    if let Some(sysbench) = &sysbench {
+        sysbench.succeed(cluster.nodes[0].address(), "prepare").await;
+    }
+    let mut slowest = Duration::ZERO;
+    let mut transactions = 0;
+    for round in 0..count {
+        let blow = blows[round % blows.len()];
+        let owner = cluster.owner(&mut conn).await;
+        // In every third round, the victim is the DDL owner.
+        let victim = if round % 3 == 0 {
+            owner
+        } else {
+            rng.random_range(0..cluster.nodes.len())
+        };
+        load.start_on(cluster.opts()).await;
+        let mut benches = Vec::new();
+        for node in cluster.nodes.iter().filter(|_| sysbench.is_some()) {
+            let (sysbench, address) = (sysbench.clone(), node.address());
+            benches.push(tokio::spawn(async move {
+                sysbench.expect("seen above").step(address, "run").await
+            }));
+        }
+        let first = (seed as usize % changes.len() + round) % changes.len();
+        let second = (first + rng.random_range(1..changes.len())) % changes.len();
+        let mut chosen = vec![&changes[first], &changes[second]];
+        if sysbench.is_some() {
+            chosen.push(&SYSBENCH_BUILD);
+        }
+        for statement in chosen.iter().flat_map(|change| change.before) {
+            run(&mut conn, statement).await;
+        }
+        let last_job = job::newest(&mut conn).await.id;
+        let mut alters = Vec::new();
+        for (at, ddl) in chosen.iter().map(|change| change.statement).enumerate() {
+            // Avoid the victim, because its clients lose their connections.
+            let mut alter = cluster.nodes[(victim + 1 + at % 2) % 3].connect().await;
+            alters.push(tokio::spawn(async move { alter.query_drop(ddl).await }));
+        }
+        tokio::time::sleep(Duration::from_millis(rng.random_range(0..2500))).await;
+        let began = Instant::now();
+        match blow {
+            ProcessFailure::Kill => cluster.nodes[victim].kill(),
+            ProcessFailure::Freeze => cluster.nodes[victim].signal("STOP"),
+            ProcessFailure::KillStore => {
+                cluster.store.kill();
+                cluster.store.restart().await;
+            }
+        }
+        let watching = (victim + 1) % 3;
+        let mut watcher = cluster.nodes[watching].connect().await;
+        if blow == ProcessFailure::Freeze {
+            tokio::time::sleep(FREEZE).await;
+            cluster.nodes[victim].signal("CONT");
+        }
+        // Wait for the statements before waiting for the jobs, because the failure may have occurred before
+        // any job was submitted.
+        for alter in alters {
+            match alter.await.expect("the ALTER's task ends") {
+                Ok(()) | Err(Error::Io(_) | Error::Driver(_)) => {}
+                Err(e) => panic!("round {round}: {e}"),
+            }
+        }
+        let jobs = job::wait_for_all(&mut watcher, (LEASE + AFTER_LEASE).as_secs()).await;
+        let took = began.elapsed();
+        slowest = slowest.max(took);
+        println!("round {round}: {blow:?} of node {victim} (owner {owner}): jobs ended {took:.1?} after it");
+        for change in &chosen {
+            println!("    {}", change.statement);
+        }
+        assert!(took < LEASE + AFTER_LEASE, "round {round}: {took:?}");
+        load.stop().await;
+        for (at, bench) in benches.into_iter().enumerate() {
+            let (status, said) = bench.await.expect("sysbench ends");
+            // On surviving nodes, sysbench may see only errors that it retries. A store outage affects all
+            // nodes, so it is exempt.
+            if at != victim && blow != ProcessFailure::KillStore {
+                assert_eq!(status, Some(0), "round {round}: sysbench on node {at}:\n{said}");
+                transactions += figure(&said, "transactions:");
+            }
+        }
+        if blow == ProcessFailure::Kill {
+            cluster.nodes[victim].restart().await;
+        }
+        conn = cluster.nodes[watching].connect().await;
+        let of_round = jobs.iter().filter(|job| job.id > last_job).collect::<Vec<_>>();
+        assert!(of_round.len() >= chosen.len(), "round {round}: {of_round:?}");
+        for job in of_round {
+            assert_eq!(job.state, "synced", "round {round}: {job:?}");
+        }
+        load.settle(&mut conn).await;
+        load.verify(&mut conn).await;
+        admin_check(&mut conn, TABLE).await;
+        wait_until(20, "objects are left", || {
+            let left = cluster.objects().len();
+            async move { left == 0 }
+        })
+        .await;
+        if sysbench.is_some() {
+            admin_check(&mut conn, "sbtest1").await;
+        }
+        for statement in chosen.iter().flat_map(|change| change.after) {
+            run(&mut conn, statement).await;
+        }
+    }
+    if let Some(chaos) = chaos {
+        println!("{} regions split, merged or moved", chaos.stop().await);
+    }
+    let (acknowledged, retried) = load.totals();
+    println!(
+        "{count} rounds: slowest {slowest:.1?}; {acknowledged} writes acknowledged, {retried} given up; {transactions} \
+         transactions of sysbench on nodes that lived"
+    );
+}
+
+/// Guards against a job that stalls or is rolled back after the DDL owner dies.
+#[tokio::test(flavor = "multi_thread")]
+async fn jobs_survive_a_node_crash() {
+    let _turn = TURN.lock().await;
+    let seed = seed("cluster");
+    within(
+        400,
+        "the rounds",
+        rounds(2, &BUILDS, 20_000, seed, &[ProcessFailure::Kill], true, None),
+    )
+    .await;
+}
+
+/// Guards against a job that stalls or is rolled back after the store restarts.
+#[tokio::test(flavor = "multi_thread")]
+async fn jobs_survive_a_store_restart() {
+    let _turn = TURN.lock().await;
+    let seed = seed("cluster, store");
+    within(
+        400,
+        "the rounds",
+        rounds(
+            2,
+            &BUILDS,
+            20_000,
+            seed,
+            &[ProcessFailure::KillStore],
+            false,
+            None,
+        ),
+    )
+    .await;
+}
+
+/// One of three stores stays down while indexes are built under load. The jobs finish without it, although
+/// regions with a peer on that store are slower, and the log reports the outage.
+#[tokio::test(flavor = "multi_thread")]
+async fn index_builds_finish_while_a_store_is_down() {
+    let _turn = TURN.lock().await;
+    if !stores_are_ours() {
+        return;
+    }
+    within(300, "the builds", async {
+        let stores = ["--testing", "--pretend-stores", "3", "--region-bytes", "4194304"];
+        let cluster = Cluster::start(2, &stores, &[]).await;
+        let address = cluster.store.address();
+        let mut conn = cluster.nodes[0].connect().await;
+        create(&mut conn, 20_000).await;
+        let mut load = WriteWorkload::new(4, 20_000, 7);
+        load.start_on(cluster.opts()).await;
+        let away = 2;
+        take_store_away(&address, away).await;
+        // Emulate Raft leader elections, because new regions may have been assigned to the unavailable store.
+        let elections = tokio::spawn(async move {
+            loop {
+                elect_without(&address, away).await;
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        });
+        for (node, change) in cluster.nodes.iter().zip(&BUILDS) {
+            let began = Instant::now();
+            run(&mut node.connect().await, change.statement).await;
+            println!("{} in {:.1?}", change.statement, began.elapsed());
+            for statement in change.after {
+                admin_check(&mut conn, TABLE).await;
+                run(&mut conn, statement).await;
+            }
+        }
+        elections.abort();
+        bring_stores_back(&cluster.store.address()).await;
+        // Check the log, because the job row shows the message only temporarily and polling could miss it.
+        let named = format!("store {away} is away");
+        assert!(cluster.nodes.iter().any(|node| node.log().contains(&named)));
+        load.stop().await;
+        load.settle(&mut conn).await;
+        load.verify(&mut conn).await;
+        admin_check(&mut conn, TABLE).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long (half an hour): cargo test --release --test cluster -- --ignored --nocapture"]
+async fn jobs_survive_fifty_process_failures() {
+    let _turn = TURN.lock().await;
+    let seed = seed("cluster, 50 rounds");
+    let blows = [
+        ProcessFailure::Kill,
+        ProcessFailure::Freeze,
+        ProcessFailure::Kill,
+        ProcessFailure::KillStore,
+        ProcessFailure::Freeze,
+    ];
+    let sysbench = Sysbench::new("oltp_read_write", 2, 20);
+    within(
+        7200,
+        "the rounds",
+        rounds(50, &CHANGES, 30_000, seed, &blows, true, sysbench),
+    )
+    .await;
+}
+
+/// Without object storage, the sorted runs are on one node's local disk, so that node performs the whole
+/// build. If it dies during ingest, another node must restart the build from the beginning.
+#[tokio::test(flavor = "multi_thread")]
+async fn local_sort_restarts_on_another_node_after_a_crash() {
+    let _turn = TURN.lock().await;
+    within(170, "the test", async {
+        let mut cluster = Cluster::start(3, &[], &["--slots", "4"]).await;
+        let mut conn = cluster.nodes[0].connect().await;
+        run(&mut conn, "SET GLOBAL tidb_cloud_storage_uri = ''").await;
+        run(&mut conn, "SET GLOBAL ilmenite_ddl_memory_budget = 67108864").await;
+        create(&mut conn, 40_000).await;
+        run(
+            &mut conn,
+            "ALTER TABLE w ADD INDEX i_c (c, s), ADD UNIQUE INDEX u_u (u)",
+        )
+        .await;
+        admin_check(&mut conn, TABLE).await;
+        run(&mut conn, "ALTER TABLE w DROP INDEX i_c").await;
+        // Slow the build down so that the kill happens while it is running.
+        run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = '200KiB'").await;
+        let owner = cluster.owner(&mut conn).await;
+        let mut alter = cluster.nodes[(owner + 1) % 3].connect().await;
+        let alter = tokio::spawn(async move { alter.query_drop("ALTER TABLE w ADD INDEX i_c (c, s)").await });
+        let mut conn = cluster.nodes[(owner + 2) % 3].connect().await;
+        let sql = "SELECT DISTINCT NODE FROM information_schema.ddl_subtasks WHERE STATE = 'running'";
+        wait_until(60, "a subtask runs", || async {
+            let mut conn = cluster.nodes[(owner + 2) % 3].connect().await;
+            !rows(&mut conn, sql).await.is_empty()
+        })
+        .await;
+        cluster.nodes[owner].kill();
+        run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = '0'").await;
+        alter.await.expect("it ends").expect("the ALTER goes through");
+        assert_eq!(job::newest(&mut conn).await.state, "synced");
+        admin_check(&mut conn, TABLE).await;
+    })
+    .await;
+}
+
+/// Builds the same index `count` times. Returns the sorted build times and the nodes that were seen running
+/// subtasks.
+async fn builds(cluster: &Cluster, count: usize) -> (Vec<Duration>, BTreeSet<String>) {
+    let mut conn = cluster.nodes[0].connect().await;
+    let mut watcher = cluster.nodes[0].connect().await;
+    let mut at_work = BTreeSet::new();
+    let mut times = Vec::new();
+    for _ in 0..count {
+        let began = Instant::now();
+        let mut alter = std::pin::pin!(run(&mut conn, "ALTER TABLE w ADD INDEX i_c (c, s)"));
+        loop {
+            tokio::select! {
+                () = &mut alter => break,
+                () = tokio::time::sleep(Duration::from_millis(20)) => {
+                    let sql = "SELECT DISTINCT NODE FROM information_schema.ddl_subtasks WHERE STATE = 'running'";
+                    at_work.extend(rows(&mut watcher, sql).await.into_iter().flatten());
+                }
+            }
+        }
+        times.push(began.elapsed());
+        run(&mut watcher, "ALTER TABLE w DROP INDEX i_c").await;
+    }
+    times.sort();
+    (times, at_work)
+}
+
+/// Checks that a large build is faster on three single-slot nodes than on one.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long (some minutes): cargo test --release --test cluster -- --ignored --nocapture"]
+async fn index_build_is_faster_on_three_nodes_than_on_one() {
+    let _turn = TURN.lock().await;
+    within(900, "the builds", async {
+        let slot = ["--slots", "1"];
+        let mut cluster = Cluster::start(1, &[], &slot).await;
+        create(&mut cluster.nodes[0].connect().await, 500_000).await;
+        let (one, at_work) = builds(&cluster, 3).await;
+        assert_eq!(at_work.len(), 1, "{at_work:?}");
+        cluster.add_node(&slot).await;
+        cluster.add_node(&slot).await;
+        let (three, at_work) = builds(&cluster, 3).await;
+        let ratio = one[1].as_secs_f64() / three[1].as_secs_f64();
+        println!("500,000 rows, one slot to a node: 1 node {one:.2?}, 3 nodes {three:.2?}: {ratio:.2} times as fast");
+        assert_eq!(at_work.len(), 3, "{at_work:?}");
+        assert!(ratio > 1.0);
+        admin_check(&mut cluster.nodes[1].connect().await, TABLE).await;
+    })
+    .await;
+}

@@ -1,0 +1,162 @@
+//! Runs random histories of operations on one table: schema changes, overlapping transactions, dumps,
+//! backups, undo and partition exchange. After every step, the table's definition and rows are compared with
+//! those on a reference server.
+
+mod known_differences;
+mod server_pair;
+mod statements;
+mod steps;
+mod table_definition;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::client::{Client, ServerEndpoint};
+use crate::server::Server;
+use server_pair::{ComparedServers, HistoryStopReason};
+use statements::Generator;
+use steps::History;
+
+/// The number of histories after which the servers are replaced. Servers slow down with every table that has
+/// been created on them.
+const HISTORIES_PER_SERVER: usize = 20;
+
+/// The statement timeout. A schema change on a development build of TiKV can take most of a minute on a busy
+/// machine.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// The store used by the server under test.
+#[derive(Debug, Clone)]
+pub enum HistoryStore {
+    Embedded,
+    /// A newly started `ilmenite store` process.
+    Process,
+    /// A running cluster, such as `tikv://127.0.0.1:2379`.
+    Cluster(String),
+}
+
+pub struct HistorySettings {
+    /// The path of the `ilmenite` binary.
+    pub server: PathBuf,
+    pub store: HistoryStore,
+    /// The path of the reference server's `mysqld` binary. If it is `None`, the reference is a second
+    /// Ilmenite on the embedded store. That setup finds bugs in stores, concurrency, dumps, backups and undo,
+    /// but not in SQL semantics.
+    pub mysqld: Option<PathBuf>,
+    /// The seeds to run. Each seed generates one history.
+    pub seeds: Range<u64>,
+}
+
+#[derive(Default)]
+struct HistoryStats {
+    statements: usize,
+    explained: BTreeMap<&'static str, usize>,
+    differences: Vec<String>,
+}
+
+/// Runs the histories, prints a summary, and returns a report with all statements for each unexplained difference.
+pub async fn histories(settings: HistorySettings) -> Result<Vec<String>, String> {
+    let program = &settings.server;
+    let reference = match &settings.mysqld {
+        Some(mysqld) => Server::peer(Some(mysqld)).await?.0,
+        None => Server::ilmenite(program).await?,
+    };
+    // MySQL needs this setting for partitioned tables. A second Ilmenite may reject it, which is harmless.
+    Client::new(reference.place.clone())
+        .run("SET GLOBAL innodb_file_per_table = ON")
+        .await;
+    let backups = tempfile::tempdir().map_err(|e| format!("cannot create a temporary directory: {e}"))?;
+    let tally = RefCell::new(HistoryStats::default());
+    for first in settings.seeds.clone().step_by(HISTORIES_PER_SERVER) {
+        let servers = start(program, &settings.store).await?;
+        // With several nodes, the two connections go to different nodes.
+        let nodes = [servers.len().saturating_sub(2), servers.len() - 1].map(|at| servers[at].place.clone());
+        let seeds = RefCell::new((first..settings.seeds.end).take(HISTORIES_PER_SERVER));
+        let next_seed = || seeds.borrow_mut().next();
+        let worker = async || {
+            while let Some(seed) = next_seed() {
+                let backups = backups.path().join(seed.to_string());
+                run_one(seed, &nodes, &reference.place, &backups, &tally).await;
+            }
+        };
+        // Run four histories concurrently, because schema changes spend much of their time waiting.
+        tokio::join!(worker(), worker(), worker(), worker());
+    }
+    let tally = tally.into_inner();
+    println!(
+        "{} histories, {} statements, {} unexplained differences",
+        settings.seeds.count(),
+        tally.statements,
+        tally.differences.len()
+    );
+    for (reason, count) in tally.explained {
+        println!("{count:>8} explained: {reason}");
+    }
+    Ok(tally.differences)
+}
+
+async fn start(program: &Path, store: &HistoryStore) -> Result<Vec<Server>, String> {
+    Ok(match store {
+        HistoryStore::Embedded => vec![Server::ilmenite(program).await?],
+        HistoryStore::Process => Server::cluster(program, 2).await?,
+        HistoryStore::Cluster(url) => vec![
+            Server::on_store(program, url).await?,
+            Server::on_store(program, url).await?,
+        ],
+    })
+}
+
+async fn run_one(
+    seed: u64,
+    nodes: &[ServerEndpoint; 2],
+    reference: &ServerEndpoint,
+    backups: &Path,
+    tally: &RefCell<HistoryStats>,
+) {
+    let mut generator = Generator::new(seed);
+    let zone = generator.chance.pick(&["+00:00", "+05:00"]);
+    let database = format!("history_{seed}");
+    let greeting = vec![
+        format!("SET NAMES utf8mb4, time_zone = '{zone}'"),
+        format!("CREATE DATABASE IF NOT EXISTS {database} COLLATE utf8mb4_0900_ai_ci"),
+        format!("USE {database}"),
+    ];
+    let connect = |place: &ServerEndpoint| {
+        let mut client = Client::new(place.clone()).with_patience(PATIENCE);
+        client.greet(greeting.clone());
+        client
+    };
+    let pair = ComparedServers {
+        ours: connect(&nodes[0]),
+        reference: connect(reference),
+        log: vec![format!("{};", greeting[0])],
+        refusals: Vec::new(),
+    };
+    let mut history = History {
+        pair,
+        other: connect(&nodes[1]),
+        generator,
+        backups,
+    };
+    let result = history.run().await;
+    let mut pair = history.pair;
+    pair.ours.run("SET ilmenite_ddl_undo_hours = 0").await;
+    for client in [&mut pair.ours, &mut pair.reference] {
+        client.run(&format!("DROP DATABASE {database}")).await;
+    }
+    let mut tally = tally.borrow_mut();
+    tally.statements += pair.log.len();
+    match result {
+        Ok(()) => {}
+        Err(HistoryStopReason::Explained(reason)) => pair.refusals.push(reason),
+        Err(HistoryStopReason::Difference(what)) => tally
+            .differences
+            .push(format!("{}\nseed {seed}: {what}\n", pair.log.join("\n"))),
+    }
+    for reason in pair.refusals {
+        *tally.explained.entry(reason).or_default() += 1;
+    }
+}

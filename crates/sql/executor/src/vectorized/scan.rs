@@ -1,0 +1,483 @@
+//! Vectorized table scan. Splits a table's key ranges into morsels and decodes the stored rows into columns.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ilmenite_codec::StoredRows;
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::vectorized::{Batch, rows_where};
+use ilmenite_expr::{EvalContext, Expr};
+use ilmenite_planner::{AccessPath, EntryReader, Node, Slot, TableScan};
+use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
+use ilmenite_table::stored_scan_options;
+use ilmenite_types::column::{ChunkRowIndex, NO_ROW};
+use ilmenite_types::{Column, Datum};
+
+use super::column_pruning::NeededSlots;
+use super::join::gathered;
+use super::runtime_filter::RuntimeFilter;
+use crate::index_intersection::IntersectedRowKeys;
+use crate::profile::{OperatorCounters, operator_of};
+use crate::runtime::{ReadView, Runtime};
+use crate::scan::TableAccess;
+use crate::statement::StatementContext;
+
+/// The target number of keys in a morsel. Smaller tables get smaller morsels so that several workers can
+/// share them, but not so small that splitting costs more than reading.
+const MORSEL_KEYS: u64 = 64 << 10;
+const FEWEST_MORSEL_KEYS: u64 = 4 << 10;
+const MORSELS: u64 = 4;
+
+/// The number of bytes per request when fetching the table rows that index entries point to.
+const FETCH_BYTES: usize = 1 << 20;
+/// The expected size, in bytes, of the rows in one looked-up key range.
+const RANGE_ROWS_BYTES: usize = 256;
+
+/// A pipeline source that reads, filters and decodes the rows of one table.
+pub(super) struct TableSource {
+    pub(super) scan: Arc<TableScan>,
+    /// The scan's conditions that reference only this table. `index_filter` is evaluated on index entries,
+    /// and `filter` on complete rows.
+    index_filter: Vec<Expr>,
+    filter: Vec<Expr>,
+    /// The slots that are read after the filter.
+    needed: NeededSlots,
+    /// The result of an index intersection. If it is set, only these rows are fetched.
+    candidates: Option<IntersectedRowKeys>,
+    /// Runtime filters that replace the key bounds of an index join. Like key bounds, they apply before
+    /// `filter`.
+    bounding: Vec<RuntimeFilter>,
+    runtime_filters: Vec<RuntimeFilter>,
+    /// The profiling counters that record the rows dropped by runtime filters.
+    operator: Option<Arc<OperatorCounters>>,
+}
+
+/// The store, snapshot timestamp and evaluation context for reading rows.
+pub(super) struct ScanReadContext {
+    pub store: StoreRef,
+    pub ts: Timestamp,
+    pub eval: EvalContext,
+}
+
+impl TableSource {
+    /// Creates a source for a standalone scan, with all of the scan's filters.
+    pub(super) fn new(
+        scan: Arc<TableScan>,
+        needed: NeededSlots,
+        candidates: Option<IntersectedRowKeys>,
+    ) -> TableSource {
+        TableSource {
+            index_filter: scan.index_filter.clone(),
+            filter: scan.filter.clone(),
+            scan,
+            needed,
+            candidates,
+            bounding: Vec::new(),
+            runtime_filters: Vec::new(),
+            operator: None,
+        }
+    }
+
+    /// Attaches the runtime filters that reference only this table. `node` is the scan's plan node.
+    pub(super) fn filtered_by(self, filters: &[RuntimeFilter], node: &Node) -> TableSource {
+        let is_own = |slot: &Slot| self.scan.columns.iter().any(|(_, own)| own == slot);
+        TableSource {
+            runtime_filters: RuntimeFilter::within(filters, is_own),
+            operator: operator_of(node),
+            ..self
+        }
+    }
+
+    /// Attaches the runtime filters that replace key bounds when a full scan is used instead of lookups.
+    pub(super) fn bounded_by(self, bounding: Vec<RuntimeFilter>) -> TableSource {
+        TableSource { bounding, ..self }
+    }
+
+    /// Creates the source for the right table of a join. Also returns the scan's conditions that reference
+    /// other tables, which must be evaluated on the joined rows. The callback receives these conditions and
+    /// must include their columns in its result.
+    pub(super) fn joined(
+        scan: &Arc<TableScan>,
+        slots: &[Slot],
+        needed: impl FnOnce(&[Expr]) -> NeededSlots,
+    ) -> (TableSource, Vec<Expr>) {
+        let is_own = |condition: &Expr| {
+            let mut read = Vec::new();
+            condition.slots(&mut read);
+            read.iter().all(|slot| slots.contains(slot))
+        };
+        let split = |filter: &[Expr]| -> (Vec<Expr>, Vec<Expr>) { filter.iter().cloned().partition(is_own) };
+        let (index_filter, mut later) = split(&scan.index_filter);
+        let (filter, others) = split(&scan.filter);
+        later.extend(others);
+        let source = TableSource {
+            index_filter,
+            filter,
+            ..TableSource::new(scan.clone(), needed(&later), None)
+        };
+        (source, later)
+    }
+
+    /// Returns whether every key read produces a row, because nothing filters it.
+    pub(super) fn keeps_all(&self) -> bool {
+        let entries = self.scan.readers.entries.as_ref();
+        self.index_filter.is_empty() && self.filter.is_empty() && !entries.is_some_and(EntryReader::selects)
+    }
+
+    /// Returns the scan options. Index entries that require row lookups are read in small batches, because
+    /// the rows may be many times larger.
+    pub(super) fn scan_options(&self) -> ScanOptions {
+        let options = stored_scan_options();
+        let fetches = self.scan.readers.entries.is_some() && !self.is_covering();
+        ScanOptions {
+            batch_bytes: if fetches { 64 << 10 } else { options.batch_bytes },
+            ..options
+        }
+    }
+
+    fn is_covering(&self) -> bool {
+        matches!(self.scan.path, AccessPath::Index { covering: true, .. })
+    }
+
+    pub(super) async fn morsels(&self, rt: &Runtime<'_>) -> Result<Vec<KeyRange>> {
+        let ranges = TableAccess::new(&self.scan).ranges(&[], &rt.eval)?;
+        let keys = self.scan.scan_rows as u64 / ranges.len().max(1) as u64;
+        let morsel_keys = (self.scan.scan_rows as u64)
+            .div_ceil(MORSELS)
+            .clamp(FEWEST_MORSEL_KEYS, MORSEL_KEYS);
+        let mut morsels = Vec::new();
+        for range in ranges {
+            let range = KeyRange::new(range.start, range.end);
+            if keys < 2 * FEWEST_MORSEL_KEYS && self.scan.scan_rows < MORSEL_KEYS as f64 {
+                morsels.push(range);
+                continue;
+            }
+            for region in rt.view.store.regions(&range).await? {
+                let count = region.approximate_keys.div_ceil(morsel_keys);
+                let region = KeyRange {
+                    start: region.range.start.max(range.start.clone()),
+                    end: earlier(region.range.end, range.end.clone()),
+                };
+                cut(rt.view, region, count, &mut morsels).await?;
+            }
+        }
+        Ok(morsels)
+    }
+
+    /// Decodes and filters a batch of stored rows or index entries. Also returns, for each output row, its
+    /// index in `stored`.
+    pub(super) async fn read(
+        &self,
+        stored: KvBatch,
+        reading: &ScanReadContext,
+        statement: &StatementContext,
+    ) -> Result<(Batch, Vec<u32>)> {
+        match &self.scan.readers.entries {
+            None => self.decode_rows(stored, &reading.eval),
+            Some(reader) if self.is_covering() => {
+                self.decode_entries(reader, stored, &self.filter, &reading.eval)
+            }
+            Some(reader) => self.fetch(reader, stored, reading, statement).await,
+        }
+    }
+
+    /// Fetches the table rows for index entries. The rows are looked up in record key order but returned in
+    /// index order.
+    async fn fetch(
+        &self,
+        reader: &EntryReader,
+        entries: KvBatch,
+        reading: &ScanReadContext,
+        statement: &StatementContext,
+    ) -> Result<(Batch, Vec<u32>)> {
+        let is_held = |filter: &RuntimeFilter| filter.slots.iter().all(|slot| reader.slots.contains(slot));
+        let kept = if self.index_filter.is_empty() && !self.runtime_filters.iter().any(is_held) {
+            entries_read(reader, &entries)?
+        } else {
+            let filter = &self.index_filter;
+            self.decode_entries(reader, entries.clone(), filter, &reading.eval)?
+                .1
+        };
+        let mut keys = Vec::with_capacity(kept.len());
+        for at in kept {
+            let (key, value) = (entries.key(at as usize), entries.value(at as usize));
+            let key = reader.row_key(key, value)?;
+            if self.candidates.as_ref().is_none_or(|of| of.has(&key)) {
+                keys.push((KeyRange::point(key), at));
+            }
+        }
+        keys.sort_unstable_by(|(a, _), (b, _)| a.start.cmp(&b.start));
+        let mut ranges: VecDeque<KeyRange> = keys.iter().map(|(range, _)| range.clone()).collect();
+        let mut keys = keys.into_iter();
+        let mut places = vec![NO_ROW; entries.len()];
+        let mut pieces = Vec::new();
+        let mut memory = statement.memory.holder();
+        while !ranges.is_empty() {
+            let mut stored = batch_for(ranges.len(), FETCH_BYTES);
+            reading
+                .store
+                .read_ranges(&mut ranges, reading.ts, &mut stored, FETCH_BYTES, false)
+                .await?;
+            statement.turn().await?;
+            let mut whose = Vec::with_capacity(stored.len());
+            for (key, _) in stored.iter() {
+                match keys.next() {
+                    Some((range, at)) if *range.start == *key => whose.push(at),
+                    missing => return Err(self.dangling(missing)),
+                }
+            }
+            let (batch, named) = self.decode_rows(stored, &reading.eval)?;
+            if batch.rows == 0 {
+                continue;
+            }
+            for (row, at) in named.iter().enumerate() {
+                places[whose[*at as usize] as usize] = (pieces.len() as u32, row as u32);
+            }
+            memory.grow(batch.memory_bytes() as u64)?;
+            pieces.push(batch);
+        }
+        if let Some(missing) = keys.next() {
+            return Err(self.dangling(Some(missing)));
+        }
+        let found = places
+            .into_iter()
+            .enumerate()
+            .filter(|(_, place)| *place != NO_ROW);
+        let (named, places): (Vec<u32>, Vec<ChunkRowIndex>) =
+            found.map(|(at, place)| (at as u32, place)).unzip();
+        let mut batch = Batch::new(places.len(), self.scan.width);
+        if !pieces.is_empty() {
+            for (slot, column) in batch.columns.iter_mut().enumerate() {
+                *column = gathered(&pieces, slot, &places);
+            }
+        }
+        Ok((batch, named))
+    }
+
+    fn dangling(&self, entry: Option<(KeyRange, u32)>) -> Error {
+        let key = entry.map_or_else(Bytes::new, |(range, _)| range.start);
+        TableAccess::new(&self.scan).dangling(&key)
+    }
+
+    /// Decodes and filters rows with late materialization: a column is decoded only when first needed, and
+    /// only for the rows that remain.
+    fn decode_rows(&self, stored: KvBatch, eval: &EvalContext) -> Result<(Batch, Vec<u32>)> {
+        let (data, entries) = stored.into_parts();
+        let stored = StoredRows::new(data, entries);
+        let mut named: Vec<u32> = (0..stored.len() as u32).collect();
+        let mut batch = Batch::new(named.len(), self.scan.width);
+        let read = |slots: &NeededSlots, named: &[u32], batch: &mut Batch| -> Result<()> {
+            for (at, (_, slot)) in self.scan.columns.iter().enumerate() {
+                if slots.has(*slot) && batch.columns[*slot].is_none() {
+                    let column = self
+                        .scan
+                        .readers
+                        .rows
+                        .column(at, &stored, named, &eval.time_zone)?;
+                    batch.columns[*slot] = Some(Arc::new(column));
+                }
+            }
+            Ok(())
+        };
+        let narrow = |filters: &[RuntimeFilter], batch: &mut Batch, named: &mut Vec<u32>| -> Result<()> {
+            for filter in filters {
+                read(
+                    &NeededSlots::only(filter.slots.iter().copied()),
+                    &named[..],
+                    batch,
+                )?;
+                self.leave_out(filter, batch, named, eval)?;
+            }
+            Ok(())
+        };
+        narrow(&self.bounding, &mut batch, &mut named)?;
+        for condition in &self.filter {
+            read(&NeededSlots::of([condition]), &named, &mut batch)?;
+            let kept = rows_where(std::slice::from_ref(condition), &batch, all(batch.rows), eval)?;
+            if kept.len() < batch.rows {
+                batch = batch.take(&kept);
+                named = kept.iter().map(|at| named[*at as usize]).collect();
+            }
+            if named.is_empty() {
+                return Ok((batch, named));
+            }
+        }
+        narrow(&self.runtime_filters, &mut batch, &mut named)?;
+        if named.is_empty() {
+            return Ok((batch, named));
+        }
+        read(&self.needed, &named, &mut batch)?;
+        self.forget_others(&mut batch);
+        Ok((batch, named))
+    }
+
+    /// Decodes and filters index entries, using only the columns that the index contains.
+    fn decode_entries(
+        &self,
+        reader: &EntryReader,
+        stored: KvBatch,
+        filter: &[Expr],
+        eval: &EvalContext,
+    ) -> Result<(Batch, Vec<u32>)> {
+        let named = entries_read(reader, &stored)?;
+        let (data, entries) = stored.into_parts();
+        let mut columns: Vec<Vec<Datum>> = vec![Vec::with_capacity(entries.len()); reader.slots.len()];
+        let mut row = Vec::new();
+        let rows = entries.len();
+        for (start, mid, end) in entries {
+            let key = &data[start as usize..mid as usize];
+            let value = data.slice(mid as usize..end as usize);
+            row.clear();
+            reader
+                .decoder
+                .decode(key, &value, Some(&eval.time_zone), &mut row)?;
+            for (column, datum) in columns.iter_mut().zip(row.drain(..)) {
+                column.push(datum);
+            }
+        }
+        let mut batch = Batch::new(rows, self.scan.width);
+        for (slot, column) in reader.slots.iter().zip(columns) {
+            batch.columns[*slot] = Some(Arc::new(Column::of_datums(column)));
+        }
+        let mut kept = rows_where(filter, &batch, named, eval)?;
+        let mut batch = batch.take(&kept);
+        for filter in &self.runtime_filters {
+            self.leave_out(filter, &mut batch, &mut kept, eval)?;
+        }
+        self.forget_others(&mut batch);
+        Ok((batch, kept))
+    }
+
+    /// Removes the rows that a runtime filter rejects from `batch` and from `named`, which maps each row to
+    /// its source entry.
+    fn leave_out(
+        &self,
+        filter: &RuntimeFilter,
+        batch: &mut Batch,
+        named: &mut Vec<u32>,
+        eval: &EvalContext,
+    ) -> Result<()> {
+        if let Some(kept) = filter.rows_of(batch, eval)? {
+            self.operator
+                .iter()
+                .for_each(|of| of.leave_out(batch.rows - kept.len()));
+            *batch = batch.take(&kept);
+            *named = kept.iter().map(|at| named[*at as usize]).collect();
+        }
+        Ok(())
+    }
+
+    fn forget_others(&self, batch: &mut Batch) {
+        for (slot, column) in batch.columns.iter_mut().enumerate() {
+            if !self.needed.has(slot) {
+                *column = None;
+            }
+        }
+    }
+}
+
+/// Returns the positions of the index entries whose rows are in the partitions selected by the scan.
+fn entries_read(reader: &EntryReader, entries: &KvBatch) -> Result<Vec<u32>> {
+    let mut read = all(entries.len());
+    if !reader.selects() {
+        return Ok(read);
+    }
+    let mut result = Ok(());
+    read.retain(|at| {
+        let (key, value) = (entries.key(*at as usize), entries.value(*at as usize));
+        let is_read = reader.is_read(key, value);
+        is_read.unwrap_or_else(|error| {
+            result = Err(error);
+            false
+        })
+    });
+    result.map(|()| read)
+}
+
+/// Preallocates a batch for the rows of `ranges` key ranges, up to about `bytes`, to avoid repeated copying
+/// as it grows.
+pub(super) fn batch_for(ranges: usize, bytes: usize) -> KvBatch {
+    let bytes = (ranges * RANGE_ROWS_BYTES).min(bytes + bytes / 8);
+    KvBatch::with_capacity(bytes / RANGE_ROWS_BYTES, bytes)
+}
+
+/// Returns a selection vector of all rows: `0..rows`.
+pub(super) fn all(rows: usize) -> Vec<u32> {
+    (0..rows as u32).collect()
+}
+
+/// Returns the lower of two end keys. An empty key means the end of the key space.
+fn earlier(a: Bytes, b: Bytes) -> Bytes {
+    match (a.is_empty(), b.is_empty()) {
+        (true, _) => b,
+        (_, true) => a,
+        _ => a.min(b),
+    }
+}
+
+/// Splits a region into `count` morsels of equal key width between its first and last existing keys,
+/// regardless of the actual key distribution.
+async fn cut(view: ReadView<'_>, region: KeyRange, count: u64, morsels: &mut Vec<KeyRange>) -> Result<()> {
+    let mut ends = Vec::new();
+    if count > 1 {
+        for reverse in [false, true] {
+            let options = ScanOptions {
+                reverse,
+                key_only: true,
+                limit: 1,
+                ..ScanOptions::default()
+            };
+            let mut batch = KvBatch::new();
+            let mut scan = view.store.scan(region.clone(), view.ts, options)?;
+            if scan.next_batch(&mut batch).await? {
+                ends.extend(batch.iter().next().map(|(key, _)| Bytes::copy_from_slice(key)));
+            }
+        }
+    }
+    let mut start = region.start.clone();
+    if let [first, last] = &ends[..] {
+        for at in cuts(first, last, count) {
+            if at > start {
+                morsels.push(KeyRange::new(start, at.clone()));
+                start = at;
+            }
+        }
+    }
+    morsels.push(KeyRange::new(start, region.end));
+    Ok(())
+}
+
+/// Returns the keys that split the range from `first` to `last` into `count` equal parts. Interpolates on the
+/// eight bytes after the common prefix, read as an integer.
+fn cuts(first: &[u8], last: &[u8], count: u64) -> Vec<Bytes> {
+    let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
+    let number = |key: &[u8]| {
+        let mut bytes = [0; 8];
+        let rest = key[common..].iter().take(8);
+        bytes.iter_mut().zip(rest).for_each(|(to, from)| *to = *from);
+        u128::from(u64::from_be_bytes(bytes))
+    };
+    let (low, high) = (number(first), number(last));
+    let cut = |nth: u64| {
+        let at = low + (high - low) * u128::from(nth) / u128::from(count);
+        Bytes::from([&first[..common], &(at as u64).to_be_bytes()[..]].concat())
+    };
+    (1..count).map(cut).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::cuts;
+
+    #[test]
+    fn split_keys_are_evenly_spaced_and_ordered() {
+        let key = |n: u64| [b"t1_r".as_slice(), &n.to_be_bytes()].concat();
+        // A split key has trailing bytes, so it sorts between two record keys. Compare only the record key
+        // prefix.
+        let cuts = cuts(&key(0), &key(1000), 4);
+        let keys: Vec<&[u8]> = cuts.iter().map(|cut| &cut[..12]).collect();
+        assert_eq!(keys, [key(250), key(500), key(750)]);
+        assert!(super::cuts(b"a", b"a", 2).iter().all(|cut| cut.starts_with(b"a")));
+    }
+}

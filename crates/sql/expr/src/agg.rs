@@ -1,0 +1,7 @@
+//! Aggregate functions: compiled calls, and the accumulators that compute their results.
+
+pub(crate) mod call;
+mod concat;
+pub(crate) mod key;
+pub(crate) mod state;
+mod two_phase;

@@ -1,0 +1,9 @@
+//! Type inference: builds nodes from compiled operands, inserting implicit casts and deriving result types.
+
+pub(crate) mod arith;
+pub(crate) mod cast;
+pub(crate) mod collation;
+pub(crate) mod compare;
+pub(crate) mod control_flow;
+pub(crate) mod pattern;
+pub(crate) mod time;

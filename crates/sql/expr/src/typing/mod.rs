@@ -1,9 +1,0 @@
-//! Type inference: builds nodes from compiled operands, inserting implicit casts and deriving result types.
-
-pub(crate) mod arith;
-pub(crate) mod cast;
-pub(crate) mod collation;
-pub(crate) mod compare;
-pub(crate) mod control;
-pub(crate) mod pattern;
-pub(crate) mod time;

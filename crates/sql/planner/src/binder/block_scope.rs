@@ -1,0 +1,309 @@
+//! Implements `Scope` for a query block, so that `ExprBuilder` can resolve the column names, subqueries,
+//! parameters and variables in its expressions.
+
+use ilmenite_types::{Datum, FieldType, TypeCode};
+use sqlparser::ast::{Expr as Ast, LimitClause, Query, Value, WindowSpec, WindowType};
+
+use super::ast_clone::copied;
+use super::named_windows::whole_window;
+use super::{Binder, Clause, SourceKind, same_name};
+use crate::physical::node_builders::project;
+use crate::{Node, NodeKind, Privilege, PrivilegeExtent, SubqueryResultMode};
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::{
+    AggregateCall, BoundSubquery, ColumnName, Comparer, Expr, Scope, SubqueryId, SubqueryUse, UserVariable,
+    WindowCall,
+};
+
+/// The name resolution scope of one query block, as used by `ExprBuilder`.
+pub(crate) struct BlockScope<'s, 'a> {
+    pub binder: &'s mut Binder<'a>,
+    pub level: usize,
+    /// Whether the expression being bound is a bare column name.
+    pub alone: bool,
+    /// For each aggregate being bound, innermost last, the number of outer references that each block had
+    /// before the aggregate's arguments were bound.
+    pub read_before: Vec<Vec<usize>>,
+    /// The clause that contains the window function being bound.
+    pub around_window: Clause,
+}
+
+impl Binder<'_> {
+    pub(crate) fn parameter(&self, index: usize) -> Result<Expr> {
+        if self.env.mode.describing {
+            return Ok(Expr::param(index, FieldType::new(TypeCode::Null)));
+        }
+        let value = self
+            .env
+            .eval
+            .params()
+            .get(index)
+            .ok_or_else(|| Error::wrong_arguments("EXECUTE"))?;
+        let mut ty = type_of_value(value);
+        let collation = self.env.options.collation;
+        // Assume the connection's collation only if its character set is stored without conversion. Otherwise
+        // binary data would be converted as if it were text.
+        let supposed = Some(collation).filter(|collation| collation.charset().is_kept());
+        if let Datum::Bytes(_) = value
+            && let Some(collation) = self.env.context.parameter_collation(index).or(supposed)
+        {
+            ty.collation = collation;
+        }
+        Ok(Expr::param(index, ty))
+    }
+}
+
+/// Returns the query without its positive constant LIMIT, or `None` if it has no such LIMIT. ORMs add
+/// `LIMIT 1` to EXISTS subqueries, which does not change the result but would prevent conversion to a join.
+fn without_limit(query: &Query) -> Option<Query> {
+    let Some(LimitClause::LimitOffset {
+        limit: Some(Ast::Value(limit)),
+        offset: None,
+        ..
+    }) = &query.limit_clause
+    else {
+        return None;
+    };
+    let is_some = matches!(&limit.value, Value::Number(n, _) if n.parse::<u64>().is_ok_and(|n| n > 0));
+    (is_some && query.locks.is_empty()).then(|| Query {
+        limit_clause: None,
+        ..copied(query)
+    })
+}
+
+fn type_of_variable(variable: &UserVariable) -> FieldType {
+    let mut ty = type_of_value(&variable.value);
+    if matches!(variable.value, Datum::Bytes(_)) {
+        ty.collation = variable.collation;
+    }
+    ty
+}
+
+/// Infers a type for an untyped value, such as a parameter or a user variable.
+fn type_of_value(value: &Datum) -> FieldType {
+    let mut ty = FieldType::new(match value {
+        Datum::Null => TypeCode::Null,
+        Datum::Int(_) | Datum::UInt(_) | Datum::Enum(_) | Datum::Set(_) => TypeCode::LongLong,
+        Datum::Bit(_) => TypeCode::Bit,
+        Datum::Float(_) => TypeCode::Float,
+        Datum::Double(_) => TypeCode::Double,
+        Datum::Decimal(_) => TypeCode::NewDecimal,
+        Datum::Bytes(_) => TypeCode::VarString,
+        Datum::Time(time) => match time.kind() {
+            ilmenite_types::TimeKind::Date => TypeCode::Date,
+            _ => TypeCode::DateTime,
+        },
+        Datum::Duration(_) => TypeCode::Duration,
+        Datum::Json(_) => TypeCode::Json,
+    });
+    match value {
+        Datum::UInt(_) | Datum::Enum(_) | Datum::Set(_) => {
+            ty.flags.set(ilmenite_types::FieldFlags::UNSIGNED, true);
+            ty.flen = 20;
+        }
+        Datum::Int(_) => ty.flen = 20,
+        Datum::Bit(_) => ty.flen = 64,
+        Datum::Decimal(d) => {
+            ty.flen = i32::from(d.precision());
+            ty.decimal = i32::from(d.scale());
+        }
+        Datum::Bytes(bytes) => ty.flen = i32::try_from(bytes.len()).unwrap_or(i32::MAX),
+        Datum::Time(time) => ty.decimal = i32::from(time.fsp()),
+        Datum::Duration(duration) => ty.decimal = i32::from(duration.fsp()),
+        _ => {}
+    }
+    ty
+}
+
+impl BlockScope<'_, '_> {
+    fn clause(&self) -> Clause {
+        self.binder.blocks[self.level].clause
+    }
+
+    fn unknown(&self, name: &ColumnName<'_>) -> Error {
+        Error::unknown_column(name, self.clause().as_str())
+    }
+}
+
+impl Scope for BlockScope<'_, '_> {
+    fn column(&mut self, name: &ColumnName<'_>) -> Result<Expr> {
+        self.binder.named(self.level, name, self.alone)
+    }
+
+    fn inserted_value(&mut self, name: &ColumnName<'_>) -> Result<Expr> {
+        let block = &self.binder.blocks[self.level];
+        let new_row = block
+            .sources
+            .iter()
+            .position(|source| matches!(source.kind, SourceKind::NewRow { .. }));
+        let found = new_row.and_then(|source| {
+            let SourceKind::NewRow { table, .. } = &block.sources[source].kind else {
+                return None;
+            };
+            let column = table
+                .public_columns()
+                .position(|column| same_name(&column.name.original, name.column))?;
+            Some((source, column))
+        });
+        match found {
+            Some((source, column)) => Ok(self.binder.blocks[self.level].column_expr(source, column)),
+            // Outside ON DUPLICATE KEY UPDATE, VALUES() returns NULL, as in MySQL.
+            None if new_row.is_none() => Ok(Expr::null()),
+            None => Err(self.unknown(name)),
+        }
+    }
+
+    fn default_value(&mut self, name: &ColumnName<'_>) -> Result<Expr> {
+        let (source, column) = self
+            .binder
+            .find_in_block(self.level, name, self.clause())?
+            .ok_or_else(|| self.unknown(name))?;
+        let named = &self.binder.blocks[self.level].sources[source];
+        if let (PrivilegeExtent::Columns, Some(table)) = (named.readable, named.named_table()) {
+            self.binder
+                .env
+                .check_columns(Privilege::Select, table, [column])?;
+        }
+        let (source, column) = self.binder.blocks[self.level].behind(source, column);
+        let info = match &self.binder.blocks[self.level].sources[source].kind {
+            SourceKind::Table(table) => table.info.clone(),
+            SourceKind::NewRow { table, .. } => table.clone(),
+            _ => return Err(Error::no_default_for_field(name.column)),
+        };
+        super::defaults::default_expr(self.binder.env, &info.columns[column])
+    }
+
+    fn subquery(&mut self, query: &Query, usage: SubqueryUse) -> Result<BoundSubquery> {
+        let wanted = match usage {
+            SubqueryUse::Exists { .. } => SubqueryResultMode::First(1),
+            SubqueryUse::Scalar | SubqueryUse::Row(_) => SubqueryResultMode::First(2),
+            SubqueryUse::In { .. } | SubqueryUse::Any(_) | SubqueryUse::All(_) => SubqueryResultMode::All,
+        };
+        let unlimited = matches!(usage, SubqueryUse::Exists { .. }).then(|| without_limit(query));
+        let query = unlimited.as_ref().and_then(Option::as_ref).unwrap_or(query);
+        self.binder.subquery(self.level, query, wanted)
+    }
+
+    fn compared(&mut self, id: SubqueryId, usage: SubqueryUse, columns: Vec<Expr>, comparers: &[Comparer]) {
+        let Some(subquery) = &mut self.binder.subqueries[id.0] else {
+            return;
+        };
+        match (usage, comparers) {
+            (SubqueryUse::In { .. }, _) if subquery.outer.is_empty() => {
+                subquery.wanted = SubqueryResultMode::Members(comparers.to_vec())
+            }
+            (SubqueryUse::Any(_) | SubqueryUse::All(_), [comparer]) => {
+                subquery.wanted = SubqueryResultMode::Extremes(comparer.clone())
+            }
+            _ => {}
+        }
+        if columns.iter().all(|column| column.args.is_empty()) {
+            return;
+        }
+        let keyed = subquery.keyed.as_mut().map(|keyed| &mut keyed.plan);
+        for plan in keyed.into_iter().chain([&mut subquery.plan]) {
+            let behind = plan.columns.iter().enumerate().skip(columns.len());
+            let row = columns
+                .iter()
+                .cloned()
+                .chain(behind.map(|(at, column)| column.value(at)));
+            let rows = std::mem::replace(&mut plan.root, Node::new(0.0, NodeKind::Empty));
+            plan.root = project(rows, row.collect());
+        }
+    }
+
+    fn aggregate_begins(&mut self) {
+        let read = self.binder.blocks.iter().map(|block| block.outer.len());
+        self.read_before.push(read.collect());
+        self.binder.blocks[self.level].in_aggregate = true;
+    }
+
+    fn aggregate(&mut self, call: AggregateCall) -> Result<Expr> {
+        let read_before = self.read_before.pop().unwrap_or_default();
+        self.binder.blocks[self.level].in_aggregate = !self.read_before.is_empty();
+        self.binder.aggregate(self.level, call, &read_before)
+    }
+
+    fn grouping(&mut self, args: Vec<Expr>) -> Result<Expr> {
+        let block = &self.binder.blocks[self.level];
+        match block.rollup && block.clause.may_aggregate() {
+            true => Ok(Expr::grouping(args)),
+            false => Err(Error::invalid_group_func()),
+        }
+    }
+
+    fn window_begins(&mut self, function: &str, over: &WindowType) -> Result<WindowSpec> {
+        let block = &mut self.binder.blocks[self.level];
+        if !block.groups || !matches!(block.clause, Clause::Fields | Clause::OrderBy) {
+            return Err(Error::window_function_misplaced(function));
+        }
+        self.around_window = std::mem::replace(&mut block.clause, Clause::Window);
+        whole_window(&block.named_windows, over)
+    }
+
+    fn window(&mut self, call: WindowCall) -> Result<Expr> {
+        let block = &mut self.binder.blocks[self.level];
+        block.clause = self.around_window;
+        let (ty, name) = (call.field_type().clone(), call.to_string());
+        block.windows.push(call);
+        Ok(Expr::window(block.windows.len() - 1, ty, &name))
+    }
+
+    fn parameter(&mut self, index: usize) -> Result<Expr> {
+        self.binder.parameter(index)
+    }
+
+    fn check_cancelled(&self) -> Result<()> {
+        self.binder.env.eval.check_cancelled()
+    }
+
+    fn user_variable(&mut self, name: &str) -> (FieldType, bool) {
+        let env = self.binder.env;
+        env.variables.borrow_mut().user = true;
+        let assigned = env.assigned.borrow();
+        let assigned = assigned.iter().find(|(known, _)| known == name);
+        let ty = match assigned {
+            Some((_, Some(ty))) if ty.tp != TypeCode::Null => Some(ty.clone()),
+            _ => env.context.user_variable(name).map(type_of_variable),
+        };
+        // An unset variable is NULL at first, and is treated as a string if it is assigned during the
+        // statement.
+        let ty = ty.unwrap_or_else(|| FieldType::new(TypeCode::LongBlob));
+        (ty, assigned.is_some())
+    }
+
+    fn assign_variable(&mut self, name: &str, ty: &FieldType) -> Result<()> {
+        let env = self.binder.env;
+        env.variables.borrow_mut().user = true;
+        let mut assigned = env.assigned.borrow_mut();
+        match assigned.iter_mut().find(|(known, _)| known == name) {
+            Some((_, last)) => *last = Some(ty.clone()),
+            None => assigned.push((name.to_owned(), Some(ty.clone()))),
+        }
+        Ok(())
+    }
+
+    /// Checks the privilege on a sequence that is used inside a view, in the view's security context. The
+    /// session user's own privilege is checked at execution time.
+    fn check_sequence(&mut self, database: &str, name: &str, moves: bool) -> Result<()> {
+        let privilege = if moves {
+            crate::Privilege::Insert
+        } else {
+            crate::Privilege::Select
+        };
+        match self.binder.views.is_empty() {
+            true => Ok(()),
+            false => self.binder.env.check(privilege, database, name),
+        }
+    }
+
+    fn system_variable(&mut self, name: &str, global: bool) -> Result<FieldType> {
+        let mut variables = self.binder.env.variables.borrow_mut();
+        let used = (name.to_owned(), global);
+        if !variables.system.contains(&used) {
+            variables.system.push(used);
+        }
+        drop(variables);
+        self.binder.env.context.system_variable_type(name)
+    }
+}

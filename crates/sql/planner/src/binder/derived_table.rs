@@ -1,0 +1,298 @@
+//! Derived tables, and the pushdown of predicates and limits into them. A derived table is first planned
+//! where it appears, because name resolution needs its columns. It is replanned when the outer query's
+//! predicates are known, so that those predicates can use the indexes of its tables.
+
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::{Comparer, Expr, Op, SubqueryId};
+use ilmenite_types::{FieldType, TypeCode};
+use sqlparser::ast::{
+    Expr as Ast, Ident, LimitClause, OrderBy, OrderByExpr, OrderByKind, OrderBySort, Query, SetExpr, Value,
+};
+
+use super::ast_clone::{copied, parts_up_to};
+use crate::binder::{Binder, FlattenableQuery, ReplannableQuery, SourceKind, same_name};
+use crate::condition::{EvalRequirements, over_columns};
+use crate::optimizer_switch::Optimization;
+use crate::query::{PushdownRequest, TrailingClauses, ordinal};
+use crate::select::is_one_select;
+use crate::{CteScan, Limit, Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan, SubqueryResultMode};
+
+/// The maximum number of times that queries are replanned in one statement. Replanning a query plans every
+/// nested query up to twice more, so the work would otherwise grow exponentially.
+pub(crate) const MAX_PLANNED_AGAIN: usize = 64;
+/// The syntax tree size at which a query is no longer replanned. Replanning needs a copy of the tree for each
+/// nesting level.
+const MAX_PARTS: usize = 5000;
+
+fn assigns(root: &Node) -> bool {
+    let mut found = false;
+    crate::physical::traversal::visit(root, &mut |node| {
+        for expr in node.exprs() {
+            crate::condition::walk(expr, &mut |part| found |= matches!(part.op, Op::Assign(_)));
+        }
+    });
+    found
+}
+
+/// Returns whether the values of a UNION branch keep their order when they are converted to the result type.
+/// ENUM and SET values do not, because they become strings.
+fn sort_alike(own: &FieldType, whole: &FieldType) -> bool {
+    let is_same = own.tp == whole.tp && Comparer::for_type(own) == Comparer::for_type(whole);
+    (own.is_integer() && whole.is_integer()) || (is_same && !matches!(own.tp, TypeCode::Enum | TypeCode::Set))
+}
+
+impl Binder<'_> {
+    pub(crate) fn query_in_from(
+        &mut self,
+        query: &Query,
+        around: Option<usize>,
+    ) -> Result<(QueryPlan, Option<Box<ReplannableQuery>>)> {
+        self.enter()?;
+        let (volatile_before, sampled_before) = (self.volatile_calls, self.sampled_calls);
+        let first_within = self.subqueries.len();
+        let plan = self.query_under(query, around)?;
+        self.leave();
+        let joinable = self
+            .last_joinable
+            .take()
+            .filter(|joinable| is_one_select(query) && query.order_by.is_none() && !joinable.is_distinct);
+        // A query with volatile calls or locks is not replanned, because its side effects must apply to all
+        // of its rows.
+        let is_pure = self.volatile_calls == volatile_before
+            && query.locks.is_empty()
+            && !self.locks_within(first_within);
+        let origin = self.origin(query, around).filter(|_| is_pure);
+        // Materialize a random sample (`ORDER BY RAND() LIMIT n`), or rows numbered with a user variable,
+        // only once, however often the enclosing subquery runs.
+        let is_in_subquery = self.blocks.iter().any(|block| block.carrier);
+        if self.volatile_calls > volatile_before
+            && is_in_subquery
+            && query.locks.is_empty()
+            && around.is_none_or(|around| self.blocks[around].outer.is_empty())
+            && (query.limit_clause.is_some() || assigns(&plan.root))
+        {
+            self.sampled_calls = sampled_before + (self.volatile_calls - volatile_before);
+            let id = self.share(plan, first_within)?;
+            return Ok((self.scan_of_shared(id, "sample".into())?, None));
+        }
+        Ok((
+            plan,
+            origin.map(|origin| Box::new(ReplannableQuery { joinable, ..origin })),
+        ))
+    }
+
+    /// Registers `plan` as a materialized subquery that runs once for all of its readers. `first_within` is
+    /// the ID of the first subquery nested in the plan.
+    pub(crate) fn share(&mut self, plan: QueryPlan, first_within: usize) -> Result<SubqueryId> {
+        let id = self.subqueries.len();
+        let levels = self.levels(&plan, first_within, &[])?;
+        self.levels_of_subqueries.insert(id, levels);
+        self.subqueries.push(Some(SubqueryPlan {
+            wanted: SubqueryResultMode::All,
+            plan,
+            outer: Vec::new(),
+            keyed: None,
+            volatile: false,
+        }));
+        Ok(SubqueryId(id))
+    }
+
+    pub(crate) fn scan_of_shared(&self, id: SubqueryId, name: String) -> Result<QueryPlan> {
+        let bound = self.subqueries.get(id.0).and_then(|plan| plan.as_ref());
+        let query = &bound
+            .ok_or_else(|| Error::bug("a materialized CTE was referenced before its plan was complete"))?
+            .plan;
+        let scan = CteScan { name, subquery: id.0 };
+        let root = Node::new(query.root.rows, NodeKind::Cte(scan));
+        Ok(QueryPlan::of(root, query.columns.to_vec()))
+    }
+
+    /// Captures the syntax tree and scope needed to replan the query. Returns `None` if the query is too
+    /// large or the statement is only being described.
+    pub(crate) fn origin(&self, query: &Query, around: Option<usize>) -> Option<ReplannableQuery> {
+        let is_kept = !self.env.mode.describing && parts_up_to(MAX_PARTS, query) < MAX_PARTS;
+        is_kept.then(|| ReplannableQuery {
+            query: copied(query),
+            around,
+            ctes: self.ctes.clone(),
+            views: self.views.clone(),
+            acting: self.env.acting.borrow().clone(),
+            joinable: None,
+            is_changed: false,
+        })
+    }
+
+    /// Decides whether a CTE with several references is inlined at this reference instead of being
+    /// materialized, and counts that toward the replanning limit. A CTE is inlined if it consists only of
+    /// tables and predicates. It must have no nested query, because a nested query could reference other CTEs
+    /// repeatedly.
+    pub(crate) fn binds_again(&mut self, cte: &ReplannableQuery) -> bool {
+        let is_plain = |joinable: &FlattenableQuery| EvalRequirements::of(&joinable.selected).nothing();
+        let binds = cte.joinable.as_ref().is_some_and(is_plain)
+            && self.planned_again < MAX_PLANNED_AGAIN
+            && self.env.may(Optimization::DerivedMerge);
+        self.planned_again += usize::from(binds);
+        binds
+    }
+
+    /// Pushes a top-N into a derived table of which only the first `rows` rows in `order` are needed. If the
+    /// derived table is a single SELECT and the sort keys are its columns, ORDER BY and LIMIT are added to
+    /// its query for replanning.
+    pub(crate) fn ask_for_first(&mut self, level: usize, source: usize, order: &[(Expr, bool)], rows: u64) {
+        let number = |n: u64| Ast::value(Value::Number(n.to_string(), false));
+        let source = &mut self.blocks[level].sources[source];
+        let key = |(key, descending): &(Expr, bool)| match key.op {
+            Op::Column { slot, .. } => {
+                let mut key = OrderByExpr::from(Ident::new(""));
+                key.expr = number(source.column_at(slot)? as u64 + 1);
+                key.options.sort = descending.then_some(OrderBySort::Desc);
+                Some(key)
+            }
+            _ => None,
+        };
+        let keys: Option<Vec<OrderByExpr>> = order.iter().map(key).collect();
+        if let (
+            Some(keys),
+            SourceKind::Derived {
+                origin: Some(origin), ..
+            },
+        ) = (keys, &mut source.kind)
+            && !keys.is_empty()
+            && is_one_select(&origin.query)
+        {
+            origin.query.order_by = Some(OrderBy {
+                kind: OrderByKind::Expressions(keys),
+                interpolate: None,
+            });
+            origin.query.limit_clause = Some(LimitClause::LimitOffset {
+                limit: Some(number(rows)),
+                offset: None,
+                limit_by: Vec::new(),
+            });
+            origin.is_changed = true;
+        }
+    }
+
+    /// Pushes the ORDER BY and LIMIT in `tail` into a branch of a UNION ALL. `whole` is the branch's original
+    /// plan, and `columns` are the result columns of the union. Returns the new plan only if it needs no
+    /// sort.
+    pub(crate) fn first_of_branch(
+        &mut self,
+        (branch, whole): (&SetExpr, &QueryPlan),
+        columns: &[ResultColumn],
+        tail: &TrailingClauses<'_>,
+    ) -> Result<Option<QueryPlan>> {
+        let Some(limit) = tail.limit.as_ref().and_then(Limit::without_offset) else {
+            return Ok(None);
+        };
+        if tail.order_by.is_empty()
+            || limit.known_rows.is_none_or(|rows| rows as f64 >= whole.root.rows)
+            || self.planned_again >= MAX_PLANNED_AGAIN
+            || !self.env.may(Optimization::DerivedPushdown)
+        {
+            return Ok(None);
+        }
+        let mut keys = Vec::with_capacity(tail.order_by.len());
+        for (key, descending) in &tail.order_by {
+            let at = match key {
+                Ast::Identifier(name) if !name.value.starts_with('@') => columns
+                    .iter()
+                    .position(|column| same_name(&column.name, &name.value)),
+                _ => ordinal(key, columns.len())?,
+            };
+            let Some(at) =
+                at.filter(|at| sort_alike(&whole.columns[*at].field_type, &columns[*at].field_type))
+            else {
+                return Ok(None);
+            };
+            keys.push((
+                Ast::value(Value::Number((at + 1).to_string(), false)),
+                *descending,
+            ));
+        }
+        let own = TrailingClauses {
+            order_by: keys.iter().map(|(key, descending)| (key, *descending)).collect(),
+            limit: Some(limit),
+            ..TrailingClauses::default()
+        };
+        self.planned_again += 1;
+        let warnings = self.env.eval.warnings.mark();
+        let plan = self.body(branch, None, own)?;
+        self.env.eval.warnings.back_to(&warnings);
+        let mut sorts = false;
+        crate::physical::traversal::visit(&plan.root, &mut |node| {
+            sorts |= matches!(node.kind, NodeKind::Sort { .. })
+        });
+        Ok((!sorts).then_some(plan))
+    }
+
+    /// Replans a derived table with the predicates in `filter` pushed down. The new plan may omit rows that
+    /// fail `filter`, but is not guaranteed to. Returns `None` if the derived table is not replanned.
+    pub(crate) fn planned_for(
+        &mut self,
+        level: usize,
+        at: usize,
+        filter: &[Expr],
+    ) -> Result<Option<QueryPlan>> {
+        let source = &mut self.blocks[level].sources[at];
+        let in_result = |slot, column: &Expr| {
+            Some(Expr::column(
+                source.column_at(slot)?,
+                column.field_type().clone(),
+                "",
+            ))
+        };
+        let steady = filter.iter().filter(|condition| !condition.is_volatile());
+        let conditions: Vec<Expr> = steady
+            .filter_map(|condition| over_columns(condition, &in_result))
+            .collect();
+        let SourceKind::Derived { origin, .. } = &mut source.kind else {
+            return Ok(None);
+        };
+        let Some(mut taken) = origin.take_if(|origin| origin.is_changed || !conditions.is_empty()) else {
+            return Ok(None);
+        };
+        let plan = self.plan_again(&mut taken, &conditions);
+        // Restore the saved query, because join planning may replan the derived table again with join
+        // predicates.
+        if let SourceKind::Derived { origin, .. } = &mut self.blocks[level].sources[at].kind {
+            *origin = Some(taken);
+        }
+        plan
+    }
+
+    /// Replans a query with `conditions`, which refer to its result columns, pushed down. The new plan may
+    /// omit rows that fail them. Returns `None` if pushdown is disabled or the replanning limit has been
+    /// reached.
+    pub(crate) fn plan_again(
+        &mut self,
+        origin: &mut ReplannableQuery,
+        conditions: &[Expr],
+    ) -> Result<Option<QueryPlan>> {
+        if self.planned_again >= MAX_PLANNED_AGAIN || !self.env.may(Optimization::DerivedPushdown) {
+            return Ok(None);
+        }
+        self.planned_again += 1;
+        let warnings = self.env.eval.warnings.mark();
+        self.enter()?;
+        self.change_places(origin);
+        let plan = self.query_for(
+            &origin.query,
+            origin.around,
+            PushdownRequest {
+                conditions,
+                enough: None,
+            },
+        );
+        self.change_places(origin);
+        self.leave();
+        self.env.eval.warnings.back_to(&warnings);
+        plan.map(Some)
+    }
+
+    fn change_places(&mut self, origin: &mut ReplannableQuery) {
+        std::mem::swap(&mut self.ctes, &mut origin.ctes);
+        std::mem::swap(&mut self.views, &mut origin.views);
+        std::mem::swap(&mut *self.env.acting.borrow_mut(), &mut origin.acting);
+    }
+}

@@ -1,0 +1,579 @@
+//! Binds the FROM clause: adds its tables, views, derived tables and CTEs to the query block as sources, and
+//! builds the join tree.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sqlparser::ast::{
+    self, JoinConstraint, JoinOperator, ObjectName, TableAlias, TableFactor, TableWithJoins, Visit,
+};
+
+pub(crate) use super::join_tree::FromTree;
+use super::view::has_outer_join;
+use super::{
+    Binder, Clause, CteDef, DerivedColumn, IndexHints, ReplannableQuery, Source, SourceKind, VisibleColumn,
+    same_name,
+};
+use crate::condition::split_and;
+use crate::hints::index_hints;
+use crate::physical::partition_pruning::named_partitions;
+use crate::recursive_cte::refers_to;
+use crate::{JoinKind, Node, NodeKind, QueryPlan, ResolvedTable};
+use crate::{Privilege, PrivilegeExtent};
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::{CmpOp, Expr};
+
+impl Binder<'_> {
+    /// Binds a FROM list into block `level` and returns its join tree. Returns `None` if the list is empty.
+    pub(crate) fn bind_from(&mut self, level: usize, list: &[TableWithJoins]) -> Result<Option<FromTree>> {
+        self.blocks[level].outer_joins |= has_outer_join(list);
+        let mut whole: Option<(FromTree, Vec<VisibleColumn>)> = None;
+        let mut merged = false;
+        for item in list {
+            let (tree, visible) = self.table_with_joins(level, item, &mut merged)?;
+            whole = Some(match whole {
+                None => (tree, visible),
+                Some((left, mut columns)) => {
+                    columns.extend(visible);
+                    let on = Vec::new();
+                    let straight = self.is_lateral(level, &tree);
+                    let (left, right) = (Box::new(left), Box::new(tree));
+                    (
+                        FromTree::Join {
+                            kind: JoinKind::Inner,
+                            left,
+                            right,
+                            on,
+                            straight,
+                        },
+                        columns,
+                    )
+                }
+            });
+        }
+        let Some((tree, visible)) = whole else {
+            return Ok(None);
+        };
+        if merged {
+            self.blocks[level].visible = Some(visible);
+        }
+        Ok(Some(tree))
+    }
+
+    fn table_with_joins(
+        &mut self,
+        level: usize,
+        item: &TableWithJoins,
+        merged: &mut bool,
+    ) -> Result<(FromTree, Vec<VisibleColumn>)> {
+        let first = self.blocks[level].sources.len();
+        let before = std::mem::take(&mut self.blocks[level].view_conditions);
+        let (mut tree, mut visible) = self.factor(level, &item.relation, merged)?;
+        for join in &item.joins {
+            let of_left = std::mem::take(&mut self.blocks[level].view_conditions);
+            let between = self.blocks[level].sources.len();
+            let (right, right_visible) = self.factor(level, &join.relation, merged)?;
+            let (constraint, kind, swap, straight) = match &join.join_operator {
+                JoinOperator::Join(c) | JoinOperator::Inner(c) | JoinOperator::CrossJoin(c) => {
+                    (c, JoinKind::Inner, false, false)
+                }
+                JoinOperator::StraightJoin(c) => (c, JoinKind::Inner, false, true),
+                JoinOperator::Left(JoinConstraint::None)
+                | JoinOperator::LeftOuter(JoinConstraint::None)
+                | JoinOperator::Right(JoinConstraint::None)
+                | JoinOperator::RightOuter(JoinConstraint::None) => {
+                    return Err(Error::syntax("at an outer join without ON or USING"));
+                }
+                JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => (c, JoinKind::Left, false, false),
+                JoinOperator::Right(c) | JoinOperator::RightOuter(c) => (c, JoinKind::Left, true, false),
+                _ => return Err(Error::not_supported_yet("this kind of join")),
+            };
+            if swap {
+                self.check_is_first(level, &right)?;
+            }
+            let optional = match (kind, swap) {
+                (JoinKind::Left, false) => between..self.blocks[level].sources.len(),
+                (JoinKind::Left, true) => first..between,
+                _ => 0..0,
+            };
+            self.blocks[level].optional |= optional.fold(0, |set, source| set | 1 << source);
+            let around = std::mem::replace(&mut self.blocks[level].first_operand, first);
+            let (mut on, columns) =
+                self.join_condition(level, constraint, &visible, &right_visible, swap, merged)?;
+            let block = &mut self.blocks[level];
+            block.first_operand = around;
+            // The predicates of a view on the nullable side of an outer join must become part of the join
+            // condition. The predicates of other views are applied later, with WHERE.
+            let of_right = std::mem::take(&mut block.view_conditions);
+            let (optional, kept) = match (kind, swap) {
+                (JoinKind::Left, false) => (of_right, of_left),
+                (JoinKind::Left, true) => (of_left, of_right),
+                _ => (Vec::new(), [of_left, of_right].concat()),
+            };
+            on.extend(optional);
+            block.view_conditions = kept;
+            visible = columns;
+            let (left, right) = if swap { (right, tree) } else { (tree, right) };
+            let straight = straight || self.is_lateral(level, &right);
+            tree = FromTree::Join {
+                kind,
+                left: Box::new(left),
+                right: Box::new(right),
+                on,
+                straight,
+            };
+        }
+        self.blocks[level].view_conditions.splice(0..0, before);
+        Ok((tree, visible))
+    }
+
+    fn join_condition(
+        &mut self,
+        level: usize,
+        constraint: &JoinConstraint,
+        left: &[VisibleColumn],
+        right: &[VisibleColumn],
+        swap: bool,
+        merged: &mut bool,
+    ) -> Result<(Vec<Expr>, Vec<VisibleColumn>)> {
+        let both = || left.iter().chain(right).cloned().collect::<Vec<_>>();
+        // Common columns are listed in the order of the first operand. A RIGHT JOIN is treated as a LEFT JOIN
+        // with its operands swapped.
+        let (first, second) = if swap { (right, left) } else { (left, right) };
+        let block = &self.blocks[level];
+        let name = |column: &VisibleColumn| block.sources[column.source].column(column.column).0.to_owned();
+        let names: Vec<String> = match constraint {
+            JoinConstraint::None => return Ok((Vec::new(), both())),
+            JoinConstraint::On(condition) => {
+                let mut on = Vec::new();
+                self.blocks[level].visible = merged.then(both);
+                let condition = self.expr(level, Clause::On, condition)?;
+                self.blocks[level].visible = None;
+                split_and(condition, &mut on);
+                return Ok((on, both()));
+            }
+            JoinConstraint::Using(names) => {
+                let mut names: Vec<String> = names.iter().map(last_name).collect::<Result<_>>()?;
+                names.sort_by_key(|l| first.iter().position(|column| same_name(&name(column), l)));
+                names
+            }
+            JoinConstraint::Natural => {
+                let names = first.iter().map(name);
+                names
+                    .filter(|l| second.iter().any(|column| same_name(&name(column), l)))
+                    .collect()
+            }
+        };
+        let find = |binder: &Self, columns: &[VisibleColumn], name: &str| -> Result<usize> {
+            let block = &binder.blocks[level];
+            let mut found = columns
+                .iter()
+                .enumerate()
+                .filter(|(_, column)| same_name(block.sources[column.source].column(column.column).0, name));
+            match (found.next(), found.next()) {
+                (Some((at, _)), None) => Ok(at),
+                (None, _) => Err(Error::unknown_column(name, "from clause")),
+                _ => Err(Error::ambiguous_column(name, "from clause")),
+            }
+        };
+        let mut on = Vec::new();
+        let mut common = Vec::new();
+        let (mut gone_left, mut gone_right) = (Vec::new(), Vec::new());
+        for name in &names {
+            let (l, r) = (find(self, left, name)?, find(self, right, name)?);
+            let block = &mut self.blocks[level];
+            let l_expr = block.column_expr(left[l].source, left[l].column);
+            let r_expr = block.column_expr(right[r].source, right[r].column);
+            on.push(ilmenite_expr::comparison(CmpOp::Eq, l_expr, r_expr)?);
+            common.push(if swap { right[r].clone() } else { left[l].clone() });
+            gone_left.push(l);
+            gone_right.push(r);
+        }
+        if !names.is_empty() {
+            *merged = true;
+        }
+        let rest = |columns: &[VisibleColumn], gone: &[usize]| {
+            let kept = columns.iter().enumerate().filter(|(at, _)| !gone.contains(at));
+            kept.map(|(_, column)| column.clone()).collect::<Vec<_>>()
+        };
+        let mut columns = common;
+        if swap {
+            columns.extend(rest(right, &gone_right));
+            columns.extend(rest(left, &gone_left));
+        } else {
+            columns.extend(rest(left, &gone_left));
+            columns.extend(rest(right, &gone_right));
+        }
+        Ok((on, columns))
+    }
+
+    fn factor(
+        &mut self,
+        level: usize,
+        factor: &TableFactor,
+        merged: &mut bool,
+    ) -> Result<(FromTree, Vec<VisibleColumn>)> {
+        match factor {
+            TableFactor::Table {
+                name,
+                alias,
+                args: None,
+                partitions,
+                index_hints,
+                ..
+            } => {
+                let (tree, visible) = self.named_source(level, name, alias.as_ref(), index_hints)?;
+                let source = self.blocks[level].sources.last();
+                // Use an explicit list of visible columns if `hide_later_columns` has hidden any.
+                *merged |= source.is_some_and(|source| visible.len() < source.column_count());
+                if !partitions.is_empty() {
+                    let names = partitions.iter().map(|name| name.value.as_str());
+                    let source = self.blocks[level].sources.last_mut();
+                    let source = source.ok_or_else(|| {
+                        Error::bug("the table of a PARTITION clause is missing from the query block")
+                    })?;
+                    let table = source
+                        .table()
+                        .ok_or_else(Error::partition_clause_without_partitions)?;
+                    source.hints.partitions = Some(named_partitions(&table.info, names)?);
+                }
+                Ok((tree, visible))
+            }
+            TableFactor::Derived {
+                lateral,
+                subquery,
+                alias,
+                ..
+            } => {
+                let alias = alias.as_ref().ok_or_else(Error::derived_must_have_alias)?;
+                let names: Vec<String> = alias.columns.iter().map(|c| c.name.value.clone()).collect();
+                if *lateral && let Some(source) = self.lateral(level, subquery, &alias.name.value, &names)? {
+                    return self.add_source(level, source);
+                }
+                let around = self.around(level);
+                let (plan, origin) = self.query_in_from(subquery, around)?;
+                let source = derived(plan, origin, alias.name.value.clone(), &names)?;
+                self.add_source(level, source)
+            }
+            TableFactor::NestedJoin {
+                table_with_joins,
+                alias: None,
+            } => self.table_with_joins(level, table_with_joins, merged),
+            other => self.table_function(level, other),
+        }
+    }
+
+    pub(crate) fn add_source(
+        &mut self,
+        level: usize,
+        source: Source,
+    ) -> Result<(FromTree, Vec<VisibleColumn>)> {
+        let block = &mut self.blocks[level];
+        // A table inside a merged view may have the same alias as a table outside the view, so only the
+        // view's own sources are checked for duplicates.
+        let first = if self.views.is_empty() {
+            0
+        } else {
+            block.first_operand
+        };
+        let sources = &mut block.sources;
+        let same = |other: &Source| {
+            other.read_for.is_none()
+                && same_name(&other.alias, &source.alias)
+                && match (&other.database, &source.database) {
+                    (Some(a), Some(b)) => same_name(a, b),
+                    _ => true,
+                }
+        };
+        if sources[first..].iter().any(same) {
+            return Err(Error::not_unique_table(&source.alias));
+        }
+        // Sets of sources are stored as 64-bit masks. MySQL's limit is 61 tables.
+        if sources.len() >= 61 {
+            return Err(Error::not_supported_yet("more than 61 tables in a join"));
+        }
+        let at = sources.len();
+        let visible = (0..source.column_count())
+            .map(|column| VisibleColumn { source: at, column })
+            .collect();
+        sources.push(source);
+        Ok((FromTree::Source(at), visible))
+    }
+
+    /// Returns the block through which a derived table inside a subquery can reference the subquery's outer
+    /// row. Returns `None` outside a subquery, and while a subquery is being bound in decorrelated form.
+    fn around(&self, level: usize) -> Option<usize> {
+        let parent = self.blocks[level].parent;
+        parent.filter(|&parent| self.blocks[parent].carrier && self.keying.is_none())
+    }
+
+    /// Plans a reference from block `level` to the CTE at index `at` in `ctes`.
+    fn cte(&mut self, at: usize, level: usize) -> Result<(QueryPlan, Option<Box<ReplannableQuery>>)> {
+        let cte = self.ctes[at].clone();
+        if let Some((id, columns)) = cte.working {
+            let rows = Node::new(1.0, NodeKind::Working { subquery: id.0 });
+            return Ok((QueryPlan::of(rows, columns.to_vec()), None));
+        }
+        let id = match cte.plan {
+            Some(id) => id,
+            None if cte.recursive => {
+                let later = self.ctes.split_off(cte.visible);
+                let id = self.recursive(&cte);
+                self.ctes.extend(later);
+                let id = id?;
+                self.ctes[at].plan = Some(id);
+                id
+            }
+            None => {
+                // A CTE can reference only the CTEs that are defined before it.
+                let later = self.ctes.split_off(cte.visible);
+                let first_within = self.subqueries.len();
+                let calls_before = (self.volatile_calls, self.sampled_calls);
+                // A CTE with several references must return the same rows to all of them, so it cannot have
+                // outer references.
+                let around = self
+                    .around(level)
+                    .filter(|around| !cte.shared && cte.parent == Some(*around));
+                let plan = self.query_in_from(&cte.query, around);
+                self.ctes.extend(later);
+                let (plan, origin) = plan?;
+                if !cte.shared || origin.as_ref().is_some_and(|origin| self.binds_again(origin)) {
+                    return Ok((plan, origin));
+                }
+                // A materialized CTE returns the same rows on every read, so its volatile calls do not make
+                // the referencing query volatile.
+                (self.volatile_calls, self.sampled_calls) = calls_before;
+                let id = self.share(plan, first_within)?;
+                self.ctes[at].plan = Some(id);
+                id
+            }
+        };
+        Ok((self.scan_of_shared(id, cte.name)?, None))
+    }
+
+    /// Binds a name in FROM that refers to a CTE, table, view or virtual table.
+    fn named_source(
+        &mut self,
+        level: usize,
+        name: &ObjectName,
+        alias: Option<&TableAlias>,
+        hints: &[ast::TableIndexHints],
+    ) -> Result<(FromTree, Vec<VisibleColumn>)> {
+        let (database, table) = split_name(name)?;
+        let shown = |own: &str| alias.map_or_else(|| own.to_owned(), |alias| alias.name.value.clone());
+        if database.is_none()
+            && let Some(at) = self.ctes.iter().rposition(|cte| same_name(&cte.name, table))
+        {
+            let (plan, origin) = self.cte(at, level)?;
+            let cte = &self.ctes[at];
+            let source = derived(plan, origin, shown(&cte.name), &cte.columns)?;
+            return self.add_source(level, source);
+        }
+        let env = self.env;
+        let database = match database {
+            Some(database) => database,
+            None if table.eq_ignore_ascii_case("dual") && env.context.database().is_none() => {
+                return Err(Error::no_tables_used());
+            }
+            None => &*self.default_database()?,
+        };
+        let readable = if self.changing == Some(level) && self.views.is_empty() {
+            PrivilegeExtent::Table
+        } else {
+            env.extent(Privilege::Select, database, table)?
+        };
+        self.named_table(level, (database, table), shown(table), hints, readable)
+    }
+
+    /// Returns the database for unqualified table names: the view's database inside a view, and the current
+    /// database otherwise.
+    fn default_database(&self) -> Result<Arc<str>> {
+        match self.views.last() {
+            Some(view) => Ok(view.database.clone()),
+            None => Ok(self.env.current_database()?.into()),
+        }
+    }
+
+    /// Adds the table, virtual table or view with the given database and name to the block as a source.
+    fn named_table(
+        &mut self,
+        level: usize,
+        (database, table): (&str, &str),
+        alias: String,
+        hints: &[ast::TableIndexHints],
+        readable: PrivilegeExtent,
+    ) -> Result<(FromTree, Vec<VisibleColumn>)> {
+        if self.env.context.virtual_table(database, table).is_some() {
+            // Column privileges are not checked for virtual tables, so require the privilege on the whole
+            // table.
+            self.env.check(Privilege::Select, database, table)?;
+        } else {
+            let found = self.env.context.table(database, table, !self.views.is_empty())?;
+            if found.info.view.is_some() {
+                if let Some(key) = hints.iter().flat_map(|hint| &hint.index_names).next() {
+                    return Err(Error::key_does_not_exist(&key.value, alias));
+                }
+                let (tree, mut visible) = self.view(level, found.clone(), alias, readable)?;
+                self.hide_later_columns((database, table), &mut visible)?;
+                return Ok((tree, visible));
+            }
+        }
+        let source = self.table_source(database, table, alias, hints)?;
+        let (tree, mut visible) = self.add_source(level, Source { readable, ..source })?;
+        self.hide_later_columns((database, table), &mut visible)?;
+        Ok((tree, visible))
+    }
+
+    /// Creates the source for a table or virtual table. The caller must check privileges.
+    fn table_source(
+        &mut self,
+        database: &str,
+        table: &str,
+        alias: String,
+        hints: &[ast::TableIndexHints],
+    ) -> Result<Source> {
+        if let Some(found) = self.env.context.virtual_table(database, table) {
+            return Ok(Source {
+                alias,
+                database: Some(database.to_owned()),
+                slots: vec![None; found.columns().len()],
+                kind: SourceKind::Virtual { table: found },
+                hidden: Vec::new(),
+                key_slot: None,
+                raw_slot: None,
+                hints: IndexHints::default(),
+                readable: PrivilegeExtent::Table,
+                view: None,
+                read_for: None,
+            });
+        }
+        let found: ResolvedTable = self
+            .env
+            .context
+            .table(database, table, !self.views.is_empty())?
+            .clone();
+        let hints = index_hints(&found, hints)?;
+        Ok(Source {
+            alias,
+            database: Some(database.to_owned()),
+            slots: vec![None; found.info.public_columns().count()],
+            kind: SourceKind::Table(found),
+            hidden: Vec::new(),
+            key_slot: None,
+            raw_slot: None,
+            hints,
+            readable: PrivilegeExtent::Table,
+            view: None,
+            read_for: None,
+        })
+    }
+
+    /// Brings the CTEs of a WITH clause into scope. Returns the number of CTEs that were in scope before.
+    pub(crate) fn with(
+        &mut self,
+        whole: &impl Visit,
+        with: &ast::With,
+        parent: Option<usize>,
+    ) -> Result<usize> {
+        let before = self.ctes.len();
+        let named = names_in(whole);
+        for cte in &with.cte_tables {
+            let name = &cte.alias.name.value;
+            let mut others = self.ctes[before..].iter();
+            if others.any(|known| same_name(&known.name, name)) {
+                return Err(Error::not_unique_table(name));
+            }
+            let visible = self.ctes.len();
+            let times = named.get(&name.to_lowercase());
+            self.ctes.push(CteDef {
+                name: name.clone(),
+                columns: cte.alias.columns.iter().map(|c| c.name.value.clone()).collect(),
+                query: Arc::new(super::ast_clone::copied(&*cte.query)),
+                visible,
+                parent,
+                shared: times.is_some_and(|times| *times > 1),
+                recursive: with.recursive && refers_to(&*cte.query, name),
+                working: None,
+                plan: None,
+            });
+        }
+        Ok(before)
+    }
+}
+
+/// Creates the source for a derived table from its query plan.
+pub(crate) fn derived(
+    plan: QueryPlan,
+    origin: Option<Box<ReplannableQuery>>,
+    alias: String,
+    names: &[String],
+) -> Result<Source> {
+    if !names.is_empty() && names.len() != plan.columns.len() {
+        return Err(Error::view_wrong_list());
+    }
+    let mut columns: Vec<DerivedColumn> = Vec::with_capacity(plan.columns.len());
+    for (at, column) in plan.columns.iter().enumerate() {
+        let name = names.get(at).cloned().unwrap_or_else(|| column.name.clone());
+        if columns.iter().any(|known| same_name(&known.name, &name)) {
+            return Err(Error::duplicate_column(name));
+        }
+        columns.push(DerivedColumn::of(column, name));
+    }
+    Ok(Source {
+        alias,
+        database: None,
+        slots: vec![None; columns.len()],
+        kind: SourceKind::Derived {
+            plan: Some(Box::new(plan)),
+            origin,
+            columns,
+        },
+        hidden: Vec::new(),
+        key_slot: None,
+        raw_slot: None,
+        hints: IndexHints::default(),
+        readable: PrivilegeExtent::Table,
+        view: None,
+        read_for: None,
+    })
+}
+
+/// Counts how often each lowercase name is used as an unqualified table name. Names that are shadowed in an
+/// inner query are counted too. This is harmless, because materializing a CTE unnecessarily does not change
+/// the result.
+fn names_in(whole: &impl Visit) -> BTreeMap<String, usize> {
+    let mut names = BTreeMap::new();
+    let _ = ast::visit_relations(whole, |relation: &ObjectName| {
+        if let [name] = &relation.0[..]
+            && let Some(name) = name.as_ident()
+        {
+            *names.entry(name.value.to_lowercase()).or_default() += 1;
+        }
+        std::ops::ControlFlow::<()>::Continue(())
+    });
+    names
+}
+
+/// Splits a name of the form `[database.]table` into its parts.
+pub fn split_name(name: &ObjectName) -> Result<(Option<&str>, &str)> {
+    match &name.0[..] {
+        [table] => Ok((None, part(table)?)),
+        [database, table] => Ok((Some(part(database)?), part(table)?)),
+        _ => Err(Error::syntax(format!("'{name}'"))),
+    }
+}
+
+fn part(part: &ast::ObjectNamePart) -> Result<&str> {
+    part.as_ident()
+        .map(|ident| ident.value.as_str())
+        .ok_or_else(|| Error::syntax(format!("'{part}'")))
+}
+
+fn last_name(name: &ObjectName) -> Result<String> {
+    name.0
+        .last()
+        .map(part)
+        .transpose()?
+        .map(str::to_owned)
+        .ok_or_else(|| Error::syntax("'USING'"))
+}

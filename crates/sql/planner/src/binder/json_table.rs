@@ -1,0 +1,75 @@
+//! Binds JSON_TABLE in FROM. It is planned as a derived table, or as a lateral table if its document
+//! references preceding tables.
+
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::JsonTable;
+use sqlparser::ast::TableFactor;
+
+use super::from::{FromTree, derived};
+use crate::binder::{Binder, Clause, SourceKind, VisibleColumn};
+use crate::{Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan};
+
+/// The assumed number of rows that JSON_TABLE produces from one document.
+const ROWS: f64 = 10.0;
+
+impl Binder<'_> {
+    pub(crate) fn table_function(
+        &mut self,
+        level: usize,
+        factor: &TableFactor,
+    ) -> Result<(FromTree, Vec<VisibleColumn>)> {
+        let TableFactor::JsonTable {
+            json_expr,
+            json_path,
+            columns,
+            alias,
+        } = factor
+        else {
+            return Err(Error::not_supported_yet(format!("FROM {factor}")));
+        };
+        let alias = alias.as_ref().ok_or_else(Error::table_function_must_have_alias)?;
+        if !alias.columns.is_empty() {
+            return Err(Error::syntax("'('"));
+        }
+        let (table, columns) = JsonTable::build(&json_path.value, columns)?;
+        let columns: Vec<ResultColumn> = columns
+            .into_iter()
+            .map(|(name, mut ty)| {
+                if ty.is_string() && !ty.collation.is_binary() {
+                    ty.collation = self.env.options.collation;
+                }
+                ResultColumn::computed(name, ty)
+            })
+            .collect();
+        // Bind the document like a subquery, so that its references to preceding tables become outer
+        // references.
+        let around = self.open_block(Some(level));
+        self.blocks[around].carrier = true;
+        let own = self.open_block(Some(around));
+        let volatile_before = self.volatile_calls;
+        let document = self.expr(own, Clause::Fields, json_expr)?;
+        self.close_block()?;
+        let outer = self.close_block()?.outer;
+        let plan = |kind| QueryPlan::of(Node::new(ROWS, kind), columns.clone());
+        let rows = plan(NodeKind::JsonTable { document, table });
+        let alias = alias.name.value.clone();
+        if outer.is_empty() {
+            return self.add_source(level, derived(rows, None, alias, &[])?);
+        }
+        let mut source = derived(plan(NodeKind::Empty), None, alias, &[])?;
+        if let SourceKind::Derived { columns, .. } = source.kind {
+            source.kind = SourceKind::Lateral {
+                subquery: self.subqueries.len(),
+                columns,
+            };
+        }
+        self.subqueries.push(Some(SubqueryPlan {
+            wanted: crate::SubqueryResultMode::All,
+            plan: rows,
+            outer,
+            keyed: None,
+            volatile: self.volatile_calls > volatile_before,
+        }));
+        self.add_source(level, source)
+    }
+}

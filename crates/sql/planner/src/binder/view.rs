@@ -1,0 +1,412 @@
+//! Expands views in FROM. A view whose rows correspond directly to rows of its tables is merged: its tables
+//! become hidden sources of the outer block, and its predicates are added to that block's predicates. Any
+//! other view is planned as a derived table.
+
+use sqlparser::ast::{
+    Distinct, Expr as Ast, GroupByExpr, JoinOperator, OrderByExpr, OrderByKind, Query, Select, SelectItem,
+    SetExpr, TableFactor, TableWithJoins, Visit, Visitor,
+};
+use std::ops::ControlFlow;
+
+use ilmenite_catalog::{ViewAlgorithm, ViewCheck};
+use ilmenite_error::{Error, Result, code};
+use ilmenite_expr::{AggregateKind, BuildOptions, Expr};
+use ilmenite_types::{Collation, FieldType};
+
+use super::from::{FromTree, derived};
+use crate::binder::{
+    Binder, Clause, IndexHints, NamedSelectItem, OpenView, QueryBlock, ReplannableQuery, Source, SourceKind,
+    ViewColumn, VisibleColumn,
+};
+use crate::condition::split_where;
+use crate::context::ResolvedTable;
+use crate::expr_format::{named_column, written};
+use crate::query::{descending, ordinal};
+use crate::{JoinKind, Privilege, PrivilegeExtent};
+
+impl Binder<'_> {
+    /// Expands a view in the FROM clause of block `level`.
+    pub(crate) fn view(
+        &mut self,
+        level: usize,
+        view: ResolvedTable,
+        alias: String,
+        readable: PrivilegeExtent,
+    ) -> Result<(FromTree, Vec<VisibleColumn>)> {
+        let name = format!("{}.{}", view.database, view.info.name);
+        let (Some(definition), Some(use_)) = (view.info.view.clone(), view.view.clone()) else {
+            return Err(Error::bug("the view has no stored query"));
+        };
+        if self.views.iter().any(|open| open.info.id == view.info.id) {
+            return Err(Error::view_recursive(name));
+        }
+        self.enter()?;
+        let checks_all = definition.check == ViewCheck::Cascaded
+            || self.views.last().is_some_and(|around| around.checks_all);
+        self.views.push(OpenView {
+            info: view.info.clone(),
+            database: view.database.clone(),
+            name: name.clone(),
+            checks_all,
+        });
+        let ctes = std::mem::take(&mut self.ctes);
+        self.env.acting.borrow_mut().push(use_.rights.clone());
+        let checked = checks_all || definition.check == ViewCheck::Local;
+        let query = use_.query()?;
+        let merged = match merged_select(query, definition.algorithm, self.changing == Some(level)) {
+            Some(select) if self.fits(level, select) => {
+                let order = query.order_by.as_ref().map(|order_by| &order_by.kind);
+                self.merge(level, select, order, checked)
+            }
+            _ => self
+                .query_in_from(query, None)
+                .map(|(plan, origin)| ViewExpansion::Rows(Box::new(plan), origin)),
+        };
+        self.env.acting.borrow_mut().pop();
+        self.ctes = ctes;
+        self.views.pop();
+        self.leave();
+        let expanded = merged.map_err(|error| match error.code {
+            code::no_such_table
+            | code::unknown_database
+            | code::unknown_column
+            | code::view_invalid
+            | code::table_access_denied
+            | code::column_access_denied
+            | code::db_access_denied
+            | code::does_not_exist => Error::view_invalid(&name),
+            _ => error,
+        })?;
+        match expanded {
+            ViewExpansion::Rows(plan, origin) => {
+                let names: Vec<String> = view
+                    .info
+                    .columns
+                    .iter()
+                    .map(|c| c.name.original.clone())
+                    .collect();
+                let source = derived(*plan, origin, alias, &names).map_err(|_| Error::view_invalid(&name))?;
+                self.add_source(
+                    level,
+                    Source {
+                        database: Some(view.database.to_string()),
+                        readable,
+                        view: Some(view),
+                        ..source
+                    },
+                )
+            }
+            ViewExpansion::Tables(tree, columns) if columns.len() == view.info.columns.len() => {
+                let (_, visible) = self.add_source(
+                    level,
+                    Source {
+                        alias,
+                        database: Some(view.database.to_string()),
+                        slots: vec![None; columns.len()],
+                        kind: SourceKind::View { columns },
+                        hidden: Vec::new(),
+                        key_slot: None,
+                        raw_slot: None,
+                        hints: IndexHints::default(),
+                        readable,
+                        view: Some(view),
+                        read_for: None,
+                    },
+                )?;
+                Ok((tree, visible))
+            }
+            ViewExpansion::Tables(..) => Err(Error::view_invalid(&name)),
+        }
+    }
+
+    /// Returns the expression options for the view being bound, whose string literals use the collation that
+    /// was in effect when the view was created. Returns `None` if the session's options apply.
+    pub(crate) fn options_of_view(&self) -> Option<BuildOptions> {
+        let collation = Collation::by_name(&self.views.last()?.info.collate)?;
+        (collation != self.env.options.collation).then(|| BuildOptions {
+            collation,
+            ..self.env.options.clone()
+        })
+    }
+
+    /// While a view is being bound, removes from `visible` the columns that were added to the table after the
+    /// view was created.
+    pub(crate) fn hide_later_columns(
+        &self,
+        (database, table): (&str, &str),
+        visible: &mut Vec<VisibleColumn>,
+    ) -> Result<()> {
+        let view = self.views.last().and_then(|open| open.info.view.as_ref());
+        let name = || format!("{database}.{table}").to_lowercase();
+        if let Some(known) = view.and_then(|view| view.known_columns.get(&name())) {
+            let found = self.env.context.table(database, table, true)?;
+            let columns: Vec<_> = found.info.public_columns().collect();
+            visible.retain(|at| {
+                columns
+                    .get(at.column)
+                    .is_none_or(|column| known.contains(&column.name.lower))
+            });
+        }
+        Ok(())
+    }
+
+    /// Returns whether the view can be merged into this block. If the block has outer joins, the view must
+    /// select only plain columns, because a computed column would not become NULL in NULL-extended rows.
+    fn fits(&self, level: usize, select: &Select) -> bool {
+        let is_name = |item: &SelectItem| {
+            matches!(
+                item,
+                SelectItem::UnnamedExpr(Ast::Identifier(_) | Ast::CompoundIdentifier(_))
+                    | SelectItem::ExprWithAlias {
+                        expr: Ast::Identifier(_) | Ast::CompoundIdentifier(_),
+                        ..
+                    }
+            )
+        };
+        !self.blocks[level].outer_joins || select.projection.iter().all(is_name)
+    }
+
+    /// Merges a view: binds its FROM, WHERE and select list into block `level`, in a separate name scope.
+    fn merge(
+        &mut self,
+        level: usize,
+        select: &Select,
+        order: Option<&OrderByKind>,
+        checked: bool,
+    ) -> Result<ViewExpansion> {
+        let block = &mut self.blocks[level];
+        let first = block.sources.len();
+        let around = (
+            block.parent.take(),
+            block.visible.take(),
+            std::mem::replace(&mut block.first_operand, first),
+            std::mem::take(&mut block.selected),
+        );
+        let tree = self
+            .bind_from(level, &select.from)?
+            .ok_or_else(|| Error::bug("cannot merge a view that has no FROM clause"))?;
+        let mut conditions = Vec::new();
+        if let Some(selection) = &select.selection {
+            let condition = self.expr(level, Clause::Where, selection)?;
+            split_where(&self.blocks[level], condition, &mut conditions)?;
+        }
+        let block = &mut self.blocks[level];
+        if checked {
+            let mut checks = conditions.clone();
+            block.joined_by(&tree, &mut checks);
+            // Errors name the outermost view, which the statement writes to, even if the check comes from a
+            // nested view.
+            let name = self.views.first().map(|view| view.name.clone());
+            let name = name.unwrap_or_default();
+            let checks = checks.into_iter().map(|check| (name.clone(), check));
+            block.view_checks.extend(checks);
+        }
+        block.view_conditions.extend(conditions);
+        let mut columns = Vec::with_capacity(select.projection.len());
+        for item in &select.projection {
+            let (SelectItem::UnnamedExpr(ast) | SelectItem::ExprWithAlias { expr: ast, .. }) = item else {
+                return Err(Error::bug(
+                    "cannot merge a view whose select list contains an unexpanded *",
+                ));
+            };
+            columns.push(self.view_column(level, ast)?);
+        }
+        if let Some(OrderByKind::Expressions(items)) = order {
+            self.blocks[level].view_order = self.order_of_view(level, select, &columns, items)?;
+        }
+        let env = self.env;
+        let block = &mut self.blocks[level];
+        (block.parent, block.visible, block.first_operand, block.selected) = around;
+        // The view itself will be the next source. Sources that already belong to a nested view keep that
+        // owner.
+        let view = block.sources.len();
+        let own = block.sources[first..].iter_mut();
+        for source in own.filter(|source| source.read_for.is_none()) {
+            // Check column privileges now, in the view's security context. The outer query's privilege check
+            // must not apply to these columns.
+            if let (PrivilegeExtent::Columns, Some(table)) = (source.readable, source.named_table()) {
+                env.check_columns(Privilege::Select, table, source.columns_used())?;
+            }
+            source.readable = PrivilegeExtent::Table;
+            source.read_for = Some(view);
+        }
+        Ok(ViewExpansion::Tables(tree, columns))
+    }
+
+    /// Binds the view's ORDER BY, which may refer to the view's select list by name or by position.
+    fn order_of_view(
+        &mut self,
+        level: usize,
+        select: &Select,
+        columns: &[(ViewColumn, FieldType)],
+        items: &[OrderByExpr],
+    ) -> Result<Vec<(Expr, bool)>> {
+        let block = &mut self.blocks[level];
+        for (item, (stands_for, _)) in select.projection.iter().zip(columns) {
+            let name = match item {
+                SelectItem::ExprWithAlias { alias, .. } => alias.value.clone(),
+                SelectItem::UnnamedExpr(ast) => written(ast),
+                _ => {
+                    return Err(Error::bug(
+                        "cannot merge a view whose select list contains an unexpanded *",
+                    ));
+                }
+            };
+            let expr = match stands_for {
+                ViewColumn::Column(source, column) => block.column_expr(*source, *column),
+                ViewColumn::Computed(expr) => expr.clone(),
+            };
+            block.selected.push(NamedSelectItem {
+                name,
+                expr,
+                is_column: true,
+            });
+        }
+        let mut keys = Vec::with_capacity(items.len());
+        for item in items {
+            let key = match ordinal(&item.expr, columns.len())? {
+                Some(at) => self.blocks[level].selected[at].expr.clone(),
+                None => self.expr(level, Clause::OrderBy, &item.expr)?,
+            };
+            keys.push((key, descending(item)));
+        }
+        Ok(keys)
+    }
+
+    /// Binds one column of a merged view. A plain column reference gets no slot until the outer query uses
+    /// it.
+    fn view_column(&mut self, level: usize, ast: &Ast) -> Result<(ViewColumn, FieldType)> {
+        if let Some(name) = named_column(ast)
+            && let Some((source, column)) = self.find_in_block(level, &name, Clause::Fields)?
+        {
+            let found = &self.blocks[level].sources[source];
+            if found.readable == PrivilegeExtent::Columns
+                && let Some(table) = found.named_table()
+            {
+                self.env.check_columns(Privilege::Select, table, [column])?;
+            }
+            let ty = found.column(column).1.clone();
+            return Ok((ViewColumn::Column(source, column), ty));
+        }
+        let expr = self.expr(level, Clause::Fields, ast)?;
+        let ty = expr.field_type().clone();
+        Ok((ViewColumn::Computed(expr), ty))
+    }
+}
+
+impl QueryBlock {
+    /// Collects the inner join predicates of a view for WITH CHECK OPTION. The joins of nested views are
+    /// skipped, because each view's own check option covers them.
+    fn joined_by(&self, tree: &FromTree, conditions: &mut Vec<Expr>) {
+        let FromTree::Join {
+            kind,
+            left,
+            right,
+            on,
+            ..
+        } = tree
+        else {
+            return;
+        };
+        let mut sources = Vec::new();
+        tree.sources(&mut sources);
+        let mut parts = sources.into_iter().map(|mut source| {
+            while let Some(view) = self.sources[source].read_for {
+                source = view;
+            }
+            source
+        });
+        let first = parts.next();
+        if parts.all(|part| Some(part) == first) {
+            return;
+        }
+        self.joined_by(left, conditions);
+        if *kind == JoinKind::Inner {
+            self.joined_by(right, conditions);
+            conditions.extend(on.iter().cloned());
+        }
+    }
+}
+
+enum ViewExpansion {
+    Rows(Box<crate::QueryPlan>, Option<Box<ReplannableQuery>>),
+    Tables(FromTree, Vec<(ViewColumn, FieldType)>),
+}
+
+/// Returns the view's SELECT if the view is mergeable, which means that each view row corresponds to one row
+/// of its FROM clause. `changing` is set for DML, where an ORDER BY in the view does not prevent merging.
+pub(crate) fn merged_select(query: &Query, algorithm: ViewAlgorithm, changing: bool) -> Option<&Select> {
+    let plain = algorithm != ViewAlgorithm::TempTable
+        && query.with.is_none()
+        && query.limit_clause.is_none()
+        && query.locks.is_empty()
+        && (changing || query.order_by.is_none());
+    let select = match query.body.as_ref() {
+        SetExpr::Select(select) => select,
+        SetExpr::Query(in_parentheses) if plain => return merged_select(in_parentheses, algorithm, changing),
+        _ => return None,
+    };
+    let ungrouped = matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
+    let plain = plain
+        && ungrouped
+        && select.having.is_none()
+        && matches!(select.distinct, None | Some(Distinct::All))
+        && !select.from.is_empty();
+    let mut found = MergeBlockerVisitor;
+    let rows = select.projection.iter().all(|item| {
+        !matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..))
+            && item.visit(&mut found).is_continue()
+    });
+    (plain && rows).then_some(select.as_ref())
+}
+
+/// Returns the view's FROM clause if the form of its query permits updates. The view is then updatable if one
+/// of those tables is.
+pub fn is_updatable(query: &Query, algorithm: ViewAlgorithm) -> Option<&[TableWithJoins]> {
+    merged_select(query, algorithm, true).map(|select| &select.from[..])
+}
+
+/// A visitor that stops at constructs that prevent view merging: aggregates, window functions and subqueries.
+struct MergeBlockerVisitor;
+
+impl Visitor for MergeBlockerVisitor {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
+        ControlFlow::Break(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &Ast) -> ControlFlow<()> {
+        match expr {
+            Ast::Function(call)
+                if call.over.is_some()
+                    || AggregateKind::from_name(&call.name.to_string().to_uppercase()).is_some() =>
+            {
+                ControlFlow::Break(())
+            }
+            _ => ControlFlow::Continue(()),
+        }
+    }
+}
+
+/// Returns whether the FROM list contains an outer join.
+pub(crate) fn has_outer_join(list: &[TableWithJoins]) -> bool {
+    list.iter().any(|item| {
+        let nested = |factor: &TableFactor| match factor {
+            TableFactor::NestedJoin { table_with_joins, .. } => {
+                has_outer_join(std::slice::from_ref(table_with_joins))
+            }
+            _ => false,
+        };
+        let outer = item.joins.iter().any(|join| {
+            matches!(
+                join.join_operator,
+                JoinOperator::Left(_)
+                    | JoinOperator::LeftOuter(_)
+                    | JoinOperator::Right(_)
+                    | JoinOperator::RightOuter(_)
+            ) || nested(&join.relation)
+        });
+        outer || nested(&item.relation)
+    })
+}

@@ -1,0 +1,168 @@
+//! Shared helpers for DML statements: resolves target columns by name and binds the values assigned to them.
+
+use ilmenite_types::FieldFlags;
+use sqlparser::ast::{AssignmentTarget, Expr as Ast, ObjectName};
+
+use super::plan::AssignmentPlan;
+use crate::binder::defaults::{default_expr, now};
+use crate::binder::{Binder, Clause, IndexHints, Source, SourceKind, same_name};
+use crate::context::{PlanEnv, ResolvedTable, virtual_schema};
+use crate::{Privilege, PrivilegeExtent, Slot};
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::Expr;
+
+/// Looks up the target table of an insert, and returns it with the extent of the user's INSERT privilege. If
+/// `replace` is set, the DELETE privilege is required as well.
+pub(super) fn target<'e>(
+    env: &'e PlanEnv<'_>,
+    database: &str,
+    table: &str,
+    replace: bool,
+) -> Result<(&'e ResolvedTable, PrivilegeExtent)> {
+    let extent = env.extent(Privilege::Insert, database, table)?;
+    if replace {
+        env.check(Privilege::Delete, database, table)?;
+    }
+    if virtual_schema(database).is_some() {
+        let (user, host) = env.context.user();
+        return Err(Error::table_access_denied("INSERT", user, host, table));
+    }
+    Ok((env.context.table(database, table, false)?, extent))
+}
+
+pub(super) fn find_column(table: &ResolvedTable, name: &str) -> Result<usize> {
+    table
+        .info
+        .public_columns()
+        .position(|column| same_name(&column.name.original, name))
+        .ok_or_else(|| Error::unknown_column(name, Clause::Fields.as_str()))
+}
+
+/// Resolves a possibly qualified column name to its position in the table. A qualifier must be the table's
+/// name or alias.
+pub(super) fn own_column(table: &ResolvedTable, alias: &str, name: &ObjectName) -> Result<usize> {
+    let parts: Vec<&str> = name
+        .0
+        .iter()
+        .filter_map(|part| part.as_ident().map(|i| i.value.as_str()))
+        .collect();
+    match &parts[..] {
+        [column] => find_column(table, column),
+        [owner, column] | [_, owner, column]
+            if same_name(owner, alias) || same_name(owner, &table.info.name.original) =>
+        {
+            find_column(table, column)
+        }
+        _ => Err(Error::unknown_column(name, Clause::Fields.as_str())),
+    }
+}
+
+pub(super) fn assignment_column(target: &AssignmentTarget) -> Result<&ObjectName> {
+    match target {
+        AssignmentTarget::ColumnName(name) => Ok(name),
+        AssignmentTarget::Tuple(_) => Err(Error::syntax("'('")),
+    }
+}
+
+/// Returns whether the expression is the bare keyword `DEFAULT`.
+fn is_default(ast: &Ast) -> bool {
+    matches!(ast, Ast::Identifier(ident) if ident.quote_style.is_none() && ident.value.eq_ignore_ascii_case("default"))
+}
+
+/// Opens a block for binding expressions over the row being built. Each slot number equals the column's
+/// position in the table.
+pub(super) fn row_block(binder: &mut Binder<'_>, table: &ResolvedTable, alias: &str) -> Result<usize> {
+    let level = binder.open_block(None);
+    let public = table.info.public_columns().count();
+    binder.add_source(level, own_source(table, alias, SourceKind::Table(table.clone())))?;
+    for column in 0..public {
+        binder.blocks[level].slot(0, column);
+    }
+    Ok(level)
+}
+
+/// Creates a source that represents the statement's target table.
+pub(super) fn own_source(table: &ResolvedTable, alias: &str, kind: SourceKind) -> Source {
+    Source {
+        alias: alias.to_owned(),
+        database: Some(table.database.to_string()),
+        slots: vec![None; table.info.public_columns().count()],
+        kind,
+        hidden: Vec::new(),
+        key_slot: None,
+        raw_slot: None,
+        hints: IndexHints::default(),
+        readable: PrivilegeExtent::Table,
+        view: None,
+        read_for: None,
+    }
+}
+
+/// Binds the value assigned to a column. Returns `None` for DEFAULT.
+pub(super) fn value(
+    binder: &mut Binder<'_>,
+    level: usize,
+    table: &ResolvedTable,
+    column: usize,
+    ast: &Ast,
+) -> Result<Option<Expr>> {
+    if is_default(ast) {
+        return Ok(None);
+    }
+    refuse_generated(table, column)?;
+    let expr = binder.expr(level, Clause::Fields, ast)?;
+    if !binder.blocks[level].aggregates.is_empty() {
+        return Err(Error::invalid_group_func());
+    }
+    Ok(Some(expr.into_assignment(&table.info.columns[column].field_type)))
+}
+
+/// Returns error 3105 if the column is generated, because a generated column cannot be assigned a value.
+pub(super) fn refuse_generated(table: &ResolvedTable, column: usize) -> Result<()> {
+    let info = &table.info;
+    match &info.columns[column] {
+        column if column.is_generated() => Err(Error::value_for_generated_column(&column.name, &info.name)),
+        _ => Ok(()),
+    }
+}
+
+/// Binds the value assigned to a column, replacing DEFAULT with the column's default expression.
+pub(super) fn value_or_default(
+    binder: &mut Binder<'_>,
+    level: usize,
+    table: &ResolvedTable,
+    column: usize,
+    ast: &Ast,
+) -> Result<Expr> {
+    match value(binder, level, table, column, ast)? {
+        Some(value) => Ok(value),
+        // A generated column is recomputed anyway, so NULL serves as a placeholder.
+        None if table.info.columns[column].is_generated() => Ok(Expr::null()),
+        None => default_expr(binder.env, &table.info.columns[column]),
+    }
+}
+
+/// Adds an implicit assignment for each ON UPDATE CURRENT_TIMESTAMP column that the statement does not
+/// assign.
+pub(super) fn add_on_update(
+    env: &PlanEnv<'_>,
+    table: &ResolvedTable,
+    target: usize,
+    assignments: &mut Vec<AssignmentPlan>,
+    slot: impl Fn(usize) -> Option<Slot>,
+) -> Result<()> {
+    for (at, column) in table.info.public_columns().enumerate() {
+        let assigned = assignments.iter().any(|a| a.target == target && a.column == at);
+        if column.field_type.flags.has(FieldFlags::ON_UPDATE_NOW) && !assigned {
+            let value = now(env, &column.field_type)?;
+            assignments.push(AssignmentPlan {
+                target,
+                column: at,
+                slot: slot(at),
+                value,
+                automatic: true,
+            });
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,370 @@
+//! Binds and plans UPDATE and DELETE: their target tables, row selection and assignments.
+
+use sqlparser::ast::{
+    Delete, Expr as Ast, FromTable, ObjectName, OptimizerHint, OrderByExpr, SqliteOnConflict, TableFactor,
+    TableWithJoins, Update, Value,
+};
+
+use super::assignment::{add_on_update, assignment_column, value_or_default};
+use super::plan::{AssignmentPlan, DeletePlan, RowCheck, TargetTable, UpdatePlan};
+use crate::binder::from::{FromTree, split_name};
+use crate::binder::{Binder, Clause};
+use crate::condition::split_where;
+use crate::context::PlanEnv;
+use crate::physical::node_builders::{limited, project, sort, sort_key, whole_row};
+use crate::physical::partition_pruning::ids_of;
+use crate::query::descending;
+use crate::{Limit, Node, Privilege};
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::Expr;
+use ilmenite_parser::{is_delete_ignore, with_before};
+
+/// Binds the table references of an UPDATE or DELETE. Privileges are checked separately: write privileges
+/// when the targets are resolved, and SELECT privileges by `check_reads`.
+fn bind_targets(
+    binder: &mut Binder<'_>,
+    level: usize,
+    from: &[TableWithJoins],
+    hints: &[OptimizerHint],
+) -> Result<FromTree> {
+    binder.changing = Some(level);
+    let mut tree = binder
+        .bind_from(level, from)?
+        .ok_or_else(|| Error::syntax("''"))?;
+    if binder.take_hints(level, hints) {
+        tree.keep_order();
+    }
+    Ok(tree)
+}
+
+/// Builds the write target for a source. The caller must check that the user may modify the table.
+fn make_target(binder: &mut Binder<'_>, level: usize, source: usize) -> Result<TargetTable> {
+    let block = &mut binder.blocks[level];
+    let table = block.sources[source].table().cloned();
+    let table = table.ok_or_else(|| Error::bug("the target of an UPDATE or DELETE is not a base table"))?;
+    Ok(TargetTable {
+        partitions: ids_of(&table.info, &block.sources[source].hints.partitions),
+        table,
+        key_slot: block.key_slot(source),
+        raw_slot: block.raw_slot(source),
+    })
+}
+
+/// Checks the SELECT privilege on every table that the statement reads: tables that are not in `targets`, and
+/// targets whose columns are referenced.
+fn check_reads(binder: &Binder<'_>, level: usize, targets: &[usize]) -> Result<()> {
+    let block = &binder.blocks[level];
+    let named = block.sources.iter().enumerate();
+    for (at, source) in named.filter(|(_, source)| source.read_for.is_none()) {
+        let is_target = targets.iter().any(|target| block.belongs_to(*target, at));
+        let is_read = !is_target || source.columns_used().next().is_some();
+        if let (true, Some(table)) = (is_read, source.named_table()) {
+            binder
+                .env
+                .check_columns(Privilege::Select, table, source.columns_used())?;
+        }
+    }
+    Ok(())
+}
+
+/// Plans the query that selects the rows to update or delete, applying WHERE, ORDER BY and LIMIT.
+fn target_rows(
+    binder: &mut Binder<'_>,
+    level: usize,
+    tree: FromTree,
+    selection: Option<&Ast>,
+    order_by: &[OrderByExpr],
+    limit: Option<&Ast>,
+) -> Result<Node> {
+    let mut conditions = std::mem::take(&mut binder.blocks[level].view_conditions);
+    if let Some(selection) = selection {
+        let condition = binder.expr(level, Clause::Where, selection)?;
+        split_where(&binder.blocks[level], condition, &mut conditions)?;
+    }
+    for item in order_by {
+        // Reject ORDER BY with a column position, because UPDATE and DELETE have no select list that it could
+        // refer to.
+        if let Ast::Value(position) = &item.expr
+            && let Value::Number(digits, _) = &position.value
+            && digits.parse::<u64>().is_ok()
+        {
+            return Err(Error::unknown_column(digits, Clause::OrderBy.as_str()));
+        }
+    }
+    let mut order: Vec<(Expr, bool)> = order_by
+        .iter()
+        .map(|item| Ok((binder.expr(level, Clause::OrderBy, &item.expr)?, descending(item))))
+        .collect::<Result<_>>()?;
+    let limit: Option<Limit> = binder.limit(limit, None)?;
+    if order.is_empty() && limit.is_some() {
+        order = std::mem::take(&mut binder.blocks[level].view_order);
+    }
+    // Request index order only if there is a LIMIT. Otherwise all rows are read anyway, and it is better to
+    // sort them afterwards.
+    let wanted = binder.wanted_order(level, &order).filter(|_| limit.is_some());
+    binder.blocks[level].may_lose_rows = limit.as_ref().is_some_and(|limit| limit.varies);
+    let pushed = limit
+        .as_ref()
+        .and_then(|limit| limit.known_rows)
+        .filter(|_| order.is_empty() || wanted.is_some());
+    let joined = binder.plan_from(level, tree, conditions, wanted.as_deref().unwrap_or(&[]), pushed)?;
+    let mut node = joined.node;
+    let is_in_order = order.is_empty() || (wanted.is_some() && joined.ordered);
+    if !is_in_order {
+        let width = binder.blocks[level].width;
+        let mut exprs = whole_row(width);
+        let keys = order
+            .into_iter()
+            .map(|(expr, descending)| sort_key(&mut exprs, expr, descending))
+            .collect();
+        node = sort(project(node, exprs), keys, limit.clone());
+    }
+    if let Some(limit) = limit {
+        node = limited(node, limit);
+    }
+    Ok(node)
+}
+
+pub(crate) fn bind_update(env: &PlanEnv<'_>, update: &Update) -> Result<UpdatePlan> {
+    if update.from.is_some() {
+        return Err(Error::syntax("'FROM'"));
+    }
+    let mut binder = Binder::new(env);
+    if let Some(with) = with_before(&update.returning) {
+        binder.with(update, with, None)?;
+    }
+    let level = binder.open_block(None);
+    let tree = bind_targets(
+        &mut binder,
+        level,
+        std::slice::from_ref(&update.table),
+        &update.optimizer_hints,
+    )?;
+    let mut sources: Vec<usize> = Vec::new();
+    let mut assignments = Vec::with_capacity(update.assignments.len());
+    for assignment in &update.assignments {
+        let name = assignment_column(&assignment.target)?;
+        let (named, column) = binder.assigned_column(level, name)?;
+        let (source, column) = binder.changed_column(level, Privilege::Update, named, column)?;
+        let mut others = sources.iter();
+        if binder.blocks[level].belongs_to(source, named)
+            && named != source
+            && others.any(|other| *other != source && binder.blocks[level].belongs_to(*other, named))
+        {
+            let view = binder.blocks[level].sources[named].named_table();
+            let name = view.map(|view| format!("{}.{}", view.database, view.info.name));
+            return Err(Error::view_multiple_update(name.unwrap_or_default()));
+        }
+        let target = sources
+            .iter()
+            .position(|known| *known == source)
+            .unwrap_or_else(|| {
+                sources.push(source);
+                sources.len() - 1
+            });
+        let Some(table) = binder.blocks[level].sources[source].table().cloned() else {
+            return Err(Error::non_updatable_table(name, "UPDATE"));
+        };
+        let value = value_or_default(&mut binder, level, &table, column, &assignment.value)?;
+        assignments.push(AssignmentPlan {
+            target,
+            column,
+            slot: None,
+            value,
+            automatic: false,
+        });
+    }
+    let mut targets = Vec::with_capacity(sources.len());
+    for (at, source) in sources.iter().enumerate() {
+        let target = make_target(&mut binder, level, *source)?;
+        if binder.blocks[level].sources[*source].read_for.is_none() {
+            let own = assignments.iter().filter(|assignment| assignment.target == at);
+            let assigned = own.map(|assignment| assignment.column);
+            env.check_columns(Privilege::Update, &target.table, assigned)?;
+        }
+        add_on_update(env, &target.table, at, &mut assignments, |_| None)?;
+        targets.push(target);
+    }
+    refuse_moving_twice(&binder, level, &sources, &targets, &assignments)?;
+    let rows = target_rows(
+        &mut binder,
+        level,
+        tree,
+        update.selection.as_ref(),
+        &update.order_by,
+        update.limit.as_ref(),
+    )?;
+    check_reads(&binder, level, &sources)?;
+    let checks = checks_of_views(&mut binder, level, &sources);
+    for assignment in &mut assignments {
+        assignment.slot = binder.blocks[level].sources[sources[assignment.target]].slots[assignment.column];
+    }
+    binder.close_block()?;
+    let ignore = matches!(update.or, Some(SqliteOnConflict::Ignore));
+    Ok(UpdatePlan {
+        rows,
+        targets,
+        assignments,
+        checks,
+        ignore,
+        subqueries: binder.finish()?,
+    })
+}
+
+/// Returns the WITH CHECK OPTION checks that the updated rows of the targets must pass.
+fn checks_of_views(binder: &mut Binder<'_>, level: usize, targets: &[usize]) -> Vec<RowCheck> {
+    let mut checks = Vec::new();
+    for (view, condition) in std::mem::take(&mut binder.blocks[level].view_checks) {
+        let reads = binder.sources_of(level, &condition);
+        if let Some(target) = targets.iter().position(|source| reads & (1 << source) != 0) {
+            let (block, source) = (&binder.blocks[level], targets[target]);
+            let table = block.sources[source].table();
+            let mut generated = block.used_columns(source);
+            generated
+                .retain(|(column, _)| table.is_some_and(|table| table.info.columns[*column].is_generated()));
+            checks.push(RowCheck {
+                target,
+                condition,
+                generated,
+                view,
+            });
+        }
+    }
+    checks
+}
+
+/// Returns error 1706 if a table is updated under two aliases and an assignment changes its clustered key,
+/// which would move the row.
+fn refuse_moving_twice(
+    binder: &Binder<'_>,
+    level: usize,
+    sources: &[usize],
+    targets: &[TargetTable],
+    assignments: &[AssignmentPlan],
+) -> Result<()> {
+    for (at, target) in targets.iter().enumerate() {
+        let info = &target.table.info;
+        let Some(before) = targets[..at]
+            .iter()
+            .position(|other| other.table.info.id == info.id)
+        else {
+            continue;
+        };
+        let clustered = info.indexes.iter().filter(|index| info.is_clustered(index));
+        let parts = clustered.flat_map(|index| index.columns.iter().map(|part| part.offset));
+        let key: Vec<usize> = parts
+            .chain(info.handle_column().map(|column| column.offset))
+            .collect();
+        let moves = |a: &AssignmentPlan| [before, at].contains(&a.target) && key.contains(&a.column);
+        if assignments.iter().any(moves) {
+            let alias = |target: usize| &binder.blocks[level].sources[sources[target]].alias;
+            return Err(Error::moved_under_two_names(alias(before), alias(at)));
+        }
+    }
+    Ok(())
+}
+
+impl Binder<'_> {
+    /// Resolves the target column of an UPDATE assignment to a source index and column index.
+    fn assigned_column(&mut self, level: usize, name: &ObjectName) -> Result<(usize, usize)> {
+        let parts: Vec<&str> = name
+            .0
+            .iter()
+            .filter_map(|part| part.as_ident().map(|i| i.value.as_str()))
+            .collect();
+        let (schema, table, column) = match &parts[..] {
+            [column] => (None, None, *column),
+            [table, column] => (None, Some(*table), *column),
+            [schema, table, column] => (Some(*schema), Some(*table), *column),
+            _ => return Err(Error::syntax(format!("'{name}'"))),
+        };
+        let name = ilmenite_expr::ColumnName {
+            schema,
+            table,
+            column,
+        };
+        self.find_in_block(level, &name, Clause::Fields)?
+            .ok_or_else(|| Error::unknown_column(name, Clause::Fields.as_str()))
+    }
+}
+
+pub(crate) fn bind_delete(env: &PlanEnv<'_>, delete: &Delete) -> Result<DeletePlan> {
+    let listed = match &delete.from {
+        FromTable::WithFromKeyword(list) | FromTable::WithoutKeyword(list) => list,
+    };
+    let mut binder = Binder::new(env);
+    if let Some(with) = with_before(&delete.returning) {
+        binder.with(delete, with, None)?;
+    }
+    let level = binder.open_block(None);
+    let hints = &delete.optimizer_hints;
+    let (tree, names): (FromTree, Vec<ObjectName>) = if let Some(using) = &delete.using {
+        // The syntax is `DELETE FROM t1, t2 USING …`.
+        let names = listed
+            .iter()
+            .map(|item| table_name(&item.relation))
+            .collect::<Result<_>>()?;
+        (bind_targets(&mut binder, level, using, hints)?, names)
+    } else if !delete.tables.is_empty() {
+        // The syntax is `DELETE t1, t2 FROM …`.
+        (
+            bind_targets(&mut binder, level, listed, hints)?,
+            delete.tables.clone(),
+        )
+    } else {
+        (bind_targets(&mut binder, level, listed, hints)?, Vec::new())
+    };
+    let multiple = !names.is_empty();
+    if multiple && delete.limit.is_some() {
+        return Err(Error::wrong_usage("DELETE", "LIMIT"));
+    }
+    if multiple && !delete.order_by.is_empty() {
+        return Err(Error::wrong_usage("DELETE", "ORDER BY"));
+    }
+    let sources: Vec<usize> = if multiple {
+        let sources = names.iter().map(|name| named_target(&binder, level, name));
+        sources.collect::<Result<_>>()?
+    } else {
+        let mut named = binder.blocks[level].sources.iter();
+        vec![named.position(|source| source.read_for.is_none()).unwrap_or(0)]
+    };
+    let sources = sources
+        .into_iter()
+        .map(|source| binder.deleted_source(level, source));
+    let sources: Vec<usize> = sources.collect::<Result<_>>()?;
+    let mut targets = Vec::with_capacity(sources.len());
+    for source in &sources {
+        targets.push(make_target(&mut binder, level, *source)?);
+    }
+    let rows = target_rows(
+        &mut binder,
+        level,
+        tree,
+        delete.selection.as_ref(),
+        &delete.order_by,
+        delete.limit.as_ref(),
+    )?;
+    check_reads(&binder, level, &sources)?;
+    binder.close_block()?;
+    Ok(DeletePlan {
+        ignore: is_delete_ignore(delete),
+        rows,
+        targets,
+        subqueries: binder.finish()?,
+    })
+}
+
+/// Resolves a target table name of a multi-table DELETE to a source index.
+fn named_target(binder: &Binder<'_>, level: usize, name: &ObjectName) -> Result<usize> {
+    let (database, table) = split_name(name)?;
+    let mut sources = binder.blocks[level].sources.iter();
+    let source = sources.position(|source| source.is_named(database, table));
+    source.ok_or_else(|| Error::unknown_table(table, "MULTI DELETE"))
+}
+
+fn table_name(factor: &TableFactor) -> Result<ObjectName> {
+    match factor {
+        TableFactor::Table { name, .. } => Ok(name.clone()),
+        other => Err(Error::syntax(format!("'{other}'"))),
+    }
+}

@@ -1,0 +1,598 @@
+//! Access path selection: chooses whether a table is read by its clustered key or by a secondary index, and
+//! with which key ranges.
+
+mod index_intersection;
+mod key;
+mod keyset_pagination;
+mod index_merge;
+mod skip_scan;
+mod full_scan_fallback;
+
+use std::cell::OnceCell;
+
+use ilmenite_catalog::{IndexInfo, SchemaState, TableInfo};
+use ilmenite_types::TypeCode;
+
+use crate::binder::{Binder, QueryBlock, Source};
+use super::candidates::{Candidate, best_of};
+use crate::condition::{is_volatile, walk};
+use super::cost;
+use super::cardinality::SelectivityEstimator;
+use super::partition_pruning::PartitionedScan;
+use super::range_analysis::{ColumnBound, RangeMatch, match_condition, pinned};
+use crate::{AccessPath, EntryReader, ResolvedTable, ScanDecoders, Slot, TableScan};
+use crate::optimizer_switch::Optimization;
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::{Expr, Op, SubqueryUse};
+use ilmenite_table::Partitioner;
+use key::{AccessKey, KeyColumn, order_given};
+pub(crate) use index_merge::TableAccessPlan;
+
+/// A requested sort order of a table's rows, as (column position, descending) pairs.
+pub(crate) type WantedOrder = [(usize, bool)];
+
+/// The input to access path selection for one table: its predicates, the requested order and the row limit.
+#[derive(Clone, Copy)]
+pub(crate) struct AccessRequest<'r> {
+    pub level: usize,
+    pub source: usize,
+    /// The predicates on this table. They may also reference the tables in `available`, but no other tables.
+    pub conditions: &'r [Expr],
+    /// A bit set of the sources whose column values are known when this table is read, which are the outer
+    /// tables of an index join.
+    pub available: u64,
+    pub order: &'r WantedOrder,
+    /// The number of rows that the query needs, provided that they arrive in the requested order.
+    pub limit: Option<u64>,
+    /// Whether `limit` is only approximate, because later joins may discard some of the rows.
+    pub about: bool,
+}
+
+impl<'r> AccessRequest<'r> {
+    /// Creates a request for a standalone scan of the source, with no outer tables, order or limit.
+    pub(crate) fn alone(level: usize, source: usize, conditions: &'r [Expr]) -> Self {
+        AccessRequest {
+            level,
+            source,
+            conditions,
+            available: 0,
+            order: &[],
+            limit: None,
+            about: false,
+        }
+    }
+}
+
+pub(crate) struct CostedAccessPath {
+    pub path: AccessPath,
+    pub partitions: Option<Box<PartitionedScan>>,
+    /// Whether the predicates restrict the range of any usable key of the table, even one that this path does
+    /// not use.
+    pub by_key: bool,
+    pub filter: Vec<Expr>,
+    pub index_filter: Vec<Expr>,
+    /// The additional index paths of an index intersection, each with the estimated number of entries it
+    /// reads. See `TableScan::intersected`.
+    pub intersected: Vec<(AccessPath, f64)>,
+    /// Tighter key bounds for each branch of an OR predicate, for keyset pagination. See `ScanDecoders::branches`.
+    pub branches: Vec<Vec<ColumnBound>>,
+    pub scan_rows: f64,
+    /// The estimated number of rows after all filters.
+    pub rows: f64,
+    pub reverse: bool,
+    /// Whether the path returns rows in the requested order.
+    pub ordered: bool,
+    pub cost: f64,
+    /// The access paths that were compared, including this path. Empty unless `PlanMode::weighs` is set.
+    pub candidates: Vec<Candidate>,
+}
+
+impl CostedAccessPath {
+    fn as_candidate(&self, alias: &str, key: &AccessKey<'_>, request: &AccessRequest<'_>) -> Candidate {
+        let name = key
+            .index
+            .map_or(alias.into(), |index| format!("{alias} by index {}", index.name));
+        let remarks = [
+            (self.path.bounds().is_empty(), ", full scan"),
+            (
+                matches!(self.path, AccessPath::Index { covering: true, .. }),
+                ", covering",
+            ),
+            (!request.order.is_empty() && self.ordered, ", in order"),
+            (!self.ordered, ", needs a sort"),
+        ];
+        let remarks = remarks.into_iter().filter(|(holds, _)| *holds);
+        Candidate {
+            way: remarks.fold(name, |way, (_, remark)| way + remark),
+            rows: self.scan_rows,
+            cost: self.cost,
+            is_chosen: false,
+        }
+    }
+}
+
+impl Binder<'_> {
+    /// Returns the cheapest access path for the request.
+    pub(crate) fn choose_path(&self, request: &AccessRequest<'_>) -> Result<CostedAccessPath> {
+        // Check for cancellation here, because planning a join of many tables calls this function thousands
+        // of times, and each call examines all predicates.
+        self.env.eval.check_cancelled()?;
+        let block = &self.blocks[request.level];
+        let source = &block.sources[request.source];
+        let table = source.table().ok_or_else(|| {
+            Error::bug("cannot choose an access path for a source that is not a base table")
+        })?;
+        let mut access = AccessPathSelector {
+            binder: self,
+            request,
+            block,
+            source,
+            table,
+            estimate: SelectivityEstimator::new(source, self.env),
+            rows_left: OnceCell::new(),
+            partitions: None,
+        };
+        access.partitions = access.partitioned()?;
+        let mut best: Option<(AccessKey<'_>, CostedAccessPath)> = None;
+        let (mut by_key, mut candidates, mut chosen) = (false, Vec::new(), 0);
+        for key in access.keys() {
+            let Some(choice) = access.by_key(&key) else {
+                continue;
+            };
+            by_key |= choice.by_key;
+            candidates.extend(
+                self.env
+                    .mode
+                    .weighs
+                    .then(|| choice.as_candidate(&source.alias, &key, request)),
+            );
+            if best.as_ref().is_none_or(|(_, best)| choice.cost < best.cost) {
+                (best, chosen) = (Some((key, choice)), candidates.len());
+            }
+        }
+        if let Some(candidate) = candidates[..chosen].last_mut() {
+            candidate.is_chosen = true;
+        }
+        let (key, mut best) =
+            best.ok_or_else(|| Error::bug(format!("found no access path for table {}", table.info.name)))?;
+        access.intersect(&key, &mut best);
+        Ok(CostedAccessPath {
+            by_key,
+            branches: access.bounds_of_branches(&key, &best),
+            partitions: access.partitions,
+            candidates: best_of(candidates),
+            ..best
+        })
+    }
+
+    /// Builds the scan operator that reads a source's table by the chosen access path.
+    pub(crate) fn table_scan(
+        &self,
+        level: usize,
+        source_at: usize,
+        choice: CostedAccessPath,
+    ) -> Result<TableScan> {
+        let block = &self.blocks[level];
+        let source = &block.sources[source_at];
+        let table = source
+            .table()
+            .ok_or_else(|| Error::bug("cannot build a table scan for a source that is not a base table"))?;
+        let columns = block.used_columns(source_at);
+        let named = &source.hints.partitions;
+        let filter = &choice.filter;
+        let mut readers = ScanDecoders::new(&table.info, &choice.path, named, &columns, block.width, filter)?;
+        readers.branches = choice.branches;
+        // A global index has a single key range for all partitions, so it is not scanned partition by
+        // partition.
+        let in_one = readers.entries.as_ref().is_some_and(EntryReader::selects);
+        let is_asked_for = source.hints.only.is_some() || block.hints.by_index >> source_at & 1 == 1;
+        let other = |(path, rows)| index_intersection::scan_of_entries(table, &source.alias, path, rows);
+        Ok(TableScan {
+            intersected: choice.intersected.into_iter().map(other).collect::<Result<_>>()?,
+            table: table.info.clone(),
+            alias: source.alias.clone(),
+            width: block.width,
+            columns,
+            key_slot: source.key_slot,
+            raw_slot: source.raw_slot,
+            path: choice.path,
+            partitions: choice.partitions.filter(|_| !in_one),
+            by_key: choice.by_key,
+            index_filter: choice.index_filter,
+            filter: choice.filter,
+            reverse: choice.reverse,
+            keep_order: choice.ordered,
+            limit: None,
+            skip: None,
+            scan_rows: choice.scan_rows,
+            table_rows: (!is_asked_for).then_some(table.rows),
+            statistics: table.statistics_of_use().map(|known| (known.clone(), table.rows)),
+            readers,
+        })
+    }
+}
+
+/// The state of access path selection for one table and one request.
+struct AccessPathSelector<'a> {
+    binder: &'a Binder<'a>,
+    request: &'a AccessRequest<'a>,
+    block: &'a QueryBlock,
+    source: &'a Source,
+    table: &'a ResolvedTable,
+    estimate: Option<SelectivityEstimator<'a>>,
+    rows_left: OnceCell<f64>,
+    partitions: Option<Box<PartitionedScan>>,
+}
+
+/// The result of matching predicates against the columns of a key.
+struct KeyPredicateMatch {
+    /// The bounds on the leading columns of the key.
+    bounds: Vec<ColumnBound>,
+    /// The predicates that the bounds do not fully enforce. Each has a flag that is true if the row estimate
+    /// for the bounds already includes the predicate's selectivity.
+    residual: Vec<(Expr, bool)>,
+    /// Whether every key column is restricted to single values. If the key is unique, each combination of
+    /// values then matches at most one row.
+    points: bool,
+}
+
+impl<'a> AccessPathSelector<'a> {
+    /// Derives the partition pruning bounds from the predicates. Returns `None` if the table is not
+    /// partitioned.
+    fn partitioned(&self) -> Result<Option<Box<PartitionedScan>>> {
+        let info = &self.table.info;
+        let Some(partitioner) = Partitioner::of(info)? else {
+            return Ok(None);
+        };
+        let columns = partitioner.columns().iter();
+        let key = AccessKey {
+            index: None,
+            columns: columns.map(|column| KeyColumn::ascending(*column)).collect(),
+            unique: false,
+            ends_unsigned: false,
+        };
+        let bounds = self.bounded(&key, self.request.conditions, false).bounds;
+        let named = self.source.hints.partitions.clone();
+        let eval = &self.binder.env.eval;
+        let scan = PartitionedScan::new(self.table, partitioner, named, bounds, eval)?;
+        Ok(Some(Box::new(scan)))
+    }
+
+    /// Returns the keys that may be used, given index hints, index visibility and the statement's snapshot.
+    /// The table's clustered key comes first.
+    fn keys(&self) -> Vec<AccessKey<'a>> {
+        let info: &TableInfo = &self.table.info;
+        let hints = &self.source.hints;
+        let mut keys = Vec::new();
+        let row_allowed = match &hints.only {
+            Some(only) => {
+                only.is_empty() || (info.has_clustered_key() && only.iter().any(|name| name == "primary"))
+            }
+            None => true,
+        };
+        if row_allowed {
+            keys.push(AccessKey::of_rows(info));
+        }
+        let usable = |index: &&IndexInfo| {
+            let hinted = match &hints.only {
+                Some(only) => only.contains(&index.name.lower),
+                None => true,
+            };
+            index.state == SchemaState::Public
+                && !index.invisible
+                && !info.is_clustered(index)
+                && self.binder.env.may_read(index)
+                && self
+                    .block
+                    .has_all(self.request.source, index, self.request.conditions)
+                && hinted
+                && !hints.ignore.contains(&index.name.lower)
+        };
+        keys.extend(info.indexes.iter().filter(usable).map(|index| {
+            AccessKey::of_index(info, index, self.binder.env.may(Optimization::IndexExtensions))
+        }));
+        // If the hinted indexes are not readable yet, or no longer readable, fall back to a table scan.
+        if keys.is_empty() {
+            keys.push(AccessKey::of_rows(info));
+        }
+        keys
+    }
+
+    /// Builds and costs the access path that uses `key`. Returns `None` for an unhinted index that restricts
+    /// no range, is not covering and does not provide the requested order.
+    fn by_key(&self, key: &AccessKey<'_>) -> Option<CostedAccessPath> {
+        let KeyPredicateMatch {
+            mut bounds,
+            residual,
+            points,
+        } = self.bounded(
+            key,
+            self.request.conditions,
+            self.binder.env.may(Optimization::SubqueryRanges),
+        );
+        let (ordered, reverse) = order_given(&self.table.info, key, &mut bounds, self.request.order);
+        let held = self.slots_held(key);
+        let covering = key.index.is_some() && self.covered_by(&held);
+        let useful = key.index.is_none()
+            || self.source.hints.only.is_some()
+            || !bounds.is_empty()
+            || covering
+            || (ordered && !self.request.order.is_empty());
+        if !useful {
+            return None;
+        }
+        let point = points && key.unique;
+        let in_one = key.index.is_some_and(IndexInfo::is_global);
+        let in_pieces = self.partitions.as_ref().filter(|_| !in_one);
+        let handles = point && key.index.is_none() && bounds.iter().all(ColumnBound::is_surely_numbers);
+        let order = self.request.order;
+        let ordered = ordered && in_pieces.is_none_or(|scan| scan.keeps(order, handles, reverse));
+        // A point lookup fetches the row directly from its index entry, so it has no separate index filter.
+        let (index_filter, filter) = if key.index.is_some() && !covering && !point {
+            residual
+                .into_iter()
+                .partition(|(condition, _)| self.decided_by(condition, &held))
+        } else {
+            (Vec::new(), residual)
+        };
+        let part_read = in_pieces.map_or(1.0, |scan| scan.part_read(&bounds)).max(1e-6);
+        let within = self.rows_in(key, &bounds);
+        let scan_rows = (within * part_read).max(within.min(1.0));
+        let path = match key.index {
+            None => AccessPath::Table { bounds, point },
+            Some(index) => AccessPath::Index {
+                index: index.id,
+                bounds,
+                point,
+                covering,
+            },
+        };
+        let wanted_satisfied = self.request.order.is_empty() || ordered;
+        let by_index = self.left_of(&index_filter);
+        // The predicates that prune partitions are also among the filters. Divide by the fraction of the
+        // table that is read, so that their selectivity is not applied twice.
+        let mut left = (by_index * self.left_of(&filter) / part_read).min(1.0);
+        let mut left_by_index = by_index.max(left);
+        if !point && let Some(rows) = self.rows_left() {
+            left = (rows / scan_rows).min(1.0);
+            left_by_index = left_by_index.max(left);
+        }
+        let conditions =
+            |filter: Vec<(Expr, bool)>| filter.into_iter().map(|(condition, _)| condition).collect();
+        let cost = self.cost(&path, scan_rows, left_by_index, left, wanted_satisfied);
+        Some(CostedAccessPath {
+            partitions: None,
+            rows: (scan_rows * left).max(if point { 0.5 } else { 0.0 }),
+            by_key: !path.bounds().is_empty(),
+            path,
+            filter: conditions(filter),
+            index_filter: conditions(index_filter),
+            scan_rows,
+            reverse: ordered && reverse,
+            ordered: wanted_satisfied,
+            cost,
+            candidates: Vec::new(),
+            branches: Vec::new(),
+            intersected: Vec::new(),
+        })
+    }
+
+    /// Derives bounds on the leading columns of the key from the range predicates on those columns.
+    ///
+    /// If `by_subqueries` is set, a bound may also use a subquery that runs before the table is read, either
+    /// once or for each outer row of the join.
+    fn bounded(&self, key: &AccessKey<'_>, conditions: &[Expr], by_subqueries: bool) -> KeyPredicateMatch {
+        let fixed = |expr: &Expr| self.is_known(expr, by_subqueries);
+        let mut used = vec![false; conditions.len()];
+        let mut counted = vec![false; conditions.len()];
+        // While every preceding column is exactly restricted to one value, all bounds on the next column are
+        // guaranteed to be enforced by the key range.
+        let mut certain = true;
+        let mut bounds: Vec<ColumnBound> = Vec::new();
+        for &KeyColumn {
+            at: column, whole, ..
+        } in &key.columns
+        {
+            let ty = &self.table.info.columns[column].field_type;
+            if ty.array {
+                let at = self.request.source;
+                let Some(elements) = self.block.elements_bound(at, column, conditions, &fixed) else {
+                    break;
+                };
+                let all = vec![vec![elements]];
+                bounds.push(ColumnBound { column, all });
+                certain = false;
+                continue;
+            }
+            let Some(slot) = self.source.slot_of(column) else {
+                break;
+            };
+            let mut all = Vec::new();
+            let mut tied = false;
+            for (at, condition) in conditions.iter().enumerate() {
+                let Some(RangeMatch { union, exact }) =
+                    match_condition(condition, slot, ty, &fixed, &self.binder.env.eval)
+                else {
+                    continue;
+                };
+                // A local time can map to two TIMESTAMP values when daylight saving time ends, so a TIMESTAMP
+                // predicate is rechecked as a filter.
+                let exact = exact && whole && ty.tp != TypeCode::Timestamp;
+                used[at] |= exact && certain;
+                counted[at] = true;
+                tied |= exact && pinned(&union) == Some(1);
+                all.push(union);
+            }
+            if all.is_empty() {
+                break;
+            }
+            let bound = ColumnBound { column, all };
+            let goes_on = whole && bound.pinned().is_some();
+            certain &= tied;
+            bounds.push(bound);
+            if !goes_on {
+                break;
+            }
+        }
+        let points = bounds.len() == key.columns.len()
+            && !bounds.is_empty()
+            && key.is_whole()
+            && bounds.iter().all(|bound| bound.points().is_some());
+        // When a column has several predicates and one is an equality, the others may not appear in the final
+        // key range. They have still been intersected with the equality, so the flags in `used` remain valid.
+        let left = conditions
+            .iter()
+            .zip(&counted)
+            .zip(&used)
+            .filter(|(_, used)| !**used);
+        KeyPredicateMatch {
+            residual: left
+                .map(|((condition, counted), _)| (condition.clone(), *counted))
+                .collect(),
+            bounds,
+            points,
+        }
+    }
+
+    /// Returns whether `expr` can be evaluated before this table is read, so that it can serve as a range
+    /// bound. It must not reference this table or a table that is joined later.
+    fn is_known(&self, expr: &Expr, by_subqueries: bool) -> bool {
+        let mut known = true;
+        walk(expr, &mut |node| {
+            known &= match &node.op {
+                Op::Column { slot, .. } => self
+                    .block
+                    .owners
+                    .get(*slot)
+                    .is_some_and(|owner| self.request.available & (1 << owner) != 0),
+                Op::Subquery { fixed, usage, .. } => {
+                    let AccessRequest { level, available, .. } = *self.request;
+                    let is_of_others = || self.binder.sources_of(level, node) & !available == 0;
+                    by_subqueries
+                        && match available {
+                            0 => *fixed,
+                            _ => !fixed && *usage == SubqueryUse::Scalar && is_of_others(),
+                        }
+                }
+                Op::Aggregate { .. } | Op::Window { .. } | Op::Row => false,
+                _ => true,
+            };
+        });
+        known && !is_volatile(expr)
+    }
+
+    /// Returns the slots of the columns whose full values are stored in every entry of the key.
+    fn slots_held(&self, key: &AccessKey<'_>) -> Vec<Slot> {
+        let own = key.index.map_or(key.columns.len(), |index| index.columns.len());
+        let whole = key.columns[..own].iter().filter(|column| column.whole);
+        whole
+            .filter_map(|column| self.source.slot_of(column.at))
+            .chain(handle_slots(&self.table.info, self.source))
+            .collect()
+    }
+
+    /// Returns whether `held` contains every column of the table that the statement uses, which makes the
+    /// index covering.
+    fn covered_by(&self, held: &[Slot]) -> bool {
+        let used = self.block.used_columns(self.request.source);
+        self.source.raw_slot.is_none() && used.iter().all(|(_, slot)| held.contains(slot))
+    }
+
+    /// Returns whether the predicate can be evaluated on an index entry that provides only the columns in
+    /// `held`.
+    fn decided_by(&self, condition: &Expr, held: &[Slot]) -> bool {
+        let mut decided = true;
+        walk(condition, &mut |node| match &node.op {
+            Op::Column { slot, .. } => {
+                let own = self.block.owners.get(*slot) == Some(&self.request.source);
+                decided &= !own || held.contains(slot);
+            }
+            Op::Subquery { .. } => decided = false,
+            _ => {}
+        });
+        decided && !condition.may_wait()
+    }
+
+    fn rows_in(&self, key: &AccessKey<'_>, bounds: &[ColumnBound]) -> f64 {
+        let stats = self.table.stats();
+        if bounds.is_empty() {
+            return stats.rows;
+        }
+        if key.unique && key.is_whole() && bounds.len() == key.columns.len() {
+            let pinned = bounds.iter().map(|bound| Some(bound.pinned()? as f64));
+            if let Some(points) = pinned.product() {
+                return points;
+            }
+        }
+        if let Some(estimate) = &self.estimate {
+            return (stats.rows * estimate.within(bounds)).max(1.0);
+        }
+        let int_handle = key.index.is_none() && self.table.info.pk_is_handle;
+        let values = |column| self.values_of(column);
+        cost::rows_in(stats, bounds, int_handle, values, &self.binder.env.eval)
+    }
+
+    /// Returns the selectivity of the residual predicates. Predicates flagged as already counted in the
+    /// estimate for the key bounds are skipped.
+    fn left_of(&self, filter: &[(Expr, bool)]) -> f64 {
+        let uncounted = filter.iter().filter(|(_, counted)| !counted);
+        let uncounted = uncounted.map(|(condition, _)| condition);
+        match &self.estimate {
+            Some(estimate) => estimate.left(uncounted),
+            None => cost::selectivity(uncounted),
+        }
+    }
+
+    /// Returns the estimated number of rows that satisfy all predicates, which is independent of the access
+    /// path. Returns `None` if the table has no usable statistics.
+    fn rows_left(&self) -> Option<f64> {
+        let estimate = self.estimate.as_ref()?;
+        let rows = || self.table.rows * estimate.left(self.request.conditions);
+        // In an index join, the estimate is per outer row and may be well below 1.
+        let least = if self.request.available == 0 { 1.0 } else { 0.001 };
+        Some(self.rows_left.get_or_init(rows).max(least))
+    }
+
+    fn values_of(&self, column: usize) -> Option<f64> {
+        let slot = self.source.slot_of(column)?;
+        let mut known = self.block.values.iter().rev();
+        known.find(|(of, _)| *of == slot).map(|(_, values)| *values)
+    }
+
+    /// Returns the cost of a path, including a sort if the path does not provide the requested order.
+    /// `left_by_index` is the selectivity of the index filter, and `left` is the selectivity of all filters
+    /// together.
+    fn cost(&self, path: &AccessPath, scan_rows: f64, left_by_index: f64, left: f64, ordered: bool) -> f64 {
+        let needed = match self.request.limit {
+            Some(limit) if ordered => (limit as f64 / left.max(1e-6)).min(scan_rows),
+            _ => scan_rows,
+        };
+        let mut cost = cost::of_path(path, needed, left_by_index);
+        if !ordered {
+            cost += cost::sorted(scan_rows * left);
+        }
+        // Break ties in favour of the path that has bounds on more key columns.
+        cost - 0.001 * path.bounds().len() as f64
+    }
+}
+
+/// Returns the slots of the primary key columns that every index entry stores as part of the row handle.
+fn handle_slots(info: &TableInfo, source: &Source) -> Vec<Slot> {
+    match (info.handle_column(), info.primary_index()) {
+        (Some(column), _) => source.slot_of(column.offset).into_iter().collect(),
+        (None, Some(index)) if info.is_common_handle => {
+            // For a non-binary string column, the handle may contain only the collation sort key, so the
+            // value must be read from the row.
+            let columns = index.columns.iter().filter(|part| part.length < 0);
+            columns
+                .filter(|part| !needs_restoring(&info.columns[part.offset].field_type))
+                .filter_map(|part| source.slot_of(part.offset))
+                .collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn needs_restoring(ty: &ilmenite_types::FieldType) -> bool {
+    ty.is_string() && !ty.is_binary_string()
+}

@@ -1,0 +1,111 @@
+//! Index intersection. For `a = 1 AND b = 2`, the entries of the index on `b` determine which of the rows
+//! found through the index on `a` need to be fetched. All predicates remain in the scan's filters, so the
+//! executor is free to skip the intersection.
+
+use ilmenite_error::Result;
+
+use super::key::AccessKey;
+use super::{AccessPathSelector, CostedAccessPath};
+use crate::{AccessPath, ResolvedTable, ScanDecoders, TableScan};
+use crate::physical::cost;
+
+/// The maximum number of indexes that are intersected with the driving index.
+const MAX_INDEXES: usize = 3;
+/// The minimum number of rows for which intersection is considered. Fetching fewer rows takes hardly longer
+/// than starting a scan of another index.
+const FEW_ROWS: f64 = 200.0;
+
+impl AccessPathSelector<'_> {
+    /// Adds to `choice`, which reads by `key`, each other index whose intersection saves more in row fetches
+    /// than it costs to scan.
+    pub(super) fn intersect(&self, key: &AccessKey<'_>, choice: &mut CostedAccessPath) {
+        let fetches = matches!(
+            choice.path,
+            AccessPath::Index {
+                covering: false,
+                point: false,
+                ..
+            }
+        );
+        // Without statistics, all indexes appear equally selective. With a LIMIT, the scan may stop after the
+        // first few rows. Intersection is not worthwhile in either case.
+        let stops_early = self.request.limit.is_some() && choice.ordered;
+        let may_pay = self.estimate.is_some() && choice.scan_rows >= FEW_ROWS && !stops_early;
+        let is_hinted = self.source.hints.merges;
+        if !(fetches && (may_pay || is_hinted))
+            || self.request.available != 0
+            || self.partitions.is_some()
+            || !self
+                .binder
+                .may_merge_indexes(self.request.level, self.request.source)
+        {
+            return;
+        }
+        let mut others = Vec::new();
+        for other in self.keys() {
+            let bounds = self.bounded(&other, self.request.conditions, false).bounds;
+            if let Some(index) = other.index.filter(|_| !bounds.is_empty()) {
+                others.push((self.rows_in(&other, &bounds), index.id, bounds));
+            }
+        }
+        others.sort_by(|(a, ..), (b, ..)| a.total_cmp(b));
+        // Predicates on these columns are already applied before a row is fetched, so another index on them
+        // would eliminate no rows.
+        let mut decided = Vec::from_iter(key.columns.iter().map(|column| column.at));
+        let index_filter = choice.index_filter.iter();
+        let mut fetched = choice.scan_rows * self.estimate.as_ref().map_or(1.0, |of| of.left(index_filter));
+        for (entries, index, bounds) in others {
+            let left = (fetched * entries / self.table.rows.max(1.0))
+                .max(choice.rows)
+                .min(fetched);
+            let gain = cost::spared(entries, fetched, left);
+            if choice.intersected.len() == MAX_INDEXES
+                || bounds.iter().any(|bound| decided.contains(&bound.column))
+                || (gain <= 0.0 && !is_hinted)
+            {
+                continue;
+            }
+            decided.extend(bounds.iter().map(|bound| bound.column));
+            fetched = left;
+            choice.cost = (choice.cost - gain).max(cost::SEEK);
+            let path = AccessPath::Index {
+                index,
+                bounds,
+                point: false,
+                covering: true,
+            };
+            choice.intersected.push((path, entries));
+        }
+    }
+}
+
+/// Builds an index scan that returns only the row handles of the matching entries.
+pub(super) fn scan_of_entries(
+    table: &ResolvedTable,
+    alias: &str,
+    path: AccessPath,
+    entries: f64,
+) -> Result<TableScan> {
+    Ok(TableScan {
+        table: table.info.clone(),
+        alias: alias.to_owned(),
+        width: 0,
+        columns: Vec::new(),
+        key_slot: None,
+        raw_slot: None,
+        readers: ScanDecoders::new(&table.info, &path, &None, &[], 0, &[])?,
+        path,
+        partitions: None,
+        by_key: true,
+        index_filter: Vec::new(),
+        filter: Vec::new(),
+        intersected: Vec::new(),
+        reverse: false,
+        keep_order: false,
+        limit: None,
+        skip: None,
+        scan_rows: entries,
+        table_rows: None,
+        statistics: None,
+    })
+}

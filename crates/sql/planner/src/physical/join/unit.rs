@@ -1,0 +1,74 @@
+//! Flattens a tree of inner joins into the units that join reordering works with.
+
+use ilmenite_expr::Expr;
+
+use crate::condition::split_and;
+use crate::binder::from::FromTree;
+use crate::{JoinKind, Node};
+
+/// The plan for a block's FROM and WHERE clauses, and whether it returns rows in the requested order.
+pub(crate) struct FromPlan {
+    pub node: Node,
+    pub ordered: bool,
+}
+
+/// An operand of an inner join that is reordered as a whole: a single source, or an outer join, semi-join or
+/// anti-join.
+#[derive(Clone)]
+pub(super) struct JoinUnit {
+    pub tree: FromTree,
+    /// A bit set of the unit's sources.
+    pub sources: u64,
+    /// The predicates that reference only this unit's sources.
+    pub conditions: Vec<Expr>,
+    /// The columns to deduplicate on, if the unit is the subquery of a converted semi-join (see
+    /// `join::semi_to_inner_join`). The unit then returns only these columns.
+    pub distinct: Vec<Expr>,
+}
+
+impl JoinUnit {
+    pub(super) fn of(tree: FromTree) -> JoinUnit {
+        JoinUnit {
+            sources: mask(&tree),
+            tree,
+            conditions: Vec::new(),
+            distinct: Vec::new(),
+        }
+    }
+
+    pub(super) fn is_outer_join(&self) -> bool {
+        matches!(self.tree, FromTree::Join { .. })
+    }
+}
+
+/// Flattens nested inner joins into `units` and `conditions`. Returns whether the join order is fixed, for
+/// example by STRAIGHT_JOIN.
+pub(super) fn flatten(tree: FromTree, units: &mut Vec<JoinUnit>, conditions: &mut Vec<Expr>) -> bool {
+    match tree {
+        FromTree::Join {
+            kind: JoinKind::Inner,
+            left,
+            right,
+            on,
+            straight,
+        } => {
+            let left_fixed = flatten(*left, units, conditions);
+            let right_fixed = flatten(*right, units, conditions);
+            for condition in on {
+                split_and(condition, conditions);
+            }
+            straight || left_fixed || right_fixed
+        }
+        other => {
+            units.push(JoinUnit::of(other));
+            false
+        }
+    }
+}
+
+/// Returns the sources of a join tree as a bit set.
+pub(super) fn mask(tree: &FromTree) -> u64 {
+    let mut sources = Vec::new();
+    tree.sources(&mut sources);
+    sources.iter().fold(0, |set, source| set | 1 << source)
+}

@@ -1,0 +1,88 @@
+//! Matches predicates on the elements of JSON arrays to multi-valued indexes.
+
+use ilmenite_catalog::IndexInfo;
+use ilmenite_error::Result;
+use ilmenite_expr::{Expr, Op, RequiredElements};
+use ilmenite_table::{ExprOwner, TableExpr};
+
+use crate::binder::{Binder, QueryBlock};
+use crate::rewrite::generated_column_substitution::{is_indexed, is_same};
+use super::range_analysis::Interval;
+
+/// A JSON array expression whose elements are stored in a multi-valued index.
+pub(crate) struct IndexedArray {
+    pub source: usize,
+    /// The position of the hidden generated column on which the index is defined.
+    pub column: usize,
+    /// The indexed JSON expression. It refers to the table's columns by position.
+    document: Expr,
+}
+
+impl Binder<'_> {
+    /// Records the indexed JSON arrays of the block's tables in `QueryBlock::arrays`.
+    pub(super) fn find_arrays(&mut self, level: usize) -> Result<()> {
+        let block = &mut self.blocks[level];
+        block.arrays.clear();
+        for (at, source) in block.sources.iter().enumerate() {
+            let Some(table) = source.table() else { continue };
+            let info = &table.info;
+            for column in info.columns.iter().filter(|column| column.field_type.array) {
+                if is_indexed(info, column) {
+                    let owner = ExprOwner::Column(&column.name.original);
+                    block.arrays.push(IndexedArray {
+                        source: at,
+                        column: column.offset,
+                        document: TableExpr::new(&info.columns, &column.generated.expression, owner)?.expr,
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl QueryBlock {
+    pub(super) fn asks_for_elements(&self, source: usize, index: &IndexInfo, conditions: &[Expr]) -> bool {
+        let mut parts = index.columns.iter();
+        parts.any(|part| self.asked(source, part.offset, conditions).next().is_some())
+    }
+
+    /// Returns the index interval for the first predicate on the array whose operand satisfies `fixed`. One
+    /// predicate is enough, because all predicates are rechecked as filters. For the same reason, if a row
+    /// must contain several elements, looking up one of them is enough.
+    pub(super) fn elements_bound(
+        &self,
+        source: usize,
+        column: usize,
+        conditions: &[Expr],
+        fixed: &dyn Fn(&Expr) -> bool,
+    ) -> Option<Interval> {
+        let mut asked = self.asked(source, column, conditions);
+        let asked = asked.find(|asked| fixed(&asked.elements))?;
+        Some(Interval::Elements {
+            of: Box::new(asked.elements),
+            any: !asked.all,
+        })
+    }
+
+    fn asked<'c>(
+        &self,
+        source: usize,
+        column: usize,
+        conditions: &'c [Expr],
+    ) -> impl Iterator<Item = RequiredElements<'c>> {
+        let mut arrays = self.arrays.iter();
+        let array = arrays.find(|array| array.source == source && array.column == column);
+        array.into_iter().flat_map(move |array| {
+            let of_array = move |asked: &RequiredElements<'_>| self.is_document(array, asked.array);
+            conditions.iter().flat_map(Expr::elements_asked).filter(of_array)
+        })
+    }
+
+    /// Returns whether `expr` is the indexed JSON expression. A string also matches its own cast to JSON,
+    /// because JSON functions parse string arguments.
+    fn is_document(&self, array: &IndexedArray, expr: &Expr) -> bool {
+        let same = |indexed: &Expr| is_same(self, array.source, indexed, expr);
+        same(&array.document) || matches!(array.document.op, Op::Cast { .. }) && same(&array.document.args[0])
+    }
+}

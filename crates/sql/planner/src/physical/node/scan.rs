@@ -1,0 +1,129 @@
+//! The table scan operator and its access path.
+
+use std::sync::Arc;
+
+use ilmenite_catalog::{IndexId, TableRef};
+use ilmenite_expr::Expr;
+use ilmenite_stats::TableStatistics;
+
+use super::Slot;
+use crate::physical::partition_pruning::PartitionedScan;
+use crate::physical::range_analysis::ColumnBound;
+use crate::physical::scan_decoders::ScanDecoders;
+
+/// A scan of one table by one access path.
+#[derive(Debug)]
+pub struct TableScan {
+    pub table: TableRef,
+    /// The table's name or alias in the statement.
+    pub alias: String,
+    /// The number of slots in each output row.
+    pub width: usize,
+    /// For each column that is read, its position in `TableInfo::columns` and its destination slot.
+    pub columns: Vec<(usize, Slot)>,
+    /// The slot that receives the row's storage key, which is needed for locking and writing.
+    pub key_slot: Option<Slot>,
+    /// The slot that receives the row's encoded value, which is needed for writing.
+    pub raw_slot: Option<Slot>,
+    pub path: AccessPath,
+    /// The partition pruning state. `None` if the table is not partitioned or the scan uses a global index.
+    pub partitions: Option<Box<PartitionedScan>>,
+    /// Whether the predicates restrict any usable key of the table, even one that the scan does not use.
+    /// `sql_safe_updates` checks this.
+    pub by_key: bool,
+    /// The predicates that are evaluated on index entries before the row is fetched (index condition
+    /// pushdown).
+    pub index_filter: Vec<Expr>,
+    pub filter: Vec<Expr>,
+    /// The scans of other indexes for index intersection. Each covers all rows that pass the filter, so a row
+    /// that is missing from any of them need not be fetched.
+    pub intersected: Vec<TableScan>,
+    pub reverse: bool,
+    /// Whether rows must be returned in the key order of the access path.
+    pub keep_order: bool,
+    /// The number of rows after which the scan can stop, if a LIMIT has been pushed down.
+    pub limit: Option<u64>,
+    pub skip: Option<SkipScanSpec>,
+    /// The estimated number of rows in the key ranges, before filtering.
+    pub scan_rows: f64,
+    /// The estimated number of rows in the whole table. `None` if a hint forces the access path, in which
+    /// case a join must not switch to a full scan.
+    pub table_rows: Option<f64>,
+    /// The table's statistics and its current row count, if the statistics are usable.
+    pub(crate) statistics: Option<(Arc<TableStatistics>, f64)>,
+    pub readers: ScanDecoders,
+}
+
+/// The parameters of a loose index scan, which reads only the first row for each distinct value of the
+/// leading `columns` key columns.
+#[derive(Debug, Clone, Copy)]
+pub struct SkipScanSpec {
+    pub columns: usize,
+    /// Whether to also read a group's first row with a non-NULL value in the next key column, if the group
+    /// starts with NULL. MIN needs that row, because it ignores NULLs.
+    pub past_nulls: bool,
+}
+
+impl TableScan {
+    pub(super) fn exprs(&self) -> Vec<&Expr> {
+        let filters = self.filter.iter().chain(&self.index_filter);
+        filters.chain(self.bound_exprs()).collect()
+    }
+
+    pub(super) fn is_of_one_key(&self) -> bool {
+        let bounds = match &self.path {
+            AccessPath::Table { bounds, point: true } => bounds,
+            AccessPath::Index {
+                bounds,
+                point: true,
+                covering: true,
+                ..
+            } => bounds,
+            _ => return false,
+        };
+        self.readers.bound_subqueries.is_empty()
+            && self.partitions.is_none()
+            && bounds.iter().all(|bound| bound.points() == Some(1))
+    }
+
+    /// Returns the expressions from which the key ranges and partitions are computed. In an index join, they
+    /// reference the outer row.
+    pub fn bound_exprs(&self) -> Vec<&Expr> {
+        let mut exprs = Vec::new();
+        let of_partitions = self.partitions.iter().flat_map(|scan| scan.bounds());
+        let bounds = self.path.bounds().iter().chain(of_partitions);
+        bounds.for_each(|bound| bound.exprs(&mut exprs));
+        exprs
+    }
+}
+
+#[derive(Debug, Clone)]
+pub enum AccessPath {
+    /// A scan of the table's rows. `bounds` restrict the clustered primary key, and are empty for a full
+    /// scan.
+    Table { bounds: Vec<ColumnBound>, point: bool },
+    Index {
+        index: IndexId,
+        bounds: Vec<ColumnBound>,
+        /// Whether the index is unique and all of its columns are fixed to single values, so that each lookup
+        /// returns at most one row.
+        point: bool,
+        covering: bool,
+    },
+}
+
+impl AccessPath {
+    pub fn is_point(&self) -> bool {
+        matches!(
+            self,
+            AccessPath::Table { point: true, .. } | AccessPath::Index { point: true, .. }
+        )
+    }
+
+    /// Returns the bounds on the leading columns of the path's key.
+    pub(crate) fn bounds(&self) -> &[ColumnBound] {
+        match self {
+            AccessPath::Table { bounds, .. } | AccessPath::Index { bounds, .. } => bounds,
+        }
+    }
+}

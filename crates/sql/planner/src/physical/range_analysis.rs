@@ -1,0 +1,558 @@
+//! Range analysis: converts predicates on key columns to intervals.
+//!
+//! This module decides at planning time which predicates form ranges. `key_ranges` computes the actual endpoints at
+//! execution time, because values may come from parameters, outer rows or the other side of a join. The
+//! endpoints are encoded bytes, so that ranges can be intersected and sorted without type information.
+
+use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
+
+use crate::Slot;
+use crate::condition::{is_fixed, split_and};
+use ilmenite_expr::{CmpOp, Comparer, EvalContext, Expr, Op, SubqueryUse};
+
+/// The restrictions on one key column, as an AND of ORs. The value must be in at least one interval of every
+/// list in `all`.
+#[derive(Debug, Clone)]
+pub struct ColumnBound {
+    /// The column's position in `TableInfo::columns`.
+    pub column: usize,
+    pub(crate) all: Vec<Vec<Interval>>,
+}
+
+/// A set of column values, defined by expressions that do not reference the column's own table.
+#[derive(Debug, Clone)]
+pub(crate) enum Interval {
+    Point {
+        value: Box<Expr>,
+        comparer: Comparer,
+        null_safe: bool,
+    },
+    Between {
+        low: Option<Box<IntervalEndpoint>>,
+        high: Option<Box<IntervalEndpoint>>,
+    },
+    Null,
+    /// The strings that start with the literal prefix of a LIKE pattern.
+    Prefix {
+        pattern: Box<Expr>,
+        escape: Option<char>,
+    },
+    /// The values in one column of an uncorrelated subquery. `count` is their estimated number.
+    Selected {
+        subquery: Box<Expr>,
+        column: usize,
+        comparer: Comparer,
+        count: usize,
+    },
+    /// The multi-valued index entries for the elements of the JSON document `of`. If `any` is set, every
+    /// element is looked up. Otherwise a row must contain all elements, and only the first is looked up.
+    Elements {
+        of: Box<Expr>,
+        any: bool,
+    },
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct IntervalEndpoint {
+    pub value: Expr,
+    pub comparer: Comparer,
+    pub inclusive: bool,
+}
+
+impl ColumnBound {
+    /// Returns the smallest number of non-NULL single values to which one predicate restricts the column, or
+    /// `None` if there is no such predicate. A count of 1 is exact, but a higher count may be an estimate.
+    pub(crate) fn points(&self) -> Option<usize> {
+        let is_value = |i: &Interval| {
+            matches!(
+                i,
+                Interval::Point { null_safe: false, .. } | Interval::Selected { .. }
+            )
+        };
+        let unions = self.all.iter().filter(|union| union.iter().all(is_value));
+        unions.filter_map(|union| pinned(union)).min()
+    }
+
+    /// Returns the other operand if the bound is exactly one integer equality.
+    pub(crate) fn only_int(&self) -> Option<&Expr> {
+        let [union] = &self.all[..] else { return None };
+        match &union[..] {
+            [
+                Interval::Point {
+                    value,
+                    comparer: Comparer::Int,
+                    null_safe: false,
+                },
+            ] => Some(&**value),
+            _ => None,
+        }
+    }
+
+    /// Returns a count like `points`, but also treats IS NULL and `<=>` as single values.
+    pub(crate) fn pinned(&self) -> Option<usize> {
+        self.all.iter().filter_map(|union| pinned(union)).min()
+    }
+
+    /// Returns whether all rows within the bound have the same value in this column, which may be NULL. `ty`
+    /// is the column's type.
+    pub(crate) fn is_single(&self, ty: &FieldType) -> bool {
+        let is_one = |comparer: &Comparer| match ty.tp {
+            // One operand can match several stored values: a local time may map to two TIMESTAMPs, a double
+            // may equal many large integers, and an empty name may match two ENUM values.
+            TypeCode::Timestamp => false,
+            TypeCode::LongLong | TypeCode::Bit => *comparer != Comparer::Real,
+            TypeCode::Enum => is_exact(comparer, ty),
+            _ => true,
+        };
+        self.all.iter().any(|union| match &union[..] {
+            [Interval::Point { comparer, .. }] => is_one(comparer),
+            other => matches!(other, [Interval::Null]),
+        })
+    }
+
+    /// Returns whether the bound is guaranteed to allow at most one non-NULL value, regardless of the
+    /// operand's value.
+    pub(crate) fn is_surely_one(&self) -> bool {
+        self.all.iter().any(|union| {
+            matches!(
+                union[..],
+                [Interval::Point {
+                    null_safe: false,
+                    comparer: Comparer::Int | Comparer::Bytes(_),
+                    ..
+                }]
+            )
+        })
+    }
+
+    /// Returns whether each operand is guaranteed to match at most one number. That does not hold for a
+    /// comparison as doubles, in which one operand may equal many integers.
+    pub(crate) fn is_surely_numbers(&self) -> bool {
+        let is_number = |interval: &Interval| match interval {
+            Interval::Point { comparer, .. } | Interval::Selected { comparer, .. } => {
+                matches!(comparer, Comparer::Int | Comparer::Decimal)
+            }
+            _ => false,
+        };
+        self.all.iter().any(|union| union.iter().all(is_number))
+    }
+
+    /// Returns a bound that allows every non-NULL value.
+    pub(crate) fn not_null(column: usize) -> ColumnBound {
+        let all = vec![null_or_not(true).union];
+        ColumnBound { column, all }
+    }
+
+    pub(crate) fn exprs<'b>(&'b self, into: &mut Vec<&'b Expr>) {
+        self.all
+            .iter()
+            .flatten()
+            .for_each(|interval| interval.exprs(into));
+    }
+}
+
+/// Returns the number of single values in a union of intervals, or `None` if any interval is a range.
+pub(crate) fn pinned(union: &[Interval]) -> Option<usize> {
+    let counts = union.iter().map(|interval| match interval {
+        Interval::Between { .. } | Interval::Prefix { .. } => None,
+        Interval::Selected { count, .. } => Some(*count),
+        Interval::Point { .. } | Interval::Null | Interval::Elements { .. } => Some(1),
+    });
+    counts.sum()
+}
+
+/// A predicate converted to a union of intervals on one column.
+pub(crate) struct RangeMatch {
+    pub union: Vec<Interval>,
+    /// Whether the intervals are exactly equivalent to the predicate, so that it need not be rechecked.
+    pub exact: bool,
+}
+
+/// Converts `condition` to intervals on the column in `slot`, if possible. `fixed` determines which
+/// expressions may be used as endpoints.
+pub(crate) fn match_condition(
+    condition: &Expr,
+    slot: Slot,
+    ty: &FieldType,
+    fixed: &dyn Fn(&Expr) -> bool,
+    eval: &EvalContext,
+) -> Option<RangeMatch> {
+    RangeMatcher {
+        slot,
+        ty,
+        fixed,
+        eval,
+    }
+    .matched(condition)
+}
+
+/// Matches predicates against one column during range analysis.
+struct RangeMatcher<'c> {
+    slot: Slot,
+    ty: &'c FieldType,
+    fixed: &'c dyn Fn(&Expr) -> bool,
+    eval: &'c EvalContext,
+}
+
+impl RangeMatcher<'_> {
+    fn matched(&self, condition: &Expr) -> Option<RangeMatch> {
+        let args = &condition.args[..];
+        match (&condition.op, args) {
+            (Op::CompareInt(op), [l, r]) => self.comparison(*op, &Comparer::Int, l, r),
+            (Op::Compare(op, comparer), [l, r]) => self.comparison(*op, comparer, l, r),
+            (
+                Op::Between {
+                    negated: false,
+                    low,
+                    high,
+                },
+                [x, l, h],
+            ) if self.is(x) && self.ty.tp != TypeCode::Enum => self.between((l, low), (h, high)),
+            (
+                Op::In {
+                    negated: false,
+                    comparers,
+                    ..
+                },
+                [x, items @ ..],
+            ) if self.is(x) => self.one_of(items, comparers),
+            (Op::IsNull { negated }, [x]) if self.is(x) => Some(null_or_not(*negated)),
+            (
+                Op::Like {
+                    negated: false,
+                    escape,
+                    collation,
+                    ..
+                },
+                [x, pattern],
+            ) if self.is(x) => self.like(pattern, *escape, *collation),
+            (
+                Op::Between {
+                    negated: true,
+                    low,
+                    high,
+                },
+                [x, l, h],
+            ) if self.is(x) => self.outside(x, (l, low), (h, high)),
+            (
+                Op::Subquery {
+                    usage: SubqueryUse::In { negated: false },
+                    comparers,
+                    rows,
+                    ..
+                },
+                _,
+            ) => self.selected(condition, comparers, *rows),
+            (
+                Op::IsTruth {
+                    truth: true,
+                    negated: false,
+                },
+                [x],
+            ) => self.matched(x),
+            (Op::Column { .. }, _) if self.ty.is_integer() => self.beside_zero(CmpOp::Ne, condition),
+            (
+                Op::Not
+                | Op::IsTruth {
+                    truth: false,
+                    negated: false,
+                },
+                [x],
+            ) if self.ty.is_integer() => self.beside_zero(CmpOp::Eq, x),
+            (Op::Or, branches) => self.any_of(branches),
+            _ => None,
+        }
+    }
+
+    fn is(&self, expr: &Expr) -> bool {
+        match (&expr.op, &expr.args[..]) {
+            (Op::Column { slot, .. }, _) => *slot == self.slot,
+            // An ENUM is compared by member name, through an implicit cast.
+            (Op::Cast { implicit: true, .. }, [column]) => self.ty.tp == TypeCode::Enum && self.is(column),
+            _ => false,
+        }
+    }
+
+    /// Returns whether `comparer` uses a stricter collation than the column, so that strings equal under
+    /// `comparer` are also equal under the column's collation.
+    fn is_stricter(&self, comparer: &Comparer) -> bool {
+        let (own, Comparer::Bytes(other)) = (self.ty.collation, comparer) else {
+            return false;
+        };
+        // Only utf8mb4 qualifies, because the binary form of a string in another character set differs from
+        // its stored bytes.
+        let is_utf8 = self.ty.is_string() && own.charset().name == Collation::UTF8MB4_BIN.charset().name;
+        is_utf8
+            && *other != own
+            && (other.is_binary() || (*other == Collation::UTF8MB4_BIN && own.is_pad_space()))
+    }
+
+    /// Returns whether `value` can be a range endpoint when it is compared with the column using `comparer`.
+    fn usable(&self, value: &Expr, comparer: &Comparer) -> bool {
+        (self.fixed)(value) && comparer_fits(comparer, self.ty, value)
+    }
+
+    fn comparison(&self, op: CmpOp, comparer: &Comparer, l: &Expr, r: &Expr) -> Option<RangeMatch> {
+        let (op, column, value) = if self.is(l) {
+            (op, l, r)
+        } else if self.is(r) {
+            (op.swapped(), r, l)
+        } else {
+            return None;
+        };
+        if op == CmpOp::Eq && self.is_stricter(comparer) {
+            // For a predicate such as `name = BINARY 'x'`, scan the values that are equal under the key's
+            // collation, and recheck the predicate.
+            let as_the_key = self.comparison(op, &Comparer::Bytes(self.ty.collation), column, value)?;
+            return Some(RangeMatch {
+                exact: false,
+                ..as_the_key
+            });
+        }
+        // Keys store ENUM values by member number, which is not the order of their names, so only equality
+        // can use the key.
+        let ordered = self.ty.tp != TypeCode::Enum || matches!(op, CmpOp::Eq | CmpOp::NullSafeEq);
+        if !ordered || !self.usable(value, comparer) {
+            return None;
+        }
+        let edge = |inclusive| Some(Box::new(IntervalEndpoint::new(value, comparer, inclusive)));
+        let (low, high) = match op {
+            CmpOp::Eq | CmpOp::NullSafeEq => {
+                return Some(RangeMatch {
+                    union: vec![Interval::point(value, comparer, op == CmpOp::NullSafeEq)],
+                    exact: is_exact(comparer, self.ty),
+                });
+            }
+            CmpOp::Lt => (None, edge(false)),
+            CmpOp::Le => (None, edge(true)),
+            CmpOp::Gt => (edge(false), None),
+            CmpOp::Ge => (edge(true), None),
+            CmpOp::Ne => return self.outside(column, (value, comparer), (value, comparer)),
+        };
+        Some(RangeMatch {
+            union: vec![Interval::Between { low, high }],
+            exact: is_exact(comparer, self.ty),
+        })
+    }
+
+    /// Matches an integer column used as a truth value, as in `WHERE active` or `WHERE NOT active`, by
+    /// comparing it with zero.
+    fn beside_zero(&self, op: CmpOp, x: &Expr) -> Option<RangeMatch> {
+        self.comparison(
+            op,
+            &Comparer::Int,
+            x,
+            &Expr::constant(Datum::Int(0), FieldType::new(TypeCode::LongLong)),
+        )
+    }
+
+    /// Matches BETWEEN. If only one endpoint is usable, the interval is unbounded on the other side.
+    fn between(&self, low: (&Expr, &Comparer), high: (&Expr, &Comparer)) -> Option<RangeMatch> {
+        let edge = |(value, comparer): (&Expr, &Comparer)| {
+            let usable = self.usable(value, comparer);
+            usable.then(|| Box::new(IntervalEndpoint::new(value, comparer, true)))
+        };
+        let (low, high) = (edge(low), edge(high));
+        let is_exact = |edge: &Option<Box<IntervalEndpoint>>| {
+            edge.as_ref()
+                .is_some_and(|edge| is_exact(&edge.comparer, self.ty))
+        };
+        let exact = is_exact(&low) && is_exact(&high);
+        (low.is_some() || high.is_some()).then(|| RangeMatch {
+            union: vec![Interval::Between { low, high }],
+            exact,
+        })
+    }
+
+    /// Matches `<>` and NOT BETWEEN with constant operands. These predicates usually match nearly all rows,
+    /// so they are not used for lookups per outer row.
+    fn outside(
+        &self,
+        column: &Expr,
+        low: (&Expr, &Comparer),
+        high: (&Expr, &Comparer),
+    ) -> Option<RangeMatch> {
+        let mut union = Vec::new();
+        for (op, (value, comparer)) in [(CmpOp::Lt, low), (CmpOp::Gt, high)] {
+            if !is_fixed(value) || value.has_outer() {
+                return None;
+            }
+            union.extend(self.comparison(op, comparer, column, value)?.union);
+        }
+        Some(RangeMatch { union, exact: false })
+    }
+
+    /// Matches `IN (SELECT …)`. `rows` is the subquery's estimated row count.
+    fn selected(&self, condition: &Expr, comparers: &[Comparer], rows: usize) -> Option<RangeMatch> {
+        let column = condition.args.iter().position(|arg| self.is(arg))?;
+        let subquery = Box::new(Expr::new(
+            condition.op.clone(),
+            Vec::new(),
+            condition.field_type().clone(),
+        ));
+        let comparer = comparers[column].clone();
+        let count = rows.clamp(2, u32::MAX as usize);
+        self.usable(&subquery, &comparer).then(|| RangeMatch {
+            union: vec![Interval::Selected {
+                subquery,
+                column,
+                comparer,
+                count,
+            }],
+            exact: false,
+        })
+    }
+
+    fn one_of(&self, items: &[Expr], comparers: &[Comparer]) -> Option<RangeMatch> {
+        let mut union = Vec::with_capacity(items.len());
+        for (item, comparer) in items.iter().zip(comparers) {
+            if !self.usable(item, comparer) {
+                return None;
+            }
+            union.push(Interval::point(item, comparer, false));
+        }
+        let exact = comparers.iter().all(|comparer| is_exact(comparer, self.ty));
+        Some(RangeMatch { union, exact })
+    }
+
+    /// Matches LIKE if the pattern's current value has a literal prefix. A cached plan remains correct for
+    /// any other pattern, but scans the whole index if the pattern starts with `%`.
+    fn like(&self, pattern: &Expr, escape: Option<char>, collation: Collation) -> Option<RangeMatch> {
+        let as_the_key = collation == self.ty.collation && self.ty.is_string();
+        if !as_the_key || !is_fixed(pattern) || pattern.has_outer() || pattern.may_be_long() {
+            return None;
+        }
+        let warnings = self.eval.warnings.mark();
+        let value = pattern.eval(&[], self.eval);
+        self.eval.warnings.back_to(&warnings);
+        let pattern = Box::new(pattern.clone());
+        let begins = !like_prefix(&value.ok()?, escape).is_empty();
+        begins.then(|| RangeMatch {
+            union: vec![Interval::Prefix { pattern, escape }],
+            exact: false,
+        })
+    }
+
+    /// Matches an OR as the union of one matching conjunct from each branch, preferring an equality to a
+    /// range. If a chosen range lacks an endpoint, another conjunct of the same branch may supply it.
+    fn any_of(&self, branches: &[Expr]) -> Option<RangeMatch> {
+        let (mut union, mut exact) = (Vec::new(), true);
+        for branch in branches {
+            let mut parts = Vec::new();
+            split_and(branch.clone(), &mut parts);
+            let mut matched = Vec::from_iter(parts.iter().filter_map(|part| self.matched(part)));
+            exact &= parts.len() == 1 && matched.iter().all(|part| part.exact);
+            let points = matched.iter().position(|part| pinned(&part.union).is_some());
+            let mut rest = matched.drain(points.unwrap_or(0)..);
+            let mut best = rest.next()?.union;
+            if let [Interval::Between { low, high }] = &mut best[..] {
+                for other in rest {
+                    if let [Interval::Between { low: from, high: to }] = &other.union[..] {
+                        *low = low.take().or_else(|| from.clone());
+                        *high = high.take().or_else(|| to.clone());
+                    }
+                }
+            }
+            union.extend(best);
+        }
+        Some(RangeMatch { union, exact })
+    }
+}
+
+impl Interval {
+    /// Collects the expressions from which the interval's endpoints are computed.
+    pub(crate) fn exprs<'i>(&'i self, into: &mut Vec<&'i Expr>) {
+        match self {
+            Interval::Point { value, .. }
+            | Interval::Elements { of: value, .. }
+            | Interval::Prefix { pattern: value, .. }
+            | Interval::Selected { subquery: value, .. } => into.push(value),
+            Interval::Between { low, high } => {
+                into.extend(low.iter().chain(high.iter()).map(|edge| &edge.value));
+            }
+            Interval::Null => {}
+        }
+    }
+
+    fn point(value: &Expr, comparer: &Comparer, null_safe: bool) -> Interval {
+        Interval::Point {
+            value: Box::new(value.clone()),
+            comparer: comparer.clone(),
+            null_safe,
+        }
+    }
+}
+
+impl IntervalEndpoint {
+    fn new(value: &Expr, comparer: &Comparer, inclusive: bool) -> IntervalEndpoint {
+        IntervalEndpoint {
+            value: value.clone(),
+            comparer: comparer.clone(),
+            inclusive,
+        }
+    }
+}
+
+fn null_or_not(negated: bool) -> RangeMatch {
+    let interval = if negated {
+        Interval::Between {
+            low: None,
+            high: None,
+        }
+    } else {
+        Interval::Null
+    };
+    RangeMatch {
+        union: vec![interval],
+        exact: true,
+    }
+}
+
+/// Returns a literal prefix that all strings matching a LIKE pattern share. It may be shorter than the
+/// longest such prefix.
+pub(crate) fn like_prefix(pattern: &Datum, escape: Option<char>) -> String {
+    let mut prefix = String::new();
+    let Datum::Bytes(pattern) = pattern else {
+        return prefix;
+    };
+    let text = pattern.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    let mut chars = text.chars();
+    while let Some(c) = chars.next() {
+        match c {
+            _ if Some(c) == escape => prefix.extend(chars.next()),
+            '%' | '_' => break,
+            _ => prefix.push(c),
+        }
+    }
+    prefix
+}
+
+/// Returns whether `comparer` orders values in the same way as a key on a column of type `ty`.
+fn comparer_fits(comparer: &Comparer, ty: &FieldType, value: &Expr) -> bool {
+    let is_int = ty.is_integer() || matches!(ty.tp, TypeCode::Year | TypeCode::Bit);
+    match comparer {
+        Comparer::Int | Comparer::IntAndText => is_int,
+        // An integer column and a string are compared as doubles. Many strings convert to the same number,
+        // but that does not matter, because the range is on the numeric column.
+        Comparer::Real => is_int || matches!(ty.tp, TypeCode::Float | TypeCode::Double),
+        Comparer::Decimal => is_int || ty.tp == TypeCode::NewDecimal,
+        Comparer::Bytes(collation) => {
+            let is_text = ty.is_string() || ty.tp == TypeCode::Enum;
+            is_text && *collation == ty.collation && !value.field_type().is_time()
+        }
+        Comparer::Time => ty.is_time(),
+        Comparer::Duration => ty.tp == TypeCode::Duration,
+        Comparer::Json => false,
+    }
+}
+
+/// Returns whether an endpoint that is compared with `comparer` always converts to the column's type without
+/// failure or loss.
+fn is_exact(comparer: &Comparer, ty: &FieldType) -> bool {
+    match comparer {
+        Comparer::Int => true,
+        Comparer::Bytes(_) => ty.tp != TypeCode::Enum || ty.member_number(b"").is_none(),
+        Comparer::Decimal => ty.is_integer() || ty.tp == TypeCode::NewDecimal,
+        _ => false,
+    }
+}

@@ -1,0 +1,272 @@
+//! Binds recursive CTEs (WITH RECURSIVE), in which the recursive members read the rows of the previous
+//! iteration.
+
+use std::sync::Arc;
+
+use sqlparser::ast::{
+    JoinOperator, ObjectName, Query, Select, SetExpr, SetOperator, SetQuantifier, TableFactor,
+    TableWithJoins, Visit, visit_relations,
+};
+
+use super::binder::{Binder, CteDef, same_name};
+use super::query::TrailingClauses;
+use super::set_operations::converted;
+use crate::physical::node_builders::limited;
+use crate::{Node, NodeKind, QueryPlan, RecursiveCtePlan, ResultColumn, SubqueryPlan, Union};
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::{Comparer, SubqueryId, common_type};
+use ilmenite_types::{FieldFlags, FieldType, TypeCode};
+
+/// The anchor query (`seeds`) and the recursive members (`steps`) of a recursive CTE.
+struct RecursiveCteParts<'q> {
+    seeds: &'q SetExpr,
+    steps: Vec<&'q SetExpr>,
+    distinct: bool,
+}
+
+impl Binder<'_> {
+    /// Binds a recursive CTE and returns its subquery ID. The caller must have removed later CTEs from the
+    /// scope.
+    pub(crate) fn recursive(&mut self, cte: &CteDef) -> Result<SubqueryId> {
+        let id = SubqueryId(self.subqueries.len());
+        self.subqueries.push(None);
+        let query = &*cte.query;
+        self.enter()?;
+        let before = match &query.with {
+            Some(with) => self.with(query, with, None)?,
+            None => self.ctes.len(),
+        };
+        let plan = self.recursive_query(cte, id, query)?;
+        self.ctes.truncate(before);
+        self.leave();
+        let levels = self.levels(&plan, id.0 + 1, &[])?;
+        self.levels_of_subqueries.insert(id.0, levels);
+        self.subqueries[id.0] = Some(SubqueryPlan {
+            wanted: crate::SubqueryResultMode::All,
+            plan,
+            outer: Vec::new(),
+            keyed: None,
+            volatile: false,
+        });
+        Ok(id)
+    }
+
+    fn recursive_query(&mut self, cte: &CteDef, id: SubqueryId, query: &Query) -> Result<QueryPlan> {
+        let tail = self.tail_of(query)?;
+        if !tail.order_by.is_empty() {
+            let what = "ORDER BY over UNION in recursive Common Table Expression";
+            return Err(Error::not_supported_yet(what));
+        }
+        let RecursiveCteParts {
+            seeds,
+            steps,
+            distinct,
+        } = parts(&query.body, &cte.name)?;
+        let seeds = self.body(seeds, None, TrailingClauses::default())?;
+        let mut columns: Vec<ResultColumn> = seeds.columns.to_vec();
+        for (at, column) in columns.iter_mut().enumerate() {
+            if matches!(column.field_type.tp, TypeCode::Enum | TypeCode::Set) {
+                // Widen ENUM and SET to a string type, because the recursive members may produce any string,
+                // including members of other ENUM or SET types.
+                column.field_type = common_type(&[&column.value(at); 2], "UNION")?.0;
+            }
+            column.never_null = false;
+            let ty = &mut column.field_type;
+            ty.flags.set(FieldFlags::NOT_NULL, false);
+            if ty.is_integer() {
+                // Widen to BIGINT, because the recursive members may exceed the range of the anchor's type.
+                ty.tp = TypeCode::LongLong;
+            } else if ty.tp == TypeCode::NewDecimal {
+                ty.flen = 65;
+            }
+            if let Some(name) = cte.columns.get(at) {
+                column.name.clone_from(name);
+            }
+        }
+        let columns: Arc<[ResultColumn]> = columns.into();
+        self.ctes.push(CteDef {
+            working: Some((id, columns.clone())),
+            ..cte.clone()
+        });
+        let mut inputs = Vec::with_capacity(steps.len());
+        for step in steps {
+            let plan = self.body(step, None, TrailingClauses::default())?;
+            if groups(&plan.root) {
+                return Err(Error::cte_aggregates(&cte.name));
+            }
+            if plan.columns.len() != columns.len() {
+                return Err(Error::different_column_counts());
+            }
+            // Convert to DECIMAL instead of casting to unsigned, because the cast would wrap a negative value
+            // to a huge number. See `RecursiveCtePlan::unsigned`.
+            let mut wanted = columns.to_vec();
+            for (wanted, given) in wanted.iter_mut().zip(plan.columns.iter()) {
+                if is_unsigned(wanted) && !is_unsigned(given) {
+                    wanted.field_type = FieldType {
+                        flen: 65,
+                        decimal: 0,
+                        ..FieldType::new(TypeCode::NewDecimal)
+                    };
+                }
+            }
+            inputs.push(converted(plan, &wanted));
+        }
+        self.ctes.pop();
+        let rows = inputs.iter().map(|input| input.rows).sum();
+        let union = Union {
+            inputs,
+            distinct: 0,
+            keys: Vec::new(),
+        };
+        let comparers = || {
+            columns
+                .iter()
+                .map(|c| Comparer::for_type(&c.field_type))
+                .collect()
+        };
+        let recursive = RecursiveCtePlan {
+            subquery: id.0,
+            seeds: converted(seeds, &columns),
+            step: Node::new(rows, NodeKind::Union(Box::new(union))),
+            distinct: distinct.then(comparers),
+            unsigned: (0..)
+                .zip(columns.iter())
+                .filter(|(_, column)| is_unsigned(column))
+                .map(|(at, column)| (at, column.name.clone()))
+                .collect(),
+        };
+        // The number of iterations is unknown, so assume 10.
+        let rows = recursive.seeds.rows * 10.0;
+        let mut root = Node::new(rows, NodeKind::Recursive(Box::new(recursive)));
+        if let Some(limit) = tail.limit {
+            root = limited(root, limit);
+        }
+        Ok(QueryPlan::of(root, columns.to_vec()))
+    }
+}
+
+fn is_unsigned(column: &ResultColumn) -> bool {
+    column.field_type.is_integer() && column.field_type.is_unsigned()
+}
+
+fn parts<'q>(query: &'q SetExpr, cte: &str) -> Result<RecursiveCteParts<'q>> {
+    if let SetExpr::Query(inner) = query
+        && crate::query::is_bare(inner)
+    {
+        return parts(&inner.body, cte);
+    }
+    let mut body = query;
+    let mut steps = Vec::new();
+    let mut distinct = false;
+    while let SetExpr::SetOperation {
+        left,
+        op: SetOperator::Union,
+        set_quantifier,
+        right,
+    } = body
+        && refers_to(&**right, cte)
+    {
+        check_step(right, cte)?;
+        distinct |= !matches!(set_quantifier, SetQuantifier::All);
+        steps.push(&**right);
+        body = left;
+    }
+    if !matches!(query, SetExpr::SetOperation { .. }) {
+        return Err(Error::cte_without_union(cte));
+    }
+    if steps.is_empty() || refers_to(body, cte) {
+        return Err(Error::cte_without_seed(cte));
+    }
+    steps.reverse();
+    Ok(RecursiveCteParts {
+        seeds: body,
+        steps,
+        distinct,
+    })
+}
+
+/// Checks that a recursive member references the CTE exactly once, directly in its FROM clause, and not on
+/// the nullable side of an outer join. Its output then depends on each row of the CTE independently.
+fn check_step(step: &SetExpr, cte: &str) -> Result<()> {
+    let mut count = 0;
+    let _ = sqlparser::ast::visit_relations(step, |relation: &ObjectName| {
+        count += usize::from(is_named(relation, cte));
+        std::ops::ControlFlow::<()>::Continue(())
+    });
+    let mut body = step;
+    while let SetExpr::Query(query) = body {
+        body = &query.body;
+    }
+    let tables = match body {
+        SetExpr::Select(select) => tables_of(select),
+        _ => Vec::new(),
+    };
+    let is_cte =
+        |factor: &TableFactor| matches!(factor, TableFactor::Table { name, .. } if is_named(name, cte));
+    if count != 1 || !tables.iter().any(|(factor, _)| is_cte(factor)) {
+        return Err(Error::cte_read_twice(cte));
+    }
+    match tables
+        .iter()
+        .any(|(factor, optional)| *optional && is_cte(factor))
+    {
+        true => Err(Error::cte_is_optional(cte)),
+        false => Ok(()),
+    }
+}
+
+/// Returns the tables in FROM, each with a flag that is true if the table is on the nullable side of an outer
+/// join.
+fn tables_of(select: &Select) -> Vec<(&TableFactor, bool)> {
+    let mut tables = Vec::new();
+    let mut open: Vec<(&TableWithJoins, bool)> = select.from.iter().map(|item| (item, false)).collect();
+    while let Some((item, optional)) = open.pop() {
+        let is_right =
+            |join: &JoinOperator| matches!(join, JoinOperator::Right(_) | JoinOperator::RightOuter(_));
+        let is_left =
+            |join: &JoinOperator| matches!(join, JoinOperator::Left(_) | JoinOperator::LeftOuter(_));
+        let before_right = |at: usize| item.joins[at..].iter().any(|join| is_right(&join.join_operator));
+        let first = (&item.relation, optional || before_right(0));
+        let joined = item.joins.iter().enumerate();
+        let joined = joined.map(|(at, join)| {
+            let missing = is_left(&join.join_operator) || before_right(at + 1);
+            (&join.relation, optional || missing)
+        });
+        for (factor, optional) in [first].into_iter().chain(joined) {
+            match factor {
+                TableFactor::NestedJoin { table_with_joins, .. } => open.push((table_with_joins, optional)),
+                _ => tables.push((factor, optional)),
+            }
+        }
+    }
+    tables
+}
+
+/// Returns whether the query computes aggregates or window functions.
+fn groups(node: &Node) -> bool {
+    match &node.kind {
+        NodeKind::Aggregate(_) | NodeKind::Window(_) => true,
+        NodeKind::Filter { input, .. }
+        | NodeKind::Project { input, .. }
+        | NodeKind::Distinct { input, .. }
+        | NodeKind::Sort { input, .. }
+        | NodeKind::Limit { input, .. }
+        | NodeKind::Cut { input, .. } => groups(input),
+        _ => false,
+    }
+}
+
+/// Returns whether the query references an unqualified table with this name.
+pub(crate) fn refers_to(query: &impl Visit, name: &str) -> bool {
+    let mut found = false;
+    let _ = visit_relations(query, |relation: &ObjectName| {
+        found |= is_named(relation, name);
+        std::ops::ControlFlow::<()>::Continue(())
+    });
+    found
+}
+
+/// Returns whether `relation` is `name` without a database qualifier.
+fn is_named(relation: &ObjectName, name: &str) -> bool {
+    matches!(&relation.0[..], [one] if one.as_ident().is_some_and(|ident| same_name(&ident.value, name)))
+}

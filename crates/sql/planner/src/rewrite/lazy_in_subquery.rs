@@ -1,0 +1,98 @@
+//! Lazy evaluation of IN subqueries. In `x IN (SELECT … WHERE costly)`, the final filter may itself run
+//! subqueries. If running them for all inner rows costs more than the outer query's reads, they are run only
+//! for the inner rows that equal a probed value of `x`.
+
+use ilmenite_error::Result;
+use ilmenite_expr::{Expr, Op, SubqueryId, SubqueryUse};
+
+use crate::physical::join::method::has_subquery;
+use crate::physical::access::AccessRequest;
+use crate::binder::{Binder, SourceKind};
+use crate::optimizer_switch::Optimization;
+use crate::{CorrelationKey, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode};
+use crate::physical::cost;
+
+impl Binder<'_> {
+    /// Switches IN subqueries to lazy evaluation where that is cheaper. `conditions` must be WHERE conjuncts,
+    /// for which false and NULL have the same effect.
+    pub(super) fn members_on_demand(&mut self, level: usize, conditions: &mut [Expr]) -> Result<()> {
+        // Skip blocks inside a subquery. Their tables are read on every execution, whereas the IN set is
+        // built only once, so the cost comparison does not hold.
+        let runs_once = self.blocks[level].groups && !self.blocks.iter().any(|block| block.carrier);
+        if !runs_once || !self.env.may(Optimization::SemiJoin) {
+            return Ok(());
+        }
+        for at in 0..conditions.len() {
+            let Some((subquery, of_runs)) = self.on_demand(&conditions[at]) else {
+                continue;
+            };
+            if self.cost_of_asking(level, conditions)? < of_runs
+                && let Op::Subquery { id, fixed, .. } = &mut conditions[at].op
+            {
+                // Use a new subquery ID, because copies of the predicate elsewhere may still refer to the
+                // original subquery.
+                (*id, *fixed) = (SubqueryId(self.subqueries.len()), false);
+                self.subqueries.push(Some(subquery));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the lazy replacement for the predicate's subquery, and the cost of evaluating the subquery's
+    /// final filter on all of its rows.
+    fn on_demand(&self, condition: &Expr) -> Option<(SubqueryPlan, f64)> {
+        let Op::Subquery {
+            id,
+            usage: SubqueryUse::In { negated: false },
+            comparers,
+            fixed: true,
+            ..
+        } = &condition.op
+        else {
+            return None;
+        };
+        let [x] = &condition.args[..] else { return None };
+        if self.as_written.contains(&id.0) {
+            return None;
+        }
+        let whole = &self.subqueries.get(id.0)?.as_ref()?.plan;
+        let (input, last, at) = whole.last_filter()?;
+        let costly = last.iter().filter(|condition| self.is_late(condition));
+        let of_runs: f64 = costly
+            .map(|condition| self.cost_of_runs(condition, input.rows))
+            .sum();
+        let key = Box::new(CorrelationKey {
+            at,
+            outer: Expr::outer(0, x.field_type().clone(), ""),
+            comparer: comparers[0].clone(),
+        });
+        let subquery = SubqueryPlan {
+            plan: QueryPlan::of(Node::new(1.0, NodeKind::Empty), whole.columns.to_vec()),
+            outer: vec![x.clone()],
+            keyed: None,
+            wanted: SubqueryResultMode::OnDemand { whole: id.0, key },
+            volatile: false,
+        };
+        (matches!(x.op, Op::Column { .. }) && of_runs > 0.0).then_some((subquery, of_runs))
+    }
+
+    /// Returns the cost of the lazy plan: reading each outer table independently and probing the subquery for
+    /// each row. In that plan, the subquery's values cannot drive index lookups.
+    fn cost_of_asking(&self, level: usize, conditions: &[Expr]) -> Result<f64> {
+        let mut sum = 0.0;
+        for (at, source) in self.blocks[level].sources.iter().enumerate() {
+            match source.kind {
+                SourceKind::Table(_) => {}
+                SourceKind::View { .. } => continue,
+                _ => return Ok(f64::INFINITY),
+            }
+            let own = conditions
+                .iter()
+                .filter(|condition| !has_subquery(condition) && self.sources_of(level, condition) == 1 << at);
+            let own: Vec<Expr> = own.cloned().collect();
+            let choice = self.choose_path(&AccessRequest::alone(level, at, &own))?;
+            sum += choice.cost + choice.rows * cost::SEEK;
+        }
+        Ok(sum)
+    }
+}

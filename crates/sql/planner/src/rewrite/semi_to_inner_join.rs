@@ -1,0 +1,105 @@
+//! Converts a semi-join to an inner join with the deduplicated subquery. If the subquery has few rows, its
+//! distinct values can then drive index lookups on the outer table.
+
+use ilmenite_error::Result;
+use ilmenite_expr::{Comparer, Expr, Op};
+
+use crate::physical::join::unit::{FromPlan, JoinUnit, flatten};
+use crate::binder::Binder;
+use crate::condition::{equality, is_compared_as_itself};
+use crate::binder::from::FromTree;
+use crate::safety_limits::work;
+use crate::physical::node_builders::project;
+use crate::{Node, NodeKind};
+use crate::physical::cost;
+
+impl Binder<'_> {
+    /// Returns the right side of a semi-join as a deduplicated inner join unit, if driving the join from it
+    /// is cheaper than scanning the matching table of `left`. `below` holds the predicates on the left side,
+    /// and `limit` is the number of joined rows needed.
+    pub(super) fn as_leading(
+        &mut self,
+        level: usize,
+        (left, below): (&FromTree, &[Expr]),
+        (right, on): (&JoinUnit, &[Expr]),
+        limit: Option<u64>,
+    ) -> Result<Option<JoinUnit>> {
+        let (mut distinct, mut tied) = (Vec::new(), 0);
+        for condition in on
+            .iter()
+            .filter(|on| self.sources_of(level, on) & right.sources != 0)
+        {
+            let sides = equality(condition, !right.sources, right.sources, |side| {
+                self.sources_of(level, side)
+            });
+            // The comparison must agree with DISTINCT. If two distinct inner values could equal the same
+            // outer value, the outer row would be duplicated.
+            match sides.filter(|(_, own)| {
+                matches!(own.op, Op::Column { .. }) && is_compared_as_itself(condition, own)
+            }) {
+                Some((other, own)) => {
+                    tied |= self.sources_of(level, other);
+                    distinct.push(own.clone());
+                }
+                None => return Ok(None),
+            }
+        }
+        let (mut units, mut conditions) = (Vec::new(), below.to_vec());
+        let is_fixed = flatten(left.clone(), &mut units, &mut conditions);
+        let is_table = |unit: &JoinUnit| !unit.is_outer_join() && unit.sources == tied;
+        let Some(mut table) = units
+            .into_iter()
+            .find(is_table)
+            .filter(|_| !is_fixed && !self.is_lateral(level, left))
+        else {
+            return Ok(None);
+        };
+        conditions.retain(|condition| self.sources_of(level, condition) == tied);
+        table.conditions = conditions;
+        let ties = on
+            .iter()
+            .filter(|on| self.sources_of(level, on) & right.sources != 0);
+        let ties: Vec<Expr> = ties.cloned().collect();
+        let (Some(alone), Some(lookup)) = (
+            self.input(level, &table)?,
+            self.lookup(level, right.sources, &table, &ties, None)?,
+        ) else {
+            return Ok(None);
+        };
+        let subquery = self
+            .plan_tree(level, right.tree.clone(), right.conditions.clone(), &[], None)?
+            .node;
+        let leading = work(&subquery) + cost::looked_up(subquery.rows, lookup.cost);
+        // With a LIMIT, the original plan stops reading the table as soon as enough rows have matched.
+        let passing = (subquery.rows * lookup.rows / alone.rows).clamp(f64::MIN_POSITIVE, 1.0);
+        let following = limit.map_or(alone.cost, |limit| {
+            alone.cost.min(limit as f64 / passing * cost::RUN)
+        });
+        // Require a factor of 2, because a subquery's row count is often badly underestimated.
+        Ok((2.0 * leading < following).then(|| JoinUnit {
+            distinct,
+            ..right.clone()
+        }))
+    }
+
+    /// Plans a deduplicated unit. It returns one row for each combination of the `distinct` columns, with
+    /// NULL in all other slots.
+    pub(super) fn plan_distinct(&mut self, level: usize, unit: JoinUnit) -> Result<FromPlan> {
+        let input = self.plan_tree(level, unit.tree, unit.conditions, &[], None)?.node;
+        let mut row = vec![Expr::null(); self.blocks[level].width];
+        for column in unit.distinct {
+            if let Op::Column { slot, .. } = column.op {
+                row[slot] = column;
+            }
+        }
+        let keys = row
+            .iter()
+            .map(|value| Comparer::for_type(value.field_type()))
+            .collect();
+        let input = Box::new(project(input, row));
+        Ok(FromPlan {
+            node: Node::new(input.rows, NodeKind::Distinct { input, keys }),
+            ordered: false,
+        })
+    }
+}

@@ -1,0 +1,169 @@
+//! Binds and plans a single SELECT. `select_in` runs these steps in order:
+//!
+//! 1. `select::clauses` binds the clauses, using `select::select_list` for the select list. `select::nullability` infers
+//!    which result columns are NOT NULL.
+//! 2. `select::decorrelation` removes the correlation predicates if the query is being decorrelated.
+//! 3. `select::logical_rewrites` applies predicate pushdown, derived table merging and outer join elimination.
+//! 4. `select::limit_pushdown` plans FROM and WHERE, choosing a scan order that helps the later steps.
+//! 5. `select::group` adds aggregation. `select::functional_dependency` finds the columns that are functionally
+//!    dependent on the grouping keys, `select::aggregate_pushdown` pushes aggregation below joins, and `select::rollup`
+//!    implements WITH ROLLUP.
+//! 6. `select::windows` adds window functions.
+//! 7. `select::output` adds the projection, DISTINCT, ORDER BY and LIMIT.
+
+mod clauses;
+mod functional_dependency;
+mod group;
+mod nullability;
+mod output;
+mod rollup;
+mod select_list;
+mod windows;
+
+pub(crate) use crate::rewrite::decorrelation::is_one_select;
+
+use sqlparser::ast::{ObjectName, Select};
+
+use crate::binder::from::split_name;
+use crate::binder::{Binder, FlattenableQuery};
+use crate::physical::node_builders::filter;
+use crate::query::TrailingClauses;
+
+use crate::QueryPlan;
+use clauses::BoundSelect;
+use functional_dependency::DependencySet;
+use ilmenite_error::{Error, Result};
+
+use nullability::mark_never_null;
+
+impl Binder<'_> {
+    pub(crate) fn select(
+        &mut self,
+        select: &Select,
+        parent: Option<usize>,
+        tail: TrailingClauses<'_>,
+    ) -> Result<QueryPlan> {
+        refuse_unknown(select)?;
+        let level = self.open_block(parent);
+        self.blocks[level].groups = true;
+        let plan = self.select_in(level, select, tail);
+        self.close_block()?;
+        plan
+    }
+
+    fn select_in(&mut self, level: usize, select: &Select, tail: TrailingClauses<'_>) -> Result<QueryPlan> {
+        let mut clauses = self.clauses(level, select, &tail)?;
+        let keys = clauses.grouped.then_some(&clauses.keys[..]);
+        mark_never_null(&self.blocks[level], &mut clauses.items, keys);
+        self.take_keys(level, &mut clauses)?;
+        let joinable = self
+            .joinable(level, &clauses, &tail)
+            .filter(|_| select.optimizer_hints.is_empty());
+        self.check_columns_read(level)?;
+        if let Some(lock) = tail.lock {
+            self.carry_keys(level, &tail.lock_of, lock.is_for_update)?;
+        }
+        self.blocks[level].may_lose_rows =
+            tail.skips_locked() || tail.limit.as_ref().is_some_and(|limit| limit.varies);
+        // Compute functional dependencies on the query as written, before any rewrites.
+        let determined = clauses.grouped.then(|| {
+            let dependence = DependencySet::of(self, level, clauses.tree.as_ref(), &clauses.conditions);
+            dependence.determined(&self.blocks[level], &clauses.keys)
+        });
+        self.narrow(level, &mut clauses, tail.asked.conditions);
+        if clauses.one_by_one() {
+            self.sort_by_indexed(level, clauses.order.iter_mut().map(|(key, _)| key))?;
+        }
+        let (mut node, ordered) = self.read(level, &mut clauses, &tail)?;
+        self.last_joinable = joinable;
+        let mut width = self.blocks[level].width;
+        if let Some(determined) = determined {
+            (node, width) = self.group(level, node, &mut clauses, determined)?;
+        }
+        node = filter(node, std::mem::take(&mut clauses.having));
+        if !clauses.windows.is_empty() {
+            (node, self.blocks[level].width) = self.windowed(node, width, &mut clauses)?;
+        }
+        self.shape(level, node, clauses, tail, ordered)
+    }
+
+    /// Captures a nested query for flattening into its outer query, if it consists only of tables and
+    /// predicates.
+    fn joinable(
+        &self,
+        level: usize,
+        clauses: &BoundSelect,
+        tail: &TrailingClauses<'_>,
+    ) -> Option<FlattenableQuery> {
+        let by_row = !clauses.grouped && clauses.windows.is_empty();
+        let plain = level > 0 && by_row && clauses.having.is_empty() && tail.limit.is_none();
+        let tree = clauses.tree.as_ref().filter(|_| plain)?;
+        let selected = clauses.items.iter().map(|item| item.expr.clone()).collect();
+        FlattenableQuery::of(
+            &self.blocks[level],
+            tree,
+            &clauses.conditions,
+            selected,
+            clauses.distinct,
+        )
+        .or_else(|| self.joinable_with_nested(level, tree, &clauses.conditions, &clauses.items.first()?.expr))
+    }
+
+    fn mode(&self, mode: u64) -> bool {
+        self.env.options.sql_mode.has(mode)
+    }
+
+    /// Allocates a row key slot for each table to be locked, so that the keys reach the output. The tables
+    /// are those in `named`, or all tables if `named` is empty.
+    fn carry_keys(&mut self, level: usize, named: &[&ObjectName], is_for_update: bool) -> Result<()> {
+        let block = &mut self.blocks[level];
+        let all = 0..block.sources.len();
+        let sources: Vec<usize> = match named {
+            [] => all.collect(),
+            _ => {
+                let mut found = Vec::new();
+                for name in named {
+                    let (database, table) = split_name(name)?;
+                    let mut sources = block.sources.iter();
+                    let at = sources.position(|source| source.is_named(database, table));
+                    let at = at.ok_or_else(|| Error::unresolved_table_lock(table))?;
+                    found.extend(all.clone().filter(|source| block.belongs_to(*source, at)));
+                }
+                found
+            }
+        };
+        for source in sources {
+            let found = &block.sources[source];
+            if let Some(table) = found
+                .named_table()
+                .filter(|_| is_for_update && found.read_for.is_none())
+            {
+                self.env.check_may_lock(table)?;
+            }
+            if block.sources[source].table().is_some() {
+                block.key_slot(source);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn refuse_unknown(select: &Select) -> Result<()> {
+    let unknown = if select.into.is_some() {
+        "SELECT … INTO"
+    } else if select.qualify.is_some() {
+        "QUALIFY"
+    } else if select.top.is_some()
+        || !select.lateral_views.is_empty()
+        || select.prewhere.is_some()
+        || !select.connect_by.is_empty()
+        || !select.cluster_by.is_empty()
+        || !select.distribute_by.is_empty()
+        || !select.sort_by.is_empty()
+    {
+        "this clause"
+    } else {
+        return Ok(());
+    };
+    Err(Error::not_supported_yet(unknown))
+}

@@ -1,0 +1,87 @@
+//! Counts modified rows per table, for auto-analyze. Each node counts the rows that its commits write, and
+//! adds the counts to the totals in the store every few seconds. A crash loses only the counts that were not
+//! yet flushed.
+
+use ahash::AHashMap;
+use ilmenite_catalog::TableId;
+use ilmenite_codec::key::{TableKey, decode_table_key};
+use ilmenite_error::Result;
+use ilmenite_stats::write_counters::update;
+use ilmenite_store::{CommitOptions, StoreRef, Transaction};
+use parking_lot::Mutex;
+
+use crate::write_key_sampler::WrittenKeySampler;
+
+/// This node's modified row counts that have not yet been flushed to the store.
+#[derive(Default)]
+pub(crate) struct ModifiedRowCounts {
+    tables: Mutex<AHashMap<TableId, u64>>,
+    /// Serializes flushes, so that a completed flush guarantees that all earlier counts are stored, even
+    /// those that a concurrent flush had taken.
+    telling: tokio::sync::Mutex<()>,
+    pub keys: WrittenKeySampler,
+}
+
+impl ModifiedRowCounts {
+    /// Returns the number of rows that a transaction is about to write to each table. Its keys are sampled
+    /// before the commit, because a failed commit also makes a key range hot.
+    pub(crate) fn before_commit(&self, txn: &Transaction) -> Vec<(TableId, u64)> {
+        let mut tables: Vec<(TableId, u64)> = Vec::new();
+        let of_rows = txn.buffered_writes().filter_map(|(key, _)| {
+            let Ok(TableKey::Record { table_id, .. }) = decode_table_key(key) else {
+                return None;
+            };
+            // Writes are in key order, so the rows of one table are adjacent.
+            match tables.last_mut() {
+                Some((last, rows)) if *last == table_id => *rows += 1,
+                _ => tables.push((table_id, 1)),
+            }
+            Some(&key[..])
+        });
+        self.keys.note(txn.start_ts().millis(), of_rows);
+        for (key, rows) in txn.writes_in_pieces() {
+            if let Ok(TableKey::Record { table_id, .. }) = decode_table_key(key) {
+                tables.push((table_id, rows));
+            }
+        }
+        tables
+    }
+
+    /// Adds the row counts of a committed transaction.
+    pub(crate) fn add(&self, tables: &[(TableId, u64)]) {
+        if tables.is_empty() {
+            return;
+        }
+        let mut known = self.tables.lock();
+        for (table, rows) in tables {
+            *known.entry(*table).or_default() += rows;
+        }
+    }
+
+    /// Flushes the counts to the cluster-wide totals in the store. `table_of` maps a partition to its table,
+    /// and returns `None` for tables that other nodes do not know, whose counts are discarded.
+    pub(crate) async fn tell(
+        &self,
+        store: &StoreRef,
+        options: CommitOptions,
+        table_of: impl Fn(TableId) -> Option<TableId>,
+    ) -> Result<()> {
+        let _one_at_a_time = self.telling.lock().await;
+        let mut tables: AHashMap<TableId, u64> = AHashMap::new();
+        for (id, rows) in self.tables.lock().drain() {
+            if let Some(table) = table_of(id) {
+                *tables.entry(table).or_default() += rows;
+            }
+        }
+        let counted: Vec<(TableId, u64)> = tables.into_iter().collect();
+        for (at, (table, rows)) in counted.iter().enumerate() {
+            let rows = *rows;
+            let told = update(store, *table, options, move |written| written.rows += rows).await;
+            if let Err(error) = told {
+                self.add(&counted[at..]);
+                return Err(error.into());
+            }
+        }
+        Ok(())
+    }
+}

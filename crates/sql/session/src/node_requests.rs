@@ -1,0 +1,297 @@
+//! Cluster-wide requests between nodes: KILL of a connection on any node, collection of process lists and
+//! statement summaries, and propagation of settings.
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::sync::{Arc, Weak};
+
+use ilmenite_base::ErrorClass;
+use ilmenite_catalog::{CallHandler, CallResponse, NodeInfo, TableId};
+use ilmenite_error::{Error, Result, WarningLevel, code};
+use ilmenite_executor::StopReason;
+use ilmenite_planner::Privilege;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::connection_ids::ConnectionIds;
+use crate::context::SessionContext;
+use crate::node_services::NodeServices;
+use crate::registry::Process;
+
+/// The maximum total size of SQL text in one node's response.
+const STATEMENTS_BYTES: usize = 2 << 20;
+/// The time limit for a settings change to reach all nodes. A live node has polled the settings by then even
+/// without a wake-up. The limit is shorter than the response timeout `ANSWER`.
+const SPREAD: std::time::Duration = std::time::Duration::from_secs(4);
+/// The maximum time that a request to flush modified row counts can delay other requests to this node.
+const TELLING: std::time::Duration = std::time::Duration::from_secs(2);
+/// The timeout for responses from other nodes. A node responds within milliseconds unless all of its CPUs are
+/// busy.
+const ANSWER: std::time::Duration = std::time::Duration::from_secs(10);
+/// The shorter timeout for a node that appears to be dead. It applies only to requests for which a missing
+/// response is harmless.
+const ANSWER_OVERDUE: std::time::Duration = std::time::Duration::from_secs(3);
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum NodeRequest {
+    Kill(Kill),
+    /// Requests the connections of one user, or of all users if `None`.
+    Processes(Option<String>),
+    /// Requests the statement summary of one user, or of all users if `None`.
+    Statements(Option<String>),
+    SlowStatements(Option<String>),
+    IndexUses,
+    /// Requests the open transactions that have used any of these tables.
+    UsersOf(Vec<TableId>),
+    WrittenKeys,
+    /// Asks the node to flush its modified row counts to the store and to confirm that it has. The counts are
+    /// not sent in the response, because a response can be lost.
+    TellWrittenRows,
+    SettingsVersion,
+    NodeSettings,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Kill {
+    id: u64,
+    query_only: bool,
+    /// Restricts the KILL to a connection of this user. `None` allows any user's connection.
+    only_of: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+enum KillOutcome {
+    Done,
+    Unknown,
+    Denied,
+}
+
+/// An open transaction that has used a table.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct TableUser {
+    pub connection_id: u64,
+    pub user: String,
+    pub seconds: u64,
+}
+
+impl NodeServices {
+    /// Returns the handler for requests from other nodes.
+    pub(crate) fn answerer(this: Weak<NodeServices>) -> CallHandler {
+        Arc::new(move |question: String| -> CallResponse {
+            let engine = this.upgrade();
+            Box::pin(async move {
+                match engine {
+                    Some(engine) => engine.answer(&question).await.unwrap_or_default(),
+                    None => String::new(),
+                }
+            })
+        })
+    }
+
+    /// Handles one request. Returns `None` for a request that this version does not understand, which the
+    /// sender receives as an unparsable response.
+    async fn answer(self: Arc<Self>, question: &str) -> Option<String> {
+        let question: NodeRequest = serde_json::from_str(question).ok()?;
+        match question {
+            NodeRequest::Kill(kill) => serde_json::to_string(&self.kill(&kill)),
+            NodeRequest::Processes(user) => serde_json::to_string(&self.processes(user.as_deref())),
+            NodeRequest::Statements(user) => {
+                serde_json::to_string(&self.summary.statements(user.as_deref()).within(STATEMENTS_BYTES))
+            }
+            NodeRequest::SlowStatements(user) => {
+                serde_json::to_string(&self.summary.slow_statements(user.as_deref()))
+            }
+            NodeRequest::IndexUses => serde_json::to_string(&self.summary.index_uses()),
+            NodeRequest::UsersOf(tables) => serde_json::to_string(&self.users_of(&tables)),
+            NodeRequest::WrittenKeys => serde_json::to_string(&self.written_rows.keys.minutes()),
+            NodeRequest::TellWrittenRows => {
+                // Run the flush as a separate task, so that it completes even after the timeout.
+                let telling = tokio::spawn(async move { self.tell_written_rows().await });
+                let told = tokio::time::timeout(TELLING, telling).await;
+                serde_json::to_string(&matches!(told, Ok(Ok(Ok(())))))
+            }
+            NodeRequest::SettingsVersion => serde_json::to_string(&self.settings_version()),
+            NodeRequest::NodeSettings => serde_json::to_string(&self.node_settings()),
+        }
+        .ok()
+    }
+
+    pub(crate) fn users_of(&self, tables: &[TableId]) -> Vec<TableUser> {
+        let open = self.catalog.open_transactions().into_iter();
+        let users = open.filter(|open| open.tables.iter().any(|used| tables.contains(&used.table.id)));
+        users
+            .map(|open| TableUser {
+                connection_id: open.connection_id,
+                user: open.user.to_string(),
+                seconds: open.age.as_secs(),
+            })
+            .collect()
+    }
+
+    fn kill(&self, kill: &Kill) -> KillOutcome {
+        let Some(session) = self.registry.get(kill.id) else {
+            return KillOutcome::Unknown;
+        };
+        if kill.only_of.as_ref().is_some_and(|user| session.user != *user) {
+            return KillOutcome::Denied;
+        }
+        if kill.query_only {
+            session.stop_statement(StopReason::Killed);
+        } else {
+            session.kill();
+        }
+        KillOutcome::Done
+    }
+
+    /// Returns this node's process list for a cluster-wide listing. Long statements are truncated so that the
+    /// response stays within its size limit.
+    fn processes(&self, user: Option<&str>) -> Vec<Process> {
+        let sessions = self.sessions();
+        let each = STATEMENTS_BYTES / sessions.len().max(1);
+        let of_user = |process: &Process| user.is_none_or(|user| process.user == user);
+        let mut processes: Vec<Process> = sessions.iter().map(|s| s.process()).filter(of_user).collect();
+        for process in &mut processes {
+            if let Some(text) = process.statement.as_mut().filter(|text| text.len() > each) {
+                *text = text[..text.floor_char_boundary(each)].into();
+            }
+        }
+        processes
+    }
+
+    async fn ask(&self, nodes: &[NodeInfo], question: &NodeRequest) -> Result<BTreeMap<String, String>> {
+        let if_overdue = match question {
+            NodeRequest::Kill(_) | NodeRequest::SettingsVersion => ANSWER,
+            _ => ANSWER_OVERDUE,
+        };
+        let question = serde_json::to_string(question).map_err(|e| Error::bug(e.to_string()))?;
+        Ok(self.catalog.call(nodes, &question, ANSWER, if_overdue).await?)
+    }
+}
+
+impl SessionContext {
+    /// Returns the user whose connections and statements this session may see, or `None` if it may see those
+    /// of all users.
+    pub(crate) fn only_of(&self) -> Option<&str> {
+        let sees_all = self.privileges.grants.has(Privilege::Process, "", "");
+        (!sees_all).then_some(&self.user)
+    }
+
+    /// Runs KILL for a connection on any node. Fails with error 1094 if the connection does not exist, or
+    /// 1095 if the user may not kill it.
+    pub(crate) async fn kill(&self, id: u64, query_only: bool) -> Result<()> {
+        let may_kill_all = self.check(Privilege::ConnectionAdmin, "", "").is_ok();
+        let kill = Kill {
+            id,
+            query_only,
+            only_of: (!may_kill_all).then(|| self.user.clone()),
+        };
+        let mut killed = self.engine.kill(&kill);
+        if killed == KillOutcome::Unknown
+            && let Some(number) = ConnectionIds::node_of(id)
+        {
+            killed = self.interruptible(self.kill_elsewhere(number, kill)).await?;
+        }
+        match killed {
+            KillOutcome::Done => Ok(()),
+            KillOutcome::Unknown => Err(Error::no_such_thread(id)),
+            KillOutcome::Denied => Err(Error::kill_denied(id)),
+        }
+    }
+
+    async fn kill_elsewhere(&self, number: u16, kill: Kill) -> Result<KillOutcome> {
+        let catalog = &self.engine.catalog;
+        let mut nodes = catalog.live_nodes().await?;
+        nodes.retain(|node| node.number == number && node.id != catalog.node_id());
+        let Some(node) = nodes.first() else {
+            return Ok(KillOutcome::Unknown);
+        };
+        let answers = self.engine.ask(&nodes, &NodeRequest::Kill(kill)).await?;
+        let killed = answers.get(&node.id).and_then(|a| serde_json::from_str(a).ok());
+        killed.ok_or_else(|| {
+            let address = &node.address;
+            Error::other(
+                ErrorClass::Transient,
+                format!(
+                    "node {address}, which serves the connection, did not respond to KILL; the connection \
+                     may still be running"
+                ),
+            )
+        })
+    }
+
+    /// Returns the connections of one user, or of all users, on all nodes, each with its node's address. A
+    /// node that did not respond has a single entry with `None`.
+    pub(crate) async fn cluster_processes(
+        &self,
+        user: Option<&str>,
+    ) -> Result<Vec<(String, Option<Process>)>> {
+        let question = NodeRequest::Processes(user.map(str::to_string));
+        let mut all = Vec::new();
+        for (address, processes) in self.ask_all(self.engine.processes(user), question).await? {
+            match processes {
+                Some(found) => all.extend(found.into_iter().map(|p| (address.clone(), Some(p)))),
+                None => all.push((address, None)),
+            }
+        }
+        Ok(all)
+    }
+
+    /// Sends a request to all other nodes, and returns their responses and this node's `own` response, each
+    /// with the node's address. `None` means that the node did not respond.
+    pub(crate) async fn ask_all<T: DeserializeOwned>(
+        &self,
+        own: T,
+        question: NodeRequest,
+    ) -> Result<Vec<(String, Option<T>)>> {
+        let catalog = &self.engine.catalog;
+        let mut all = vec![(catalog.node_info().address, Some(own))];
+        if self.engine.store.exclusive() {
+            return Ok(all);
+        }
+        let others = async {
+            let mut nodes = catalog.live_nodes().await?;
+            nodes.retain(|node| node.id != catalog.node_id());
+            let answers = self.engine.ask(&nodes, &question).await?;
+            Ok::<_, Error>((nodes, answers))
+        };
+        let (nodes, answers) = self.interruptible(others).await?;
+        for node in nodes {
+            let answer = answers.get(&node.id).and_then(|a| serde_json::from_str(a).ok());
+            all.push((node.address, answer));
+        }
+        Ok(all)
+    }
+
+    /// Waits until a stored change to accounts, variables or bindings is in effect on all nodes. Adds a
+    /// warning if that takes too long.
+    pub(crate) async fn spread_settings(&mut self) -> Result<()> {
+        self.engine.load_settings().await?;
+        let version = self.engine.settings_version();
+        let everywhere = async {
+            loop {
+                let all = self.ask_all(version, NodeRequest::SettingsVersion).await?;
+                // A node whose response cannot be parsed is running an older version, so do not wait for it.
+                if all
+                    .iter()
+                    .all(|(_, known)| known.is_none_or(|known| known >= version))
+                {
+                    return Ok::<(), Error>(());
+                }
+                tokio::time::sleep(SPREAD / 100).await;
+            }
+        };
+        if !matches!(tokio::time::timeout(SPREAD, everywhere).await, Ok(Ok(()))) {
+            let said = "The change is stored, but not every node has confirmed it yet";
+            self.warnings.push(WarningLevel::Warning, code::unknown, said);
+        }
+        Ok(())
+    }
+
+    /// Runs `work` until it completes or the statement is interrupted.
+    async fn interruptible<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        match self.statement.cancel.run_until_cancelled(work).await {
+            Some(result) => result,
+            None => Err(self.statement.stop_error()),
+        }
+    }
+}

@@ -1,0 +1,603 @@
+//! The services that all sessions of a node share, including their startup, background tasks and shutdown.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use ahash::AHashMap;
+use futures::future::BoxFuture;
+use ilmenite_base::{ErrorClass, clock, memory, open_file_limit};
+use ilmenite_catalog::{Catalog, CatalogConfig, Settings, SettingsMark, TableId};
+use ilmenite_ddl::{BuildCost, Ddl, ThrottleLimits};
+use ilmenite_error::{Error, Result};
+use ilmenite_executor::{SpillDir, StopReason, TableCache};
+use ilmenite_node::{Node, NodeConfig, cluster_secret, directory_of, local_id, shuffle_secret};
+use ilmenite_parser::ParseCache;
+use ilmenite_sort::MemoryBudget;
+use ilmenite_store::{CommitOptions, Durability, StoreRef, Timestamp};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+
+use crate::account::{self, Account, Accounts, FailedLogins, FastAuthCache, Login, mandatory_roles};
+use crate::analyze_task::{AnalyzeKind, DistributedAnalyzer};
+use crate::auto_analyze;
+use crate::bindings::Bindings;
+use crate::connection_ids::ConnectionIds;
+use crate::decoy_account::decoy;
+use crate::login_throttle::LoginThrottle;
+use crate::modified_row_counts::ModifiedRowCounts;
+use crate::registry::{Registry, SessionEntry};
+use crate::summary::Summary;
+use crate::table_locks::release_abandoned;
+use crate::table_stats_cache::TableStatsCache;
+use crate::temporary_tables::{TablesInUse, remove_abandoned};
+use crate::user_locks::UserLockTable;
+use crate::variables::Globals;
+use crate::webhook_target::WebhookTarget;
+
+/// The interval at which stored settings are reloaded, in case another node has changed them.
+const SETTINGS_POLL: Duration = Duration::from_secs(2);
+
+/// The number of settings polls between scans for abandoned temporary tables.
+const ABANDONED_POLLS: u32 = 10;
+
+/// The minimum memory for index builds, which is also the lowest allowed value of
+/// `ilmenite_ddl_memory_budget`.
+const LEAST_BUILD_BYTES: u64 = 64 << 20;
+
+/// The time that running job steps and subtasks are given to stop at shutdown.
+const HAND_OVER: Duration = Duration::from_secs(2);
+
+/// A node-local setting for display to users, with secrets removed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeSetting {
+    pub name: String,
+    pub value: String,
+    /// The origin of the value: `flag`, `environment`, `file`, or `variable` for a system variable that has a
+    /// separate value on each node.
+    pub source: String,
+    /// A human-readable description of the default value.
+    pub default: Option<String>,
+}
+
+/// The startup configuration of a node.
+pub struct NodeServicesConfig {
+    pub store: StoreRef,
+    /// The directory for spill files, and for sort files when no object storage is configured.
+    pub data_dir: PathBuf,
+    /// The maximum total size of the spill files of all running statements.
+    pub spill_quota_bytes: Option<u64>,
+    /// Paths that statements may not access in addition to `data_dir`, such as the store's directory and the
+    /// TLS key.
+    pub own_files: Vec<PathBuf>,
+    /// The values of system variables that can be set only at startup, such as `secure_file_priv`.
+    pub fixed: Vec<(&'static str, String)>,
+    /// The startup options of the process, for display to users.
+    pub given: Vec<NodeSetting>,
+    /// The `host:port` by which other nodes and users identify this node.
+    pub address: String,
+    pub service_scope: String,
+    /// The maximum number of subtasks that this node runs concurrently.
+    pub slots: u32,
+}
+
+impl NodeServicesConfig {
+    pub fn new(store: StoreRef, data_dir: PathBuf) -> Self {
+        let slots = ilmenite_base::cpu::count() as u32;
+        NodeServicesConfig {
+            store,
+            data_dir,
+            spill_quota_bytes: None,
+            own_files: Vec::new(),
+            fixed: Vec::new(),
+            given: Vec::new(),
+            address: String::new(),
+            service_scope: String::new(),
+            slots,
+        }
+    }
+}
+
+/// A callback that makes the server reload its TLS certificates.
+type ReloadTls = Box<dyn Fn() -> std::result::Result<(), String> + Send + Sync>;
+
+/// The accounts that were last loaded from the store, and the version and time of that load.
+#[derive(Default)]
+struct LoadedSettings {
+    accounts: Arc<Accounts>,
+    /// The settings version, read before the accounts were loaded.
+    mark: SettingsMark,
+    as_of: Timestamp,
+}
+
+pub struct NodeServices {
+    pub store: StoreRef,
+    pub catalog: Arc<Catalog>,
+    pub ddl: Arc<Ddl>,
+    pub(crate) node: Node,
+    pub(crate) analyses: DistributedAnalyzer,
+    pub(crate) own_files: Vec<PathBuf>,
+    given: Vec<NodeSetting>,
+    secret: String,
+    shuffle_secret: String,
+    pub(crate) globals: Arc<Globals>,
+    pub(crate) parses: ParseCache,
+    pub(crate) bindings: arc_swap::ArcSwap<Bindings>,
+    /// Incremented when the plan bindings change, which invalidates cached plans.
+    pub(crate) bindings_generation: AtomicU64,
+    pub(crate) table_cache: TableCache,
+    pub(crate) known_tables: TableStatsCache,
+    pub(crate) written_rows: Arc<ModifiedRowCounts>,
+    pub(crate) registry: Registry,
+    pub(crate) summary: Summary,
+    /// The number of statements run since startup.
+    pub(crate) statements: AtomicU64,
+    /// The number of prepared statements currently open on all connections.
+    pub(crate) prepared_statements: AtomicU64,
+    /// The named locks acquired with GET_LOCK.
+    pub(crate) user_locks: Arc<UserLockTable>,
+    /// The temporary tables in use by this node's sessions.
+    pub(crate) own_tables: Arc<Mutex<TablesInUse>>,
+    /// The directory for the spill files of statements.
+    pub(crate) spill_dir: Arc<SpillDir>,
+    known: Mutex<LoadedSettings>,
+    /// Incremented on every account change, so that sessions know when to reload their privileges.
+    accounts_generation: AtomicU64,
+    fast_auth: Arc<FastAuthCache>,
+    failed_logins: Arc<FailedLogins>,
+    pub(crate) guesses: LoginThrottle,
+    started: Instant,
+    /// The runtime on which these services were started. Tasks that must not wait behind statements run on
+    /// it.
+    pub(crate) control: Handle,
+    connection_ids: ConnectionIds,
+    reload_tls: OnceLock<ReloadTls>,
+    stop: CancellationToken,
+}
+
+/// The version string reported to clients, such as `8.0.36-Ilmenite-0.1.0`.
+pub(crate) const SERVER_VERSION: &str = concat!("8.0.36-Ilmenite-", env!("CARGO_PKG_VERSION"));
+/// The result of `tidb_version()`.
+pub(crate) const SERVER_VERSION_DETAIL: &str = concat!(
+    "Release Version: 8.0.36-Ilmenite-",
+    env!("CARGO_PKG_VERSION"),
+    "\nEdition: Community"
+);
+
+impl NodeServices {
+    pub(crate) fn open(config: NodeServicesConfig) -> BoxFuture<'static, Result<Arc<NodeServices>>> {
+        Box::pin(async move {
+            let (local_id, spill_dir) = (local_id(&config.data_dir)?, config.data_dir.join("tmp"));
+            let globals = Arc::new(Globals::new(&fixed_variables(&config, &local_id, &spill_dir)));
+            let own_files = [config.own_files, vec![config.data_dir.clone(), "/proc".into()]].concat();
+            std::fs::create_dir_all(&spill_dir)
+                .and_then(|()| crate::scratch::remove_left(&spill_dir))
+                .map_err(|e| Error::other(ErrorClass::Permanent, format!("{}: {e}", spill_dir.display())))?;
+            let reserve_bytes = config.store.reserve_at(&spill_dir);
+            let spill_dir = SpillDir::new(spill_dir, config.spill_quota_bytes, reserve_bytes);
+            let catalog = CatalogConfig {
+                address: config.address,
+                version: SERVER_VERSION.into(),
+                service_scope: config.service_scope,
+                local_id,
+                slots: config.slots,
+                // With an exclusive store this is the only node, because a process starts one node and no
+                // other process can open the store.
+                alone: config.store.exclusive(),
+                ..CatalogConfig::new(config.store.clone())
+            };
+            let scratch = config.data_dir.join("sort");
+            let memory = MemoryBudget::new(globals.number("ilmenite_ddl_memory_budget"));
+            let analyze = AnalyzeKind::new(config.store.clone(), memory.clone(), config.slots);
+            let mut node = NodeConfig::new(catalog, scratch, memory);
+            node.more_kinds.push(Arc::new(analyze));
+            let node = Node::open(node).await?;
+            let node_number = node.catalog.node_number();
+            let secret = cluster_secret(&node.store).await?;
+            let shuffle_secret = shuffle_secret(&node.store).await?;
+            let engine = Arc::new(NodeServices {
+                store: node.store.clone(),
+                catalog: node.catalog.clone(),
+                ddl: node.ddl.clone(),
+                user_locks: Arc::new(UserLockTable::new(&node.catalog)),
+                analyses: DistributedAnalyzer::new(node.catalog.clone(), node.tasks.clone()),
+                node,
+                secret,
+                shuffle_secret,
+                globals,
+                parses: ParseCache::default(),
+                bindings: Default::default(),
+                bindings_generation: AtomicU64::new(0),
+                table_cache: TableCache::default(),
+                known_tables: TableStatsCache::default(),
+                written_rows: Arc::default(),
+                registry: Registry::default(),
+                summary: Summary::default(),
+                statements: AtomicU64::new(0),
+                prepared_statements: AtomicU64::new(0),
+                own_tables: Arc::default(),
+                spill_dir,
+                own_files,
+                given: config.given,
+                known: Mutex::default(),
+                accounts_generation: AtomicU64::new(0),
+                fast_auth: Arc::default(),
+                failed_logins: Arc::default(),
+                guesses: LoginThrottle::default(),
+                started: Instant::now(),
+                control: Handle::current(),
+                connection_ids: ConnectionIds::new(node_number),
+                reload_tls: OnceLock::new(),
+                stop: CancellationToken::new(),
+            });
+            engine.load_settings().await?;
+            if engine.accounts().is_empty() {
+                let root = Account::root();
+                Account::store(
+                    &engine.catalog,
+                    None,
+                    vec![(root.user.clone(), root.host.clone(), Some(root))],
+                )
+                .await?;
+                engine.load_settings().await?;
+            }
+            if !engine.store.exclusive() {
+                let answerer = NodeServices::answerer(Arc::downgrade(&engine));
+                engine.catalog.answer_calls(answerer);
+            }
+            tokio::spawn(Self::keep_settings(Arc::downgrade(&engine), engine.stop.clone()));
+            tokio::spawn(engine.ddl.clone().keep_pace());
+            let sampling = engine.ddl.clone().keep_samples();
+            tokio::spawn(engine.stop.clone().run_until_cancelled_owned(sampling));
+            tokio::spawn(auto_analyze::run(Arc::downgrade(&engine), engine.stop.clone()));
+            tokio::spawn(crate::memory_watchdog::watch(
+                Arc::downgrade(&engine),
+                engine.stop.clone(),
+            ));
+            Ok(engine)
+        })
+    }
+
+    /// Loads the global variables, accounts and plan bindings from the store and applies them.
+    pub(crate) async fn load_settings(&self) -> Result<()> {
+        let as_of = self.store.timestamp().await?;
+        let mark = self.catalog.settings_mark().await?;
+        let stored = self.catalog.settings(Settings::Variables).await?;
+        let stored: Vec<(String, String)> = stored
+            .into_iter()
+            .map(|(name, value)| (name, String::from_utf8_lossy(&value).into_owned()))
+            .collect();
+        let accounts = Account::load_all(&self.catalog).await?;
+        let bindings = Bindings::load(&self.catalog).await?;
+        {
+            let mut known = self.known.lock();
+            if known.as_of > as_of {
+                // A load that started later has already finished, so this data is stale.
+                return Ok(());
+            }
+            self.globals
+                .load_stored(stored.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+            if **self.bindings.load() != bindings {
+                self.bindings.store(Arc::new(bindings));
+                self.bindings_generation.fetch_add(1, Ordering::Release);
+            }
+            // SET validates this value. If it still cannot be parsed, there are no mandatory roles.
+            let everyones = mandatory_roles(&self.globals.get("mandatory_roles")).unwrap_or_default();
+            let accounts = Accounts::new(accounts, everyones);
+            if *known.accounts != accounts {
+                known.accounts = Arc::new(accounts);
+                self.accounts_generation.fetch_add(1, Ordering::Release);
+            }
+            (known.mark, known.as_of) = (mark, as_of);
+            self.apply_settings();
+        }
+        Ok(())
+    }
+
+    /// Adds this node's counts of modified rows to the per-table totals in the store.
+    pub(crate) async fn tell_written_rows(&self) -> Result<()> {
+        let view = self.catalog.view();
+        let partitioned = view.all_tables().filter(|table| table.partition.is_some());
+        let partitions = partitioned.flat_map(|table| table.physical_ids().map(|id| (id, table.id)));
+        let partitions: AHashMap<TableId, TableId> = partitions.collect();
+        let table_of = |id: TableId| match view.table_by_id(id) {
+            Some(_) => Some(id),
+            None => partitions.get(&id).copied(),
+        };
+        let options = CommitOptions {
+            // Losing a few seconds of counts in a crash is acceptable.
+            durability: Durability::Relaxed,
+            ..self.catalog.commit_options()?
+        };
+        self.written_rows.tell(&self.store, options, table_of).await
+    }
+
+    /// Passes global variables on to the components that do not read them directly: the index build memory
+    /// budget, build throttling and the statement summary.
+    fn apply_settings(&self) {
+        // Index builds get at most half of the server's memory regardless of the setting, but this cap is
+        // never below the minimum that a build needs.
+        let most = memory::limit().map_or(u64::MAX, |limit| (limit / 2).max(LEAST_BUILD_BYTES));
+        let wanted = self.globals.number("ilmenite_ddl_memory_budget");
+        self.node.memory.set_limit(wanted.min(most));
+        let target_ms = self.globals.fraction("ilmenite_ddl_target_p99_ms");
+        self.ddl.set_pace(ThrottleLimits {
+            target_p99: (target_ms > 0.0).then(|| Duration::from_secs_f64(target_ms / 1000.0)),
+            max_percent: self.globals.number("ilmenite_ddl_max_time_percent") as u32,
+        });
+        self.summary.configure(
+            self.globals.flag("tidb_enable_stmt_summary"),
+            self.globals.number("tidb_stmt_summary_max_stmt_count") as usize,
+            &self.catalog.view(),
+        );
+    }
+
+    async fn keep_settings(this: std::sync::Weak<Self>, stop: CancellationToken) {
+        let Some(mut changed) = this.upgrade().map(|e| e.catalog.settings_changed()) else {
+            return;
+        };
+        let mut polls = 0;
+        loop {
+            tokio::select! {
+                _ = stop.cancelled() => return,
+                result = changed.changed() => if result.is_err() { return },
+                _ = tokio::time::sleep(SETTINGS_POLL) => {}
+            }
+            let Some(engine) = this.upgrade() else { return };
+            if let Err(e) = engine.load_settings().await {
+                tracing::warn!(error = %e, "cannot reload global variables and accounts from the store; will retry");
+            }
+            match engine.user_locks.settle().await {
+                // As in MySQL, a connection finds out that it has lost a named lock by being closed.
+                Ok(lost) => lost
+                    .iter()
+                    .filter_map(|id| engine.registry.get(*id))
+                    .for_each(|session| session.kill()),
+                Err(e) => {
+                    tracing::warn!(error = %e, "cannot remove abandoned named locks (GET_LOCK); will retry")
+                }
+            }
+            polls += 1;
+            if polls % ABANDONED_POLLS == 0
+                && let Err(e) = remove_abandoned(&engine).await
+            {
+                tracing::warn!(error = %e, "cannot remove the temporary tables of closed sessions; will retry");
+            }
+            if let Err(e) = engine.analyses.sweep().await {
+                tracing::warn!(error = %e, "cannot remove abandoned ANALYZE tasks; will retry");
+            }
+            if let Err(e) = release_abandoned(&engine).await {
+                tracing::warn!(error = %e, "cannot unlock the tables locked by closed sessions; will retry");
+            }
+        }
+    }
+
+    /// Returns the version of the latest settings change that this node has applied.
+    pub(crate) fn settings_version(&self) -> u64 {
+        self.known.lock().mark.version()
+    }
+
+    pub(crate) fn accounts(&self) -> Arc<Accounts> {
+        self.known.lock().accounts.clone()
+    }
+
+    /// Returns the settings version at which the cached accounts were loaded, for detecting concurrent
+    /// changes.
+    pub(crate) fn accounts_mark(&self) -> SettingsMark {
+        self.known.lock().mark.clone()
+    }
+
+    pub(crate) fn accounts_generation(&self) -> u64 {
+        self.accounts_generation.load(Ordering::Acquire)
+    }
+
+    /// Returns the account with exactly this user name and host, without wildcard matching.
+    pub(crate) fn find_account(&self, user: &str, host: &str) -> Option<Account> {
+        self.accounts().find(user, host).cloned()
+    }
+
+    /// Starts a login to the account that matches `user` and `host`, or to a decoy account if no unlocked
+    /// account matches. Fails with error 3159 if TLS is required and the connection is unencrypted.
+    pub(crate) fn login(&self, user: &str, host: &str, tls: bool) -> Result<Login> {
+        if !tls && self.globals.flag("require_secure_transport") {
+            return Err(Error::secure_transport_required());
+        }
+        let accounts = self.accounts();
+        let found = account::choose(&accounts, user, host).filter(|a| !a.locked);
+        let account = match found {
+            Some(account) => account.clone(),
+            None => decoy(&accounts, &self.secret, user),
+        };
+        Ok(Login {
+            is_decoy: found.is_none(),
+            account,
+            cache: self.fast_auth.clone(),
+            failed: self.failed_logins.clone(),
+        })
+    }
+
+    /// Registers the handler for ALTER INSTANCE RELOAD TLS. The server calls this once.
+    pub fn on_reload_tls(&self, reload: ReloadTls) {
+        if self.reload_tls.set(reload).is_err() {
+            tracing::error!(
+                "a TLS reload handler is already registered: two servers were started for one node"
+            );
+        }
+    }
+
+    pub(crate) fn reload_tls(&self) -> Result<()> {
+        match self.reload_tls.get() {
+            Some(reload) => reload().map_err(|e| Error::other(ErrorClass::User, format!("TLS: {e}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the cluster secret, which only the nodes of this cluster know.
+    pub fn secret(&self) -> &str {
+        &self.secret
+    }
+
+    /// Returns the secret that encrypts shuffle traffic. See `ilmenite_node::shuffle_secret`.
+    pub fn shuffle_secret(&self) -> &str {
+        &self.shuffle_secret
+    }
+
+    /// Sets the `port` and `bind_address` variables to the address that the server actually bound.
+    pub fn listens_at(&self, address: SocketAddr) {
+        self.globals
+            .set_local_by_name("port", &address.port().to_string());
+        self.globals
+            .set_local_by_name("bind_address", &address.ip().to_string());
+    }
+
+    /// Returns the settings that apply only to this node rather than to the whole cluster.
+    pub(crate) fn node_settings(&self) -> Vec<NodeSetting> {
+        let own = self.globals.of_node().map(|name| NodeSetting {
+            name: name.to_owned(),
+            value: self.globals.get(name).to_string(),
+            source: "variable".into(),
+            default: None,
+        });
+        self.given.iter().cloned().chain(own).collect()
+    }
+
+    /// Returns the webhook that receives schema change events, if one is configured.
+    pub fn webhook(&self) -> Option<WebhookTarget> {
+        // SET accepts only a valid URL or an empty string, so a parse error means that no webhook is set.
+        WebhookTarget::parse(&self.globals.get("ilmenite_ddl_webhook_url")).ok()
+    }
+
+    /// Returns the price of an index build's object storage usage, in the currency of the
+    /// `ilmenite_ddl_price_…` variables. Returns `None` if no prices are set.
+    pub fn price(&self, cost: &BuildCost) -> Option<f64> {
+        let of_requests = self.globals.fraction("ilmenite_ddl_price_per_1000_requests");
+        let of_bytes = self.globals.fraction("ilmenite_ddl_price_per_gib");
+        let gib = cost.object_bytes as f64 / f64::from(1 << 30);
+        (of_requests + of_bytes > 0.0).then(|| of_requests * cost.requests as f64 / 1000.0 + of_bytes * gib)
+    }
+
+    pub fn version(&self) -> &'static str {
+        SERVER_VERSION
+    }
+
+    /// Returns the time limit for a client to log in.
+    pub fn connect_timeout(&self) -> Duration {
+        Duration::from_secs(self.globals.number("connect_timeout"))
+    }
+
+    /// Returns a connection ID that is unique across the cluster.
+    pub fn next_connection_id(&self) -> u64 {
+        self.connection_ids.next(|id| self.registry.get(id).is_some())
+    }
+
+    /// Interrupts the statement of a connection whose client has disconnected.
+    pub fn client_gone(&self, connection_id: u64) {
+        if let Some(session) = self.registry.get(connection_id) {
+            session.stop_statement(StopReason::ClientGone);
+        }
+    }
+
+    pub(crate) fn uptime(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    /// Returns all sessions of this node, for SHOW PROCESSLIST.
+    pub(crate) fn sessions(&self) -> Vec<Arc<SessionEntry>> {
+        self.registry.all()
+    }
+
+    /// Interrupts every running statement.
+    pub fn interrupt_all(&self) {
+        for session in self.registry.all() {
+            session.stop_statement(StopReason::ClientGone);
+        }
+    }
+
+    /// Returns the body of the status port's `/status` response.
+    pub async fn status_json(&self) -> serde_json::Value {
+        let node = self.catalog.node_info();
+        let (owner, problem) = match self.catalog.owner().await {
+            Ok(owner) => (owner.map(|o| o.node_id), None),
+            Err(e) => (None, Some(e.to_string())),
+        };
+        json!({
+            "version": SERVER_VERSION,
+            "connections": self.registry.count(),
+            "uptime_seconds": self.uptime().as_secs(),
+            "node_id": node.id,
+            "address": node.address,
+            "service_scope": node.service_scope,
+            "is_live": self.catalog.is_live(),
+            "schema_version": self.catalog.view().version(),
+            "owner_id": owner,
+            "is_owner": self.catalog.owner_term().is_some(),
+            "problem": problem,
+        })
+    }
+
+    /// Hands this node's jobs and subtasks over to other nodes and leaves the cluster.
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.stop.cancel();
+            self.interrupt_all();
+            self.node.shutdown(HAND_OVER).await;
+        })
+    }
+}
+
+impl Drop for NodeServices {
+    fn drop(&mut self) {
+        self.stop.cancel();
+    }
+}
+
+/// Returns the name of the `SYSTEM` time zone, which drivers use to convert times. As in TiDB, the IANA name
+/// is preferred, because the abbreviations that MySQL reports are ambiguous.
+fn system_time_zone() -> String {
+    let zone = jiff::tz::TimeZone::system();
+    let now = jiff::Timestamp::from_millisecond(clock::wall_ms() as i64).unwrap_or_default();
+    match zone.iana_name() {
+        Some("Etc/UTC") => "UTC".to_owned(),
+        Some(name) => name.to_owned(),
+        None => (zone.to_offset_info(now).abbreviation()).to_owned(),
+    }
+}
+
+/// Returns the system variables whose values come from this process's configuration and host.
+fn fixed_variables(
+    config: &NodeServicesConfig,
+    local_id: &str,
+    spill_dir: &Path,
+) -> Vec<(&'static str, String)> {
+    let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname")
+        .unwrap_or_default()
+        .trim()
+        .to_string();
+    let mut fixed = vec![
+        ("version", SERVER_VERSION.to_string()),
+        (
+            "version_comment",
+            format!("Ilmenite {}", env!("CARGO_PKG_VERSION")),
+        ),
+        ("hostname", hostname),
+        ("system_time_zone", system_time_zone()),
+        ("datadir", config.data_dir.display().to_string()),
+        ("tmpdir", spill_dir.display().to_string()),
+        ("open_files_limit", open_file_limit::limit().to_string()),
+        ("version_compile_machine", std::env::consts::ARCH.to_owned()),
+        ("version_compile_os", std::env::consts::OS.to_owned()),
+    ];
+    // As in MySQL, `server_uuid` is tied to the data directory.
+    let uuid = uuid::Uuid::try_parse(directory_of(local_id));
+    fixed.extend(uuid.map(|uuid| ("server_uuid", uuid.to_string())));
+    fixed.extend(config.fixed.iter().cloned());
+    if let Some(bytes) = memory::limit().or_else(memory::machine_bytes) {
+        fixed.push(("ilmenite_ddl_memory_budget", (bytes / 3).to_string()));
+    }
+    fixed
+}

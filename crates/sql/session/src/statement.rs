@@ -1,0 +1,137 @@
+//! Plans queries and DML, runs them in the session's transaction, and applies their side effects to the
+//! session.
+//!
+//! - `tables` resolves and pins the tables that a statement uses, and `lock_wait` waits for locks on them.
+//! - `eval_context` builds the context for evaluating expressions.
+//! - `run` executes a plan and retries it on write conflicts.
+//! - `prepared` caches plans.
+//! - `load`, `explain`, `recommend` and `evaluate` implement LOAD DATA, EXPLAIN, RECOMMEND INDEX and
+//!   standalone expressions.
+//! - `import` converts the `records` of files into rows for IMPORT INTO.
+//! - `bulk_copy` runs INSERT … SELECT and CREATE TABLE … SELECT as bulk imports.
+//! - `hypothetical` plans against hypothetical table definitions.
+//! - `views` resolves view definitions, and `result_columns` derives a table's columns from a query.
+
+mod binding;
+mod bulk_copy;
+mod collecting_sink;
+mod discard;
+mod eval_context;
+mod evaluate;
+mod explain;
+mod hypothetical;
+mod import;
+mod load;
+mod lock_wait;
+mod plan;
+mod prepared;
+mod recommend;
+mod records;
+mod result_columns;
+mod run;
+mod tables;
+mod views;
+
+use ilmenite_error::{Error, Result};
+use ilmenite_executor::{ResultSink, StatementOutcome};
+use ilmenite_expr::UserVariable;
+use ilmenite_planner::PlanMode;
+use ilmenite_types::Datum;
+use sqlparser::ast::Statement;
+
+use crate::context::SessionContext;
+use crate::summary::DigestedPlan;
+pub(crate) use collecting_sink::CollectingSink;
+use eval_context::eval_context;
+use plan::{access, is_dml, plan};
+use run::run_planned;
+use tables::StatementTables;
+
+pub(crate) use binding::binding;
+pub(crate) use bulk_copy::{change_or_copy, run_or_copy};
+pub(crate) use discard::DiscardSink;
+pub(crate) use evaluate::{evaluate, evaluate_variable};
+pub(crate) use explain::explain;
+pub(crate) use hypothetical::changed_plans;
+pub(crate) use import::{ImportReadSettings, ImportRowRequest, first_rows, make_rows, prepare_import};
+pub(crate) use load::{explain_load, load_data};
+pub(crate) use prepared::{PreparedPlan, describe, describe_for_view, run_prepared};
+pub(crate) use recommend::recommend;
+pub(crate) use result_columns::column_definitions;
+pub(crate) use views::{TEXT_MODES, ViewSource, view_columns};
+
+/// Runs a SELECT, INSERT, REPLACE, UPDATE or DELETE and writes any rows to `sink`. The caller sends the final
+/// OK packet.
+pub(crate) async fn run_query_or_dml(
+    ctx: &mut SessionContext,
+    statement: &Statement,
+    params: &[Datum],
+    sink: &mut dyn ResultSink,
+) -> Result<StatementOutcome> {
+    let result = run_fresh(ctx, statement, params, PlanMode::default(), sink).await;
+    ctx.txn.statement_done();
+    result
+}
+
+async fn run_fresh(
+    ctx: &mut SessionContext,
+    statement: &Statement,
+    params: &[Datum],
+    mode: PlanMode,
+    sink: &mut dyn ResultSink,
+) -> Result<StatementOutcome> {
+    ctx.txn.set_statement(ctx.statement.text.clone());
+    // Resolve the tables before taking the snapshot, so that a statement that had to wait for a table sees
+    // the changes made during the wait.
+    let tables = StatementTables::of(ctx, statement).await?;
+    if is_dml(statement) {
+        ctx.check_writable()?;
+    }
+    let work = ctx
+        .txn
+        .statement(&ctx.vars, access(ctx, statement, &tables))
+        .await?;
+    let eval = eval_context(ctx, is_dml(statement), params);
+    let planned = plan(ctx, statement, &tables, &eval, work.read_ts, mode).await?;
+    let plan = DigestedPlan::new(planned);
+    let _shown = ctx.statement.show_plan(&plan, params);
+    let result = run_planned(ctx, &plan.planned, &eval, work, sink).await;
+    ctx.plan = Some(plan);
+    result
+}
+
+/// Runs `SELECT … INTO @a, @b`, which assigns the values of the single result row to user variables.
+pub(crate) async fn run_query_into(
+    ctx: &mut SessionContext,
+    statement: &Statement,
+    params: &[Datum],
+    variables: &[String],
+) -> Result<StatementOutcome> {
+    let mut kept = CollectingSink::default();
+    let mode = PlanMode {
+        all_digits: true,
+        ..PlanMode::default()
+    };
+    let result = run_fresh(ctx, statement, params, mode, &mut kept).await;
+    ctx.txn.statement_done();
+    result?;
+    if kept.columns.len() != variables.len() {
+        return Err(Error::different_column_counts());
+    }
+    let mut rows = kept.rows.into_iter();
+    let Some(row) = rows.next() else {
+        ctx.warnings.warn(&Error::no_data());
+        return Ok(StatementOutcome::default());
+    };
+    if rows.next().is_some() {
+        return Err(Error::too_many_rows());
+    }
+    for ((name, column), value) in variables.iter().zip(&*kept.columns).zip(row) {
+        let variable = UserVariable::new(value, &column.field_type);
+        ctx.user_vars.insert(name.to_lowercase(), variable);
+    }
+    Ok(StatementOutcome {
+        affected: 1,
+        ..StatementOutcome::default()
+    })
+}

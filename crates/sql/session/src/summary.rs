@@ -1,0 +1,206 @@
+//! The node's statement summary: execution statistics by statement digest and plan, recent slow statements,
+//! and index usage. All data is held in memory and is bounded in size.
+//!
+//! `recorder` records a session's executions, and `counters` defines the counters and report rows. The
+//! summary's lock is taken only by readers and when a session runs a statement for the first time.
+
+mod counters;
+mod recorder;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
+use ilmenite_base::clock;
+use ilmenite_catalog::SchemaView;
+use parking_lot::Mutex;
+
+use counters::Counters;
+pub(crate) use counters::{IndexName, IndexUse, Report, Sample, SummaryKey, SummaryRow, Totals, digest_hex};
+pub(crate) use recorder::{DigestedPlan, Execution, Recorder};
+
+/// The number of recent slow statements retained in memory. The log contains all slow statements.
+const SLOW_KEPT: usize = 200;
+
+#[derive(Default)]
+pub(crate) struct Summary {
+    is_on: AtomicBool,
+    state: Mutex<State>,
+    slow: Mutex<VecDeque<SummaryRow>>,
+}
+
+#[derive(Default)]
+struct State {
+    since_ms: Option<u64>,
+    max_entries: usize,
+    entries: BTreeMap<SummaryKey, Entry>,
+    evicted: Counters,
+    /// The index usage of evicted entries. It is retained so that an index does not appear unused just
+    /// because the statement that needs it is rare.
+    evicted_uses: BTreeMap<IndexName, IndexUse>,
+}
+
+struct Entry {
+    sample: Sample,
+    counters: Arc<Counters>,
+}
+
+impl Entry {
+    fn add_uses(&self, uses: &mut BTreeMap<IndexName, IndexUse>) {
+        let totals = self.counters.read();
+        for index in &self.sample.indexes {
+            let used = uses.entry(index.clone()).or_default();
+            used.count += totals.count;
+            used.last_ms = used.last_ms.max(totals.last_ms);
+        }
+    }
+}
+
+impl Drop for Entry {
+    fn drop(&mut self) {
+        self.counters.is_evicted.store(true, Relaxed);
+    }
+}
+
+impl Summary {
+    /// Applies the summary's settings. Disabling the summary discards its data.
+    pub(crate) fn configure(&self, is_on: bool, max_entries: usize, view: &SchemaView) {
+        let mut state = self.state.lock();
+        self.is_on.store(is_on, Relaxed);
+        if !is_on {
+            *state = State::default();
+            return;
+        }
+        state.since_ms.get_or_insert_with(clock::wall_ms);
+        state.max_entries = max_entries;
+        state.keep_to_bound(view);
+    }
+
+    /// Records an execution and returns the counters for later executions of the same statement. Returns
+    /// `None` if the summary has just been disabled.
+    fn enter(&self, execution: &Execution<'_>) -> Option<Arc<Counters>> {
+        let (key, view) = (execution.key(), execution.catalog.view());
+        let mut state = self.state.lock();
+        state.since_ms?;
+        let counters = match state.entries.get(&key) {
+            Some(entry) => entry.counters.clone(),
+            None => {
+                let sample = execution.sample(state.last_plan(&key));
+                let entry = Entry {
+                    sample,
+                    counters: Arc::default(),
+                };
+                state.entries.entry(key).or_insert(entry).counters.clone()
+            }
+        };
+        counters.add(&execution.totals);
+        state.keep_to_bound(&view);
+        Some(counters)
+    }
+
+    /// Adds an already recorded execution to the list of slow statements, and returns the digest of the
+    /// statement's previous plan.
+    pub(crate) fn note_slow(&self, execution: &Execution<'_>) -> Option<u64> {
+        let key = execution.key();
+        let previous = self
+            .state
+            .lock()
+            .entries
+            .get(&key)
+            .and_then(|entry| entry.sample.previous_plan);
+        let row = SummaryRow {
+            key: Some(key),
+            sample: execution.sample(previous),
+            totals: execution.totals,
+        };
+        let mut slow = self.slow.lock();
+        slow.truncate(SLOW_KEPT - 1);
+        slow.push_front(row);
+        previous
+    }
+
+    /// Returns the summary rows of one user, or of all users if `None`.
+    pub(crate) fn statements(&self, user: Option<&str>) -> Report<SummaryRow> {
+        let state = self.state.lock();
+        let entries = state
+            .entries
+            .iter()
+            .filter(|(key, _)| user.is_none_or(|user| key.user == user));
+        let rows = entries.map(|(key, entry)| SummaryRow {
+            key: Some(key.clone()),
+            sample: entry.sample.clone(),
+            totals: entry.counters.read(),
+        });
+        let totals = state.evicted.read();
+        let others = (user.is_none() && totals.count > 0).then(|| SummaryRow {
+            key: None,
+            sample: Sample::default(),
+            totals,
+        });
+        Report {
+            since_ms: state.since_ms,
+            rows: rows.chain(others).collect(),
+        }
+    }
+
+    /// Returns the slow statements of one user, or of all users if `None`, newest first.
+    pub(crate) fn slow_statements(&self, user: Option<&str>) -> Report<SummaryRow> {
+        let is_shown = |row: &&SummaryRow| user.is_none() || user == row.key.as_ref().map(|key| &*key.user);
+        Report {
+            since_ms: None,
+            rows: self.slow.lock().iter().filter(is_shown).cloned().collect(),
+        }
+    }
+
+    /// Returns the usage of each index that has been used, ordered by name.
+    pub(crate) fn index_uses(&self) -> Report<(IndexName, IndexUse)> {
+        let state = self.state.lock();
+        let mut uses = state.evicted_uses.clone();
+        state.entries.values().for_each(|entry| entry.add_uses(&mut uses));
+        Report {
+            since_ms: state.since_ms,
+            rows: uses.into_iter().collect(),
+        }
+    }
+}
+
+impl State {
+    /// Returns the digest of the plan that the statement of `key` used most recently.
+    fn last_plan(&self, key: &SummaryKey) -> Option<u64> {
+        key.plan?;
+        let with = |plan| SummaryKey {
+            plan: Some(plan),
+            ..key.clone()
+        };
+        let plans = self.entries.range(with(0)..=with(u64::MAX));
+        plans
+            .max_by_key(|(_, entry)| entry.counters.read().last_ms)?
+            .0
+            .plan
+    }
+
+    /// Evicts the least recently run entries when the limit is exceeded. An extra tenth of the limit is
+    /// evicted each time, because finding the oldest entries requires a full scan.
+    fn keep_to_bound(&mut self, view: &SchemaView) {
+        if self.entries.len() <= self.max_entries {
+            return;
+        }
+        let going = self.entries.len() - self.max_entries + self.max_entries / 10;
+        let mut ages: Vec<_> = self
+            .entries
+            .iter()
+            .map(|(key, entry)| (entry.counters.read().last_ms, key))
+            .collect();
+        ages.select_nth_unstable_by_key(going - 1, |(last_ms, _)| *last_ms);
+        let oldest: Vec<SummaryKey> = ages.into_iter().take(going).map(|(_, key)| key.clone()).collect();
+        for entry in oldest.iter().filter_map(|key| self.entries.remove(key)) {
+            self.evicted.add(&entry.counters.read());
+            entry.add_uses(&mut self.evicted_uses);
+        }
+        self.evicted_uses.retain(|(database, table, name), _| {
+            let table = view.table(database, table);
+            table.is_some_and(|table| table.indexes.iter().any(|index| index.name.original == *name))
+        });
+    }
+}

@@ -1,0 +1,247 @@
+//! Manages session-private tables: temporary tables, and the table that CREATE TABLE … SELECT fills before
+//! publishing it. Their rows are stored and transactional like those of any table, but their definitions
+//! exist only in the session.
+//!
+//! - `change` runs DDL on temporary tables.
+//! - `select` implements CREATE TABLE … SELECT.
+//! - `preview` implements EXPLAIN for both.
+
+mod change;
+mod preview;
+mod select;
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+use ilmenite_catalog::{Catalog, TableId, TableInfo, TableRef};
+use ilmenite_error::{Error, Result};
+use ilmenite_planner::same_name;
+use parking_lot::Mutex;
+
+use crate::context::SessionContext;
+use crate::node_services::NodeServices;
+pub(crate) use change::run_own;
+pub(crate) use preview::preview_own;
+pub(crate) use select::{NewTable, as_insert};
+
+/// Rejects a partitioned temporary table. With CREATE TEMPORARY TABLE … LIKE, it would share the source
+/// table's partition ids and therefore its rows.
+fn check_own(info: &TableInfo) -> Result<()> {
+    match info.partition {
+        Some(_) => Err(Error::partitioned_temporary()),
+        None => Ok(()),
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct TemporaryTables {
+    tables: Vec<TemporaryTable>,
+    /// Dropped tables whose rows cannot be deleted yet, because the open transaction may still write to them.
+    dropped: Vec<TableId>,
+}
+
+#[derive(Debug)]
+struct TemporaryTable {
+    database: String,
+    name: String,
+    info: TableRef,
+    /// The node's incarnation number when the table's rows were last known to exist.
+    incarnation: Mutex<Option<u64>>,
+    _in_use: PrivateTableGuard,
+}
+
+/// Tracks the private tables that this node's sessions hold (`used`), and those that had no session at the
+/// last cleanup pass (`abandoned`).
+#[derive(Debug, Default)]
+pub(crate) struct TablesInUse {
+    used: BTreeSet<TableId>,
+    abandoned: BTreeSet<TableId>,
+}
+
+/// A guard that marks a private table as held by a session until it is dropped.
+#[derive(Debug)]
+struct PrivateTableGuard {
+    all: Arc<Mutex<TablesInUse>>,
+    table: TableId,
+}
+
+impl PrivateTableGuard {
+    fn new(all: &Arc<Mutex<TablesInUse>>, table: TableId) -> PrivateTableGuard {
+        all.lock().used.insert(table);
+        PrivateTableGuard {
+            all: all.clone(),
+            table,
+        }
+    }
+}
+
+impl Drop for PrivateTableGuard {
+    fn drop(&mut self) {
+        self.all.lock().used.remove(&self.table);
+    }
+}
+
+/// A guard that protects reserved table ids from the cleanup of abandoned tables until it is dropped.
+pub(crate) struct ClaimedTables {
+    pub ids: Range<TableId>,
+    _in_use: Vec<PrivateTableGuard>,
+}
+
+impl ClaimedTables {
+    /// Deletes the reserved tables and their data without publishing them.
+    pub(crate) async fn give_up(self, catalog: &Catalog) {
+        for table in self.ids {
+            if let Err(e) = catalog.delete_private_table(table).await {
+                tracing::warn!(table, error = %e, "cannot delete a partially restored table; it will be cleaned up later");
+            }
+        }
+    }
+}
+
+impl TemporaryTables {
+    fn position(&self, database: &str, name: &str) -> Option<usize> {
+        let is_it =
+            |table: &TemporaryTable| same_name(&table.database, database) && same_name(&table.name, name);
+        self.tables.iter().position(is_it)
+    }
+
+    pub(crate) fn find(&self, database: &str, name: &str) -> Option<&TableRef> {
+        self.position(database, name).map(|at| &self.tables[at].info)
+    }
+
+    pub(crate) fn has(&self, id: TableId) -> bool {
+        self.tables.iter().any(|table| table.info.id == id)
+    }
+
+    /// Returns the table if its rows may have been deleted while the cluster considered this node dead.
+    fn doubtful(&self, id: TableId, incarnation: Option<u64>) -> Option<&TemporaryTable> {
+        let table = self.tables.iter().find(|table| table.info.id == id)?;
+        (incarnation.is_none() || *table.incarnation.lock() != incarnation).then_some(table)
+    }
+
+    /// Returns whether the table's rows are known to be intact, without querying the store.
+    pub(crate) fn is_whole(&self, id: TableId, catalog: &Catalog) -> bool {
+        self.doubtful(id, catalog.incarnation()).is_none()
+    }
+
+    /// Fails if the table's rows were deleted while this node was considered dead. Such a table must not
+    /// appear to be merely empty.
+    pub(crate) async fn check_whole(&self, id: TableId, catalog: &Catalog) -> Result<()> {
+        let incarnation = catalog.incarnation();
+        let Some(table) = self.doubtful(id, incarnation) else {
+            return Ok(());
+        };
+        if !catalog.is_private(id).await? {
+            return Err(Error::temporary_table_lost(&table.name));
+        }
+        *table.incarnation.lock() = incarnation;
+        Ok(())
+    }
+}
+
+impl SessionContext {
+    /// Creates an empty private table for this session. `name` is the name under which statements find the
+    /// table.
+    async fn add_own(&mut self, database: &str, name: &str, mut info: TableInfo) -> Result<TableRef> {
+        check_own(&info)?;
+        let catalog = &self.engine.catalog;
+        info.id = catalog.new_private_tables(&self.txn.session_id(), 1).await?;
+        for index in &mut info.indexes {
+            index.readable_since = 0;
+            index.building_job = None;
+        }
+        catalog.count_privately(&info);
+        let info = Arc::new(info);
+        self.own_tables.tables.push(TemporaryTable {
+            database: database.to_owned(),
+            name: name.to_owned(),
+            incarnation: Mutex::new(catalog.incarnation()),
+            _in_use: PrivateTableGuard::new(&self.engine.own_tables, info.id),
+            info: info.clone(),
+        });
+        Ok(info)
+    }
+
+    /// Reserves consecutive ids for tables that will be published together with their rows. The tables are
+    /// private to this session until then.
+    pub(crate) async fn claim_tables(&self, count: usize) -> Result<ClaimedTables> {
+        let catalog = &self.engine.catalog;
+        let first = catalog.new_private_tables(&self.txn.session_id(), count).await?;
+        let ids = first..first + count as TableId;
+        let in_use = ids
+            .clone()
+            .map(|id| PrivateTableGuard::new(&self.engine.own_tables, id));
+        Ok(ClaimedTables {
+            _in_use: in_use.collect(),
+            ids,
+        })
+    }
+
+    /// Drops a private table and returns whether it existed.
+    async fn drop_own(&mut self, database: &str, name: &str) -> bool {
+        let Some(at) = self.own_tables.position(database, name) else {
+            return false;
+        };
+        let table = self.own_tables.tables.swap_remove(at);
+        self.own_tables.dropped.push(table.info.id);
+        self.purge_own().await;
+        true
+    }
+
+    /// Deletes the rows of dropped private tables. Does nothing while a transaction is open, because the
+    /// transaction may still write to them.
+    pub(crate) async fn purge_own(&mut self) {
+        if self.own_tables.dropped.is_empty() || self.txn.in_transaction() {
+            return;
+        }
+        for table in std::mem::take(&mut self.own_tables.dropped) {
+            if let Err(e) = self.engine.catalog.delete_private_table(table).await {
+                tracing::warn!(table, error = %e, "cannot delete the rows of a dropped temporary table; they will be cleaned up later");
+            }
+        }
+    }
+
+    /// Drops all private tables when the session is closed or reset. The session's transaction must already
+    /// have ended.
+    pub(crate) async fn drop_all_own(&mut self) {
+        let all = std::mem::take(&mut self.own_tables.tables);
+        self.own_tables
+            .dropped
+            .extend(all.iter().map(|table| table.info.id));
+        self.purge_own().await;
+    }
+}
+
+/// Removes private tables whose session has ended. Each node removes its own, and the DDL owner removes those
+/// of dead nodes.
+///
+/// A table is removed only when two consecutive passes find it abandoned, because on the first pass it may
+/// still be in the process of being created.
+pub(crate) async fn remove_abandoned(engine: &NodeServices) -> Result<()> {
+    let catalog = &engine.catalog;
+    let tables = catalog.private_tables().await?;
+    if tables.is_empty() {
+        return Ok(());
+    }
+    let live = catalog.live_nodes().await?;
+    let is_owner = catalog.owner_term().is_some();
+    let mut gone = BTreeSet::new();
+    {
+        let mut in_use = engine.own_tables.lock();
+        let abandoned = tables.iter().filter(|table| {
+            if table.session.node == catalog.node_id() {
+                return !in_use.used.contains(&table.id);
+            }
+            is_owner && !live.iter().any(|node| node.id == table.session.node)
+        });
+        let abandoned: BTreeSet<TableId> = abandoned.map(|table| table.id).collect();
+        gone.extend(abandoned.intersection(&in_use.abandoned));
+        in_use.abandoned = abandoned;
+    }
+    for table in gone {
+        catalog.delete_private_table(table).await?;
+        tracing::info!(table, "removed an abandoned temporary or unpublished table");
+    }
+    Ok(())
+}

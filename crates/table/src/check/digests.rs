@@ -1,0 +1,148 @@
+//! Computes, in parallel, the digests that are used to compare a table with its indexes.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use ilmenite_catalog::{IndexId, IndexInfo, TableInfo};
+use ilmenite_codec::key::{decode_table_id, index_range, record_range};
+use ilmenite_store::EntryDigest;
+use ilmenite_store::{KeyRange, KvBatch, StoreRef, Timestamp};
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+
+use super::TableCheckContext;
+use crate::digest::RangeDigest;
+use crate::encoding::IndexCodec;
+use crate::error::{Error, Result};
+use crate::generated_columns::RowExtender;
+use crate::partition::Partitioner;
+use crate::ranges::{SizedKeyRange, cut_range};
+
+/// One digest per index, in the order requested.
+type Digests = Vec<EntryDigest>;
+
+struct DigestWorkQueue {
+    store: StoreRef,
+    table: TableInfo,
+    /// The partitioner, if the table is partitioned.
+    partitioner: Option<Arc<Partitioner>>,
+    ids: Vec<IndexId>,
+    ts: Timestamp,
+    /// The ranges that remain to be scanned. Each is tagged with its index's position in `ids`, or with
+    /// `None` for a range of rows.
+    ranges: Mutex<VecDeque<(Option<usize>, KeyRange)>>,
+    checking: Arc<TableCheckContext>,
+}
+
+/// Returns two digests per index: one of the entries that the rows require, and one of the entries that the
+/// index contains.
+pub(super) async fn compare(
+    store: &StoreRef,
+    table: &TableInfo,
+    ids: Vec<IndexId>,
+    ts: Timestamp,
+    checking: &Arc<TableCheckContext>,
+) -> Result<(Digests, Digests)> {
+    let mut due = vec![EntryDigest::default(); ids.len()];
+    let mut there = due.clone();
+    if ids.is_empty() {
+        return Ok((due, there));
+    }
+    let mut sides: Vec<_> = table.physical_ids().map(|id| (None, record_range(id))).collect();
+    for (at, &id) in ids.iter().enumerate() {
+        let tables = table.ids_of_index(index_of(table, id)?).into_iter();
+        sides.extend(tables.map(|table| (Some(at), index_range(table, id))));
+    }
+    let mut ranges = VecDeque::new();
+    for (side, (start, end)) in sides {
+        let whole = KeyRange::new(start, end);
+        let pieces: Vec<SizedKeyRange> = store
+            .regions(&whole)
+            .await?
+            .into_iter()
+            .map(SizedKeyRange::of)
+            .collect();
+        ranges.extend(
+            cut_range(&whole, &pieces, checking.workers as u32)
+                .into_iter()
+                .map(|range| (side, range)),
+        );
+    }
+    let workers = checking.workers.min(ranges.len());
+    let work = Arc::new(DigestWorkQueue {
+        store: store.clone(),
+        table: table.clone(),
+        partitioner: Partitioner::of(table)?,
+        ids,
+        ts,
+        ranges: Mutex::new(ranges),
+        checking: checking.clone(),
+    });
+    // Dropping the `JoinSet` aborts the workers, so they never outlive this future.
+    let mut tasks = JoinSet::new();
+    for _ in 0..workers {
+        let work = work.clone();
+        tasks.spawn(async move { work.run().await });
+    }
+    while let Some(done) = tasks.join_next().await {
+        let (rows, entries) =
+            done.map_err(|e| Error::Bug(format!("a task that computes index digests failed: {e}")))??;
+        let merge =
+            |into: &mut Digests, from: Digests| into.iter_mut().zip(&from).for_each(|(d, o)| d.merge(o));
+        merge(&mut due, rows);
+        merge(&mut there, entries);
+    }
+    Ok((due, there))
+}
+
+fn index_of(table: &TableInfo, id: IndexId) -> Result<&IndexInfo> {
+    table
+        .index_by_id(id)
+        .ok_or_else(|| Error::Bug("the index to check is missing from the table definition".into()))
+}
+
+impl DigestWorkQueue {
+    async fn run(&self) -> Result<(Digests, Digests)> {
+        let mut due = vec![EntryDigest::default(); self.ids.len()];
+        let mut there = due.clone();
+        let (mut codecs, mut encoders) = (Vec::new(), Vec::new());
+        for &id in &self.ids {
+            let index = index_of(&self.table, id)?;
+            let codec = IndexCodec::new(&self.table, index)?;
+            encoders.push(codec.encoder()?);
+            codecs.push(Some(codec).filter(|_| index.is_global()));
+        }
+        let mut extension = RowExtender::for_indexes(&self.table, &self.ids)?;
+        let go_on = |batch: &KvBatch| self.checking.seen(batch);
+        while let Some((side, range)) = self.next() {
+            let table = decode_table_id(&range.start).unwrap_or(self.table.id);
+            let part = RangeDigest {
+                store: &self.store,
+                range,
+                ts: self.ts,
+                options: crate::scan::stored(),
+                limiter: Some(&self.checking.limiter),
+            };
+            match side {
+                Some(at) => {
+                    // Ignore global index entries of dropped partitions, which are pending deletion.
+                    let is_there = |key: &[u8], value: &[u8]| match (&codecs[at], &self.partitioner) {
+                        (Some(codec), Some(of)) => Ok(of.place_of(codec.row_of(key, value)?.table).is_some()),
+                        _ => Ok(true),
+                    };
+                    there[at].merge(&part.of_entries(is_there, go_on).await?);
+                }
+                None => {
+                    encoders.iter_mut().for_each(|encoder| encoder.set_table(table));
+                    let digests = part.of_rows(&mut extension, &mut encoders, go_on).await?;
+                    due.iter_mut().zip(&digests).for_each(|(d, o)| d.merge(o));
+                }
+            }
+        }
+        Ok((due, there))
+    }
+
+    fn next(&self) -> Option<(Option<usize>, KeyRange)> {
+        self.ranges.lock().pop_front()
+    }
+}

@@ -1,0 +1,275 @@
+//! Evaluates generated columns and CHECK constraints, in the same way for writes, reads and index builds.
+//!
+//! Expressions are compiled once per table version and do not depend on the session's time zone, SQL mode or
+//! current time. A row's index entry is therefore the same no matter which session or job computes it.
+
+mod check_constraints;
+mod multi_valued;
+mod row_extender;
+mod table_expr;
+
+use ilmenite_catalog::{ColumnInfo, SchemaState, TableInfo};
+use ilmenite_error::code;
+use ilmenite_expr::{EvalContext, Expr, Op, convert_for_column};
+use ilmenite_types::{Datum, FieldType, TypeCode};
+use jiff::tz::TimeZone;
+
+use crate::error::{Error, Result};
+
+pub use check_constraints::CheckConstraintValidator;
+pub use multi_valued::ArrayElementConverter;
+pub(crate) use multi_valued::{array_of, array_text, cell_type};
+pub use row_extender::RowExtender;
+use table_expr::ReferencingObject;
+pub use table_expr::{AS_IT_WAS, ExprOwner, TableExpr, newest_column};
+
+/// A generated column and its compiled expression.
+#[derive(Debug, Clone)]
+struct CompiledGeneratedColumn {
+    /// The column's position in the table, which is also its position in the row that expressions read.
+    position: usize,
+    /// The positions of the columns that the expression reads.
+    reads: Vec<usize>,
+    name: String,
+    field_type: FieldType,
+    value: Expr,
+    /// The converter from JSON to array elements, if this is the array column of a multi-valued index.
+    elements: Option<ArrayElementConverter>,
+    /// Whether the expression is a bare column reference, so that only the type is converted.
+    converts: bool,
+    /// Whether this is a temporary copy that will replace its source column when a type change completes.
+    is_copy: bool,
+    /// Whether a failed conversion is tolerated. This is set for an expression index that casts JSON to a
+    /// number: a non-numeric value is indexed as 0, and the row is still written.
+    forgives: bool,
+}
+
+impl CompiledGeneratedColumn {
+    fn new(table: &TableInfo, column: &ColumnInfo) -> Result<Self> {
+        let owner = ExprOwner::Column(&column.name.original);
+        let reader = ReferencingObject {
+            state: column.state,
+            column: Some(column.offset),
+        };
+        let expression = &column.generated.expression;
+        let made = TableExpr::read_by(reader, &table.columns, expression, owner)?;
+        let converts = made.is_column();
+        let TableExpr { expr, reads, .. } = made;
+        let of_document = matches!((&expr.op, &expr.args[..]), (Op::Cast { .. }, [x]) if x.field_type().tp == TypeCode::Json);
+        let forgives = column.generated.hidden && of_document && !column.field_type.is_string();
+        Ok(CompiledGeneratedColumn {
+            position: column.offset,
+            reads,
+            name: column.name.original.clone(),
+            field_type: column.field_type.clone(),
+            value: expr.into_assignment(&column.field_type),
+            elements: ArrayElementConverter::of(table, column)?,
+            converts,
+            is_copy: column.state != SchemaState::Public && expression.contains(crate::AS_IT_WAS),
+            forgives,
+        })
+    }
+
+    fn value(&self, row: &[Datum], context: &EvalContext) -> Result<Datum> {
+        let (from, to) = (self.value.field_type(), &self.field_type);
+        // Preserve an existing zero date, even if the current SQL mode would not allow writing one.
+        let is_zero = |at: &usize| matches!(&row[*at], Datum::Time(time) if time.is_zero());
+        if self.is_copy && self.reads.iter().any(is_zero) {
+            if to.is_time() {
+                return Ok(Datum::implicit_default(to));
+            }
+            let zeros = row[self.reads[0]].clone();
+            return Ok(convert_for_column(zeros, from, to, &self.name, context)?);
+        }
+        let value = match self.value.eval_exact(row, context) {
+            Err(error) if self.forgives && error.code == code::truncated_wrong_value => {
+                self.value.eval_exact(row, &EvalContext::for_tables())?
+            }
+            value => value?,
+        };
+        if let Some(elements) = &self.elements {
+            return elements.pack(&value, context.row_number());
+        }
+        let value = match value {
+            // An assignment would keep only the year. Convert the date to a number instead, so that it fails
+            // as out of range.
+            Datum::Time(time) if self.is_copy && to.tp == TypeCode::Year => Datum::Int(time.to_number()),
+            Datum::Duration(time) if self.is_copy && to.tp == TypeCode::Year => Datum::Int(time.to_number()),
+            other => other,
+        };
+        let value = match self.converts && goes_by_text(from, to, self.is_copy) {
+            true => value
+                .to_text(from)
+                .map_or(Datum::Null, |text| Datum::Bytes(text.into())),
+            false => value,
+        };
+        let value = convert_for_column(value, from, to, &self.name, context)?;
+        if value == Datum::Null && to.is_not_null() {
+            context.lossy(ilmenite_error::Error::column_cannot_be_null(&self.name))?;
+            return Ok(Datum::instead_of_null(to));
+        }
+        Ok(value)
+    }
+
+    fn in_words_of_alter(&self, error: ilmenite_error::Error, row: u64) -> ilmenite_error::Error {
+        if !self.converts {
+            return error;
+        }
+        crate::type_change::in_words_of_alter(
+            error,
+            self.value.field_type(),
+            &self.field_type,
+            &self.name,
+            row,
+        )
+    }
+}
+
+/// Returns whether a column type change converts values through their text form, where an ordinary assignment
+/// would not.
+///
+/// This preserves the displayed value: 1 becomes the ENUM member '1' instead of the first member, a FLOAT
+/// gains no extra digits, and a DOUBLE is not rounded to fit a short string.
+fn goes_by_text(from: &FieldType, to: &FieldType, is_copy: bool) -> bool {
+    let is_member = matches!(to.tp, TypeCode::Enum | TypeCode::Set);
+    match from.tp {
+        TypeCode::Float => is_member || to.is_string(),
+        TypeCode::Double => is_copy && (is_member || to.is_string()),
+        TypeCode::NewDecimal => is_copy && is_member,
+        _ => is_member && from.is_integer(),
+    }
+}
+
+/// Returns whether a generated column must be computed on every read. Only a stored, public column is
+/// guaranteed to be present in all rows.
+fn is_computed(column: &ColumnInfo) -> bool {
+    column.is_generated() && !(column.generated.stored && column.state == SchemaState::Public)
+}
+
+/// Returns whether the column is being added and requires a scan of all existing rows before it becomes
+/// public.
+///
+/// That is the case for a stored column, which must be backfilled. It is also the case for the replacement of
+/// a virtual column, whose indexes are rebuilt and whose values must all fit the new type.
+pub fn is_looked_at(table: &TableInfo, column: &ColumnInfo) -> bool {
+    let is_copy = || {
+        let first = table.column(&column.name.lower);
+        first.is_some_and(|first| first.id != column.id)
+    };
+    column.state != SchemaState::Public && column.is_generated() && (column.generated.stored || is_copy())
+}
+
+/// Compiles a table's generated columns and returns them in dependency order, regardless of their order in
+/// the table.
+fn compile(table: &TableInfo) -> Result<Vec<CompiledGeneratedColumn>> {
+    let generated = table.columns.iter().filter(|column| column.is_generated());
+    let mut rest = generated
+        .map(|column| CompiledGeneratedColumn::new(table, column))
+        .collect::<Result<Vec<_>>>()?;
+    let mut ordered = Vec::with_capacity(rest.len());
+    while !rest.is_empty() {
+        let waits = |column: &CompiledGeneratedColumn| {
+            rest.iter().any(|other| column.reads.contains(&other.position))
+        };
+        let next = rest.iter().position(|column| !waits(column));
+        let next = next.ok_or_else(|| {
+            let name = &rest[0].name;
+            Error::Damaged(format!("generated column {name} has a circular dependency"))
+        })?;
+        ordered.push(rest.remove(next));
+    }
+    Ok(ordered)
+}
+
+/// The compiled generated columns and CHECK constraints of a table, which are applied to each row before it
+/// is written.
+#[derive(Debug)]
+pub(crate) struct RowExpressions {
+    columns: Vec<CompiledGeneratedColumn>,
+    /// The enforced CHECK constraints, with their names.
+    checks: Vec<(String, Expr)>,
+    /// The positions of the TIMESTAMP columns that expressions read or compute. They are converted to UTC for
+    /// evaluation.
+    timestamps: Vec<usize>,
+}
+
+impl RowExpressions {
+    /// Returns `None` if the table has neither generated columns nor enforced CHECK constraints.
+    pub(crate) fn new(table: &TableInfo) -> Result<Option<Self>> {
+        let columns = compile(table)?;
+        let mut concerned: Vec<usize> = columns.iter().map(|column| column.position).collect();
+        concerned.extend(columns.iter().flat_map(|column| &column.reads));
+        let mut checks = Vec::new();
+        for check in &table.checks.list {
+            if check.enforced && check.state.writes() {
+                let name = &check.name.original;
+                let reader = ReferencingObject::of(check.state);
+                let made =
+                    TableExpr::read_by(reader, &table.columns, &check.condition, ExprOwner::Check(name))?;
+                concerned.extend(&made.reads);
+                checks.push((name.clone(), made.expr));
+            }
+        }
+        if columns.is_empty() && checks.is_empty() {
+            return Ok(None);
+        }
+        let is_timestamp = |at: &usize| table.columns[*at].field_type.tp == TypeCode::Timestamp;
+        let timestamps = (0..table.columns.len()).filter(is_timestamp);
+        Ok(Some(RowExpressions {
+            timestamps: timestamps.filter(|at| concerned.contains(at)).collect(),
+            columns,
+            checks,
+        }))
+    }
+
+    /// Computes the generated columns of a row, and fails with error 3819 if the row violates a CHECK
+    /// constraint.
+    ///
+    /// The row's TIMESTAMP values are in `zone`, or in UTC if `zone` is `None`. `context` belongs to the
+    /// statement that writes the row.
+    pub(crate) fn fill(
+        &self,
+        row: &mut [Datum],
+        zone: Option<&TimeZone>,
+        context: &EvalContext,
+    ) -> Result<()> {
+        self.convert(row, zone, &TimeZone::UTC)?;
+        let of_tables = context.of_tables();
+        let number = context.row_number();
+        of_tables
+            .row_number
+            .store(number, std::sync::atomic::Ordering::Relaxed);
+        for column in &self.columns {
+            row[column.position] = match column.is_copy {
+                // Always convert strictly for a column whose type is changing. The row shows the original
+                // value until the switchover, so a lenient conversion would silently lose data later.
+                true => column.value(row, &crate::type_change::strict(number))?,
+                false => column.value(row, of_tables)?,
+            };
+        }
+        for (name, condition) in &self.checks {
+            if condition.eval_bool(row, of_tables)? == Some(false) {
+                return Err(ilmenite_error::Error::check_violated(name).into());
+            }
+        }
+        if let Some(zone) = zone {
+            self.convert(row, Some(&TimeZone::UTC), zone)?;
+        }
+        Ok(())
+    }
+
+    fn convert(&self, row: &mut [Datum], from: Option<&TimeZone>, to: &TimeZone) -> Result<()> {
+        let Some(from) = from.filter(|from| *from != to) else {
+            return Ok(());
+        };
+        for at in &self.timestamps {
+            if let Datum::Time(time) = &row[*at] {
+                row[*at] = Datum::Time(time.convert_zone(from, to)?);
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

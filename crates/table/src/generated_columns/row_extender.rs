@@ -1,0 +1,371 @@
+//! Adds computed values of unstored generated columns to stored rows. Index entries are encoded from these
+//! extended rows, and scans decode them.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use ilmenite_catalog::{ColumnInfo, IndexId, TableInfo};
+use ilmenite_codec::row::{Cell, RowWriter};
+use ilmenite_codec::{ColumnCodec, HandleRef, RowDecoder, RowView};
+use ilmenite_expr::{EvalContext, Expr};
+use ilmenite_types::Datum;
+
+use super::{
+    CompiledGeneratedColumn, ExprOwner, ReferencingObject, TableExpr, cell_type, compile, is_computed,
+    is_looked_at,
+};
+use crate::encoding::{handle_layout, missing_value, row_column};
+use crate::error::{Error, Result};
+use crate::type_change::strict;
+
+/// An evaluator that adds generated columns to stored rows. Each clone has its own buffers. Most tables have
+/// no such columns, and their rows pass through unchanged.
+#[derive(Clone, Default)]
+pub struct RowExtender {
+    /// The evaluation state, or `None` if there is nothing to compute. It is boxed because every scan and
+    /// writer has an instance, which must be cheap for ordinary tables.
+    work: Option<Box<RowExtenderState>>,
+    /// A bitmask of the partial indexes whose condition excludes the most recently extended row.
+    left_out: u64,
+}
+
+#[derive(Clone)]
+struct RowExtenderState {
+    plan: Arc<RowExtenderPlan>,
+    given: Vec<Datum>,
+    row: Vec<Datum>,
+    writer: RowWriter,
+}
+
+/// The evaluation plan for generated columns, compiled once per table version.
+struct RowExtenderPlan {
+    /// The decoder for the stored input columns. `given` holds their positions in the table.
+    decoder: RowDecoder,
+    given: Vec<usize>,
+    /// The generated columns to compute, in dependency order.
+    computed: Vec<CompiledGeneratedColumn>,
+    /// The columns that are added to the row, sorted by id.
+    added: Vec<ExtenderOutputColumn>,
+    /// The conditions of partial indexes, each with its index's position among the requested indexes.
+    conditions: Vec<(usize, Expr)>,
+    context: EvalContext,
+    /// Whether conversion errors are reported in the form that MySQL uses for ALTER TABLE.
+    alters: bool,
+}
+
+struct ExtenderOutputColumn {
+    id: u32,
+    position: usize,
+    codec: ColumnCodec,
+    /// Whether NULL can be omitted, because the column reads as NULL when it is absent.
+    skip_null: bool,
+}
+
+impl std::fmt::Debug for RowExtender {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let added = self.work.iter().flat_map(|work| &work.plan.added);
+        f.debug_set().entries(added.map(|column| column.id)).finish()
+    }
+}
+
+impl RowExtender {
+    /// Returns whether rows pass through unchanged.
+    pub fn is_nothing(&self) -> bool {
+        self.work.is_none()
+    }
+
+    /// Creates an evaluator that adds the generated columns selected by `wanted`.
+    pub fn new(table: &TableInfo, wanted: impl Fn(&ColumnInfo) -> bool) -> Result<Self> {
+        RowExtender::with(table, wanted, EvalContext::for_tables(), false)
+    }
+
+    /// Creates an evaluator for the columns that a schema change is adding and that existing rows lack. A
+    /// value that does not fit is an error, even for a new virtual column, which is validated but not added
+    /// to the row.
+    pub fn of_new_columns(table: &TableInfo) -> Result<Self> {
+        RowExtender::with(table, |column| is_looked_at(table, column), strict(1), true)
+    }
+
+    /// Creates an evaluator for the virtual columns of the indexes that are being built. A value that cannot
+    /// be computed, or that does not fit its column, is an error.
+    pub fn of_new_index_parts(table: &TableInfo) -> Result<Self> {
+        let is_new_part = |column: &ColumnInfo| {
+            let building = table.indexes.iter().filter(|index| index.building_job.is_some());
+            let mut parts = building.flat_map(|index| &index.columns);
+            column.is_virtual() && parts.any(|part| part.offset == column.offset)
+        };
+        RowExtender::with(table, is_new_part, strict(1), true)
+    }
+
+    /// Sets the row number that subsequent error messages report.
+    pub fn at_row(&self, number: u64) {
+        if let Some(work) = &self.work {
+            work.plan.context.row_number.store(number, Ordering::Relaxed);
+        }
+    }
+
+    fn with(
+        table: &TableInfo,
+        wanted: impl Fn(&ColumnInfo) -> bool,
+        context: EvalContext,
+        alters: bool,
+    ) -> Result<Self> {
+        let wanted = |column: &&ColumnInfo| column.is_generated() && wanted(column);
+        let wanted: Vec<&ColumnInfo> = table.columns.iter().filter(wanted).collect();
+        RowExtender::made(table, is_computed, wanted, Vec::new(), context, alters)
+    }
+
+    /// Builds the evaluation plan. `lacking` selects the generated columns that may be absent from stored
+    /// rows.
+    fn made(
+        table: &TableInfo,
+        lacking: fn(&ColumnInfo) -> bool,
+        mut wanted: Vec<&ColumnInfo>,
+        conditions: Vec<(usize, TableExpr)>,
+        context: EvalContext,
+        alters: bool,
+    ) -> Result<Self> {
+        if wanted.is_empty() && conditions.is_empty() {
+            return Ok(RowExtender::default());
+        }
+        // Walk the columns in reverse dependency order, so that the unstored inputs of each computed column
+        // are computed too.
+        let mut needed: Vec<usize> = wanted.iter().map(|column| column.offset).collect();
+        needed.extend(conditions.iter().flat_map(|(_, condition)| &condition.reads));
+        let mut computed = Vec::new();
+        for column in compile(table)?.into_iter().rev() {
+            let info = &table.columns[column.position];
+            let is_wanted = wanted.iter().any(|wanted| wanted.id == info.id);
+            if is_wanted || (lacking(info) && needed.contains(&column.position)) {
+                needed.extend(&column.reads);
+                computed.push(column);
+            }
+        }
+        computed.reverse();
+        needed.sort_unstable();
+        needed.dedup();
+        needed.retain(|at| !computed.iter().any(|column| column.position == *at));
+        let stored = needed.iter().map(|at| row_column(&table.columns[*at]));
+        let decoder = RowDecoder::new(&stored.collect::<Result<Vec<_>>>()?, &handle_layout(table)?)?;
+        if alters {
+            wanted.retain(|column| column.generated.stored);
+        }
+        let mut added = wanted
+            .into_iter()
+            .map(ExtenderOutputColumn::new)
+            .collect::<Result<Vec<_>>>()?;
+        added.sort_by_key(|column| column.id);
+        let plan = RowExtenderPlan {
+            decoder,
+            given: needed,
+            computed,
+            added,
+            conditions: conditions.into_iter().map(|(at, made)| (at, made.expr)).collect(),
+            context,
+            alters,
+        };
+        let work = RowExtenderState {
+            given: Vec::new(),
+            row: vec![Datum::Null; table.columns.len()],
+            plan: Arc::new(plan),
+            writer: RowWriter::default(),
+        };
+        Ok(RowExtender {
+            work: Some(Box::new(work)),
+            left_out: 0,
+        })
+    }
+
+    /// Creates an evaluator that adds the unstored columns of the given indexes. It also evaluates the
+    /// conditions of partial indexes (see `has`).
+    pub fn for_indexes(table: &TableInfo, ids: &[IndexId]) -> Result<Self> {
+        RowExtender::of_indexes(table, ids, is_computed)
+    }
+
+    /// Works like `for_indexes`, for rows that are known to contain all stored columns, including non-public
+    /// ones.
+    pub fn for_indexes_of_complete_rows(table: &TableInfo, ids: &[IndexId]) -> Result<Self> {
+        RowExtender::of_indexes(table, ids, |column| {
+            column.is_generated() && !column.generated.stored
+        })
+    }
+
+    fn of_indexes(table: &TableInfo, ids: &[IndexId], lacking: fn(&ColumnInfo) -> bool) -> Result<Self> {
+        let indexes = || {
+            ids.iter()
+                .enumerate()
+                .filter_map(|(at, id)| Some((at, table.index_by_id(*id)?)))
+        };
+        let is_part = |column: &&ColumnInfo| {
+            let mut parts = indexes().flat_map(|(_, index)| &index.columns);
+            lacking(column) && parts.any(|part| part.offset == column.offset)
+        };
+        let mut conditions = Vec::new();
+        for (at, index) in indexes().filter(|(_, index)| !index.condition.is_empty()) {
+            let owner = ExprOwner::Index(&index.name.original);
+            let reader = ReferencingObject::of(index.state);
+            let made = TableExpr::read_by(reader, &table.columns, &index.condition, owner)?;
+            conditions.push((at, made));
+        }
+        let parts = table.columns.iter().filter(is_part).collect();
+        let context = EvalContext::for_tables();
+        RowExtender::made(table, lacking, parts, conditions, context, false)
+    }
+
+    /// Returns a bitmask of the partial indexes whose condition excludes the most recently extended row.
+    pub(crate) fn left_out(&self) -> u64 {
+        self.left_out
+    }
+
+    /// Returns whether an index includes the most recently extended row. `at` is the index's position among
+    /// the requested indexes.
+    #[inline]
+    pub fn has(&self, at: usize) -> bool {
+        self.left_out & (1 << at) == 0
+    }
+
+    /// Returns whether rows pass through unchanged.
+    pub fn is_empty(&self) -> bool {
+        self.work.is_none()
+    }
+
+    /// Returns the row with the generated columns added, written to `out`. Returns `stored` itself if there
+    /// is nothing to compute.
+    #[inline]
+    pub fn extend<'a>(
+        &mut self,
+        stored: &'a [u8],
+        handle: HandleRef<'_>,
+        out: &'a mut Vec<u8>,
+    ) -> Result<&'a [u8]> {
+        let Some(work) = &mut self.work else {
+            return Ok(stored);
+        };
+        out.clear();
+        self.left_out = work.put_in(&Bytes::copy_from_slice(stored), handle, out)?;
+        Ok(out)
+    }
+
+    /// Works like `extend`, but avoids copying a row that is already in a `Bytes` buffer.
+    pub fn extend_shared<'a>(
+        &mut self,
+        stored: &'a Bytes,
+        handle: HandleRef<'_>,
+        out: &'a mut Vec<u8>,
+    ) -> Result<&'a [u8]> {
+        let Some(work) = &mut self.work else {
+            return Ok(stored);
+        };
+        out.clear();
+        self.left_out = work.put_in(stored, handle, out)?;
+        Ok(out)
+    }
+
+    /// Works like `extend`, but returns `Bytes`, for callers that retain slices of the row.
+    #[inline]
+    pub fn extended<'a>(&mut self, stored: &'a Bytes, handle: HandleRef<'_>) -> Result<Cow<'a, Bytes>> {
+        let Some(work) = &mut self.work else {
+            return Ok(Cow::Borrowed(stored));
+        };
+        let mut out = Vec::with_capacity(stored.len() + 32);
+        self.left_out = work.put_in(stored, handle, &mut out)?;
+        Ok(Cow::Owned(out.into()))
+    }
+}
+
+impl RowExtenderState {
+    /// Writes the extended row to `out`, and returns a bitmask of the partial indexes that exclude the row.
+    fn put_in(&mut self, stored: &Bytes, handle: HandleRef<'_>, out: &mut Vec<u8>) -> Result<u64> {
+        let plan = &*self.plan;
+        self.given.clear();
+        plan.decoder.decode(stored, handle, None, &mut self.given)?;
+        // Columns that are neither decoded nor computed always remain NULL in this buffer.
+        for (at, value) in plan.given.iter().zip(self.given.drain(..)) {
+            self.row[*at] = value;
+        }
+        for column in &plan.computed {
+            let value = column.value(&self.row, &plan.context);
+            self.row[column.position] = match value {
+                Err(Error::Expression(error)) if plan.alters => {
+                    return Err(column.in_words_of_alter(error, plan.context.row_number()).into());
+                }
+                value => value?,
+            };
+        }
+        let mut left_out = 0;
+        for (at, condition) in &plan.conditions {
+            if condition.eval_bool(&self.row, &plan.context)? != Some(true) {
+                left_out |= 1 << at;
+            }
+        }
+        plan.merge(stored, &self.row, &mut self.writer)?;
+        self.writer.finish(out);
+        Ok(left_out)
+    }
+}
+
+impl RowExtenderPlan {
+    /// Writes the stored row's cells merged with the computed columns. A computed value replaces any stored
+    /// value of the same column.
+    fn merge(&self, stored: &[u8], row: &[Datum], writer: &mut RowWriter) -> Result<()> {
+        writer.clear();
+        let is_null = |column: &&ExtenderOutputColumn| row[column.position] == Datum::Null;
+        let mut values = self.added.iter().filter(|column| !is_null(column)).peekable();
+        let mut nulls = self
+            .added
+            .iter()
+            .filter(is_null)
+            .filter(|column| !column.skip_null);
+        let mut nulls = nulls.by_ref().peekable();
+        let put = |column: &ExtenderOutputColumn, writer: &mut RowWriter| {
+            let value = &row[column.position];
+            writer.value(column.id, |data| column.codec.encode_cell(value, None, data))
+        };
+        for cell in RowView::new(stored)?.cells() {
+            let (id, cell) = cell?;
+            let id = row_id(id)?;
+            if self.added.binary_search_by_key(&id, |column| column.id).is_ok() {
+                continue;
+            }
+            match cell {
+                Cell::Value(bytes) => {
+                    while let Some(column) = values.next_if(|column| column.id < id) {
+                        put(column, writer)?;
+                    }
+                    writer.value(id, |data| {
+                        data.extend_from_slice(bytes);
+                        Ok(())
+                    })?;
+                }
+                Cell::Null | Cell::Missing => {
+                    while let Some(column) = nulls.next_if(|column| column.id < id) {
+                        writer.null(column.id);
+                    }
+                    writer.null(id);
+                }
+            }
+        }
+        for column in values {
+            put(column, writer)?;
+        }
+        nulls.for_each(|column| writer.null(column.id));
+        Ok(())
+    }
+}
+
+impl ExtenderOutputColumn {
+    fn new(column: &ColumnInfo) -> Result<Self> {
+        Ok(ExtenderOutputColumn {
+            id: row_id(column.id)?,
+            position: column.offset,
+            codec: ColumnCodec::new(&cell_type(column))?,
+            skip_null: missing_value(column)? == Datum::Null,
+        })
+    }
+}
+
+fn row_id(id: ilmenite_catalog::ColumnId) -> Result<u32> {
+    u32::try_from(id).map_err(|_| Error::Damaged(format!("column id {id} out of range")))
+}

@@ -1,0 +1,63 @@
+//! Maps encoded, stored rows to their partitions.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ilmenite_catalog::{TableId, TableInfo};
+use ilmenite_codec::{HandleRef, RowDecoder};
+use ilmenite_error::Error as SqlError;
+use ilmenite_types::Datum;
+
+use super::Partitioner;
+use crate::encoding::{handle_layout, row_column};
+use crate::error::Result;
+use crate::generated_columns::RowExtender;
+
+/// An adapter that applies a [`Partitioner`] to encoded rows.
+pub struct StoredRowPartitioner {
+    partitioner: Arc<Partitioner>,
+    /// The evaluator for partitioning columns that are virtual.
+    extension: RowExtender,
+    decoder: RowDecoder,
+    values: Vec<Datum>,
+    /// A full-width row buffer in which only the partitioning columns are set.
+    row: Vec<Datum>,
+}
+
+impl StoredRowPartitioner {
+    /// Returns `None` if the table is not partitioned.
+    pub fn of(table: &TableInfo) -> Result<Option<Self>> {
+        let Some(partitioner) = Partitioner::of(table)? else {
+            return Ok(None);
+        };
+        let decide = partitioner.columns();
+        let columns = decide.iter().map(|at| row_column(&table.columns[*at]));
+        let columns = columns.collect::<Result<Vec<_>>>()?;
+        Ok(Some(StoredRowPartitioner {
+            extension: RowExtender::new(table, |column| {
+                column.is_virtual() && decide.contains(&column.offset)
+            })?,
+            decoder: RowDecoder::new(&columns, &handle_layout(table)?)?,
+            values: Vec::with_capacity(columns.len()),
+            row: vec![Datum::Null; table.columns.len()],
+            partitioner,
+        }))
+    }
+
+    /// Returns the id of the row's partition, or `None` if the row fits no partition.
+    pub fn place(&mut self, row: &Bytes, handle: HandleRef<'_>) -> Result<Option<TableId>> {
+        let row = self.extension.extended(row, handle)?;
+        self.values.clear();
+        self.decoder.decode(&row, handle, None, &mut self.values)?;
+        for (at, value) in self.partitioner.columns().iter().zip(self.values.drain(..)) {
+            self.row[*at] = value;
+        }
+        let place = self.partitioner.place(&self.row, None)?;
+        Ok(place.map(|at| self.partitioner.ids()[at]))
+    }
+
+    /// Returns the error for the last row passed to `place`, which fit no partition.
+    pub fn no_place(&self) -> SqlError {
+        self.partitioner.no_place(&self.row)
+    }
+}

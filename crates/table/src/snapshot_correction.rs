@@ -1,0 +1,136 @@
+//! Keeps index reads consistent for rows that a transaction wrote after another transaction had modified them
+//! since its snapshot.
+//!
+//! The transaction must see its own version of those rows and the snapshot's version of all other rows,
+//! through every index.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ilmenite_catalog::{IndexId, IndexInfo, SchemaState, TableId, TableInfo, TableRef};
+use ilmenite_codec::IndexEncoder;
+use ilmenite_codec::key::{TableKey, decode_record_handle, decode_table_id, decode_table_key};
+use ilmenite_store::{Timestamp, Transaction};
+
+use crate::encoding::IndexCodec;
+use crate::error::Result;
+use crate::generated_columns::RowExtender;
+
+/// The number of rows that are read per batch.
+const BATCH_ROWS: usize = 1024;
+
+/// Sets the snapshot for the transaction's non-locking reads to `ts`, and starts tracking the rows that it
+/// writes.
+pub fn take_snapshot(txn: &mut Transaction, ts: Timestamp) {
+    txn.set_snapshot(ts, |key| {
+        matches!(decode_table_key(key), Ok(TableKey::Record { .. }))
+    });
+}
+
+/// Corrects the transaction's view of the indexes for the rows that it wrote since the previous call. Call
+/// this before a snapshot read.
+///
+/// `table_of` maps a table or partition id to the table version that the transaction uses.
+pub async fn correct_snapshot(
+    txn: &mut Transaction,
+    table_of: impl Fn(TableId) -> Option<TableRef>,
+) -> Result<()> {
+    let (rows, Some(ts)) = (txn.uncorrected_rows(), txn.snapshot_ts()) else {
+        return Ok(());
+    };
+    let mut corrected = Vec::new();
+    let place = |key: &Bytes| decode_table_id(key).unwrap_or_default();
+    for rows in rows.chunk_by(|a, b| place(a) == place(b)) {
+        let place = place(&rows[0]);
+        let Some(table) = table_of(place).filter(|table| table.rows_since <= ts.0) else {
+            continue;
+        };
+        let Some(mut indexes) = SnapshotIndexEncoders::readable(&table, place, ts)? else {
+            continue;
+        };
+        for rows in rows.chunks(BATCH_ROWS) {
+            let then = txn.store().batch_get(rows, ts).await?;
+            let own = txn.batch_get_at(rows, ts).await?;
+            // The index entries that must differ from the snapshot, each with its row's position in the
+            // batch.
+            let mut wanted = Vec::new();
+            for (at, row) in rows.iter().enumerate() {
+                let mut then = indexes.entries(row, then[at].as_ref())?;
+                for (key, value) in indexes.entries(row, own[at].as_ref())? {
+                    if then.remove(&key).as_ref() != Some(&value) {
+                        wanted.push((at, (key, Some(value)), None));
+                    }
+                }
+                wanted.extend(then.into_iter().map(|(key, old)| (at, (key, None), Some(old))));
+            }
+            // Drop corrections that the transaction's own writes already provide. That is all of them if no
+            // other transaction modified the row.
+            let keys: Vec<Bytes> = wanted.iter().map(|(_, (key, _), _)| key.clone()).collect();
+            let mut seen = txn.batch_get_at(&keys, ts).await?.into_iter();
+            wanted.retain(|(_, (_, value), old)| {
+                let seen = seen.next().flatten();
+                // A spilled write of this transaction may have assigned the unique key to another row. Hiding
+                // the snapshot's entry would hide that entry too.
+                let is_anothers = txn.has_pieces() && old.is_some() && seen != *old;
+                seen != *value && !is_anothers
+            });
+            for of_row in wanted.chunk_by(|a, b| a.0 == b.0) {
+                let entries = of_row.iter().map(|(_, entry, _)| entry.clone());
+                corrected.push((rows[of_row[0].0].clone(), entries.collect()));
+            }
+            if rows.len() == BATCH_ROWS {
+                // In-memory reads never wait, so yield to let other tasks run and to allow cancellation.
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+    txn.correct(corrected);
+    Ok(())
+}
+
+struct SnapshotIndexEncoders {
+    extension: RowExtender,
+    encoders: Vec<IndexEncoder>,
+}
+
+impl SnapshotIndexEncoders {
+    /// Returns encoders for the indexes that are readable at `ts`, for rows of the table or partition
+    /// `place`. Returns `None` if there are no such indexes.
+    fn readable(table: &TableInfo, place: TableId, ts: Timestamp) -> Result<Option<SnapshotIndexEncoders>> {
+        let is_readable = |i: &&IndexInfo| i.state == SchemaState::Public && i.readable_since <= ts.0;
+        let indexes: Vec<&IndexInfo> = table.maintained_indexes().filter(is_readable).collect();
+        if indexes.is_empty() {
+            return Ok(None);
+        }
+        let mut encoders = Vec::with_capacity(indexes.len());
+        for index in &indexes {
+            let mut encoder = IndexCodec::new(table, index)?.encoder()?;
+            encoder.set_table(place);
+            encoders.push(encoder);
+        }
+        let ids: Vec<IndexId> = indexes.iter().map(|index| index.id).collect();
+        let extension = RowExtender::for_indexes(table, &ids)?;
+        Ok(Some(SnapshotIndexEncoders { extension, encoders }))
+    }
+
+    /// Returns all index entries for one version of the row whose record key is `row`.
+    fn entries(&mut self, row: &[u8], stored: Option<&Bytes>) -> Result<BTreeMap<Bytes, Bytes>> {
+        let mut all = BTreeMap::new();
+        let Some(stored) = stored else {
+            return Ok(all);
+        };
+        let (handle, mut extended) = (decode_record_handle(row)?, Vec::new());
+        let stored = self.extension.extend(stored, handle, &mut extended)?;
+        let (mut key, mut value) = (Vec::new(), Vec::new());
+        for (at, encoder) in self.encoders.iter_mut().enumerate() {
+            if !self.extension.has(at) {
+                continue;
+            }
+            let mut entries = encoder.entries(stored, handle)?;
+            while entries.next(&mut key, &mut value)?.is_some() {
+                all.insert(Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&value));
+            }
+        }
+        Ok(all)
+    }
+}

@@ -1,0 +1,50 @@
+//! Double-writes row changes to the new layout while a table is being repartitioned.
+
+use bytes::Bytes;
+use ilmenite_catalog::TableId;
+use ilmenite_codec::Handle;
+use ilmenite_store::{Check, KvBatch, Transaction};
+
+use super::TableWriter;
+use crate::error::Result;
+use crate::repartition_copier::RepartitionCopier;
+
+impl TableWriter {
+    /// Returns a copier for double writes, or `None` if the table is not being repartitioned.
+    pub(super) fn copier(&self) -> Result<Option<RepartitionCopier>> {
+        if self.copies.is_none() {
+            return Ok(None);
+        }
+        match self.copiers.lock().pop() {
+            Some(copier) => Ok(Some(copier)),
+            None => RepartitionCopier::of(&self.table),
+        }
+    }
+
+    /// Applies a row change to the new partition layout. No extra locks or checks are needed, because those
+    /// on the original row and its unique keys also cover the copies.
+    pub(super) fn copy(
+        &self,
+        txn: &mut Transaction,
+        copier: &mut RepartitionCopier,
+        old: Option<(TableId, &Handle, &Bytes)>,
+        new: Option<(TableId, &Handle, Bytes)>,
+    ) -> Result<()> {
+        let mut pairs = KvBatch::new();
+        if let Some((from, handle, row)) = old {
+            copier.copy(from, row, handle.as_ref(), &mut pairs)?;
+        }
+        for (key, _) in pairs.iter() {
+            txn.delete(Bytes::copy_from_slice(key), Check::None)?;
+        }
+        pairs.clear();
+        if let Some((from, handle, row)) = new.filter(|_| self.copies == Some(true)) {
+            copier.copy(from, &row, handle.as_ref(), &mut pairs)?;
+        }
+        for (key, value) in pairs.iter() {
+            let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+            txn.put(key, value, Check::None)?;
+        }
+        Ok(())
+    }
+}

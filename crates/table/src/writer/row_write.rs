@@ -1,0 +1,226 @@
+//! Checks one row change of a batch against the current data, then writes the row and its index entries.
+
+use bytes::Bytes;
+use ilmenite_catalog::TableId;
+use ilmenite_codec::Handle;
+use ilmenite_store::{Check, Transaction};
+
+use super::locking::{CurrentKeyValues, check};
+use super::{IndexWriter, TableWriter};
+use crate::batch::{BatchEntry, EncodedRowBatch, MultiValuedEntryPair};
+use crate::change::{OldRow, RowChange, RowId, RowOutcome, WriteOptions};
+use crate::error::Result;
+use crate::unique_key_notes::append_note;
+
+/// The state needed to check and write one row change.
+pub(super) struct RowChangeWriter<'a> {
+    pub writer: &'a TableWriter,
+    pub encoded: &'a EncodedRowBatch,
+    pub current: &'a CurrentKeyValues,
+    pub entries: &'a [BatchEntry],
+    /// The row's entries in multi-valued indexes.
+    pub pairs: &'a [MultiValuedEntryPair],
+    pub change: &'a RowChange<'a>,
+    /// The id of the new row's partition, or of the table if it is not partitioned.
+    pub place: TableId,
+}
+
+impl RowChangeWriter<'_> {
+    /// Returns the stored encoding of the new row.
+    pub(super) fn new_row(&self) -> Bytes {
+        self.encoded.value_bytes(&self.entries[1])
+    }
+
+    /// Iterates over the row's old and new entries in each index.
+    fn of_indexes(&self) -> impl Iterator<Item = (&IndexWriter, &BatchEntry, &BatchEntry)> {
+        let indexes = &self.writer.indexes;
+        let single = indexes.iter().zip(self.entries[2..].chunks_exact(2));
+        let several = self.pairs.iter();
+        let several = several.map(|pair| (&indexes[pair.index], &pair.old, &pair.new));
+        single
+            .map(|(index, pair)| (index, &pair[0], &pair[1]))
+            .chain(several)
+    }
+
+    /// Returns the key's current value: the transaction's own write if there is one, otherwise the committed
+    /// value.
+    fn now(&self, txn: &Transaction, entry: &BatchEntry) -> Option<Bytes> {
+        let key = self.encoded.key(entry);
+        match txn.buffered(key) {
+            Some(own) => own.cloned(),
+            None => self.current.get(key),
+        }
+    }
+
+    fn same_key(&self, a: &BatchEntry, b: &BatchEntry) -> bool {
+        a.present && b.present && self.encoded.key(a) == self.encoded.key(b)
+    }
+
+    /// Fails with a write conflict if the row has changed since the statement read it. This is required
+    /// because the index entries to remove are computed from the version that was read.
+    pub(super) fn check_unchanged(
+        &self,
+        txn: &Transaction,
+        stored: Option<&Bytes>,
+        options: WriteOptions<'_>,
+    ) -> Result<()> {
+        let record = &self.entries[0];
+        if !record.present || self.now(txn, record).as_ref() == stored {
+            return Ok(());
+        }
+        Err(ilmenite_store::Error::WriteConflict {
+            key: self.encoded.key(record).to_vec(),
+            start_ts: options.for_update_ts,
+            conflict_ts: options.for_update_ts,
+        }
+        .into())
+    }
+
+    pub(super) fn find_duplicate(&self, txn: &Transaction) -> Result<Option<RowOutcome>> {
+        let Some(new) = self.change.new else {
+            return Ok(None);
+        };
+        let (old_record, new_record) = (&self.entries[0], &self.entries[1]);
+        let moved = !self.same_key(old_record, new_record);
+        let generated = self.writer.generated_handle && self.change.old.is_none();
+        if moved && !generated && self.now(txn, new_record).is_some() {
+            return Ok(Some(RowOutcome::Duplicate {
+                index: None,
+                existing: RowId {
+                    table: self.place,
+                    handle: new.handle.clone(),
+                },
+            }));
+        }
+        for (index, old_entry, new_entry) in self.of_indexes() {
+            if !index.unique || !new_entry.present || !new_entry.distinct {
+                continue;
+            }
+            if !moved && self.same_key(old_entry, new_entry) {
+                // The row already had this key, so the change cannot introduce a new duplicate.
+                continue;
+            }
+            let Some(value) = self.now(txn, new_entry) else {
+                continue;
+            };
+            let existing = index.codec.row_of(self.encoded.key(new_entry), &value)?;
+            if self.is_gone(index, &existing) {
+                continue;
+            }
+            let is_it = |old: OldRow<'_>| old.table == existing.table && *old.handle == existing.handle;
+            if !self.change.old.is_some_and(is_it) {
+                return Ok(Some(RowOutcome::Duplicate {
+                    index: Some(index.id),
+                    existing,
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn write(&self, txn: &mut Transaction, note: &mut Vec<u8>) -> Result<()> {
+        let (old_record, new_record) = (&self.entries[0], &self.entries[1]);
+        if old_record.present && !self.same_key(old_record, new_record) {
+            txn.delete(self.encoded.key_bytes(old_record), check(txn, false))?;
+        }
+        if new_record.present {
+            let fresh = !self.same_key(old_record, new_record);
+            let (key, value) = (
+                self.encoded.key_bytes(new_record),
+                self.encoded.value_bytes(new_record),
+            );
+            txn.put(key, value, check(txn, fresh))?;
+        }
+        for (index, old, new) in self.of_indexes() {
+            self.write_index(txn, index, old, new, note)?;
+        }
+        Ok(())
+    }
+
+    fn write_index(
+        &self,
+        txn: &mut Transaction,
+        index: &IndexWriter,
+        old: &BatchEntry,
+        new: &BatchEntry,
+        note: &mut Vec<u8>,
+    ) -> Result<()> {
+        let check = |txn: &Transaction, entry: &BatchEntry, absent: bool| {
+            if index.unique && entry.distinct {
+                check(txn, absent)
+            } else {
+                Check::None
+            }
+        };
+        if self.same_key(old, new) {
+            // The key and value, and therefore the handle, are unchanged, so there is nothing to write.
+            if self.encoded.value(old) == self.encoded.value(new) {
+                return Ok(());
+            }
+            if self.is_mine(txn, index, new)? {
+                let check = check(txn, new, false);
+                txn.put(self.encoded.key_bytes(new), self.encoded.value_bytes(new), check)?;
+            }
+        } else {
+            if old.present && self.is_mine(txn, index, old)? {
+                let check = check(txn, old, false);
+                txn.delete(self.encoded.key_bytes(old), check)?;
+            }
+            if new.present {
+                // Look up the current value only for unique keys, because other keys get no commit-time
+                // check.
+                let is_absent = index.unique && new.distinct && self.now(txn, new).is_none();
+                let check = check(txn, new, is_absent);
+                txn.put(self.encoded.key_bytes(new), self.encoded.value_bytes(new), check)?;
+            }
+        }
+        if index.noted {
+            for (entry, row) in [old, new].into_iter().zip(self.rows()) {
+                if let (true, true, Some((table, handle))) = (entry.present, entry.distinct, row) {
+                    note.clear();
+                    let of_index = (self.writer.table.id, index.id);
+                    let partition = index.global.then_some(table);
+                    append_note(
+                        of_index,
+                        self.encoded.key(entry),
+                        partition,
+                        handle.as_ref(),
+                        note,
+                    );
+                    txn.put(Bytes::copy_from_slice(note), Bytes::new(), Check::None)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether this row may overwrite or delete the index entry under its key. That is always allowed
+    /// except in a non-public unique index, where the key must be unused or point to this row.
+    fn is_mine(&self, txn: &Transaction, index: &IndexWriter, entry: &BatchEntry) -> Result<bool> {
+        if !index.own_only || !entry.distinct {
+            return Ok(true);
+        }
+        let Some(value) = self.now(txn, entry) else {
+            return Ok(true);
+        };
+        let holder = index.codec.row_of(self.encoded.key(entry), &value)?;
+        let is_holder =
+            |(table, handle): (TableId, &Handle)| table == holder.table && *handle == holder.handle;
+        Ok(self.is_gone(index, &holder) || self.rows().into_iter().flatten().any(is_holder))
+    }
+
+    /// Returns the partition and handle of the old row and of the new row.
+    fn rows(&self) -> [Option<(TableId, &Handle)>; 2] {
+        [
+            self.change.old.map(|old| (old.table, old.handle)),
+            self.change.new.map(|new| (self.place, new.handle)),
+        ]
+    }
+
+    /// Returns whether a global index entry points to a row in a dropped partition. Such entries are deleted
+    /// asynchronously, and count as unused until then.
+    fn is_gone(&self, index: &IndexWriter, row: &RowId) -> bool {
+        let partitioner = self.writer.partitioner.as_ref().filter(|_| index.global);
+        partitioner.is_some_and(|partitioner| partitioner.place_of(row.table).is_none())
+    }
+}

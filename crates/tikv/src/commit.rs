@@ -1,0 +1,175 @@
+//! Commits transactions, in one phase if all writes fit in one request to one region, and otherwise in two
+//! phases.
+//!
+//! **Checks** are mapped to TiKV's prewrite checks. A key that the transaction has locked must still hold
+//! that lock (`DO_PESSIMISTIC_CHECK`). For other keys, `Unchanged` is the optimistic conflict check against
+//! the start timestamp, `None` skips that check (`SKIP_PESSIMISTIC_CHECK`, which makes the transaction count
+//! as pessimistic), and `MustNotExist` becomes an `Insert`. Keys that are locked but not written are
+//! prewritten as `Op::Lock`, so that a lock lost by the store is detected. They become Lock records, which
+//! hide versions ingested later at an older timestamp; see `Store::keys_leaving_lock_records`.
+//!
+//! **Preconditions** apply to keys that the transaction does not write and that many transactions share. For
+//! example, the DDL owner's row guards every step of every job. Locking such a key would make all of those
+//! transactions wait for or conflict with each other. The guard keys are therefore read *at the commit
+//! timestamp*, between the two phases:
+//!
+//! 1. Prewrite all keys.
+//! 2. Get the commit timestamp C.
+//! 3. Read the guard keys at C.
+//! 4. If they have the required values, commit the primary key at C.
+//!
+//! This is atomic because the snapshot at C never changes. If a version of a guard key with a smaller
+//! timestamp is still being committed, the read encounters its lock and either waits for it or pushes its
+//! commit timestamp past C. Any later writer of the key gets a timestamp greater than C, either because it
+//! asks PD later or, if the store chooses the timestamp, because the read has reported C to the store. The
+//! precondition therefore holds at C, where the transaction's writes take effect. A transaction that later
+//! changes the guard key and reads the written keys encounters their locks. It either learns the outcome or
+//! pushes the commit timestamp past C, in which case the check is repeated with a new C. Transactions that
+//! share a guard key only read it, so they never conflict.
+//!
+//! If every precondition is on a key that the transaction writes (a compare-and-swap of a row), the keys are
+//! read once before the prewrite. The prewrite's own check that the keys have not changed since the start
+//! timestamp then covers the rest, so one phase is enough. If a key did change, but to the required value,
+//! the commit falls back to the steps above.
+//!
+//! **The lease deadline** (`max_commit_ts`) is sent with a one-phase commit and checked by the store. In a
+//! two-phase commit, the client compares it with the commit timestamp before committing the primary key. A
+//! store that cannot meet the deadline in one phase writes ordinary locks instead, and this module rolls them
+//! back.
+//!
+//! **A pipelined transaction** already has most of its writes in the store (see `flush`). The commit flushes
+//! the remaining writes, and the second phase commits only the primary key.
+//!
+//! A commit runs in its own task, so cancelling the caller does not leave it half done. After the caller has
+//! been cancelled, a failed prewrite is rolled back instead of retried.
+
+mod check;
+mod lock_conflict;
+mod phases;
+mod plan;
+
+use std::sync::Arc;
+
+use ilmenite_store::{CommitRequest, Error, LeaseEnd, Result, Timestamp};
+
+use crate::flush;
+use crate::lock::Engine;
+use crate::metrics::METRICS;
+use crate::outcome::Outcome;
+use crate::registry::Txn;
+use check::{check_not_too_late, check_required};
+use plan::CommitPlan;
+
+pub(crate) use lock_conflict::LockConflictWaiter;
+
+impl Engine {
+    pub(crate) async fn commit(self: &Arc<Self>, request: CommitRequest) -> Result<Timestamp> {
+        plan::check(&request, self.cluster.options.max_transaction_bytes)?;
+        let (engine, txn) = (self.clone(), self.registry.begin(request.start_ts));
+        let _waiting = txn.waiting();
+        let committing = self.cluster.background.spawn(async move {
+            let _turn = txn.turn.lock().await;
+            engine.commit_in_turn(&txn, request).await
+        });
+        let outcome = committing.await.unwrap_or_else(|e| {
+            Err(Error::Undetermined(format!(
+                "the commit task ended unexpectedly: {e}"
+            )))
+        });
+        if let Err(e) = &outcome {
+            let kind = match e {
+                Error::PreconditionFailed { .. } => "precondition",
+                Error::CommitTooLate { .. } => "too_late",
+                _ => return outcome,
+            };
+            METRICS.conflicts.with_label_values(&[kind]).inc();
+        }
+        outcome
+    }
+
+    async fn commit_in_turn(self: &Arc<Self>, txn: &Arc<Txn>, request: CommitRequest) -> Result<Timestamp> {
+        // With `at_once`, the start timestamp is later than every commit acknowledged before this commit was
+        // requested, so it can serve as `now`. A transaction with locks needs a fresh timestamp, because
+        // `now` must not be older than any write to its unlocked keys since the start.
+        let now = match request.at_once && txn.locks.lock().keys.is_empty() {
+            true => txn.start_ts,
+            false => self.cluster.timestamp().await?,
+        };
+        check_not_too_late(
+            now,
+            LeaseEnd::extend(request.lease.as_ref(), request.max_commit_ts),
+        )?;
+        if txn.locks.lock().flushed.is_some() {
+            return self.commit_flushed(txn, request).await;
+        }
+        let plan = {
+            let locks = txn.locks.lock();
+            locks.check()?;
+            CommitPlan::new(request, &locks, now)?
+        };
+        if plan.writes.is_empty() {
+            check_required(&self.cluster, &plan.required, now, txn.start_ts).await?;
+            // A transaction that only took locks must also fail if its locks were lost, because they then
+            // excluded no other writer.
+            if !txn.locks.lock().keys.is_empty() {
+                self.heartbeat(txn).await?;
+            }
+            self.end_without_writes(txn).await;
+            return Ok(now);
+        }
+        let outcome = self.commit_writes(txn, plan, now).await;
+        match &outcome {
+            Ok(_) => self.registry.end(txn.start_ts),
+            // After a failed commit, the pessimistic locks remain until `unlock` is called.
+            Err(_) => txn.forget_primary_without_locks(),
+        }
+        outcome
+    }
+
+    async fn commit_flushed(
+        self: &Arc<Self>,
+        txn: &Arc<Txn>,
+        mut request: CommitRequest,
+    ) -> Result<Timestamp> {
+        self.flush(txn, std::mem::take(&mut request.mutations)).await?;
+        let plan = CommitPlan::of_flushed(flush::primary_of(txn.start_ts), request);
+        let mut phases = phases::CommitPhases::new(self.clone(), txn.clone(), plan);
+        let commit_ts = phases.second_phase().await?;
+        METRICS.commits.with_label_values(&["flushed"]).inc();
+        self.end_flushed(txn, Outcome::Committed(commit_ts)).await;
+        Ok(commit_ts)
+    }
+
+    async fn commit_writes(
+        self: &Arc<Self>,
+        txn: &Arc<Txn>,
+        plan: CommitPlan,
+        now: Timestamp,
+    ) -> Result<Timestamp> {
+        if let Some(quick) = plan.with_required_as_checks() {
+            check_required(&self.cluster, &plan.required, now, txn.start_ts).await?;
+            let mut phases = phases::CommitPhases::new(self.clone(), txn.clone(), quick);
+            match phases.run().await {
+                Err(Error::WriteConflict { key, .. })
+                    if phases.nothing_touched() && plan.required.iter().any(|r| r.key == key) => {}
+                outcome => return outcome,
+            }
+        }
+        phases::CommitPhases::new(self.clone(), txn.clone(), plan)
+            .run()
+            .await
+    }
+
+    async fn end_without_writes(&self, txn: &Txn) {
+        let (keys, for_update_ts) = {
+            let locks = txn.locks.lock();
+            let keys: Vec<_> = locks.keys.keys().cloned().collect();
+            (keys, locks.greatest_for_update_ts())
+        };
+        txn.stop_heartbeat();
+        if !keys.is_empty() {
+            self.give_back(txn, for_update_ts, keys).await;
+        }
+        self.registry.end(txn.start_ts);
+    }
+}
