@@ -12,7 +12,7 @@ use tpchgen::generators::{
     RegionGenerator, SupplierGenerator,
 };
 
-const TPCH: &str = include_str!("../../bench/tpch/schema.sql");
+const TPCH: &str = include_str!("../../dev/bench/tpch/schema.sql");
 
 const SCHEMA: &str = r#"
 CREATE DATABASE films CHARACTER SET utf8mb4; USE films;

@@ -63,9 +63,11 @@ mod hints;
 mod lock_mode;
 mod locking_reads;
 mod optimizer_switch;
+mod physical;
 mod privilege;
 mod query;
 mod recursive_cte;
+mod rewrite;
 mod safety_limits;
 mod select;
 mod set_operations;
@@ -74,12 +76,6 @@ mod statement;
 
 pub use crate::binder::from::split_name;
 pub use crate::binder::view::is_updatable;
-pub use crate::physical::candidates::Candidate;
-pub use crate::physical::key_ranges::{BytesRange, KeyBuilder};
-pub use crate::physical::node::*;
-pub use crate::physical::partition_pruning::PartitionedScan;
-pub use crate::physical::range_analysis::ColumnBound;
-pub use crate::physical::scan_decoders::{EntryReader, ScanDecoders};
 pub use binder::same_name;
 pub use condition::EvalRequirements;
 pub use context::{
@@ -94,6 +90,12 @@ pub use dml::plan::{
 pub use explain::{ExplainRow, explain};
 pub use lock_mode::{LockMode, LockWait};
 pub use optimizer_switch::OptimizerSwitches;
+pub use physical::candidates::Candidate;
+pub use physical::key_ranges::{BytesRange, KeyBuilder};
+pub use physical::node::*;
+pub use physical::partition_pruning::PartitionedScan;
+pub use physical::range_analysis::ColumnBound;
+pub use physical::scan_decoders::{EntryReader, ScanDecoders};
 pub use privilege::{Privilege, PrivilegeExtent};
 pub use query::limit_number;
 pub use safety_limits::SafetyLimits;

@@ -11,13 +11,13 @@
 //! 6. `select::windows` adds window functions.
 //! 7. `select::output` adds the projection, DISTINCT, ORDER BY and LIMIT.
 
-mod clauses;
+pub(crate) mod clauses;
 mod functional_dependency;
 mod group;
 mod nullability;
 mod output;
 mod rollup;
-mod select_list;
+pub(crate) mod select_list;
 mod windows;
 
 pub(crate) use crate::rewrite::decorrelation::is_one_select;

@@ -1,32 +1,32 @@
 //! Access path selection: chooses whether a table is read by its clustered key or by a secondary index, and
 //! with which key ranges.
 
+mod full_scan_fallback;
 mod index_intersection;
+mod index_merge;
 mod key;
 mod keyset_pagination;
-mod index_merge;
 mod skip_scan;
-mod full_scan_fallback;
 
 use std::cell::OnceCell;
 
 use ilmenite_catalog::{IndexInfo, SchemaState, TableInfo};
 use ilmenite_types::TypeCode;
 
-use crate::binder::{Binder, QueryBlock, Source};
 use super::candidates::{Candidate, best_of};
-use crate::condition::{is_volatile, walk};
-use super::cost;
 use super::cardinality::SelectivityEstimator;
+use super::cost;
 use super::partition_pruning::PartitionedScan;
 use super::range_analysis::{ColumnBound, RangeMatch, match_condition, pinned};
-use crate::{AccessPath, EntryReader, ResolvedTable, ScanDecoders, Slot, TableScan};
+use crate::binder::{Binder, QueryBlock, Source};
+use crate::condition::{is_volatile, walk};
 use crate::optimizer_switch::Optimization;
+use crate::{AccessPath, EntryReader, ResolvedTable, ScanDecoders, Slot, TableScan};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, SubqueryUse};
 use ilmenite_table::Partitioner;
-use key::{AccessKey, KeyColumn, order_given};
 pub(crate) use index_merge::TableAccessPlan;
+use key::{AccessKey, KeyColumn, order_given};
 
 /// A requested sort order of a table's rows, as (column position, descending) pairs.
 pub(crate) type WantedOrder = [(usize, bool)];

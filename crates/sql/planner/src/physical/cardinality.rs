@@ -12,12 +12,12 @@ use ilmenite_stats::{ColumnStatistics, RetainedRow, TableStatistics, ValueRange}
 use ilmenite_table::{handle_layout, row_column};
 use ilmenite_types::Datum;
 
+use super::range_analysis::{ColumnBound, Interval, match_condition};
+use super::{cost, key_ranges};
 use crate::binder::{Binder, Source};
 use crate::condition::{is_fixed, is_volatile, walk};
 use crate::context::PlanEnv;
-use super::range_analysis::{ColumnBound, Interval, match_condition};
 use crate::{ResolvedTable, Slot};
-use super::{cost, key_ranges};
 
 /// The growth factor beyond which a table's statistics are ignored as stale. Statistics collected on an empty
 /// table are therefore ignored as soon as it has rows.

@@ -22,22 +22,22 @@
 //!   semi-joins and anti-joins.
 //! - `join::subquery_predicates` costs and applies the predicates that contain subqueries.
 
-mod graph;
+pub(crate) mod graph;
+pub(crate) mod index_join;
 mod lateral;
-mod index_join;
-mod method;
-mod reorder;
 mod merge_join;
-mod source;
-mod unit;
+pub(crate) mod method;
+mod reorder;
+pub(crate) mod source;
+pub(crate) mod unit;
 
 use ilmenite_types::Datum;
 
 use super::access::WantedOrder;
-use crate::binder::Binder;
-use crate::condition::{equality, is_fixed, rejects_null};
-use crate::binder::from::FromTree;
 use super::node_builders::filter;
+use crate::binder::Binder;
+use crate::binder::from::FromTree;
+use crate::condition::{equality, is_fixed, rejects_null};
 use crate::optimizer_switch::Optimization;
 use crate::{JoinKind, Node, NodeKind};
 use ilmenite_error::{Error, Result};
@@ -233,7 +233,7 @@ impl Binder<'_> {
         *tree = outer;
     }
 
-    fn plan_tree(
+    pub(crate) fn plan_tree(
         &mut self,
         level: usize,
         tree: FromTree,

@@ -1,7 +1,7 @@
 //! Builds encoded key ranges from column bounds at execution time, when the values of the bounds are known.
 
-mod describe;
 mod array_elements;
+mod describe;
 mod unsigned_handle;
 
 use std::cmp::Ordering;

@@ -5,9 +5,9 @@ use ilmenite_error::Result;
 use ilmenite_expr::{Expr, Op, RequiredElements};
 use ilmenite_table::{ExprOwner, TableExpr};
 
+use super::range_analysis::Interval;
 use crate::binder::{Binder, QueryBlock};
 use crate::rewrite::generated_column_substitution::{is_indexed, is_same};
-use super::range_analysis::Interval;
 
 /// A JSON array expression whose elements are stored in a multi-valued index.
 pub(crate) struct IndexedArray {
@@ -20,7 +20,7 @@ pub(crate) struct IndexedArray {
 
 impl Binder<'_> {
     /// Records the indexed JSON arrays of the block's tables in `QueryBlock::arrays`.
-    pub(super) fn find_arrays(&mut self, level: usize) -> Result<()> {
+    pub(crate) fn find_arrays(&mut self, level: usize) -> Result<()> {
         let block = &mut self.blocks[level];
         block.arrays.clear();
         for (at, source) in block.sources.iter().enumerate() {
@@ -42,7 +42,7 @@ impl Binder<'_> {
 }
 
 impl QueryBlock {
-    pub(super) fn asks_for_elements(&self, source: usize, index: &IndexInfo, conditions: &[Expr]) -> bool {
+    pub(crate) fn asks_for_elements(&self, source: usize, index: &IndexInfo, conditions: &[Expr]) -> bool {
         let mut parts = index.columns.iter();
         parts.any(|part| self.asked(source, part.offset, conditions).next().is_some())
     }

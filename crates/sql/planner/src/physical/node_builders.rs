@@ -3,10 +3,10 @@
 use ilmenite_expr::{Comparer, Expr};
 use ilmenite_types::{FieldType, TypeCode};
 
+use super::cost;
 use crate::condition::same_expr;
 use crate::expr_format::expr_text;
 use crate::{Limit, Node, NodeKind, SortKey, Union};
-use super::cost;
 
 /// Adds a filter that passes only the rows that satisfy all `conditions`.
 pub(crate) fn filter(input: Node, conditions: Vec<Expr>) -> Node {

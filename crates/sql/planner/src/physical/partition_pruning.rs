@@ -12,12 +12,12 @@ use ilmenite_expr::{Comparer, EvalContext};
 use ilmenite_table::Partitioner;
 use ilmenite_types::{Datum, FieldType, Time, TimeKind, TypeCode};
 
-use crate::ResolvedTable;
 use super::access::WantedOrder;
 use super::bound_conversion::to_column;
-use crate::condition::is_fixed;
 use super::key_ranges::{BytesRange, KeyBuilder};
 use super::range_analysis::{ColumnBound, Interval, IntervalEndpoint};
+use crate::ResolvedTable;
+use crate::condition::is_fixed;
 
 /// The maximum number of value combinations that are mapped to partitions individually. Beyond this limit,
 /// all partitions are read.

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use ilmenite_catalog::TableInfo;
 use ilmenite_codec::{IndexDecoder, RowColumn, RowDecoder};
 
-use crate::condition::EvalRequirements;
 use super::key_ranges::{BytesRange, KeyBuilder};
 use super::node::{AccessPath, Slot};
 use super::range_analysis::ColumnBound;
+use crate::condition::EvalRequirements;
 use crate::spans::{Span, intersect, merge};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, Expr, SubqueryId};

@@ -8,9 +8,9 @@ use ilmenite_types::{FieldType, TypeCode};
 
 use crate::binder::Binder;
 use crate::condition::walk;
-use crate::physical::node_builders::project;
-use crate::optimizer_switch::Optimization;
 use crate::expr_format::expr_text;
+use crate::optimizer_switch::Optimization;
+use crate::physical::node_builders::project;
 use crate::{Aggregate, EvalRequirements, Join, JoinMethod, Node, NodeKind, Slot};
 
 /// The minimum average number of rows per partial group. With fewer rows, the extra aggregation costs as much
@@ -33,7 +33,7 @@ struct PartialAggregatePosition {
 impl Binder<'_> {
     /// Builds the aggregation, in two phases if pushing it below joins is worthwhile. `rows` is the estimated
     /// number of groups.
-    pub(super) fn aggregated(&self, level: usize, aggregate: Aggregate, rows: f64) -> Result<Node> {
+    pub(crate) fn aggregated(&self, level: usize, aggregate: Aggregate, rows: f64) -> Result<Node> {
         if matches!(aggregate.input.kind, NodeKind::Join(_))
             && self.env.may(Optimization::PartialAggregation)
             && let Some(parts) = aggregate

@@ -4,16 +4,16 @@
 
 use sqlparser::ast::{Query, SetExpr};
 
-use crate::select::clauses::BoundSelect;
-use crate::select::select_list::BoundSelectItem;
+use crate::binder::from::FromTree;
 use crate::binder::{Binder, CorrelationPredicates, DecorrelationState};
 use crate::condition::walk;
-use crate::binder::from::FromTree;
-use crate::safety_limits::work;
-use crate::physical::node_builders::keep_digits;
 use crate::optimizer_switch::Optimization;
-use crate::{CorrelationKey, DecorrelatedPlan, EvalRequirements, QueryPlan, ResultColumn};
 use crate::physical::cost;
+use crate::physical::node_builders::keep_digits;
+use crate::safety_limits::work;
+use crate::select::clauses::BoundSelect;
+use crate::select::select_list::BoundSelectItem;
+use crate::{CorrelationKey, DecorrelatedPlan, EvalRequirements, QueryPlan, ResultColumn};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op};
 
@@ -69,7 +69,7 @@ impl Binder<'_> {
 
     /// If this block is the subquery being decorrelated, removes its correlation predicates from `clauses`
     /// and adds their columns to the select list.
-    pub(super) fn take_keys(&mut self, level: usize, clauses: &mut BoundSelect) -> Result<()> {
+    pub(crate) fn take_keys(&mut self, level: usize, clauses: &mut BoundSelect) -> Result<()> {
         // The subquery being decorrelated is the block directly inside the carrier block.
         if self
             .keying

@@ -5,8 +5,8 @@
 use ilmenite_expr::{Expr, Op};
 
 use super::subquery_unnesting::{MAX_SOURCES, SlotRemapper, source_of};
-use crate::binder::{QueryBlock, SourceKind};
 use crate::binder::join_tree::FromTree;
+use crate::binder::{QueryBlock, SourceKind};
 use crate::{JoinKind, Slot};
 
 impl QueryBlock {

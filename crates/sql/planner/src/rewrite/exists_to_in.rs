@@ -7,17 +7,17 @@ use std::collections::BTreeSet;
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op, SubqueryId, SubqueryUse};
 
-use crate::physical::join::method::has_subquery;
-use crate::physical::access::AccessRequest;
 use crate::binder::Binder;
-use crate::condition::{is_compared_as_itself, is_fixed, walk};
-use crate::safety_limits::work;
-use crate::physical::traversal::visit;
-use crate::physical::node_builders::project;
-use crate::optimizer_switch::Optimization;
 use crate::binder::join_tree::FromTree;
-use crate::{JoinMethod, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode};
+use crate::condition::{is_compared_as_itself, is_fixed, walk};
+use crate::optimizer_switch::Optimization;
+use crate::physical::access::AccessRequest;
 use crate::physical::cost;
+use crate::physical::join::method::has_subquery;
+use crate::physical::node_builders::project;
+use crate::physical::traversal::visit;
+use crate::safety_limits::work;
+use crate::{JoinMethod, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode};
 
 /// The maximum estimated number of rows that the subquery may process. The IN form holds the subquery's
 /// values in memory, which per-row execution does not need.
@@ -26,7 +26,7 @@ const MAX_WORK: f64 = 1_000_000.0;
 impl Binder<'_> {
     /// Rewrites EXISTS predicates to IN where that is cheaper. `conditions` must be WHERE conjuncts, for
     /// which false and NULL have the same effect. `limit` is the number of rows that the query needs.
-    pub(super) fn exists_as_members(
+    pub(crate) fn exists_as_members(
         &mut self,
         level: usize,
         tree: &FromTree,

@@ -22,7 +22,7 @@ struct IndexedExpression {
 impl Binder<'_> {
     /// Replaces indexed expressions in `conditions` with their generated columns, at any depth of AND, OR and
     /// NOT.
-    pub(super) fn read_indexed(&mut self, level: usize, conditions: &mut [Expr]) -> Result<()> {
+    pub(crate) fn read_indexed(&mut self, level: usize, conditions: &mut [Expr]) -> Result<()> {
         self.find_arrays(level)?;
         self.each_indexed(level, |block, source, indexed| {
             conditions
@@ -32,7 +32,7 @@ impl Binder<'_> {
     }
 
     /// Replaces indexed expressions among the sort keys with their generated columns.
-    pub(super) fn sort_by_indexed<'e>(
+    pub(crate) fn sort_by_indexed<'e>(
         &mut self,
         level: usize,
         keys: impl Iterator<Item = &'e mut Expr>,
@@ -89,7 +89,7 @@ impl QueryBlock {
     /// Returns whether the index has an entry for every row that satisfies `conditions`. A partial index
     /// qualifies only if the predicates imply its own predicate. A multi-valued index qualifies only if a
     /// predicate searches for an array element, because an empty array has no entry.
-    pub(super) fn has_all(&self, source: usize, index: &IndexInfo, conditions: &[Expr]) -> bool {
+    pub(crate) fn has_all(&self, source: usize, index: &IndexInfo, conditions: &[Expr]) -> bool {
         if index.multi_valued && !self.asks_for_elements(source, index, conditions) {
             return false;
         }
@@ -133,7 +133,7 @@ fn implies(block: &QueryBlock, source: usize, given: &Expr, needed: &Expr) -> bo
         })
 }
 
-pub(super) fn is_indexed(table: &TableInfo, column: &ColumnInfo) -> bool {
+pub(crate) fn is_indexed(table: &TableInfo, column: &ColumnInfo) -> bool {
     column.is_generated()
         && table.indexes.iter().any(|index| {
             let mut parts = index.columns.iter();
@@ -191,7 +191,7 @@ fn past_collate(expr: &Expr) -> &Expr {
 /// Returns whether the query expression `expr` computes the same value as the index expression `indexed`.
 /// Literals have the session's collation, so a literal's collation is ignored unless it determines the
 /// collation of the result.
-pub(super) fn is_same(block: &QueryBlock, source: usize, indexed: &Expr, expr: &Expr) -> bool {
+pub(crate) fn is_same(block: &QueryBlock, source: usize, indexed: &Expr, expr: &Expr) -> bool {
     let types = (indexed.field_type(), expr.field_type());
     let (indexed, expr) = (past_collate(indexed), past_collate(expr));
     match (&indexed.op, &expr.op) {
@@ -223,7 +223,7 @@ fn is_same_column(block: &QueryBlock, source: usize, indexed: &Expr, expr: &Expr
         if block.owner(*slot) == Some((source, *column)))
 }
 
-pub(super) fn is_utc(zone: &TimeZone) -> bool {
+pub(crate) fn is_utc(zone: &TimeZone) -> bool {
     let epoch = jiff::Timestamp::UNIX_EPOCH;
     zone.to_offset(epoch).is_zero() && zone.following(epoch).next().is_none()
 }

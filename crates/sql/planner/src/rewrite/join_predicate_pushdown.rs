@@ -5,16 +5,16 @@ use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op, SubqueryId, SubqueryUse};
 use ilmenite_types::{FieldType, TypeCode};
 
+use crate::binder::from::FromTree;
+use crate::binder::{Binder, ReplannableQuery, SourceKind};
+use crate::condition::{equality, is_compared_as_itself, is_volatile};
+use crate::physical::cost;
 use crate::physical::join::graph::JoinGraph;
 use crate::physical::join::method::{PendingJoin, has_subquery};
 use crate::physical::join::source::forget_others;
 use crate::physical::join::unit::JoinUnit;
-use crate::binder::{Binder, ReplannableQuery, SourceKind};
-use crate::condition::{equality, is_compared_as_itself, is_volatile};
-use crate::binder::from::FromTree;
 use crate::safety_limits::work;
 use crate::{SubqueryPlan, SubqueryResultMode};
-use crate::physical::cost;
 
 /// The factor by which per-row execution must be estimated to be cheaper than running the whole query. The
 /// margin protects against underestimated outer row counts.
@@ -29,7 +29,7 @@ struct CorrelationEquality {
 
 /// An alternative plan for a derived table in an inner join: a correlated subquery that runs for each row of
 /// another join input.
-pub(super) struct PerRowSubplan {
+pub(crate) struct PerRowSubplan {
     pub unit: JoinUnit,
     pub subquery: usize,
     /// The bit of the join input that supplies the outer rows.
@@ -41,7 +41,7 @@ pub(super) struct PerRowSubplan {
 impl Binder<'_> {
     /// Replans the right side of a join as a subquery that runs for each left row, and returns the subquery's
     /// ID. Returns `None` unless the right side is a derived table and per-row execution is cheaper.
-    pub(super) fn derived_by_row(
+    pub(crate) fn derived_by_row(
         &mut self,
         level: usize,
         sides: &PendingJoin,
@@ -60,7 +60,7 @@ impl Binder<'_> {
 
     /// Returns the cost of computing all rows of the unit, if the unit is a derived table whose plan has not
     /// been consumed yet.
-    pub(super) fn whole_work(&self, level: usize, unit: &JoinUnit) -> Option<f64> {
+    pub(crate) fn whole_work(&self, level: usize, unit: &JoinUnit) -> Option<f64> {
         let FromTree::Source(at) = unit.tree else {
             return None;
         };
@@ -73,7 +73,7 @@ impl Binder<'_> {
     /// Plans per-row execution of the derived table at input `at`, driven by the smallest input that has an
     /// equality with it. The outer row count depends on the join order, which is not known yet. It is
     /// therefore estimated optimistically, as the minimum of `limit` and the row counts of the other inputs.
-    pub(super) fn runs_of(
+    pub(crate) fn runs_of(
         &mut self,
         level: usize,
         graph: &JoinGraph,
@@ -153,7 +153,7 @@ impl Binder<'_> {
     /// Replans an `x IN (SELECT …)` predicate to look up only the rows equal to `x`, if that is cheaper. This
     /// is valid under AND and OR in a WHERE clause, where false and NULL have the same effect. `plain` holds
     /// the predicates that have no subqueries.
-    pub(super) fn members_by_row(
+    pub(crate) fn members_by_row(
         &mut self,
         level: usize,
         condition: &mut Expr,

@@ -5,17 +5,17 @@
 use ilmenite_error::Result;
 use ilmenite_expr::{Expr, Op, SubqueryId, SubqueryUse};
 
-use crate::physical::join::method::has_subquery;
-use crate::physical::access::AccessRequest;
 use crate::binder::{Binder, SourceKind};
 use crate::optimizer_switch::Optimization;
-use crate::{CorrelationKey, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode};
+use crate::physical::access::AccessRequest;
 use crate::physical::cost;
+use crate::physical::join::method::has_subquery;
+use crate::{CorrelationKey, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode};
 
 impl Binder<'_> {
     /// Switches IN subqueries to lazy evaluation where that is cheaper. `conditions` must be WHERE conjuncts,
     /// for which false and NULL have the same effect.
-    pub(super) fn members_on_demand(&mut self, level: usize, conditions: &mut [Expr]) -> Result<()> {
+    pub(crate) fn members_on_demand(&mut self, level: usize, conditions: &mut [Expr]) -> Result<()> {
         // Skip blocks inside a subquery. Their tables are read on every execution, whereas the IN set is
         // built only once, so the cost comparison does not hold.
         let runs_once = self.blocks[level].groups && !self.blocks.iter().any(|block| block.carrier);

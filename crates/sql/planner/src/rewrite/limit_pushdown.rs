@@ -5,15 +5,15 @@ use ilmenite_error::Result;
 use ilmenite_expr::{AggregateCall, AggregateKind, Expr, Op, WindowCall};
 use ilmenite_types::{FieldType, TypeCode};
 
-use crate::select::clauses::BoundSelect;
-use crate::physical::access::AccessRequest;
 use crate::binder::Binder;
+use crate::binder::join_tree::FromTree;
+use crate::optimizer_switch::Optimization;
+use crate::physical::access::AccessRequest;
+use crate::physical::cost;
 use crate::physical::node_builders::{few_wanted, filter, limited, one_after_another, sort_key};
 use crate::query::TrailingClauses;
-use crate::optimizer_switch::Optimization;
-use crate::binder::join_tree::FromTree;
+use crate::select::clauses::BoundSelect;
 use crate::{EvalRequirements, Limit, Node, NodeKind, SortKey};
-use crate::physical::cost;
 
 /// The maximum number of columns in a key. No longer ORDER BY prefix needs to be tried.
 const MAX_COLUMNS: usize = 17;
@@ -29,7 +29,7 @@ struct OrderPrefix {
 
 impl Binder<'_> {
     /// Plans FROM and WHERE. Returns the plan, and whether its rows are already in ORDER BY order.
-    pub(super) fn read(
+    pub(crate) fn read(
         &mut self,
         level: usize,
         clauses: &mut BoundSelect,

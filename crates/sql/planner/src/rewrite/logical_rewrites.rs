@@ -4,15 +4,15 @@
 use ilmenite_expr::{Expr, Op};
 use ilmenite_types::FieldType;
 
-use crate::select::clauses::BoundSelect;
 use crate::binder::Binder;
 use crate::condition::{keeps_groups, over_columns};
 use crate::optimizer_switch::Optimization;
+use crate::select::clauses::BoundSelect;
 
 impl Binder<'_> {
     /// Applies the logical rewrites to `clauses`. `asked` holds the outer query's predicates on the result
     /// columns.
-    pub(super) fn narrow(&mut self, level: usize, clauses: &mut BoundSelect, asked: &[Expr]) {
+    pub(crate) fn narrow(&mut self, level: usize, clauses: &mut BoundSelect, asked: &[Expr]) {
         let Some(mut tree) = clauses.tree.take() else {
             return;
         };

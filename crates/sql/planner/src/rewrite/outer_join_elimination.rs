@@ -5,8 +5,8 @@ use ilmenite_expr::Expr;
 
 use crate::JoinKind;
 use crate::binder::Binder;
-use crate::physical::range_analysis::{Interval, match_condition};
 use crate::binder::join_tree::FromTree;
+use crate::physical::range_analysis::{Interval, match_condition};
 
 impl Binder<'_> {
     /// Removes redundant left joins from `tree`. `read` is a bit set of the sources that are referenced

@@ -1,15 +1,15 @@
 //! Reorders consecutive semi-joins and anti-joins. They only remove rows, so any order gives the same result,
 //! and the join with the lowest cost per removed row should run first.
 
-use crate::{JoinKind, JoinMethod, Node, NodeKind};
 use crate::physical::cost;
+use crate::{JoinKind, JoinMethod, Node, NodeKind};
 
 /// The factor by which a new order must beat the written order. The margin is needed because the
 /// selectivities are rough guesses.
 const BETTER: f64 = 2.0;
 
 /// Pushes a semi-join or anti-join below those on its left side that cost more per removed row.
-pub(super) fn sink(node: &mut Node) {
+pub(crate) fn sink(node: &mut Node) {
     let Some((cost, taken)) = sieve(node) else {
         return;
     };

@@ -4,20 +4,20 @@
 use ilmenite_error::Result;
 use ilmenite_expr::{Comparer, Expr, Op};
 
-use crate::physical::join::unit::{FromPlan, JoinUnit, flatten};
 use crate::binder::Binder;
-use crate::condition::{equality, is_compared_as_itself};
 use crate::binder::from::FromTree;
-use crate::safety_limits::work;
-use crate::physical::node_builders::project;
-use crate::{Node, NodeKind};
+use crate::condition::{equality, is_compared_as_itself};
 use crate::physical::cost;
+use crate::physical::join::unit::{FromPlan, JoinUnit, flatten};
+use crate::physical::node_builders::project;
+use crate::safety_limits::work;
+use crate::{Node, NodeKind};
 
 impl Binder<'_> {
     /// Returns the right side of a semi-join as a deduplicated inner join unit, if driving the join from it
     /// is cheaper than scanning the matching table of `left`. `below` holds the predicates on the left side,
     /// and `limit` is the number of joined rows needed.
-    pub(super) fn as_leading(
+    pub(crate) fn as_leading(
         &mut self,
         level: usize,
         (left, below): (&FromTree, &[Expr]),
@@ -84,7 +84,7 @@ impl Binder<'_> {
 
     /// Plans a deduplicated unit. It returns one row for each combination of the `distinct` columns, with
     /// NULL in all other slots.
-    pub(super) fn plan_distinct(&mut self, level: usize, unit: JoinUnit) -> Result<FromPlan> {
+    pub(crate) fn plan_distinct(&mut self, level: usize, unit: JoinUnit) -> Result<FromPlan> {
         let input = self.plan_tree(level, unit.tree, unit.conditions, &[], None)?.node;
         let mut row = vec![Expr::null(); self.blocks[level].width];
         for column in unit.distinct {

@@ -4,12 +4,12 @@
 
 use ilmenite_expr::{CmpOp, Expr, Op, SubqueryUse};
 
-use crate::physical::join::index_join::MAX_TABLES;
 use super::subquery_unnesting::{SlotRemapper, source_of};
 use crate::JoinKind;
+use crate::binder::join_tree::FromTree;
 use crate::binder::{Binder, FlattenableQuery, QueryBlock};
 use crate::condition::{equal_sides, is_fixed};
-use crate::binder::join_tree::FromTree;
+use crate::physical::join::index_join::MAX_TABLES;
 
 impl Binder<'_> {
     /// Returns the query of block `level` with the tables of its subqueries flattened into it. Returns `None`

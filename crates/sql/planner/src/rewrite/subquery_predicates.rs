@@ -1,23 +1,23 @@
 //! Predicates that contain subqueries: their cost, their placement in the plan, and the operators that
 //! evaluate them.
 
+use crate::binder::Binder;
+use crate::binder::join_tree::FromTree;
+use crate::condition::EvalRequirements;
+use crate::physical::access::AccessRequest;
+use crate::physical::cost;
 use crate::physical::join::method::has_subquery;
 use crate::physical::join::unit::JoinUnit;
-use crate::physical::access::AccessRequest;
-use crate::binder::Binder;
-use crate::condition::EvalRequirements;
-use crate::safety_limits::work;
 use crate::physical::node_builders::filter;
-use crate::binder::join_tree::FromTree;
+use crate::safety_limits::work;
 use crate::{Node, NodeKind, SemiJoin, SubqueryPlan};
-use crate::physical::cost;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, SubqueryUse};
 
 impl Binder<'_> {
     /// Returns whether the predicate is expensive enough to defer until the row count has been reduced. An
     /// uncorrelated scalar subquery is not deferred, because it acts as a constant.
-    pub(super) fn is_late(&self, condition: &Expr) -> bool {
+    pub(crate) fn is_late(&self, condition: &Expr) -> bool {
         self.is_semi_join(condition)
             || self
                 .subqueries_in(condition)
@@ -25,7 +25,7 @@ impl Binder<'_> {
     }
 
     /// Returns whether the predicate is an uncorrelated `x [NOT] IN (SELECT …)`.
-    pub(super) fn is_semi_join(&self, condition: &Expr) -> bool {
+    pub(crate) fn is_semi_join(&self, condition: &Expr) -> bool {
         let is_in = matches!(
             condition.op,
             Op::Subquery {
@@ -42,7 +42,7 @@ impl Binder<'_> {
 
     /// Returns whether the predicate is an uncorrelated IN subquery whose values supply the key ranges of the
     /// best access path for the unit's table.
-    pub(super) fn finds_rows(&self, level: usize, unit: &JoinUnit, condition: &Expr) -> Result<bool> {
+    pub(crate) fn finds_rows(&self, level: usize, unit: &JoinUnit, condition: &Expr) -> Result<bool> {
         let FromTree::Source(source) = unit.tree else {
             return Ok(false);
         };
@@ -67,7 +67,7 @@ impl Binder<'_> {
 
     /// Returns the cost of evaluating a subquery predicate on `rows` rows. The one-time cost of an
     /// uncorrelated subquery is excluded, because it does not depend on the predicate's placement.
-    pub(super) fn cost_of_runs(&self, condition: &Expr, rows: f64) -> f64 {
+    pub(crate) fn cost_of_runs(&self, condition: &Expr, rows: f64) -> f64 {
         let of_one = |subquery: &SubqueryPlan| {
             if subquery.outer.is_empty() {
                 return rows * cost::HASH_PROBE;
@@ -84,7 +84,7 @@ impl Binder<'_> {
 
     /// Applies `conditions` to `input`: plain filters first, then hash semi-joins for uncorrelated IN
     /// subqueries, then the remaining subquery filters.
-    pub(super) fn kept(&mut self, input: Node, conditions: Vec<Expr>) -> Result<Node> {
+    pub(crate) fn kept(&mut self, input: Node, conditions: Vec<Expr>) -> Result<Node> {
         let (semi, plain): (Vec<Expr>, Vec<Expr>) = conditions
             .into_iter()
             .partition(|condition| self.is_semi_join(condition));

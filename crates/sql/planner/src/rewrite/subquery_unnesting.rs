@@ -8,20 +8,20 @@
 //! When the outer query is planned, the subquery's tables become sources of the outer block that no name can
 //! refer to.
 
-use crate::physical::access::AccessRequest;
+use crate::binder::from::FromTree;
 use crate::binder::{Binder, FlattenableQuery, IndexHints, QueryBlock, Source, SourceKind};
 use crate::condition::{EvalRequirements, equal_sides, is_compared_as_itself, is_fixed, is_volatile};
-use crate::binder::from::FromTree;
-use crate::safety_limits::work;
 use crate::optimizer_switch::Optimization;
-use crate::{JoinKind, PrivilegeExtent, ResolvedTable};
+use crate::physical::access::AccessRequest;
 use crate::physical::cost;
+use crate::safety_limits::work;
+use crate::{JoinKind, PrivilegeExtent, ResolvedTable};
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op, SubqueryUse};
 use ilmenite_types::FieldFlags;
 
 /// The maximum number of tables in one query block, as in MySQL.
-pub(super) const MAX_SOURCES: usize = 61;
+pub(crate) const MAX_SOURCES: usize = 61;
 
 impl FlattenableQuery {
     /// Captures a bound query for conversion to a join. Returns `None` if the query involves more than base
@@ -101,7 +101,7 @@ impl FlattenableQuery {
 impl Binder<'_> {
     /// Converts eligible subquery predicates to joins, removes them from `conditions`, and returns the
     /// extended join tree.
-    pub(super) fn join_subqueries(
+    pub(crate) fn join_subqueries(
         &mut self,
         level: usize,
         mut tree: FromTree,
@@ -221,7 +221,7 @@ impl Binder<'_> {
 
     /// Estimates how many rows of the table of `x` satisfy `conditions`. Returns `None` if `x` is not a base
     /// table column.
-    pub(super) fn rows_that_ask(&self, level: usize, x: &Expr, conditions: &[Expr]) -> Result<Option<f64>> {
+    pub(crate) fn rows_that_ask(&self, level: usize, x: &Expr, conditions: &[Expr]) -> Result<Option<f64>> {
         let block = &self.blocks[level];
         let source = match x.op {
             Op::Column { slot, .. } => block.owner(slot).map(|(source, _)| source),
@@ -240,7 +240,7 @@ impl Binder<'_> {
     }
 }
 
-pub(super) fn source_of(
+pub(crate) fn source_of(
     (alias, database, table, hints): &(String, Option<String>, ResolvedTable, IndexHints),
 ) -> Source {
     Source {
@@ -260,7 +260,7 @@ pub(super) fn source_of(
 
 /// Remaps the expressions and join tree of a subquery to the slots and sources of the block into which it is
 /// merged.
-pub(super) struct SlotRemapper {
+pub(crate) struct SlotRemapper {
     /// The index of the subquery's first source in the destination block.
     pub first: usize,
     pub owners: Vec<(usize, usize)>,
@@ -270,7 +270,7 @@ pub(super) struct SlotRemapper {
 }
 
 impl SlotRemapper {
-    pub(super) fn expr(&mut self, block: &mut QueryBlock, mut expr: Expr) -> Expr {
+    pub(crate) fn expr(&mut self, block: &mut QueryBlock, mut expr: Expr) -> Expr {
         match &expr.op {
             Op::Outer { slot, .. } => match &self.outer {
                 Some(outer) => outer[*slot].clone(),
@@ -291,7 +291,7 @@ impl SlotRemapper {
         }
     }
 
-    pub(super) fn tree(&mut self, block: &mut QueryBlock, tree: FromTree) -> FromTree {
+    pub(crate) fn tree(&mut self, block: &mut QueryBlock, tree: FromTree) -> FromTree {
         match tree {
             FromTree::Source(at) => FromTree::Source(self.first + at),
             FromTree::Join {

@@ -11,7 +11,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, WindowCall};
 
 /// The clauses of a SELECT after name resolution.
-pub(super) struct BoundSelect {
+pub(crate) struct BoundSelect {
     /// The join tree, or `None` if there is no FROM clause.
     pub tree: Option<FromTree>,
     /// The conjuncts of the WHERE clause.
@@ -33,7 +33,7 @@ pub(super) struct BoundSelect {
 impl BoundSelect {
     /// Returns the GROUP BY or DISTINCT expressions, for which the result has one row per combination of
     /// values.
-    pub(super) fn one_row_of(&self) -> Option<Vec<&Expr>> {
+    pub(crate) fn one_row_of(&self) -> Option<Vec<&Expr>> {
         if self.grouped {
             return (!self.keys.is_empty()).then(|| self.keys.iter().collect());
         }
@@ -43,7 +43,7 @@ impl BoundSelect {
 
     /// Returns whether each result row depends on only one input row, which is the case without grouping,
     /// DISTINCT and window functions.
-    pub(super) fn one_by_one(&self) -> bool {
+    pub(crate) fn one_by_one(&self) -> bool {
         !self.grouped && !self.distinct && self.windows.is_empty()
     }
 }

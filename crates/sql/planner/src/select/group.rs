@@ -198,7 +198,7 @@ fn over_groups<'e>(
     having: &'e mut [Expr],
     order: &'e mut [(Expr, bool)],
     windows: &'e mut [WindowCall],
-) -> impl Iterator<BoundSelectItem = (&'e mut Expr, usize, &'static str)> {
+) -> impl Iterator<Item = (&'e mut Expr, usize, &'static str)> {
     let items = items.iter_mut().enumerate();
     let items = items.map(|(at, item)| (&mut item.expr, at + 1, "SELECT list"));
     let having = having.iter_mut().enumerate();

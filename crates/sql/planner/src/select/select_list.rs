@@ -13,7 +13,7 @@ use ilmenite_expr::{Expr, Op};
 use ilmenite_types::FieldFlags;
 
 /// A bound select list item.
-pub(super) struct BoundSelectItem {
+pub(crate) struct BoundSelectItem {
     pub expr: Expr,
     pub column: ResultColumn,
 }
@@ -115,7 +115,7 @@ impl Binder<'_> {
         level: usize,
         star: &AttachedToken,
         table: Option<&ObjectName>,
-        columns: impl Iterator<BoundSelectItem = (usize, usize)>,
+        columns: impl Iterator<Item = (usize, usize)>,
     ) {
         if !self.env.mode.describing || !self.views.is_empty() {
             return;

@@ -15,7 +15,7 @@
 //! variable x 5                   sets a user variable
 //! parameters 5, 'a'              the values of the ? parameters, or - for none
 //! mode keep                      plain, keep (plan for caching) or describe
-//! file bench/tpch/q01.sql        runs the statements in a file, relative to crates/
+//! file dev/bench/tpch/q01.sql        runs the statements in a file, relative to crates/
 //! show keys                      prints the key ranges of a query's table instead of its plan
 //! ```
 

@@ -29,7 +29,7 @@ use super::run::until_stopped;
 use super::tables::{PlanView, StatementTables};
 use crate::context::SessionContext;
 use crate::ddl_translate::{PreviewRow, job_settings, wait_for_end};
-use crate::import::{explain, explain_import, job_of, look, receive, request_of, submit};
+use crate::import::{explain_import, explained, job_of, look, receive, request_of, submit};
 use crate::server_files::check_file;
 use crate::txn::Access;
 use crate::txn::StatementTxn;

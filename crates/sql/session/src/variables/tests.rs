@@ -32,8 +32,8 @@ fn sources() -> String {
     let crates = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut dirs = vec![
         crates.join("sql/session/src"),
-        crates.join("sql/expr/src"),
-        crates.join("server/src"),
+        crates.join("language/expr/src"),
+        crates.join("server/server/src"),
     ];
     let mut text = String::new();
     while let Some(dir) = dirs.pop() {

@@ -6,8 +6,8 @@ use ilmenite_error::Result;
 
 use super::key::AccessKey;
 use super::{AccessPathSelector, CostedAccessPath};
-use crate::{AccessPath, ResolvedTable, ScanDecoders, TableScan};
 use crate::physical::cost;
+use crate::{AccessPath, ResolvedTable, ScanDecoders, TableScan};
 
 /// The maximum number of indexes that are intersected with the driving index.
 const MAX_INDEXES: usize = 3;

@@ -3,9 +3,9 @@
 use ilmenite_catalog::{IndexInfo, TableInfo};
 
 use crate::binder::Binder;
+use crate::optimizer_switch::Optimization;
 use crate::physical::key_ranges::{handle_behind, has_unsigned_handle};
 use crate::physical::range_analysis::ColumnBound;
-use crate::optimizer_switch::Optimization;
 use crate::{AccessPath, Slot, TableScan};
 
 /// A key by which a table can be read: either the clustered key or a secondary index.

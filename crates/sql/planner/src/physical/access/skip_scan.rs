@@ -11,10 +11,10 @@ use super::AccessRequest;
 use super::key::AccessKey;
 use crate::binder::Binder;
 use crate::condition::{EvalRequirements, keeps_groups};
-use crate::physical::node_builders::one_after_another;
 use crate::optimizer_switch::Optimization;
-use crate::{AccessPath, Node, NodeKind, SkipScanSpec};
 use crate::physical::cost;
+use crate::physical::node_builders::one_after_another;
+use crate::{AccessPath, Node, NodeKind, SkipScanSpec};
 
 /// The grouping of a query that qualifies for a loose index scan. Columns are identified by their positions
 /// in the table.

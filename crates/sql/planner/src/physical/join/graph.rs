@@ -8,19 +8,19 @@
 //! each other predicate is counted exactly once.
 
 use super::unit::JoinUnit;
-use crate::physical::access::AccessRequest;
+use crate::binder::from::FromTree;
 use crate::binder::{Binder, SourceKind};
 use crate::condition::{branches_of, is_fixed};
-use crate::binder::from::FromTree;
+use crate::physical::access::AccessRequest;
+use crate::physical::cost;
 use crate::safety_limits::work;
 use crate::{ColumnBound, Node, ResolvedTable, Slot};
-use crate::physical::cost;
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op};
 use ilmenite_types::{FieldType, TypeCode};
 
 /// The estimates and unique keys of one join input.
-pub(super) struct JoinInputEstimate {
+pub(crate) struct JoinInputEstimate {
     /// A bit set of the input's sources. It is empty if the input represents a subquery predicate.
     pub sources: u64,
     /// The estimated number of rows after the input's own filters, and the cost of reading them. For a
@@ -57,7 +57,7 @@ impl JoinInputEstimate {
     }
 }
 
-pub(super) struct JoinGraph {
+pub(crate) struct JoinGraph {
     pub inputs: Vec<JoinInputEstimate>,
     classes: Vec<EquivalenceClass>,
     others: Vec<ResidualJoinPredicate>,
@@ -266,7 +266,7 @@ impl Binder<'_> {
 
     /// Returns the estimates for a unit that is a base table or a lateral table. Returns `None` for any other
     /// unit, which must be planned separately.
-    pub(super) fn input(&self, level: usize, unit: &JoinUnit) -> Result<Option<JoinInputEstimate>> {
+    pub(crate) fn input(&self, level: usize, unit: &JoinUnit) -> Result<Option<JoinInputEstimate>> {
         let (FromTree::Source(at), []) = (&unit.tree, &unit.distinct[..]) else {
             return Ok(None);
         };
@@ -565,7 +565,7 @@ impl JoinGraph {
     }
 
     /// Returns whether an equality connects the two sets of inputs.
-    pub(super) fn are_equal(&self, left: u64, right: u64) -> bool {
+    pub(crate) fn are_equal(&self, left: u64, right: u64) -> bool {
         let in_order = |(a, b): (u64, u64)| a & !left == 0 && b & !right == 0;
         let mut classes = self.classes.iter();
         classes.any(|class| class.is_between(left, right))
@@ -577,7 +577,7 @@ impl JoinGraph {
     }
 
     /// Returns the predicates that a join of the two sets of inputs must evaluate.
-    pub(super) fn between(&self, left: u64, right: u64) -> Vec<Expr> {
+    pub(crate) fn between(&self, left: u64, right: u64) -> Vec<Expr> {
         let of_classes = self.classes.iter().filter_map(|class| {
             let (left, right) = (class.of(left).next()?, class.of(right).next()?);
             Some(class.equal(&left.column, &right.column))

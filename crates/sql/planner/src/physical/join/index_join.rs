@@ -8,18 +8,18 @@ use ilmenite_expr::{Expr, Op, SubqueryUse};
 
 use super::method::{PendingJoin, has_subquery};
 use super::unit::{JoinUnit, flatten};
-use crate::physical::access::{AccessRequest, CostedAccessPath, TableAccessPlan, WantedOrder};
 use crate::binder::Binder;
-use crate::condition::equal_sides;
 use crate::binder::from::FromTree;
+use crate::condition::equal_sides;
+use crate::physical::access::{AccessRequest, CostedAccessPath, TableAccessPlan, WantedOrder};
 use crate::{Join, JoinKind, JoinMethod, Node, NodeKind, Union};
 
 /// The maximum number of tables on the inner side of an index join. No lookup order is searched for more
 /// tables.
-pub(super) const MAX_TABLES: usize = 8;
+pub(crate) const MAX_TABLES: usize = 8;
 
 /// The plan for reading the inner side of an index join for one outer row.
-pub(super) struct IndexLookupPlan {
+pub(crate) struct IndexLookupPlan {
     /// The source index and access paths of each table, in lookup order.
     steps: Vec<(usize, TableAccessPlan)>,
     /// The residual predicates, which are evaluated on the joined rows.
@@ -41,7 +41,7 @@ impl Binder<'_> {
     /// Plans the lookup of `unit` for each row of the sources in `available`. Returns `None` unless the unit
     /// consists of tables that can all be reached through keys. `first` optionally gives a required order and
     /// the approximate number of rows needed.
-    pub(super) fn lookup(
+    pub(crate) fn lookup(
         &self,
         level: usize,
         mut available: u64,

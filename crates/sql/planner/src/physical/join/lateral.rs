@@ -7,9 +7,9 @@ use sqlparser::ast::Query;
 
 use super::method::PendingJoin;
 use super::unit::JoinUnit;
+use crate::binder::from::{FromTree, derived};
 use crate::binder::{Binder, Source, SourceKind};
 use crate::condition::walk;
-use crate::binder::from::{FromTree, derived};
 use crate::{Join, JoinKind, JoinMethod, Node, NodeKind, QueryPlan, SubqueryResultMode};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op};

@@ -14,8 +14,8 @@ use ilmenite_types::TypeCode;
 use super::method::PendingJoin;
 use crate::binder::Binder;
 use crate::condition::equality;
-use crate::physical::node_builders::sort;
 use crate::expr_format::expr_text;
+use crate::physical::node_builders::sort;
 use crate::{JoinMethod, Node, NodeKind, Slot, SortKey};
 
 /// The number of rows at which a hash table roughly fills a statement's default memory quota.

@@ -4,18 +4,18 @@
 use super::graph::{JoinInputEstimate, classes};
 use super::unit::JoinUnit;
 use crate::binder::Binder;
-use crate::physical::candidates::{Candidate, best_of};
-use crate::condition::{equality, sides_of, walk};
-use crate::physical::cost::{hashed, looked_up, paired};
 use crate::binder::from::FromTree;
-use crate::{Join, JoinKind, JoinMethod, Node, NodeKind};
+use crate::condition::{equality, sides_of, walk};
+use crate::physical::candidates::{Candidate, best_of};
 use crate::physical::cost;
+use crate::physical::cost::{hashed, looked_up, paired};
+use crate::{Join, JoinKind, JoinMethod, Node, NodeKind};
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 /// The description of a join whose left input is planned and whose method is still to be chosen.
-pub(super) struct PendingJoin {
+pub(crate) struct PendingJoin {
     pub kind: JoinKind,
     pub left: Node,
     /// Bit sets of the sources on each side of the join.
@@ -218,7 +218,7 @@ fn null_safe_keys(
 
 /// Returns whether the predicate contains a subquery. Such a predicate needs the whole row and is normally
 /// excluded from access path selection.
-pub(super) fn has_subquery(condition: &Expr) -> bool {
+pub(crate) fn has_subquery(condition: &Expr) -> bool {
     let mut found = false;
     walk(condition, &mut |node| {
         found |= matches!(node.op, Op::Subquery { .. })

@@ -11,21 +11,21 @@ use std::collections::BTreeMap;
 
 use ahash::AHashMap;
 
-use crate::rewrite::join_predicate_pushdown::PerRowSubplan;
 use super::graph::{JoinGraph, JoinInputEstimate, classes};
 use super::method::PendingJoin;
 use super::unit::{FromPlan, JoinUnit};
-use crate::physical::access::WantedOrder;
-use crate::binder::{Binder, SourceKind};
-use crate::physical::candidates::{Candidate, best_of};
-use crate::physical::cost::{JOINED_ROW, hashed, kept, looked_up, paired};
 use crate::binder::from::FromTree;
-use crate::physical::node_builders::few_wanted;
-use crate::{JoinKind, Node};
+use crate::binder::{Binder, SourceKind};
+use crate::physical::access::WantedOrder;
+use crate::physical::candidates::{Candidate, best_of};
 use crate::physical::cost;
-use limit_aware::DrivingTable;
+use crate::physical::cost::{JOINED_ROW, hashed, kept, looked_up, paired};
+use crate::physical::node_builders::few_wanted;
+use crate::rewrite::join_predicate_pushdown::PerRowSubplan;
+use crate::{JoinKind, Node};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
+use limit_aware::DrivingTable;
 
 /// The maximum number of inputs for exhaustive join enumeration. Each additional input triples the work.
 const ALL_WAYS: usize = 10;

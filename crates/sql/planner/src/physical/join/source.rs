@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use super::index_join::index_merge;
 use super::unit::FromPlan;
-use crate::physical::access::{AccessRequest, CostedAccessPath, WantedOrder};
 use crate::binder::{Binder, SourceKind};
 use crate::condition::is_fixed;
 use crate::context::VirtualTable;
-use crate::{DerivedScan, EntryReader, Node, NodeKind, Slot, VirtualScan};
+use crate::physical::access::{AccessRequest, CostedAccessPath, WantedOrder};
 use crate::physical::cost;
+use crate::{DerivedScan, EntryReader, Node, NodeKind, Slot, VirtualScan};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Expr, Op};
 
@@ -158,7 +158,7 @@ impl Binder<'_> {
 
 /// Column pruning: replaces the unused output expressions of a query with NULL, so that they are not computed
 /// and cannot raise errors.
-pub(super) fn forget_others(node: &mut Node, mut wanted: Vec<Slot>) {
+pub(crate) fn forget_others(node: &mut Node, mut wanted: Vec<Slot>) {
     match &mut node.kind {
         NodeKind::Project { exprs, .. } => {
             for (slot, expr) in exprs.iter_mut().enumerate() {

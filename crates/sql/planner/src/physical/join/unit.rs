@@ -2,8 +2,8 @@
 
 use ilmenite_expr::Expr;
 
-use crate::condition::split_and;
 use crate::binder::from::FromTree;
+use crate::condition::split_and;
 use crate::{JoinKind, Node};
 
 /// The plan for a block's FROM and WHERE clauses, and whether it returns rows in the requested order.
@@ -15,7 +15,7 @@ pub(crate) struct FromPlan {
 /// An operand of an inner join that is reordered as a whole: a single source, or an outer join, semi-join or
 /// anti-join.
 #[derive(Clone)]
-pub(super) struct JoinUnit {
+pub(crate) struct JoinUnit {
     pub tree: FromTree,
     /// A bit set of the unit's sources.
     pub sources: u64,
@@ -36,14 +36,14 @@ impl JoinUnit {
         }
     }
 
-    pub(super) fn is_outer_join(&self) -> bool {
+    pub(crate) fn is_outer_join(&self) -> bool {
         matches!(self.tree, FromTree::Join { .. })
     }
 }
 
 /// Flattens nested inner joins into `units` and `conditions`. Returns whether the join order is fixed, for
 /// example by STRAIGHT_JOIN.
-pub(super) fn flatten(tree: FromTree, units: &mut Vec<JoinUnit>, conditions: &mut Vec<Expr>) -> bool {
+pub(crate) fn flatten(tree: FromTree, units: &mut Vec<JoinUnit>, conditions: &mut Vec<Expr>) -> bool {
     match tree {
         FromTree::Join {
             kind: JoinKind::Inner,

@@ -31,7 +31,7 @@ use std::time::{Duration, Instant};
 
 use crate::pacing::ALL;
 pub use runtime::BackgroundRuntime;
-pub use steward::{leaves_a_processor, start_steward};
+pub use watchdog::{leaves_a_processor, start_steward};
 
 /// The time slice: how long a background thread works before it yields.
 const TURN: Duration = Duration::from_micros(200);
@@ -150,7 +150,7 @@ impl Drop for ThrottleExemption {
 /// Marks the calling thread as a background thread. Threads that it spawns do not inherit the mark.
 pub fn enter() {
     TURNS.set(Some(TimeSlice::begin(PATIENCE)));
-    steward::enrol();
+    watchdog::enrol();
 }
 
 /// Marks the calling storage engine thread as a background thread. Engine threads yield less and are never
@@ -234,7 +234,7 @@ fn end_turn(turn: TimeSlice, worked: Duration) {
     }
     // The scheduler treats a CPU that runs only `SCHED_IDLE` threads as idle, so such threads need not sleep
     // to free the CPU.
-    let is_of_idle_class = turn.patience == PATIENCE && steward::at_work();
+    let is_of_idle_class = turn.patience == PATIENCE && watchdog::at_work();
     let is_in_the_way = statements() != turn.statements && !is_of_idle_class;
     if may_be_held && share < ALL {
         std::thread::sleep(held_for(worked, share, is_in_the_way));

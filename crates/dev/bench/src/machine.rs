@@ -70,7 +70,7 @@ pub(crate) fn revision() -> String {
 
 /// Returns the root of the repository that this program was built in.
 pub(crate) fn root() -> &'static Path {
-    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
+    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.."))
 }
 
 /// Returns the first line of a program's version output.

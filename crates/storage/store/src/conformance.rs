@@ -35,7 +35,7 @@ macro_rules! conformance_tests {
                 conditional_write_applies_only_if_rows_are_unchanged,
             concurrent: transfers_keep_the_total_in_every_snapshot acknowledged_writes_are_visible
                 guarded_write_never_commits_after_its_guard_changes commits_with_the_same_precondition_do_not_conflict,
-            locks: locks_return_the_newest_values all_keys_or_none lock_wait_times_out_on_schedule a_waiter_gets_the_lock
+            locks: locks_return_the_newest_values lock_acquires_all_keys_or_none lock_wait_times_out_on_schedule a_waiter_gets_the_lock
                 cancelled_lock_wait_leaves_no_locks deadlocks_are_found commits_conflict_with_locks
                 locked_key_commits_despite_versions_newer_than_start_ts unlock_releases_only_the_given_keys
                 lock_records_hide_ingests_only_if_the_engine_reports_them,

@@ -266,7 +266,7 @@ async fn run_txn_retries_conflicts_without_losing_increments() {
 async fn queue_scan_starts_after_the_deleted_head_rows() {
     let dir = tempfile::tempdir().unwrap();
     let s = store(&dir);
-    let queue = rows::Queue::new(b"q/");
+    let queue = rows::MetadataRowQueue::new(b"q/");
     let there = async || {
         let rows = queue.rows::<u8>(&s).await.unwrap();
         rows.iter().map(|row| row.value).collect::<Vec<_>>()

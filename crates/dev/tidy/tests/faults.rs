@@ -108,7 +108,7 @@ fn every_fault_has_its_row_and_its_test() {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     // The check itself sees what it is for.
-    let file = "`licences_of_dependencies_are_permissive` in [dependencies.rs](../crates/tidy/tests/dependencies.rs)";
+    let file = "`licences_of_dependencies_are_permissive` in [dependencies.rs](../crates/dev/tidy/tests/dependencies.rs)";
     for (kind, by) in [
         ("test", file),
         ("test", "nothing"),

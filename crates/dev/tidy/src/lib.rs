@@ -15,7 +15,7 @@ pub use modules::{Crate, circles, crates};
 
 /// Returns the root directory of the repository.
 pub fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..")
 }
 
 /// Returns the output of `cargo metadata` for the workspace and all its dependencies.

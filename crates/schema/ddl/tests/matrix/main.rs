@@ -124,11 +124,18 @@ async fn a_process_that_is_to_die() {
 /// omitted.
 #[test]
 fn matrix_covers_every_failpoint() {
-    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut found = Vec::new();
-    for name in ["catalog", "ddl", "embedded", "sort", "store", "task"] {
+    for (layer, name) in [
+        ("schema", "catalog"),
+        ("schema", "ddl"),
+        ("schema", "task"),
+        ("storage", "embedded"),
+        ("storage", "sort"),
+        ("storage", "store"),
+    ] {
         let mut of_crate = Vec::new();
-        failpoints_below(&crates.join(name).join("src"), &mut of_crate);
+        failpoints_below(&crates.join(layer).join(name).join("src"), &mut of_crate);
         for point in &of_crate {
             // A failpoint name must have the form `crate::location::before` or `crate::location::after`.
             let parts: Vec<&str> = point.split("::").collect();

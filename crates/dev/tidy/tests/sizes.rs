@@ -11,7 +11,7 @@ const MAX_FILE_LINES: usize = 600;
 
 /// The functions allowed to exceed the limit, as (file, function, maximum lines, reason).
 const LONG_FUNCTIONS: &[(&str, &str, usize, &str)] = &[(
-    "crates/tikv-server/src/convert.rs",
+    "crates/storage/tikv-server/src/convert.rs",
     "key_error",
     104,
     "a flat table: each error of a transaction as TiKV's protocol has it",
@@ -20,28 +20,32 @@ const LONG_FUNCTIONS: &[(&str, &str, usize, &str)] = &[(
 /// The files allowed to exceed the limit, as (file, maximum lines, reason).
 const LONG_FILES: &[(&str, usize, &str)] = &[
     (
-        "crates/sql/error/src/codes.rs",
+        "crates/language/error/src/codes.rs",
         922,
         "one table: every error with its number and text",
     ),
-    ("crates/ddl/tests/jobs.rs", 759, "a list of independent cases"),
     (
-        "crates/sim/tests/scenarios.rs",
+        "crates/schema/ddl/tests/jobs.rs",
+        759,
+        "a list of independent cases",
+    ),
+    (
+        "crates/dev/sim/tests/scenarios.rs",
         642,
         "a list of independent cases",
     ),
     (
-        "crates/task/tests/framework.rs",
+        "crates/schema/task/tests/framework.rs",
         695,
         "a list of independent cases",
     ),
     (
-        "crates/tikv-server/tests/bank.rs",
+        "crates/storage/tikv-server/tests/bank.rs",
         699,
         "one program: a bank's clients and the checks of its books",
     ),
     (
-        "crates/tikv-server/tests/locks.rs",
+        "crates/storage/tikv-server/tests/locks.rs",
         605,
         "a list of independent cases",
     ),
@@ -134,7 +138,7 @@ fn files_are_of_a_readable_size() {
     for file in files(&root().join("crates"), ".rs") {
         let (path, lines) = (shown(&file), read(&file).lines().count());
         // Generated code is exempt.
-        if lines <= MAX_FILE_LINES || path.starts_with("crates/proto/generated/") {
+        if lines <= MAX_FILE_LINES || path.starts_with("crates/storage/proto/generated/") {
             continue;
         }
         match LONG_FILES.iter().position(|(known, ..)| *known == path) {
