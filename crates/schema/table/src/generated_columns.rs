@@ -4,6 +4,7 @@
 //! current time. A row's index entry is therefore the same no matter which session or job computes it.
 
 mod check_constraints;
+mod index_set;
 mod multi_valued;
 mod row_extender;
 mod table_expr;

@@ -465,7 +465,7 @@ impl TableWriter {
         let new = extend(change.new.map(|new| (new.handle, &new_stored[..])), new_extended)?;
         for (at, (index, encoder)) in self.indexes.iter().zip(indexes).enumerate() {
             let sides = [old, new.filter(|_| index.writes)]
-                .map(|side| side.filter(|(_, _, left_out)| left_out & (1 << at) == 0));
+                .map(|side| side.filter(|(_, _, left_out)| !left_out.contains(at)));
             let tables = [old_place, place];
             if index.multi_valued {
                 let sides = sides.map(|side| side.map(|(handle, stored, _)| (handle, stored)));

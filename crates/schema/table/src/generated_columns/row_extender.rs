@@ -12,6 +12,7 @@ use ilmenite_codec::{ColumnCodec, HandleRef, RowDecoder, RowView};
 use ilmenite_expr::{EvalContext, Expr};
 use ilmenite_types::Datum;
 
+use super::index_set::IndexSet;
 use super::{
     CompiledGeneratedColumn, ExprOwner, ReferencingObject, TableExpr, cell_type, compile, is_computed,
     is_looked_at,
@@ -27,8 +28,8 @@ pub struct RowExtender {
     /// The evaluation state, or `None` if there is nothing to compute. It is boxed because every scan and
     /// writer has an instance, which must be cheap for ordinary tables.
     work: Option<Box<RowExtenderState>>,
-    /// A bitmask of the partial indexes whose condition excludes the most recently extended row.
-    left_out: u64,
+    /// The partial indexes whose condition excludes the most recently extended row.
+    left_out: IndexSet,
 }
 
 #[derive(Clone)]
@@ -174,7 +175,7 @@ impl RowExtender {
         };
         Ok(RowExtender {
             work: Some(Box::new(work)),
-            left_out: 0,
+            left_out: IndexSet::default(),
         })
     }
 
@@ -193,6 +194,13 @@ impl RowExtender {
     }
 
     fn of_indexes(table: &TableInfo, ids: &[IndexId], lacking: fn(&ColumnInfo) -> bool) -> Result<Self> {
+        if ids.len() > IndexSet::CAPACITY {
+            return Err(Error::Bug(format!(
+                "cannot maintain {} indexes of table {}",
+                ids.len(),
+                table.name
+            )));
+        }
         let indexes = || {
             ids.iter()
                 .enumerate()
@@ -214,8 +222,8 @@ impl RowExtender {
         RowExtender::made(table, lacking, parts, conditions, context, false)
     }
 
-    /// Returns a bitmask of the partial indexes whose condition excludes the most recently extended row.
-    pub(crate) fn left_out(&self) -> u64 {
+    /// Returns the partial indexes whose condition excludes the most recently extended row.
+    pub(crate) fn left_out(&self) -> IndexSet {
         self.left_out
     }
 
@@ -223,7 +231,7 @@ impl RowExtender {
     /// the requested indexes.
     #[inline]
     pub fn has(&self, at: usize) -> bool {
-        self.left_out & (1 << at) == 0
+        !self.left_out.contains(at)
     }
 
     /// Returns whether rows pass through unchanged.
@@ -276,8 +284,8 @@ impl RowExtender {
 }
 
 impl RowExtenderState {
-    /// Writes the extended row to `out`, and returns a bitmask of the partial indexes that exclude the row.
-    fn put_in(&mut self, stored: &Bytes, handle: HandleRef<'_>, out: &mut Vec<u8>) -> Result<u64> {
+    /// Writes the extended row to `out`, and returns the partial indexes that exclude the row.
+    fn put_in(&mut self, stored: &Bytes, handle: HandleRef<'_>, out: &mut Vec<u8>) -> Result<IndexSet> {
         let plan = &*self.plan;
         self.given.clear();
         plan.decoder.decode(stored, handle, None, &mut self.given)?;
@@ -294,10 +302,10 @@ impl RowExtenderState {
                 value => value?,
             };
         }
-        let mut left_out = 0;
+        let mut left_out = IndexSet::default();
         for (at, condition) in &plan.conditions {
             if condition.eval_bool(&self.row, &plan.context)? != Some(true) {
-                left_out |= 1 << at;
+                left_out.insert(*at);
             }
         }
         plan.merge(stored, &self.row, &mut self.writer)?;

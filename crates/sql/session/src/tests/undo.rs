@@ -465,3 +465,29 @@ async fn undo_follows_modified_or_renamed_columns_and_reverts_view_renames() {
     assert_eq!(fails(a, "FLASHBACK TABLE t TO `x `").await, 1103);
     node.stop().await;
 }
+
+/// With a retained index, writers maintain 65 indexes. A partial index must not affect the index 64 positions after it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partial_index_leaves_the_other_indexes_complete_beyond_64() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    let others: String = (1..64).map(|n| format!(", KEY k{n} (a)")).collect();
+    ok(
+        a,
+        &format!("CREATE TABLE wide (a INT, KEY partial (a) WHERE a > 5{others})"),
+    )
+    .await;
+    ok(a, "DROP INDEX k63 ON wide").await;
+    let dropped = last_job(a).await;
+    ok(a, "CREATE INDEX k64 ON wide (a)").await;
+    ok(a, "INSERT INTO wide VALUES (1), (9)").await;
+    ok(a, "ADMIN CHECK TABLE wide").await;
+    ok(a, "DROP INDEX k1 ON wide").await;
+    assert_eq!(undo_of(a, &dropped).await, "successful");
+    assert_eq!(
+        rows(a, "SELECT a FROM wide FORCE INDEX (k63) WHERE a > 0").await,
+        ["1", "9"]
+    );
+    ok(a, "ADMIN CHECK TABLE wide").await;
+    node.stop().await;
+}
