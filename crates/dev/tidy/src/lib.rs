@@ -73,20 +73,3 @@ pub fn shown(path: &Path) -> String {
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     path.strip_prefix(&root).unwrap_or(&path).display().to_string()
 }
-
-/// Extracts (name, path) pairs from Markdown such as "`a`, `b` in `[file](path)`; `c` in `[other](path)`".
-/// Each name in backticks is paired with the next link whose target starts with `prefix`. The prefix is
-/// removed from the path.
-pub fn names_with_files(text: &str, prefix: &str) -> Vec<(String, String)> {
-    let mut found = Vec::new();
-    let mut rest = text;
-    while let Some((before, after)) = rest.split_once(&format!("]({prefix}")) {
-        let Some((path, after)) = after.split_once(')') else {
-            break;
-        };
-        let names = before.split('`').skip(1).step_by(2);
-        found.extend(names.map(|name| (name.to_owned(), path.to_owned())));
-        rest = after;
-    }
-    found
-}

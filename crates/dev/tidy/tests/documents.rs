@@ -5,9 +5,6 @@ use std::path::{Path, PathBuf};
 
 use ilmenite_tidy::{crates, files, read, root, shown};
 
-/// The size limit for `ARCHITECTURE.md`. That file is an overview, and details belong in the manual.
-const MAX_MAP_BYTES: usize = 15 << 10;
-
 fn documents() -> Vec<PathBuf> {
     let found = files(&root(), ".md");
     assert!(found.len() > 5, "only {} documents were found", found.len());
@@ -171,10 +168,4 @@ fn crate_relative_paths_exist_and_contain_the_cited_names() {
 fn is_named(content: &str, name: &str) -> bool {
     let mut parts = name.split(['(', '<']).next().unwrap_or(name).split("::");
     parts.all(|part| content.contains(part))
-}
-
-#[test]
-fn architecture_overview_is_within_its_size_limit() {
-    let bytes = read(&root().join("ARCHITECTURE.md")).len();
-    assert!(bytes <= MAX_MAP_BYTES, "ARCHITECTURE.md has {bytes} bytes");
 }

@@ -1,4 +1,6 @@
 //! Enforces size limits on functions and files. Each exception is listed with a reason and must not grow.
+//!
+//! Comment lines do not count, so that a limit is never a reason to shorten an explanation.
 
 use ilmenite_tidy::{crates, files, read, root, shown};
 use syn::spanned::Spanned;
@@ -51,7 +53,12 @@ const LONG_FILES: &[(&str, usize, &str)] = &[
     ),
 ];
 
+fn code_lines<'a>(lines: impl Iterator<Item = &'a str>) -> usize {
+    lines.filter(|line| !line.trim_start().starts_with("//")).count()
+}
+
 struct Functions {
+    source: String,
     found: Vec<(String, usize)>,
 }
 
@@ -61,8 +68,8 @@ impl Functions {
             .iter()
             .any(|attribute| attribute.path().segments.iter().any(|part| part.ident == "test"));
         if !is_test {
-            let span = block.span();
-            let lines = span.end().line + 1 - name.span().start().line;
+            let lines = self.source.lines().take(block.span().end().line);
+            let lines = code_lines(lines.skip(name.span().start().line - 1));
             self.found.push((name.to_string(), lines));
         }
     }
@@ -97,8 +104,12 @@ fn functions_are_of_a_readable_size() {
             if path.contains("/tests") || path.contains("/testing") {
                 continue;
             }
-            let parsed = syn::parse_file(&read(&file)).unwrap_or_else(|e| panic!("{path}: {e}"));
-            let mut functions = Functions { found: Vec::new() };
+            let source = read(&file);
+            let parsed = syn::parse_file(&source).unwrap_or_else(|e| panic!("{path}: {e}"));
+            let mut functions = Functions {
+                source,
+                found: Vec::new(),
+            };
             functions.visit_file(&parsed);
             count += functions.found.len();
             for (name, lines) in functions.found {
@@ -136,7 +147,7 @@ fn files_are_of_a_readable_size() {
     let mut wrong = Vec::new();
     let mut met = vec![false; LONG_FILES.len()];
     for file in files(&root().join("crates"), ".rs") {
-        let (path, lines) = (shown(&file), read(&file).lines().count());
+        let (path, lines) = (shown(&file), code_lines(read(&file).lines()));
         // Generated code is exempt.
         if lines <= MAX_FILE_LINES || path.starts_with("crates/storage/proto/generated/") {
             continue;
