@@ -1,4 +1,4 @@
-//! A node's client for the simulated object store. It sits below the retry layer of `ilmenite_sort` and
+//! A node's client for the simulated object store. It sits below the retry layer of `ilmenite_objstore` and
 //! injects the faults that real object stores exhibit.
 
 use std::fmt;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use ilmenite_sort::{Backend, BackendError, BackendResult, ObjectEntry, StorageErrorKind};
+use ilmenite_objstore::{Backend, BackendError, BackendResult, ObjectEntry, StorageErrorKind};
 
 use crate::bucket_state::{BucketFault, BucketState};
 use crate::link::{Link, Target};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ilmenite_sort::{BackendError, BackendResult, StorageErrorKind};
+use ilmenite_objstore::{BackendError, BackendResult, StorageErrorKind};
 
 /// The path prefix of objects in a node's local scratch directory. The only `BucketFault` that affects these
 /// objects is a full disk.

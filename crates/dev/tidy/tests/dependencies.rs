@@ -39,7 +39,7 @@ const BANNED: &[&str] = &[
 /// The dependencies that are needed although no source file names them, as (crate, dependency, reason).
 const UNNAMED: &[(&str, &str, &str)] = &[
     (
-        "ilmenite-sort",
+        "ilmenite-objstore",
         "reqwest",
         "enables the TLS feature of the HTTP client that object_store uses",
     ),

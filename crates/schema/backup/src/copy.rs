@@ -10,9 +10,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use ilmenite_base::background;
-use ilmenite_sort::{
-    ObjectStorage, PlannedRange, RunMeta, RunSetWriter, TARGET_RUN_BYTES, WriterOptions, after_key,
-};
+use ilmenite_objstore::ObjectStorage;
+use ilmenite_sort::{PlannedRange, RunMeta, RunSetWriter, TARGET_RUN_BYTES, WriterOptions, after_key};
 use ilmenite_store::{EntryDigest, KeyRange, KvBatch, Timestamp};
 use ilmenite_task::{Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind, TaskState};
 use serde::de::DeserializeOwned;

@@ -72,6 +72,12 @@ impl Error {
     }
 }
 
+impl From<ilmenite_objstore::Error> for Error {
+    fn from(e: ilmenite_objstore::Error) -> Self {
+        Error::Storage(e.into())
+    }
+}
+
 impl From<RowError> for Error {
     fn from(e: RowError) -> Self {
         match e {

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use ilmenite_base::off_the_runtime;
 use ilmenite_formats::{Compression, FileFormat, FileSchema, FileWriter};
-use ilmenite_sort::ObjectStorage;
+use ilmenite_objstore::ObjectStorage;
 use ilmenite_types::Datum;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};

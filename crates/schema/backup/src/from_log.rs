@@ -8,7 +8,8 @@ use futures::FutureExt;
 use ilmenite_base::off_the_runtime;
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
-use ilmenite_sort::{ObjectStorage, RunSetWriter, WriterOptions};
+use ilmenite_objstore::ObjectStorage;
+use ilmenite_sort::{RunSetWriter, WriterOptions};
 use ilmenite_store::{KeyRange, KvBatch, StoreRef, Timestamp};
 use tokio_util::sync::CancellationToken;
 

@@ -9,7 +9,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use ilmenite_catalog::{MetaReader, SchemaInfo, Settings, TableInfo};
-use ilmenite_sort::{Error as SortError, ObjectStorage, RunMeta, StorageErrorKind};
+use ilmenite_objstore::{Error as StorageError, ObjectStorage, StorageErrorKind};
+use ilmenite_sort::RunMeta;
 use ilmenite_store::{StoreRef, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
@@ -290,10 +291,10 @@ fn is_no_later(path: &str, than: Timestamp) -> bool {
     snapshot_in(path).is_none_or(|snapshot| snapshot <= than)
 }
 
-fn is_missing(error: &SortError) -> bool {
+fn is_missing(error: &StorageError) -> bool {
     matches!(
         error,
-        SortError::Storage {
+        StorageError::Storage {
             kind: StorageErrorKind::NotFound,
             ..
         }

@@ -11,9 +11,8 @@ use ilmenite_codec::key::{
     prefix_next, table_prefix, table_range,
 };
 use ilmenite_codec::memcomparable::read_i64;
-use ilmenite_sort::{
-    DuplicatePolicy, Merge, MergeOptions, ObjectStorage, RunMeta, after_key, least_merge_bytes,
-};
+use ilmenite_objstore::ObjectStorage;
+use ilmenite_sort::{DuplicatePolicy, Merge, MergeOptions, RunMeta, after_key, least_merge_bytes};
 use ilmenite_store::{EntryDigest, Ingest, KeyRange, KvBatch, Timestamp};
 use ilmenite_table::whole_tables;
 use ilmenite_task::{Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind, TaskState};

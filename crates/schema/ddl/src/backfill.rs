@@ -68,13 +68,21 @@ use std::time::Duration;
 
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::Catalog;
-use ilmenite_sort::{MemoryBudget, MemoryGrant, ObjectStorage};
+use ilmenite_objstore::ObjectStorage;
+use ilmenite_sort::{MemoryBudget, MemoryGrant};
 use ilmenite_store::{PendingIngests, StoreRef};
 use ilmenite_table::ByteRateLimiter;
 use ilmenite_task::{Bottleneck, SubtaskContext, TaskError};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+
+use crate::error::{DdlError, Result};
+use crate::ids::JobId;
+use crate::import::{ImportFileReader, ImportRowParser, SourceFile};
+use crate::job::JobStore;
+use meta::BuildMeta;
+use shuffle::{Inboxes, ShuffleTransport};
 
 pub(crate) use backfill_task::BackfillKind;
 pub(crate) use conflict::duplicate_under;
@@ -83,13 +91,6 @@ pub(crate) use ingest::IngestWriter;
 pub(crate) use plan::{file_groups, plan_read};
 #[cfg(test)]
 pub(crate) use reconcile::Reconciler;
-
-use crate::error::{DdlError, Result};
-use crate::ids::JobId;
-use crate::import::{ImportFileReader, ImportRowParser, SourceFile};
-use crate::job::JobStore;
-use meta::BuildMeta;
-use shuffle::{Inboxes, ShuffleTransport};
 
 /// How often a running subtask reloads the job's settings, which `ADMIN ALTER DDL JOBS` can change.
 const MAX_SETTINGS_AGE: Duration = Duration::from_secs(1);
@@ -110,7 +111,8 @@ pub struct BackfillConfig {
     pub open_storage: Option<OpenStorage>,
 }
 
-pub type OpenStorage = Arc<dyn Fn(StorageLocation<'_>) -> ilmenite_sort::Result<ObjectStorage> + Send + Sync>;
+pub type OpenStorage =
+    Arc<dyn Fn(StorageLocation<'_>) -> ilmenite_objstore::Result<ObjectStorage> + Send + Sync>;
 
 /// The location where a build writes its sorted runs.
 #[derive(Debug, Clone, Copy)]
@@ -121,7 +123,7 @@ pub enum StorageLocation<'a> {
 }
 
 impl StorageLocation<'_> {
-    pub fn open(self) -> ilmenite_sort::Result<ObjectStorage> {
+    pub fn open(self) -> ilmenite_objstore::Result<ObjectStorage> {
         match self {
             StorageLocation::Uri(uri) => ObjectStorage::from_uri(uri),
             StorageLocation::Scratch(directory) => ObjectStorage::local(directory),

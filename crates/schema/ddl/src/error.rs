@@ -463,6 +463,15 @@ impl From<ilmenite_catalog::Error> for DdlError {
     }
 }
 
+impl From<ilmenite_objstore::Error> for DdlError {
+    fn from(error: ilmenite_objstore::Error) -> Self {
+        DdlError::Internal {
+            class: error.class(),
+            message: error.to_string(),
+        }
+    }
+}
+
 impl From<ilmenite_sort::Error> for DdlError {
     fn from(error: ilmenite_sort::Error) -> Self {
         DdlError::Internal {

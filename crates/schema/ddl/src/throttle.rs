@@ -190,7 +190,7 @@ impl BuildThrottler {
             memory_limit_bytes: memory::limit(),
             build_bytes: budget.held_bytes,
             build_budget_bytes: budget.limit_bytes,
-            object_retries: ilmenite_sort::object_retries(),
+            object_retries: ilmenite_objstore::object_retries(),
             ..NodeHealth::default()
         });
     }

@@ -6,11 +6,12 @@ mod common;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::*;
 use ilmenite_ddl::*;
-use ilmenite_sort::testing::{Fault, Faults, Rule};
-use ilmenite_sort::{Op as StorageOp, StorageErrorKind};
+use ilmenite_objstore::testing::{Fault, Faults, Rule};
+use ilmenite_objstore::{Op as StorageOp, StorageErrorKind};
 use tempfile::TempDir;
+
+use common::*;
 
 fn cloud(dir: &TempDir) -> JobSettings {
     let bucket = dir.path().join("bucket");

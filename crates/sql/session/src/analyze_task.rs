@@ -211,7 +211,7 @@ impl TaskKind for AnalyzeKind {
 }
 
 /// The requesting side of distributed ANALYZE, which submits tasks and merges their results.
-pub(crate) struct DistributedAnalyzer {
+pub struct DistributedAnalyzer {
     catalog: Arc<Catalog>,
     tasks: Arc<Tasks>,
     /// The keys of the tasks that a statement or auto-analyze on this node is waiting for.
@@ -408,7 +408,7 @@ impl DistributedAnalyzer {
 
     /// Removes abandoned ANALYZE tasks. Each node removes the tasks that it submitted and no longer awaits,
     /// and the DDL owner removes the tasks of dead nodes.
-    pub(crate) async fn sweep(&self) -> Result<()> {
+    pub async fn sweep(&self) -> Result<()> {
         let mut tasks = self.tasks.list().await.map_err(of_framework)?;
         tasks.retain(|task| task.kind == KIND);
         for task in tasks {

@@ -235,7 +235,7 @@ async fn back_up(
 /// its snapshot timestamp. That is the backup at `named` if given, otherwise the newest backup in the
 /// destination, if there is one.
 async fn follows(
-    storage: &ilmenite_sort::ObjectStorage,
+    storage: &ilmenite_objstore::ObjectStorage,
     named: Option<Timestamp>,
     snapshot: Timestamp,
     cancel: &tokio_util::sync::CancellationToken,

@@ -16,11 +16,11 @@ use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row, SpillDir, StatementOutcome};
 use ilmenite_formats::{Column, Compression, CsvDialect, FileFormat, FileSchema};
 use ilmenite_node::directory_of;
+use ilmenite_objstore::{Error as StorageError, ObjectStorage, StorageErrorKind};
 use ilmenite_parser::{
     BackupSelection, DataFormat, Export, ExportSelection, Statement, Transfer, parse_single,
 };
 use ilmenite_planner::{Privilege, ResultColumn};
-use ilmenite_sort::{Error as SortError, ObjectStorage, StorageErrorKind};
 use ilmenite_store::Timestamp;
 use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
@@ -131,7 +131,7 @@ async fn take_over(ctx: &SessionContext, storage: &ObjectStorage, own: Bytes) ->
     let text = match read {
         Ok(text) => text,
         // The export that held the lock has finished in the meantime.
-        Err(SortError::Storage {
+        Err(StorageError::Storage {
             kind: StorageErrorKind::NotFound,
             ..
         }) => {

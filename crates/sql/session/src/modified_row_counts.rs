@@ -14,7 +14,7 @@ use crate::write_key_sampler::WrittenKeySampler;
 
 /// This node's modified row counts that have not yet been flushed to the store.
 #[derive(Default)]
-pub(crate) struct ModifiedRowCounts {
+pub struct ModifiedRowCounts {
     tables: Mutex<AHashMap<TableId, u64>>,
     /// Serializes flushes, so that a completed flush guarantees that all earlier counts are stored, even
     /// those that a concurrent flush had taken.
@@ -48,7 +48,7 @@ impl ModifiedRowCounts {
     }
 
     /// Adds the row counts of a committed transaction.
-    pub(crate) fn add(&self, tables: &[(TableId, u64)]) {
+    pub fn add(&self, tables: &[(TableId, u64)]) {
         if tables.is_empty() {
             return;
         }

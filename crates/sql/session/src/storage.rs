@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use ilmenite_error::{Error, Result};
+use ilmenite_objstore::ObjectStorage;
+use ilmenite_objstore::uri::{Scheme, StorageUri};
 use ilmenite_planner::Privilege;
-use ilmenite_sort::ObjectStorage;
-use ilmenite_sort::uri::{Scheme, StorageUri};
 
 use crate::context::SessionContext;
 use crate::server_files::barred;

@@ -12,16 +12,16 @@ use ilmenite_store::{KeyRange, StoreRef};
 use parking_lot::Mutex;
 
 #[derive(Debug, Clone)]
-pub(crate) struct CachedTableStats {
+pub struct CachedTableStats {
     pub rows: f64,
     /// The store's approximate row count for each partition.
-    pub partition_rows: Option<Arc<[f64]>>,
+    pub(crate) partition_rows: Option<Arc<[f64]>>,
     pub statistics: Option<Arc<TableStatistics>>,
 }
 
 /// The node's cache of table statistics, whose entries are reloaded from the store when they expire.
 #[derive(Default)]
-pub(crate) struct TableStatsCache {
+pub struct TableStatsCache {
     tables: Mutex<AHashMap<TableId, Entry>>,
 }
 
@@ -74,7 +74,7 @@ async fn stored_rows(store: &StoreRef, physical: TableId) -> Result<f64> {
 }
 
 impl TableStatsCache {
-    pub(crate) async fn get(&self, store: &StoreRef, table: &TableInfo) -> Result<CachedTableStats> {
+    pub async fn get(&self, store: &StoreRef, table: &TableInfo) -> Result<CachedTableStats> {
         let now = Instant::now();
         let mut read = None;
         let (info, table, version) = (table, table.id, table.update_ts);
@@ -124,7 +124,7 @@ impl TableStatsCache {
     }
 
     /// Invalidates a table's entry after its statistics have changed.
-    pub(crate) fn forget(&self, table: TableId) {
+    pub fn forget(&self, table: TableId) {
         self.tables.lock().remove(&table);
     }
 }

@@ -26,7 +26,7 @@ struct HeldUserLock {
     times: u32,
 }
 
-pub(crate) struct UserLockTable {
+pub struct UserLockTable {
     /// The catalog through which locks are shared with other nodes. `None` if this node has exclusive access
     /// to the store.
     shared: Option<Arc<Catalog>>,
@@ -63,7 +63,7 @@ impl UserLockTable {
 
     /// Releases all locks of a connection on this node only. Other nodes can acquire them after the next
     /// `settle`.
-    pub(crate) fn abandon_all(&self, connection: u64) {
+    pub fn abandon_all(&self, connection: u64) {
         self.remove(|held| held.lock.session.connection_id == connection);
     }
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ilmenite_base::{ErrorClass, RetryPolicy, rng};
 use ilmenite_embedded::LogPosition;
-use ilmenite_sort::{Error as SortError, ObjectStorage, StorageErrorKind};
+use ilmenite_objstore::{Error as StorageError, ObjectStorage, StorageErrorKind};
 use ilmenite_store::Timestamp;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -183,7 +183,7 @@ impl Archive {
             .await
         {
             Ok(found) => Ok(Some(found)),
-            Err(SortError::Storage {
+            Err(StorageError::Storage {
                 kind: StorageErrorKind::NotFound,
                 ..
             }) => Ok(None),

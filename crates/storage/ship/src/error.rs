@@ -8,7 +8,7 @@ pub enum Error {
     #[error(transparent)]
     Store(#[from] ilmenite_store::Error),
     #[error(transparent)]
-    Storage(#[from] ilmenite_sort::Error),
+    Storage(#[from] ilmenite_objstore::Error),
     /// The requested operation is not possible with this data directory or log archive.
     #[error("{0}")]
     Refused(String),

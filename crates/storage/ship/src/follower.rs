@@ -2,14 +2,13 @@
 //! (restore) or until failover (standby).
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use ilmenite_embedded::{EmbeddedOptions, LogPosition, Replica};
-use ilmenite_sort::ObjectStorage;
+use ilmenite_objstore::ObjectStorage;
 use ilmenite_store::Timestamp;
 use tokio::sync::Notify;
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use ilmenite_base::metrics::{IntGauge, gauge};
 use ilmenite_base::{RetryPolicy, clock, rng};
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore, LogOptions, LogPosition, StoreLog, log_directory};
-use ilmenite_sort::RetryEvent;
+use ilmenite_objstore::RetryEvent;
 use ilmenite_store::{Store, Timestamp};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;

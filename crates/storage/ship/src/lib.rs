@@ -28,7 +28,7 @@ mod tests;
 
 use std::time::Duration;
 
-use ilmenite_sort::ObjectStorage;
+use ilmenite_objstore::ObjectStorage;
 
 pub use error::{Error, Result};
 pub use follower::{Standby, restore};

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use ilmenite_base::{clock, rng};
-use ilmenite_sort::ObjectStorage;
+use ilmenite_objstore::ObjectStorage;
 use ilmenite_store::Timestamp;
 
 use crate::archive::{Archive, Pin};

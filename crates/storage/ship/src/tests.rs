@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
-use ilmenite_sort::testing::{Fault, Faults, Rule};
-use ilmenite_sort::{ObjectStorage, Op, StorageErrorKind};
+use ilmenite_objstore::testing::{Fault, Faults, Rule};
+use ilmenite_objstore::{ObjectStorage, Op, StorageErrorKind};
 use ilmenite_store::{Check, CommitRequest, KeyRange, KvBatch, Mutation, ScanOptions, Store, Timestamp};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

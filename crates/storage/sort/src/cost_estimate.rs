@@ -1,12 +1,13 @@
 //! Estimates the objects, bytes and requests of a sort before it starts. The model uses the same sizes as the
 //! real writers and readers, and assumes that keys arrive in random order.
 
+use ilmenite_objstore::ObjectStorage;
+
 use crate::buffer::entries_held;
 use crate::error::Result;
 use crate::format::BLOCK_RAW_BYTES;
 use crate::merge::{fan_in_for, merge_read_budget};
 use crate::reader::{ReadOptions, ReaderMemoryFactors};
-use crate::storage::ObjectStorage;
 use crate::writer::{RunEncoder, WriterOptions, ZSTD_LEVEL};
 
 /// The per-entry overhead in a block, for the key and value lengths.

@@ -3,56 +3,11 @@
 use ilmenite_base::ErrorClass;
 use thiserror::Error;
 
-use crate::metrics::Op;
-
-/// The reason why an object store request failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StorageErrorKind {
-    /// The object or the bucket does not exist.
-    NotFound,
-    /// The credentials are invalid or lack the permission for this operation.
-    Permission,
-    /// The object store rejected the request as invalid.
-    Invalid,
-    /// Overload, a lost connection, a timeout or a truncated response. A retry may succeed.
-    Transient,
-    /// The data read differs from the data written. A retry may succeed if it was corrupted in transit.
-    Damaged,
-    /// The disk is full or the quota is exhausted.
-    OutOfSpace,
-    /// Any other failure.
-    Other,
-}
-
-impl StorageErrorKind {
-    pub fn class(self) -> ErrorClass {
-        match self {
-            StorageErrorKind::Transient => ErrorClass::Transient,
-            StorageErrorKind::OutOfSpace => ErrorClass::Resource,
-            StorageErrorKind::NotFound
-            | StorageErrorKind::Permission
-            | StorageErrorKind::Invalid
-            | StorageErrorKind::Damaged
-            | StorageErrorKind::Other => ErrorClass::Permanent,
-        }
-    }
-}
-
 #[derive(Debug, Clone, Error)]
 pub enum Error {
-    /// The storage URI is invalid. The message contains no credentials.
-    #[error("invalid storage URI: {0}")]
-    InvalidUri(String),
-    /// A request failed after `attempts` attempts. `detail` is the object store's message, with credentials
-    /// removed.
-    #[error("object storage: {op} of '{path}' failed after {attempts} attempt(s): {detail}")]
-    Storage {
-        op: Op,
-        kind: StorageErrorKind,
-        path: String,
-        detail: String,
-        attempts: u32,
-    },
+    /// The storage URI is invalid, or an object store request failed.
+    #[error(transparent)]
+    Storage(ilmenite_objstore::Error),
     /// An object is corrupt, and reading it again did not help.
     #[error("damaged object '{path}': {detail}")]
     Damaged { path: String, detail: String },
@@ -78,12 +33,25 @@ pub enum Error {
 impl Error {
     pub fn class(&self) -> ErrorClass {
         match self {
-            Error::InvalidUri(_) | Error::TooLarge { .. } => ErrorClass::User,
-            Error::Storage { kind, .. } => kind.class(),
+            Error::TooLarge { .. } => ErrorClass::User,
+            Error::Storage(error) => error.class(),
             Error::Damaged { .. } => ErrorClass::Permanent,
             Error::BudgetTooSmall { .. } => ErrorClass::Resource,
             Error::Cancelled => ErrorClass::Cancelled,
             Error::Bug(_) => ErrorClass::Bug,
+        }
+    }
+}
+
+/// Maps corruption, cancellation and bugs to this crate's own variants, so that a caller need not know which
+/// layer detected them.
+impl From<ilmenite_objstore::Error> for Error {
+    fn from(error: ilmenite_objstore::Error) -> Self {
+        match error {
+            ilmenite_objstore::Error::Damaged { path, detail } => Error::Damaged { path, detail },
+            ilmenite_objstore::Error::Cancelled => Error::Cancelled,
+            ilmenite_objstore::Error::Bug(message) => Error::Bug(message),
+            other => Error::Storage(other),
         }
     }
 }

@@ -5,7 +5,7 @@
 //! flows through these steps:
 //!
 //! 1. [`RunSorter`] accepts entries in any order and writes sorted runs ([`RunMeta`]) to an
-//!    [`ObjectStorage`]. If all entries fit in memory, it can return them without writing a run.
+//!    [`ilmenite_objstore::ObjectStorage`]. If all entries fit in memory, it can return them without writing a run.
 //! 2. [`needs_merge`] decides whether too many runs overlap to be read together. If so, [`merge_groups`]
 //!    groups them and [`merge_runs`] merges each group.
 //! 3. [`plan_ranges`] splits the key space into ranges.
@@ -19,51 +19,37 @@
 //! - `sorter`, `buffer` and `duplicates`: in-memory sorting, spilling and duplicate key detection.
 //! - `format`, `writer`, `reader` and `run`: the run file format and run metadata.
 //! - `merge`, `plan` and `cost_estimate`: merging, planning and cost estimation.
-//! - `storage`, `backend`, `local`, `encrypted` and `uri`: object store access.
 //! - `budget`: the node's memory budget.
 
 // Hash iteration order is random, and a simulation run must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]
 
-mod backend;
 mod budget;
 mod buffer;
 mod cost_estimate;
 mod duplicates;
-mod encrypted;
 mod error;
 pub mod format;
-mod local;
 mod loser_tree;
 mod merge;
 mod metrics;
 mod plan;
-mod probe;
 mod reader;
-mod retry;
 mod run;
 mod shuffle_batch;
 mod sorter;
-mod storage;
-#[cfg(any(test, feature = "testing"))]
-pub mod testing;
 #[cfg(test)]
 mod tests;
-pub mod uri;
 mod writer;
 
-pub use backend::{Backend, BackendError, BackendResult, ObjectEntry};
 pub use budget::{BudgetStatus, MemoryBudget, MemoryGrant};
 pub use cost_estimate::{SortCostEstimate, SortWorkload, stored_share};
 pub use duplicates::{Duplicate, DuplicatePolicy, Duplicates, MAX_DUPLICATE_SAMPLES};
-pub use error::{Error, Result, StorageErrorKind};
+pub use error::{Error, Result};
 pub use merge::{Merge, MergeOptions, MergeOutput, least_merge_bytes, merge_fan_in, merge_runs};
-pub use metrics::{Op, RequestStats, object_retries, register_metrics};
 pub use plan::{MergeDecision, PlannedRange, after_key, merge_groups, needs_merge, plan_ranges};
 pub use reader::read_footer;
-pub use retry::{RetryEvent, RetryObserver};
 pub use run::{Bucket, MAX_BUCKETS, RunMeta, common_prefix_len};
 pub use shuffle_batch::{ShuffleBatch, sort_parcels, split_points};
 pub use sorter::{RunSorter, SortOutput, SortedEntries, SortedRun, SorterOptions};
-pub use storage::ObjectStorage;
 pub use writer::{RunSetWriter, TARGET_RUN_BYTES, WriterOptions};

@@ -4,7 +4,8 @@
 use std::collections::VecDeque;
 
 use ilmenite_base::background;
-use ilmenite_store::{KeyRange, KvBatch};
+use ilmenite_objstore::ObjectStorage;
+use ilmenite_store::{EntryDigest, KeyRange, KvBatch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -14,9 +15,7 @@ use crate::loser_tree::LoserTree;
 use crate::reader::{ReadOptions, ReaderMemoryFactors, RunReader};
 use crate::run::{RunMeta, common_prefix_len, overlap, overlap_in};
 use crate::sorter::CANCEL_CHECK_ENTRIES;
-use crate::storage::ObjectStorage;
 use crate::writer::{MAX_PART_BYTES, RunSetWriter, WriterOptions};
-use ilmenite_store::EntryDigest;
 
 #[derive(Debug, Clone)]
 pub struct MergeOptions {

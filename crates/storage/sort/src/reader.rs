@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ilmenite_objstore::ObjectStorage;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -14,7 +15,6 @@ use crate::format::{
     entry_at,
 };
 use crate::run::{RunMeta, key_word};
-use crate::storage::ObjectStorage;
 use crate::writer::MAX_PART_BYTES;
 
 /// Reads and verifies a run's footer with one range request.
@@ -43,9 +43,9 @@ pub async fn read_footer(
         }
         Ok(footer)
     };
-    storage
+    Ok(storage
         .get_tail(&run.path, run.footer_bytes, decode, cancel)
-        .await
+        .await?)
 }
 
 fn decode_tail(tail: &Bytes, file_bytes: u64) -> FormatResult<Footer> {
@@ -378,7 +378,7 @@ impl RunReader {
             let blocks = self.blocks.clone();
             let task = tokio::spawn(async move {
                 let check = |fetched: &Bytes| check_blocks(&blocks[first..=last], fetched);
-                storage.get_range(&path, range, check, &cancel).await
+                Ok(storage.get_range(&path, range, check, &cancel).await?)
             });
             self.fetches.push_back(BlockFetch {
                 blocks: first..last + 1,

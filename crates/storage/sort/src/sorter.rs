@@ -2,16 +2,15 @@
 //! otherwise spilled as runs to object storage.
 
 use ilmenite_base::background;
-use ilmenite_store::KvBatch;
+use ilmenite_objstore::ObjectStorage;
+use ilmenite_store::{EntryDigest, KvBatch};
 use tokio_util::sync::CancellationToken;
 
 use crate::buffer::{SortBuffer, TOUCHED_AT_ONCE};
 use crate::duplicates::{DuplicateFilter, DuplicatePolicy, Duplicates};
 use crate::error::{Error, Result};
 use crate::run::RunMeta;
-use crate::storage::ObjectStorage;
 use crate::writer::{RunSetWriter, WriterOptions};
-use ilmenite_store::EntryDigest;
 
 /// The number of entries that a CPU-bound loop processes between cancellation checks.
 pub(crate) const CANCEL_CHECK_ENTRIES: usize = 1 << 14;

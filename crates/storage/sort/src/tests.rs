@@ -2,19 +2,16 @@
 
 mod budget;
 mod cost_estimate;
-#[cfg(feature = "failpoints")]
-mod failpoints;
 mod faults;
 mod format;
 mod planning;
 mod s3;
 mod shuffle_batches;
 mod sorting;
-mod storage;
 
 use bytes::Bytes;
-use ilmenite_store::EntryDigest;
-use ilmenite_store::{KeyRange, KvBatch};
+use ilmenite_objstore::ObjectStorage;
+use ilmenite_store::{EntryDigest, KeyRange, KvBatch};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio_util::sync::CancellationToken;

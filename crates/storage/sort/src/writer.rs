@@ -2,6 +2,8 @@
 //! separate objects with bounded concurrency.
 
 use bytes::Bytes;
+use ilmenite_objstore::ObjectStorage;
+use ilmenite_store::EntryDigest;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 use xxhash_rust::xxh3::xxh3_64;
@@ -9,8 +11,6 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::error::{Error, Result};
 use crate::format::{BLOCK_RAW_BYTES, BlockInfo, Footer, MAX_ENTRY_BYTES, put_varint};
 use crate::run::{HistogramBuilder, RunMeta, part_path, separator};
-use crate::storage::ObjectStorage;
-use ilmenite_store::EntryDigest;
 
 /// The size at which a run file is closed. Files are large because each one adds metadata to every plan that
 /// reads it.
@@ -351,7 +351,7 @@ impl RunWriter {
         let (storage, cancel) = (self.storage.clone(), self.cancel.clone());
         let path = part_path(&self.path, number);
         self.in_flight
-            .spawn(async move { storage.put(&path, data.into(), &cancel).await });
+            .spawn(async move { Ok(storage.put(&path, data.into(), &cancel).await?) });
         Ok(())
     }
 

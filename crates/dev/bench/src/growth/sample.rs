@@ -4,9 +4,8 @@ use std::path::Path;
 
 use ilmenite_codec::memcomparable;
 use ilmenite_ddl::sizing;
-use ilmenite_sort::{
-    DuplicatePolicy, ObjectStorage, RunMeta, RunSorter, SortedRun, SorterOptions, WriterOptions,
-};
+use ilmenite_objstore::ObjectStorage;
+use ilmenite_sort::{DuplicatePolicy, RunMeta, RunSorter, SortedRun, SorterOptions, WriterOptions};
 use tokio_util::sync::CancellationToken;
 
 use crate::data;

@@ -18,9 +18,8 @@
 //! table already had.
 
 use ilmenite_error::Error;
-use ilmenite_sort::{
-    DuplicatePolicy, Merge, MergeOptions, ObjectStorage, RunMeta, RunSorter, SortedRun, SorterOptions,
-};
+use ilmenite_objstore::ObjectStorage;
+use ilmenite_sort::{DuplicatePolicy, Merge, MergeOptions, RunMeta, RunSorter, SortedRun, SorterOptions};
 use ilmenite_store::{KeyRange, KvBatch};
 use ilmenite_task::{Plan, PlanInput, SubtaskContext, TaskError};
 use serde_json::Value;

@@ -6,9 +6,8 @@ use std::time::Duration;
 use ilmenite_base::clock;
 use ilmenite_catalog::IndexId;
 use ilmenite_codec::key::partition_prefix_len;
-use ilmenite_sort::{
-    Merge, MergeOptions, ObjectStorage, Op, RetryEvent, RetryObserver, SortedEntries, after_key,
-};
+use ilmenite_objstore::{ObjectStorage, Op, RetryEvent, RetryObserver};
+use ilmenite_sort::{Merge, MergeOptions, SortedEntries, after_key};
 use ilmenite_store::{EntryDigest, Ingest, KeyRange, KvBatch};
 use ilmenite_task::{Bottleneck, Progress, RetryStatus, SubtaskContext, SubtaskHandle, TaskError};
 use serde_json::Value;

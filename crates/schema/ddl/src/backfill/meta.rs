@@ -514,6 +514,6 @@ pub(crate) fn store_error(error: ilmenite_store::Error) -> TaskError {
     DdlError::from(error).into()
 }
 
-pub(crate) fn sort_error(error: ilmenite_sort::Error) -> TaskError {
-    DdlError::from(error).into()
+pub(crate) fn sort_error(error: impl Into<ilmenite_sort::Error>) -> TaskError {
+    DdlError::from(error.into()).into()
 }

@@ -7,7 +7,7 @@
 //! A failure here never fails the job. If any partial statistics are missing, the table is published without
 //! statistics and is analyzed later like any other table.
 
-use ilmenite_sort::ObjectStorage;
+use ilmenite_objstore::ObjectStorage;
 use ilmenite_stats::{PartialStatistics, SAMPLE_BYTES, StatisticsDetail, TableStatistics};
 use ilmenite_store::{CommitOptions, EntryDigest};
 use ilmenite_task::{SubtaskContext, TaskError};

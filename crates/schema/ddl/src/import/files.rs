@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use ilmenite_error::Error;
-use ilmenite_sort::ObjectStorage;
-use ilmenite_sort::uri::{Scheme, StorageUri};
+use ilmenite_objstore::ObjectStorage;
+use ilmenite_objstore::uri::{Scheme, StorageUri};
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 

@@ -16,7 +16,8 @@ use ilmenite_ddl::*;
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore, OpenResourceCounts};
 use ilmenite_expr::{EvalContext, StatementFacts};
 use ilmenite_node::NodeConfig;
-use ilmenite_sort::{MemoryBudget, ObjectStorage};
+use ilmenite_objstore::ObjectStorage;
+use ilmenite_sort::MemoryBudget;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Transaction, TxnMode};
 use ilmenite_table::{
     OldRow, Row, RowChange, RowOutcome, TableChecksum, TableWriter, WriteOptions, check_table_at,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use ilmenite_sort::Op;
+use ilmenite_objstore::Op;
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;

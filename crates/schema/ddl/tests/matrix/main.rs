@@ -131,6 +131,7 @@ fn matrix_covers_every_failpoint() {
         ("schema", "ddl"),
         ("schema", "task"),
         ("storage", "embedded"),
+        ("storage", "objstore"),
         ("storage", "sort"),
         ("storage", "store"),
     ] {

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 use ilmenite_ddl::*;
-use ilmenite_sort::Op as StorageOp;
+use ilmenite_objstore::Op as StorageOp;
 use ilmenite_task::SubtaskState;
 use tokio::sync::{mpsc as channel, watch};
 use tokio::task::JoinHandle;

@@ -8,8 +8,8 @@ use ilmenite_base::off_the_runtime;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::ResultSink;
 use ilmenite_formats::FileFormat;
+use ilmenite_objstore::ObjectStorage;
 use ilmenite_parser::{ImportInto, ImportSource, LoadData};
-use ilmenite_sort::ObjectStorage;
 
 use crate::context::SessionContext;
 use crate::export::{max_file_bytes, write_query};

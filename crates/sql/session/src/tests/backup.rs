@@ -346,7 +346,7 @@ async fn restore_is_reported_finished_only_after_its_tables_are_published() {
     }
     // Run only the restore task and do not publish the tables, as if the server had been killed between the
     // two steps.
-    let storage = ilmenite_sort::ObjectStorage::from_uri(&uri).unwrap();
+    let storage = ilmenite_objstore::ObjectStorage::from_uri(&uri).unwrap();
     let manifest = Manifest::read(&storage, None, &a.statement.cancel).await.unwrap();
     let old = TableIdMapping::in_keys_of(manifest.tables().map(|table| &table.info));
     let claimed = a.claim_tables(old.len()).await.unwrap();

@@ -425,7 +425,7 @@ async fn incremental_backup_does_not_reuse_missing_or_corrupt_objects() {
     let place = uri(dir.path(), "");
     let backup = format!("BACKUP TABLE t TO {place} INCREMENTAL KEEP = 1 CHECKSUM = TRUE");
     ok(s, &backup).await;
-    let storage = ilmenite_sort::ObjectStorage::local(dir.path()).unwrap();
+    let storage = ilmenite_objstore::ObjectStorage::local(dir.path()).unwrap();
     for is_gone in [false, true] {
         let objects = storage.list("", &Default::default()).await.unwrap();
         let largest = dir

@@ -117,3 +117,21 @@ async fn concurrent_requests_never_exceed_the_limit_or_starve() {
     assert_eq!((status.held_bytes, status.waiting), (0, 0));
     assert!(status.peak_bytes <= 1000);
 }
+
+#[test]
+fn creating_a_budget_exports_its_metrics_and_those_of_the_object_store() {
+    let _budget = MemoryBudget::new(1 << 20);
+    let names: Vec<String> = prometheus::gather()
+        .iter()
+        .map(|family| family.name().to_string())
+        .collect();
+    for name in [
+        "ilmenite_object_requests_total",
+        "ilmenite_object_bytes_total",
+        "ilmenite_object_retries_total",
+        "ilmenite_sort_memory_held_bytes",
+        "ilmenite_sort_memory_peak_bytes",
+    ] {
+        assert!(names.iter().any(|known| known == name), "{name} of {names:?}");
+    }
+}

@@ -2,10 +2,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ilmenite_base::{ErrorClass, RetryPolicy};
+use ilmenite_objstore::testing::{Fault, Faults, Rule};
+use ilmenite_objstore::{Error as StorageError, Op, RetryEvent, StorageErrorKind};
 use parking_lot::Mutex;
 
 use super::*;
-use crate::testing::{Fault, Faults, Rule};
 
 const BUDGET: usize = 4 << 20;
 
@@ -117,7 +118,7 @@ async fn persistent_outage_fails_after_bounded_retries() {
         faults.add(Rule::always(op, Fault::Fail(StorageErrorKind::Transient)));
         let begun = Instant::now();
         match round_trip(&storage).await {
-            Err(error @ Error::Storage { attempts: 6, .. }) => {
+            Err(error @ Error::Storage(StorageError::Storage { attempts: 6, .. })) => {
                 assert_eq!(error.class(), ErrorClass::Transient);
                 assert!(error.to_string().contains("503 SlowDown"), "{error}");
             }
@@ -166,10 +167,6 @@ async fn permanent_and_resource_errors_are_not_retried() {
     faults.add(Rule::disk_full_after(Op::Put, 3));
     let error = round_trip(&storage).await.unwrap_err();
     assert!(error.to_string().contains("no space left on device"), "{error}");
-    let io = std::io::Error::from_raw_os_error(28);
-    assert_eq!(crate::local::classify_io(&io), StorageErrorKind::OutOfSpace);
-    let io = std::io::Error::from_raw_os_error(122);
-    assert_eq!(crate::local::classify_io(&io), StorageErrorKind::OutOfSpace);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -206,7 +203,10 @@ async fn denied_deletes_are_reported() {
         "{error}"
     );
     let error = storage.probe(&token()).await.unwrap_err();
-    assert!(matches!(error, Error::Storage { op: Op::Delete, .. }), "{error}");
+    assert!(
+        matches!(error, StorageError::Storage { op: Op::Delete, .. }),
+        "{error}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -215,7 +215,7 @@ async fn probe_reports_the_failing_operation() {
         let (_dir, storage, faults) = faulty();
         faults.add(Rule::nth(op, 1, Fault::Fail(StorageErrorKind::Permission)));
         match storage.probe(&token()).await {
-            Err(Error::Storage {
+            Err(StorageError::Storage {
                 op: failed, detail, ..
             }) => {
                 assert_eq!(failed, op);
@@ -266,9 +266,12 @@ async fn a_cancel_ends_retries_and_hanging_requests() {
         }
         let begun = Instant::now();
         cancel.cancel();
-        assert!(matches!(get.await.unwrap(), Err(Error::Cancelled)));
-        assert!(matches!(put.await.unwrap(), Err(Error::Cancelled)));
+        assert!(matches!(get.await.unwrap(), Err(StorageError::Cancelled)));
+        assert!(matches!(put.await.unwrap(), Err(StorageError::Cancelled)));
         assert!(begun.elapsed() < Duration::from_secs(4));
-        assert!(matches!(storage.list("", &cancel).await, Err(Error::Cancelled)));
+        assert!(matches!(
+            storage.list("", &cancel).await,
+            Err(StorageError::Cancelled)
+        ));
     }
 }

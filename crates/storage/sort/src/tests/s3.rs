@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use ilmenite_base::ErrorClass;
+use ilmenite_objstore::{Error as StorageError, Op, StorageErrorKind};
 use s3s::access::{S3Access, S3AccessContext};
 use s3s::auth::SimpleAuth;
 use s3s::path::S3Path;
@@ -238,7 +239,7 @@ async fn bad_bucket_or_credentials_report_the_s3_error_message() {
         assert!(text.contains(words), "{text}");
         assert_no_secret(&text);
         match error {
-            Error::Storage {
+            StorageError::Storage {
                 kind: found,
                 op: Op::Put,
                 ..
@@ -246,7 +247,7 @@ async fn bad_bucket_or_credentials_report_the_s3_error_message() {
             other => panic!("{other:?}"),
         }
         assert_eq!(
-            Error::class(&storage.probe(&token()).await.unwrap_err()),
+            StorageError::class(&storage.probe(&token()).await.unwrap_err()),
             ErrorClass::Permanent
         );
     }
@@ -259,7 +260,7 @@ async fn bad_bucket_or_credentials_report_the_s3_error_message() {
     ] {
         let server = Server::start(denied).await;
         match server.storage().probe(&token()).await {
-            Err(Error::Storage {
+            Err(StorageError::Storage {
                 op: failed,
                 kind,
                 detail,

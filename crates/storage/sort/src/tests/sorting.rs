@@ -1,10 +1,11 @@
-use ilmenite_store::EntryDigest;
 use std::time::Duration;
+
+use ilmenite_objstore::testing::{Fault, Faults, Rule};
+use ilmenite_objstore::{Op, RequestStats};
+use ilmenite_store::EntryDigest;
 
 use super::*;
 use crate::buffer::SortBuffer;
-use crate::metrics::Op;
-use crate::testing::{Fault, Faults, Rule};
 use crate::writer::WriterOptions as Writing;
 
 const MIB: usize = 1 << 20;

@@ -215,9 +215,15 @@ fn metrics_are_exported() {
         "ilmenite_object_requests_total",
         "ilmenite_object_bytes_total",
         "ilmenite_object_retries_total",
-        "ilmenite_sort_memory_held_bytes",
-        "ilmenite_sort_memory_peak_bytes",
     ] {
         assert!(names.iter().any(|known| known == name), "{name} of {names:?}");
     }
+}
+
+#[test]
+fn full_disk_and_exhausted_quota_are_out_of_space() {
+    let io = std::io::Error::from_raw_os_error(28);
+    assert_eq!(crate::local::classify_io(&io), StorageErrorKind::OutOfSpace);
+    let io = std::io::Error::from_raw_os_error(122);
+    assert_eq!(crate::local::classify_io(&io), StorageErrorKind::OutOfSpace);
 }

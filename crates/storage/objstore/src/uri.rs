@@ -19,10 +19,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use ilmenite_base::redact::{REDACTED, is_secret_name, names_secret, parameter_name, redact_uri};
 use object_store::path::Path;
 use url::Url;
-
-use ilmenite_base::redact::{REDACTED, is_secret_name, names_secret, parameter_name, redact_uri};
 
 use crate::error::{Error, Result};
 

@@ -1,5 +1,5 @@
 //! Tests the object store failpoints. Failpoints are process-wide, so run these tests on their own with
-//! `cargo test -p ilmenite-sort --features failpoints failpoints`.
+//! `cargo test -p ilmenite-objstore --features failpoints failpoints`.
 
 use super::*;
 
@@ -26,4 +26,11 @@ async fn each_operation_has_failpoints_before_and_after_the_request() {
         }
     }
     scenario.teardown();
+}
+
+/// Creates a storage in a temporary directory, which is deleted on drop.
+fn directory() -> (tempfile::TempDir, ObjectStorage) {
+    let dir = tempfile::tempdir().unwrap();
+    let storage = ObjectStorage::from_uri(&format!("file://{}/objects", dir.path().display())).unwrap();
+    (dir, storage)
 }

@@ -15,7 +15,6 @@ use tokio_util::sync::CancellationToken;
 use crate::backend::{Backend, BackendError, BackendResult, CloudBackend, MAX_DELETES, ObjectEntry};
 use crate::encrypted::EncryptedBackend;
 use crate::error::{Error, Result, StorageErrorKind};
-use crate::format::FormatResult;
 use crate::local::LocalBackend;
 use crate::metrics::{Op, RequestCounters, RequestStats};
 use crate::retry::{ObserverRef, PATIENT, REQUEST_TIMEOUT, RetryEvent, RetryObserver};
@@ -155,7 +154,7 @@ impl ObjectStorage {
 
     /// Returns a handle with the same location and counters, but a different retry policy and request
     /// timeout.
-    pub(crate) fn with_retry(&self, retry: RetryPolicy, request_timeout: Duration) -> ObjectStorage {
+    pub fn with_retry(&self, retry: RetryPolicy, request_timeout: Duration) -> ObjectStorage {
         ObjectStorage {
             retry,
             request_timeout,
@@ -187,7 +186,7 @@ impl ObjectStorage {
         self.counters.snapshot()
     }
 
-    pub(crate) fn min_part_bytes(&self) -> usize {
+    pub fn min_part_bytes(&self) -> usize {
         self.backend.min_part_bytes()
     }
 
@@ -245,7 +244,7 @@ impl ObjectStorage {
         &self,
         path: &str,
         range: Range<u64>,
-        check: impl Fn(&Bytes) -> FormatResult<()>,
+        check: impl Fn(&Bytes) -> std::result::Result<(), String>,
         cancel: &CancellationToken,
     ) -> Result<Bytes> {
         let full = self.full(path);
@@ -269,7 +268,7 @@ impl ObjectStorage {
         &self,
         path: &str,
         bytes: u64,
-        decode: impl Fn(Bytes, u64) -> FormatResult<T>,
+        decode: impl Fn(Bytes, u64) -> std::result::Result<T, String>,
         cancel: &CancellationToken,
     ) -> Result<T> {
         let full = self.full(path);
