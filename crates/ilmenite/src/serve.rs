@@ -9,8 +9,9 @@ use ilmenite_base::lanes::Lanes;
 use ilmenite_base::memory;
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::EmbeddedOptions;
+use ilmenite_frontend::Session;
 use ilmenite_server::{Server, ServerConfig};
-use ilmenite_session::{NodeServices, NodeServicesConfig, Session};
+use ilmenite_session::{NodeServices, NodeServicesConfig};
 use ilmenite_store::StoreRef;
 use ilmenite_tikv::{TikvOptions, TikvStore};
 use ilmenite_tls::PemFiles;
@@ -182,7 +183,7 @@ impl Node {
             let file = file.iter().map(|file| (variable, file.display().to_string()));
             config.fixed.extend(file);
         }
-        let engine = ilmenite_session::open(config).await.map_err(|e| e.to_string())?;
+        let engine = ilmenite_frontend::open(config).await.map_err(|e| e.to_string())?;
         if let Some(path) = &args.init_file {
             let failed = |e: &dyn std::fmt::Display| format!("--init-file {}: {e}", path.display());
             let text = std::fs::read(path).map_err(|e| failed(&e))?;

@@ -1,7 +1,7 @@
 //! `ilmenite explain`: shows the plan of a schema change without running it.
 
 use clap::Args;
-use ilmenite_session::SCHEMA_CHANGE_VERBS;
+use ilmenite_frontend::SCHEMA_CHANGE_VERBS;
 use mysql_async::Row;
 use mysql_async::prelude::Queryable;
 

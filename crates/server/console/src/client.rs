@@ -5,10 +5,12 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ilmenite_auth::{Login, TlsClient};
 use ilmenite_base::lanes::Lanes;
 use ilmenite_error::{Error, Result};
+use ilmenite_frontend::{ConnectionInfo, Session};
 use ilmenite_planner::Privilege;
-use ilmenite_session::{ConnectionInfo, Login, NodeServices, Session, TlsClient};
+use ilmenite_session::NodeServices;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 

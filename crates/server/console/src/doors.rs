@@ -18,7 +18,8 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ilmenite_session::{Caller, same};
+use ilmenite_auth::same;
+use ilmenite_session::Caller;
 
 use crate::client::{Account, Question};
 use crate::visit::{Console, Peer};

@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 
-use ilmenite_session::{SCHEMA_CHANGE_VERBS, quoted};
+use ilmenite_auth::quote::quoted;
+use ilmenite_frontend::SCHEMA_CHANGE_VERBS;
 
 use crate::answer::Answer;
 use crate::client::Question;

@@ -1,6 +1,6 @@
 //! What is asked of the database: the pages and the API show the answers to the same statements.
 
-use ilmenite_session::quoted;
+use ilmenite_auth::quote::quoted;
 
 /// From a job's begin to its end, or until now.
 const ELAPSED: &str =

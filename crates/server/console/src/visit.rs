@@ -9,8 +9,8 @@ use axum::http::header::{ACCEPT, COOKIE, HOST, LOCATION, ORIGIN, SET_COOKIE};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
+use ilmenite_auth::{TlsClient, same};
 use ilmenite_error::Result;
-use ilmenite_session::{TlsClient, same};
 use tokio_util::sync::CancellationToken;
 
 use crate::client::{Account, Answers, Client, Question};

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ilmenite_auth::Login;
 use ilmenite_base::rng;
-use ilmenite_session::Login;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

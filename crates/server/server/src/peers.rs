@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use axum::http::{HeaderMap, HeaderValue, header};
+use ilmenite_auth::same;
 use ilmenite_catalog::WakeTransport;
-use ilmenite_session::{NodeServices, same};
+use ilmenite_session::NodeServices;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const IDLE: Duration = Duration::from_secs(60);

@@ -9,7 +9,8 @@ use futures::future::BoxFuture;
 use ilmenite_base::lanes::Lanes;
 use ilmenite_console::ConsoleConfig;
 use ilmenite_error::Error;
-use ilmenite_session::{Caller, ConnectionInfo, NodeServices, Session};
+use ilmenite_frontend::{ConnectionInfo, Session};
+use ilmenite_session::{Caller, NodeServices};
 use ilmenite_tls::PemFiles;
 use mysql_common::constants::CapabilityFlags;
 use thiserror::Error as ThisError;
@@ -26,11 +27,10 @@ use crate::password_key::PasswordKey;
 use crate::peers::HttpWake;
 use crate::reply::put_error;
 use crate::shuffle::HttpShuffle;
-use crate::status;
 use crate::status_listener::StatusListener;
 use crate::stream::Stream;
 use crate::tls::{self, Acceptors};
-use crate::webhook;
+use crate::{status, webhook};
 
 /// The TCP keepalive idle time. With the probes that follow, a dead peer is detected after about two and a
 /// half minutes at Linux's default of 9 probes.

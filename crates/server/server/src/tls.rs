@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ilmenite_session::{ClientCertificate, TlsClient};
+use ilmenite_auth::{ClientCertificate, TlsClient};
 use ilmenite_tls::{ClientCertPolicy, PemFiles, ReloadableTls, server_config};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ProtocolVersion, ServerConnection};

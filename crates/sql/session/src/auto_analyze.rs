@@ -70,7 +70,7 @@ fn is_time(engine: &NodeServices) -> bool {
 }
 
 /// Parses `HH:MM ±HHMM` into the minute of the day in UTC.
-pub(crate) fn minute_of_day(text: &str) -> Option<i64> {
+pub fn minute_of_day(text: &str) -> Option<i64> {
     let (time, zone) = text.split_once(' ')?;
     let (hours, minutes) = time.split_once(':')?;
     let (sign, zone) = match zone.split_at_checked(1)? {
@@ -88,7 +88,7 @@ pub(crate) fn minute_of_day(text: &str) -> Option<i64> {
 /// Reserves memory for a sample, halving the request until it fits, because a smaller sample is better than
 /// no statistics. The memory does not come from the index build budget, because a build would then have to
 /// wait for the whole table scan.
-pub(crate) fn take_memory(of: &Arc<MemoryTracker>) -> Result<MemoryReservation> {
+pub fn take_memory(of: &Arc<MemoryTracker>) -> Result<MemoryReservation> {
     let mut bytes = SAMPLE_BYTES;
     loop {
         match of.hold(bytes) {
@@ -99,10 +99,7 @@ pub(crate) fn take_memory(of: &Arc<MemoryTracker>) -> Result<MemoryReservation> 
 }
 
 /// Analyzes the table with the most outdated statistics and returns it. Returns `None` if no table is due.
-pub(crate) async fn analyze_next(
-    engine: &Arc<NodeServices>,
-    stop: &CancellationToken,
-) -> Result<Option<TableRef>> {
+pub async fn analyze_next(engine: &Arc<NodeServices>, stop: &CancellationToken) -> Result<Option<TableRef>> {
     let ratio: f64 = engine
         .globals
         .get("tidb_auto_analyze_ratio")
@@ -149,7 +146,7 @@ pub(crate) async fn analyze_next(
 
 /// Awaits and stores newly collected statistics. Rows modified before collection began no longer count
 /// towards the next auto-analyze.
-pub(crate) async fn keep_gathered(
+pub async fn keep_gathered(
     engine: &NodeServices,
     table: TableId,
     gathered: impl Future<Output = Result<TableStatistics>>,
@@ -170,7 +167,7 @@ pub(crate) async fn keep_gathered(
 }
 
 /// Collects statistics with a distributed task. Returns `None` if this node should scan the table alone.
-pub(crate) async fn gather_on_all_nodes(
+pub async fn gather_on_all_nodes(
     engine: &NodeServices,
     gathering: &StatisticsCollector,
     survey: &TableSurvey,
@@ -184,7 +181,7 @@ pub(crate) async fn gather_on_all_nodes(
 
 /// Collects a table's statistics on all nodes if possible, and otherwise on `threads` low-priority threads of
 /// this node.
-pub(crate) async fn gather(
+pub async fn gather(
     engine: &NodeServices,
     gathering: StatisticsCollector,
     threads: usize,

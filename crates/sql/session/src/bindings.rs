@@ -9,7 +9,7 @@ use ilmenite_parser::{Hints, LexMode, Statement, parse_single};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Binding {
+pub struct Binding {
     pub database: String,
     pub digest: u64,
     /// The normalized text of the bound statement.
@@ -22,12 +22,12 @@ pub(crate) struct Binding {
 }
 
 /// Returns the key under which a binding is stored.
-pub(crate) fn name(database: &str, digest: u64) -> String {
+pub fn name(database: &str, digest: u64) -> String {
     format!("{digest:016x}/{}", database.to_lowercase())
 }
 
 #[derive(Debug, PartialEq, Default)]
-pub(crate) struct Bindings(pub BTreeMap<String, Binding>);
+pub struct Bindings(pub BTreeMap<String, Binding>);
 
 impl Bindings {
     pub(crate) async fn load(catalog: &Catalog) -> Result<Bindings> {

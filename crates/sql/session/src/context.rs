@@ -4,27 +4,27 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use async_trait::async_trait;
+use ilmenite_auth::quote::authorization;
+use ilmenite_auth::{TlsClient, UserPrivileges};
 use ilmenite_base::memory::MemoryTracker;
 use ilmenite_error::{Error, Result, Warning, WarningLevel};
-use ilmenite_executor::{Settings, StatementContext, StatementEnv};
+use ilmenite_executor::{Row, Settings, StatementContext, StatementEnv, VirtualFilter, VirtualRows};
 use ilmenite_expr::{SqlMode, UserNames, UserVariable};
 use ilmenite_parser::{LexMode, ParsedStatement, TableName};
-use ilmenite_planner::{Privilege, PrivilegeChecker, virtual_schema};
+use ilmenite_planner::{Privilege, PrivilegeChecker, VirtualTable, virtual_schema};
 use ilmenite_types::{Collation, Datum};
+use ilmenite_vars::{Scope, SessionVars};
 
 use crate::node_services::NodeServices;
-use crate::privilege::UserPrivileges;
-use crate::quote::authorization;
 use crate::sequences::SessionSequences;
-use crate::summary::DigestedPlan;
-use crate::table_locks::TableLocks;
+use crate::summary::recorder::DigestedPlan;
+use crate::table_locks::held::TableLocks;
 use crate::temporary_tables::TemporaryTables;
-use crate::tls::TlsClient;
 use crate::txn::SessionTxn;
-use crate::variables::{Scope, SessionVars};
 
 /// The per-connection state that statements can use. Each session owns one.
-pub(crate) struct SessionContext {
+pub struct SessionContext {
     pub engine: Arc<NodeServices>,
     pub connection_id: u64,
     pub user: String,
@@ -71,7 +71,7 @@ pub(crate) struct SessionContext {
 
 impl SessionContext {
     /// Returns the statement's time as SQL sees it, which `SET timestamp` overrides.
-    pub(crate) fn now(&self) -> jiff::Timestamp {
+    pub fn now(&self) -> jiff::Timestamp {
         let fixed = self
             .vars
             .fixed_timestamp
@@ -80,7 +80,7 @@ impl SessionContext {
         fixed.unwrap_or(self.statement.now)
     }
 
-    pub(crate) fn new(
+    pub fn new(
         engine: Arc<NodeServices>,
         connection_id: u64,
         user: String,
@@ -129,20 +129,20 @@ impl SessionContext {
     }
 
     /// Creates a context for internal use, which has all privileges and needs no login.
-    pub(crate) fn internal(engine: &Arc<NodeServices>) -> Self {
+    pub fn internal(engine: &Arc<NodeServices>) -> Self {
         let (id, privileges) = (engine.next_connection_id(), UserPrivileges::internal());
         SessionContext::new(engine.clone(), id, "root".into(), "localhost".into(), privileges)
     }
 
     /// Replaces the session's privileges.
-    pub(crate) fn act_as(&mut self, privileges: UserPrivileges) {
+    pub fn act_as(&mut self, privileges: UserPrivileges) {
         self.users = names(&self.user, &self.host, &privileges);
         self.privileges = Arc::new(privileges);
         self.sequences.act_as(self.privileges.clone());
     }
 
     /// Prepares the context for a new statement. `text` is the statement as the client wrote it.
-    pub(crate) fn begin_statement(&mut self, parsed: &ParsedStatement, text: &Arc<str>) {
+    pub fn begin_statement(&mut self, parsed: &ParsedStatement, text: &Arc<str>) {
         self.digest = parsed.explained_digest.unwrap_or(parsed.digest.hash);
         match parsed.reads_diagnostics {
             true => self.warnings.keep(),
@@ -158,13 +158,13 @@ impl SessionContext {
 
     /// Creates a fresh statement context. Protocol commands that are not statements also need one, so that an
     /// interruption of the previous statement does not affect them.
-    pub(crate) fn renew_statement(&mut self, text: Arc<str>) {
+    pub fn renew_statement(&mut self, text: Arc<str>) {
         self.statement = Arc::new(StatementContext::new(text, self.memory.clone()));
         *self.planning_nanos.get_mut() = 0;
     }
 
     /// Resets the session state to that of a new connection. The transaction must already have ended.
-    pub(crate) fn reset(&mut self) {
+    pub fn reset(&mut self) {
         self.vars = SessionVars::new(&self.engine.globals);
         self.user_vars.clear();
         self.sequences.forget();
@@ -175,13 +175,13 @@ impl SessionContext {
     }
 
     /// Releases all locks that the session acquired with GET_LOCK.
-    pub(crate) async fn release_user_locks(&self) {
+    pub async fn release_user_locks(&self) {
         self.engine.user_locks.release_all(self.connection_id).await;
     }
 
     /// Sets the current database. Fails with error 1049 if the database does not exist, or 1044 if the user
     /// has no access to it.
-    pub(crate) fn use_database(&mut self, name: &str) -> Result<()> {
+    pub fn use_database(&mut self, name: &str) -> Result<()> {
         let view = self.engine.catalog.view();
         let found = match view.schema(name) {
             Some(schema) => schema.name.original.clone(),
@@ -196,7 +196,7 @@ impl SessionContext {
     }
 
     /// Returns the session state that the executor needs to run a statement.
-    pub(crate) fn statement_env(&self) -> StatementEnv<'_> {
+    pub fn statement_env(&self) -> StatementEnv<'_> {
         StatementEnv {
             store: &self.engine.store,
             catalog: &self.engine.catalog,
@@ -222,7 +222,7 @@ impl SessionContext {
     }
 
     /// Returns the lexer settings for the session's `sql_mode` and client character set.
-    pub(crate) fn lex_mode(&self) -> LexMode {
+    pub fn lex_mode(&self) -> LexMode {
         LexMode {
             charset: Some(self.vars.client_charset).filter(|charset| !charset.is_kept()),
             ..lex_mode(self.vars.sql_mode)
@@ -231,7 +231,7 @@ impl SessionContext {
 
     /// Returns the string value of a user variable, or an empty string if the variable is unset or not a
     /// string.
-    pub(crate) fn user_variable_text(&self, name: &str) -> String {
+    pub fn user_variable_text(&self, name: &str) -> String {
         match self.user_vars.get(name).map(|variable| &variable.value) {
             Some(Datum::Bytes(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
             _ => String::new(),
@@ -239,7 +239,7 @@ impl SessionContext {
     }
 
     /// Returns the value of the system variable `name` in `scope`, as text.
-    pub(crate) fn variable(&self, name: &str, scope: Scope) -> Result<Arc<str>> {
+    pub fn variable(&self, name: &str, scope: Scope) -> Result<Arc<str>> {
         if let Some(computed) = self.computed(name, scope)? {
             return Ok(computed.into());
         }
@@ -248,7 +248,7 @@ impl SessionContext {
 
     /// Checks that the user has `privilege`. An empty `table` checks at database level, and an empty
     /// `database` checks at global level.
-    pub(crate) fn check(&self, privilege: Privilege, database: &str, table: &str) -> Result<()> {
+    pub fn check(&self, privilege: Privilege, database: &str, table: &str) -> Result<()> {
         PrivilegeChecker::check(&*self.privileges, privilege, database, table)
     }
 
@@ -257,7 +257,7 @@ impl SessionContext {
     ///
     /// Call this after pinning the target tables. Then either this check sees the read-only setting, or the
     /// statement that enables it waits for this transaction.
-    pub(crate) fn check_writable(&self) -> Result<()> {
+    pub fn check_writable(&self) -> Result<()> {
         if self.txn.is_read_only() || (!self.txn.in_transaction() && self.vars.transaction_read_only) {
             return Err(Error::read_only_transaction());
         }
@@ -265,21 +265,44 @@ impl SessionContext {
             .check_may_write(self.engine.catalog.view().read_only())
     }
 
-    pub(crate) fn is_administrator(&self) -> bool {
+    pub fn is_administrator(&self) -> bool {
         self.privileges.is_administrator()
     }
 
     /// Returns the current database, or error 1046 if none is selected.
-    pub(crate) fn current_database(&self) -> Result<&str> {
+    pub fn current_database(&self) -> Result<&str> {
         self.database.as_deref().ok_or_else(Error::no_database_selected)
     }
 
     /// Returns the database that qualifies the table name, or else the current database.
-    pub(crate) fn database_of<'a>(&'a self, table: &'a TableName) -> Result<&'a str> {
+    pub fn database_of<'a>(&'a self, table: &'a TableName) -> Result<&'a str> {
         table
             .database
             .as_deref()
             .map_or_else(|| self.current_database(), Ok)
+    }
+}
+
+/// The tables of `information_schema`, `performance_schema` and `mysql` whose rows are computed. They describe
+/// sessions, so a higher crate defines them and passes them to [`NodeServices::open`].
+#[async_trait]
+pub trait VirtualTables: Sync {
+    /// Looks up a virtual table by schema and name, ignoring case.
+    fn resolve(&self, schema: &str, table: &str) -> Option<Arc<dyn VirtualTable>>;
+
+    /// Returns the rows of `table` that the session may see. It may omit the rows that `filter` rejects.
+    async fn rows(
+        &self,
+        ctx: &SessionContext,
+        table: &dyn VirtualTable,
+        filter: &VirtualFilter,
+    ) -> Result<Vec<Row>>;
+}
+
+#[async_trait]
+impl VirtualRows for SessionContext {
+    async fn rows(&self, table: &dyn VirtualTable, filter: &VirtualFilter) -> Result<Vec<Row>> {
+        self.engine.virtual_tables.rows(self, table, filter).await
     }
 }
 
@@ -311,7 +334,7 @@ fn names(user: &str, host: &str, privileges: &UserPrivileges) -> Arc<UserNames> 
 /// The diagnostics area of the last statement. All conditions are counted, but only the first
 /// `max_error_count` are retained.
 #[derive(Debug, Clone)]
-pub(crate) struct Warnings {
+pub struct Warnings {
     kept: Vec<Warning>,
     /// The value of `max_error_count`.
     max_kept: usize,
@@ -336,7 +359,7 @@ impl Default for Warnings {
 }
 
 impl Warnings {
-    pub(crate) fn push(&mut self, level: WarningLevel, code: u16, message: impl Into<String>) {
+    pub fn push(&mut self, level: WarningLevel, code: u16, message: impl Into<String>) {
         if level == WarningLevel::Note && self.without_notes {
             return;
         }
@@ -351,45 +374,45 @@ impl Warnings {
     }
 
     /// Records an error as a warning, as happens with IGNORE or a non-strict `sql_mode`.
-    pub(crate) fn warn(&mut self, error: &Error) {
+    pub fn warn(&mut self, error: &Error) {
         self.push(WarningLevel::Warning, error.code, error.message.clone());
     }
 
-    pub(crate) fn warn_all(&mut self, errors: &[Error]) {
+    pub fn warn_all(&mut self, errors: &[Error]) {
         errors.iter().for_each(|error| self.warn(error));
     }
 
-    pub(crate) fn note(&mut self, error: &Error) {
+    pub fn note(&mut self, error: &Error) {
         self.push(WarningLevel::Note, error.code, error.message.clone());
     }
 
     /// Replaces all diagnostics with one error. Used for SQL text that fails to parse.
-    pub(crate) fn only(&mut self, error: &Error) {
+    pub fn only(&mut self, error: &Error) {
         self.clear();
         self.push(WarningLevel::Error, error.code, error.message.clone());
     }
 
-    pub(crate) fn clear(&mut self) {
+    pub fn clear(&mut self) {
         self.kept.clear();
         self.count = 0;
         self.earlier = 0;
     }
 
     /// Retains the previous statement's diagnostics for a statement that reads them, such as SHOW WARNINGS.
-    pub(crate) fn keep(&mut self) {
+    pub fn keep(&mut self) {
         self.earlier = self.count;
     }
 
-    pub(crate) fn kept(&self) -> &[Warning] {
+    pub fn kept(&self) -> &[Warning] {
         &self.kept
     }
 
-    pub(crate) fn count(&self) -> u64 {
+    pub fn count(&self) -> u64 {
         self.count
     }
 
     /// Returns the current statement's own warning count for the OK packet.
-    pub(crate) fn count_u16(&self) -> u16 {
+    pub fn count_u16(&self) -> u16 {
         (self.count - self.earlier).min(u64::from(u16::MAX)) as u16
     }
 }

@@ -4,11 +4,10 @@
 
 use std::net::IpAddr;
 
+use ilmenite_auth::{Login, TlsClient, USER_CHARS_MAX};
 use ilmenite_error::{Error, Result};
 
-use crate::account::{Login, USER_CHARS_MAX};
 use crate::node_services::NodeServices;
-use crate::tls::TlsClient;
 
 /// The client that is attempting to log in.
 #[derive(Debug, Clone, Copy)]

@@ -33,7 +33,7 @@ const ANSWER: std::time::Duration = std::time::Duration::from_secs(10);
 const ANSWER_OVERDUE: std::time::Duration = std::time::Duration::from_secs(3);
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum NodeRequest {
+pub enum NodeRequest {
     Kill(Kill),
     /// Requests the connections of one user, or of all users if `None`.
     Processes(Option<String>),
@@ -52,7 +52,7 @@ pub(crate) enum NodeRequest {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Kill {
+pub struct Kill {
     id: u64,
     query_only: bool,
     /// Restricts the KILL to a connection of this user. `None` allows any user's connection.
@@ -68,7 +68,7 @@ enum KillOutcome {
 
 /// An open transaction that has used a table.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct TableUser {
+pub struct TableUser {
     pub connection_id: u64,
     pub user: String,
     pub seconds: u64,
@@ -76,7 +76,7 @@ pub(crate) struct TableUser {
 
 impl NodeServices {
     /// Returns the handler for requests from other nodes.
-    pub(crate) fn answerer(this: Weak<NodeServices>) -> CallHandler {
+    pub fn answerer(this: Weak<NodeServices>) -> CallHandler {
         Arc::new(move |question: String| -> CallResponse {
             let engine = this.upgrade();
             Box::pin(async move {
@@ -116,7 +116,7 @@ impl NodeServices {
         .ok()
     }
 
-    pub(crate) fn users_of(&self, tables: &[TableId]) -> Vec<TableUser> {
+    pub fn users_of(&self, tables: &[TableId]) -> Vec<TableUser> {
         let open = self.catalog.open_transactions().into_iter();
         let users = open.filter(|open| open.tables.iter().any(|used| tables.contains(&used.table.id)));
         users
@@ -171,14 +171,14 @@ impl NodeServices {
 impl SessionContext {
     /// Returns the user whose connections and statements this session may see, or `None` if it may see those
     /// of all users.
-    pub(crate) fn only_of(&self) -> Option<&str> {
+    pub fn only_of(&self) -> Option<&str> {
         let sees_all = self.privileges.grants.has(Privilege::Process, "", "");
         (!sees_all).then_some(&self.user)
     }
 
     /// Runs KILL for a connection on any node. Fails with error 1094 if the connection does not exist, or
     /// 1095 if the user may not kill it.
-    pub(crate) async fn kill(&self, id: u64, query_only: bool) -> Result<()> {
+    pub async fn kill(&self, id: u64, query_only: bool) -> Result<()> {
         let may_kill_all = self.check(Privilege::ConnectionAdmin, "", "").is_ok();
         let kill = Kill {
             id,
@@ -221,10 +221,7 @@ impl SessionContext {
 
     /// Returns the connections of one user, or of all users, on all nodes, each with its node's address. A
     /// node that did not respond has a single entry with `None`.
-    pub(crate) async fn cluster_processes(
-        &self,
-        user: Option<&str>,
-    ) -> Result<Vec<(String, Option<Process>)>> {
+    pub async fn cluster_processes(&self, user: Option<&str>) -> Result<Vec<(String, Option<Process>)>> {
         let question = NodeRequest::Processes(user.map(str::to_string));
         let mut all = Vec::new();
         for (address, processes) in self.ask_all(self.engine.processes(user), question).await? {
@@ -238,7 +235,7 @@ impl SessionContext {
 
     /// Sends a request to all other nodes, and returns their responses and this node's `own` response, each
     /// with the node's address. `None` means that the node did not respond.
-    pub(crate) async fn ask_all<T: DeserializeOwned>(
+    pub async fn ask_all<T: DeserializeOwned>(
         &self,
         own: T,
         question: NodeRequest,
@@ -264,7 +261,7 @@ impl SessionContext {
 
     /// Waits until a stored change to accounts, variables or bindings is in effect on all nodes. Adds a
     /// warning if that takes too long.
-    pub(crate) async fn spread_settings(&mut self) -> Result<()> {
+    pub async fn spread_settings(&mut self) -> Result<()> {
         self.engine.load_settings().await?;
         let version = self.engine.settings_version();
         let everywhere = async {

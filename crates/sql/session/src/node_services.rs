@@ -8,6 +8,9 @@ use std::time::{Duration, Instant};
 
 use ahash::AHashMap;
 use futures::future::BoxFuture;
+use ilmenite_auth::{
+    Account, Accounts, FailedLogins, FastAuthCache, Login, LoginThrottle, decoy, mandatory_roles,
+};
 use ilmenite_base::{ErrorClass, clock, memory, open_file_limit};
 use ilmenite_catalog::{Catalog, CatalogConfig, Settings, SettingsMark, TableId};
 use ilmenite_ddl::{BuildCost, Ddl, ThrottleLimits};
@@ -17,28 +20,25 @@ use ilmenite_node::{Node, NodeConfig, cluster_secret, directory_of, local_id, sh
 use ilmenite_parser::ParseCache;
 use ilmenite_sort::MemoryBudget;
 use ilmenite_store::{CommitOptions, Durability, StoreRef, Timestamp};
+use ilmenite_vars::{Globals, WebhookTarget};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use crate::account::{self, Account, Accounts, FailedLogins, FastAuthCache, Login, mandatory_roles};
 use crate::analyze_task::{AnalyzeKind, DistributedAnalyzer};
 use crate::auto_analyze;
 use crate::bindings::Bindings;
 use crate::connection_ids::ConnectionIds;
-use crate::decoy_account::decoy;
-use crate::login_throttle::LoginThrottle;
+use crate::context::VirtualTables;
 use crate::modified_row_counts::ModifiedRowCounts;
 use crate::registry::{Registry, SessionEntry};
 use crate::summary::Summary;
-use crate::table_locks::release_abandoned;
+use crate::table_locks::release::release_abandoned;
 use crate::table_stats_cache::TableStatsCache;
 use crate::temporary_tables::{TablesInUse, remove_abandoned};
 use crate::user_locks::UserLockTable;
-use crate::variables::Globals;
-use crate::webhook_target::WebhookTarget;
 
 /// The interval at which stored settings are reloaded, in case another node has changed them.
 const SETTINGS_POLL: Duration = Duration::from_secs(2);
@@ -119,32 +119,33 @@ pub struct NodeServices {
     pub store: StoreRef,
     pub catalog: Arc<Catalog>,
     pub ddl: Arc<Ddl>,
-    pub(crate) node: Node,
-    pub(crate) analyses: DistributedAnalyzer,
-    pub(crate) own_files: Vec<PathBuf>,
+    pub node: Node,
+    pub analyses: DistributedAnalyzer,
+    pub own_files: Vec<PathBuf>,
     given: Vec<NodeSetting>,
     secret: String,
     shuffle_secret: String,
-    pub(crate) globals: Arc<Globals>,
-    pub(crate) parses: ParseCache,
-    pub(crate) bindings: arc_swap::ArcSwap<Bindings>,
+    pub globals: Arc<Globals>,
+    pub(crate) virtual_tables: &'static dyn VirtualTables,
+    pub parses: ParseCache,
+    pub bindings: arc_swap::ArcSwap<Bindings>,
     /// Incremented when the plan bindings change, which invalidates cached plans.
     pub(crate) bindings_generation: AtomicU64,
     pub(crate) table_cache: TableCache,
-    pub(crate) known_tables: TableStatsCache,
-    pub(crate) written_rows: Arc<ModifiedRowCounts>,
-    pub(crate) registry: Registry,
-    pub(crate) summary: Summary,
+    pub known_tables: TableStatsCache,
+    pub written_rows: Arc<ModifiedRowCounts>,
+    pub registry: Registry,
+    pub summary: Summary,
     /// The number of statements run since startup.
-    pub(crate) statements: AtomicU64,
+    pub statements: AtomicU64,
     /// The number of prepared statements currently open on all connections.
-    pub(crate) prepared_statements: AtomicU64,
+    pub prepared_statements: AtomicU64,
     /// The named locks acquired with GET_LOCK.
-    pub(crate) user_locks: Arc<UserLockTable>,
+    pub user_locks: Arc<UserLockTable>,
     /// The temporary tables in use by this node's sessions.
     pub(crate) own_tables: Arc<Mutex<TablesInUse>>,
     /// The directory for the spill files of statements.
-    pub(crate) spill_dir: Arc<SpillDir>,
+    pub spill_dir: Arc<SpillDir>,
     known: Mutex<LoadedSettings>,
     /// Incremented on every account change, so that sessions know when to reload their privileges.
     accounts_generation: AtomicU64,
@@ -154,7 +155,7 @@ pub struct NodeServices {
     started: Instant,
     /// The runtime on which these services were started. Tasks that must not wait behind statements run on
     /// it.
-    pub(crate) control: Handle,
+    pub control: Handle,
     connection_ids: ConnectionIds,
     reload_tls: OnceLock<ReloadTls>,
     stop: CancellationToken,
@@ -170,7 +171,11 @@ pub(crate) const SERVER_VERSION_DETAIL: &str = concat!(
 );
 
 impl NodeServices {
-    pub(crate) fn open(config: NodeServicesConfig) -> BoxFuture<'static, Result<Arc<NodeServices>>> {
+    /// Starts the services and their background tasks. Queries read system tables from `virtual_tables`.
+    pub fn open(
+        config: NodeServicesConfig,
+        virtual_tables: &'static dyn VirtualTables,
+    ) -> BoxFuture<'static, Result<Arc<NodeServices>>> {
         Box::pin(async move {
             let (local_id, spill_dir) = (local_id(&config.data_dir)?, config.data_dir.join("tmp"));
             let globals = Arc::new(Globals::new(&fixed_variables(&config, &local_id, &spill_dir)));
@@ -210,6 +215,7 @@ impl NodeServices {
                 secret,
                 shuffle_secret,
                 globals,
+                virtual_tables,
                 parses: ParseCache::default(),
                 bindings: Default::default(),
                 bindings_generation: AtomicU64::new(0),
@@ -264,7 +270,7 @@ impl NodeServices {
     }
 
     /// Loads the global variables, accounts and plan bindings from the store and applies them.
-    pub(crate) async fn load_settings(&self) -> Result<()> {
+    pub async fn load_settings(&self) -> Result<()> {
         let as_of = self.store.timestamp().await?;
         let mark = self.catalog.settings_mark().await?;
         let stored = self.catalog.settings(Settings::Variables).await?;
@@ -300,7 +306,7 @@ impl NodeServices {
     }
 
     /// Adds this node's counts of modified rows to the per-table totals in the store.
-    pub(crate) async fn tell_written_rows(&self) -> Result<()> {
+    pub async fn tell_written_rows(&self) -> Result<()> {
         let view = self.catalog.view();
         let partitioned = view.all_tables().filter(|table| table.partition.is_some());
         let partitions = partitioned.flat_map(|table| table.physical_ids().map(|id| (id, table.id)));
@@ -382,22 +388,22 @@ impl NodeServices {
         self.known.lock().mark.version()
     }
 
-    pub(crate) fn accounts(&self) -> Arc<Accounts> {
+    pub fn accounts(&self) -> Arc<Accounts> {
         self.known.lock().accounts.clone()
     }
 
     /// Returns the settings version at which the cached accounts were loaded, for detecting concurrent
     /// changes.
-    pub(crate) fn accounts_mark(&self) -> SettingsMark {
+    pub fn accounts_mark(&self) -> SettingsMark {
         self.known.lock().mark.clone()
     }
 
-    pub(crate) fn accounts_generation(&self) -> u64 {
+    pub fn accounts_generation(&self) -> u64 {
         self.accounts_generation.load(Ordering::Acquire)
     }
 
     /// Returns the account with exactly this user name and host, without wildcard matching.
-    pub(crate) fn find_account(&self, user: &str, host: &str) -> Option<Account> {
+    pub fn find_account(&self, user: &str, host: &str) -> Option<Account> {
         self.accounts().find(user, host).cloned()
     }
 
@@ -408,7 +414,7 @@ impl NodeServices {
             return Err(Error::secure_transport_required());
         }
         let accounts = self.accounts();
-        let found = account::choose(&accounts, user, host).filter(|a| !a.locked);
+        let found = ilmenite_auth::choose(&accounts, user, host).filter(|a| !a.locked);
         let account = match found {
             Some(account) => account.clone(),
             None => decoy(&accounts, &self.secret, user),
@@ -430,7 +436,7 @@ impl NodeServices {
         }
     }
 
-    pub(crate) fn reload_tls(&self) -> Result<()> {
+    pub fn reload_tls(&self) -> Result<()> {
         match self.reload_tls.get() {
             Some(reload) => reload().map_err(|e| Error::other(ErrorClass::User, format!("TLS: {e}"))),
             None => Ok(()),
@@ -456,7 +462,7 @@ impl NodeServices {
     }
 
     /// Returns the settings that apply only to this node rather than to the whole cluster.
-    pub(crate) fn node_settings(&self) -> Vec<NodeSetting> {
+    pub fn node_settings(&self) -> Vec<NodeSetting> {
         let own = self.globals.of_node().map(|name| NodeSetting {
             name: name.to_owned(),
             value: self.globals.get(name).to_string(),
@@ -502,12 +508,12 @@ impl NodeServices {
         }
     }
 
-    pub(crate) fn uptime(&self) -> Duration {
+    pub fn uptime(&self) -> Duration {
         self.started.elapsed()
     }
 
     /// Returns all sessions of this node, for SHOW PROCESSLIST.
-    pub(crate) fn sessions(&self) -> Vec<Arc<SessionEntry>> {
+    pub fn sessions(&self) -> Vec<Arc<SessionEntry>> {
         self.registry.all()
     }
 

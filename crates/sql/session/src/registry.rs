@@ -14,12 +14,12 @@ use tokio_util::sync::CancellationToken;
 use ilmenite_executor::{StatementContext, StopReason};
 
 /// The part of a session that other sessions can inspect, interrupt or kill.
-pub(crate) struct SessionEntry {
-    pub id: u64,
+pub struct SessionEntry {
+    pub(crate) id: u64,
     pub user: String,
-    pub host: String,
+    pub(crate) host: String,
     /// The session's memory tracker.
-    pub memory: Arc<MemoryTracker>,
+    pub(crate) memory: Arc<MemoryTracker>,
     awaits_command: AtomicBool,
     state: Mutex<State>,
     killed: CancellationToken,
@@ -34,7 +34,7 @@ struct State {
 
 /// One row of SHOW PROCESSLIST.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Process {
+pub struct Process {
     pub id: u64,
     pub user: String,
     pub host: String,
@@ -49,7 +49,7 @@ pub(crate) struct Process {
 }
 
 impl SessionEntry {
-    pub(crate) fn new(user: String, host: String, memory: Arc<MemoryTracker>) -> Self {
+    pub fn new(user: String, host: String, memory: Arc<MemoryTracker>) -> Self {
         let state = State {
             database: None,
             statement: None,
@@ -66,7 +66,7 @@ impl SessionEntry {
         }
     }
 
-    pub(crate) fn process(&self) -> Process {
+    pub fn process(&self) -> Process {
         let state = self.state.lock();
         Process {
             id: self.id,
@@ -88,12 +88,12 @@ impl SessionEntry {
         }
     }
 
-    pub(crate) fn statement(&self) -> Option<Arc<StatementContext>> {
+    pub fn statement(&self) -> Option<Arc<StatementContext>> {
         self.state.lock().statement.clone()
     }
 
     /// Records the start of a statement.
-    pub(crate) fn begin(&self, statement: Arc<StatementContext>, database: &Option<String>) {
+    pub fn begin(&self, statement: Arc<StatementContext>, database: &Option<String>) {
         let mut state = self.state.lock();
         if state.database != *database {
             state.database.clone_from(database);
@@ -103,7 +103,7 @@ impl SessionEntry {
     }
 
     /// Records that the statement ended at `now`.
-    pub(crate) fn end(&self, now: Instant) {
+    pub fn end(&self, now: Instant) {
         let mut state = self.state.lock();
         state.statement = None;
         state.since = now;
@@ -114,7 +114,7 @@ impl SessionEntry {
         self.awaits_command.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn set_awaits_command(&self, awaits: bool) {
+    pub fn set_awaits_command(&self, awaits: bool) {
         self.awaits_command.store(awaits, Ordering::Relaxed);
     }
 
@@ -126,25 +126,25 @@ impl SessionEntry {
     }
 
     /// Interrupts the running statement and closes the connection, as KILL does.
-    pub(crate) fn kill(&self) {
+    pub fn kill(&self) {
         self.killed.cancel();
         self.stop_statement(StopReason::Killed);
     }
 
-    pub(crate) fn killed(&self) -> CancellationToken {
+    pub fn killed(&self) -> CancellationToken {
         self.killed.clone()
     }
 }
 
 #[derive(Default)]
-pub(crate) struct Registry {
+pub struct Registry {
     sessions: Mutex<AHashMap<u64, Arc<SessionEntry>>>,
 }
 
 impl Registry {
     /// Registers a session. Returns `false` if its user already has `max_of_user` sessions; 0 means
     /// unlimited.
-    pub(crate) fn insert(&self, entry: Arc<SessionEntry>, max_of_user: u64) -> bool {
+    pub fn insert(&self, entry: Arc<SessionEntry>, max_of_user: u64) -> bool {
         let mut sessions = self.sessions.lock();
         if max_of_user > 0 {
             let of_user = sessions.values().filter(|other| other.user == entry.user);
@@ -156,22 +156,22 @@ impl Registry {
         true
     }
 
-    pub(crate) fn remove(&self, id: u64) {
+    pub fn remove(&self, id: u64) {
         self.sessions.lock().remove(&id);
     }
 
-    pub(crate) fn get(&self, id: u64) -> Option<Arc<SessionEntry>> {
+    pub fn get(&self, id: u64) -> Option<Arc<SessionEntry>> {
         self.sessions.lock().get(&id).cloned()
     }
 
     /// Returns all sessions, ordered by connection ID.
-    pub(crate) fn all(&self) -> Vec<Arc<SessionEntry>> {
+    pub fn all(&self) -> Vec<Arc<SessionEntry>> {
         let mut all: Vec<_> = self.sessions.lock().values().cloned().collect();
         all.sort_by_key(|s| s.id);
         all
     }
 
-    pub(crate) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.sessions.lock().len()
     }
 }

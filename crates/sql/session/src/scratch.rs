@@ -9,14 +9,14 @@ use ilmenite_executor::SpillDir;
 const PREFIX: &str = "statement-";
 
 /// A statement's temporary directory, which is removed on drop.
-pub(crate) struct StatementTempDir {
+pub struct StatementTempDir {
     directory: tempfile::TempDir,
     /// The directory's `file://` URI, with a trailing slash.
     pub uri: String,
 }
 
 impl StatementTempDir {
-    pub(crate) fn new(spill_dir: &SpillDir) -> Result<StatementTempDir> {
+    pub fn new(spill_dir: &SpillDir) -> Result<StatementTempDir> {
         let parent = spill_dir.path().canonicalize().map_err(no_room)?;
         let directory = tempfile::TempDir::with_prefix_in(PREFIX, parent).map_err(no_room)?;
         let uri = url::Url::from_directory_path(directory.path());
@@ -28,12 +28,12 @@ impl StatementTempDir {
         })
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         self.directory.path()
     }
 }
 
-pub(crate) fn no_room(error: std::io::Error) -> Error {
+pub fn no_room(error: std::io::Error) -> Error {
     Error::other(
         ErrorClass::Resource,
         format!("cannot write to the server's temporary directory: {error}"),

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use ilmenite_auth::UserPrivileges;
 use ilmenite_catalog::{Catalog, TableId};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{SequenceFuture, Sequences};
@@ -10,9 +11,7 @@ use ilmenite_planner::{Privilege, PrivilegeChecker};
 use ilmenite_types::Datum;
 use parking_lot::Mutex;
 
-use crate::privilege::UserPrivileges;
-
-pub(crate) struct SessionSequences {
+pub struct SessionSequences {
     catalog: Arc<Catalog>,
     privileges: Mutex<Arc<UserPrivileges>>,
     /// The last value that this session obtained from each sequence.
@@ -28,7 +27,7 @@ impl SessionSequences {
         }
     }
 
-    pub(crate) fn act_as(&self, privileges: Arc<UserPrivileges>) {
+    pub fn act_as(&self, privileges: Arc<UserPrivileges>) {
         *self.privileges.lock() = privileges;
     }
 

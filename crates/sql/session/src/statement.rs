@@ -3,30 +3,19 @@
 //!
 //! - `tables` resolves and pins the tables that a statement uses, and `lock_wait` waits for locks on them.
 //! - `eval_context` builds the context for evaluating expressions.
+//! - `plan` invokes the planner, and `prepared` caches plans.
 //! - `run` executes a plan and retries it on write conflicts.
-//! - `prepared` caches plans.
-//! - `load`, `explain`, `recommend` and `evaluate` implement LOAD DATA, EXPLAIN, RECOMMEND INDEX and
-//!   standalone expressions.
-//! - `import` converts the `records` of files into rows for IMPORT INTO.
-//! - `bulk_copy` runs INSERT … SELECT and CREATE TABLE … SELECT as bulk imports.
-//! - `hypothetical` plans against hypothetical table definitions.
+//! - `evaluate` evaluates standalone expressions.
 //! - `views` resolves view definitions, and `result_columns` derives a table's columns from a query.
+//! - `collecting_sink` and `discard` receive results that are not sent to the client.
 
-mod binding;
-mod bulk_copy;
 mod collecting_sink;
 mod discard;
 mod eval_context;
 mod evaluate;
-mod explain;
-mod hypothetical;
-mod import;
-mod load;
 mod lock_wait;
 mod plan;
 mod prepared;
-mod recommend;
-mod records;
 mod result_columns;
 mod run;
 mod tables;
@@ -40,29 +29,22 @@ use ilmenite_types::Datum;
 use sqlparser::ast::Statement;
 
 use crate::context::SessionContext;
-use crate::summary::DigestedPlan;
-pub(crate) use collecting_sink::CollectingSink;
-use eval_context::eval_context;
-use plan::{access, is_dml, plan};
-use run::run_planned;
-use tables::StatementTables;
+use crate::summary::recorder::DigestedPlan;
 
-pub(crate) use binding::binding;
-pub(crate) use bulk_copy::{change_or_copy, run_or_copy};
-pub(crate) use discard::DiscardSink;
-pub(crate) use evaluate::{evaluate, evaluate_variable};
-pub(crate) use explain::explain;
-pub(crate) use hypothetical::changed_plans;
-pub(crate) use import::{ImportReadSettings, ImportRowRequest, first_rows, make_rows, prepare_import};
-pub(crate) use load::{explain_load, load_data};
-pub(crate) use prepared::{PreparedPlan, describe, describe_for_view, run_prepared};
-pub(crate) use recommend::recommend;
-pub(crate) use result_columns::column_definitions;
-pub(crate) use views::{TEXT_MODES, ViewSource, view_columns};
+pub(crate) use collecting_sink::CollectingSink;
+pub use discard::DiscardSink;
+pub use eval_context::{RunVariables, begin_run, build_options, eval_context, take_over};
+pub use evaluate::{evaluate, evaluate_variable};
+pub use plan::{access, is_dml, plan};
+pub use prepared::{PreparedPlan, describe, describe_for_view, run_prepared};
+pub use result_columns::column_definitions;
+pub use run::{run_planned, until_stopped};
+pub use tables::{PlanView, StatementTables};
+pub use views::{TEXT_MODES, ViewSource, view_columns};
 
 /// Runs a SELECT, INSERT, REPLACE, UPDATE or DELETE and writes any rows to `sink`. The caller sends the final
 /// OK packet.
-pub(crate) async fn run_query_or_dml(
+pub async fn run_query_or_dml(
     ctx: &mut SessionContext,
     statement: &Statement,
     params: &[Datum],
@@ -101,7 +83,7 @@ async fn run_fresh(
 }
 
 /// Runs `SELECT … INTO @a, @b`, which assigns the values of the single result row to user variables.
-pub(crate) async fn run_query_into(
+pub async fn run_query_into(
     ctx: &mut SessionContext,
     statement: &Statement,
     params: &[Datum],

@@ -5,7 +5,7 @@
 //! summary's lock is taken only by readers and when a session runs a statement for the first time.
 
 mod counters;
-mod recorder;
+pub(crate) mod recorder;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,14 +17,15 @@ use ilmenite_catalog::SchemaView;
 use parking_lot::Mutex;
 
 use counters::Counters;
-pub(crate) use counters::{IndexName, IndexUse, Report, Sample, SummaryKey, SummaryRow, Totals, digest_hex};
-pub(crate) use recorder::{DigestedPlan, Execution, Recorder};
+pub(crate) use counters::SummaryKey;
+pub use counters::{IndexName, IndexUse, Report, Sample, SummaryRow, Totals, digest_hex};
+pub use recorder::{DigestedPlan, Execution, Recorder};
 
 /// The number of recent slow statements retained in memory. The log contains all slow statements.
 const SLOW_KEPT: usize = 200;
 
 #[derive(Default)]
-pub(crate) struct Summary {
+pub struct Summary {
     is_on: AtomicBool,
     state: Mutex<State>,
     slow: Mutex<VecDeque<SummaryRow>>,
@@ -101,7 +102,7 @@ impl Summary {
 
     /// Adds an already recorded execution to the list of slow statements, and returns the digest of the
     /// statement's previous plan.
-    pub(crate) fn note_slow(&self, execution: &Execution<'_>) -> Option<u64> {
+    pub fn note_slow(&self, execution: &Execution<'_>) -> Option<u64> {
         let key = execution.key();
         let previous = self
             .state
@@ -121,7 +122,7 @@ impl Summary {
     }
 
     /// Returns the summary rows of one user, or of all users if `None`.
-    pub(crate) fn statements(&self, user: Option<&str>) -> Report<SummaryRow> {
+    pub fn statements(&self, user: Option<&str>) -> Report<SummaryRow> {
         let state = self.state.lock();
         let entries = state
             .entries
@@ -145,7 +146,7 @@ impl Summary {
     }
 
     /// Returns the slow statements of one user, or of all users if `None`, newest first.
-    pub(crate) fn slow_statements(&self, user: Option<&str>) -> Report<SummaryRow> {
+    pub fn slow_statements(&self, user: Option<&str>) -> Report<SummaryRow> {
         let is_shown = |row: &&SummaryRow| user.is_none() || user == row.key.as_ref().map(|key| &*key.user);
         Report {
             since_ms: None,
@@ -154,7 +155,7 @@ impl Summary {
     }
 
     /// Returns the usage of each index that has been used, ordered by name.
-    pub(crate) fn index_uses(&self) -> Report<(IndexName, IndexUse)> {
+    pub fn index_uses(&self) -> Report<(IndexName, IndexUse)> {
         let state = self.state.lock();
         let mut uses = state.evicted_uses.clone();
         state.entries.values().for_each(|entry| entry.add_uses(&mut uses));

@@ -2,13 +2,7 @@
 //! publishing it. Their rows are stored and transactional like those of any table, but their definitions
 //! exist only in the session.
 //!
-//! - `change` runs DDL on temporary tables.
-//! - `select` implements CREATE TABLE … SELECT.
-//! - `preview` implements EXPLAIN for both.
-
-mod change;
-mod preview;
-mod select;
+//! The statements that create and change these tables are in `ilmenite_frontend`.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -21,13 +15,10 @@ use parking_lot::Mutex;
 
 use crate::context::SessionContext;
 use crate::node_services::NodeServices;
-pub(crate) use change::run_own;
-pub(crate) use preview::preview_own;
-pub(crate) use select::{NewTable, as_insert};
 
 /// Rejects a partitioned temporary table. With CREATE TEMPORARY TABLE … LIKE, it would share the source
 /// table's partition ids and therefore its rows.
-fn check_own(info: &TableInfo) -> Result<()> {
+pub fn check_own(info: &TableInfo) -> Result<()> {
     match info.partition {
         Some(_) => Err(Error::partitioned_temporary()),
         None => Ok(()),
@@ -35,17 +26,17 @@ fn check_own(info: &TableInfo) -> Result<()> {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct TemporaryTables {
-    tables: Vec<TemporaryTable>,
+pub struct TemporaryTables {
+    pub tables: Vec<TemporaryTable>,
     /// Dropped tables whose rows cannot be deleted yet, because the open transaction may still write to them.
     dropped: Vec<TableId>,
 }
 
 #[derive(Debug)]
-struct TemporaryTable {
-    database: String,
-    name: String,
-    info: TableRef,
+pub struct TemporaryTable {
+    pub database: String,
+    pub name: String,
+    pub info: TableRef,
     /// The node's incarnation number when the table's rows were last known to exist.
     incarnation: Mutex<Option<u64>>,
     _in_use: PrivateTableGuard,
@@ -83,14 +74,14 @@ impl Drop for PrivateTableGuard {
 }
 
 /// A guard that protects reserved table ids from the cleanup of abandoned tables until it is dropped.
-pub(crate) struct ClaimedTables {
+pub struct ClaimedTables {
     pub ids: Range<TableId>,
     _in_use: Vec<PrivateTableGuard>,
 }
 
 impl ClaimedTables {
     /// Deletes the reserved tables and their data without publishing them.
-    pub(crate) async fn give_up(self, catalog: &Catalog) {
+    pub async fn give_up(self, catalog: &Catalog) {
         for table in self.ids {
             if let Err(e) = catalog.delete_private_table(table).await {
                 tracing::warn!(table, error = %e, "cannot delete a partially restored table; it will be cleaned up later");
@@ -100,17 +91,17 @@ impl ClaimedTables {
 }
 
 impl TemporaryTables {
-    fn position(&self, database: &str, name: &str) -> Option<usize> {
+    pub fn position(&self, database: &str, name: &str) -> Option<usize> {
         let is_it =
             |table: &TemporaryTable| same_name(&table.database, database) && same_name(&table.name, name);
         self.tables.iter().position(is_it)
     }
 
-    pub(crate) fn find(&self, database: &str, name: &str) -> Option<&TableRef> {
+    pub fn find(&self, database: &str, name: &str) -> Option<&TableRef> {
         self.position(database, name).map(|at| &self.tables[at].info)
     }
 
-    pub(crate) fn has(&self, id: TableId) -> bool {
+    pub fn has(&self, id: TableId) -> bool {
         self.tables.iter().any(|table| table.info.id == id)
     }
 
@@ -127,7 +118,7 @@ impl TemporaryTables {
 
     /// Fails if the table's rows were deleted while this node was considered dead. Such a table must not
     /// appear to be merely empty.
-    pub(crate) async fn check_whole(&self, id: TableId, catalog: &Catalog) -> Result<()> {
+    pub async fn check_whole(&self, id: TableId, catalog: &Catalog) -> Result<()> {
         let incarnation = catalog.incarnation();
         let Some(table) = self.doubtful(id, incarnation) else {
             return Ok(());
@@ -143,7 +134,7 @@ impl TemporaryTables {
 impl SessionContext {
     /// Creates an empty private table for this session. `name` is the name under which statements find the
     /// table.
-    async fn add_own(&mut self, database: &str, name: &str, mut info: TableInfo) -> Result<TableRef> {
+    pub async fn add_own(&mut self, database: &str, name: &str, mut info: TableInfo) -> Result<TableRef> {
         check_own(&info)?;
         let catalog = &self.engine.catalog;
         info.id = catalog.new_private_tables(&self.txn.session_id(), 1).await?;
@@ -165,7 +156,7 @@ impl SessionContext {
 
     /// Reserves consecutive ids for tables that will be published together with their rows. The tables are
     /// private to this session until then.
-    pub(crate) async fn claim_tables(&self, count: usize) -> Result<ClaimedTables> {
+    pub async fn claim_tables(&self, count: usize) -> Result<ClaimedTables> {
         let catalog = &self.engine.catalog;
         let first = catalog.new_private_tables(&self.txn.session_id(), count).await?;
         let ids = first..first + count as TableId;
@@ -179,7 +170,7 @@ impl SessionContext {
     }
 
     /// Drops a private table and returns whether it existed.
-    async fn drop_own(&mut self, database: &str, name: &str) -> bool {
+    pub async fn drop_own(&mut self, database: &str, name: &str) -> bool {
         let Some(at) = self.own_tables.position(database, name) else {
             return false;
         };
@@ -191,7 +182,7 @@ impl SessionContext {
 
     /// Deletes the rows of dropped private tables. Does nothing while a transaction is open, because the
     /// transaction may still write to them.
-    pub(crate) async fn purge_own(&mut self) {
+    pub async fn purge_own(&mut self) {
         if self.own_tables.dropped.is_empty() || self.txn.in_transaction() {
             return;
         }
@@ -204,7 +195,7 @@ impl SessionContext {
 
     /// Drops all private tables when the session is closed or reset. The session's transaction must already
     /// have ended.
-    pub(crate) async fn drop_all_own(&mut self) {
+    pub async fn drop_all_own(&mut self) {
         let all = std::mem::take(&mut self.own_tables.tables);
         self.own_tables
             .dropped
@@ -218,7 +209,7 @@ impl SessionContext {
 ///
 /// A table is removed only when two consecutive passes find it abandoned, because on the first pass it may
 /// still be in the process of being created.
-pub(crate) async fn remove_abandoned(engine: &NodeServices) -> Result<()> {
+pub async fn remove_abandoned(engine: &NodeServices) -> Result<()> {
     let catalog = &engine.catalog;
     let tables = catalog.private_tables().await?;
     if tables.is_empty() {

@@ -9,25 +9,26 @@
 //!   overwrites the latest version, not the version that was read. Use FOR UPDATE for the reads that a write
 //!   depends on.
 
-mod statement;
+pub(crate) mod statement;
 
 use std::sync::Arc;
 
 use ilmenite_base::memory::MemoryTracker;
 use ilmenite_catalog::{Catalog, PinOutcome, SchemaView, SessionId, TableId, TableRef, TransactionPins};
+use ilmenite_error::{Error, Result, code};
+use ilmenite_executor::PinnedTables;
 use ilmenite_store::{CommitOptions, LeaseEnd, Savepoint, StoreRef, Timestamp, Transaction, TxnMode};
 use ilmenite_table::{has_lockable_backfill, take_snapshot, write_locked_keys};
+use ilmenite_vars::{Isolation, TypedVars};
 use parking_lot::Mutex;
 
 use crate::modified_row_counts::ModifiedRowCounts;
-use crate::variables::{Isolation, TypedVars};
-use ilmenite_error::{Error, Result, code};
-use ilmenite_executor::PinnedTables;
-pub(crate) use statement::{Access, StatementTxn};
 use statement::{TxnReturnSlot, TxnSlot};
 
+pub use statement::{Access, StatementTxn};
+
 /// The transaction state of one connection, owned by its session context.
-pub(crate) struct SessionTxn {
+pub struct SessionTxn {
     store: StoreRef,
     catalog: Arc<Catalog>,
     pins: Mutex<TransactionPins>,
@@ -41,7 +42,7 @@ pub(crate) struct SessionTxn {
 /// The characteristics that SET TRANSACTION without SESSION or GLOBAL specifies for the next transaction
 /// only.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Characteristics {
+pub struct Characteristics {
     pub isolation: Option<Isolation>,
     pub read_only: Option<bool>,
 }
@@ -78,24 +79,24 @@ impl SessionTxn {
     }
 
     /// Returns whether a transaction is open, after BEGIN or after a statement with autocommit off.
-    pub(crate) fn in_transaction(&self) -> bool {
+    pub fn in_transaction(&self) -> bool {
         self.open.is_some()
     }
 
     /// Merges the characteristics from SET TRANSACTION into those of the next transaction.
-    pub(crate) fn set_next(&mut self, asked: Characteristics) {
+    pub fn set_next(&mut self, asked: Characteristics) {
         self.next.isolation = asked.isolation.or(self.next.isolation);
         self.next.read_only = asked.read_only.or(self.next.read_only);
     }
 
     /// Discards the characteristics set for the next transaction. COMMIT and ROLLBACK do this even if that
     /// transaction has not begun.
-    pub(crate) fn forget_next(&mut self) {
+    pub fn forget_next(&mut self) {
         self.next = Characteristics::default();
     }
 
     /// Returns the open transaction's characteristics, for starting a chained transaction.
-    pub(crate) fn characteristics(&self) -> Characteristics {
+    pub fn characteristics(&self) -> Characteristics {
         self.open
             .as_ref()
             .map_or_else(Characteristics::default, |open| Characteristics {
@@ -105,7 +106,7 @@ impl SessionTxn {
     }
 
     /// Returns the transaction's start timestamp (`@@tidb_current_ts`), if it has one yet.
-    pub(crate) fn start_ts(&self) -> Option<Timestamp> {
+    pub fn start_ts(&self) -> Option<Timestamp> {
         let txn = self.open.as_ref()?.txn.lock();
         txn.as_ref().map(Transaction::start_ts)
     }
@@ -122,14 +123,14 @@ impl SessionTxn {
 
     /// Returns whether the next statement runs in its own autocommit transaction that may write and has no
     /// SET TRANSACTION characteristics.
-    pub(crate) fn next_is_plain(&self, vars: &TypedVars) -> bool {
+    pub fn next_is_plain(&self, vars: &TypedVars) -> bool {
         let is_said = self.next.isolation.is_some() || self.next.read_only.is_some();
         self.open.is_none() && vars.autocommit && !is_said && !vars.transaction_read_only
     }
 
     /// Records the current statement's text, which is shown when a schema change is blocked by this
     /// transaction.
-    pub(crate) fn set_statement(&self, statement: Arc<str>) {
+    pub fn set_statement(&self, statement: Arc<str>) {
         self.pins.lock().set_statement(statement);
     }
 
@@ -148,7 +149,7 @@ impl SessionTxn {
     }
 
     /// Returns the ID that identifies this connection as a holder of table locks.
-    pub(crate) fn session_id(&self) -> SessionId {
+    pub fn session_id(&self) -> SessionId {
         self.pins.lock().session().clone()
     }
 
@@ -160,7 +161,7 @@ impl SessionTxn {
     /// Checks that the node's schema lease covered a read at `ts`, including a read that found nothing. After
     /// the lease expires, schema changes proceed without this node, so an index that was read may have been
     /// dropped and emptied, or a table repartitioned.
-    pub(crate) fn confirm_read(&self, ts: Timestamp) -> Result<()> {
+    pub fn confirm_read(&self, ts: Timestamp) -> Result<()> {
         let pins = self.pins.lock();
         if !pins.any() || pins.lasted_until(ts) {
             return Ok(());
@@ -183,7 +184,7 @@ impl SessionTxn {
     }
 
     /// Unpins the statement's tables, unless a multi-statement transaction is open.
-    pub(crate) fn statement_done(&mut self) {
+    pub fn statement_done(&mut self) {
         if self.open.is_none() {
             self.release_pins();
         }
@@ -262,7 +263,7 @@ impl SessionTxn {
     }
 
     /// Runs START TRANSACTION, which first commits any open transaction.
-    pub(crate) async fn begin(
+    pub async fn begin(
         &mut self,
         vars: &TypedVars,
         read_only: Option<bool>,
@@ -280,7 +281,7 @@ impl SessionTxn {
 
     /// Commits the open transaction, if any, for COMMIT or an implicit commit. The transaction always ends:
     /// on an error it is rolled back, although with a remote store its outcome may be unknown.
-    pub(crate) async fn commit(&mut self) -> Result<()> {
+    pub async fn commit(&mut self) -> Result<()> {
         let Some(open) = self.open.take() else {
             self.release_pins();
             return Ok(());
@@ -295,7 +296,7 @@ impl SessionTxn {
     }
 
     /// Rolls back the open transaction, if any.
-    pub(crate) async fn rollback(&mut self) -> Result<()> {
+    pub async fn rollback(&mut self) -> Result<()> {
         let open = self.open.take();
         let txn = open.and_then(|open| open.txn.lock().take());
         let result = match txn {
@@ -308,7 +309,7 @@ impl SessionTxn {
 
     /// Runs SAVEPOINT, replacing any savepoint of the same name. Does nothing outside a transaction in
     /// autocommit mode.
-    pub(crate) async fn savepoint(&mut self, vars: &TypedVars, name: &str) -> Result<()> {
+    pub async fn savepoint(&mut self, vars: &TypedVars, name: &str) -> Result<()> {
         if self.open.is_none() {
             if vars.autocommit {
                 return Ok(());
@@ -329,7 +330,7 @@ impl SessionTxn {
 
     /// Runs ROLLBACK TO SAVEPOINT, which undoes later writes and removes later savepoints. Row locks are
     /// retained.
-    pub(crate) fn rollback_to(&mut self, name: &str) -> Result<()> {
+    pub fn rollback_to(&mut self, name: &str) -> Result<()> {
         let missing = || Error::does_not_exist("SAVEPOINT", name);
         let open = self.open.as_mut().ok_or_else(missing)?;
         let lower = name.to_lowercase();
@@ -346,7 +347,7 @@ impl SessionTxn {
     }
 
     /// Runs RELEASE SAVEPOINT, which removes the savepoint and all later ones.
-    pub(crate) fn release_savepoint(&mut self, name: &str) -> Result<()> {
+    pub fn release_savepoint(&mut self, name: &str) -> Result<()> {
         let missing = || Error::does_not_exist("SAVEPOINT", name);
         let open = self.open.as_mut().ok_or_else(missing)?;
         let lower = name.to_lowercase();
@@ -360,7 +361,7 @@ impl SessionTxn {
     }
 
     /// Returns the transaction in which a statement runs, starting one if necessary.
-    pub(crate) async fn statement(&mut self, vars: &TypedVars, access: Access) -> Result<StatementTxn> {
+    pub async fn statement(&mut self, vars: &TypedVars, access: Access) -> Result<StatementTxn> {
         if access == Access::Nothing {
             return Ok(StatementTxn {
                 txn: None,
@@ -451,7 +452,7 @@ impl SessionTxn {
     /// Returns the error to report for a failed statement. A duplicate key error is valid only if the node's
     /// schema lease still holds. Otherwise the index may have been dropped or replaced, so the lost lease is
     /// reported instead.
-    pub(crate) async fn confirmed(&self, error: Error) -> Error {
+    pub async fn confirmed(&self, error: Error) -> Error {
         if error.code != code::duplicate_entry {
             return error;
         }

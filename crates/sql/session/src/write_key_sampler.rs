@@ -8,14 +8,14 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// The number of minutes of samples to retain.
-pub(crate) const MINUTES: u64 = 30;
+pub const MINUTES: u64 = 30;
 /// The maximum number of sampled keys for one minute.
 const KEYS_MAX: usize = 256;
 /// Sampled keys are truncated to this length, which is enough to identify their key range.
 const KEY_BYTES_MAX: usize = 48;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct KeySampleMinute {
+pub struct KeySampleMinute {
     /// The number of minutes since the Unix epoch.
     pub number: u64,
     /// The number of written rows that each sampled key represents.
@@ -24,10 +24,10 @@ pub(crate) struct KeySampleMinute {
 }
 
 #[derive(Default)]
-pub(crate) struct WrittenKeySampler(Mutex<State>);
+pub struct WrittenKeySampler(Mutex<State>);
 
 #[derive(Default)]
-struct State {
+pub struct State {
     minutes: VecDeque<KeySampleMinute>,
     /// The number of keys to skip before the next sample.
     to_pass: u64,
@@ -47,7 +47,7 @@ impl WrittenKeySampler {
         }
     }
 
-    pub(crate) fn minutes(&self) -> Vec<KeySampleMinute> {
+    pub fn minutes(&self) -> Vec<KeySampleMinute> {
         self.0.lock().minutes.iter().cloned().collect()
     }
 }

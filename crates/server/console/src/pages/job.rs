@@ -2,7 +2,7 @@
 
 use axum::extract::Path;
 use axum::response::{Redirect, Response};
-use ilmenite_session::identifier;
+use ilmenite_auth::quote::identifier;
 use maud::{Markup, html};
 
 use super::change::address;
@@ -11,12 +11,10 @@ use super::running;
 use super::timeline::timeline;
 use crate::answer::{Answer, Row};
 use crate::client::{Answers, Question};
-use crate::orders;
 use crate::page::{Pace, Page, Place};
-use crate::parts;
-use crate::queries;
 use crate::visit::{Order, Visit};
 use crate::visitors::Visitor;
+use crate::{orders, parts, queries};
 
 /// Duplicates, and what a check, a foreign key or a column's new type refuses.
 const CONFLICTS: &str = "Values that do not fit";

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::Query;
 use axum::response::Response;
-use ilmenite_session::identifier;
+use ilmenite_auth::quote::identifier;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -14,10 +14,9 @@ use super::heat::heat_map;
 use crate::answer::{Answer, Row};
 use crate::client::{Answers, FollowUp, Question};
 use crate::page::{Pace, Page, Place};
-use crate::parts;
-use crate::queries;
 use crate::visit::Visit;
 use crate::visitors::Visitor;
+use crate::{parts, queries};
 
 const SHOWN: usize = 100;
 

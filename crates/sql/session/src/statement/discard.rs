@@ -8,7 +8,7 @@ use ilmenite_executor::{OkInfo, ResultSink, Row};
 use ilmenite_planner::ResultColumn;
 
 /// A result sink that discards all rows.
-pub(crate) struct DiscardSink;
+pub struct DiscardSink;
 
 #[async_trait::async_trait]
 impl ResultSink for DiscardSink {

@@ -4,15 +4,15 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::{BuildOptions, EvalContext, StatementFacts, Subqueries, UserVariable, Variables};
+use ilmenite_planner::UsedVariables;
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
+use ilmenite_vars::{Scope, VariableKind, find};
 use parking_lot::Mutex;
 
 use crate::context::SessionContext;
 use crate::node_services::{SERVER_VERSION, SERVER_VERSION_DETAIL};
-use crate::variables::{Scope, VariableKind, find};
-use ilmenite_error::{Error, Result};
-use ilmenite_expr::{BuildOptions, EvalContext, StatementFacts, Subqueries, UserVariable, Variables};
-use ilmenite_planner::UsedVariables;
 
 /// The user variables (`@x`) and system variables (`@@x`) visible during one statement.
 struct StatementVariables {
@@ -93,7 +93,7 @@ pub(crate) fn variable_type(name: &str) -> Result<FieldType> {
 }
 
 /// Returns the session settings that affect how expressions are built.
-pub(crate) fn build_options(ctx: &SessionContext) -> BuildOptions {
+pub fn build_options(ctx: &SessionContext) -> BuildOptions {
     BuildOptions {
         copied_bytes: Default::default(),
         sql_mode: ctx.vars.sql_mode,
@@ -108,7 +108,7 @@ pub(crate) fn build_options(ctx: &SessionContext) -> BuildOptions {
 
 /// Creates a statement's evaluation context. `begin_run` adds the variables and subqueries after planning.
 /// `writes` is whether the statement modifies rows.
-pub(crate) fn eval_context(ctx: &SessionContext, writes: bool, params: &[Datum]) -> EvalContext {
+pub fn eval_context(ctx: &SessionContext, writes: bool, params: &[Datum]) -> EvalContext {
     let eval = EvalContext::new(StatementFacts {
         now_micros: ctx.now().as_microsecond(),
         time_zone: ctx.vars.time_zone.clone(),
@@ -150,7 +150,7 @@ pub(crate) fn eval_context(ctx: &SessionContext, writes: bool, params: &[Datum])
 
 /// A running statement's copy of the user variables. The copy is made only if the statement references a
 /// variable.
-pub(super) struct RunVariables {
+pub struct RunVariables {
     user: Option<Arc<Mutex<HashMap<String, UserVariable>>>>,
 }
 
@@ -165,7 +165,7 @@ impl RunVariables {
 
 /// Prepares the evaluation context for execution after planning, and discards the warnings raised during
 /// planning. `ignore` turns invalid-value errors into warnings.
-pub(super) fn begin_run(
+pub fn begin_run(
     ctx: &SessionContext,
     eval: &EvalContext,
     used: &UsedVariables,
@@ -196,11 +196,7 @@ pub(super) fn begin_run(
 
 /// Copies the side effects of evaluation back to the session: warnings, user variables and
 /// `LAST_INSERT_ID(n)`. Returns that ID if the statement set one.
-pub(super) fn take_over(
-    ctx: &mut SessionContext,
-    eval: &EvalContext,
-    variables: &RunVariables,
-) -> Option<u64> {
+pub fn take_over(ctx: &mut SessionContext, eval: &EvalContext, variables: &RunVariables) -> Option<u64> {
     for warning in eval.warnings.list() {
         ctx.warnings.push(warning.level, warning.code, warning.message);
     }

@@ -15,12 +15,12 @@ use crate::context::SessionContext;
 
 /// Evaluates an expression that may contain subqueries, functions and variables. A column reference fails
 /// with error 1054.
-pub(crate) async fn evaluate(ctx: &mut SessionContext, expr: &Expr, params: &[Datum]) -> Result<Datum> {
+pub async fn evaluate(ctx: &mut SessionContext, expr: &Expr, params: &[Datum]) -> Result<Datum> {
     Ok(evaluate_variable(ctx, expr, params).await?.value)
 }
 
 /// Evaluates a standalone expression into a value with its collation, as a user variable stores it.
-pub(crate) async fn evaluate_variable(
+pub async fn evaluate_variable(
     ctx: &mut SessionContext,
     expr: &Expr,
     params: &[Datum],

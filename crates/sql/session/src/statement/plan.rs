@@ -13,12 +13,12 @@ use sqlparser::ast::{LockType, Statement};
 use super::eval_context::build_options;
 use super::tables::{PlanView, StatementTables};
 use crate::context::SessionContext;
-use crate::txn::Access;
+use crate::txn::statement::Access;
 
 /// Returns the kind of access that the statement needs from its transaction. In autocommit mode, FOR UPDATE
 /// locks would not outlive the statement, so such a query is a plain read unless it has NOWAIT or SKIP
 /// LOCKED.
-pub(super) fn access(ctx: &SessionContext, statement: &Statement, tables: &StatementTables) -> Access {
+pub fn access(ctx: &SessionContext, statement: &Statement, tables: &StatementTables) -> Access {
     let Statement::Query(query) = statement else {
         return Access::Write;
     };
@@ -32,13 +32,13 @@ pub(super) fn access(ctx: &SessionContext, statement: &Statement, tables: &State
     }
 }
 
-pub(super) fn is_dml(statement: &Statement) -> bool {
+pub fn is_dml(statement: &Statement) -> bool {
     !matches!(statement, Statement::Query(_))
 }
 
 /// Plans a statement that will read at `read_ts`. The planner checks for interruption but never yields, so a
 /// long statement is planned off the async runtime.
-pub(super) async fn plan(
+pub async fn plan(
     ctx: &SessionContext,
     statement: &Statement,
     tables: &StatementTables,

@@ -7,6 +7,10 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ilmenite_catalog::PinOutcome;
+use ilmenite_error::{Error, Result};
+use ilmenite_executor::{ResultSink, StatementOutcome};
+use ilmenite_expr::EvalContext;
+use ilmenite_planner::{OptimizerSwitches, PlanMode, PlannedStatement, PlannedStatementKind, ResultColumn};
 use ilmenite_store::{Timestamp, TxnMode};
 use ilmenite_types::{Collation, Datum, TimeKind};
 use sqlparser::ast::Statement;
@@ -16,14 +20,10 @@ use super::plan::{access, is_dml, plan};
 use super::run::run_planned;
 use super::tables::StatementTables;
 use crate::context::SessionContext;
-use crate::summary::DigestedPlan;
-use ilmenite_error::{Error, Result};
-use ilmenite_executor::{ResultSink, StatementOutcome};
-use ilmenite_expr::EvalContext;
-use ilmenite_planner::{OptimizerSwitches, PlanMode, PlannedStatement, PlannedStatementKind, ResultColumn};
+use crate::summary::recorder::DigestedPlan;
 
 /// The cached plan of a prepared statement, together with everything that its validity depends on.
-pub(crate) struct PreparedPlan {
+pub struct PreparedPlan {
     planned: Arc<DigestedPlan>,
     /// The table versions for which the plan was built.
     tables: StatementTables,
@@ -78,7 +78,7 @@ struct Settings {
     /// The accounts generation. Any account change invalidates the plan, because views are read with their
     /// definers' privileges.
     accounts: u64,
-    user: Arc<crate::privilege::UserPrivileges>,
+    user: Arc<ilmenite_auth::UserPrivileges>,
 }
 
 impl Settings {
@@ -119,7 +119,7 @@ const PLAN_AGE: Duration = Duration::from_secs(30);
 
 /// Returns a statement's result columns for `COM_STMT_PREPARE`. The statement is validated as far as possible
 /// without parameter values.
-pub(crate) async fn describe(ctx: &mut SessionContext, statement: &Statement) -> Result<Arc<[ResultColumn]>> {
+pub async fn describe(ctx: &mut SessionContext, statement: &Statement) -> Result<Arc<[ResultColumn]>> {
     let result = describe_inner(ctx, statement).await;
     ctx.txn.statement_done();
     Ok(match result?.0.kind {
@@ -129,7 +129,7 @@ pub(crate) async fn describe(ctx: &mut SessionContext, statement: &Statement) ->
 }
 
 /// Plans the query of a new view, and returns the plan and the tables that it reads.
-pub(crate) async fn describe_for_view(
+pub async fn describe_for_view(
     ctx: &mut SessionContext,
     statement: &Statement,
 ) -> Result<(PlannedStatement, StatementTables)> {
@@ -154,7 +154,7 @@ async fn describe_inner(
 
 /// Runs a prepared query or DML statement, as `run_query_or_dml` does. The cached plan in `kept` is used
 /// while it is valid and replaced otherwise.
-pub(crate) async fn run_prepared(
+pub async fn run_prepared(
     ctx: &mut SessionContext,
     statement: &Statement,
     kept: &mut Option<PreparedPlan>,

@@ -14,10 +14,7 @@ const INT_DIGITS: i32 = 10;
 
 /// Returns the column definitions for a query's result. A direct reference to a table column inherits that
 /// column's attributes, except AUTO_INCREMENT. Other columns are derived from their type alone.
-pub(crate) fn column_definitions(
-    planned: &PlannedStatement,
-    tables: &StatementTables,
-) -> Result<Vec<ColumnInfo>> {
+pub fn column_definitions(planned: &PlannedStatement, tables: &StatementTables) -> Result<Vec<ColumnInfo>> {
     let PlannedStatementKind::Query { plan, .. } = &planned.kind else {
         return Err(Error::bug(
             "cannot derive column definitions from a statement that is not a query",

@@ -10,13 +10,13 @@ use ilmenite_executor::{
 use ilmenite_expr::{EvalContext, Subqueries};
 use ilmenite_planner::{PlannedStatement, PlannedStatementKind};
 use ilmenite_store::TxnMode;
+use ilmenite_vars::Isolation;
 
 use super::eval_context::{RunVariables, begin_run, take_over};
 use crate::context::SessionContext;
-use crate::txn::StatementTxn;
-use crate::variables::Isolation;
+use crate::txn::statement::StatementTxn;
 
-pub(super) async fn run_planned(
+pub async fn run_planned(
     ctx: &mut SessionContext,
     planned: &PlannedStatement,
     eval: &EvalContext,
@@ -75,10 +75,7 @@ pub(super) async fn run_planned(
 }
 
 /// Runs `work` until it completes or the statement is interrupted.
-pub(super) async fn until_stopped<T>(
-    env: &StatementEnv<'_>,
-    work: impl Future<Output = Result<T>>,
-) -> Result<T> {
+pub async fn until_stopped<T>(env: &StatementEnv<'_>, work: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::select! {
         biased;
         result = work => result,

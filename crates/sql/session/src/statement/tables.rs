@@ -4,6 +4,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use ilmenite_auth::UserPrivileges;
 use ilmenite_catalog::{ForeignKeyBackReference, PinOutcome, SchemaView, TableId, TableInfo, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::UserVariable;
@@ -21,18 +22,16 @@ use super::eval_context::variable_type;
 use super::lock_wait::TableLockWait;
 use super::views::ViewSource;
 use crate::context::SessionContext;
-use crate::infoschema;
-use crate::privilege::UserPrivileges;
 use crate::txn;
 
 /// The tables that a statement's names resolve to.
 #[derive(Debug, Default)]
-pub(crate) struct StatementTables {
+pub struct StatementTables {
     tables: Vec<NamedTable>,
 }
 
 #[derive(Debug)]
-pub(super) struct NamedTable {
+pub struct NamedTable {
     pub database: String,
     pub name: String,
     pub access: Access,
@@ -41,9 +40,9 @@ pub(super) struct NamedTable {
 
 /// The way in which a statement reaches and uses a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Access {
+pub struct Access {
     /// Whether the statement may write to the table or lock its rows.
-    pub writes: bool,
+    pub(crate) writes: bool,
     /// Whether the table is referenced by a view. Views never resolve names to the session's temporary
     /// tables.
     pub in_view: bool,
@@ -109,7 +108,7 @@ const RESOLVE_ATTEMPTS: usize = 8;
 impl StatementTables {
     /// Resolves every table that `statement` names and pins it for the session's transaction. Names that are
     /// not tables, such as aliases and CTEs, are ignored; the binder reports missing tables later.
-    pub(super) async fn of(ctx: &SessionContext, statement: &Statement) -> Result<Self> {
+    pub async fn of(ctx: &SessionContext, statement: &Statement) -> Result<Self> {
         let current = ctx.database.as_deref();
         let names = if let Statement::Insert(insert) = statement
             && let Some(values) = values_of(insert)
@@ -128,7 +127,7 @@ impl StatementTables {
 
     /// Resolves and pins the statement's tables for reading only, in order to plan the statement without
     /// running it.
-    pub(super) async fn to_describe(ctx: &SessionContext, statement: &Statement) -> Result<Self> {
+    pub async fn to_describe(ctx: &SessionContext, statement: &Statement) -> Result<Self> {
         StatementTables::named(ctx, names_in(statement, ctx.database.as_deref()), 0).await
     }
 
@@ -148,7 +147,7 @@ impl StatementTables {
     /// Pins the named table if it exists, for writing if `writes` is set. A written table's foreign key
     /// parents and children are pinned too, so that the definitions used for constraint checks stay fixed
     /// until the transaction ends.
-    pub(super) async fn add(
+    pub async fn add(
         &mut self,
         ctx: &SessionContext,
         database: &str,
@@ -314,7 +313,7 @@ impl StatementTables {
     }
 
     /// Binds a name to a table that has not been created yet, shadowing any existing table of that name.
-    pub(super) fn put_new(&mut self, database: &str, info: TableRef) {
+    pub fn put_new(&mut self, database: &str, info: TableRef) {
         let new = NamedTable {
             database: database.to_owned(),
             name: info.name.original.clone(),
@@ -347,7 +346,7 @@ impl StatementTables {
 
     /// Substitutes a hypothetical definition for the table with the same ID. Plans built afterwards must not
     /// be executed.
-    pub(super) fn suppose(&mut self, table: &TableRef) {
+    pub fn suppose(&mut self, table: &TableRef) {
         for named in self
             .tables
             .iter_mut()
@@ -362,32 +361,32 @@ impl StatementTables {
     }
 
     /// Returns the kind of transaction access that is needed to read these tables.
-    pub(super) fn to_read(&self) -> txn::Access {
+    pub(super) fn to_read(&self) -> txn::statement::Access {
         match self.is_empty() {
-            true => txn::Access::Nothing,
-            false => txn::Access::Read,
+            true => txn::statement::Access::Nothing,
+            false => txn::statement::Access::Read,
         }
     }
 
     /// Iterates over all resolved tables.
-    pub(super) fn used(&self) -> impl Iterator<Item = &NamedTable> {
+    pub fn used(&self) -> impl Iterator<Item = &NamedTable> {
         self.tables.iter()
     }
 }
 
 /// The planner's view of the session and of the statement's tables.
-pub(super) struct PlanView<'a> {
-    pub ctx: &'a SessionContext,
-    pub tables: &'a StatementTables,
+pub struct PlanView<'a> {
+    pub(crate) ctx: &'a SessionContext,
+    pub(crate) tables: &'a StatementTables,
     /// The default database for unqualified table names.
-    pub database: Option<&'a str>,
-    pub rights: &'a UserPrivileges,
+    pub(crate) database: Option<&'a str>,
+    pub(crate) rights: &'a UserPrivileges,
     /// Whether the query being planned is a view's definition.
-    pub of_view: bool,
+    pub(crate) of_view: bool,
 }
 
 impl<'a> PlanView<'a> {
-    pub(super) fn new(ctx: &'a SessionContext, tables: &'a StatementTables) -> Self {
+    pub fn new(ctx: &'a SessionContext, tables: &'a StatementTables) -> Self {
         PlanView {
             ctx,
             tables,
@@ -451,7 +450,7 @@ impl PlanContext for PlanView<'_> {
     }
 
     fn virtual_table(&self, database: &str, table: &str) -> Option<Arc<dyn VirtualTable>> {
-        infoschema::resolve(database, table).map(|table| table as Arc<dyn VirtualTable>)
+        self.ctx.engine.virtual_tables.resolve(database, table)
     }
 
     fn user_variable(&self, name: &str) -> Option<&UserVariable> {

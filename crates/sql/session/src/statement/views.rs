@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ilmenite_auth::UserPrivileges;
 use ilmenite_catalog::{ColumnInfo, Name, SchemaView, TableInfo, TableRef, ViewInfo, ViewSecurity};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::SqlMode;
@@ -19,10 +20,10 @@ use super::eval_context::{build_options, eval_context};
 use super::result_columns::column_definitions;
 use super::tables::{Access, PlanView, StatementTables, names_in};
 use crate::context::{SessionContext, lex_mode};
-use crate::privilege::UserPrivileges;
+use crate::roles::definer_privileges;
 
 /// The `sql_mode` bits that affect how a view's text is parsed.
-pub(crate) const TEXT_MODES: u64 =
+pub const TEXT_MODES: u64 =
     SqlMode::ANSI_QUOTES | SqlMode::NO_BACKSLASH_ESCAPES | SqlMode::PIPES_AS_CONCAT | SqlMode::REAL_AS_FLOAT;
 
 /// Returns the view's parsed query.
@@ -40,7 +41,7 @@ fn query_of(statements: &Statements) -> Result<&Statement> {
 
 impl ViewSource<'_> {
     /// Returns the (database, table) names that the view's query references.
-    pub(crate) fn names(&self, ctx: &SessionContext) -> Result<Vec<(String, String)>> {
+    pub fn names(&self, ctx: &SessionContext) -> Result<Vec<(String, String)>> {
         let statements = statements(ctx, self.view)?;
         Ok(names_in(query_of(&statements)?, Some(self.database)))
     }
@@ -56,7 +57,7 @@ impl ViewSource<'_> {
                 Some(own.clone())
             }
             ViewSecurity::Definer => {
-                let rights = UserPrivileges::of_definer(&ctx.engine, &definer.user, &definer.host);
+                let rights = definer_privileges(&ctx.engine, &definer.user, &definer.host);
                 let gone = || Error::no_such_definer(&definer.user, &definer.host);
                 Some(Arc::new(rights.ok_or_else(gone)?))
             }
@@ -70,7 +71,7 @@ impl ViewSource<'_> {
 
 /// A view and the database that contains it.
 #[derive(Clone, Copy)]
-pub(crate) struct ViewSource<'a> {
+pub struct ViewSource<'a> {
     pub database: &'a str,
     pub view: &'a ViewInfo,
 }
@@ -78,12 +79,12 @@ pub(crate) struct ViewSource<'a> {
 impl SessionContext {
     /// Returns the view as a table whose columns are derived from the current schema. Fails with error 1356
     /// if the view is no longer valid.
-    pub(crate) fn described_view(&self, database: &str, table: &TableInfo) -> Result<TableRef> {
+    pub fn described_view(&self, database: &str, table: &TableInfo) -> Result<TableRef> {
         described_view(self, database, table)
     }
 
     /// Returns whether rows can be modified through the view.
-    pub(crate) fn is_view_updatable(&self, database: &str, view: &ViewInfo) -> Result<bool> {
+    pub fn is_view_updatable(&self, database: &str, view: &ViewInfo) -> Result<bool> {
         is_view_updatable(self, ViewSource { database, view })
     }
 }
@@ -134,7 +135,7 @@ fn describe(ctx: &SessionContext, source: ViewSource<'_>) -> Result<(PlannedStat
 }
 
 /// Derives a view's column definitions from its query's result.
-pub(crate) fn view_columns(
+pub fn view_columns(
     planned: &PlannedStatement,
     tables: &StatementTables,
     names: impl IntoIterator<Item = Name>,
@@ -251,7 +252,7 @@ impl StatementTables {
 
     /// Returns the column names of each table, keyed by lowercase `database.table`. See
     /// `ViewInfo::known_columns`.
-    pub(crate) fn columns(&self) -> BTreeMap<String, BTreeSet<String>> {
+    pub fn columns(&self) -> BTreeMap<String, BTreeSet<String>> {
         let tables = self.used().map(|named| {
             let columns = named.found.info.public_columns();
             let name = format!("{}.{}", named.database, named.name).to_lowercase();
@@ -261,7 +262,7 @@ impl StatementTables {
     }
 
     /// Returns the name of a temporary table among these tables, if there is one.
-    pub(crate) fn temporary(&self, ctx: &SessionContext) -> Option<String> {
+    pub fn temporary(&self, ctx: &SessionContext) -> Option<String> {
         let mut own = self
             .used()
             .filter(|named| ctx.own_tables.has(named.found.info.id));
@@ -269,7 +270,7 @@ impl StatementTables {
     }
 
     /// Returns whether the statement reads the table, directly or through a view.
-    pub(crate) fn names(&self, database: &str, table: &str) -> bool {
+    pub fn names(&self, database: &str, table: &str) -> bool {
         self.used()
             .any(|named| same_name(&named.database, database) && same_name(&named.name, table))
     }

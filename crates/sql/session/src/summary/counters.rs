@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// The key of a summary entry. It includes the user, so that one user is never shown a sample that contains
 /// another user's values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct SummaryKey {
+pub struct SummaryKey {
     pub digest: u64,
     pub database: Option<String>,
     pub user: String,
@@ -19,11 +19,11 @@ pub(crate) struct SummaryKey {
 }
 
 /// An index's database name, table name and index name.
-pub(crate) type IndexName = (String, String, String);
+pub type IndexName = (String, String, String);
 
 /// Descriptive data for a summary entry, captured from its first execution.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Sample {
+pub struct Sample {
     pub kind: String,
     pub digest_text: String,
     pub text: String,
@@ -38,7 +38,7 @@ pub(crate) struct Sample {
 
 /// The statistics of one execution, or the aggregate of many executions.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub(crate) struct Totals {
+pub struct Totals {
     pub count: u64,
     pub errors: u64,
     pub warnings: u64,
@@ -117,7 +117,7 @@ impl Counters {
 
 /// A row of the statement summary or of the slow statement list.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct SummaryRow {
+pub struct SummaryRow {
     /// The entry's key, or `None` for the row that aggregates all evicted entries.
     pub key: Option<SummaryKey>,
     pub sample: Sample,
@@ -126,14 +126,14 @@ pub(crate) struct SummaryRow {
 
 /// The number of executions whose plan used an index, and the time of the latest such execution.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub(crate) struct IndexUse {
+pub struct IndexUse {
     pub count: u64,
     pub last_ms: u64,
 }
 
 /// One node's rows for a cluster-wide report.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Report<T> {
+pub struct Report<T> {
     /// The time when the node started collecting, or `None` if collection is disabled.
     pub since_ms: Option<u64>,
     pub rows: Vec<T>,
@@ -157,6 +157,6 @@ impl Report<SummaryRow> {
 }
 
 /// Formats a digest as system tables and the log show it.
-pub(crate) fn digest_hex(digest: u64) -> String {
+pub fn digest_hex(digest: u64) -> String {
     format!("{digest:016x}")
 }

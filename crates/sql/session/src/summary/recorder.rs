@@ -16,7 +16,7 @@ use super::counters::{Counters, Sample, SummaryKey, Totals};
 const KNOWN_MAX: usize = 1024;
 
 /// A plan together with its digest, so that a cached plan is hashed only once.
-pub(crate) struct DigestedPlan {
+pub struct DigestedPlan {
     pub planned: PlannedStatement,
     pub digest: u64,
 }
@@ -28,14 +28,14 @@ impl AsRef<PlannedStatement> for DigestedPlan {
 }
 
 impl DigestedPlan {
-    pub(crate) fn new(planned: PlannedStatement) -> Arc<Self> {
+    pub fn new(planned: PlannedStatement) -> Arc<Self> {
         let digest = planned.digest();
         Arc::new(DigestedPlan { planned, digest })
     }
 }
 
 /// A statement execution that has just finished.
-pub(crate) struct Execution<'a> {
+pub struct Execution<'a> {
     pub parsed: &'a ParsedStatement,
     pub kind: &'static str,
     pub plan: Option<&'a DigestedPlan>,
@@ -94,7 +94,7 @@ impl Execution<'_> {
 }
 
 #[derive(Default)]
-pub(crate) struct Recorder {
+pub struct Recorder {
     /// The current database to which the cached counters apply.
     database: Option<String>,
     /// The cached counters, keyed by the XOR of the statement digest and the plan digest.
@@ -102,7 +102,7 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    pub(crate) fn record(&mut self, summary: &Summary, execution: &Execution<'_>) {
+    pub fn record(&mut self, summary: &Summary, execution: &Execution<'_>) {
         if !summary.is_on.load(Relaxed) {
             return;
         }

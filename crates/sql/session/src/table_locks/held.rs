@@ -96,7 +96,7 @@ impl TableLocks {
 }
 
 /// Returns the statement's table renames as (from, to) pairs, in execution order.
-pub(crate) fn renames_of(statement: &DdlStatement) -> Vec<(TableName, TableName)> {
+pub fn renames_of(statement: &DdlStatement) -> Vec<(TableName, TableName)> {
     match statement {
         DdlStatement::RenameTables { renames } => renames.clone(),
         DdlStatement::AlterTable { table, actions } => {

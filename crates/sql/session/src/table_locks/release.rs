@@ -8,7 +8,7 @@ use ilmenite_error::Result;
 
 use crate::node_services::NodeServices;
 
-pub(super) async fn release(engine: &NodeServices, session: SessionId) -> Result<JobId> {
+pub async fn release(engine: &NodeServices, session: SessionId) -> Result<JobId> {
     let request = JobRequest {
         statement: DdlStatement::UnlockTables { session, all: true },
         query: "UNLOCK TABLES".into(),

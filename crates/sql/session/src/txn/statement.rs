@@ -6,23 +6,23 @@ use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ReadView, StatementContext};
 use ilmenite_store::{StoreRef, Timestamp, Transaction, TxnMode};
 use ilmenite_table::{correct_snapshot, take_snapshot};
+use ilmenite_vars::Isolation;
 use parking_lot::Mutex;
 
 use super::SessionTxn;
-use crate::variables::Isolation;
 
 /// The storage for a connection's transaction between statements.
 pub(super) type TxnSlot = Arc<Mutex<Option<Transaction>>>;
 
 /// The transaction in which a statement runs. This is either the connection's transaction, borrowed until
 /// this value is dropped, or a single-statement transaction.
-pub(crate) struct StatementTxn {
+pub struct StatementTxn {
     /// The store transaction. `None` for an autocommit plain read, or after a commit has consumed the
     /// transaction.
     pub(super) txn: Option<Transaction>,
     /// The slot to which the transaction is returned on drop. `None` for a single-statement transaction.
     pub(super) home: Option<TxnReturnSlot>,
-    pub isolation: Isolation,
+    pub(crate) isolation: Isolation,
     /// The snapshot timestamp for plain reads. For an autocommit read or a transaction's first read, it is
     /// `Timestamp::MAX` until `settle_read` chooses it.
     pub read_ts: Timestamp,
@@ -36,7 +36,7 @@ pub(super) struct TxnReturnSlot {
 
 /// The kind of access that a statement needs from its transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Access {
+pub enum Access {
     /// The statement uses no table. Such statements, which drivers and connection pools often send, neither
     /// start a transaction nor consume a SET TRANSACTION.
     Nothing,
@@ -56,7 +56,7 @@ impl Access {
 
 impl StatementTxn {
     /// Returns whether this is a single-statement transaction, which commits when the statement succeeds.
-    pub(crate) fn is_own(&self) -> bool {
+    pub fn is_own(&self) -> bool {
         self.home.is_none()
     }
 
@@ -103,7 +103,7 @@ impl StatementTxn {
         }
     }
 
-    pub(crate) fn transaction(&mut self) -> Result<&mut Transaction> {
+    pub fn transaction(&mut self) -> Result<&mut Transaction> {
         self.txn
             .as_mut()
             .ok_or_else(|| Error::bug("a statement that writes has no transaction"))
@@ -116,7 +116,7 @@ impl StatementTxn {
     }
 
     /// Replaces the single-statement transaction with a new pessimistic transaction.
-    pub(crate) async fn begin_again(&mut self, session: &SessionTxn) -> Result<()> {
+    pub async fn begin_again(&mut self, session: &SessionTxn) -> Result<()> {
         self.txn = None;
         let txn = session.begin_own(TxnMode::Pessimistic).await?;
         self.read_ts = txn.start_ts();
@@ -126,7 +126,7 @@ impl StatementTxn {
 
     /// Finishes a successful statement. A single-statement transaction is committed, and the connection's
     /// transaction stays open.
-    pub(crate) async fn commit(&mut self, session: &SessionTxn) -> Result<()> {
+    pub async fn commit(&mut self, session: &SessionTxn) -> Result<()> {
         match self.home {
             Some(_) => Ok(()),
             None => match self.txn.take() {
@@ -137,7 +137,7 @@ impl StatementTxn {
     }
 
     /// Rolls back the whole transaction after it was chosen as a deadlock victim.
-    pub(crate) async fn abandon(mut self, session: &mut SessionTxn) {
+    pub async fn abandon(mut self, session: &mut SessionTxn) {
         if let Some(txn) = self.txn.take()
             && let Err(e) = txn.rollback().await
         {

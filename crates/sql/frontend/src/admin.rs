@@ -1,0 +1,477 @@
+//! Executes ADMIN statements and MySQL's table maintenance statements (ANALYZE TABLE, CHECK TABLE and
+//! others).
+
+#[cfg(test)]
+mod tests;
+
+use ilmenite_catalog::{TableInfo, TableRef};
+use ilmenite_ddl::{JobChange, JobId, JobRow};
+use ilmenite_error::{Error, Result, code};
+use ilmenite_executor::{ResultSink, Row, StatementOutcome};
+use ilmenite_parser::{Admin, Maintenance, TableName, literal_value};
+use ilmenite_planner::Privilege;
+use ilmenite_session::SessionContext;
+use ilmenite_session::rowset::{
+    RowSet, datetime, datetime_column, int_column, maybe_datetime, text_column, uint_column,
+};
+use ilmenite_table::{TableChecksum, check_index_at, check_table_at, checksum_table_at};
+use ilmenite_types::Datum;
+use ilmenite_vars::{SetValue, find};
+
+use crate::analyze;
+use crate::ddl_translate::{check_partitions_named, submit_and_wait};
+
+/// The number of finished jobs that ADMIN SHOW DDL JOBS lists when the statement gives no limit.
+const HISTORY_JOBS: u64 = 10;
+/// The maximum number of finished jobs that one statement reads, even if it requests more.
+const MAX_HISTORY_JOBS: u64 = 10_000;
+
+pub(crate) async fn run(
+    ctx: &mut SessionContext,
+    statement: &Admin,
+    sink: &mut dyn ResultSink,
+) -> Result<StatementOutcome> {
+    if let Admin::Unsupported(what) = statement {
+        return Err(Error::not_supported_yet(what));
+    }
+    ctx.check(Privilege::Super, "", "")?;
+    match statement {
+        Admin::ShowDdl => show_ddl(ctx).await?.send(sink).await,
+        Admin::ShowDdlJobs { limit, filter } => {
+            let limit = limit.unwrap_or(HISTORY_JOBS).min(MAX_HISTORY_JOBS);
+            let jobs = ctx.engine.ddl.jobs(limit as usize).await?;
+            let mut rows = job_rows(ctx, &jobs)?;
+            if let Some(filter) = filter {
+                rows.filter(ctx, filter)?;
+            }
+            rows.send(sink).await
+        }
+        Admin::ShowDdlJobQueries { ids } => {
+            let mut rows = RowSet::new(vec![text_column("QUERY", 65535)]);
+            for (_, query) in ctx.engine.ddl.queries(ids).await? {
+                rows.rows.push(vec![Datum::text(query)]);
+            }
+            rows.send(sink).await
+        }
+        Admin::ShowDdlJobQueriesLimit { limit, offset } => {
+            let wanted = limit.saturating_add(*offset).min(MAX_HISTORY_JOBS);
+            let jobs = ctx.engine.ddl.jobs(wanted as usize).await?;
+            let mut rows = RowSet::new(vec![int_column("JOB_ID"), text_column("QUERY", 65535)]);
+            let shown = jobs
+                .into_iter()
+                .filter(|job| !job.is_subjob)
+                .skip(*offset as usize)
+                .take(*limit as usize);
+            for job in shown {
+                rows.rows
+                    .push(vec![Datum::Int(job.job_id), Datum::text(job.query)]);
+            }
+            rows.send(sink).await
+        }
+        Admin::WaitForJobs(ids) => wait_for(ctx, ids).await?.send(sink).await,
+        Admin::CancelJobs(ids) => job_results(ctx.engine.ddl.cancel(ids).await).send(sink).await,
+        Admin::PauseJobs(ids) => job_results(ctx.engine.ddl.pause(ids).await).send(sink).await,
+        Admin::ResumeJobs(ids) => job_results(ctx.engine.ddl.resume(ids).await).send(sink).await,
+        Admin::CompleteJobs(ids) => complete(ctx, ids).await?.send(sink).await,
+        Admin::UndoJobs(ids) => undo(ctx, ids).await?.send(sink).await,
+        Admin::AlterJob {
+            id,
+            thread,
+            batch_size,
+            max_write_speed,
+        } => {
+            let change = JobChange {
+                concurrency: setting("tidb_ddl_reorg_worker_cnt", thread)?.map(|n| n as u32),
+                batch_size: setting("tidb_ddl_reorg_batch_size", batch_size)?.map(|n| n as u32),
+                max_write_speed_bytes: setting("tidb_ddl_reorg_max_write_speed", max_write_speed)?,
+            };
+            ctx.engine.ddl.alter(*id, change).await?;
+            Ok(StatementOutcome::default())
+        }
+        Admin::CheckTables(tables) => {
+            for name in tables {
+                let (_, table) = find_table(ctx, name)?;
+                check_now(ctx, &table).await.map_err(|e| stopped(ctx, e))?;
+            }
+            Ok(StatementOutcome::default())
+        }
+        Admin::CheckIndex { table, index } => {
+            let (_, table) = find_table(ctx, table)?;
+            let found = table
+                .index(index)
+                .filter(|i| i.state == ilmenite_catalog::SchemaState::Public)
+                .ok_or_else(|| Error::key_does_not_exist(index, &table.name))?;
+            let store = &ctx.engine.store;
+            let ts = store.timestamp().await?;
+            check_index_at(store, &table, found.id, ts, &ctx.statement.cancel)
+                .await
+                .map_err(|e| stopped(ctx, e))?;
+            Ok(StatementOutcome::default())
+        }
+        Admin::ChecksumTables(tables) => checksum(ctx, tables).await?.send(sink).await,
+        Admin::Unsupported(what) => Err(Error::not_supported_yet(what)),
+    }
+}
+
+/// Converts the error of a table check. If the statement was killed or timed out, returns that reason
+/// instead.
+fn stopped(ctx: &SessionContext, error: ilmenite_table::Error) -> Error {
+    ctx.statement.check().err().unwrap_or_else(|| error.into())
+}
+
+/// Looks up a table and returns it with its database's name in the original letter case. Fails with error
+/// 1146 if the table does not exist, 1046 if no database is selected, or 8200 if this server cannot use the
+/// table.
+pub(crate) fn find_table(ctx: &SessionContext, name: &TableName) -> Result<(String, TableRef)> {
+    let database = ctx.database_of(name)?;
+    let view = ctx.engine.catalog.view();
+    match (view.schema(database), view.table(database, &name.name)) {
+        (Some(schema), Some(table)) => {
+            view.check_usable(table)?;
+            Ok((schema.name.original.clone(), table.clone()))
+        }
+        _ => Err(Error::no_such_table(database, &name.name)),
+    }
+}
+
+/// Validates one option of ADMIN ALTER DDL JOBS by the rules of the system variable that supplies its
+/// default. An out-of-range value is an error and is not clamped.
+pub(crate) fn setting(variable: &str, value: &Option<sqlparser::ast::Expr>) -> Result<Option<u64>> {
+    let Some(expr) = value else {
+        return Ok(None);
+    };
+    let (_, def) = find(variable)?;
+    let literal = literal_value(expr).ok_or_else(|| Error::wrong_value_for_variable(variable, expr))?;
+    let value = SetValue::from_datum(&literal);
+    let normalized = def.normalize(&value)?;
+    if normalized.clamped {
+        return Err(Error::wrong_value_for_variable(variable, value.text()));
+    }
+    normalized
+        .text
+        .parse()
+        .map(Some)
+        .map_err(|_| Error::wrong_value_for_variable(variable, value.text()))
+}
+
+async fn show_ddl(ctx: &SessionContext) -> Result<RowSet> {
+    let engine = &ctx.engine;
+    let catalog = &engine.catalog;
+    let owner = catalog.owner().await?;
+    let owner_id = owner.map(|o| o.node_id).unwrap_or_default();
+    let owner_address = catalog
+        .live_nodes()
+        .await?
+        .into_iter()
+        .find(|node| node.id == owner_id)
+        .map(|node| node.address)
+        .unwrap_or_default();
+    let running: Vec<JobRow> = engine
+        .ddl
+        .jobs(0)
+        .await?
+        .into_iter()
+        .filter(|job| !job.is_subjob)
+        .collect();
+    let describe = |job: &JobRow| {
+        format!(
+            "ID:{}, Type:{}, State:{}, SchemaState:{}, SchemaID:{}, TableID:{}, RowCount:{}",
+            job.job_id, job.job_type, job.state, job.schema_state, job.schema_id, job.table_id, job.row_count
+        )
+    };
+    let joined = |texts: Vec<String>| Datum::text(texts.join("\n"));
+    let mut rows = RowSet::new(vec![
+        int_column("SCHEMA_VER"),
+        text_column("OWNER_ID", 64),
+        text_column("OWNER_ADDRESS", 32),
+        text_column("RUNNING_JOBS", 256),
+        text_column("SELF_ID", 64),
+        text_column("QUERY", 256),
+    ]);
+    rows.rows.push(vec![
+        Datum::Int(catalog.view().version()),
+        Datum::text(owner_id),
+        Datum::text(owner_address),
+        joined(running.iter().map(describe).collect()),
+        Datum::text(catalog.node_id()),
+        joined(running.iter().map(|job| job.query.clone()).collect()),
+    ]);
+    Ok(rows)
+}
+
+/// Builds the result set of ADMIN SHOW DDL JOBS.
+pub(crate) fn job_rows(ctx: &SessionContext, jobs: &[JobRow]) -> Result<RowSet> {
+    let mut rows = RowSet::new(vec![
+        int_column("JOB_ID"),
+        text_column("DB_NAME", 64),
+        text_column("TABLE_NAME", 64),
+        text_column("JOB_TYPE", 64),
+        text_column("SCHEMA_STATE", 64),
+        int_column("SCHEMA_ID"),
+        int_column("TABLE_ID"),
+        int_column("ROW_COUNT"),
+        datetime_column("CREATE_TIME"),
+        datetime_column("START_TIME"),
+        datetime_column("END_TIME"),
+        text_column("STATE", 64),
+        text_column("COMMENTS", 1024),
+    ]);
+    let zone = &ctx.vars.time_zone;
+    for job in jobs {
+        rows.rows.push(vec![
+            Datum::Int(job.job_id),
+            Datum::text(&*job.db_name),
+            Datum::text(&*job.table_name),
+            Datum::text(&*job.job_type),
+            Datum::text(&*job.schema_state),
+            Datum::Int(job.schema_id),
+            Datum::Int(job.table_id),
+            Datum::Int(i64::try_from(job.row_count).unwrap_or(i64::MAX)),
+            datetime(job.create_time, zone)?,
+            maybe_datetime(job.start_time, zone)?,
+            maybe_datetime(job.end_time, zone)?,
+            Datum::text(&*job.state),
+            Datum::text(&*job.comments),
+        ]);
+    }
+    Ok(rows)
+}
+
+/// Waits for all the given jobs to finish and returns the outcome of each.
+async fn wait_for(ctx: &SessionContext, ids: &[JobId]) -> Result<RowSet> {
+    let mut results = Vec::with_capacity(ids.len());
+    for id in ids {
+        let waited = ctx.engine.ddl.wait(*id, &ctx.statement.cancel).await;
+        ctx.statement.check()?;
+        results.push((*id, waited.map(|_| ())));
+    }
+    // Reload the schema so that this session's next statement sees the changes.
+    ctx.engine.catalog.refresh().await?;
+    Ok(job_results(results))
+}
+
+/// Tells the given jobs to run to completion, waits for them, and returns the outcome of each.
+async fn complete(ctx: &SessionContext, ids: &[JobId]) -> Result<RowSet> {
+    // With table locks held this would deadlock: the job would wait for the session's locks while the session
+    // waits for the job.
+    ctx.table_locks.check_none()?;
+    let mut results = ctx.engine.ddl.complete(ids).await;
+    for (id, result) in &mut results {
+        if result.is_ok() {
+            *result = ctx.engine.ddl.wait(*id, &ctx.statement.cancel).await.map(|_| ());
+            ctx.statement.check()?;
+        }
+    }
+    ctx.engine.catalog.refresh().await?;
+    Ok(job_results(results))
+}
+
+/// Undoes the given jobs in order. Each undo runs as a separate schema change.
+async fn undo(ctx: &mut SessionContext, ids: &[JobId]) -> Result<RowSet> {
+    ctx.check_writable()?;
+    ctx.txn.commit().await?;
+    let mut results = Vec::with_capacity(ids.len());
+    for id in ids {
+        let undone = async {
+            let statement = ctx.engine.ddl.undoing(*id).await?;
+            ctx.table_locks.check_ddl(&statement)?;
+            let fallback = statement.without_restored_constraints();
+            match (submit_and_wait(ctx, statement).await, fallback) {
+                (Err(error), Some((statement, names)))
+                    if [code::duplicate_entry, code::check_violated].contains(&error.code) =>
+                {
+                    submit_and_wait(ctx, statement).await?;
+                    for name in names {
+                        ctx.warnings
+                            .warn(&Error::constraint_not_restored(name, &error.message));
+                    }
+                    Ok(())
+                }
+                (undone, _) => undone,
+            }
+        };
+        let undone = undone.await;
+        ctx.statement.check()?;
+        results.push((*id, undone));
+    }
+    Ok(job_results(results))
+}
+
+fn job_results(results: Vec<(JobId, Result<(), impl Into<Error>>)>) -> RowSet {
+    let mut rows = RowSet::new(vec![text_column("JOB_ID", 64), text_column("RESULT", 128)]);
+    for (id, result) in results {
+        let text = match result {
+            Ok(()) => "successful".to_string(),
+            Err(error) => {
+                let error = error.into();
+                format!("error: [ddl:{}]{}", error.code, error.message)
+            }
+        };
+        rows.rows
+            .push(vec![Datum::text(id.to_string()), Datum::text(text)]);
+    }
+    rows
+}
+
+async fn checksum(ctx: &SessionContext, tables: &[TableName]) -> Result<RowSet> {
+    let mut rows = RowSet::new(vec![
+        text_column("Db_name", 64),
+        text_column("Table_name", 64),
+        uint_column("Checksum_crc64_xor"),
+        uint_column("Total_kvs"),
+        uint_column("Total_bytes"),
+    ]);
+    for name in tables {
+        let (database, table) = find_table(ctx, name)?;
+        let sum = checksum_now(ctx, &table).await?;
+        rows.rows.push(vec![
+            Datum::text(database),
+            Datum::text(&*table.name.original),
+            Datum::UInt(sum.checksum_crc64_xor),
+            Datum::UInt(sum.total_kvs),
+            Datum::UInt(sum.total_bytes),
+        ]);
+    }
+    Ok(rows)
+}
+
+/// Executes ANALYZE, OPTIMIZE, CHECK, REPAIR or CHECKSUM TABLE. Returns one or two rows per table. A missing
+/// table does not fail the statement. If `partitions` are named, they are validated and the whole table is
+/// processed.
+pub(crate) async fn maintain(
+    ctx: &mut SessionContext,
+    kind: &Maintenance,
+    tables: &[TableName],
+    partitions: &Option<Vec<String>>,
+    sink: &mut dyn ResultSink,
+) -> Result<StatementOutcome> {
+    if *kind == Maintenance::Checksum {
+        return checksum_like_mysql(ctx, tables).await?.send(sink).await;
+    }
+    ctx.txn.commit().await?;
+    let mut rows = RowSet::new(vec![
+        text_column("Table", 128),
+        text_column("Op", 10),
+        text_column("Msg_type", 10),
+        text_column("Msg_text", 1024),
+    ]);
+    let is_histogram = matches!(kind, Maintenance::Histogram(..));
+    if is_histogram && tables.len() > 1 {
+        let said = "Only one table can be specified while modifying histogram statistics.";
+        rows.rows.push(maintenance_row("", "histogram", "Error", said));
+        return rows.send(sink).await;
+    }
+    for name in tables {
+        let op = match kind {
+            Maintenance::Analyze(_) => "analyze",
+            Maintenance::Histogram(..) => "histogram",
+            Maintenance::Optimize => "optimize",
+            Maintenance::Check => "check",
+            Maintenance::Repair | Maintenance::Checksum => "repair",
+        };
+        let shown = shown_name(ctx, name)?;
+        let mut say = |kind: &str, text: &str| rows.rows.push(maintenance_row(&shown, op, kind, text));
+        let named = |table: &TableInfo| match partitions {
+            Some(names) => check_partitions_named(table, names, &shown),
+            None => Ok(()),
+        };
+        let database = ctx.database_of(name)?;
+        if ctx.own_tables.find(database, &name.name).is_some() {
+            say("note", &format!("A temporary table doesn't support {op}"));
+            continue;
+        }
+        ctx.check(Privilege::Select, database, &name.name)?;
+        if !matches!(kind, Maintenance::Check | Maintenance::Checksum) {
+            ctx.check(Privilege::Insert, database, &name.name)?;
+        }
+        let found = find_table(ctx, name).and_then(|(_, table)| named(&table).map(|()| table));
+        let table = match found {
+            Ok(table) => table,
+            Err(error) => {
+                say("Error", &error.message);
+                if !is_histogram {
+                    say("status", "Operation failed");
+                }
+                continue;
+            }
+        };
+        match kind {
+            Maintenance::Analyze(_) if table.view.is_some() || table.sequence.is_some() => {
+                say("Error", &Error::wrong_object(&shown, "BASE TABLE").message);
+                say("status", "Operation failed");
+            }
+            Maintenance::Analyze(options) => {
+                analyze::analyze(ctx, &table, options).await?;
+                say("status", "OK");
+            }
+            Maintenance::Histogram(columns, buckets) => {
+                for (kind, text) in analyze::change_histograms(ctx, &table, columns, *buckets).await? {
+                    say(kind, &text);
+                }
+            }
+            Maintenance::Check => match check_now(ctx, &table).await {
+                Ok(()) => say("status", "OK"),
+                Err(error @ ilmenite_table::Error::Inconsistent { .. }) => {
+                    say("error", &error.to_string());
+                    say("error", "Corrupt");
+                }
+                Err(error) => return Err(stopped(ctx, error)),
+            },
+            Maintenance::Repair => {
+                say("note", "The storage engine for the table doesn't support repair");
+            }
+            _ => say("status", "OK"),
+        }
+    }
+    rows.send(sink).await
+}
+
+/// Checks that the table's rows and indexes are consistent at the current timestamp.
+async fn check_now(ctx: &SessionContext, table: &TableInfo) -> Result<(), ilmenite_table::Error> {
+    let store = &ctx.engine.store;
+    let ts = store.timestamp().await?;
+    check_table_at(store, table, ts, &ctx.statement.cancel).await
+}
+
+async fn checksum_now(ctx: &SessionContext, table: &TableInfo) -> Result<TableChecksum> {
+    let store = &ctx.engine.store;
+    let ts = store.timestamp().await?;
+    checksum_table_at(store, table, ts, &ctx.statement.cancel)
+        .await
+        .map_err(|e| stopped(ctx, e))
+}
+
+fn shown_name(ctx: &SessionContext, name: &TableName) -> Result<String> {
+    let database = ctx.database_of(name)?;
+    Ok(format!("{database}.{}", name.name))
+}
+
+fn maintenance_row(table: &str, op: &str, kind: &str, text: &str) -> Row {
+    [table, op, kind, text].into_iter().map(Datum::text).collect()
+}
+
+async fn checksum_like_mysql(ctx: &mut SessionContext, tables: &[TableName]) -> Result<RowSet> {
+    let mut rows = RowSet::new(vec![text_column("Table", 128), uint_column("Checksum")]);
+    for name in tables {
+        let shown = shown_name(ctx, name)?;
+        let database = ctx.database_of(name)?;
+        let own = ctx.own_tables.find(database, &name.name).cloned();
+        // Check the privilege first, so that a user without access cannot learn whether the table exists.
+        if own.is_none() {
+            ctx.check(Privilege::Select, database, &name.name)?;
+        }
+        let sum = match (own, find_table(ctx, name)) {
+            (Some(table), _) => {
+                ctx.own_tables.check_whole(table.id, &ctx.engine.catalog).await?;
+                Datum::UInt(checksum_now(ctx, &table).await?.checksum_crc64_xor)
+            }
+            (None, Ok((_, table))) => Datum::UInt(checksum_now(ctx, &table).await?.checksum_crc64_xor),
+            (None, Err(error)) => {
+                ctx.warnings.warn(&error);
+                Datum::Null
+            }
+        };
+        rows.rows.push(vec![Datum::text(shown), sum]);
+    }
+    Ok(rows)
+}

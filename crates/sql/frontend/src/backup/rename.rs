@@ -1,0 +1,104 @@
+//! Renames restored objects so that a copy can coexist with the original. The copy gets distinct constraint
+//! names, and its references are redirected away from the original.
+
+use std::collections::BTreeSet;
+
+use ilmenite_backup::Manifest;
+use ilmenite_catalog::{Name, TableInfo};
+use ilmenite_ddl::schema::{check_database_name, check_table_name, rename_constraints};
+use ilmenite_error::{Result, WarningLevel, code};
+use ilmenite_parser::{Backup, BackupSelection};
+use ilmenite_session::SessionContext;
+
+use super::database_of;
+use crate::ddl_translate::with_sequences_of;
+
+/// Applies the `TO` clause of RESTORE, which renames the single restored database or table.
+pub(super) fn rename(ctx: &mut SessionContext, backup: &Backup, manifest: &mut Manifest) -> Result<()> {
+    let (Some(to), Some(only)) = (&backup.to, manifest.databases.first_mut()) else {
+        return Ok(());
+    };
+    if let BackupSelection::Tables(_) = backup.of {
+        only.info.name = Name::new(database_of(ctx, to)?);
+        check_table_name(&to.name)?;
+        for table in &mut only.tables {
+            let from = std::mem::replace(&mut table.info.name, Name::new(&to.name));
+            rename_constraints(&mut table.info, &from);
+        }
+    } else {
+        let from = std::mem::replace(&mut only.info.name, Name::new(&to.name));
+        for table in &mut only.tables {
+            leave_database(ctx, &mut table.info, &from, &to.name)?;
+        }
+    }
+    Ok(check_database_name(&only.info.name.original)?)
+}
+
+fn leave_database(ctx: &mut SessionContext, table: &mut TableInfo, from: &Name, to: &str) -> Result<()> {
+    let computed = table.columns.iter_mut().filter(|column| column.default_is_expr);
+    for default in computed.filter_map(|column| column.default.as_mut()) {
+        *default = with_sequences_of(default, from, to)?;
+    }
+    for key in &mut table.foreign_keys.own {
+        if key.ref_schema.lower == from.lower {
+            key.ref_schema = Name::new(to);
+        }
+    }
+    if let Some(view) = &mut table.view {
+        // Keep the entries under the old database name too, because the view's SQL text may still use that
+        // name.
+        let known = view.known_columns.clone().into_iter();
+        view.known_columns.extend(known.filter_map(|(name, columns)| {
+            let table = name.strip_prefix(&from.lower)?.strip_prefix('.')?;
+            Some((format!("{}.{table}", to.to_lowercase()), columns))
+        }));
+    }
+    let text = table
+        .view
+        .as_ref()
+        .map(|view| view.select.to_lowercase().replace('`', ""));
+    if text.is_some_and(|text| text.contains(&format!("{}.", from.lower))) {
+        let said = format!(
+            "view {to}.{} was restored with its original definition, so its references to database {from} \
+             still read from that database",
+            table.name
+        );
+        ctx.warnings.push(WarningLevel::Warning, code::unknown, said);
+    }
+    Ok(())
+}
+
+/// Gives a generated name to each restored foreign key whose name an existing table already uses. Foreign key
+/// names must be unique within a database.
+pub(super) fn free_constraint_names(ctx: &mut SessionContext, manifest: &mut Manifest) {
+    let view = ctx.engine.catalog.view();
+    for database in &mut manifest.databases {
+        let Some(schema) = view.schema(&database.info.name.lower) else {
+            continue;
+        };
+        let names = |table: &TableInfo| -> Vec<String> {
+            table
+                .foreign_keys
+                .own
+                .iter()
+                .map(|key| key.name.lower.clone())
+                .collect()
+        };
+        let taken: BTreeSet<String> = view.tables_of(schema.id).flat_map(|table| names(table)).collect();
+        for table in database.tables.iter_mut().map(|table| &mut table.info) {
+            let own = names(table);
+            let made = (1..).map(|number| Name::new(format!("{}_ibfk_{number}", table.name)));
+            let free = made.filter(|name| !taken.contains(&name.lower) && !own.contains(&name.lower));
+            let keys = table.foreign_keys.own.iter_mut();
+            for (key, name) in keys.filter(|key| taken.contains(&key.name.lower)).zip(free) {
+                let said = format!(
+                    "foreign key {} of table {} was renamed to {name}, because its name is already used in \
+                     the database",
+                    key.name, table.name
+                );
+                ctx.warnings.push(WarningLevel::Warning, code::unknown, said);
+                key.name = name;
+            }
+        }
+    }
+}

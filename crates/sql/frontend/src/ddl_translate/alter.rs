@@ -1,0 +1,383 @@
+//! Translates the clauses of ALTER TABLE into actions, preserving their order.
+
+use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
+use ilmenite_ddl::schema::{SubJob, begin_alter, goes_through_rows};
+use ilmenite_ddl::{AlterAction as Action, ColumnPosition as Position, DdlStatement, TableName as Target};
+use ilmenite_error::{Error, Result};
+use ilmenite_parser::{
+    AlterAction, CharsetOptions, ColumnDef, ColumnPosition, OnlineOptions, PartitionChange, TableName,
+    TableOptions,
+};
+use ilmenite_session::Warnings;
+use ilmenite_types::{Collation, FieldFlags, TypeCode};
+use sqlparser::ast as sql;
+
+use super::column::{ColumnContext, ColumnDefault, check_info, column_info, default_of};
+use super::create::auto_id_cache;
+use super::field_type::{collation_said, max_varchar};
+use super::foreign_key::foreign_key;
+use super::index::{check_primary_parts, column_key, index_spec};
+use super::partition::{check_partitions_named, partition_change};
+use super::{TranslateContext, check_engine, check_online};
+
+fn position(position: &Option<ColumnPosition>) -> Option<Position> {
+    position.as_ref().map(|p| match p {
+        ColumnPosition::First => Position::First,
+        ColumnPosition::After(name) => Position::After(Name::new(name)),
+    })
+}
+
+pub(super) fn alter_table(
+    table: &TableName,
+    clauses: &[AlterAction],
+    online: &OnlineOptions,
+    ctx: &TranslateContext<'_>,
+    warnings: &mut Warnings,
+) -> Result<DdlStatement> {
+    let target = ctx.target(table)?;
+    let (clauses, division) = match clauses {
+        [others @ .., AlterAction::Partitions(change)] => (others, Some(change)),
+        _ => (clauses, None),
+    };
+    let builds = clauses.iter().any(|a| matches!(a, AlterAction::AddIndex(_)));
+    check_online(online, !builds && division.is_none(), warnings)?;
+    let collation = match ctx.table(&target) {
+        Some(table) => Collation::stored(&table.charset, &table.collate),
+        None => ctx.collation_of(&target.schema.original),
+    };
+    let column_ctx = ctx.columns(new_collation(clauses, &target, collation, ctx)?);
+    let mut altering = AlterTableTranslator {
+        target,
+        column_ctx,
+        ctx,
+        warnings,
+        actions: Vec::new(),
+        drops_primary_key: clauses.iter().any(|clause| match clause {
+            AlterAction::DropIndex { name, .. } | AlterAction::DropConstraint { name } => {
+                name.eq_ignore_ascii_case("PRIMARY")
+            }
+            clause => matches!(clause, AlterAction::DropPrimaryKey),
+        }),
+    };
+    for clause in clauses {
+        altering.clause(clause)?;
+    }
+    let AlterTableTranslator {
+        target, mut actions, ..
+    } = altering;
+    if let Some(change) = division {
+        if !actions.is_empty() {
+            return Err(beside_others());
+        }
+        let indexes = match change {
+            PartitionChange::Divide(_, indexes) => indexes.iter(),
+            _ => [].iter(),
+        };
+        return Ok(DdlStatement::AlterPartitions {
+            change: partition_change(change, ctx.table(&target), ctx)?,
+            indexes: indexes.map(|(name, global)| (Name::new(name), *global)).collect(),
+            table: target,
+        });
+    }
+    refer_to_renamed_table(&target, &mut actions);
+    for action in &actions {
+        if let Action::AddIndex(index) = action
+            && index.primary
+        {
+            let defined = clauses.iter().filter_map(|clause| match clause {
+                AlterAction::AddColumn { column, .. } | AlterAction::ModifyColumn { column, .. } => {
+                    Some(column)
+                }
+                _ => None,
+            });
+            check_primary_parts(index, defined)?;
+        }
+    }
+    if online.algorithm.as_deref() == Some("INSTANT")
+        && let Some(table) = ctx.table(&target)
+    {
+        // Do a dry run on a copy of the table. Errors are ignored here because the job reports them.
+        let mut table = TableInfo::clone(table);
+        let begun = begin_alter(&mut table, 0, &actions, "UTC").map(|(subjobs, _)| subjobs);
+        let checks_rows = |s: &SubJob| s.added_index().is_some() || s.added_foreign_key().is_some();
+        if goes_through_rows(&table) || begun.iter().flatten().any(checks_rows) {
+            return Err(Error::alter_not_supported_reason(
+                "ALGORITHM=INSTANT",
+                "Need to rebuild the table to change column type",
+                "ALGORITHM=INPLACE",
+            ));
+        }
+    }
+    Ok(DdlStatement::AlterTable {
+        table: target,
+        actions,
+    })
+}
+
+/// Rewrites self-referencing foreign keys that use the table's new name from a RENAME clause in the same
+/// statement. The job uses the old name until its last step, which renames both the table and the reference.
+fn refer_to_renamed_table(target: &Target, actions: &mut [Action]) {
+    let renamed = actions.iter().rev().find_map(|action| match action {
+        Action::RenameTable(to) => Some(to.clone()),
+        _ => None,
+    });
+    for action in actions {
+        if let (Action::AddForeignKey(key), Some(to)) = (action, &renamed)
+            && (&key.ref_schema.lower, &key.ref_table.lower) == (&to.schema.lower, &to.table.lower)
+        {
+            (key.ref_schema, key.ref_table) = (target.schema.clone(), target.table.clone());
+        }
+    }
+}
+
+/// Returns the table's default collation after the statement. All columns that the statement defines inherit
+/// this collation, regardless of clause order.
+fn new_collation(
+    clauses: &[AlterAction],
+    target: &Target,
+    old: Collation,
+    ctx: &TranslateContext<'_>,
+) -> Result<Collation> {
+    clauses.iter().try_fold(old, |so_far, clause| match clause {
+        AlterAction::ConvertCharset(said) => {
+            collation_said(said, ctx.collations(ctx.collation_of(&target.schema.original)))
+        }
+        AlterAction::Options(options) if options.charset != CharsetOptions::default() => {
+            collation_said(&options.charset, ctx.collations(so_far))
+        }
+        _ => Ok(so_far),
+    })
+}
+
+fn beside_others() -> Error {
+    Error::not_supported_yet("partition changes combined with other ALTER TABLE clauses")
+}
+
+/// The state of translating one ALTER TABLE statement, clause by clause.
+struct AlterTableTranslator<'a> {
+    target: Target,
+    column_ctx: ColumnContext,
+    ctx: &'a TranslateContext<'a>,
+    warnings: &'a mut Warnings,
+    /// The actions of the clauses translated so far.
+    actions: Vec<Action>,
+    drops_primary_key: bool,
+}
+
+impl AlterTableTranslator<'_> {
+    fn clause(&mut self, clause: &AlterAction) -> Result<()> {
+        let action = match clause {
+            AlterAction::AddColumn {
+                column,
+                position,
+                if_not_exists,
+            } => return self.add_column(column, position, *if_not_exists),
+            AlterAction::ModifyColumn {
+                name,
+                column,
+                position,
+            } => return self.modify_column(name, column, position),
+            AlterAction::Options(options) => return self.options(options),
+            AlterAction::ConvertCharset(options) => return self.convert_charset(options),
+            AlterAction::SetDefault { column, default } => self.set_default(column, default)?,
+            AlterAction::DropColumn { name, if_exists } => Action::DropColumn {
+                name: Name::new(name),
+                if_exists: *if_exists,
+            },
+            AlterAction::RenameColumn { from, to } => Action::RenameColumn {
+                from: Name::new(from),
+                to: Name::new(to),
+            },
+            AlterAction::DropDefault { column } => Action::DropDefault {
+                column: Name::new(column),
+            },
+            AlterAction::AddIndex(index) => {
+                Action::AddIndex(index_spec(index, self.ctx.connection_collation)?)
+            }
+            AlterAction::DropIndex { name, if_exists } => drop_index(name, *if_exists),
+            AlterAction::DropPrimaryKey => Action::DropPrimaryKey,
+            AlterAction::AddCheck(check) => Action::AddCheck(check_info(check)),
+            AlterAction::DropCheck { name } => Action::DropCheck {
+                name: Name::new(name),
+            },
+            AlterAction::DropConstraint { name } => Action::DropConstraint {
+                name: Name::new(name),
+            },
+            AlterAction::EnforceCheck { name, enforced } => Action::EnforceCheck {
+                name: Name::new(name),
+                enforced: *enforced,
+            },
+            AlterAction::RenameIndex { from, to } => Action::RenameIndex {
+                from: Name::new(from),
+                to: Name::new(to),
+            },
+            AlterAction::IndexVisibility { name, invisible } => Action::IndexVisibility {
+                name: Name::new(name),
+                invisible: *invisible,
+            },
+            AlterAction::RenameTable(to) => {
+                let mut to = to.clone();
+                to.database
+                    .get_or_insert_with(|| self.target.schema.original.clone());
+                Action::RenameTable(self.ctx.target(&to)?)
+            }
+            AlterAction::AddForeignKey(key) => {
+                Action::AddForeignKey(Box::new(foreign_key(key, 0, &self.target, self.ctx)?))
+            }
+            AlterAction::DropForeignKey { name } => Action::DropForeignKey {
+                name: Name::new(name),
+            },
+            AlterAction::Nothing => return Ok(()),
+            AlterAction::Partitions(_) => return Err(beside_others()),
+            AlterAction::RebuildPartitions(names) => {
+                // Partitions never need rebuilding, so only validate the names.
+                let table = self.ctx.table(&self.target);
+                return table.map_or(Ok(()), |table| check_partitions_named(table, names, "REBUILD"));
+            }
+            AlterAction::Unsupported(what) => return Err(Error::not_supported_yet(what)),
+        };
+        self.actions.push(action);
+        Ok(())
+    }
+
+    fn add_column(
+        &mut self,
+        column: &ColumnDef,
+        place: &Option<ColumnPosition>,
+        if_not_exists: bool,
+    ) -> Result<()> {
+        let mut info = column_info(column, &self.column_ctx)?;
+        let ctx = self.ctx;
+        let columns = ctx.table(&self.target).map_or(&[][..], |table| &table.columns);
+        info.origin_default = ilmenite_table::default_value_at(&info, columns, ctx.now, ctx.time_zone)?;
+        self.actions.push(Action::AddColumn {
+            column: Box::new(info),
+            position: position(place),
+            if_not_exists,
+        });
+        self.actions
+            .extend(column_key(column).map(|(index, _)| Action::AddIndex(index)));
+        let checks = column.checks.iter().map(check_info);
+        self.actions.extend(checks.map(Action::AddCheck));
+        Ok(())
+    }
+
+    fn modify_column(
+        &mut self,
+        name: &str,
+        column: &ColumnDef,
+        place: &Option<ColumnPosition>,
+    ) -> Result<()> {
+        let mut info = column_info(column, &self.column_ctx)?;
+        let before = existing_column(self.ctx, &self.target, name);
+        let in_primary = before.is_some_and(|c| c.field_type.flags.has(FieldFlags::PRI_KEY));
+        if in_primary && !self.drops_primary_key && column.nullable == Some(true) {
+            return Err(Error::primary_cant_have_null());
+        }
+        info.origin_default = None;
+        self.actions.push(Action::ModifyColumn {
+            name: Name::new(name),
+            column: Box::new(info),
+            position: position(place),
+        });
+        self.actions
+            .extend(column_key(column).map(|(index, _)| Action::AddIndex(index)));
+        let checks = column.checks.iter().map(check_info);
+        self.actions.extend(checks.map(Action::AddCheck));
+        Ok(())
+    }
+
+    fn set_default(&self, column: &str, default: &sql::Expr) -> Result<Action> {
+        let existing = existing_column(self.ctx, &self.target, column)
+            .ok_or_else(|| Error::unknown_column(column, &self.target.table))?;
+        if existing.is_generated() {
+            return Err(Error::wrong_usage("DEFAULT", "generated column"));
+        }
+        let found = default_of(column, default, &existing.field_type, &self.column_ctx)?;
+        let (default, is_expr) = match found {
+            ColumnDefault::Literal(text) => (Some(text), false),
+            ColumnDefault::Expression(text) => (Some(text), true),
+            ColumnDefault::Null | ColumnDefault::None => {
+                if existing.field_type.is_not_null() {
+                    return Err(Error::invalid_default(column));
+                }
+                (None, false)
+            }
+        };
+        Ok(Action::SetDefault {
+            column: Name::new(column),
+            default,
+            is_expr,
+        })
+    }
+
+    fn options(&mut self, options: &TableOptions) -> Result<()> {
+        check_engine(options, &self.target.table.original, self.ctx, self.warnings)?;
+        if let Some(comment) = &options.comment {
+            self.actions.push(Action::Comment(comment.clone()));
+        }
+        if let Some(next) = options.auto_increment {
+            self.actions.push(Action::AutoIncrement(next as i64));
+        }
+        if options.auto_id_cache.is_some() {
+            self.actions.push(Action::AutoIdCache(auto_id_cache(options)));
+        }
+        if !options.kept.is_empty() {
+            let kept = options.kept.iter();
+            let kept = kept.map(|(name, value)| ((*name).to_owned(), value.clone()));
+            self.actions.push(Action::Options(kept.collect()));
+        }
+        if options.charset.charset.is_some() || options.charset.collate.is_some() {
+            let collation = collation_said(&options.charset, self.column_ctx.collations)?;
+            self.actions.push(Action::Charset {
+                charset: collation.charset().name.into(),
+                collate: collation.name().into(),
+                columns: false,
+            });
+        }
+        Ok(())
+    }
+
+    /// Translates `CONVERT TO CHARACTER SET`, which changes the table's default and all its string columns.
+    /// DEFAULT means the database's character set.
+    fn convert_charset(&mut self, options: &CharsetOptions) -> Result<()> {
+        let database = self.ctx.collation_of(&self.target.schema.original);
+        let collation = collation_said(options, self.ctx.collations(database))?;
+        let columns = self
+            .ctx
+            .table(&self.target)
+            .into_iter()
+            .flat_map(|t| t.public_columns());
+        for column in columns.filter(|c| c.field_type.tp == TypeCode::Varchar) {
+            let max = max_varchar(collation);
+            let is_text = !column.field_type.is_binary_string();
+            if is_text && u64::try_from(column.field_type.flen).is_ok_and(|len| len > max) {
+                return Err(Error::column_too_long(&column.name.original, max));
+            }
+        }
+        self.actions.push(Action::Charset {
+            charset: collation.charset().name.into(),
+            collate: collation.name().into(),
+            columns: true,
+        });
+        Ok(())
+    }
+}
+
+/// Returns the action for DROP INDEX. The name PRIMARY refers to the primary key.
+pub(super) fn drop_index(name: &str, if_exists: bool) -> Action {
+    if name.eq_ignore_ascii_case("PRIMARY") {
+        return Action::DropPrimaryKey;
+    }
+    Action::DropIndex {
+        name: Name::new(name),
+        if_exists,
+    }
+}
+
+/// Looks up a public column of an existing table by name.
+fn existing_column(ctx: &TranslateContext<'_>, target: &Target, name: &str) -> Option<ColumnInfo> {
+    let lower = Name::new(name).lower;
+    let mut columns = ctx.table(target)?.public_columns();
+    columns.find(|column| column.name.lower == lower).cloned()
+}

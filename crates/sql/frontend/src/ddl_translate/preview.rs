@@ -1,0 +1,357 @@
+//! Implements EXPLAIN for schema changes. The output describes the work of a change, its estimated cost, and
+//! the jobs and transactions that would currently block it.
+
+use std::sync::Arc;
+
+use ilmenite_catalog::{IndexInfo, SchemaState, TableId, TableInfo};
+use ilmenite_ddl::schema::begin_alter;
+use ilmenite_ddl::{
+    AlterAction as Action, BuildEstimate, ChangeWorkKind, DataLoss, DdlPreview, DdlStatement, JobRequest,
+    RowCountSource,
+};
+use ilmenite_error::{Result, WarningLevel};
+use ilmenite_parser::Ddl;
+use ilmenite_planner::Privilege;
+use ilmenite_session::{NodeRequest, SessionContext};
+use serde::Serialize;
+
+use super::privileges::check_rights;
+use super::run::{job_settings, translated};
+use super::view::create_view;
+use crate::statement::hypothetical::changed_plans;
+use crate::temporary_tables::preview::preview_own;
+
+/// One row of EXPLAIN output for a schema change: an effect, a resource estimate or a blocker.
+#[derive(Serialize, Default)]
+pub(crate) struct PreviewRow {
+    pub change: String,
+    pub how: &'static str,
+    #[serde(rename = "estRows", skip_serializing_if = "Option::is_none")]
+    pub rows: Option<u64>,
+    #[serde(rename = "estBytes", skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<u64>,
+    #[serde(rename = "estObjects", skip_serializing_if = "Option::is_none")]
+    pub objects: Option<u64>,
+    #[serde(rename = "estRequests", skip_serializing_if = "Option::is_none")]
+    pub requests: Option<u64>,
+    #[serde(rename = "estSeconds", skip_serializing_if = "Option::is_none")]
+    pub seconds: Option<f64>,
+    #[serde(rename = "estPrice", skip_serializing_if = "Option::is_none")]
+    pub price: Option<f64>,
+    pub info: String,
+}
+
+impl PreviewRow {
+    pub(crate) fn new(change: impl Into<String>, how: &'static str, info: impl Into<String>) -> PreviewRow {
+        PreviewRow {
+            change: change.into(),
+            how,
+            info: info.into(),
+            ..PreviewRow::default()
+        }
+    }
+
+    /// The row that marks a change as destructive. Scripts and the console look for that word.
+    pub(crate) fn destructive(info: String) -> PreviewRow {
+        PreviewRow::new("data loss", "destructive", info)
+    }
+
+    fn of_loss(loss: &DataLoss, undo_hours: u64) -> PreviewRow {
+        let undo = match loss.undo {
+            Some(statement) => format!("{statement} can undo it for {undo_hours} h"),
+            None => "it cannot be undone".into(),
+        };
+        PreviewRow {
+            rows: Some(loss.rows),
+            ..PreviewRow::destructive(format!(
+                "discards {}; rows affected: {}; {undo}",
+                loss.what, loss.rows
+            ))
+        }
+    }
+}
+
+/// Returns the EXPLAIN rows for a schema change. Fails with the same error as the change itself if the change
+/// would be rejected.
+pub(crate) async fn preview(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
+    check_rights(ctx, ddl)?;
+    let (mut rows, of_others) = Box::pin(preview_own(ctx, ddl)).await?;
+    if let Some(ddl) = of_others {
+        rows.extend(of_job(ctx, &ddl).await?);
+    }
+    Ok(rows)
+}
+
+async fn of_job(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
+    let statement = match ddl {
+        Ddl::CreateView(create) => create_view(ctx, create).await?,
+        _ => translated(ctx, ddl)?,
+    };
+    ctx.table_locks.check_ddl(&statement)?;
+    let request = JobRequest {
+        query: String::new(),
+        settings: job_settings(ctx)?,
+        statement,
+    };
+    // The preview reads from the store, which may be slow or unavailable, so it must be cancellable.
+    let preview = tokio::select! {
+        biased;
+        preview = ctx.engine.ddl.preview(&request) => preview?,
+        () = ctx.statement.cancel.cancelled() => return Err(ctx.statement.stop_error()),
+    };
+    for warning in &preview.warnings {
+        let (code, message) = (warning.code, warning.message.clone());
+        ctx.warnings.push(WarningLevel::Note, code, message);
+    }
+    let mut rows = work(ctx, &preview);
+    let undo_hours = request.settings.undo_seconds / 3600;
+    rows.extend(
+        preview
+            .losses
+            .iter()
+            .map(|loss| PreviewRow::of_loss(loss, undo_hours)),
+    );
+    rows.extend(of_indexes(ctx, &request.statement).await?);
+    rows.extend(in_the_way(ctx, preview.tables).await?);
+    Ok(rows)
+}
+
+fn work(ctx: &SessionContext, preview: &DdlPreview) -> Vec<PreviewRow> {
+    let (how, info) = match preview.work {
+        ChangeWorkKind::LockedCopy => (
+            "blocking",
+            "every row is copied; writes to the table wait until the job ends",
+        ),
+        ChangeWorkKind::Schema if !preview.losses.is_empty() => ("instant", "no row is read or written"),
+        ChangeWorkKind::Schema => ("instant", "only the schema changes, no row is read or written"),
+        ChangeWorkKind::Check => ("online", "every row is validated; reads and writes continue"),
+        ChangeWorkKind::Build => (
+            "online",
+            "every row is indexed or rewritten; reads and writes continue",
+        ),
+    };
+    let mut info = format!("{info}; schema versions: at least {}", preview.schema_versions);
+    let Some(build) = &preview.build else {
+        return vec![PreviewRow::new(preview.kind.as_str(), how, info)];
+    };
+    info += &match build.rows_known {
+        RowCountSource::Counted => "; the row count is exact".into(),
+        RowCountSource::ByStatistics(error) => {
+            format!("; row count estimated from statistics, {}", within(error))
+        }
+        RowCountSource::ByStore => {
+            "; row count estimated by the store and possibly too high, run ANALYZE TABLE for a better \
+             estimate"
+                .into()
+        }
+    };
+    let mut rows = vec![PreviewRow {
+        rows: Some(build.cost.rows),
+        ..PreviewRow::new(preview.kind.as_str(), how, info)
+    }];
+    if build.indexes.is_empty() {
+        return rows;
+    }
+    rows.extend(build.indexes.iter().map(|index| {
+        let (change, how) = match &index.name {
+            Some(name) => (format!("index {name}"), "built"),
+            None => ("rows".into(), "copied"),
+        };
+        let info = format!("estimated from a sample of rows, {}", within(index.error));
+        PreviewRow {
+            rows: Some(index.entries),
+            bytes: Some(index.bytes),
+            ..PreviewRow::new(change, how, info)
+        }
+    }));
+    rows.extend(what_it_takes(build, ctx.engine.price(&build.cost)));
+    rows
+}
+
+fn within(error: f64) -> String {
+    format!("± {:.0} %", (error * 100.0).ceil().max(1.0))
+}
+
+pub(crate) fn what_it_takes(build: &BuildEstimate, price: Option<f64>) -> Vec<PreviewRow> {
+    let cost = &build.cost;
+    let time = match build.builds {
+        0 => "unknown until the first index build has been measured".into(),
+        n => {
+            let (threads, span, load) = (build.threads, span(cost.seconds), cost.load * 100.0);
+            let threads = if threads == 1 {
+                "one thread".into()
+            } else {
+                format!("{threads} threads")
+            };
+            let held = match cost.share < 1.0 {
+                true => format!(", throttled to {:.0} %", cost.share * 100.0),
+                false => String::new(),
+            };
+            format!(
+                "about {span} with {threads} at a load of {load:.0} %{held}; based on recent builds ({n})"
+            )
+        }
+    };
+    let mut rows = vec![
+        PreviewRow {
+            seconds: (build.builds > 0).then_some(cost.seconds),
+            ..PreviewRow::new("time", "takes", time)
+        },
+        PreviewRow {
+            bytes: Some(build.memory_bytes),
+            ..PreviewRow::new("memory", "takes", "maximum per participating node")
+        },
+        PreviewRow {
+            bytes: Some(build.disk_bytes),
+            ..PreviewRow::new("disk", "needs", "maximum free space required")
+        },
+    ];
+    rows.extend(build.way.as_ref().map(|why| {
+        let how = if cost.is_shuffled {
+            "in memory"
+        } else {
+            "through runs"
+        };
+        PreviewRow::new("sort", how, why.clone())
+    }));
+    if build.through_storage {
+        let mut info = format!("{} temporary objects, {} requests", cost.objects, cost.requests);
+        info.extend(
+            price.map(|price| {
+                format!(", costing {price:.4} at the rates in the ilmenite_ddl_price_* variables")
+            }),
+        );
+        rows.push(PreviewRow {
+            objects: Some(cost.objects),
+            requests: Some(cost.requests),
+            price,
+            ..PreviewRow::new("object storage", "holds", info)
+        });
+    }
+    rows
+}
+
+/// Returns EXPLAIN rows for redundant indexes and for recorded statements whose plans would change. Returns
+/// no rows unless the statement changes only secondary indexes.
+async fn of_indexes(ctx: &mut SessionContext, statement: &DdlStatement) -> Result<Vec<PreviewRow>> {
+    let DdlStatement::AlterTable { table, actions } = statement else {
+        return Ok(Vec::new());
+    };
+    let is_of_index = |action: &Action| match action {
+        Action::AddIndex(spec) => !spec.primary,
+        action => matches!(
+            action,
+            Action::DropIndex { .. } | Action::RenameIndex { .. } | Action::IndexVisibility { .. }
+        ),
+    };
+    let view = ctx.engine.catalog.view();
+    let before = view.table(&table.schema.original, &table.table.original);
+    let Some(before) = before.filter(|_| actions.iter().all(is_of_index)) else {
+        return Ok(Vec::new());
+    };
+    let after = Arc::new(begin_alter(&mut TableInfo::clone(before), 0, actions, "UTC")?.1);
+    let mut rows = superfluous(before, &after);
+    for changed in changed_plans(ctx, &after).await? {
+        let (times, (now, then)) = (changed.executions, changed.rows_read);
+        let (how, info) = match &then {
+            Ok(then) => (
+                "gets another plan",
+                format!("{then:.0} rows read instead of {now:.0}"),
+            ),
+            Err(error) => ("fails", error.message.clone()),
+        };
+        rows.push(PreviewRow {
+            rows: then.ok().map(|rows| rows.ceil() as u64),
+            ..PreviewRow::new(
+                changed.digest_text,
+                how,
+                format!("{info}; executions so far: {times}"),
+            )
+        });
+    }
+    Ok(rows)
+}
+
+/// Finds redundant indexes: non-unique indexes whose columns are a prefix of another index, where at least
+/// one of the two is new.
+fn superfluous(before: &TableInfo, after: &TableInfo) -> Vec<PreviewRow> {
+    let is_new = |index: &IndexInfo| before.index_by_id(index.id).is_none();
+    let stands_for = |wider: &IndexInfo, index: &IndexInfo| {
+        let serves = wider.state == SchemaState::Public && !wider.invisible && wider.condition.is_empty();
+        // If two indexes are identical, the newer one is reported as redundant.
+        let is_more = wider.columns.len() > index.columns.len() || wider.unique || wider.id < index.id;
+        serves && is_more && wider.begins_with(index)
+    };
+    let found = after
+        .indexes
+        .iter()
+        .filter(|index| !index.unique)
+        .filter_map(|index| {
+            let others = after
+                .indexes
+                .iter()
+                .filter(|other| is_new(other) || is_new(index));
+            let wider = others.into_iter().find(|other| stands_for(other, index))?;
+            let info = format!("{} begins with the same columns", wider.name);
+            Some(PreviewRow::new(
+                format!("index {}", index.name),
+                "is superfluous",
+                info,
+            ))
+        });
+    found.collect()
+}
+
+/// Formats a duration for display, with no more precision than an estimate has.
+fn span(seconds: f64) -> String {
+    match seconds {
+        ..0.95 => format!("{:.0} ms", (seconds * 100.0).ceil() * 10.0),
+        ..9.5 => format!("{seconds:.1} s"),
+        ..120.0 => format!("{seconds:.0} s"),
+        ..7200.0 => format!("{:.0} min", seconds / 60.0),
+        _ => format!("{:.1} h", seconds / 3600.0),
+    }
+}
+
+/// Lists the blockers of a schema change on `tables`: earlier jobs on the same tables, and open transactions
+/// on any node that use them. Each step of the change waits for those to finish.
+pub(crate) async fn in_the_way(ctx: &SessionContext, tables: Vec<TableId>) -> Result<Vec<PreviewRow>> {
+    let waits = |change: String, info: String| PreviewRow::new(change, "waits for", info);
+    let jobs = ctx.engine.ddl.jobs(0).await?.into_iter();
+    let jobs = jobs.filter(|job| tables.contains(&job.table_id) && !job.is_subjob);
+    let mut rows: Vec<PreviewRow> = jobs
+        .map(|job| {
+            waits(
+                format!("job {}", job.job_id),
+                format!("{}, {}", job.job_type, job.state),
+            )
+        })
+        .collect();
+    let sees_all = ctx.check(Privilege::Process, "", "").is_ok();
+    let mut open = Vec::new();
+    for (node, users) in ctx
+        .ask_all(ctx.engine.users_of(&tables), NodeRequest::UsersOf(tables))
+        .await?
+    {
+        match users {
+            Some(users) => open.extend(users),
+            None => rows.push(waits(format!("node {node}"), "the node did not respond".into())),
+        }
+    }
+    // Skip this connection's own transaction, because DDL commits it implicitly.
+    let open = open
+        .into_iter()
+        .filter(|open| open.connection_id != ctx.connection_id);
+    rows.extend(open.map(|open| {
+        let who = match sees_all || *open.user == *ctx.user {
+            true => format!("connection {}", open.connection_id),
+            false => "a connection of another user".into(),
+        };
+        let seconds = open.seconds;
+        waits(
+            who,
+            format!("an open transaction has been using the table for {seconds} s"),
+        )
+    }));
+    Ok(rows)
+}

@@ -1,0 +1,296 @@
+//! Executes a DDL statement: submits the job, waits for it and reports the result to the client.
+
+use std::sync::Arc;
+
+use ilmenite_catalog::{ColumnInfo, SchemaView, TableInfo};
+use ilmenite_ddl::schema::build_table;
+use ilmenite_ddl::{
+    AlterAction as Action, DdlError, DdlStatement, JobId, JobRequest, JobSettings, VerifyLevel,
+};
+use ilmenite_error::{Error, Result, WarningLevel};
+use ilmenite_executor::{ResultSink, StatementOutcome, StopReason};
+use ilmenite_expr::SqlMode;
+use ilmenite_parser::{AlterAction, CreateTable, Ddl};
+use ilmenite_session::rowset::{RowSet, int_column};
+use ilmenite_session::table_locks::renames_of;
+use ilmenite_session::{SessionContext, Warnings};
+use ilmenite_types::{Collation, DateFlags, Datum, offset_seconds};
+use ilmenite_vars::Scope;
+use jiff::tz::TimeZone;
+
+use super::create::create_table;
+use super::privileges::check_rights;
+use super::progress::{beside, follow, report};
+use super::view::create_view;
+use super::{TranslateContext, translate};
+use crate::temporary_tables::change::run_own;
+
+/// Returns which zero and invalid dates `sql_mode` allows in column defaults.
+pub(super) fn date_flags(mode: SqlMode) -> DateFlags {
+    DateFlags {
+        zero_date: !(mode.is_strict() && mode.has(SqlMode::NO_ZERO_DATE)),
+        zero_in_date: !(mode.is_strict() && mode.has(SqlMode::NO_ZERO_IN_DATE)),
+        invalid_dates: mode.has(SqlMode::ALLOW_INVALID_DATES),
+    }
+}
+
+/// Translates a DDL statement, submits its job and waits for it. With `ilmenite_ddl_async`, ALTER TABLE
+/// returns the job id immediately. The caller has already committed the open transaction.
+pub(crate) async fn run(
+    ctx: &mut SessionContext,
+    ddl: &Ddl,
+    sink: &mut dyn ResultSink,
+) -> Result<StatementOutcome> {
+    check_rights(ctx, ddl)?;
+    if let Some(outcome) = Box::pin(run_own(ctx, ddl)).await? {
+        return Ok(outcome);
+    }
+    if let Ddl::CreateView(create) = ddl {
+        let statement = create_view(ctx, create).await?;
+        ctx.table_locks.check_ddl(&statement)?;
+        submit_and_wait(ctx, statement).await?;
+        return Ok(done(ctx, ddl));
+    }
+    let view = ctx.engine.catalog.view();
+    let statement = translated(ctx, ddl)?;
+    if let DdlStatement::AlterTable { table, actions } = &statement
+        && actions.is_empty()
+    {
+        // No clause changes anything, so no job is needed, but the table must still exist.
+        let (schema, name) = (&table.schema.original, &table.table.original);
+        return match view.table(schema, name) {
+            Some(_) => Ok(done(ctx, ddl)),
+            None => Err(Error::no_such_table(schema, name)),
+        };
+    }
+    ctx.table_locks.check_ddl(&statement)?;
+    if goes_on_alone(&statement)
+        // A job runs under its session's table locks, so a session that holds locks must wait and not write
+        // concurrently.
+        && !ctx.table_locks.hold()
+        && &*ctx.variable("ilmenite_ddl_async", Scope::Any)? == "ON"
+    {
+        let mut request = request(ctx, statement)?;
+        request.settings.session = None;
+        let id = ctx.engine.ddl.submit(request).await?;
+        let mut answer = RowSet::new(vec![int_column("JOB_ID")]);
+        answer.rows.push(vec![Datum::Int(id)]);
+        return answer.send(sink).await;
+    }
+    let (running, renames) = (ctx.statement.clone(), renames_of(&statement));
+    beside(Box::pin(submit_and_wait(ctx, statement)), report(&running, sink)).await?;
+    ctx.table_locks.follow(&renames);
+    if let Ddl::DropDatabase { name, .. } = ddl
+        && ctx
+            .database
+            .as_deref()
+            .is_some_and(|current| current.eq_ignore_ascii_case(name))
+    {
+        ctx.database = None;
+    }
+    Ok(done(ctx, ddl))
+}
+
+/// Translates a DDL statement into a request for the `ddl` crate, using the session's variables.
+pub(crate) fn translated(ctx: &mut SessionContext, ddl: &Ddl) -> Result<DdlStatement> {
+    with_warnings(ctx, |ctx, warnings| translate(ddl, ctx, warnings))
+}
+
+/// Builds the table definition for CREATE TABLE … SELECT, including the `selected` columns.
+pub(crate) fn table_with(
+    ctx: &mut SessionContext,
+    create: &CreateTable,
+    selected: Vec<ColumnInfo>,
+) -> Result<TableInfo> {
+    let statement = with_warnings(ctx, |ctx, warnings| create_table(create, selected, ctx, warnings))?;
+    match statement {
+        DdlStatement::CreateTable(new) => Ok(build_table(&new)?),
+        _ => Err(Error::bug(
+            "CREATE TABLE was translated to an unexpected statement type",
+        )),
+    }
+}
+
+fn with_warnings<T>(
+    ctx: &mut SessionContext,
+    work: impl FnOnce(&TranslateContext<'_>, &mut Warnings) -> Result<T>,
+) -> Result<T> {
+    let view = ctx.engine.catalog.view();
+    let mut warnings = std::mem::take(&mut ctx.warnings);
+    let result = in_context(ctx, &view, |translate_ctx| work(translate_ctx, &mut warnings));
+    ctx.warnings = warnings;
+    result
+}
+
+/// Builds the OK response. For a table change it includes MySQL's count of copied rows, which is always
+/// reported as zero.
+fn done(ctx: &SessionContext, ddl: &Ddl) -> StatementOutcome {
+    let changes_table = match ddl {
+        Ddl::AlterTable { actions, .. } => !matches!(&actions[..], [AlterAction::RenameTable(_)]),
+        Ddl::CreateIndex { .. } | Ddl::DropIndex { .. } => true,
+        _ => false,
+    };
+    let warnings = ctx.warnings.count();
+    StatementOutcome {
+        info: match changes_table {
+            true => format!("Records: 0  Duplicates: 0  Warnings: {warnings}"),
+            false => String::new(),
+        },
+        ..StatementOutcome::default()
+    }
+}
+
+fn request(ctx: &SessionContext, statement: DdlStatement) -> Result<JobRequest> {
+    Ok(JobRequest {
+        query: ctx.statement.text.to_string(),
+        settings: job_settings(ctx)?,
+        statement,
+    })
+}
+
+/// Returns whether `ilmenite_ddl_async` applies to the statement.
+fn goes_on_alone(statement: &DdlStatement) -> bool {
+    match statement {
+        // Clients rely on waiting for the validation of a foreign key.
+        DdlStatement::AlterTable { actions, .. } => !actions
+            .iter()
+            .any(|action| matches!(action, Action::AddForeignKey(_))),
+        DdlStatement::AlterPartitions { .. } => true,
+        _ => false,
+    }
+}
+
+fn in_context<T>(
+    ctx: &SessionContext,
+    view: &Arc<SchemaView>,
+    work: impl FnOnce(&TranslateContext<'_>) -> Result<T>,
+) -> Result<T> {
+    let server_collation = ctx.variable("collation_server", Scope::Session)?;
+    let clustered_index = ctx.variable("tidb_enable_clustered_index", Scope::Session)?;
+    work(&TranslateContext {
+        database: ctx.database.as_deref(),
+        view,
+        own_tables: &ctx.own_tables,
+        server_collation: Collation::by_name(&server_collation)
+            .ok_or_else(|| Error::unknown_collation(&server_collation))?,
+        utf8mb4_collation: ctx.vars.utf8mb4_collation,
+        connection_collation: ctx.vars.collation_connection,
+        dates: date_flags(ctx.vars.sql_mode),
+        now: ctx.now(),
+        time_zone: &ctx.vars.time_zone,
+        clustered_index: &clustered_index,
+        require_primary_key: ctx.vars.sql_require_primary_key,
+        engine_substitution: !ctx.vars.sql_mode.has(SqlMode::NO_ENGINE_SUBSTITUTION),
+    })
+}
+
+/// Builds a job's settings from the session and global variables.
+pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
+    let number = |name: &str| -> Result<u64> {
+        let text = ctx.variable(name, Scope::Any)?;
+        text.parse()
+            .map_err(|_| Error::bug(format!("{name} is '{text}'")))
+    };
+    let globals = &ctx.engine.globals;
+    // Global sort through object storage requires both distributed tasks and fast reorg (sorted ingest). If
+    // either is off, the sort is local.
+    let through_storage = globals.flag("tidb_enable_dist_task") && globals.flag("tidb_ddl_enable_fast_reorg");
+    let cloud_storage_uri = if through_storage {
+        globals.get("tidb_cloud_storage_uri").to_string()
+    } else {
+        String::new()
+    };
+    Ok(JobSettings {
+        concurrency: number("tidb_ddl_reorg_worker_cnt")? as u32,
+        batch_size: number("tidb_ddl_reorg_batch_size")? as u32,
+        max_write_speed_bytes: number("tidb_ddl_reorg_max_write_speed")?,
+        cloud_storage_uri,
+        verify: match &*globals.get("ilmenite_ddl_verify") {
+            "sort" => VerifyLevel::Sort,
+            "off" => VerifyLevel::Off,
+            _ => VerifyLevel::Full,
+        },
+        service_scope: ctx.engine.catalog.service_scope(),
+        session: Some(ctx.txn.session_id()),
+        by_administrator: ctx.is_administrator(),
+        foreign_key_checks: ctx.vars.foreign_key_checks,
+        time_zone: match &*ctx.variable("time_zone", Scope::Session)? {
+            "SYSTEM" => name_of_system_zone(&ctx.vars.time_zone),
+            named => named.to_owned(),
+        },
+        postpones: &*ctx.variable("ilmenite_ddl_postpone_publish", Scope::Any)? == "ON",
+        announces: ctx.engine.webhook().is_some(),
+        window: ctx.variable("ilmenite_ddl_window", Scope::Any)?.to_string(),
+        manual_recovery: &*ctx.variable("ilmenite_ddl_manual_recovery", Scope::Any)? == "ON",
+        shuffles: globals.flag("ilmenite_ddl_shuffle"),
+        undo_seconds: number("ilmenite_ddl_undo_hours")? * 3600,
+        lock_wait_seconds: Some(ctx.vars.table_lock_wait_timeout.as_secs()),
+    })
+}
+
+/// Returns a name for the system time zone that means the same on every node: its IANA name or a fixed
+/// offset.
+///
+/// A zone with daylight saving time has no such name if `TZ` is a POSIX rule or `/etc/localtime` is not a
+/// symlink. The result is then `SYSTEM`, and each node uses its own zone.
+fn name_of_system_zone(zone: &TimeZone) -> String {
+    if let Some(name) = zone.iana_name() {
+        return name.to_owned();
+    }
+    let epoch = jiff::Timestamp::UNIX_EPOCH;
+    let east = zone.to_offset(epoch).seconds();
+    let (sign, minutes) = (if east < 0 { '-' } else { '+' }, east.abs() / 60);
+    let offset = format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60);
+    let is_fixed = zone.following(epoch).next().is_none();
+    if is_fixed && offset_seconds(&offset) == Some(east) {
+        offset
+    } else {
+        "SYSTEM".to_owned()
+    }
+}
+
+/// Submits a schema change job and waits for it to finish.
+///
+/// KILL cancels the job and waits for its rollback. A client disconnect or server shutdown ends only the
+/// wait. A table lock job is the exception and is cancelled too, because a lock is useless without its
+/// session.
+pub(crate) async fn submit_and_wait(ctx: &mut SessionContext, statement: DdlStatement) -> Result<()> {
+    ctx.statement.check()?;
+    let locks = statement.is_about_locks();
+    let id = ctx.engine.ddl.submit(request(ctx, statement)?).await?;
+    wait_for_end(ctx, id, locks).await
+}
+
+/// Waits for a job that this session submitted. `locks` is true if the job only acquires or releases table
+/// locks.
+pub(crate) async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: bool) -> Result<()> {
+    let ddl = ctx.engine.ddl.clone();
+    let following = Box::pin(follow(&ddl, id, &ctx.statement));
+    let waited = beside(Box::pin(ddl.wait(id, &ctx.statement.cancel)), following).await;
+    let outcome = match waited {
+        Err(DdlError::Detached { .. })
+            if locks || ctx.statement.stop_reason() == Some(StopReason::Killed) =>
+        {
+            for (_, result) in ddl.cancel(&[id]).await {
+                match result {
+                    // If it is too late to cancel, the job will finish shortly anyway.
+                    Ok(()) | Err(DdlError::CannotCancel { .. } | DdlError::CancelFinished { .. }) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            let never = tokio_util::sync::CancellationToken::new();
+            ddl.wait(id, &never).await
+        }
+        other => other,
+    };
+    // Reload the schema so that this session's next statement sees the change or its rollback. A reload
+    // failure must not replace the job's outcome. The node rejects statements until it has caught up.
+    if let Err(error) = ctx.engine.catalog.refresh().await {
+        ctx.warnings.warn(&error.into());
+    }
+    for warning in outcome?.warnings {
+        ctx.warnings
+            .push(WarningLevel::Note, warning.code, warning.message);
+    }
+    Ok(())
+}

@@ -1,0 +1,478 @@
+//! Runs one statement: sets up its context, dispatches it by statement type, and records its outcome.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
+
+use futures::FutureExt;
+use ilmenite_base::metrics::{HistogramVec, histograms};
+use ilmenite_base::pacing;
+use ilmenite_error::{Error, Result, WarningLevel, code};
+use ilmenite_executor::{OkInfo, ResultSink, StatementOutcome, StopReason};
+use ilmenite_infoschema::show;
+use ilmenite_parser::{
+    Account, AccountName, Completion, ParsedStatement, PrepareSource, SetItem, Statement,
+    TransactionStatement,
+};
+use ilmenite_planner::Privilege;
+use ilmenite_session::SessionContext;
+use ilmenite_session::statement::{self, PreparedPlan, evaluate};
+use ilmenite_session::summary::{Execution, Totals};
+use ilmenite_session::txn::Characteristics;
+use ilmenite_types::Datum;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::session::Session;
+use crate::{admin, analyze, backup, import, lock_tables, statement_log};
+
+static STATEMENT_SECONDS: LazyLock<HistogramVec> = LazyLock::new(|| {
+    histograms(
+        "ilmenite_statement_seconds",
+        "Statement latency in seconds, by statement type.",
+        &["type"],
+        vec![
+            0.0001, 0.0003, 0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 100.0,
+        ],
+    )
+});
+
+/// A statement to execute with its parameters: either a parsed statement, or a prepared query with its cached
+/// plan.
+pub(crate) enum StatementWork<'a> {
+    Parsed(&'a ParsedStatement, &'a [Datum]),
+    Prepared(
+        &'a sqlparser::ast::Statement,
+        &'a mut Option<PreparedPlan>,
+        &'a [Datum],
+    ),
+}
+
+/// Returns the statement's `type` label for metrics.
+fn type_of(statement: &Statement) -> &'static str {
+    use sqlparser::ast::Statement as S;
+    match statement {
+        Statement::Query(query) | Statement::QueryInto { query, .. } => match **query {
+            S::Query(_) => "select",
+            S::Insert(_) => "insert",
+            S::Update { .. } => "update",
+            S::Delete(_) => "delete",
+            _ => "other",
+        },
+        Statement::LoadData(_) | Statement::ImportInto(_) => "load",
+        Statement::Ddl(_) => "ddl",
+        Statement::Admin(_) => "admin",
+        Statement::Show(_) | Statement::Explain(_) => "show",
+        Statement::Set(_) | Statement::Use(_) => "set",
+        Statement::Transaction(_) => "transaction",
+        _ => "other",
+    }
+}
+
+/// Returns whether the statement changes the user's own password, which is allowed even when the password has
+/// expired.
+fn changes_own_password(ctx: &SessionContext, statement: &Statement) -> bool {
+    let own = &ctx.privileges;
+    let is_own =
+        |name: &AccountName| name.current || (name.user == own.user && name.host == own.account_host);
+    match statement {
+        Statement::Account(Account::Alter { users, .. }) => matches!(&users[..], [(name, _)] if is_own(name)),
+        Statement::Set(items) => match &items[..] {
+            [SetItem::Password { account, .. }] => account.as_ref().is_none_or(is_own),
+            _ => false,
+        },
+        _ => false,
+    }
+}
+
+impl Session {
+    /// Runs a parsed statement and writes its complete result to `sink`.
+    pub(crate) async fn run(
+        &mut self,
+        parsed: &ParsedStatement,
+        params: &[Datum],
+        sink: &mut dyn ResultSink,
+        more_results: bool,
+    ) -> Result<()> {
+        self.around(
+            (parsed, &parsed.text),
+            more_results,
+            sink,
+            StatementWork::Parsed(parsed, params),
+        )
+        .await
+    }
+
+    /// Runs `work` with the steps common to all statements: a fresh statement context, the time limit,
+    /// accounting and the final OK packet.
+    pub(crate) async fn around(
+        &mut self,
+        (parsed, text): (&ParsedStatement, &Arc<str>),
+        more_results: bool,
+        sink: &mut dyn ResultSink,
+        work: StatementWork<'_>,
+    ) -> Result<()> {
+        self.ctx.engine.statements.fetch_add(1, Ordering::Relaxed);
+        self.ctx.begin_statement(parsed, text);
+        let unhinted = match &parsed.statement {
+            Statement::Query(_) | Statement::QueryInto { .. } | Statement::Explain(_)
+                if !parsed.settings.is_empty() =>
+            {
+                Some(Box::pin(crate::set::set_by_hints(&mut self.ctx, &parsed.settings)).await)
+            }
+            _ => None,
+        };
+        let kind = type_of(&parsed.statement);
+        let statement = self.ctx.statement.clone();
+        self.entry.begin(statement.clone(), &self.ctx.database);
+        if self.entry.killed().is_cancelled() {
+            statement.stop(StopReason::Killed);
+        }
+        let limit_ms = match parsed.max_execution_time_ms {
+            Some(hinted) => hinted,
+            None if kind == "select" => self.ctx.vars.max_execution_time_ms,
+            None => 0,
+        };
+        let control = (limit_ms > 0).then(|| self.ctx.engine.control.clone());
+        let result = {
+            // The future is boxed because it is several kilobytes in size, and each caller would otherwise
+            // copy it.
+            let work = AssertUnwindSafe(Box::pin(self.work(work, sink))).catch_unwind();
+            // The timer runs in a separate task, because a CPU-bound statement would never poll a timer of
+            // its own.
+            let _timer = control.map(|control| {
+                let statement = statement.clone();
+                AbortOnDropHandle::new(control.spawn(async move {
+                    tokio::time::sleep(Duration::from_millis(limit_ms)).await;
+                    statement.stop(StopReason::Timeout);
+                }))
+            });
+            work.await
+        };
+        if let Some(vars) = unhinted {
+            self.ctx.vars = *vars;
+        }
+        let result = result.unwrap_or_else(|panic| {
+            let text = panic
+                .downcast_ref::<&str>()
+                .map(|s| s.to_string())
+                .or_else(|| panic.downcast_ref::<String>().cloned())
+                .unwrap_or_default();
+            tracing::error!(
+                connection = self.ctx.connection_id,
+                statement = &*statement_log::shortened(&statement.text),
+                panic = text,
+                "a statement panicked"
+            );
+            Err(Error::bug(format!("internal error: {text}")))
+        });
+        // An interrupted expression does not know the cause, so substitute the error for the actual stop
+        // reason.
+        let result = match result {
+            Err(e) if e.code == code::query_interrupted && statement.stop_reason().is_some() => {
+                Err(statement.stop_error())
+            }
+            other => other,
+        };
+        // A deadlock victim's whole transaction is rolled back, regardless of where the deadlock was
+        // detected.
+        if result.as_ref().is_err_and(|error| error.code == code::deadlock)
+            && let Err(error) = Box::pin(self.ctx.txn.rollback()).await
+        {
+            tracing::warn!(%error, "cannot roll back the transaction of a deadlock victim");
+        }
+        let ended = Instant::now();
+        self.entry.end(ended);
+        let took = ended - statement.began();
+        STATEMENT_SECONDS
+            .with_label_values(&[kind])
+            .observe(took.as_secs_f64());
+        self.count(parsed, kind, took, &result);
+        self.conclude(result, more_results, sink).await
+    }
+
+    /// Records a finished statement for index build throttling, the statement summary and the slow query log.
+    fn count(
+        &mut self,
+        parsed: &ParsedStatement,
+        kind: &'static str,
+        took: Duration,
+        result: &Result<StatementOutcome>,
+    ) {
+        let plan = self.ctx.plan.take();
+        self.templates.note(plan.as_deref().map(|plan| &plan.planned));
+        let (Some(recorder), ctx) = (&mut self.recorder, &self.ctx) else {
+            return;
+        };
+        let executed = match &parsed.statement {
+            Statement::Execute { name, .. } => self.prepared.named(name),
+            _ => None,
+        };
+        let (parsed, kind) = executed.map_or((parsed, kind), |parsed| (parsed, type_of(&parsed.statement)));
+        let is_query = matches!(
+            parsed.statement,
+            Statement::Query(_) | Statement::QueryInto { .. }
+        );
+        // Only application statements count towards the latency target. Otherwise a long DDL statement would
+        // throttle its own index build.
+        if is_query || matches!(parsed.statement, Statement::Transaction(_)) {
+            pacing::note_took(took);
+        }
+        let (nanos, outcome) = (took.as_nanos() as u64, result.as_ref().ok());
+        let execution = Execution {
+            parsed,
+            kind,
+            plan: plan.as_deref().filter(|_| is_query),
+            database: &ctx.database,
+            user: &ctx.user,
+            catalog: &ctx.engine.catalog,
+            totals: Totals {
+                count: 1,
+                errors: outcome.is_none().into(),
+                warnings: ctx.warnings.count_u16().into(),
+                nanos,
+                min_nanos: nanos,
+                max_nanos: nanos,
+                planning_nanos: ctx.planning_nanos.load(Ordering::Relaxed),
+                affected_rows: outcome.map_or(0, |outcome| outcome.affected),
+                result_rows: outcome.and_then(|outcome| outcome.rows_sent).unwrap_or(0),
+                last_ms: ctx.statement.now.as_millisecond() as u64 + nanos / 1_000_000,
+            },
+        };
+        recorder.record(&ctx.engine.summary, &execution);
+        let slow_ms = ctx.vars.slow_statement_ms;
+        if slow_ms > 0 && nanos / 1_000_000 >= slow_ms && ctx.engine.globals.flag("slow_query_log") {
+            statement_log::slow(ctx, &execution);
+        }
+    }
+
+    async fn work(&mut self, work: StatementWork<'_>, sink: &mut dyn ResultSink) -> Result<StatementOutcome> {
+        // A killed connection must not run any further statement, even one too short to check for
+        // interruption.
+        self.ctx.statement.check()?;
+        match &work {
+            StatementWork::Parsed(parsed, _) if changes_own_password(&self.ctx, &parsed.statement) => {
+                self.refresh_privileges()?;
+            }
+            _ => self.check_may_go_on()?,
+        }
+        match work {
+            StatementWork::Parsed(parsed, params) => self.dispatch(parsed, params, sink).await,
+            StatementWork::Prepared(query, plan, params) => {
+                statement::run_prepared(&mut self.ctx, query, plan, params, sink).await
+            }
+        }
+    }
+
+    async fn conclude(
+        &mut self,
+        result: Result<StatementOutcome>,
+        more_results: bool,
+        sink: &mut dyn ResultSink,
+    ) -> Result<()> {
+        let outcome = match result {
+            Ok(outcome) => outcome,
+            Err(error) => {
+                self.ctx.row_count = -1;
+                self.ctx
+                    .warnings
+                    .push(WarningLevel::Error, error.code, error.message.clone());
+                return Err(error);
+            }
+        };
+        match outcome.rows_sent {
+            Some(rows) => {
+                self.ctx.row_count = -1;
+                self.ctx.found_rows = outcome.found_rows.unwrap_or(rows);
+            }
+            None => self.ctx.row_count = outcome.affected as i64,
+        }
+        let session = self.status();
+        sink.finish(OkInfo {
+            affected_rows: outcome.affected,
+            last_insert_id: outcome.last_insert_id,
+            warnings: self.ctx.warnings.count_u16(),
+            info: outcome.info,
+            session,
+            more_results,
+        })
+        .await
+    }
+
+    pub(crate) async fn dispatch(
+        &mut self,
+        parsed: &ParsedStatement,
+        params: &[Datum],
+        sink: &mut dyn ResultSink,
+    ) -> Result<StatementOutcome> {
+        if !statement_log::is_audited(&parsed.statement) {
+            return self.run_one(parsed, params, sink).await;
+        }
+        let result = Box::pin(self.run_one(parsed, params, sink)).await;
+        statement_log::audit(&self.ctx, &parsed.text, &result);
+        result
+    }
+
+    async fn run_one(
+        &mut self,
+        parsed: &ParsedStatement,
+        params: &[Datum],
+        sink: &mut dyn ResultSink,
+    ) -> Result<StatementOutcome> {
+        let ctx = &mut self.ctx;
+        // The futures of rare statement types are boxed, so that they do not enlarge the future of every
+        // statement.
+        match &parsed.statement {
+            Statement::Query(query) => {
+                crate::statement::bulk_copy::run_or_copy(ctx, query, params, sink).await
+            }
+            Statement::QueryInto { query, variables } => {
+                Box::pin(statement::run_query_into(ctx, query, params, variables)).await
+            }
+            Statement::LoadData(load) => Box::pin(crate::statement::load::load_data(ctx, load, sink)).await,
+            Statement::ImportInto(import) => import::import_into(ctx, import, sink).boxed().await,
+            Statement::CancelImport(id) => Box::pin(import::cancel(ctx, *id)).await,
+            Statement::Explain(it) if it.is_of_load() => {
+                crate::statement::load::explain_load(ctx, it, sink).boxed().await
+            }
+            Statement::Explain(explain) => {
+                Box::pin(crate::statement::explain::explain(ctx, explain, params, sink)).await
+            }
+            Statement::Binding(binding) => {
+                Box::pin(crate::statement::binding::binding(ctx, binding, sink)).await
+            }
+            Statement::RecommendIndex(text) => {
+                Box::pin(crate::statement::recommend::recommend(ctx, text, sink)).await
+            }
+            Statement::Ddl(ddl) => {
+                // Temporary tables are not part of the shared schema, so their DDL causes no implicit commit.
+                if !ddl.is_temporary() {
+                    ctx.check_writable()?;
+                    ctx.txn.commit().await?;
+                }
+                crate::statement::bulk_copy::change_or_copy(ctx, ddl, sink)
+                    .boxed()
+                    .await
+            }
+            Statement::Backup(statement) => {
+                ctx.txn.commit().await?;
+                backup::run(ctx, statement, sink).boxed().await
+            }
+            Statement::Export(export) => crate::export::run(ctx, export, sink).boxed().await,
+            Statement::Show(show) => Box::pin(show::run(ctx, show, sink)).await,
+            Statement::Admin(statement) => Box::pin(admin::run(ctx, statement, sink)).await,
+            Statement::Set(items) => Box::pin(crate::set::run_set(ctx, items, params)).await,
+            Statement::Transaction(statement) => self.transaction(statement).await,
+            Statement::Prepare { name, source } => {
+                let text = match source {
+                    PrepareSource::Text(text) => text.clone(),
+                    PrepareSource::Variable(variable) => ctx.user_variable_text(variable),
+                };
+                self.prepare_named(name, &text).await
+            }
+            Statement::Execute { name, using } => Box::pin(self.execute_named(name, using, sink)).await,
+            Statement::Deallocate { name } => self.deallocate(name),
+            Statement::Use(name) => ctx.use_database(name).map(|()| StatementOutcome::default()),
+            Statement::Kill {
+                connection_id,
+                query_only,
+            } => {
+                let id = Box::pin(evaluate(ctx, connection_id, params)).await?;
+                let id = match id {
+                    Datum::Int(id) => id as u64,
+                    Datum::UInt(id) => id,
+                    _ => 0,
+                };
+                Box::pin(ctx.kill(id, *query_only)).await?;
+                Ok(StatementOutcome::default())
+            }
+            Statement::Do(expressions) => {
+                for expression in expressions {
+                    Box::pin(evaluate(ctx, expression, params)).await?;
+                }
+                Ok(StatementOutcome::default())
+            }
+            Statement::Account(statement) => {
+                ctx.check_writable()?;
+                ctx.txn.commit().await?;
+                Box::pin(crate::accounts::run_account(ctx, statement)).await
+            }
+            // FLUSH only commits, because the server always uses the stored state and has no caches to flush.
+            Statement::Flush(_) => ctx.txn.commit().await.map(|()| StatementOutcome::default()),
+            Statement::FlushWithReadLock(tables) => Box::pin(lock_tables::flush(ctx, tables))
+                .await
+                .map(|()| StatementOutcome::default()),
+            Statement::FlushStatistics(of, cluster) => Box::pin(analyze::flush(ctx, of, *cluster)).await,
+            Statement::Unreadable(error) => Err(error.clone()),
+            Statement::LockTables(tables) => Box::pin(lock_tables::lock_tables(ctx, tables))
+                .await
+                .map(|()| StatementOutcome::default()),
+            Statement::UnlockTables => Box::pin(lock_tables::unlock_tables(ctx))
+                .await
+                .map(|()| StatementOutcome::default()),
+            Statement::ReloadTls => {
+                ctx.check(Privilege::ConnectionAdmin, "", "")?;
+                ctx.engine.reload_tls()?;
+                Ok(StatementOutcome::default())
+            }
+            Statement::Maintain {
+                kind,
+                tables,
+                partitions,
+            } => Box::pin(admin::maintain(ctx, kind, tables, partitions, sink)).await,
+            Statement::Statistics { change, tables } => {
+                Box::pin(analyze::change_statistics(ctx, *change, tables)).await
+            }
+        }
+    }
+
+    async fn transaction(&mut self, statement: &TransactionStatement) -> Result<StatementOutcome> {
+        let ctx = &mut self.ctx;
+        match statement {
+            TransactionStatement::Begin {
+                read_only,
+                consistent_snapshot,
+                pessimistic,
+            } => {
+                if ctx.table_locks.hold() {
+                    ctx.txn.commit().await?;
+                    Box::pin(lock_tables::unlock(ctx, false)).await?;
+                }
+                ctx.txn
+                    .begin(&ctx.vars, *read_only, *consistent_snapshot, *pessimistic)
+                    .await?;
+            }
+            TransactionStatement::Commit(completion) => {
+                let ended = ctx.txn.characteristics();
+                ctx.txn.commit().await?;
+                ctx.purge_own().await;
+                return self.complete(*completion, ended).await;
+            }
+            TransactionStatement::Rollback(completion) => {
+                let ended = ctx.txn.characteristics();
+                ctx.txn.rollback().await?;
+                ctx.purge_own().await;
+                return self.complete(*completion, ended).await;
+            }
+            TransactionStatement::Savepoint(name) => ctx.txn.savepoint(&ctx.vars, name).await?,
+            TransactionStatement::RollbackTo(name) => ctx.txn.rollback_to(name)?,
+            TransactionStatement::ReleaseSavepoint(name) => ctx.txn.release_savepoint(name)?,
+        }
+        Ok(StatementOutcome::default())
+    }
+
+    /// Applies the CHAIN or RELEASE option after COMMIT or ROLLBACK: starts a transaction with the
+    /// characteristics of the one that `ended`, or closes the connection.
+    async fn complete(&mut self, said: Completion, ended: Characteristics) -> Result<StatementOutcome> {
+        let ctx = &mut self.ctx;
+        let unsaid = ctx.vars.completion;
+        ctx.txn.forget_next();
+        if said.chain.or(unsaid.chain) == Some(true) {
+            ctx.txn.set_next(ended);
+            ctx.txn.begin(&ctx.vars, None, false, None).await?;
+        } else if said.release.or(unsaid.release) == Some(true) {
+            self.entry.kill();
+        }
+        Ok(StatementOutcome::default())
+    }
+}

@@ -1,0 +1,392 @@
+//! Executes IMPORT INTO: validates the statement and submits its job.
+//!
+//! - `source` stages a query's rows or a client's upload as files.
+//! - `show` lists import import_jobs, with TiDB's columns and terms.
+//! - `explain` implements EXPLAIN IMPORT INTO.
+
+mod explain;
+mod source;
+
+use std::ops::ControlFlow;
+
+use futures::FutureExt;
+use ilmenite_base::ErrorClass;
+use ilmenite_base::redact::redact_uri;
+use ilmenite_ddl::{
+    DdlError, DdlStatement, ImportInto as Import, ImportPreview, ImportRowSample, JobId, JobRequest,
+    JobSettings, SourceFile, TableName, VerifyLevel, find_files, local_path,
+};
+use ilmenite_error::{Error, Result};
+use ilmenite_executor::{ResultSink, StatementOutcome};
+use ilmenite_infoschema::show::import_jobs;
+use ilmenite_parser::{DataFormat, ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate};
+use ilmenite_planner::Privilege;
+use ilmenite_session::SessionContext;
+use sqlparser::ast::{Expr, visit_expressions};
+
+use crate::admin::setting;
+use crate::ddl_translate::{PreviewRow, in_the_way, job_settings, wait_for_end};
+use crate::server_files::check_file;
+use crate::statement::import::{ImportReadSettings, first_rows, prepare_import};
+
+pub(crate) use explain::explained;
+pub(crate) use source::receive;
+
+/// The privileges that IMPORT INTO requires on the target table.
+const NEEDED: [Privilege; 5] = [
+    Privilege::Select,
+    Privilege::Insert,
+    Privilege::Update,
+    Privilege::Delete,
+    Privilege::Alter,
+];
+/// The target number of parts into which the source files are split. The size of a part is clamped to
+/// `PART_BYTES`.
+const PARTS: u64 = 64;
+const PART_BYTES: std::ops::Range<u64> = 32 << 20..1 << 30;
+/// The maximum number of parts, because each part is a stored subtask row. Parts grow beyond `PART_BYTES` to
+/// stay within this limit.
+const MAX_PARTS: u64 = 10_000;
+
+/// Executes IMPORT INTO. Like any DDL statement, it first commits the open transaction.
+pub(crate) async fn import_into(
+    ctx: &mut SessionContext,
+    import: &ImportInto,
+    sink: &mut dyn ResultSink,
+) -> Result<StatementOutcome> {
+    ctx.check_writable()?;
+    ctx.txn.commit().await?;
+    let mut load = import.load.clone();
+    let table = check_target(ctx, &mut load)?;
+    if matches!(import.source, ImportSource::Uri) {
+        check_uri(ctx, &load.file)?;
+    }
+    // `scratch` holds the staged files and must live until the job has finished.
+    let (scratch, uri) = source::fetch(ctx, import, &load, sink).await?;
+    let name = match import.source {
+        ImportSource::Uri => redact_uri(&uri),
+        ImportSource::Client => format!("LOCAL {}", load.file),
+        ImportSource::Query(_) => "SELECT".into(),
+    };
+    let job = job_of(ctx, import, table, uri, name).await?;
+    if matches!(import.source, ImportSource::Uri) {
+        check_found(ctx, &job)?;
+    }
+    let id = submit(ctx, import, load, job, job_settings(ctx)?).await?;
+    if !import.detached {
+        wait_for_end(ctx, id, scratch.is_some()).await?;
+    }
+    if matches!(import.source, ImportSource::Client) {
+        // After uploading a local file, drivers accept only a single OK packet and no result set.
+        let (row, _) = ilmenite_infoschema::show::find_import_job(ctx, id).await?;
+        return Ok(StatementOutcome {
+            affected: row.row_count,
+            ..StatementOutcome::default()
+        });
+    }
+    import_jobs(ctx, Some(id)).await?.send(sink).await
+}
+
+/// Executes EXPLAIN IMPORT INTO. It requires the same privileges as the import, because it reveals the same
+/// facts about files and rows as the import's errors would.
+///
+/// Fails only for problems that do not depend on the files' contents. Other problems are reported as rows.
+pub(crate) async fn explain_import(ctx: &SessionContext, import: &ImportInto) -> Result<Vec<PreviewRow>> {
+    ctx.check_writable()?;
+    let mut load = import.load.clone();
+    let table = check_target(ctx, &mut load)?;
+    if import.source != ImportSource::Uri {
+        // An estimate would require running the whole query or receiving the whole upload.
+        return Err(Error::not_supported_yet(
+            "EXPLAIN IMPORT INTO from a query or a client-side file",
+        ));
+    }
+    check_uri(ctx, &load.file)?;
+    let job = job_of(ctx, import, table, load.file.clone(), redact_uri(&load.file)).await?;
+    check_found(ctx, &job)?;
+    let request = request_of(ctx, import, load, job, job_settings(ctx)?).await?;
+    ctx.table_locks.check_ddl(&request.statement)?;
+    let preview = look(ctx, &request).await?;
+    let why = match preview.in_place {
+        true => {
+            "rows are sorted and ingested in place; other sessions can read and write, and see the new \
+             rows when the import finishes"
+        }
+        false => {
+            "rows are sorted and ingested; until the import finishes, other sessions read the old data and \
+             their writes are blocked"
+        }
+    };
+    let mut rows = explained(
+        ctx,
+        ("import into", why),
+        request.statement.as_import()?,
+        &preview,
+    );
+    if !preview.in_place {
+        rows.extend(in_the_way(ctx, vec![preview.table]).await?);
+    }
+    Ok(rows)
+}
+
+/// Samples the first rows and previews the import. An error in the sampled rows is added to the preview's
+/// `refusals` and does not fail the call.
+pub(crate) async fn look(ctx: &SessionContext, request: &JobRequest) -> Result<ImportPreview> {
+    let (first, wrong) = match first_rows(ctx, request.statement.as_import()?, false).await {
+        Ok(first) => (first, None),
+        Err(error) if error.class() == ErrorClass::User => (ImportRowSample::default(), Some(error)),
+        Err(error) => return Err(error),
+    };
+    ctx.statement.check()?;
+    let mut preview = foresee(ctx, request, &first).await?;
+    preview.refusals.extend(wrong.map(ilmenite_ddl::DdlError::from));
+    Ok(preview)
+}
+
+/// Lists the files at `uri` and builds the import job for them. `source` is the description of the source
+/// that users see.
+pub(crate) async fn job_of(
+    ctx: &SessionContext,
+    import: &ImportInto,
+    table: TableName,
+    uri: String,
+    source: String,
+) -> Result<Import> {
+    let files = find_files(&uri, &ctx.statement.cancel).await;
+    ctx.statement.check()?;
+    let local_id = || ctx.engine.catalog.local_id().to_owned();
+    let job = Import {
+        table,
+        source,
+        files: files?,
+        only_at: local_path(&uri)?.map(|_| local_id()).filter(|id| !id.is_empty()),
+        uri,
+        reading: serde_json::Value::Null,
+        user: ctx.users.account.clone(),
+        group_key: import.group_key.clone(),
+        tolerated_errors: import.tolerated_errors,
+        on_duplicate: match import.on_duplicate {
+            OnDuplicate::Default => ilmenite_ddl::OnDuplicate::Error,
+            OnDuplicate::Ignore => ilmenite_ddl::OnDuplicate::Ignore,
+            OnDuplicate::Replace => ilmenite_ddl::OnDuplicate::Replace,
+            OnDuplicate::Capture => ilmenite_ddl::OnDuplicate::Capture,
+        },
+        load_into: None,
+        creates: None,
+        found: Default::default(),
+    };
+    if let Some(name) = job.conflicts_name() {
+        // Creating the conflict table requires the same privileges as CREATE TABLE … SELECT.
+        for privilege in [Privilege::Create, Privilege::Insert] {
+            ctx.check(privilege, &name.schema.original, &name.table.original)?;
+        }
+    }
+    Ok(job)
+}
+
+/// Inspects the files, runs the precheck and queues the job. The table name in `load` must be qualified with
+/// its database.
+pub(crate) async fn submit(
+    ctx: &mut SessionContext,
+    import: &ImportInto,
+    load: LoadData,
+    job: Import,
+    settings: JobSettings,
+) -> Result<JobId> {
+    let request = match request_of(ctx, import, load, job, settings).await {
+        Ok(request) if !import.without_precheck => precheck(ctx, &request).await.map(|()| request),
+        other => other,
+    };
+    ctx.txn.statement_done();
+    ctx.statement.check()?;
+    let request = request?;
+    ctx.table_locks.check_ddl(&request.statement)?;
+    Ok(ctx.engine.ddl.submit(request).await?)
+}
+
+/// Checks the first rows before submission, so that obvious errors are reported without starting a job.
+async fn precheck(ctx: &SessionContext, request: &JobRequest) -> Result<()> {
+    let job = request.statement.as_import()?;
+    let first = first_rows(ctx, job, true).await?;
+    // Skip the preview for an import that runs on behalf of LOAD DATA. If that import is not possible, it is
+    // abandoned without an error to the user.
+    if job.load_into.is_some() {
+        return Ok(());
+    }
+    let refusals = foresee(ctx, request, &first).await?.refusals;
+    match refusals.into_iter().next() {
+        Some(refusal) => Err(refusal.into()),
+        None => Ok(()),
+    }
+}
+
+/// Previews the import. The call is cancellable, because it reads from the store, which may be slow or
+/// unavailable.
+async fn foresee(
+    ctx: &SessionContext,
+    request: &JobRequest,
+    first: &ImportRowSample,
+) -> Result<ImportPreview> {
+    let preview = ctx.engine.ddl.preview_import(request, first).boxed();
+    let preview = ctx.statement.cancel.run_until_cancelled(preview).await;
+    Ok(preview.ok_or_else(|| ctx.statement.stop_error())??)
+}
+
+/// Builds the job request and splits the files into parts. The table name in `load` must be qualified with
+/// its database.
+pub(crate) async fn request_of(
+    ctx: &SessionContext,
+    import: &ImportInto,
+    mut load: LoadData,
+    mut job: Import,
+    mut settings: JobSettings,
+) -> Result<JobRequest> {
+    if let Some(threads) = import.threads {
+        settings.concurrency = u32::try_from(threads).unwrap_or(u32::MAX);
+    }
+    if let Some(bytes) = setting("tidb_ddl_reorg_max_write_speed", &import.max_write_speed)? {
+        settings.max_write_speed_bytes = bytes;
+    }
+    if import.without_checksum {
+        settings.verify = VerifyLevel::Off;
+    }
+    load.file.clear();
+    let reading = ImportReadSettings::of(ctx, load, format_of(import, &job.files)?, &settings.time_zone)?;
+    job.reading = serde_json::to_value(&reading).map_err(|error| Error::bug(error.to_string()))?;
+    let part_bytes = part_bytes(import, job.bytes());
+    prepare_import(ctx, &mut job, &reading, part_bytes).await?;
+    Ok(JobRequest {
+        query: ctx.statement.text.to_string(),
+        settings,
+        statement: DdlStatement::ImportInto(Box::new(job)),
+    })
+}
+
+/// Checks that the user may make the server read from `uri`.
+fn check_uri(ctx: &SessionContext, uri: &str) -> Result<()> {
+    // FILE is required for object storage too, because the server would contact any given address with its
+    // own credentials.
+    ctx.check(Privilege::File, "", "")?;
+    local_path(uri)?.map_or(Ok(()), |path| check_file(ctx, &path))
+}
+
+/// Checks each matched local file. Even in an allowed directory, a file may belong to the server or be a
+/// symlink that points outside.
+fn check_found(ctx: &SessionContext, job: &Import) -> Result<()> {
+    // For object storage, the local path names the credentials file and not a source directory.
+    let Some(directory) = local_path(&job.uri)?.filter(|path| path.is_dir()) else {
+        return Ok(());
+    };
+    let check = |file: &SourceFile| check_file(ctx, &directory.join(&file.name));
+    job.files.iter().try_for_each(check)
+}
+
+/// Checks that the user may import into the target table, and qualifies the table name in `load` with its
+/// database.
+fn check_target(ctx: &SessionContext, load: &mut LoadData) -> Result<TableName> {
+    let database = match &load.table.database {
+        Some(database) => database.clone(),
+        None => ctx.current_database()?.to_owned(),
+    };
+    for privilege in NEEDED {
+        ctx.check(privilege, &database, &load.table.name)?;
+    }
+    if ctx.own_tables.find(&database, &load.table.name).is_some() {
+        return Err(Error::unsupported_ddl("IMPORT INTO a temporary table"));
+    }
+    if ctx.table_locks.hold() {
+        // The job's workers write the rows, and they would block on this session's table locks.
+        return Err(Error::lock_or_active_transaction());
+    }
+    if ctx
+        .engine
+        .catalog
+        .view()
+        .table(&database, &load.table.name)
+        .is_none()
+    {
+        return Err(Error::no_such_table(database, &load.table.name));
+    }
+    check_variables(load)?;
+    load.table.database = Some(database.clone());
+    Ok(TableName::new(database, &load.table.name))
+}
+
+/// Determines the source format: from the FORMAT clause, else from the file extensions, else CSV.
+fn format_of(import: &ImportInto, files: &[SourceFile]) -> Result<DataFormat> {
+    let named = |file: &SourceFile| {
+        let ending = file.packing().0.rsplit_once('.').map(|(_, ending)| ending);
+        import
+            .format
+            .or_else(|| DataFormat::by_name(ending?))
+            .unwrap_or_default()
+    };
+    let first = files
+        .first()
+        .ok_or_else(|| Error::import_precheck_failed("no file matches the URI"))?;
+    let format = named(first);
+    if let Some(other) = files.iter().find(|file| named(file) != format) {
+        let said = format!(
+            "files '{}' and '{}' have different formats",
+            first.name, other.name
+        );
+        return Err(Error::import_precheck_failed(said));
+    }
+    let has_frame = |file: &SourceFile| format == DataFormat::Parquet || file.packing().1.is_some();
+    if let Some(cut) = files.iter().find(|file| file.bytes == 0 && has_frame(file)) {
+        let said = format!(
+            "file '{}' is empty, which is not valid for a Parquet or compressed file",
+            cut.name
+        );
+        return Err(Error::import_precheck_failed(said));
+    }
+    match import.csv_option.as_ref().filter(|_| format != DataFormat::Csv) {
+        Some(option) => Err(Error::import_option_unsupported(option, format.as_str())),
+        None => Ok(format),
+    }
+}
+
+/// Returns the size of the parts into which files are split, or `None` if files are not split.
+fn part_bytes(import: &ImportInto, all_bytes: u64) -> Option<u64> {
+    let own = (all_bytes / PARTS).clamp(PART_BYTES.start, PART_BYTES.end);
+    let wanted = import.part_bytes.or((import.threads != Some(1)).then_some(own))?;
+    Some(wanted.max(all_bytes / MAX_PARTS))
+}
+
+/// Checks that the SET clause reads only user variables that are assigned from the input fields. Other
+/// variables belong to the session, which the job may outlive.
+fn check_variables(load: &LoadData) -> Result<()> {
+    let is_field = |name: &str| {
+        let mut fields = load.columns.iter();
+        fields.any(|field| matches!(field, LoadTarget::Variable(field) if field.eq_ignore_ascii_case(name)))
+    };
+    for (_, value) in &load.assignments {
+        let other = visit_expressions(value, |expr| match expr {
+            Expr::Identifier(name) if name.quote_style.is_none() && name.value.starts_with('@') => {
+                match is_field(&name.value[1..]) {
+                    true => ControlFlow::Continue(()),
+                    false => ControlFlow::Break(name.value.clone()),
+                }
+            }
+            _ => ControlFlow::Continue(()),
+        });
+        if let ControlFlow::Break(name) = other {
+            return Err(Error::unsupported_ddl(format!(
+                "variable {name} in IMPORT INTO: SET may use only variables from the column list"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Executes CANCEL IMPORT JOB and waits for the job to stop, which is quick.
+pub(crate) async fn cancel(ctx: &mut SessionContext, id: JobId) -> Result<StatementOutcome> {
+    ilmenite_infoschema::show::find_import_job(ctx, id).await?;
+    for (_, cancelled) in ctx.engine.ddl.cancel(&[id]).await {
+        cancelled?;
+    }
+    match ctx.engine.ddl.wait(id, &ctx.statement.cancel).await {
+        Ok(_) | Err(DdlError::JobCancelled) => Ok(StatementOutcome::default()),
+        Err(error) => Err(error.into()),
+    }
+}

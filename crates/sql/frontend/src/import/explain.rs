@@ -1,0 +1,86 @@
+//! Builds the output of EXPLAIN for an import, in the row format of EXPLAIN for schema changes.
+
+use ilmenite_ddl::{ImportInto, ImportPreview, OnDuplicate};
+use ilmenite_error::Error;
+use ilmenite_session::SessionContext;
+
+use crate::ddl_translate::{PreviewRow, what_it_takes};
+
+/// Returns the EXPLAIN rows of an import. The first row shows `statement` and `why`, which describes how or
+/// why the statement runs as an import.
+pub(crate) fn explained(
+    ctx: &SessionContext,
+    (statement, why): (&str, &str),
+    job: &ImportInto,
+    preview: &ImportPreview,
+) -> Vec<PreviewRow> {
+    let (estimate, sampled) = (&preview.estimate, preview.sampled);
+    let parts: usize = job.files.iter().map(|file| file.divisions.len() + 1).sum();
+    let mut rows = vec![
+        PreviewRow {
+            rows: (sampled > 0).then_some(estimate.new_rows),
+            ..PreviewRow::new(statement, "import", why)
+        },
+        PreviewRow {
+            bytes: Some(job.bytes()),
+            ..PreviewRow::new(
+                "files",
+                "read",
+                format!("{}; files: {}, parts: {parts}", job.source, job.files.len()),
+            )
+        },
+    ];
+    rows.extend(preview.refusals.iter().map(|refusal| {
+        let error = Error::from(refusal.clone());
+        PreviewRow::new(format!("error {}", error.code), "fails", error.message)
+    }));
+    if estimate.old_rows > 0 {
+        rows.push(PreviewRow {
+            rows: Some(estimate.old_rows),
+            bytes: Some(estimate.old_bytes),
+            ..PreviewRow::new("rows of the table", "copied", "including index entries")
+        });
+    }
+    if sampled == 0 {
+        let why = "no rows could be sampled: the start of the first file has no valid rows, or its rows need \
+             sequence values";
+        rows.push(PreviewRow::new("new rows", "not known", why));
+        return rows;
+    }
+    let mut info = format!("including index entries; estimated from the first {sampled} rows");
+    if preview.unknown_files > 0 {
+        info += &format!(
+            "; files not counted because their compression differs: {}",
+            preview.unknown_files
+        );
+    }
+    rows.push(PreviewRow {
+        rows: Some(estimate.new_rows),
+        bytes: Some(estimate.new_bytes),
+        ..PreviewRow::new("new rows", "built", info)
+    });
+    let (with_table, among) = (preview.conflicts_with_table, preview.conflicts_among);
+    let fate = match job.on_duplicate {
+        OnDuplicate::Error => "refused",
+        OnDuplicate::Ignore => "ignored",
+        OnDuplicate::Replace => "replaced",
+        OnDuplicate::Capture => "captured",
+    };
+    let info = format!(
+        "among the first {sampled} rows, {with_table} conflict with existing rows and {among} with \
+             earlier imported rows"
+    );
+    rows.push(PreviewRow {
+        rows: Some(with_table + among),
+        ..PreviewRow::new("conflicts", fate, info)
+    });
+    rows.extend(what_it_takes(
+        &estimate.build,
+        ctx.engine.price(&estimate.build.cost),
+    ));
+    rows.extend(preview.free_bytes.map(|free| PreviewRow {
+        bytes: Some(free),
+        ..PreviewRow::new("disk", "has", "free space on the store's disk")
+    }));
+    rows
+}

@@ -1,0 +1,53 @@
+//! Takes a client's SQL from text to results: parses it, dispatches each statement, and implements the
+//! statements other than queries, DML and SHOW.
+//!
+//! 1. The server starts a node with [`open`] (`startup`), and passes each connection's SQL text to a [`Session`]
+//!    (`session`). `prepared` and `template_plan_cache` hold the session's reusable statements.
+//! 2. `dispatch` runs the statements one at a time, and does the setup and accounting that they share.
+//!    `statement_log` writes the slow query and audit logs.
+//! 3. Queries and DML run in `ilmenite_session`, and SHOW runs in `ilmenite_infoschema`. The rest is here:
+//!
+//! - `ddl_translate` turns schema changes into jobs for the DDL worker, and `ddl_keywords` lists their leading
+//!   keywords. `temporary_tables` changes tables that need no job.
+//! - `statement` implements EXPLAIN, LOAD DATA, RECOMMEND INDEX and plan bindings.
+//! - `set`, `accounts` and `lock_tables` implement SET, the account statements and LOCK TABLES.
+//! - `admin` and `analyze` implement ADMIN, table maintenance and the statistics statements.
+//! - `backup`, `export` and `import` implement BACKUP, RESTORE, EXPORT and IMPORT INTO. `server_files` and
+//!   `storage` restrict the files and object stores that they may access.
+//!
+//! The crate does no network I/O for clients: the server passes text in and receives rows through
+//! `ResultSink`. The end-to-end SQL tests are in `src/tests` and `tests/slt`.
+
+// A statement's future type is nested more deeply than the compiler's default recursion limit allows.
+#![recursion_limit = "256"]
+#![warn(unreachable_pub)]
+
+mod accounts;
+mod admin;
+mod analyze;
+mod backup;
+mod ddl_keywords;
+mod ddl_translate;
+mod dispatch;
+mod export;
+mod import;
+mod lock_tables;
+mod prepared;
+mod server_files;
+mod session;
+mod set;
+mod startup;
+mod statement;
+mod statement_log;
+mod storage;
+mod template_plan_cache;
+mod temporary_tables;
+#[cfg(test)]
+mod testing;
+#[cfg(test)]
+mod tests;
+
+pub use ddl_keywords::SCHEMA_CHANGE_VERBS;
+pub use prepared::PreparedInfo;
+pub use session::{ConnectionInfo, Session};
+pub use startup::open;

@@ -1,0 +1,488 @@
+//! Runs a large INSERT … SELECT into an empty table as a bulk import, as `load` does for LOAD DATA. The same
+//! applies to CREATE TABLE … SELECT, where the import also creates the table.
+//!
+//! The query's rows are written to a temporary SQL dump, which is then imported. If the import is abandoned,
+//! the statement runs again as an ordinary transaction. The query must therefore be deterministic and free of
+//! side effects, and each value must be stored identically whether it is inserted directly or as an SQL
+//! literal.
+
+use std::fs::File;
+use std::io::Write;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::FutureExt;
+use ilmenite_auth::quote::identifier;
+use ilmenite_base::off_the_runtime;
+use ilmenite_catalog::{TableId, TableRef};
+use ilmenite_error::{Error, Result};
+use ilmenite_executor::{OkInfo, ReadView, ResultSink, Row, SpillDir, StatementOutcome, SubqueryRows, send};
+use ilmenite_expr::EvalContext;
+use ilmenite_formats::{Column, FileFormat, FileSchema, FileWriter};
+use ilmenite_parser::{DataFormat, Ddl, LexMode, LoadData, Statement, parse_single};
+use ilmenite_planner::{
+    InsertPlan, InsertSource, Node, NodeKind, PlanMode, PlannedStatement, PlannedStatementKind, QueryPlan,
+    ResultColumn,
+};
+use ilmenite_session::SessionContext;
+use ilmenite_session::scratch::{StatementTempDir, no_room};
+use ilmenite_session::statement::{
+    StatementTables, access, begin_run, eval_context, plan, run_planned, run_query_or_dml, until_stopped,
+};
+use ilmenite_session::summary::DigestedPlan;
+use ilmenite_session::txn::StatementTxn;
+use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
+use sqlparser::ast::{SetExpr, Statement as Ast};
+
+use super::load::{
+    ImportInputFiles, is_new, least_bytes, numbers_rows, slots_are_free, try_import, why_no_import,
+};
+use crate::ddl_translate::{self, check_rights, job_settings};
+use crate::temporary_tables::select::{NewTable, as_insert};
+
+/// The target size of a dump file. Each file is imported by one thread.
+const FILE_BYTES: u64 = 32 << 20;
+/// The number of bytes buffered in memory before they are appended to the dump file.
+const PIECE_BYTES: usize = 1 << 20;
+/// The maximum value size assumed when estimating the size of a result, regardless of the column's declared
+/// width.
+const USUAL_BYTES: u32 = 64;
+
+/// Returns whether the statement is an INSERT … SELECT that may read tables and runs in its own transaction.
+/// Only the plans of such statements are considered for a bulk import.
+pub(crate) fn may_copy(ctx: &SessionContext, statement: &Ast, params: &[Datum]) -> bool {
+    let Ast::Insert(insert) = statement else {
+        return false;
+    };
+    let reads = insert.source.as_ref().is_some_and(|query| match &*query.body {
+        SetExpr::Select(select) => !select.from.is_empty(),
+        other => matches!(other, SetExpr::Query(_)),
+    });
+    reads && params.is_empty() && ctx.txn.next_is_plain(&ctx.vars)
+}
+
+/// Runs a client's statement as a bulk import if possible, and otherwise with [`run_query_or_dml`].
+pub(crate) async fn run_or_copy(
+    ctx: &mut SessionContext,
+    statement: &Ast,
+    params: &[Datum],
+    sink: &mut dyn ResultSink,
+) -> Result<StatementOutcome> {
+    // The future is boxed because few statements take this path.
+    if may_copy(ctx, statement, params)
+        && let Some(outcome) = try_copy(ctx, statement, None, sink).boxed().await?
+    {
+        return Ok(outcome);
+    }
+    run_query_or_dml(ctx, statement, params, sink).await
+}
+
+/// Runs a schema change, as a bulk import if it is a suitable CREATE TABLE … SELECT. The caller has already
+/// committed the previous transaction.
+pub(crate) async fn change_or_copy(
+    ctx: &mut SessionContext,
+    ddl: &Ddl,
+    sink: &mut dyn ResultSink,
+) -> Result<StatementOutcome> {
+    if matches!(ddl, Ddl::CreateTable(create) if create.select.is_some()) {
+        check_rights(ctx, ddl)?;
+        let warnings = ctx.warnings.clone();
+        if let Some(new) = as_insert(ctx, ddl).boxed().await?
+            && may_copy(ctx, &new.insert, &[])
+            && let Some(outcome) = try_copy(ctx, &new.insert, Some(&new), sink).boxed().await?
+        {
+            return Ok(outcome);
+        }
+        // Discard the warnings of the attempt. The fallback derives the table definition again, because the
+        // source tables may have changed.
+        ctx.warnings = warnings;
+    }
+    ddl_translate::run(ctx, ddl, sink).boxed().await
+}
+
+/// Returns whether `ddl` is a CREATE TABLE … SELECT that would be attempted as a bulk import.
+pub(crate) async fn creates_by_import(ctx: &mut SessionContext, ddl: &Ddl) -> Result<bool> {
+    let warnings = ctx.warnings.clone();
+    let new = as_insert(ctx, ddl).await;
+    ctx.warnings = warnings;
+    let Some(new) = new?.filter(|new| may_copy(ctx, &new.insert, &[])) else {
+        return Ok(false);
+    };
+    let (tables, eval) = (tables_with(ctx, &new).await?, eval_context(ctx, true, &[]));
+    let read_ts = ctx.engine.store.timestamp().await?;
+    let planned = plan(ctx, &new.insert, &tables, &eval, read_ts, PlanMode::default()).await?;
+    let is_tried = BulkCopy::of(ctx, &planned).await?.is_some();
+    Ok(is_tried)
+}
+
+async fn tables_with(ctx: &SessionContext, new: &NewTable) -> Result<StatementTables> {
+    let mut tables = StatementTables::to_describe(ctx, &new.insert).await?;
+    tables.put_new(&new.database, new.info.clone());
+    Ok(tables)
+}
+
+/// Plans the statement and runs it as a bulk import if the plan allows, or else normally. With a `new` table,
+/// it runs only as an import. `None` means that nothing was done and the caller must run the statement
+/// normally.
+async fn try_copy(
+    ctx: &mut SessionContext,
+    statement: &Ast,
+    new: Option<&NewTable>,
+    sink: &mut dyn ResultSink,
+) -> Result<Option<StatementOutcome>> {
+    let done = plan_and_copy(ctx, statement, new, sink).await;
+    ctx.txn.statement_done();
+    ctx.statement.progress.read_anew();
+    done
+}
+
+async fn plan_and_copy(
+    ctx: &mut SessionContext,
+    statement: &Ast,
+    new: Option<&NewTable>,
+    sink: &mut dyn ResultSink,
+) -> Result<Option<StatementOutcome>> {
+    ctx.txn.set_statement(ctx.statement.text.clone());
+    let tables = match new {
+        Some(new) => tables_with(ctx, new).await?,
+        None => StatementTables::of(ctx, statement).await?,
+    };
+    ctx.check_writable()?;
+    let work = ctx
+        .txn
+        .statement(&ctx.vars, access(ctx, statement, &tables))
+        .await?;
+    let eval = eval_context(ctx, true, &[]);
+    let planned = plan(ctx, statement, &tables, &eval, work.read_ts, PlanMode::default()).await?;
+    let plan = DigestedPlan::new(planned);
+    let copying = BulkCopy::of(ctx, &plan.planned).await?;
+    if new.is_some() && copying.is_none() {
+        // Return before publishing the plan, because a statement can publish only one and the fallback has
+        // its own.
+        return Ok(None);
+    }
+    let _shown = ctx.statement.show_plan(&plan, &[]);
+    let result = match copying {
+        Some(copying) => copying.run(ctx, &eval, work).await,
+        None => run_planned(ctx, &plan.planned, &eval, work, sink).await.map(Some),
+    };
+    ctx.plan = Some(plan);
+    result
+}
+
+/// An INSERT … SELECT that qualifies for a bulk import.
+pub(crate) struct BulkCopy<'p> {
+    planned: &'p PlannedStatement,
+    query: &'p QueryPlan,
+    table: TableRef,
+    /// The LOAD DATA statement that imports the dumped rows.
+    load: Box<LoadData>,
+    /// The position of the AUTO_INCREMENT column in the query's rows, if present.
+    id_at: Option<usize>,
+}
+
+/// Returns the insert plan and its source query, if the statement is a plain INSERT … SELECT with no feature
+/// that rules out a bulk import.
+fn plain_insert(planned: &PlannedStatement) -> Option<(&InsertPlan, &QueryPlan)> {
+    let PlannedStatementKind::Insert(insert) = &planned.kind else {
+        return None;
+    };
+    let InsertSource::Query(query) = &insert.source else {
+        return None;
+    };
+    let mut pairs = query.columns.iter().zip(&insert.columns);
+    let is_plain = !insert.ignore
+        && !insert.replace
+        && insert.on_duplicate.is_none()
+        && insert.partitions.is_none()
+        && insert.checks.is_empty()
+        && insert.subqueries.is_empty()
+        && planned.warnings.is_empty()
+        && query.lock.is_none()
+        && query.calc_limit.is_none()
+        && query.columns.len() == insert.columns.len()
+        && only_reads(&query.root, insert.table.info.id)
+        && pairs.all(|(from, to)| is_kept(&from.field_type, &insert.table.info.columns[*to].field_type));
+    is_plain.then_some((&**insert, &**query))
+}
+
+/// Returns whether the plan is deterministic, has no side effects, and only scans, filters, projects and
+/// joins tables other than `target`.
+fn only_reads(node: &Node, target: TableId) -> bool {
+    let is_calm = !node
+        .exprs()
+        .iter()
+        .any(|expr| expr.is_volatile() || expr.has_effect());
+    is_calm
+        && match &node.kind {
+            NodeKind::Table(scan) => scan.table.id != target,
+            NodeKind::Filter { input, .. } | NodeKind::Project { input, .. } => only_reads(input, target),
+            NodeKind::Join(join) => only_reads(&join.left, target) && only_reads(&join.right, target),
+            _ => false,
+        }
+}
+
+/// Returns whether a column of type `to` stores a value of type `from` and that value's SQL literal
+/// identically. This does not hold for all types: as literals, JSON loses its temporal types, an ENUM loses
+/// its ordinal, and a negative zero loses its sign.
+fn is_kept(from: &FieldType, to: &FieldType) -> bool {
+    use TypeCode::{Date, DateTime, Duration, Int24, Long, LongLong, NewDecimal, Short, Timestamp, Tiny};
+    match from.tp {
+        Tiny | Short | Int24 | Long | LongLong => matches!(to.tp, Tiny | Short | Int24 | Long | LongLong),
+        NewDecimal => to.tp == NewDecimal,
+        Date | DateTime | Timestamp | Duration => {
+            to.tp == from.tp && to.decimal.max(0) == from.decimal.max(0)
+        }
+        _ => {
+            let set = from.charset().name;
+            is_text(from) && is_text(to) && set == to.charset().name && matches!(set, "utf8mb4" | "binary")
+        }
+    }
+}
+
+/// Returns whether `value` matches its declared type, as [`is_kept`] assumes. Column values always do. An
+/// expression may pass its input through unchanged, such as an ENUM member or a time with more fractional
+/// digits than its literal shows.
+fn is_of_type(value: &Datum, ty: &FieldType) -> bool {
+    let has_no_more = |micros: u32, shown: u8| {
+        let digits = u32::from(shown).min(ty.decimal.clamp(0, 6) as u32);
+        micros.is_multiple_of(10_u32.pow(6 - digits))
+    };
+    let is_number = ty.is_integer() || ty.tp == TypeCode::NewDecimal;
+    match value {
+        Datum::Null => true,
+        Datum::Int(_) | Datum::UInt(_) | Datum::Decimal(_) => is_number,
+        Datum::Bytes(_) => is_text(ty),
+        Datum::Time(time) => ty.is_time() && has_no_more(time.microsecond(), time.fsp()),
+        Datum::Duration(time) => ty.tp == TypeCode::Duration && has_no_more(time.microsecond(), time.fsp()),
+        _ => false,
+    }
+}
+
+fn is_text(ty: &FieldType) -> bool {
+    ty.is_blob() || matches!(ty.tp, TypeCode::Varchar | TypeCode::VarString | TypeCode::String)
+}
+
+impl<'p> BulkCopy<'p> {
+    /// Checks whether a statement that runs in its own transaction qualifies for a bulk import. Returns
+    /// `None` if it does not.
+    pub(crate) async fn of(
+        ctx: &SessionContext,
+        planned: &'p PlannedStatement,
+    ) -> Result<Option<BulkCopy<'p>>> {
+        let Some((insert, query)) = plain_insert(planned) else {
+            return Ok(None);
+        };
+        let width = |column: &ResultColumn| f64::from(column.field_type.display_len().min(USUAL_BYTES));
+        let bytes = query.root.rows * query.columns.iter().map(width).sum::<f64>();
+        // `sql_select_limit` would truncate the rows that are written to the dump.
+        if bytes < least_bytes(ctx)? as f64 || ctx.vars.sql_select_limit != u64::MAX {
+            return Ok(None);
+        }
+        let table = insert.table.info.clone();
+        let name = |column: &usize| identifier(&table.columns[*column].name.original);
+        let names: Vec<String> = insert.columns.iter().map(name).collect();
+        let text = format!(
+            "LOAD DATA INFILE 'rows' INTO TABLE {}.{} ({})",
+            identifier(&insert.table.database),
+            identifier(&table.name.original),
+            names.join(",")
+        );
+        let Statement::LoadData(load) = parse_single(text.as_bytes(), LexMode::default())?.statement else {
+            return Err(Error::bug(
+                "the generated LOAD DATA text was parsed as a different kind of statement",
+            ));
+        };
+        let counts = |column: &usize| {
+            table.columns[*column]
+                .field_type
+                .flags
+                .has(FieldFlags::AUTO_INCREMENT)
+        };
+        let id_at = insert.columns.iter().position(counts);
+        if why_no_import(ctx, &load, &table).await?.is_some() {
+            return Ok(None);
+        }
+        Ok(Some(BulkCopy {
+            planned,
+            query,
+            table,
+            load,
+            id_at,
+        }))
+    }
+
+    /// Dumps the query's rows and imports them. Returns `None` if nothing was imported; `eval` cannot be
+    /// reused in that case.
+    async fn run(
+        self,
+        ctx: &mut SessionContext,
+        eval: &EvalContext,
+        work: StatementTxn,
+    ) -> Result<Option<StatementOutcome>> {
+        ctx.vars.guards.check(self.planned)?;
+        if !slots_are_free(ctx).await? {
+            return Ok(None);
+        }
+        let dumped = self.dump(ctx, eval).await;
+        // The transaction was needed only to protect the versions being read from MVCC garbage collection.
+        drop(work);
+        ctx.statement.check()?;
+        // On any error, fall back and let the ordinary transaction report it, because that path might hit a
+        // different error first.
+        let Ok(dump) = dumped else {
+            return Ok(None);
+        };
+        if eval.warnings.count() > 0 || dump.bytes < least_bytes(ctx)? {
+            return Ok(None);
+        }
+        let files = ImportInputFiles {
+            uri: format!("{}*", dump.scratch.uri),
+            format: DataFormat::Sql,
+            source: match is_new(&self.table) {
+                true => "CREATE TABLE … SELECT".to_owned(),
+                false => "INSERT … SELECT".to_owned(),
+            },
+        };
+        let outcome = try_import(ctx, &self.load, &self.table, files).await?;
+        // These warnings come from the definition of the new table, if there is one.
+        let warnings = ctx.warnings.count();
+        Ok(outcome.map(|outcome| StatementOutcome {
+            last_insert_id: dump.last_id.unwrap_or(outcome.last_insert_id),
+            info: format!(
+                "Records: {}  Duplicates: 0  Warnings: {warnings}",
+                outcome.affected
+            ),
+            ..outcome
+        }))
+    }
+
+    /// Runs the query on the latest snapshot and writes its rows to a dump.
+    async fn dump(&self, ctx: &SessionContext, eval: &EvalContext) -> Result<Dump> {
+        begin_run(ctx, eval, &self.planned.variables, false, None)?;
+        let column = |column: &ResultColumn| Column {
+            name: column.name.clone(),
+            field_type: column.field_type.clone(),
+        };
+        let mut dump = Dump {
+            scratch: StatementTempDir::new(&ctx.engine.spill_dir)?,
+            spill_dir: ctx.engine.spill_dir.clone(),
+            content: FileSchema {
+                table: "rows".into(),
+                names_columns: false,
+                columns: self.query.columns.iter().map(column).collect(),
+                zone: (ctx.vars.time_zone.clone(), job_settings(ctx)?.time_zone),
+            },
+            file_bytes: match numbers_rows(&self.load, &self.table) {
+                true => u64::MAX,
+                false => FILE_BYTES,
+            },
+            piece: None,
+            bytes: 0,
+            id_at: self.id_at,
+            last_id: None,
+        };
+        let env = ctx.statement_env();
+        let ts = env.store.timestamp().await?;
+        let view = ReadView {
+            store: env.store,
+            txn: None,
+            ts,
+        };
+        let sending = send(&env, self.query, &[], SubqueryRows::new(0), eval, view, &mut dump);
+        until_stopped(&env, sending).await?;
+        ctx.txn.confirm_read(ts)?;
+        dump.put_down()?;
+        Ok(dump)
+    }
+}
+
+/// A temporary SQL dump of a query's rows. Each file is a concatenation of chunks, and each chunk is a valid
+/// dump on its own.
+struct Dump {
+    scratch: StatementTempDir,
+    spill_dir: Arc<SpillDir>,
+    content: FileSchema,
+    file_bytes: u64,
+    piece: Option<FileWriter>,
+    /// The total size of all files.
+    bytes: u64,
+    id_at: Option<usize>,
+    /// The last row's value for the AUTO_INCREMENT column, which is reported to the client as the last insert
+    /// ID.
+    last_id: Option<u64>,
+}
+
+impl Dump {
+    fn push(&mut self, row: &[Datum]) -> Result<()> {
+        let mut values = row.iter().zip(&self.content.columns);
+        if !values.all(|(value, column)| is_of_type(value, &column.field_type)) {
+            return Err(Error::export_failed(
+                "a value cannot be represented exactly as an SQL literal",
+            ));
+        }
+        self.last_id = self.id_at.and_then(|at| match &row[at] {
+            Datum::Int(id) => u64::try_from(*id).ok(),
+            Datum::UInt(id) => Some(*id),
+            _ => None,
+        });
+        if self.piece.is_none() {
+            let piece = FileWriter::new(&FileFormat::Sql, None, &self.content);
+            self.piece = Some(piece.map_err(Error::export_failed)?);
+        }
+        if let Some(piece) = &mut self.piece {
+            piece.push(row).map_err(Error::export_failed)?;
+            if piece.bytes() >= PIECE_BYTES {
+                self.put_down()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn put_down(&mut self) -> Result<()> {
+        let Some(piece) = self.piece.take() else {
+            return Ok(());
+        };
+        let text = piece.finish().map_err(Error::export_failed)?;
+        self.spill_dir.check_disk(text.len() as u64)?;
+        let name = format!("{:010}.sql", self.bytes / self.file_bytes);
+        let path = self.scratch.path().join(name);
+        self.bytes += text.len() as u64;
+        let append = || {
+            File::options()
+                .create(true)
+                .append(true)
+                .open(&path)?
+                .write_all(&text)
+        };
+        off_the_runtime(append).map_err(no_room)
+    }
+}
+
+#[async_trait]
+impl ResultSink for Dump {
+    async fn columns(&mut self, _: &Arc<[ResultColumn]>) -> Result<()> {
+        Ok(())
+    }
+
+    async fn rows(&mut self, rows: &[Row]) -> Result<()> {
+        rows.iter().try_for_each(|row| self.push(row))
+    }
+
+    async fn finish(&mut self, _: OkInfo) -> Result<()> {
+        Ok(())
+    }
+
+    async fn request_file(&mut self, _: &str) -> Result<()> {
+        Err(Error::bug(
+            "a query unexpectedly requested a file from the client",
+        ))
+    }
+
+    async fn read_file(&mut self) -> Result<Bytes> {
+        Err(Error::bug(
+            "a query unexpectedly requested a file from the client",
+        ))
+    }
+}

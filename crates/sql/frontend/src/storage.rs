@@ -1,0 +1,43 @@
+//! Opens object storage from a user-supplied URI, with access checks.
+
+use std::path::Path;
+
+use ilmenite_error::{Error, Result};
+use ilmenite_objstore::ObjectStorage;
+use ilmenite_objstore::uri::{Scheme, StorageUri};
+use ilmenite_planner::Privilege;
+use ilmenite_session::SessionContext;
+
+use crate::server_files::barred;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StorageAccess {
+    Read,
+    /// Read and write access. All required operations are probed when the storage is opened.
+    ReadAndWrite,
+}
+
+/// Opens the object storage at `uri` if the user may access it. `refused` converts a failure reason, which
+/// contains no secrets, into an error.
+pub(crate) async fn open_storage(
+    ctx: &SessionContext,
+    uri: &str,
+    purpose: StorageAccess,
+    refused: impl Fn(String) -> Error,
+) -> Result<ObjectStorage> {
+    let parsed = StorageUri::parse(uri).map_err(|e| refused(e.to_string()))?;
+    let directory = (parsed.scheme == Scheme::File).then_some(&*parsed.prefix);
+    for path in directory.into_iter().chain(parsed.get("credentials-file")) {
+        ctx.check(Privilege::File, "", "")?;
+        if let Some(why) = barred(ctx, Path::new(path)) {
+            return Err(refused(why));
+        }
+    }
+    let storage = ObjectStorage::from_uri(uri).map_err(|e| refused(e.to_string()))?;
+    if purpose == StorageAccess::ReadAndWrite {
+        let probed = storage.probe(&ctx.statement.cancel).await;
+        ctx.statement.check()?;
+        probed.map_err(|e| refused(storage.scrub(&e.to_string())))?;
+    }
+    Ok(storage)
+}

@@ -1,0 +1,261 @@
+//! Implements CREATE TABLE … SELECT.
+//!
+//! The table is private to the session while it is filled. It then becomes visible atomically with all its
+//! rows, and a failure leaves nothing behind. `statement::bulk_copy` may first have tried to run the statement as
+//! an import.
+
+use std::sync::Arc;
+
+use ilmenite_auth::quote::identifier;
+use ilmenite_catalog::{Name, TableInfo, TableRef};
+use ilmenite_ddl::schema::copy_table;
+use ilmenite_ddl::{AdoptTable, AdoptTables, DdlStatement};
+use ilmenite_error::{Error, Result};
+use ilmenite_executor::StatementOutcome;
+use ilmenite_parser::{CreateTable, Ddl, LexMode, OnDuplicate, Statement as Parsed, parse_single};
+use ilmenite_session::SessionContext;
+use ilmenite_session::statement::{DiscardSink, column_definitions, describe_for_view, run_query_or_dml};
+use ilmenite_types::FieldFlags;
+use sqlparser::ast::{Query, Statement};
+
+use super::change::{BEING_FILLED, is_there, own, take_place};
+use crate::ddl_translate::{submit_and_wait, table_with};
+
+/// The table that CREATE TABLE … SELECT will create, and the query that supplies its rows.
+pub(crate) struct CreateSelectPlan {
+    database: String,
+    pub(crate) info: TableInfo,
+    columns: Vec<String>,
+    query: Box<Query>,
+}
+
+/// Plans CREATE TABLE … SELECT without creating anything. Returns `None` if the table exists and IF NOT
+/// EXISTS is given.
+pub(crate) async fn to_fill(
+    ctx: &mut SessionContext,
+    create: &CreateTable,
+    text: &str,
+) -> Result<Option<CreateSelectPlan>> {
+    let database = ctx.database_of(&create.table)?.to_owned();
+    let name = &create.table.name;
+    let view = ctx.engine.catalog.view();
+    let exists = match create.temporary {
+        true => ctx.own_tables.find(&database, name).is_some(),
+        false => view.table(&database, name).is_some(),
+    };
+    if is_there(ctx, exists, create)? {
+        return Ok(None);
+    }
+    if view.schema(&database).is_none() {
+        return Err(Error::unknown_database(database));
+    }
+    let parsed = parse_single(text.as_bytes(), ctx.lex_mode())?;
+    let no_query = || Error::syntax(format!("near '{text}' at line 1"));
+    let Parsed::Query(statement) = &parsed.statement else {
+        return Err(no_query());
+    };
+    let Statement::Query(query) = &**statement else {
+        return Err(no_query());
+    };
+    if parsed.params > 0 {
+        return Err(Error::unsupported_in_prepare());
+    }
+    let (planned, tables) = describe_for_view(ctx, statement).await?;
+    let selected = column_definitions(&planned, &tables)?;
+    let columns: Vec<String> = selected.iter().map(|c| identifier(&c.name.original)).collect();
+    Ok(Some(CreateSelectPlan {
+        database,
+        info: table_with(ctx, create, selected)?,
+        columns,
+        query: query.clone(),
+    }))
+}
+
+/// A planned permanent table that has no id yet.
+pub(crate) struct NewTable {
+    pub database: String,
+    pub info: TableRef,
+    /// The INSERT … SELECT that would fill the table once it exists.
+    pub insert: Box<Statement>,
+}
+
+/// Converts CREATE TABLE … SELECT into a table definition and an INSERT. The only side effect is adding
+/// warnings. Returns `None` if the statement does not create a permanent table from a query, or if a
+/// temporary table has the same name.
+pub(crate) async fn as_insert(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Option<NewTable>> {
+    let Ddl::CreateTable(create) = ddl else {
+        return Ok(None);
+    };
+    let Some(text) = &create.select else {
+        return Ok(None);
+    };
+    if create.temporary || own(ctx, &create.table)?.is_some() {
+        return Ok(None);
+    }
+    let Some(new) = to_fill(ctx, create, text).await? else {
+        return Ok(None);
+    };
+    let table = (new.database.as_str(), new.info.name.original.as_str());
+    let insert = insert_of(table, &new.columns, &new.query, create.on_duplicate)?;
+    Ok(Some(NewTable {
+        database: new.database,
+        info: Arc::new(new.info),
+        insert,
+    }))
+}
+
+pub(crate) async fn create_with_rows(
+    ctx: &mut SessionContext,
+    create: &CreateTable,
+    text: &str,
+) -> Result<StatementOutcome> {
+    let Some(new) = to_fill(ctx, create, text).await? else {
+        return Ok(StatementOutcome::default());
+    };
+    let (database, name) = (new.database, &create.table.name);
+    ctx.add_own(&database, BEING_FILLED, new.info).await?;
+    let filled = fill(ctx, &database, &new.columns, &new.query, create.on_duplicate).await;
+    let published = match filled {
+        Ok(outcome) if create.temporary => {
+            take_place(ctx, &database, name, (&database, name)).await;
+            return Ok(outcome);
+        }
+        // With autocommit off, the rows are in an open transaction. Commit it, as any DDL statement does.
+        Ok(outcome) => match ctx.txn.commit().await {
+            Ok(()) => publish(ctx, &database).await.map(|()| outcome),
+            Err(error) => Err(error),
+        },
+        Err(error) => Err(error),
+    };
+    if published.is_err() {
+        ctx.drop_own(&database, BEING_FILLED).await;
+    }
+    published
+}
+
+/// Creates a permanent table LIKE a temporary table. It is created privately and then published, like a
+/// CREATE TABLE … SELECT with no rows.
+pub(crate) async fn create_like(
+    ctx: &mut SessionContext,
+    create: &CreateTable,
+    like: &TableInfo,
+) -> Result<StatementOutcome> {
+    let database = ctx.database_of(&create.table)?.to_owned();
+    if let Some(info) = table_like(ctx, create, like)? {
+        ctx.add_own(&database, BEING_FILLED, info).await?;
+        if let Err(error) = publish(ctx, &database).await {
+            ctx.drop_own(&database, BEING_FILLED).await;
+            return Err(error);
+        }
+    }
+    Ok(StatementOutcome::default())
+}
+
+/// Returns the definition that `create_like` creates, or `None` if the table exists and IF NOT EXISTS is
+/// given.
+pub(crate) fn table_like(
+    ctx: &mut SessionContext,
+    create: &CreateTable,
+    like: &TableInfo,
+) -> Result<Option<TableInfo>> {
+    let (view, name) = (ctx.engine.catalog.view(), &create.table.name);
+    let exists = view.table(ctx.database_of(&create.table)?, name).is_some();
+    match is_there(ctx, exists, create)? {
+        true => Ok(None),
+        false => Ok(Some(copy_table(like, &Name::new(name))?)),
+    }
+}
+
+/// Publishes the filled private table as a permanent table.
+async fn publish(ctx: &mut SessionContext, database: &str) -> Result<()> {
+    let catalog = ctx.engine.catalog.clone();
+    let filled = ctx.own_tables.find(database, BEING_FILLED);
+    let mut table =
+        (**filled.ok_or_else(|| Error::bug("the newly filled table is missing from the session"))?).clone();
+    let id = table.id;
+    let (auto_id, row_ids) = catalog.private_counters(id);
+    // Discard the private id counters before publishing. Other sessions can write to the table before this
+    // session learns that the job has finished, and ids that they took from these counters would be allocated
+    // again by the store.
+    catalog.forget_private_counters(id);
+    let counts = |flags: FieldFlags| flags.has(FieldFlags::AUTO_INCREMENT);
+    if table.columns.iter().any(|column| counts(column.field_type.flags)) {
+        table.auto_inc_id = auto_id.saturating_add(1) as i64;
+    }
+    let filled = AdoptTable {
+        schema: Name::new(database),
+        table,
+        row_ids,
+    };
+    let statement = DdlStatement::AdoptTables(Box::new(AdoptTables {
+        databases: Vec::new(),
+        tables: vec![filled],
+    }));
+    ctx.table_locks.check_ddl(&statement)?;
+    submit_and_wait(ctx, statement).await?;
+    // The table is public, so the session must no longer treat it as private.
+    ctx.own_tables.tables.retain(|table| table.info.id != id);
+    Ok(())
+}
+
+/// Inserts the query's rows into the table that is being filled.
+async fn fill(
+    ctx: &mut SessionContext,
+    database: &str,
+    columns: &[String],
+    query: &Query,
+    on_duplicate: Option<OnDuplicate>,
+) -> Result<StatementOutcome> {
+    let insert = insert_of((database, BEING_FILLED), columns, query, on_duplicate)?;
+    Box::pin(run_query_or_dml(ctx, &insert, &[], &mut DiscardSink)).await
+}
+
+fn insert_of(
+    (database, table): (&str, &str),
+    columns: &[String],
+    query: &Query,
+    on_duplicate: Option<OnDuplicate>,
+) -> Result<Box<Statement>> {
+    let insert = match on_duplicate {
+        Some(OnDuplicate::Ignore) => "INSERT IGNORE",
+        Some(OnDuplicate::Replace) => "REPLACE",
+        Some(OnDuplicate::Default | OnDuplicate::Capture) | None => "INSERT",
+    };
+    let text = format!(
+        "{insert} INTO {}.{} ({}) SELECT 1",
+        identifier(database),
+        identifier(table),
+        columns.join(",")
+    );
+    let parsed = parse_single(text.as_bytes(), LexMode::default())?;
+    let Parsed::Query(mut statement) = parsed.statement else {
+        return Err(Error::bug(
+            "the generated INSERT parsed as an unexpected statement type",
+        ));
+    };
+    if let Statement::Insert(insert) = &mut *statement {
+        insert.source = Some(Box::new(query.clone()));
+    }
+    Ok(statement)
+}
+
+/// Like `fill`, but for an internally generated query given as SQL text.
+pub(crate) async fn copy_rows(
+    ctx: &mut SessionContext,
+    database: &str,
+    columns: &[String],
+    query: &str,
+) -> Result<StatementOutcome> {
+    let parsed = parse_single(query.as_bytes(), LexMode::default())?;
+    let Parsed::Query(statement) = parsed.statement else {
+        return Err(Error::bug(
+            "the generated SELECT parsed as an unexpected statement type",
+        ));
+    };
+    let Statement::Query(query) = &*statement else {
+        return Err(Error::bug(
+            "the generated SELECT parsed as an unexpected statement type",
+        ));
+    };
+    fill(ctx, database, columns, query, None).await
+}

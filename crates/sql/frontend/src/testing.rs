@@ -1,0 +1,237 @@
+//! Test helpers that start a node on an embedded store and run statements in its sessions.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use ilmenite_auth::{Grants, UserPrivileges};
+use ilmenite_codec::key::partition_prefix_len;
+use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
+use ilmenite_error::Result;
+use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
+use ilmenite_infoschema::show;
+use ilmenite_parser::{LexMode, Statement, TransactionStatement, parse_single};
+use ilmenite_planner::ResultColumn;
+use ilmenite_session::{NodeServices, NodeServicesConfig, SessionContext, statement};
+use ilmenite_store::StoreRef;
+use ilmenite_types::Datum;
+
+use crate::{admin, analyze, backup, import, lock_tables};
+
+pub(crate) struct Node {
+    pub engine: Arc<NodeServices>,
+    sessions: AtomicU64,
+    _directory: tempfile::TempDir,
+}
+
+pub(crate) fn embedded_store(directory: &std::path::Path) -> StoreRef {
+    let options = EmbeddedOptions {
+        sync: false,
+        cache_bytes: 16 << 20,
+        partition: partition_prefix_len,
+        ..Default::default()
+    };
+    Arc::new(EmbeddedStore::open(directory.join("data"), options).unwrap())
+}
+
+impl Node {
+    pub(crate) async fn open() -> Node {
+        let directory = tempfile::tempdir().unwrap();
+        Node::open_on(embedded_store(directory.path()), directory).await
+    }
+
+    /// Starts a node on `store`, which other nodes may share.
+    pub(crate) async fn open_on(store: StoreRef, directory: tempfile::TempDir) -> Node {
+        let temp_dir = std::env::temp_dir().canonicalize().unwrap();
+        let config = NodeServicesConfig {
+            slots: 2,
+            fixed: vec![("secure_file_priv", temp_dir.display().to_string())],
+            ..NodeServicesConfig::new(store, directory.path().join("scratch"))
+        };
+        Node {
+            engine: crate::open(config).await.unwrap(),
+            sessions: AtomicU64::new(0),
+            _directory: directory,
+        }
+    }
+
+    pub(crate) async fn stop(self) {
+        self.engine.shutdown().await;
+    }
+
+    /// Returns a session of user `root` with all privileges and `test` as the current database.
+    pub(crate) fn session(&self) -> SessionContext {
+        self.session_of(Grants::everything())
+    }
+
+    pub(crate) fn session_of(&self, grants: Grants) -> SessionContext {
+        let privileges = UserPrivileges {
+            grants: [grants].into_iter().collect(),
+            ..UserPrivileges::internal()
+        };
+        let (user, host) = ("root".into(), "localhost".into());
+        let id = self.sessions.fetch_add(1, Ordering::Relaxed) + 1;
+        let mut ctx = SessionContext::new(self.engine.clone(), id, user, host, privileges);
+        ctx.database = Some("test".into());
+        ctx
+    }
+}
+
+/// A result sink that buffers a statement's columns, rows and outcome.
+#[derive(Default)]
+pub(crate) struct Captured {
+    pub columns: Vec<ResultColumn>,
+    pub rows: Vec<Row>,
+    pub outcome: StatementOutcome,
+    /// The contents of the client-side file that is sent for LOAD DATA LOCAL.
+    pub file: Bytes,
+}
+
+#[async_trait]
+impl ResultSink for Captured {
+    async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
+        self.columns = columns.to_vec();
+        Ok(())
+    }
+
+    async fn rows(&mut self, rows: &[Row]) -> Result<()> {
+        self.rows.extend_from_slice(rows);
+        Ok(())
+    }
+
+    async fn finish(&mut self, _info: OkInfo) -> Result<()> {
+        Ok(())
+    }
+
+    async fn request_file(&mut self, _name: &str) -> Result<()> {
+        Ok(())
+    }
+
+    async fn read_file(&mut self) -> Result<Bytes> {
+        let len = self.file.len().min(1000);
+        Ok(self.file.split_to(len))
+    }
+}
+
+impl Captured {
+    pub(crate) fn names(&self) -> Vec<&str> {
+        self.columns.iter().map(|c| c.name.as_str()).collect()
+    }
+
+    /// Returns the rows formatted as in the MySQL text protocol.
+    pub(crate) fn text(&self) -> Vec<Vec<String>> {
+        let cell = |datum: &Datum, column: &ResultColumn| {
+            let text = datum.to_text(&column.field_type);
+            text.map_or("NULL".into(), |t| String::from_utf8_lossy(&t).into_owned())
+        };
+        let row = |row: &Row| row.iter().zip(&self.columns).map(|(d, c)| cell(d, c)).collect();
+        self.rows.iter().map(row).collect()
+    }
+
+    pub(crate) fn column(&self, name: &str) -> Vec<String> {
+        let at = self.columns.iter().position(|c| c.name == name).unwrap();
+        self.text()
+            .into_iter()
+            .map(|mut row| row.swap_remove(at))
+            .collect()
+    }
+}
+
+/// Parses and runs one statement and returns its buffered result.
+pub(crate) async fn run(ctx: &mut SessionContext, text: &str) -> Result<Captured> {
+    // The future is boxed because an unoptimized build would put several copies of it on each caller's stack.
+    Box::pin(run_with_file(ctx, text, Bytes::new())).await
+}
+
+/// Runs one statement, supplying `file` if the statement requests a client-side file.
+pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: Bytes) -> Result<Captured> {
+    let parsed = parse_single(text.as_bytes(), LexMode::default())?;
+    let mut captured = Captured {
+        file,
+        ..Captured::default()
+    };
+    match parsed.reads_diagnostics {
+        true => ctx.warnings.keep(),
+        false => ctx.warnings.clear(),
+    }
+    // The statement context is reused so that a test can kill the statement from another task. The SQL text
+    // is not recorded while a test holds a reference to the context.
+    if let Some(statement) = Arc::get_mut(&mut ctx.statement) {
+        statement.text = parsed.text.clone();
+    }
+    let done = |()| StatementOutcome::default();
+    captured.outcome = match &parsed.statement {
+        Statement::Query(query) => {
+            crate::statement::bulk_copy::run_or_copy(ctx, query, &[], &mut captured).await?
+        }
+        Statement::QueryInto { query, variables } => {
+            statement::run_query_into(ctx, query, &[], variables).await?
+        }
+        Statement::LoadData(load) => crate::statement::load::load_data(ctx, load, &mut captured).await?,
+        Statement::ImportInto(import) => import::import_into(ctx, import, &mut captured).await?,
+        Statement::CancelImport(id) => import::cancel(ctx, *id).await?,
+        Statement::Explain(explain) if explain.is_of_load() => {
+            Box::pin(crate::statement::load::explain_load(ctx, explain, &mut captured)).await?
+        }
+        Statement::Explain(explain) => {
+            crate::statement::explain::explain(ctx, explain, &[], &mut captured).await?
+        }
+        Statement::Transaction(statement) => transaction(ctx, statement).await.map(done)?,
+        Statement::Set(items) => {
+            let outcome = crate::set::run_set(ctx, items, &[]).await?;
+            // Apply the memory quota, as a real session does before each statement.
+            ctx.memory.set_quota(ctx.vars.mem_quota_query_bytes);
+            outcome
+        }
+        Statement::Do(expressions) => {
+            for expression in expressions {
+                statement::evaluate(ctx, expression, &[]).await?;
+            }
+            StatementOutcome::default()
+        }
+        Statement::Ddl(ddl) => crate::statement::bulk_copy::change_or_copy(ctx, ddl, &mut captured).await?,
+        Statement::Admin(statement) => admin::run(ctx, statement, &mut captured).await?,
+        Statement::Maintain {
+            kind,
+            tables,
+            partitions,
+        } => admin::maintain(ctx, kind, tables, partitions, &mut captured).await?,
+        Statement::Statistics { change, tables } => analyze::change_statistics(ctx, *change, tables).await?,
+        Statement::Backup(statement) => backup::run(ctx, statement, &mut captured).await?,
+        Statement::Export(export) => crate::export::run(ctx, export, &mut captured).await?,
+        Statement::Show(show) => show::run(ctx, show, &mut captured).await?,
+        Statement::Account(statement) => {
+            ctx.check_writable()?;
+            crate::accounts::run_account(ctx, statement).await?
+        }
+        Statement::LockTables(tables) => lock_tables::lock_tables(ctx, tables).await.map(done)?,
+        Statement::FlushWithReadLock(tables) => lock_tables::flush(ctx, tables).await.map(done)?,
+        Statement::FlushStatistics(of, cluster) => analyze::flush(ctx, of, *cluster).await?,
+        Statement::UnlockTables => lock_tables::unlock_tables(ctx).await.map(done)?,
+        other => panic!("not for this: {other:?}"),
+    };
+    if let Some(found) = captured.outcome.found_rows {
+        ctx.found_rows = found;
+    }
+    Ok(captured)
+}
+
+async fn transaction(ctx: &mut SessionContext, statement: &TransactionStatement) -> Result<()> {
+    match statement {
+        TransactionStatement::Begin {
+            read_only,
+            consistent_snapshot,
+            pessimistic,
+        } => {
+            ctx.txn
+                .begin(&ctx.vars, *read_only, *consistent_snapshot, *pessimistic)
+                .await
+        }
+        TransactionStatement::Commit(_) => ctx.txn.commit().await,
+        TransactionStatement::Rollback(_) => ctx.txn.rollback().await,
+        TransactionStatement::Savepoint(name) => ctx.txn.savepoint(&ctx.vars, name).await,
+        TransactionStatement::RollbackTo(name) => ctx.txn.rollback_to(name),
+        TransactionStatement::ReleaseSavepoint(name) => ctx.txn.release_savepoint(name),
+    }
+}

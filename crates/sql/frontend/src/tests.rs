@@ -1,0 +1,99 @@
+//! Tests that run SQL statements against a real node, and the helpers that these tests share.
+
+mod alter;
+mod backup;
+mod blocking_functions;
+mod cardinalities;
+mod ddl_with_locks_and_backups;
+mod defaults;
+mod destructive;
+mod distributed_analyze;
+mod estimates;
+mod execution_methods;
+mod explain_ddl;
+mod exports;
+mod foreign_keys;
+mod import_conflicts;
+mod import_edge_cases;
+mod import_in_place;
+mod import_prechecks;
+mod import_sources;
+mod imports;
+mod insert_select_as_import;
+mod introspection;
+mod large_queries;
+mod load_data_as_import;
+mod locking_reads;
+mod multi_row_inserts;
+mod nesting;
+mod optimizer;
+mod partitions;
+mod prepared;
+mod pruning;
+mod random_queries;
+mod row_validity;
+mod select;
+#[cfg(test)]
+mod show;
+mod skip_scans;
+mod slt;
+mod snapshots;
+mod transactions;
+mod undo;
+mod unsupported_tables;
+mod views_and_temporary_tables;
+mod writes;
+
+use ilmenite_error::Result;
+use ilmenite_session::SessionContext;
+
+use crate::testing::{Captured, run};
+
+/// Runs a statement and returns its result. Panics if the statement fails.
+async fn ok(ctx: &mut SessionContext, text: &str) -> Captured {
+    match run(ctx, text).await {
+        Ok(captured) => captured,
+        Err(e) => panic!("{text}: {e}"),
+    }
+}
+
+/// Runs a query and returns one string per row, with the columns separated by `|`.
+async fn rows(ctx: &mut SessionContext, text: &str) -> Vec<String> {
+    ok(ctx, text)
+        .await
+        .text()
+        .into_iter()
+        .map(|row| row.join("|"))
+        .collect()
+}
+
+/// Runs a statement that must fail and returns its error code.
+async fn fails(ctx: &mut SessionContext, text: &str) -> u16 {
+    match run(ctx, text).await {
+        Ok(_) => panic!("{text} should have failed"),
+        Err(e) => e.code,
+    }
+}
+
+async fn affected(ctx: &mut SessionContext, text: &str) -> u64 {
+    ok(ctx, text).await.outcome.affected
+}
+
+/// Returns the query's plan as text, with each operator's name, access object and details on one line.
+async fn plan(ctx: &mut SessionContext, text: &str) -> Result<String> {
+    let captured = run(ctx, &format!("EXPLAIN FORMAT='brief' {text}")).await?;
+    let rows = captured.text();
+    Ok(rows
+        .iter()
+        .map(|row| format!("{} {} {}", row[0], row[3], row[4]))
+        .collect::<Vec<_>>()
+        .join("\n"))
+}
+
+/// Creates the table `numbers`, whose column `n` holds the values 0 to 9999.
+async fn numbers(ctx: &mut SessionContext) {
+    ok(ctx, "CREATE TABLE numbers (n INT PRIMARY KEY)").await;
+    let sql = "INSERT INTO numbers WITH RECURSIVE h (n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM h WHERE n < 99) \
+               SELECT a.n * 100 + b.n FROM h a, h b";
+    ok(ctx, sql).await;
+}

@@ -1,0 +1,77 @@
+//! Runs the sqllogictest scripts in `tests/slt`, each on a new node.
+
+use std::path::PathBuf;
+
+use ilmenite_error::Error;
+use ilmenite_session::SessionContext;
+use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, Runner};
+
+use crate::testing::{Node, run};
+
+struct Connection {
+    ctx: SessionContext,
+}
+
+#[async_trait::async_trait]
+impl AsyncDB for Connection {
+    type Error = Error;
+    type ColumnType = DefaultColumnType;
+
+    async fn run(&mut self, sql: &str) -> Result<DBOutput<DefaultColumnType>, Error> {
+        let captured = run(&mut self.ctx, sql).await?;
+        if captured.columns.is_empty() {
+            return Ok(DBOutput::StatementComplete(captured.outcome.affected));
+        }
+        let mut rows = captured.text();
+        let empty = rows.iter_mut().flatten().filter(|value| value.is_empty());
+        empty.for_each(|value| *value = "(empty)".into());
+        Ok(DBOutput::Rows {
+            types: vec![DefaultColumnType::Text; captured.columns.len()],
+            rows,
+        })
+    }
+
+    async fn shutdown(&mut self) {}
+
+    fn engine_name(&self) -> &str {
+        "ilmenite"
+    }
+}
+
+/// Runs all scripts with the vectorization threshold at 10,000 rows. The scripts include regression cases for
+/// foreign keys, CHECK constraints, column changes, partitions and multi-valued indexes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slt_scripts_pass() {
+    run_files("10000").await;
+}
+
+/// Runs all scripts with vectorized execution wherever it is supported, regardless of the number of rows.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slt_scripts_pass_with_vectorized_execution() {
+    run_files("0").await;
+}
+
+async fn run_files(columns_from_rows: &str) {
+    let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/slt");
+    let mut files: Vec<PathBuf> = std::fs::read_dir(directory)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect();
+    files.sort();
+    assert!(!files.is_empty());
+    let mut differences = Vec::new();
+    for file in files {
+        let node = Node::open().await;
+        let set = format!("SET GLOBAL ilmenite_vectorized_min_rows = {columns_from_rows}");
+        run(&mut node.session(), &set).await.unwrap();
+        let mut runner = Runner::new(|| async { Ok(Connection { ctx: node.session() }) });
+        for record in sqllogictest::parse_file(&file).unwrap() {
+            if let Err(e) = runner.run_async(record).await {
+                differences.push(e.to_string());
+            }
+        }
+        drop(runner);
+        node.stop().await;
+    }
+    assert!(differences.is_empty(), "{}", differences.join("\n\n"));
+}

@@ -1,0 +1,239 @@
+//! Defines `information_schema.COLUMNS`, which lists the columns of all tables, including virtual tables.
+
+use ilmenite_catalog::ColumnInfo;
+use ilmenite_error::Result;
+use ilmenite_executor::{Row, VirtualFilter};
+use ilmenite_planner::Privilege;
+use ilmenite_session::SessionContext;
+use ilmenite_types::{DateFlags, Datum, FieldFlags, FieldType, TypeCode, default_bytes};
+use jiff::tz::TimeZone;
+
+use crate::define::{VirtualRowSource, VirtualTableDefinition, maybe_text, yes_no};
+use crate::keys::{column_key, keys};
+use crate::objects::table_entries;
+use crate::types::{type_name, type_text};
+
+pub(crate) const TABLES: &[VirtualTableDefinition] = &[VirtualTableDefinition {
+    schema: "information_schema",
+    name: "COLUMNS",
+    columns: "
+        TABLE_CATALOG varchar(64) not null
+        TABLE_SCHEMA varchar(64) not null
+        TABLE_NAME varchar(64) not null
+        COLUMN_NAME varchar(64)
+        ORDINAL_POSITION int unsigned not null
+        COLUMN_DEFAULT text
+        IS_NULLABLE varchar(3) not null
+        DATA_TYPE longtext
+        CHARACTER_MAXIMUM_LENGTH bigint
+        CHARACTER_OCTET_LENGTH bigint
+        NUMERIC_PRECISION bigint unsigned
+        NUMERIC_SCALE bigint unsigned
+        DATETIME_PRECISION int unsigned
+        CHARACTER_SET_NAME varchar(64)
+        COLLATION_NAME varchar(64)
+        COLUMN_TYPE mediumtext not null
+        COLUMN_KEY enum('','PRI','UNI','MUL') not null
+        EXTRA varchar(256)
+        PRIVILEGES varchar(154)
+        COLUMN_COMMENT text not null
+        GENERATION_EXPRESSION longtext not null
+        SRS_ID int unsigned",
+    source: VirtualRowSource::Memory(columns),
+}];
+
+/// Returns the maximum length of a string type in characters and in bytes, or `None` for other types.
+fn lengths(field_type: &FieldType) -> Option<(i64, i64)> {
+    let bytes_per_char = i64::from(field_type.charset().max_len);
+    let members = || field_type.elems.as_deref().unwrap_or_default().iter();
+    let chars = match field_type.tp {
+        TypeCode::TinyBlob => return Some((255, 255)),
+        TypeCode::Blob => return Some((65_535, 65_535)),
+        TypeCode::MediumBlob => return Some((16_777_215, 16_777_215)),
+        TypeCode::LongBlob => return Some((4_294_967_295, 4_294_967_295)),
+        TypeCode::Varchar | TypeCode::VarString | TypeCode::String => i64::from(field_type.flen.max(0)),
+        TypeCode::Enum => members().map(|m| m.chars().count() as i64).max().unwrap_or(0),
+        TypeCode::Set => {
+            let all: i64 = members().map(|m| m.chars().count() as i64).sum();
+            all + (members().count() as i64 - 1).max(0)
+        }
+        _ => return None,
+    };
+    Some((chars, chars * bytes_per_char))
+}
+
+/// Returns the precision and scale of a numeric type.
+fn precision(field_type: &FieldType) -> (Option<u64>, Option<u64>) {
+    let unsigned = field_type.is_unsigned();
+    let digits = |n: i32| u64::try_from(n).ok();
+    match field_type.tp {
+        TypeCode::Tiny => (Some(3), Some(0)),
+        TypeCode::Short => (Some(5), Some(0)),
+        TypeCode::Int24 => (Some(7), Some(0)),
+        TypeCode::Long => (Some(10), Some(0)),
+        TypeCode::LongLong if unsigned => (Some(20), Some(0)),
+        TypeCode::LongLong => (Some(19), Some(0)),
+        TypeCode::NewDecimal => (digits(field_type.flen), digits(field_type.decimal)),
+        TypeCode::Float if field_type.decimal < 0 => (Some(12), None),
+        TypeCode::Double if field_type.decimal < 0 => (Some(22), None),
+        TypeCode::Float | TypeCode::Double => (digits(field_type.flen), digits(field_type.decimal)),
+        TypeCode::Bit => (digits(field_type.flen.max(1)), None),
+        _ => (None, None),
+    }
+}
+
+/// Returns whether the type holds characters and therefore has a character set.
+fn has_charset(field_type: &FieldType) -> bool {
+    let texts = field_type.is_string() || matches!(field_type.tp, TypeCode::Enum | TypeCode::Set);
+    texts && !field_type.collation.is_binary()
+}
+
+/// Formats a column's default as SQL without enclosing quotes. A BIT default becomes a bit literal, and a
+/// TIMESTAMP is converted to `zone`.
+pub(crate) fn default_text(column: &ColumnInfo, zone: &TimeZone) -> Option<String> {
+    let text = column.default.as_deref()?;
+    if column.field_type.tp == TypeCode::Timestamp
+        && let Ok(Datum::Time(time)) = Datum::parse_default(text, &column.field_type, DateFlags::ZEROS)
+        && let Ok(time) = time.convert_zone(&TimeZone::UTC, zone)
+        && !column.default_is_expr
+    {
+        return Some(time.to_string());
+    }
+    if column.field_type.tp == TypeCode::Bit && !column.default_is_expr {
+        let bytes = default_bytes(text);
+        let number = bytes.iter().fold(0u64, |n, byte| n << 8 | u64::from(*byte));
+        return Some(format!("b'{number:b}'"));
+    }
+    if column.field_type.is_binary_string() && !column.default_is_expr {
+        let bytes = default_bytes(text);
+        if std::str::from_utf8(&bytes).is_err() {
+            return Some(format!("0x{}", hex::encode_upper(bytes)));
+        }
+    }
+    Some(text.to_string())
+}
+
+/// Escapes the quotes and backslashes in an expression, as MySQL's `information_schema` does.
+pub(crate) fn quotes_escaped(expression: &str) -> String {
+    expression.replace('\\', "\\\\").replace('\'', "\\'")
+}
+
+fn extra(column: &ColumnInfo) -> String {
+    let flags = column.field_type.flags;
+    let mut parts = Vec::new();
+    if flags.has(FieldFlags::AUTO_INCREMENT) {
+        parts.push("auto_increment".to_string());
+    }
+    if column.is_generated() {
+        let kind = if column.generated.stored {
+            "STORED"
+        } else {
+            "VIRTUAL"
+        };
+        parts.push(format!("{kind} GENERATED"));
+    }
+    if column.default_is_expr {
+        parts.push("DEFAULT_GENERATED".into());
+    }
+    if flags.has(FieldFlags::ON_UPDATE_NOW) {
+        parts.push(match column.field_type.decimal {
+            fsp if fsp > 0 => format!("on update CURRENT_TIMESTAMP({fsp})"),
+            _ => "on update CURRENT_TIMESTAMP".into(),
+        });
+    }
+    parts.join(" ")
+}
+
+/// Returns the user's privileges on a column as a list such as `select,insert`. If `column` is `None`,
+/// returns the privileges on the whole table.
+fn privileges(ctx: &SessionContext, schema: &str, table: &str, column: Option<&str>) -> String {
+    let grants = &ctx.privileges.grants;
+    let all = [
+        (Privilege::Select, "select"),
+        (Privilege::Insert, "insert"),
+        (Privilege::Update, "update"),
+        (Privilege::References, "references"),
+    ];
+    let granted = all
+        .into_iter()
+        .filter(|(privilege, _)| match schema {
+            "information_schema" | "performance_schema" => *privilege == Privilege::Select,
+            _ => match column {
+                Some(column) => grants.has_column(*privilege, schema, table, column),
+                None => grants.has(*privilege, schema, table),
+            },
+        })
+        .map(|(_, name)| name);
+    granted.collect::<Vec<_>>().join(",")
+}
+
+fn columns(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
+    let mut rows = Vec::new();
+    for table in table_entries(ctx, filter, "TABLE_SCHEMA", "TABLE_NAME") {
+        // Skip a view whose base tables are missing. A statement that asks about that specific view reports
+        // the error.
+        let Ok(info) = table.info(ctx) else {
+            ctx.statement.check()?;
+            continue;
+        };
+        let keys = keys(&info);
+        let (schema, name) = (table.schema(), table.name());
+        let on_table = privileges(ctx, schema, name, None);
+        let grants = &ctx.privileges.grants;
+        let by_column = grants.has_columns_of(schema, name);
+        let sees_all = !by_column || grants.sees_all_of(schema, name);
+        for (at, column) in info.public_columns().enumerate() {
+            if !filter.admits("COLUMN_NAME", &column.name.original) {
+                continue;
+            }
+            let privileges = if by_column {
+                privileges(ctx, schema, name, Some(&column.name.lower))
+            } else {
+                on_table.clone()
+            };
+            if !sees_all && privileges.is_empty() {
+                continue;
+            }
+            let ty = &column.field_type;
+            let (chars, octets) = lengths(ty).unzip();
+            let (digits, scale) = precision(ty);
+            let fsp = match ty.tp {
+                TypeCode::DateTime | TypeCode::Timestamp | TypeCode::Duration => {
+                    Datum::UInt(ty.decimal.max(0) as u64)
+                }
+                _ => Datum::Null,
+            };
+            let charset = has_charset(ty);
+            rows.push(vec![
+                Datum::text("def"),
+                Datum::text(table.schema()),
+                Datum::text(table.name()),
+                Datum::text(&column.name.original),
+                Datum::UInt(at as u64 + 1),
+                maybe_text(default_text(column, &ctx.vars.time_zone).map(
+                    |text| match column.default_is_expr {
+                        true => quotes_escaped(&text),
+                        false => text,
+                    },
+                )),
+                yes_no(!ty.is_not_null()),
+                Datum::text(type_name(ty)),
+                chars.map_or(Datum::Null, Datum::Int),
+                octets.map_or(Datum::Null, Datum::Int),
+                digits.map_or(Datum::Null, Datum::UInt),
+                scale.map_or(Datum::Null, Datum::UInt),
+                fsp,
+                maybe_text(charset.then_some(ty.charset().name)),
+                maybe_text(charset.then_some(ty.collation.name())),
+                Datum::text(type_text(ty)),
+                Datum::text(column_key(&keys, column)),
+                Datum::text(extra(column)),
+                Datum::text(privileges),
+                Datum::text(&column.comment),
+                Datum::text(quotes_escaped(&column.generated.expression)),
+                Datum::Null,
+            ]);
+        }
+    }
+    Ok(rows)
+}

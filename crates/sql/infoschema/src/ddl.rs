@@ -1,0 +1,453 @@
+//! Defines the tables that describe running and finished schema changes: DDL_JOBS, DDL_SUBTASKS, DDL_SAMPLES,
+//! DDL_BLOCKERS and DDL_CONFLICTS.
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use ilmenite_codec::key::decode_table_id;
+use ilmenite_ddl::{BlockerRow, BuildCost, ConflictRow, JobRow};
+use ilmenite_error::Result;
+use ilmenite_executor::{Row, VirtualFilter};
+use ilmenite_planner::Privilege;
+use ilmenite_session::SessionContext;
+use ilmenite_store::Timestamp;
+use ilmenite_table::row_text;
+use ilmenite_types::{Datum, Time, TimeKind};
+
+use crate::define::{VirtualRowSource, VirtualTableDefinition, maybe_text};
+
+/// The number of finished jobs that these tables list, unless the query selects a single job by id.
+const HISTORY_JOBS: usize = 1000;
+
+pub(crate) const TABLES: &[VirtualTableDefinition] = &[
+    VirtualTableDefinition {
+        schema: "information_schema",
+        name: "DDL_JOBS",
+        columns: "
+            JOB_ID bigint
+            DB_NAME varchar(64)
+            TABLE_NAME varchar(64)
+            JOB_TYPE varchar(64)
+            SCHEMA_STATE varchar(64)
+            SCHEMA_ID bigint
+            TABLE_ID bigint
+            ROW_COUNT bigint
+            CREATE_TIME datetime(6)
+            START_TIME datetime(6)
+            END_TIME datetime(6)
+            STATE varchar(64)
+            QUERY longtext
+            PHASE varchar(64)
+            PROGRESS double
+            ROWS_PER_SECOND double
+            BYTES bigint unsigned
+            ETA_SECONDS double
+            ERROR text
+            ERROR_CLASS varchar(16)
+            ATTEMPTS int unsigned
+            NEXT_TRY datetime(6)
+            BLOCKED_BY text
+            COMMENTS text
+            INDEX_BYTES bigint unsigned
+            OBJECTS bigint unsigned
+            OBJECT_REQUESTS bigint unsigned
+            SECONDS double
+            EST_ROWS bigint unsigned
+            EST_INDEX_BYTES bigint unsigned
+            EST_OBJECTS bigint unsigned
+            EST_OBJECT_REQUESTS bigint unsigned
+            EST_SECONDS double
+            PRICE double
+            EST_PRICE double
+            BOTTLENECK varchar(16)
+            VERIFIED text
+            UNDONE_BY bigint
+            OFFERS varchar(16)",
+        source: VirtualRowSource::Store(jobs),
+    },
+    VirtualTableDefinition {
+        schema: "information_schema",
+        name: "DDL_SUBTASKS",
+        columns: "
+            JOB_ID bigint
+            TASK_ID bigint unsigned
+            TASK_KEY varchar(256)
+            STEP varchar(64)
+            ORDINAL int unsigned
+            STATE varchar(16)
+            NODE varchar(64)
+            ATTEMPT int unsigned
+            ROW_COUNT bigint unsigned
+            ROWS_EXPECTED bigint unsigned
+            BYTES bigint unsigned
+            OBJECT_REQUESTS bigint unsigned
+            OBJECT_BYTES bigint unsigned
+            START_TIME datetime(6)
+            END_TIME datetime(6)
+            ERROR text
+            ERROR_CLASS varchar(16)
+            RETRIES int unsigned
+            NEXT_TRY datetime(6)
+            BOTTLENECK varchar(16)",
+        source: VirtualRowSource::Store(subtasks),
+    },
+    VirtualTableDefinition {
+        schema: "information_schema",
+        name: "DDL_SAMPLES",
+        columns: "
+            JOB_ID bigint
+            START_TIME datetime(6)
+            END_TIME datetime(6)
+            PHASE varchar(64)
+            ROWS_PER_SECOND double
+            BYTES_PER_SECOND double
+            STATEMENT_P99_SECONDS double
+            ERROR text",
+        source: VirtualRowSource::Store(samples),
+    },
+    VirtualTableDefinition {
+        schema: "information_schema",
+        name: "DDL_BLOCKERS",
+        columns: "
+            JOB_ID bigint
+            NODE varchar(64)
+            CONNECTION_ID bigint unsigned
+            USER varchar(288)
+            STATEMENT longtext
+            AGE_SECONDS double
+            TABLE_ID bigint
+            TABLE_NAME varchar(64)",
+        source: VirtualRowSource::Store(blockers),
+    },
+    VirtualTableDefinition {
+        schema: "information_schema",
+        name: "DDL_CONFLICTS",
+        columns: "
+            JOB_ID bigint
+            DB_NAME varchar(64)
+            TABLE_NAME varchar(64)
+            INDEX_NAME varchar(64)
+            ENTRY text
+            HANDLES text
+            FIRST_ROW text
+            SECOND_ROW text",
+        source: VirtualRowSource::Store(conflicts),
+    },
+];
+
+/// Returns whether the user may see jobs on this table, or on the whole database if `table` is empty.
+fn sees(ctx: &SessionContext, database: &str, table: &str) -> bool {
+    let grants = &ctx.privileges.grants;
+    if table.is_empty() {
+        grants.sees_database(database)
+    } else {
+        grants.sees_table(database, table)
+    }
+}
+
+/// Returns whether the job belongs to a dropped database whose name has been reused. Privileges on that name
+/// apply only to the new database. The ids are comparable because jobs and databases share one id counter.
+fn is_of_earlier_database(ctx: &SessionContext, job: &JobRow) -> bool {
+    let view = ctx.engine.catalog.view();
+    view.schema(&job.db_name)
+        .is_some_and(|now| now.id > job.job_id && now.id != job.schema_id)
+}
+
+/// Returns whether the user may see the job's SQL text, which reveals as much as SHOW CREATE.
+fn sees_definition(ctx: &SessionContext, job: &JobRow) -> bool {
+    let (grants, database, table) = (&ctx.privileges.grants, &job.db_name, &job.table_name);
+    match job.job_type.contains("view") {
+        true => grants.has(Privilege::ShowView, database, table),
+        false => table.is_empty() || grants.sees_all_of(database, table),
+    }
+}
+
+/// Converts milliseconds since the Unix epoch to a DATETIME(6) in the session's time zone.
+pub(crate) fn datetime(ctx: &SessionContext, millis: u64) -> Datum {
+    let micros = i64::try_from(millis.saturating_mul(1000)).unwrap_or(i64::MAX);
+    Time::from_unix_micros(micros, &ctx.vars.time_zone, TimeKind::DateTime, 6)
+        .map_or(Datum::Null, Datum::Time)
+}
+
+fn maybe_datetime(ctx: &SessionContext, millis: Option<u64>) -> Datum {
+    millis.map_or(Datum::Null, |millis| datetime(ctx, millis))
+}
+
+fn job_row(ctx: &SessionContext, job: JobRow, blocked_by: Option<String>) -> Row {
+    let progress = job.progress.as_ref();
+    let retry = job.retry.as_ref();
+    let error = job.error.or_else(|| retry.map(|r| r.error.message.clone()));
+    let class = job.error_class.or_else(|| retry.map(|r| r.error.class));
+    let mut row = vec![
+        Datum::Int(job.job_id),
+        Datum::text(job.db_name),
+        Datum::text(job.table_name),
+        Datum::text(job.job_type),
+        Datum::text(job.schema_state),
+        Datum::Int(job.schema_id),
+        Datum::Int(job.table_id),
+        Datum::Int(i64::try_from(job.row_count).unwrap_or(i64::MAX)),
+        datetime(ctx, job.create_time.millis()),
+        maybe_datetime(ctx, job.start_time.map(Timestamp::millis)),
+        maybe_datetime(ctx, job.end_time.map(Timestamp::millis)),
+        Datum::text(job.state),
+        Datum::text(job.query),
+        maybe_text(progress.map(|p| p.phase)),
+        progress.map_or(Datum::Null, |p| Datum::Double(p.percent)),
+        progress.map_or(Datum::Null, |p| Datum::Double(p.rows_per_second)),
+        progress.map_or(Datum::Null, |p| Datum::UInt(p.bytes)),
+        progress
+            .and_then(|p| p.eta_seconds)
+            .map_or(Datum::Null, Datum::Double),
+        maybe_text(error),
+        maybe_text(class.map(|c| c.as_str())),
+        retry.map_or(Datum::Null, |r| Datum::UInt(r.attempts.into())),
+        maybe_datetime(ctx, retry.map(|r| r.next_try_ms)),
+        maybe_text(blocked_by),
+        Datum::text(job.comments),
+    ];
+    row.extend(cost_columns(job.taken));
+    row.push(job.estimated.map_or(Datum::Null, |cost| Datum::UInt(cost.rows)));
+    row.extend(cost_columns(job.estimated));
+    let prices = [job.taken, job.estimated].map(|cost| ctx.engine.price(&cost?));
+    row.extend(prices.map(|price| price.map_or(Datum::Null, Datum::Double)));
+    let verified = job.verified.iter();
+    let verified =
+        verified.map(|index| format!("{}: {} entries, hash {}", index.name, index.entries, index.hash));
+    row.extend([
+        maybe_text(job.bottleneck),
+        maybe_text(verified.reduce(|all, one| all + "; " + &one)),
+        job.undone_by.map_or(Datum::Null, Datum::Int),
+        maybe_text(job.offers),
+    ]);
+    row
+}
+
+/// Returns the four cost columns: index bytes, objects, object requests and seconds.
+fn cost_columns(cost: Option<BuildCost>) -> [Datum; 4] {
+    let Some(cost) = cost else {
+        return [Datum::Null, Datum::Null, Datum::Null, Datum::Null];
+    };
+    [
+        Datum::UInt(cost.bytes),
+        Datum::UInt(cost.objects),
+        Datum::UInt(cost.requests),
+        // Zero means that the job is still running or the duration is unknown.
+        match cost.seconds {
+            0.0 => Datum::Null,
+            seconds => Datum::Double(seconds),
+        },
+    ]
+}
+
+/// Returns the job id if the query's filter selects exactly one job.
+fn only_job(filter: &VirtualFilter) -> Option<i64> {
+    let (_, ids) = filter.equals.iter().find(|(column, _)| column == "job_id")?;
+    match &ids[..] {
+        [Datum::Int(id)] => Some(*id),
+        _ => None,
+    }
+}
+
+fn jobs<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
+    async move {
+        let blockers = ctx.engine.ddl.blockers().await?;
+        let jobs = match only_job(filter) {
+            Some(id) => ctx.engine.ddl.rows_of(id).await?,
+            None => ctx.engine.ddl.jobs(HISTORY_JOBS).await?,
+        };
+        let admitted = |job: &JobRow| {
+            filter.admits("DB_NAME", &job.db_name)
+                && filter.admits("TABLE_NAME", &job.table_name)
+                && sees(ctx, &job.db_name, &job.table_name)
+                && (ctx.is_administrator() || !is_of_earlier_database(ctx, job))
+        };
+        let rows = jobs.into_iter().filter(admitted).map(|mut job| {
+            let blockers = blockers.iter().filter(|b| b.job_id == job.job_id);
+            let is_others = |b: &BlockerRow| ctx.only_of().is_some_and(|user| user != b.blocker.user);
+            let waits_for: Vec<String> = blockers
+                .clone()
+                .map(|row| match (&row.blocker, is_others(row)) {
+                    (_, true) => "a connection of another user".into(),
+                    (b, false) => format!("connection {} ({}): {}", b.connection_id, b.user, b.statement),
+                })
+                .collect();
+            if !sees_definition(ctx, &job) {
+                job.query.clear();
+            }
+            let sees_values = ctx
+                .privileges
+                .grants
+                .has(Privilege::Select, &job.db_name, &job.table_name);
+            if !sees_values || blockers.into_iter().any(is_others) {
+                job.comments = std::mem::take(&mut job.public_comments);
+            }
+            if !sees_values {
+                let errors = job
+                    .error
+                    .iter_mut()
+                    .chain(job.retry.iter_mut().map(|r| &mut r.error.message));
+                errors.for_each(|error| {
+                    *error = "(hidden because it may contain row values; requires SELECT on the table)".into()
+                });
+            }
+            let blocked_by = (!waits_for.is_empty()).then(|| waits_for.join("; "));
+            job_row(ctx, job, blocked_by)
+        });
+        Ok(rows.collect())
+    }
+    .boxed()
+}
+
+fn subtasks<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
+    async move {
+        ctx.check(Privilege::Process, "", "")?;
+        let subtasks = ctx.engine.ddl.subtasks().await?;
+        let rows = subtasks.into_iter().map(|row| {
+            let subtask = row.subtask;
+            let retry = subtask.retrying.or(subtask.retry);
+            let error = subtask.error.or_else(|| retry.as_ref().map(|r| r.error.clone()));
+            let progress = subtask.progress;
+            vec![
+                Datum::Int(row.job_id),
+                Datum::UInt(subtask.task_id),
+                Datum::text(row.task_key),
+                Datum::text(row.step),
+                Datum::UInt(subtask.ordinal.into()),
+                Datum::text(subtask.state.as_str()),
+                maybe_text(subtask.node),
+                Datum::UInt(subtask.attempt.into()),
+                Datum::UInt(progress.rows),
+                Datum::UInt(progress.rows_expected),
+                Datum::UInt(progress.bytes),
+                Datum::UInt(progress.object_requests),
+                Datum::UInt(progress.object_bytes),
+                maybe_datetime(ctx, subtask.start_time_ms),
+                maybe_datetime(ctx, subtask.end_time_ms),
+                maybe_text(error.as_ref().map(|e| e.message.as_str())),
+                maybe_text(error.as_ref().map(|e| e.class.as_str())),
+                retry
+                    .as_ref()
+                    .map_or(Datum::Null, |r| Datum::UInt(r.attempts.into())),
+                maybe_datetime(ctx, retry.as_ref().map(|r| r.next_try_ms)),
+                maybe_text(subtask.bottleneck.map(|by| by.as_str())),
+            ]
+        });
+        Ok(rows.collect())
+    }
+    .boxed()
+}
+
+fn samples<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
+    async move {
+        ctx.check(Privilege::Process, "", "")?;
+        let jobs = match only_job(filter) {
+            Some(id) => Vec::from_iter(ctx.engine.ddl.samples_of(id).await?),
+            None => ctx.engine.ddl.samples(HISTORY_JOBS).await?,
+        };
+        let mut rows = Vec::new();
+        for job in jobs {
+            rows.extend(job.samples.into_iter().map(|sample| {
+                let seconds = sample.end_ms.saturating_sub(sample.start_ms).max(1) as f64 / 1000.0;
+                vec![
+                    Datum::Int(job.job_id),
+                    datetime(ctx, sample.start_ms),
+                    datetime(ctx, sample.end_ms),
+                    Datum::text(sample.phase),
+                    Datum::Double(sample.rows as f64 / seconds),
+                    Datum::Double(sample.bytes as f64 / seconds),
+                    match sample.p99_micros {
+                        0 => Datum::Null,
+                        micros => Datum::Double(micros as f64 / 1e6),
+                    },
+                    maybe_text(sample.error),
+                ]
+            }));
+        }
+        Ok(rows)
+    }
+    .boxed()
+}
+
+fn blockers<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
+    async move {
+        let sees_all = ctx.privileges.grants.has(Privilege::Process, "", "");
+        let rows = ctx
+            .engine
+            .ddl
+            .blockers()
+            .await?
+            .into_iter()
+            .filter(|row| sees_all || row.blocker.user == ctx.user)
+            .map(|row| {
+                let blocker = row.blocker;
+                vec![
+                    Datum::Int(row.job_id),
+                    Datum::text(blocker.node),
+                    Datum::UInt(blocker.connection_id),
+                    Datum::text(blocker.user),
+                    Datum::text(blocker.statement),
+                    Datum::Double(blocker.age_ms as f64 / 1000.0),
+                    Datum::Int(blocker.table_id),
+                    Datum::text(blocker.table),
+                ]
+            });
+        Ok(rows.collect())
+    }
+    .boxed()
+}
+
+fn conflicts<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
+    async move {
+        let conflicts = match only_job(filter) {
+            Some(id) => ctx.engine.ddl.conflicts_of(id).await?,
+            None => ctx.engine.ddl.conflicts(HISTORY_JOBS).await?,
+        };
+        let mut rows = Vec::new();
+        for conflict in conflicts {
+            // Require SELECT, because a conflict reveals row values.
+            let grants = &ctx.privileges.grants;
+            if !grants.has(Privilege::Select, &conflict.db_name, &conflict.table_name) {
+                continue;
+            }
+            ctx.statement.check()?;
+            let first = row_of(ctx, &conflict, 0).await?;
+            let second = row_of(ctx, &conflict, 1).await?;
+            rows.push(vec![
+                Datum::Int(conflict.job_id),
+                Datum::text(conflict.db_name),
+                Datum::text(conflict.table_name),
+                Datum::text(conflict.index_name),
+                Datum::text(conflict.entry),
+                Datum::text(conflict.handles),
+                maybe_text(first),
+                maybe_text(second),
+            ]);
+        }
+        Ok(rows)
+    }
+    .boxed()
+}
+
+/// Reads the current value of one of a conflict's rows, if the row still exists and the user may select it.
+/// Rows are read on demand so that the job history never retains a copy of a deleted row.
+async fn row_of(ctx: &SessionContext, conflict: &ConflictRow, nth: usize) -> Result<Option<String>> {
+    let (store, view, id) = (&ctx.engine.store, ctx.engine.catalog.view(), conflict.table_id);
+    let (Some(key), Some(schema), Some(table)) =
+        (conflict.keys.get(nth), view.schema_of(id), view.table_by_id(id))
+    else {
+        return Ok(None);
+    };
+    // Check again, because the table may have been renamed or the row's partition exchanged into another
+    // table.
+    let grants = &ctx.privileges.grants;
+    let is_its = table.physical_ids().any(|own| Some(own) == decode_table_id(key));
+    let may_select = grants.has(Privilege::Select, &schema.name.original, &table.name.original);
+    if !is_its || !may_select || view.check_usable(table).is_err() {
+        return Ok(None);
+    }
+    let ts = store.timestamp().await?;
+    match store.get(key, ts).await? {
+        Some(row) => Ok(Some(row_text(table, key, &row, &ctx.vars.time_zone)?)),
+        None => Ok(None),
+    }
+}

@@ -1,0 +1,40 @@
+//! Describes the server to clients through SHOW statements and the virtual tables of `information_schema`,
+//! `performance_schema` and `mysql`. Queries read virtual tables like ordinary tables.
+//!
+//! - `registry`: finds a virtual table by name. [`SystemTables`] makes the tables available to sessions.
+//! - `define`: builds a table from a list of column names and types.
+//! - `objects`, `tables`, `columns`, `constraints` and `views`: the tables that describe the schema.
+//! - `server`, `cluster`, `variables`, `transactions`, `statements`, `hot_ranges` and `ddl`: the tables that
+//!   describe the server and its activity.
+//! - `privileges` and `mysql`: the tables of accounts and grants, and the rest of the `mysql` schema.
+//! - `empty`: tables that exist only for client compatibility.
+//! - `keys`, `keywords`, `key_text`, `partitions` and `types`: listing and formatting helpers.
+//! - [`show`]: SHOW and DESCRIBE, most of which read a virtual table.
+
+mod cluster;
+mod columns;
+mod constraints;
+mod ddl;
+mod define;
+mod empty;
+mod hot_ranges;
+mod key_text;
+mod keys;
+mod keywords;
+mod mysql;
+mod objects;
+mod partitions;
+mod privileges;
+mod registry;
+mod server;
+pub mod show;
+mod statements;
+mod tables;
+#[cfg(test)]
+mod tests;
+mod transactions;
+mod types;
+mod variables;
+mod views;
+
+pub use registry::{SystemTables, all_tables, resolve};

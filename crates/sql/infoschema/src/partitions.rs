@@ -1,0 +1,49 @@
+//! Formats partition definitions for `information_schema.PARTITIONS`.
+
+use ilmenite_auth::quote::identifier;
+use ilmenite_catalog::{PartitionDefinition, PartitionKind, TableInfo};
+use ilmenite_types::Datum;
+
+use crate::define::maybe_text;
+
+/// Returns the PARTITIONS columns that describe partition number `at`: name, position, method, expression and
+/// values. All are NULL for an unpartitioned table.
+pub(crate) fn partition_columns(table: &TableInfo, at: usize) -> [Datum; 9] {
+    let mut columns = [const { Datum::Null }; 9];
+    let Some(partition) = &table.partition else {
+        return columns;
+    };
+    let one = &partition.definitions[at];
+    let by_columns = partition.expression.is_empty();
+    let kind = partition.kind.as_str();
+    let names = partition.columns.iter().map(|name| identifier(&name.original));
+    columns[0] = Datum::text(&one.name.original);
+    columns[2] = Datum::UInt(at as u64 + 1);
+    columns[4] = Datum::text(match by_columns && partition.kind != PartitionKind::Key {
+        true => format!("{kind} COLUMNS"),
+        false => kind.to_owned(),
+    });
+    columns[6] = Datum::text(match by_columns {
+        true => names.collect::<Vec<_>>().join(","),
+        false => partition.expression.clone(),
+    });
+    columns[8] = maybe_text(partition_values(one));
+    columns
+}
+
+/// Formats the values of a LIST partition as SQL.
+pub(crate) fn listed_values(one: &PartitionDefinition) -> String {
+    let tuples = one.in_values.iter().map(|tuple| match &tuple[..] {
+        [only] => only.clone(),
+        several => format!("({})", several.join(",")),
+    });
+    tuples.collect::<Vec<_>>().join(",")
+}
+
+fn partition_values(one: &PartitionDefinition) -> Option<String> {
+    match (one.less_than.is_empty(), one.in_values.is_empty()) {
+        (false, _) => Some(one.less_than.join(",")),
+        (_, false) => Some(listed_values(one)),
+        _ => None,
+    }
+}

@@ -1,0 +1,544 @@
+//! Executes SHOW and DESCRIBE. Most variants read a virtual table and rename its columns. The others, such as
+//! SHOW CREATE TABLE, generate text.
+
+mod account;
+mod backups;
+mod create;
+mod diagnostics;
+pub(crate) mod imports;
+mod partition;
+mod regions;
+mod statistics;
+
+use ilmenite_error::{Error, Result};
+use ilmenite_executor::{ResultSink, StatementOutcome, VirtualFilter};
+use ilmenite_parser::{EmptyShow, Show, ShowFilter, ShowTarget, TableName};
+use ilmenite_planner::{Privilege, ResultColumn, VirtualTable, virtual_schema};
+use ilmenite_session::SessionContext;
+use ilmenite_session::rowset::RowSet;
+use ilmenite_types::{Datum, FieldType, TypeCode};
+use sqlparser::ast as sql;
+
+use crate::define::column_type;
+use crate::objects::{TableLike, find_table, table_entries};
+use crate::privileges::PRIVILEGES;
+
+pub use create::{create_database_text, create_table_text, create_text};
+pub use imports::{find_import_job, import_jobs};
+
+/// The number of characters of a statement that SHOW PROCESSLIST prints without FULL.
+const SHORT_INFO_CHARS: usize = 100;
+
+/// Executes a SHOW statement without clearing the session's warnings.
+pub async fn run(
+    ctx: &mut SessionContext,
+    show: &Show,
+    sink: &mut dyn ResultSink,
+) -> Result<StatementOutcome> {
+    let mut found = rows(ctx, show).await?;
+    match &show.filter {
+        Some(ShowFilter::Where(condition)) => found.filter(ctx, condition)?,
+        Some(ShowFilter::Like(pattern)) => like(ctx, &mut found, pattern)?,
+        None => {}
+    }
+    found.send(sink).await
+}
+
+async fn rows(ctx: &SessionContext, show: &Show) -> Result<RowSet> {
+    match &show.what {
+        ShowTarget::Databases => {
+            let shown = with_pattern("Database", show);
+            let all = VirtualFilter::default();
+            let mut found =
+                project(ctx, INFORMATION, "SCHEMATA", &all, &[("SCHEMA_NAME", "Database")]).await?;
+            found.columns[0].name = shown;
+            Ok(found)
+        }
+        ShowTarget::Tables { database, full } => tables(ctx, database.as_deref(), *full, show),
+        ShowTarget::TableStatus { database } => {
+            let of = VirtualFilter::equal("TABLE_SCHEMA", &database_of(ctx, database.as_deref())?);
+            project(ctx, INFORMATION, "TABLES", &of, TABLE_STATUS).await
+        }
+        ShowTarget::OpenTables { database } => {
+            if database.is_some() {
+                database_of(ctx, database.as_deref())?;
+            }
+            Ok(RowSet::new(columns(OPEN_TABLES)))
+        }
+        ShowTarget::Columns { table, full, column } => {
+            table_columns(ctx, table, *full, column.as_deref()).await
+        }
+        ShowTarget::Indexes { table } => {
+            let of = filter_of(ctx, table)?;
+            project(ctx, INFORMATION, "STATISTICS", &of, INDEXES).await
+        }
+        ShowTarget::CreateTable(table) => create::table(ctx, table).await,
+        ShowTarget::CreateView(table) => {
+            let found = find_table(ctx, table)?;
+            match &found {
+                TableLike::View(schema, view) => create::view(ctx, &schema.name.original, view),
+                _ => {
+                    let name = format!("{}.{}", found.schema(), found.name());
+                    Err(Error::wrong_object(name, "VIEW"))
+                }
+            }
+        }
+        ShowTarget::CreateSequence(name) => create::sequence(ctx, name),
+        ShowTarget::CreateDatabase { name, if_not_exists } => create::database(ctx, name, *if_not_exists),
+        ShowTarget::CreateUser(name) => account::create_user(ctx, name),
+        ShowTarget::Grants { account, using } => account::grants(ctx, account.as_ref(), using),
+        ShowTarget::Variables { global } => {
+            let table = if *global {
+                "global_variables"
+            } else {
+                "session_variables"
+            };
+            project(ctx, PERFORMANCE, table, &VirtualFilter::default(), VARIABLE).await
+        }
+        ShowTarget::Status { global } => {
+            let table = if *global {
+                "global_status"
+            } else {
+                "session_status"
+            };
+            project(ctx, PERFORMANCE, table, &VirtualFilter::default(), VARIABLE).await
+        }
+        ShowTarget::Warnings { errors_only, limit } => Ok(diagnostics::warnings(ctx, *errors_only, *limit)),
+        ShowTarget::WarningCount { errors_only } => Ok(diagnostics::count(ctx, *errors_only)),
+        ShowTarget::ProcessList { full } => process_list(ctx, *full).await,
+        ShowTarget::Engines => whole(ctx, "ENGINES", ENGINES).await,
+        ShowTarget::EngineStatus => diagnostics::engine_status(ctx),
+        ShowTarget::Charset => whole(ctx, "CHARACTER_SETS", CHARSETS).await,
+        ShowTarget::Collation => whole(ctx, "COLLATIONS", COLLATIONS).await,
+        ShowTarget::Plugins => whole(ctx, "PLUGINS", PLUGINS).await,
+        ShowTarget::Privileges => Ok(privileges()),
+        ShowTarget::Regions { table, index } => regions::rows(ctx, table, index.as_deref()).await,
+        ShowTarget::Transfers(what) => backups::show(ctx, *what).await,
+        ShowTarget::BackupLogs => backups::show_log(ctx).await,
+        ShowTarget::ImportGroups(key) => imports::groups(ctx, key.as_deref()).await,
+        ShowTarget::Statistics(view) => statistics::rows(ctx, *view).await,
+        ShowTarget::Imports(id) => imports::import_jobs(ctx, *id).await,
+        ShowTarget::Empty(what) => empty(ctx, *what).await,
+    }
+}
+
+const INFORMATION: &str = "information_schema";
+const PERFORMANCE: &str = "performance_schema";
+
+/// A column of a virtual table, and the column's name in SHOW output.
+type ShowColumnMapping = (&'static str, &'static str);
+
+/// Reads the rows of a virtual table that pass `filter`, keeping and renaming the columns in `picks`.
+async fn project(
+    ctx: &SessionContext,
+    schema: &str,
+    table: &str,
+    filter: &VirtualFilter,
+    picks: &[ShowColumnMapping],
+) -> Result<RowSet> {
+    let source = crate::registry::resolve(schema, table)
+        .ok_or_else(|| Error::bug(format!("no virtual table {schema}.{table}")))?;
+    let mut places = Vec::with_capacity(picks.len());
+    let mut shown = Vec::with_capacity(picks.len());
+    for (name, as_name) in picks {
+        let at = source.columns().iter().position(|c| c.name == *name);
+        let at = at.ok_or_else(|| Error::bug(format!("{schema}.{table} has no column {name}")))?;
+        places.push(at);
+        shown.push(ResultColumn {
+            name: (*as_name).into(),
+            original_name: (*name).into(),
+            table: table.into(),
+            original_table: table.into(),
+            schema: schema.into(),
+            field_type: source.columns()[at].field_type.clone(),
+            coercibility: ilmenite_expr::Coercibility::Implicit,
+            never_null: source.columns()[at].field_type.is_not_null(),
+        });
+    }
+    let mut found = RowSet::new(shown);
+    let rows = source.rows(ctx, filter).await?.into_iter();
+    found.rows = rows
+        .map(|row| places.iter().map(|at| row[*at].clone()).collect())
+        .collect();
+    Ok(found)
+}
+
+async fn whole(ctx: &SessionContext, table: &str, picks: &[ShowColumnMapping]) -> Result<RowSet> {
+    project(ctx, INFORMATION, table, &VirtualFilter::default(), picks).await
+}
+
+/// Builds result columns that belong to no table from (name, type) pairs.
+fn columns(list: &[(&str, &str)]) -> Vec<ResultColumn> {
+    list.iter()
+        .map(|(name, spec)| {
+            let unknown = || FieldType::new(TypeCode::Blob);
+            ResultColumn::computed(*name, column_type(spec).unwrap_or_else(unknown))
+        })
+        .collect()
+}
+
+/// Applies the LIKE clause of SHOW, which matches the first column case-insensitively.
+fn like(ctx: &SessionContext, found: &mut RowSet, pattern: &str) -> Result<()> {
+    let Some(first) = found.columns.first() else {
+        return Ok(());
+    };
+    let pattern = sql::Value::SingleQuotedString(pattern.into());
+    let condition = sql::Expr::Like {
+        negated: false,
+        any: false,
+        expr: Box::new(sql::Expr::Identifier(sql::Ident::new(&first.name))),
+        pattern: Box::new(sql::Expr::Value(pattern.into())),
+        escape_char: None,
+    };
+    found.filter(ctx, &condition)
+}
+
+/// Appends the LIKE pattern, if any, to a column name, as in `Tables_in_d (pattern)`.
+fn with_pattern(name: &str, show: &Show) -> String {
+    match &show.filter {
+        Some(ShowFilter::Like(pattern)) => format!("{name} ({pattern})"),
+        _ => name.into(),
+    }
+}
+
+/// Resolves the named database, or the current one if `name` is `None`. Fails with error 1049 if it does not
+/// exist and 1044 if the user may not see it.
+fn database_of(ctx: &SessionContext, name: Option<&str>) -> Result<String> {
+    let name = match name {
+        Some(name) => name,
+        None => ctx.current_database()?,
+    };
+    let view = ctx.engine.catalog.view();
+    let found = match view.schema(name) {
+        Some(schema) => schema.name.original.clone(),
+        None if virtual_schema(name).is_some() => name.to_lowercase(),
+        None => return Err(Error::unknown_database(name)),
+    };
+    let open = virtual_schema(&found).is_some() && found != "mysql";
+    if open || ctx.privileges.grants.sees_database(&found) {
+        return Ok(found);
+    }
+    let user = &ctx.privileges;
+    Err(Error::db_access_denied(&user.user, &user.host, found))
+}
+
+fn tables(ctx: &SessionContext, database: Option<&str>, full: bool, show: &Show) -> Result<RowSet> {
+    let database = database_of(ctx, database)?;
+    let name = with_pattern(&format!("Tables_in_{database}"), show);
+    let mut list = vec![(name.as_str(), "varchar(64) not null")];
+    if full {
+        list.push((
+            "Table_type",
+            "enum('BASE TABLE','VIEW','SYSTEM VIEW','SEQUENCE') not null",
+        ));
+    }
+    let mut found = RowSet::new(columns(&list));
+    let filter = VirtualFilter::equal("TABLE_SCHEMA", &database);
+    for table in table_entries(ctx, &filter, "TABLE_SCHEMA", "TABLE_NAME") {
+        let mut row = vec![Datum::text(table.name())];
+        if full {
+            row.push(Datum::Enum(match table.kind() {
+                "VIEW" => 2,
+                "SYSTEM VIEW" => 3,
+                "SEQUENCE" => 4,
+                _ => 1,
+            }));
+        }
+        found.rows.push(row);
+    }
+    Ok(found)
+}
+
+/// Returns the filter that selects one table's rows in `information_schema`, after checking that the table
+/// exists and is visible to the user.
+fn filter_of(ctx: &SessionContext, table: &TableName) -> Result<VirtualFilter> {
+    let found = find_table(ctx, table)?;
+    // Report an error if the table is a view that is no longer valid.
+    found.info(ctx)?;
+    Ok(VirtualFilter {
+        of_session: true,
+        ..VirtualFilter::equal("TABLE_SCHEMA", found.schema()).and("TABLE_NAME", found.name())
+    })
+}
+
+async fn table_columns(
+    ctx: &SessionContext,
+    table: &TableName,
+    full: bool,
+    column: Option<&str>,
+) -> Result<RowSet> {
+    let of = filter_of(ctx, table)?;
+    let picks = if full { FULL_COLUMNS } else { COLUMNS };
+    let mut found = project(ctx, INFORMATION, "COLUMNS", &of, picks).await?;
+    if let Some(pattern) = column {
+        like(ctx, &mut found, pattern)?;
+    }
+    Ok(found)
+}
+
+async fn process_list(ctx: &SessionContext, full: bool) -> Result<RowSet> {
+    let mut found = whole(ctx, "PROCESSLIST", PROCESSES).await?;
+    if !full {
+        for row in &mut found.rows {
+            if let Some(Datum::Bytes(info)) = row.last_mut() {
+                let text = String::from_utf8_lossy(info);
+                let short: String = text.chars().take(SHORT_INFO_CHARS).collect();
+                *info = short.into_bytes().into();
+            }
+        }
+    }
+    Ok(found)
+}
+
+fn privileges() -> RowSet {
+    let mut found = RowSet::new(columns(&[
+        ("Privilege", "varchar(64)"),
+        ("Context", "varchar(64)"),
+        ("Comment", "varchar(256)"),
+    ]));
+    let dynamic = Privilege::ALL.iter().filter(|privilege| privilege.is_dynamic());
+    let dynamic = dynamic.map(|privilege| [privilege.as_str(), "Server Admin", ""]);
+    let all = PRIVILEGES
+        .iter()
+        .map(|(name, context, comment)| [*name, *context, *comment]);
+    found.rows = all
+        .chain(dynamic)
+        .map(|row| row.into_iter().map(Datum::text).collect())
+        .collect();
+    found
+}
+
+async fn empty(ctx: &SessionContext, what: EmptyShow) -> Result<RowSet> {
+    let list = match what {
+        EmptyShow::Triggers => return whole(ctx, "TRIGGERS", TRIGGERS).await,
+        EmptyShow::Events => return whole(ctx, "EVENTS", EVENTS).await,
+        EmptyShow::ProcedureStatus | EmptyShow::FunctionStatus => {
+            return whole(ctx, "ROUTINES", ROUTINES).await;
+        }
+        EmptyShow::BinaryLogs => BINARY_LOGS,
+        EmptyShow::BinaryLogStatus => BINARY_LOG_STATUS,
+        EmptyShow::ReplicaStatus => REPLICA_STATUS,
+        EmptyShow::Replicas => REPLICAS,
+        EmptyShow::Profiles => PROFILES,
+        EmptyShow::Profile => PROFILE,
+    };
+    Ok(RowSet::new(columns(list)))
+}
+
+const VARIABLE: &[ShowColumnMapping] = &[("VARIABLE_NAME", "Variable_name"), ("VARIABLE_VALUE", "Value")];
+
+const TABLE_STATUS: &[ShowColumnMapping] = &[
+    ("TABLE_NAME", "Name"),
+    ("ENGINE", "Engine"),
+    ("VERSION", "Version"),
+    ("ROW_FORMAT", "Row_format"),
+    ("TABLE_ROWS", "Rows"),
+    ("AVG_ROW_LENGTH", "Avg_row_length"),
+    ("DATA_LENGTH", "Data_length"),
+    ("MAX_DATA_LENGTH", "Max_data_length"),
+    ("INDEX_LENGTH", "Index_length"),
+    ("DATA_FREE", "Data_free"),
+    ("AUTO_INCREMENT", "Auto_increment"),
+    ("CREATE_TIME", "Create_time"),
+    ("UPDATE_TIME", "Update_time"),
+    ("CHECK_TIME", "Check_time"),
+    ("TABLE_COLLATION", "Collation"),
+    ("CHECKSUM", "Checksum"),
+    ("CREATE_OPTIONS", "Create_options"),
+    ("TABLE_COMMENT", "Comment"),
+];
+
+const COLUMNS: &[ShowColumnMapping] = &[
+    ("COLUMN_NAME", "Field"),
+    ("COLUMN_TYPE", "Type"),
+    ("IS_NULLABLE", "Null"),
+    ("COLUMN_KEY", "Key"),
+    ("COLUMN_DEFAULT", "Default"),
+    ("EXTRA", "Extra"),
+];
+
+const FULL_COLUMNS: &[ShowColumnMapping] = &[
+    ("COLUMN_NAME", "Field"),
+    ("COLUMN_TYPE", "Type"),
+    ("COLLATION_NAME", "Collation"),
+    ("IS_NULLABLE", "Null"),
+    ("COLUMN_KEY", "Key"),
+    ("COLUMN_DEFAULT", "Default"),
+    ("EXTRA", "Extra"),
+    ("PRIVILEGES", "Privileges"),
+    ("COLUMN_COMMENT", "Comment"),
+];
+
+const INDEXES: &[ShowColumnMapping] = &[
+    ("TABLE_NAME", "Table"),
+    ("NON_UNIQUE", "Non_unique"),
+    ("INDEX_NAME", "Key_name"),
+    ("SEQ_IN_INDEX", "Seq_in_index"),
+    ("COLUMN_NAME", "Column_name"),
+    ("COLLATION", "Collation"),
+    ("CARDINALITY", "Cardinality"),
+    ("SUB_PART", "Sub_part"),
+    ("PACKED", "Packed"),
+    ("NULLABLE", "Null"),
+    ("INDEX_TYPE", "Index_type"),
+    ("COMMENT", "Comment"),
+    ("INDEX_COMMENT", "Index_comment"),
+    ("IS_VISIBLE", "Visible"),
+    ("EXPRESSION", "Expression"),
+];
+
+const PROCESSES: &[ShowColumnMapping] = &[
+    ("ID", "Id"),
+    ("USER", "User"),
+    ("HOST", "Host"),
+    ("DB", "db"),
+    ("COMMAND", "Command"),
+    ("TIME", "Time"),
+    ("STATE", "State"),
+    ("INFO", "Info"),
+];
+
+const ENGINES: &[ShowColumnMapping] = &[
+    ("ENGINE", "Engine"),
+    ("SUPPORT", "Support"),
+    ("COMMENT", "Comment"),
+    ("TRANSACTIONS", "Transactions"),
+    ("XA", "XA"),
+    ("SAVEPOINTS", "Savepoints"),
+];
+
+const CHARSETS: &[ShowColumnMapping] = &[
+    ("CHARACTER_SET_NAME", "Charset"),
+    ("DESCRIPTION", "Description"),
+    ("DEFAULT_COLLATE_NAME", "Default collation"),
+    ("MAXLEN", "Maxlen"),
+];
+
+const COLLATIONS: &[ShowColumnMapping] = &[
+    ("COLLATION_NAME", "Collation"),
+    ("CHARACTER_SET_NAME", "Charset"),
+    ("ID", "Id"),
+    ("IS_DEFAULT", "Default"),
+    ("IS_COMPILED", "Compiled"),
+    ("SORTLEN", "Sortlen"),
+    ("PAD_ATTRIBUTE", "Pad_attribute"),
+];
+
+const PLUGINS: &[ShowColumnMapping] = &[
+    ("PLUGIN_NAME", "Name"),
+    ("PLUGIN_STATUS", "Status"),
+    ("PLUGIN_TYPE", "Type"),
+    ("PLUGIN_LIBRARY", "Library"),
+    ("PLUGIN_LICENSE", "License"),
+];
+
+const TRIGGERS: &[ShowColumnMapping] = &[
+    ("TRIGGER_NAME", "Trigger"),
+    ("EVENT_MANIPULATION", "Event"),
+    ("EVENT_OBJECT_TABLE", "Table"),
+    ("ACTION_STATEMENT", "Statement"),
+    ("ACTION_TIMING", "Timing"),
+    ("CREATED", "Created"),
+    ("SQL_MODE", "sql_mode"),
+    ("DEFINER", "Definer"),
+    ("CHARACTER_SET_CLIENT", "character_set_client"),
+    ("COLLATION_CONNECTION", "collation_connection"),
+    ("DATABASE_COLLATION", "Database Collation"),
+];
+
+const EVENTS: &[ShowColumnMapping] = &[
+    ("EVENT_SCHEMA", "Db"),
+    ("EVENT_NAME", "Name"),
+    ("DEFINER", "Definer"),
+    ("TIME_ZONE", "Time zone"),
+    ("EVENT_TYPE", "Type"),
+    ("EXECUTE_AT", "Execute at"),
+    ("INTERVAL_VALUE", "Interval value"),
+    ("INTERVAL_FIELD", "Interval field"),
+    ("STARTS", "Starts"),
+    ("ENDS", "Ends"),
+    ("STATUS", "Status"),
+    ("ORIGINATOR", "Originator"),
+    ("CHARACTER_SET_CLIENT", "character_set_client"),
+    ("COLLATION_CONNECTION", "collation_connection"),
+    ("DATABASE_COLLATION", "Database Collation"),
+];
+
+const ROUTINES: &[ShowColumnMapping] = &[
+    ("ROUTINE_SCHEMA", "Db"),
+    ("ROUTINE_NAME", "Name"),
+    ("ROUTINE_TYPE", "Type"),
+    ("DEFINER", "Definer"),
+    ("LAST_ALTERED", "Modified"),
+    ("CREATED", "Created"),
+    ("SECURITY_TYPE", "Security_type"),
+    ("ROUTINE_COMMENT", "Comment"),
+    ("CHARACTER_SET_CLIENT", "character_set_client"),
+    ("COLLATION_CONNECTION", "collation_connection"),
+    ("DATABASE_COLLATION", "Database Collation"),
+];
+
+const OPEN_TABLES: &[(&str, &str)] = &[
+    ("Database", "varchar(64)"),
+    ("Table", "varchar(64)"),
+    ("In_use", "int"),
+    ("Name_locked", "int"),
+];
+
+const BINARY_LOGS: &[(&str, &str)] = &[
+    ("Log_name", "varchar(255)"),
+    ("File_size", "bigint"),
+    ("Encrypted", "varchar(3)"),
+];
+
+const BINARY_LOG_STATUS: &[(&str, &str)] = &[
+    ("File", "varchar(255)"),
+    ("Position", "bigint"),
+    ("Binlog_Do_DB", "varchar(255)"),
+    ("Binlog_Ignore_DB", "varchar(255)"),
+    ("Executed_Gtid_Set", "varchar(255)"),
+];
+
+const REPLICA_STATUS: &[(&str, &str)] = &[
+    ("Replica_IO_State", "varchar(255)"),
+    ("Source_Host", "varchar(255)"),
+    ("Source_User", "varchar(96)"),
+    ("Source_Port", "int"),
+    ("Source_Log_File", "varchar(255)"),
+    ("Read_Source_Log_Pos", "bigint"),
+    ("Relay_Log_File", "varchar(255)"),
+    ("Relay_Log_Pos", "bigint"),
+    ("Replica_IO_Running", "varchar(3)"),
+    ("Replica_SQL_Running", "varchar(3)"),
+    ("Last_Errno", "int"),
+    ("Last_Error", "varchar(1024)"),
+    ("Exec_Source_Log_Pos", "bigint"),
+    ("Seconds_Behind_Source", "bigint"),
+    ("Last_IO_Errno", "int"),
+    ("Last_IO_Error", "varchar(1024)"),
+    ("Last_SQL_Errno", "int"),
+    ("Last_SQL_Error", "varchar(1024)"),
+    ("Source_Server_Id", "bigint"),
+    ("Source_UUID", "varchar(36)"),
+    ("Replica_SQL_Running_State", "varchar(255)"),
+    ("Retrieved_Gtid_Set", "text"),
+    ("Executed_Gtid_Set", "text"),
+    ("Auto_Position", "int"),
+    ("Channel_Name", "varchar(64)"),
+];
+
+const REPLICAS: &[(&str, &str)] = &[
+    ("Server_Id", "bigint"),
+    ("Host", "varchar(255)"),
+    ("Port", "int"),
+    ("Source_Id", "bigint"),
+    ("Replica_UUID", "varchar(36)"),
+];
+
+const PROFILES: &[(&str, &str)] = &[
+    ("Query_ID", "bigint"),
+    ("Duration", "double"),
+    ("Query", "varchar(300)"),
+];
+
+const PROFILE: &[(&str, &str)] = &[("Status", "varchar(30)"), ("Duration", "decimal(9,6)")];

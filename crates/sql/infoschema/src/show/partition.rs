@@ -1,0 +1,67 @@
+//! Formats a table's partitioning in MySQL's syntax.
+
+use ilmenite_auth::quote::{identifier, quoted};
+use ilmenite_catalog::{Name, PartitionDefinition, PartitionInfo, PartitionKind};
+
+use crate::keywords::is_keyword;
+use crate::partitions::listed_values;
+
+/// Returns the PARTITION BY clause of SHOW CREATE TABLE, wrapped in MySQL's version comment.
+pub(super) fn partition_clause(partition: &PartitionInfo) -> String {
+    let by_columns = partition.expression.is_empty();
+    let names: Vec<String> = match partition.is_empty_columns {
+        true => Vec::new(),
+        false => partition.columns.iter().map(bare).collect(),
+    };
+    let (version, by) = match partition.kind {
+        PartitionKind::Key => ("50100", format!("KEY ({})", names.join(","))),
+        kind if by_columns => (
+            "50500",
+            format!("{}  COLUMNS({})", kind.as_str(), names.join(",")),
+        ),
+        kind => ("50100", format!("{} ({})", kind.as_str(), partition.expression)),
+    };
+    let is_usual = |(at, one): (usize, &PartitionDefinition)| {
+        one.name.original == format!("p{at}") && one.comment.is_empty()
+    };
+    let by_number = matches!(partition.kind, PartitionKind::Hash | PartitionKind::Key);
+    let partitions = if by_number && partition.definitions.iter().enumerate().all(is_usual) {
+        match partition.num {
+            1 => String::new(),
+            count => format!("\nPARTITIONS {count}"),
+        }
+    } else {
+        let definitions = partition.definitions.iter();
+        let definitions: Vec<String> = definitions.map(|one| definition(one, by_columns)).collect();
+        format!("\n({})", definitions.join(",\n "))
+    };
+    format!("\n/*!{version} PARTITION BY {by}{partitions} */")
+}
+
+fn definition(one: &PartitionDefinition, by_columns: bool) -> String {
+    let mut text = format!("PARTITION {}", bare(&one.name));
+    if !one.less_than.is_empty() {
+        let ends = one.less_than.join(",");
+        text += &match by_columns || ends != "MAXVALUE" {
+            true => format!(" VALUES LESS THAN ({ends})"),
+            false => " VALUES LESS THAN MAXVALUE".to_owned(),
+        };
+    } else if !one.in_values.is_empty() {
+        text += &format!(" VALUES IN ({})", listed_values(one));
+    }
+    if !one.comment.is_empty() {
+        text += &format!(" COMMENT = {}", quoted(&one.comment));
+    }
+    text + " ENGINE = InnoDB"
+}
+
+/// Formats an identifier, quoting it only if necessary.
+fn bare(name: &Name) -> String {
+    let name = &name.original;
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '$' || !c.is_ascii();
+    let is_number = name.chars().all(|c| c.is_ascii_digit());
+    match name.chars().all(is_plain) && !is_number && !is_keyword(name) {
+        true => name.clone(),
+        false => identifier(name),
+    }
+}
