@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ilmenite_alter::{AlterAction, DdlError, DdlStatement, IndexSpec, ReversibleChange};
 use ilmenite_catalog::{MetaReader, TableInfo};
 use ilmenite_codec::key::decode_table_id;
-use ilmenite_ddl::{AlterAction, DdlError, DdlStatement, IndexSpec, Job, JobState, ReversibleChange};
+use ilmenite_ddl::{Job, JobState};
 use ilmenite_store::Timestamp;
 use ilmenite_table::{IndexCodec, check_table_at};
 use rand::Rng;
@@ -108,7 +109,7 @@ pub async fn nodes_come_back(sim: &Arc<Sim>) {
 }
 
 fn statement(job: &Job) -> String {
-    let ilmenite_ddl::DdlStatement::AlterTable { table, actions } = &job.statement else {
+    let ilmenite_alter::DdlStatement::AlterTable { table, actions } = &job.statement else {
         return format!("{:?}", job.statement);
     };
     let action = |action: &AlterAction| match action {
@@ -409,7 +410,7 @@ pub fn jobs_ended_rightly(sim: &Sim) {
 /// Returns whether two rows ever had the reported duplicate value at the same time while the job was running.
 fn duplicate_was_there(sim: &Sim, job: &Job, entry: &str, key: &str) -> bool {
     let index_name = key.rsplit('.').next().unwrap_or_default();
-    let ilmenite_ddl::DdlStatement::AlterTable { actions, .. } = &job.statement else {
+    let ilmenite_alter::DdlStatement::AlterTable { actions, .. } = &job.statement else {
         return false;
     };
     let mut specs = actions.iter().filter_map(|action| match action {

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ilmenite_catalog::{Name, SchemaState};
-use ilmenite_ddl::{
-    AlterAction, DdlError, DdlStatement, IndexSpec, Job, JobChange, JobId, JobRequest, JobSettings, JobStage,
-    JobState, VerifyLevel,
+use ilmenite_alter::{
+    AlterAction, DdlError, DdlStatement, IndexSpec, JobChange, JobId, JobRequest, JobSettings, VerifyLevel,
 };
+use ilmenite_catalog::{Name, SchemaState};
+use ilmenite_ddl::{Job, JobStage, JobState};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio_util::sync::CancellationToken;

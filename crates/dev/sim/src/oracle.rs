@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 
+use ilmenite_alter::JobId;
 use ilmenite_catalog::TableRef;
-use ilmenite_ddl::JobId;
 use parking_lot::Mutex;
 
 use crate::table::Values;

@@ -7,9 +7,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ilmenite_alter::{DdlError, DdlStatement, JobId, JobSettings, TableName};
 use ilmenite_catalog::{TableId, TableRef};
 use ilmenite_codec::key::record_range;
-use ilmenite_ddl::{DdlError, DdlStatement, Job, JobId, JobSettings, TableName};
+use ilmenite_ddl::Job;
 use ilmenite_store::{Transaction, TxnMode};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

@@ -5,26 +5,22 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ilmenite_alter::{JobRequest, JobSettings};
 use ilmenite_base::SimulatedEnvironment;
-use ilmenite_ddl::{JobRequest, JobSettings};
 use ilmenite_store::{Transaction, TxnMode};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::check;
-use crate::dml;
-use crate::jobs;
 use crate::log::Log;
 use crate::mutation::Mutation;
-use crate::nemesis;
-use crate::recover;
 use crate::settings::Settings;
 use crate::sim::Sim;
 use crate::store_state::BEGIN_MS;
 use crate::table::{self, Change};
 use crate::world::World;
+use crate::{check, dml, jobs, nemesis, recover};
 
 /// The result of one simulation.
 #[derive(Debug, Clone)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ilmenite_ddl::VerifyLevel;
+use ilmenite_alter::VerifyLevel;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 

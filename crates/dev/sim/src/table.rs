@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ilmenite_alter::{
+    AlterAction, CreateTable, DdlStatement, IndexPart, IndexSpec, PartitionChange, TableName,
+};
 use ilmenite_catalog::{
     Catalog, CheckInfo, ColumnId, ColumnInfo, Name, PartitionDefinition, PartitionInfo, PartitionKind,
     PinOutcome, SchemaState, TableId, TableInfo, TableRef, TransactionPins,
@@ -12,13 +15,11 @@ use ilmenite_catalog::{
 use ilmenite_codec::key::record_key;
 use ilmenite_codec::row::Cell;
 use ilmenite_codec::{Handle, RowDecoder, RowView};
-use ilmenite_ddl::{
-    AlterAction, CreateTable, DdlStatement, IndexPart, IndexSpec, PartitionChange, TableName,
-};
 use ilmenite_expr::{EvalContext, StatementFacts};
 use ilmenite_store::{StoreRef, Transaction, TxnMode};
-use ilmenite_table::{OldRow, Partitioner, Row, RowChange, RowOutcome, TableWriter, WriteOptions};
-use ilmenite_table::{handle_layout, row_column};
+use ilmenite_table::{
+    OldRow, Partitioner, Row, RowChange, RowOutcome, TableWriter, WriteOptions, handle_layout, row_column,
+};
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -357,7 +358,7 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    pub fn new(table: &Arc<TableInfo>) -> Result<Self, ilmenite_ddl::DdlError> {
+    pub fn new(table: &Arc<TableInfo>) -> Result<Self, ilmenite_alter::DdlError> {
         let columns = table
             .public_columns()
             .map(row_column)

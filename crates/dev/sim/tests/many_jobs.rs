@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ilmenite_ddl::{AlterAction, DdlStatement, JobSettings, TableName};
+use ilmenite_alter::{AlterAction, DdlStatement, JobSettings, TableName};
 use ilmenite_sim::run::{self, Trace, run_course};
 use ilmenite_sim::settings::Settings;
 use ilmenite_sim::sim::Sim;

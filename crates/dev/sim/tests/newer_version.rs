@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ilmenite_alter::{AlterAction, JobSettings};
 use ilmenite_base::ErrorClass;
-use ilmenite_ddl::{AlterAction, JobSettings, JobStage, JobState};
+use ilmenite_ddl::{JobStage, JobState};
 use ilmenite_sim::jobs::{self, finished_jobs, live_jobs};
 use ilmenite_sim::mutation::Mutation;
 use ilmenite_sim::node::Node;

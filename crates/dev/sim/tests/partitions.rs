@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_ddl::{JobSettings, JobStage};
+use ilmenite_alter::JobSettings;
+use ilmenite_ddl::JobStage;
 use ilmenite_sim::jobs::{self, live_jobs};
 use ilmenite_sim::mutation::Mutation;
 use ilmenite_sim::run::{self, Report, Trace, run_course};

@@ -4,7 +4,8 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_ddl::{AlterAction, DdlError, Job, JobStage, JobState};
+use ilmenite_alter::{AlterAction, DdlError};
+use ilmenite_ddl::{Job, JobStage, JobState};
 use ilmenite_sim::bucket_state::BucketFault;
 use ilmenite_sim::jobs::{self, finished_jobs, live_jobs};
 use ilmenite_sim::link::Target;
@@ -30,22 +31,22 @@ fn course<F: Future<Output = ()>>(settings: Settings, course: impl FnOnce(Arc<Si
     );
 }
 
-fn add_index(name: &str, unique: bool) -> ilmenite_ddl::DdlStatement {
+fn add_index(name: &str, unique: bool) -> ilmenite_alter::DdlStatement {
     table::alter(
         "t0",
         vec![AlterAction::AddIndex(table::index(name, &["b", "id"], unique))],
     )
 }
 
-async fn submit(sim: &Arc<Sim>, node: &Node, unique: bool, settings: ilmenite_ddl::JobSettings) -> i64 {
+async fn submit(sim: &Arc<Sim>, node: &Node, unique: bool, settings: ilmenite_alter::JobSettings) -> i64 {
     jobs::submit(sim, node, 0, add_index("i", unique), settings, false)
         .await
         .expect("submitted")
 }
 
 /// Returns job settings that throttle the build enough for a test to interfere with it.
-fn slow() -> ilmenite_ddl::JobSettings {
-    ilmenite_ddl::JobSettings {
+fn slow() -> ilmenite_alter::JobSettings {
+    ilmenite_alter::JobSettings {
         max_write_speed_bytes: 500,
         ..jobs::plain_settings()
     }
@@ -404,7 +405,7 @@ fn long_object_store_outage_rolls_back_the_job_and_leaks_nothing() {
 fn a_job_that_is_paused_and_resumed_in_the_queue_keeps_its_place() {
     course(Settings::still(2, 300), |sim| async move {
         let node = owner(&sim);
-        let very_slow = ilmenite_ddl::JobSettings {
+        let very_slow = ilmenite_alter::JobSettings {
             max_write_speed_bytes: 100,
             ..jobs::plain_settings()
         };
@@ -531,8 +532,8 @@ fn reelected_owner_runs_the_job_with_a_single_worker() {
 fn planning_errors_never_produce_an_incomplete_plan() {
     course(Settings::still(2, 300), |sim| async move {
         let node = owner(&sim);
-        let settings = ilmenite_ddl::JobSettings {
-            verify: ilmenite_ddl::VerifyLevel::Off,
+        let settings = ilmenite_alter::JobSettings {
+            verify: ilmenite_alter::VerifyLevel::Off,
             ..jobs::plain_settings()
         };
         for n in 0..12 {

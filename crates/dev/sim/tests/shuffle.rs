@@ -6,7 +6,8 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_ddl::{AlterAction, Job, JobSettings, JobState};
+use ilmenite_alter::{AlterAction, JobSettings};
+use ilmenite_ddl::{Job, JobState};
 use ilmenite_sim::node::Node;
 use ilmenite_sim::run::{self, Trace, run_course};
 use ilmenite_sim::settings::Settings;

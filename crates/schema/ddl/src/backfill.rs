@@ -66,6 +66,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ilmenite_alter::{DdlError, JobId, Result, SourceFile};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::Catalog;
 use ilmenite_objstore::ObjectStorage;
@@ -77,9 +78,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::error::{DdlError, Result};
-use crate::ids::JobId;
-use crate::import::{ImportFileReader, ImportRowParser, SourceFile};
+use crate::import::{ImportFileReader, ImportRowParser};
 use crate::job::JobStore;
 use meta::BuildMeta;
 use shuffle::{Inboxes, ShuffleTransport};

@@ -3,6 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ilmenite_alter::{
+    AlterAction, DdlError, DdlStatement, JobChange, JobId, JobOutcome, JobRequest, Result, ReversibleChange,
+    TableName, UndoRequest,
+};
 use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::{Catalog, Topic};
 use ilmenite_store::StoreRef;
@@ -11,13 +15,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::backfill::shuffle::{ShuffleKind, ShuffleTransport};
 use crate::backfill::{Backfill, BackfillKind, FinishKind};
-use crate::error::{DdlError, Result};
-use crate::ids::JobId;
 use crate::import::{ImportRowParser, ImportRowSample};
 use crate::job::{Job, JobStage, JobState, JobStore, JobType};
-use crate::statement::{
-    AlterAction, DdlStatement, JobChange, JobOutcome, JobRequest, ReversibleChange, TableName, UndoRequest,
-};
 use crate::throttle::{BuildThrottler, ThrottleLimits};
 use crate::validate::ValidateKind;
 use crate::worker::{DdlPreview, ImportPreview, Worker};

@@ -3,12 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ilmenite_alter::{JobId, Result};
 use ilmenite_store::rows::{self, ConditionalWrite};
 use ilmenite_store::{KeyRange, ScanOptions, Transaction, TxnMode};
 
 use crate::ddl::Ddl;
-use crate::error::Result;
-use crate::ids::JobId;
 use crate::job::{EVENT_PREFIX, EventKind, JobEvent};
 
 /// The maximum number of events read at a time.

@@ -16,24 +16,23 @@ pub(crate) use event::EVENT_PREFIX;
 pub use event::{EventKind, JobEvent};
 pub use kind::JobType;
 pub(crate) use locked_copy::LockedCopy;
+
+use ilmenite_alter::schema::SubJob;
+use ilmenite_alter::{Conflict, DdlError, DdlStatement, InvolvedObject, JobId, JobSettings, JobWarning};
+use ilmenite_catalog::{SchemaId, SchemaState, SchemaVersion, SessionId, TableId, TableInfo};
+use ilmenite_store::Timestamp;
+use ilmenite_task::RetryStatus;
+use serde::{Deserialize, Serialize};
+
+use crate::window::BuildWindow;
 use pauses::PauseHistory;
+
 pub use rows::DeleteRange;
 pub(crate) use rows::{
     DroppedTable, JobStore, ObjectSweep, SAMPLES_PREFIX, delete_range_job, delete_range_key, dropped_key,
     history_key, job_key, samples_key, source_key, storage_key, sweep_key,
 };
 pub(crate) use undo_record::UndoRecord;
-
-use ilmenite_catalog::{SchemaId, SchemaState, SchemaVersion, SessionId, TableId, TableInfo};
-use ilmenite_store::Timestamp;
-use ilmenite_task::RetryStatus;
-use serde::{Deserialize, Serialize};
-
-use crate::error::DdlError;
-use crate::ids::JobId;
-use crate::schema::SubJob;
-use crate::statement::{DdlStatement, JobSettings, JobWarning};
-use crate::window::BuildWindow;
 
 /// The state of a job. The numbers and the transitions are TiDB's:
 ///
@@ -172,7 +171,7 @@ pub struct ReorgMeta {
     /// that is never displayed.
     pub use_cloud_storage: bool,
     pub target_scope: String,
-    pub verify: crate::VerifyLevel,
+    pub verify: ilmenite_alter::VerifyLevel,
     /// The time window in which the build may run, in the syntax of `BuildWindow`. Empty means any time.
     pub window: String,
     /// Whether a build that cannot continue pauses instead of rolling back (`ilmenite_ddl_manual_recovery`).
@@ -345,44 +344,6 @@ pub struct VerifiedIndex {
     pub name: String,
     pub entries: u64,
     pub hash: String,
-}
-
-/// A value that occurs in more than one row of a unique key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Conflict {
-    pub index: String,
-    /// The decoded key value, formatted as `v1-v2`.
-    pub entry: String,
-    /// The handles of the conflicting rows, as text.
-    pub handles: Vec<String>,
-    /// The storage keys of the first two conflicting rows.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub keys: Vec<Vec<u8>>,
-}
-
-/// A database or table that a job involves. A `table` of `None` means the whole database, and an empty
-/// `schema` means all databases.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct InvolvedObject {
-    pub schema: String,
-    pub table: Option<String>,
-}
-
-impl InvolvedObject {
-    pub(crate) fn everything() -> Self {
-        InvolvedObject {
-            schema: String::new(),
-            table: None,
-        }
-    }
-
-    pub fn conflicts_with(&self, other: &InvolvedObject) -> bool {
-        let same_table = match (&self.table, &other.table) {
-            (Some(a), Some(b)) => a == b,
-            _ => true,
-        };
-        self.schema.is_empty() || other.schema.is_empty() || (self.schema == other.schema && same_table)
-    }
 }
 
 impl Job {

@@ -2,10 +2,8 @@
 //! on the `task` and `sort` crates), verification and rollback.
 //!
 //! - `ddl`, `view`: the public API, which submits, controls and lists jobs.
-//! - `statement`: the schema changes that a session can request.
 //! - `job`: the durable record of one schema change.
-//! - `schema`: the effect of a statement on a table definition, as pure functions.
-//! - `worker`: advances each job step by step on the DDL owner.
+//! - `worker`: advances each job step by step on the DDL owner. `worker::estimate` predicts the cost of a job.
 //! - `backfill`: index builds and their correctness argument. Index maintenance by concurrent DML is in
 //!   `ilmenite_table`.
 //! - `import`: IMPORT INTO, which loads a table from files.
@@ -14,6 +12,7 @@
 //! - `events`: job events for the webhook.
 //! - `progress`, `samples`: a build's progress and ETA, and its throughput history.
 //!
+//! Statements, errors and the pure transformations of table definitions are in `ilmenite_alter`.
 //! This crate does not depend on sessions or on the MySQL protocol.
 
 // Hash iteration order is random, and a simulation run must be reproducible from its seed.
@@ -21,40 +20,34 @@
 
 mod backfill;
 mod ddl;
-mod error;
 mod events;
-mod ids;
 mod import;
 mod job;
 #[cfg(test)]
 mod model_check;
 mod progress;
 mod samples;
-pub mod schema;
-mod statement;
 mod throttle;
 mod validate;
 mod view;
 mod window;
 mod worker;
 
+use ilmenite_alter::{DdlError, Result};
+
 pub use backfill::shuffle::ShuffleTransport;
 pub use backfill::{Backfill, BackfillConfig, OpenStorage, StorageLocation, sizing};
 pub use ddl::{Ddl, DdlConfig, task_kinds};
-pub use error::{CommentedObject, DdlError, Result};
 pub use events::DelayTracker;
-pub use ids::JobId;
 pub use import::{
-    ImportDiagnostics, ImportFileReader, ImportInto, ImportJobState, ImportRowParser, ImportRowSample,
-    ImportRowSink, OnDuplicate, SourceFile, find_files, local_path,
+    ImportDiagnostics, ImportFileReader, ImportRowParser, ImportRowSample, ImportRowSink, find_files,
+    local_path,
 };
 pub use job::{
-    BuildCost, Conflict, DeleteRange, EventKind, InvolvedObject, Job, JobEvent, JobStage, JobState, JobType,
-    ReorgMeta, VerifiedIndex,
+    BuildCost, DeleteRange, EventKind, Job, JobEvent, JobStage, JobState, JobType, ReorgMeta, VerifiedIndex,
 };
 pub use progress::JobProgress;
 pub use samples::{JobSample, JobSamples};
-pub use statement::*;
 pub use throttle::ThrottleLimits;
 pub use view::{BlockerRow, ConflictRow, JobRow, SubtaskRow};
 pub use window::BuildWindow;

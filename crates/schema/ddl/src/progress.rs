@@ -5,12 +5,12 @@
 //! change later. The ETA is the remaining estimated work at the recent speed and under the current write
 //! speed limit.
 
+use ilmenite_alter::ImportInto;
 use ilmenite_store::Timestamp;
 use ilmenite_task::{Progress, StepProgress, TaskState, TaskStatus};
 
 use crate::backfill::meta::{INGEST_STEP, MERGE_STEP, READ_STEP, RESOLVING_STEPS};
 use crate::backfill::shuffle::LOST_STEPS;
-use crate::import::ImportInto;
 use crate::job::{BUILD_STEPS, BuildCost, Job, JobStage, JobState};
 
 /// The progress of a build.

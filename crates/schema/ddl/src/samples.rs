@@ -8,13 +8,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ilmenite_alter::{JobId, Result};
 use ilmenite_store::rows::{self, ConditionalWrite, encode};
 use ilmenite_store::{CommitOptions, Durability, KeyRange, ScanOptions};
 use serde::{Deserialize, Serialize};
 
 use crate::ddl::Ddl;
-use crate::error::Result;
-use crate::ids::JobId;
 use crate::job::{SAMPLES_PREFIX, samples_key};
 use crate::progress::JobProgress;
 

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ilmenite_alter::Result;
 use ilmenite_base::cpu::{self, CpuUsage};
 use ilmenite_base::pacing::{ALL, BackgroundActivity, LatencyHistogram, StatementLoad, ThrottleController};
 use ilmenite_base::{background, memory};
@@ -13,8 +14,6 @@ use ilmenite_catalog::{Catalog, NodeHealth, NodeThrottling};
 use ilmenite_sort::MemoryBudget;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
-
-use crate::error::Result;
 
 /// The interval between measurements of statement latency. `HOLDING_ROUND` is used instead while a latency
 /// target is set.

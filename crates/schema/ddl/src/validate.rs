@@ -30,18 +30,18 @@ mod validate_task;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_alter::{DdlError, Result};
 use ilmenite_base::ErrorClass;
 use ilmenite_codec::HandleRef;
 use ilmenite_codec::key::decode_record_handle;
 use ilmenite_store::KvBatch;
 use ilmenite_task::TaskError;
 
-pub(crate) use range_validator::RangeValidator;
-pub(crate) use validate_task::{VALIDATE_KIND, ValidateKind, ValidateOutput};
-
 use crate::backfill::Backfill;
 use crate::backfill::meta::BuildMeta;
-use crate::error::{DdlError, Result};
+
+pub(crate) use range_validator::RangeValidator;
+pub(crate) use validate_task::{VALIDATE_KIND, ValidateKind, ValidateOutput};
 
 /// A constraint that existing rows are validated against. A new instance is created for each range of the
 /// table.

@@ -2,6 +2,7 @@
 
 mod comments;
 
+use ilmenite_alter::{JobId, Result};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{Blocker, SchemaView};
 use ilmenite_codec::key::index_range;
@@ -10,8 +11,6 @@ use ilmenite_table::whole_tables;
 use ilmenite_task::{Bottleneck, RetryStatus, TaskStatus};
 
 use crate::ddl::Ddl;
-use crate::error::Result;
-use crate::ids::JobId;
 use crate::job::{BuildCost, Job, JobState, JobType, VerifiedIndex};
 use crate::progress::JobProgress;
 use comments::{comments, public_comments};

@@ -7,12 +7,9 @@
 //!
 //! Notifications wake the worker, and polling is the fallback for changes made on other nodes.
 
-mod actual_cost;
 mod alter;
 mod build;
-mod build_history;
 mod cleanup;
-mod cost_model;
 mod create;
 mod data_loss;
 mod driver;
@@ -22,17 +19,14 @@ mod failure;
 mod foreign_keys;
 mod global_index_cleanup;
 mod import;
-mod import_preview;
 mod locked_copy;
 mod locks;
 mod new_foreign_keys;
 mod outcome;
 mod partitions;
 mod postpone;
-mod preview;
 mod retention;
 mod row_keys;
-mod sample;
 mod schema_objects;
 mod step;
 mod step_catalog;
@@ -42,15 +36,16 @@ mod undo;
 mod validate;
 
 pub use data_loss::{DataLoss, discarded_by_alter};
+pub use estimate::import_preview::ImportPreview;
+pub use estimate::preview::{ChangeWorkKind, DdlPreview};
+pub use estimate::sample::RowCountSource;
 pub use estimate::{BuildEstimate, EstimatedIndex, ImportEstimate};
-pub use import_preview::ImportPreview;
-pub use preview::{ChangeWorkKind, DdlPreview};
-pub use sample::RowCountSource;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ilmenite_alter::{DdlError, JobId, Result};
 use ilmenite_base::{Notifier, RetryPolicy};
 use ilmenite_catalog::{Catalog, OwnerTerm, TableId, Topic};
 use ilmenite_store::rows::StoredMetadataRow;
@@ -59,8 +54,6 @@ use ilmenite_task::Tasks;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::error::{DdlError, Result};
-use crate::ids::JobId;
 use crate::job::{Job, JobStage, JobState, JobStore};
 
 /// The maximum number of concurrent jobs that change only metadata. `MAX_REORG_JOBS` is the limit for jobs

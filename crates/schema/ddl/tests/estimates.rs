@@ -2,9 +2,11 @@
 
 mod common;
 
-use common::*;
+use ilmenite_alter::{IndexSpec, JobRequest, JobSettings};
 use ilmenite_ddl::*;
 use tempfile::TempDir;
+
+use common::*;
 
 const ROWS: i64 = 24_000;
 

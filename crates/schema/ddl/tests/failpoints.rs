@@ -6,9 +6,11 @@ mod common;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use common::*;
+use ilmenite_alter::{DdlError, JobChange, JobSettings};
 use ilmenite_ddl::*;
 use tempfile::TempDir;
+
+use common::*;
 
 /// Serializes the tests, because failpoints are global to the process.
 static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());

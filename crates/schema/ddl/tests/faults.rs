@@ -6,6 +6,7 @@ mod common;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ilmenite_alter::{AlterAction, JobId, JobSettings};
 use ilmenite_ddl::*;
 use ilmenite_objstore::testing::{Fault, Faults, Rule};
 use ilmenite_objstore::{Op as StorageOp, StorageErrorKind};

@@ -5,13 +5,15 @@ mod common;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use common::*;
+use ilmenite_alter::{AlterAction, ColumnPosition, DdlStatement, JobChange, JobOutcome, JobSettings, Result};
 use ilmenite_catalog::{Name, SchemaState};
 use ilmenite_codec::Handle;
 use ilmenite_ddl::*;
 use ilmenite_store::{Check, KeyRange, Transaction, TxnMode};
 use ilmenite_types::Datum;
 use tempfile::TempDir;
+
+use common::*;
 
 fn code(result: Result<JobOutcome>) -> u16 {
     result.expect_err("must fail").code()

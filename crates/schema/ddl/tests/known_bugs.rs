@@ -5,18 +5,18 @@ mod common;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use common::*;
+use ilmenite_alter::{IndexSpec, JobChange, JobId, JobSettings};
 use ilmenite_catalog::{SchemaState, TransactionPins};
-use ilmenite_codec::{
-    Handle,
-    key::{index_range, record_range},
-};
+use ilmenite_codec::Handle;
+use ilmenite_codec::key::{index_range, record_range};
 use ilmenite_ddl::*;
 use ilmenite_store::{KeyRange, Transaction, TxnMode};
 use ilmenite_table::{Row, RowChange, RowOutcome, TableWriter, WriteOptions};
 use ilmenite_types::{Collation, DateFlags, Datum, FieldType, Time, TimeKind, TypeCode};
 use jiff::tz::TimeZone;
 use tempfile::TempDir;
+
+use common::*;
 
 /// Returns settings with a write speed so low that a test can observe a build of a few thousand rows in
 /// progress.

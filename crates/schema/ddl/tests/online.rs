@@ -8,16 +8,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use common::*;
+use ilmenite_alter::{AlterAction, IndexSpec, JobSettings};
 use ilmenite_base::ErrorClass;
 use ilmenite_codec::Handle;
-use ilmenite_ddl::*;
 use ilmenite_store::{Transaction, TxnMode};
 use ilmenite_table::RowOutcome;
 use ilmenite_types::Datum;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
+
+use common::*;
 
 /// The last committed state of each row that one writer changed, by handle. `None` means that the row was
 /// deleted.

@@ -8,17 +8,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use common::*;
+use ilmenite_alter::{JobChange, JobSettings};
 use ilmenite_base::ErrorClass;
 use ilmenite_codec::Handle;
 use ilmenite_codec::key::record_range;
-use ilmenite_ddl::{JobChange, JobSettings};
 use ilmenite_store::{Check, CommitOptions, KeyRange, Transaction, TxnMode};
 use ilmenite_table::RowOutcome;
 use ilmenite_types::Datum;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
+
+use common::*;
 
 /// The last committed value of column `a` in each row, by handle. The outer `None` means that the row was
 /// deleted, and the inner `None` means NULL.

@@ -6,7 +6,7 @@ mod common;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use common::*;
+use ilmenite_alter::{JobId, JobSettings};
 use ilmenite_base::clock::wall_ms;
 use ilmenite_base::pacing::ALL;
 use ilmenite_base::{SimulatedEnvironment, background, simulate};
@@ -14,6 +14,8 @@ use ilmenite_ddl::*;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tempfile::TempDir;
+
+use common::*;
 
 const ROWS: i64 = 20_000;
 

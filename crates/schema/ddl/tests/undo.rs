@@ -5,9 +5,10 @@ mod common;
 
 use std::time::Duration;
 
-use common::*;
-use ilmenite_ddl::*;
+use ilmenite_alter::{JobChange, JobId, JobOutcome, JobSettings, Result};
 use tempfile::TempDir;
+
+use common::*;
 
 fn undoable(seconds: u64) -> JobSettings {
     JobSettings {

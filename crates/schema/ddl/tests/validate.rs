@@ -7,12 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use common::*;
+use ilmenite_alter::{DdlError, JobSettings};
 use ilmenite_base::ErrorClass;
 use ilmenite_codec::Handle;
-use ilmenite_ddl::*;
 use ilmenite_types::Datum;
 use tempfile::TempDir;
+
+use common::*;
 
 /// Writes rows continuously, and writes NULL whenever the column is being changed to NOT NULL. Returns the
 /// number of writes that were rejected.

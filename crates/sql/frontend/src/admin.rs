@@ -4,8 +4,9 @@
 #[cfg(test)]
 mod tests;
 
+use ilmenite_alter::{JobChange, JobId};
 use ilmenite_catalog::{TableInfo, TableRef};
-use ilmenite_ddl::{JobChange, JobId, JobRow};
+use ilmenite_ddl::JobRow;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{ResultSink, Row, StatementOutcome};
 use ilmenite_parser::{Admin, Maintenance, TableName, literal_value};

@@ -7,12 +7,12 @@ mod rename;
 
 use std::collections::BTreeSet;
 
+use ilmenite_alter::{AdoptTable, AdoptTables, DdlStatement, NewDatabase};
 use ilmenite_backup::{
     BackupJobRequest, BackupOperation, BackupScope, BackupSpec, Backups, Error as BackupError, Manifest,
     TableBackup, TableIdMapping, back_up_log, pinned,
 };
 use ilmenite_catalog::{Name, SchemaView, TableId};
-use ilmenite_ddl::{AdoptTable, AdoptTables, DdlStatement, NewDatabase};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_parser::{Backup, BackupSelection, PointInTimeSpec, TableName, Transfer};

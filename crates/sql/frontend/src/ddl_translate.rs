@@ -18,8 +18,8 @@ mod sequence;
 mod tests;
 mod view;
 
+use ilmenite_alter::{AlterAction as Action, DdlStatement, TableName as Target};
 use ilmenite_catalog::{Name, SchemaView, TableRef};
-use ilmenite_ddl::{AlterAction as Action, DdlStatement, TableName as Target};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{CharsetOptions, Ddl, OnlineOptions, Recover, TableName, TableOptions};
 use ilmenite_session::Warnings;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_alter::DdlError;
 use ilmenite_backup::{
     BackupJobRequest, BackupOperation, Backups, Error as BackupError, ExportFileSetWriter, ExportLayout,
     ExportSpec, ExportTotals, ExportedFile, delete_files, file_stem, write_sums,
 };
 use ilmenite_base::{memory, rng};
 use ilmenite_catalog::{MetaReader, SchemaInfo, TableInfo};
-use ilmenite_ddl::DdlError;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row, SpillDir, StatementOutcome};
 use ilmenite_formats::{Column, Compression, CsvDialect, FileFormat, FileSchema};

@@ -10,12 +10,13 @@ mod source;
 use std::ops::ControlFlow;
 
 use futures::FutureExt;
+use ilmenite_alter::{
+    DdlError, DdlStatement, ImportInto as Import, JobId, JobRequest, JobSettings, SourceFile, TableName,
+    VerifyLevel,
+};
 use ilmenite_base::ErrorClass;
 use ilmenite_base::redact::redact_uri;
-use ilmenite_ddl::{
-    DdlError, DdlStatement, ImportInto as Import, ImportPreview, ImportRowSample, JobId, JobRequest,
-    JobSettings, SourceFile, TableName, VerifyLevel, find_files, local_path,
-};
+use ilmenite_ddl::{ImportPreview, ImportRowSample, find_files, local_path};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_infoschema::show::import_jobs;
@@ -139,7 +140,7 @@ pub(crate) async fn look(ctx: &SessionContext, request: &JobRequest) -> Result<I
     };
     ctx.statement.check()?;
     let mut preview = foresee(ctx, request, &first).await?;
-    preview.refusals.extend(wrong.map(ilmenite_ddl::DdlError::from));
+    preview.refusals.extend(wrong.map(ilmenite_alter::DdlError::from));
     Ok(preview)
 }
 
@@ -166,10 +167,10 @@ pub(crate) async fn job_of(
         group_key: import.group_key.clone(),
         tolerated_errors: import.tolerated_errors,
         on_duplicate: match import.on_duplicate {
-            OnDuplicate::Default => ilmenite_ddl::OnDuplicate::Error,
-            OnDuplicate::Ignore => ilmenite_ddl::OnDuplicate::Ignore,
-            OnDuplicate::Replace => ilmenite_ddl::OnDuplicate::Replace,
-            OnDuplicate::Capture => ilmenite_ddl::OnDuplicate::Capture,
+            OnDuplicate::Default => ilmenite_alter::OnDuplicate::Error,
+            OnDuplicate::Ignore => ilmenite_alter::OnDuplicate::Ignore,
+            OnDuplicate::Replace => ilmenite_alter::OnDuplicate::Replace,
+            OnDuplicate::Capture => ilmenite_alter::OnDuplicate::Capture,
         },
         load_into: None,
         creates: None,

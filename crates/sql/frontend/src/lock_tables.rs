@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ilmenite_alter::{DdlStatement, TableName};
 use ilmenite_catalog::{LockMode, ReadOnly, SchemaView};
-use ilmenite_ddl::{DdlStatement, TableName};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::TableName as ParsedName;
 use ilmenite_planner::{Privilege, same_name, virtual_schema};

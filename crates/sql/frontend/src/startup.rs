@@ -5,10 +5,9 @@ use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
+use ilmenite_alter::{DdlError, ImportInto};
 use ilmenite_base::ErrorClass;
-use ilmenite_ddl::{
-    DdlError, ImportDiagnostics, ImportFileReader, ImportInto, ImportRowParser, ImportRowSink,
-};
+use ilmenite_ddl::{ImportDiagnostics, ImportFileReader, ImportRowParser, ImportRowSink};
 use ilmenite_error::Result;
 use ilmenite_infoschema::SystemTables;
 use ilmenite_session::{NodeServices, NodeServicesConfig};
@@ -35,7 +34,7 @@ impl ImportRowParser for RowMaker {
         import: &ImportInto,
         text: ImportFileReader,
         rows: &mut dyn ImportRowSink,
-    ) -> ilmenite_ddl::Result<ImportDiagnostics> {
+    ) -> ilmenite_alter::Result<ImportDiagnostics> {
         let stopping = || DdlError::Internal {
             class: ErrorClass::Transient,
             message: "the server is stopping".into(),

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use ilmenite_alter::DdlError;
 use ilmenite_codec::index_prefix;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
 use ilmenite_table::SizedKeyRange;
@@ -20,7 +21,6 @@ use super::meta::{
 use super::plan::{IngestFacts, ReadFacts, plan_build, plan_ingest, plan_merge};
 use super::sizing::MIN_INGEST_BYTES;
 use super::{Backfill, conflict_resolution, ingest, read};
-use crate::error::DdlError;
 
 pub(crate) struct BackfillKind {
     pub engine: Arc<Backfill>,

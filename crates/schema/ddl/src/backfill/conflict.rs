@@ -2,6 +2,7 @@
 //! and conflict reports.
 
 use bytes::Bytes;
+use ilmenite_alter::{BuildFailure, Conflict, DdlError, Result};
 use ilmenite_catalog::{IndexInfo, TableInfo};
 use ilmenite_codec::key::{TableKey, decode_table_key};
 use ilmenite_codec::row::RowWriter;
@@ -10,9 +11,7 @@ use ilmenite_sort::{Duplicate, Duplicates};
 use ilmenite_table::{IndexCodec, decode_duplicate, duplicate_error, handle_layout, handle_text, row_column};
 use ilmenite_task::TaskError;
 
-use super::meta::{BuildFailure, BuildMeta, COPIES};
-use crate::error::{DdlError, Result};
-use crate::job::Conflict;
+use super::meta::{BuildMeta, COPIES};
 
 /// Builds the conflict report for index entries that have the same key but belong to different rows.
 fn conflict_of(

@@ -17,6 +17,7 @@
 //! rejected with an error. In capture mode no row wins, and read-index ignores the marks on rows that the
 //! table already had.
 
+use ilmenite_alter::{DdlError, OnDuplicate};
 use ilmenite_error::Error;
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_sort::{DuplicatePolicy, Merge, MergeOptions, RunMeta, RunSorter, SortedRun, SorterOptions};
@@ -33,8 +34,6 @@ use super::meta::{
 };
 use super::plan::{outputs, to_read};
 use super::sizing::{BATCH_BYTES, merge_budget_bytes};
-use crate::error::DdlError;
-use crate::import::OnDuplicate;
 
 /// A row's position in the import's input: the ordinal of the subtask that read the row, followed by the
 /// number of rows that the subtask had read before. Both are big-endian.

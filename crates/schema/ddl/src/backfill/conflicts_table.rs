@@ -5,15 +5,13 @@
 //! same schema version as the import's shadow table.
 
 use bytes::Bytes;
+use ilmenite_alter::{ImportInto, Result};
 use ilmenite_catalog::{ColumnInfo, SchemaState, TableId, TableInfo};
 use ilmenite_codec::key::decode_record_handle;
 use ilmenite_codec::{HandleRef, RowColumn, RowDecoder, RowEncoder, record_key};
 use ilmenite_store::KvBatch;
 use ilmenite_table::{RowExtender, handle_layout, row_column};
 use ilmenite_types::{Datum, FieldFlags};
-
-use crate::error::Result;
-use crate::import::ImportInto;
 
 /// The column flags that impose or indicate a constraint. They are cleared in the conflicts table.
 const RULES: u32 = FieldFlags::NOT_NULL

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_alter::{DdlError, VerifyLevel};
 use ilmenite_catalog::IndexId;
 use ilmenite_codec::{index_range, record_range};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, Timestamp};
@@ -19,8 +20,6 @@ use super::meta::{
 };
 use super::plan::check_cover;
 use super::{Backfill, reconcile, verify};
-use crate::error::DdlError;
-use crate::statement::VerifyLevel;
 
 /// The maximum number of notes (unique keys recorded by concurrent DML) that one reconcile subtask processes.
 const NOTES_PER_SUBTASK: u64 = 20_000;

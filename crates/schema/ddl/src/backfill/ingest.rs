@@ -341,7 +341,7 @@ impl<'a> IngestWriter<'a> {
                 "the store ingested {ingested} entries, but {} were written",
                 self.entries
             );
-            return Err(crate::DdlError::bug(text).into());
+            return Err(ilmenite_alter::DdlError::bug(text).into());
         }
         Ok(self.distinct)
     }

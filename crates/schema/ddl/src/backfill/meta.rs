@@ -2,6 +2,7 @@
 //! each subtask, and failure details. Everything is stored as JSON so that any node can read it.
 
 use bytes::Bytes;
+use ilmenite_alter::{DdlError, ImportInto, JobId, Result, VerifyLevel};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{IndexId, IndexInfo, TableId, TableInfo};
 use ilmenite_codec::IndexEncoder;
@@ -15,11 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::distinct_counts::DistinctCounts;
 use super::shuffle::ShuffleLayout;
-use crate::error::{DdlError, Result};
-use crate::ids::JobId;
-use crate::import::{ImportDiagnostics, ImportInto};
-use crate::job::Conflict;
-use crate::statement::VerifyLevel;
+use crate::import::ImportDiagnostics;
 
 /// The task kind with the steps read-index → merge-sort → write&ingest.
 pub(crate) const BACKFILL_KIND: &str = "backfill";
@@ -465,35 +462,6 @@ pub(crate) struct VerifyPart {
     /// The estimated number of rows or entries in the range, or 0 if unknown.
     #[serde(default)]
     pub rows: u64,
-}
-
-/// The cause of a build task's failure. It is serialized into the task's error so that the job can report the
-/// original error and conflicts.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct BuildFailure {
-    pub error: DdlError,
-    #[serde(default)]
-    pub conflicts: Vec<Conflict>,
-}
-
-impl From<BuildFailure> for TaskError {
-    fn from(failure: BuildFailure) -> Self {
-        TaskError {
-            class: failure.error.class(),
-            message: failure.error.to_string(),
-            detail: serde_json::to_value(&failure).ok(),
-        }
-    }
-}
-
-impl From<DdlError> for TaskError {
-    fn from(error: DdlError) -> Self {
-        BuildFailure {
-            error,
-            conflicts: Vec::new(),
-        }
-        .into()
-    }
 }
 
 pub(crate) fn parse<T: DeserializeOwned>(value: &serde_json::Value) -> Result<T> {

@@ -2,6 +2,7 @@
 //! subtasks, and facts that were gathered from the store beforehand.
 
 use bytes::Bytes;
+use ilmenite_alter::{DdlError, ImportInto};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{IndexId, TableId};
 use ilmenite_sort::{PlannedRange, RunMeta, merge_groups, needs_merge, plan_ranges};
@@ -16,8 +17,6 @@ use super::meta::{
     PartialStatisticsFile, READ_STEP, ReadMeta, ReadOutput, parse, value,
 };
 use super::sizing::{ingest_target_bytes, merge_budget_bytes};
-use crate::error::DdlError;
-use crate::import::ImportInto;
 
 /// The input for planning read-index: the key range and regions of each partition that had rows at the
 /// snapshot.

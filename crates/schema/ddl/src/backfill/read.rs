@@ -7,6 +7,7 @@
 mod import_rows;
 mod row_copy;
 
+use ilmenite_alter::{BuildFailure, DdlError};
 use ilmenite_base::background;
 use ilmenite_codec::IndexEncoder;
 use ilmenite_codec::key::{INDEX_PREFIX_LEN, decode_record_handle};
@@ -22,13 +23,12 @@ use super::conflict::add_duplicates;
 use super::distinct_counts::DistinctCounts;
 use super::ingest::{self, observed};
 use super::meta::{
-    AS_READ, BackfillRowSource, BuildFailure, BuildMeta, COPIES, ReadIndexOutput, ReadMeta, ReadOutput,
-    cancelled, parse, sort_error, store_error, value,
+    AS_READ, BackfillRowSource, BuildMeta, COPIES, ReadIndexOutput, ReadMeta, ReadOutput, cancelled, parse,
+    sort_error, store_error, value,
 };
 use super::shuffle::{Outbox, ShuffleLayout};
 use super::sizing::{SCAN_BYTES, outbox_bytes, sorters};
 use super::{Backfill, statistics};
-use crate::error::DdlError;
 use crate::import::READING_BYTES;
 use crate::validate::RangeValidator;
 use row_copy::RowCopyState;

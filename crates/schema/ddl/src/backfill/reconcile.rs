@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ilmenite_alter::{BuildFailure, Conflict, DdlError, Result};
 use ilmenite_base::{ErrorClass, RetryPolicy, background, clock};
 use ilmenite_catalog::{IndexId, IndexInfo, TableInfo};
 use ilmenite_codec::IndexEncoder;
@@ -18,9 +19,7 @@ use ilmenite_task::{Progress, RetryStatus, SubtaskContext, TaskError};
 use serde_json::Value;
 
 use super::Backfill;
-use super::meta::{BuildFailure, BuildMeta, ReconcilePart, cancelled, parse, store_error, value};
-use crate::error::{DdlError, Result};
-use crate::job::Conflict;
+use super::meta::{BuildMeta, ReconcilePart, cancelled, parse, store_error, value};
 
 /// The maximum duration of one lock wait. Cancellation is checked between waits.
 const LOCK_WAIT: Duration = Duration::from_secs(1);

@@ -7,6 +7,7 @@
 //! A failure here never fails the job. If any partial statistics are missing, the table is published without
 //! statistics and is analyzed later like any other table.
 
+use ilmenite_alter::DdlError;
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_stats::{PartialStatistics, SAMPLE_BYTES, StatisticsDetail, TableStatistics};
 use ilmenite_store::{CommitOptions, EntryDigest};
@@ -16,7 +17,6 @@ use serde_json::Value;
 use super::Backfill;
 use super::distinct_counts::DistinctCounts;
 use super::meta::{BuildMeta, COPIES, IngestOutput, PartialStatisticsFile, cancelled, value};
-use crate::error::DdlError;
 
 /// Statistics collection uses `1 / MEMORY_SHARE` of the memory that a subtask's sorter can spare. Collection
 /// is skipped if that is less than `LEAST_MEMORY_BYTES`.

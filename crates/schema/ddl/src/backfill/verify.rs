@@ -2,6 +2,7 @@
 //! the entries actually stored in a range of an index. It also compares each value that the job has rewritten
 //! with the conversion of its source value.
 
+use ilmenite_alter::DdlError;
 use ilmenite_sort::{Duplicate, Duplicates, MAX_DUPLICATE_SAMPLES};
 use ilmenite_store::{EntryDigest, IngestConflict, KvBatch};
 use ilmenite_table::{RangeDigest, ValueCheck};
@@ -11,7 +12,6 @@ use serde_json::Value;
 use super::Backfill;
 use super::conflict::add_duplicates;
 use super::meta::{BuildMeta, COPIES, FinishOutput, VerifyPart, cancelled, parse, store_error, value};
-use crate::error::DdlError;
 
 pub(super) async fn run(
     engine: &Backfill,

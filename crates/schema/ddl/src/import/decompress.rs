@@ -4,12 +4,10 @@ use std::io::{self, Read, Write};
 
 use bytes::Bytes;
 use flate2::write::MultiGzDecoder;
+use ilmenite_alter::Result;
 use ilmenite_error::Error;
 use zstd::stream::raw::{Decoder, InBuffer, Operation, OutBuffer};
 
-use crate::error::Result;
-
-pub(super) const ENDINGS: [&str; 5] = ["gz", "gzip", "zst", "zstd", "snappy"];
 /// The stream identifier frame that starts every Snappy stream.
 const SNAPPY: &[u8] = b"\xff\x06\0\0sNaPpY";
 /// The number of compressed bytes processed per call. It is small because data can expand a thousandfold.

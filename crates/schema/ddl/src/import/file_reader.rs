@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use ilmenite_alter::{DdlError, Result, SourceFile};
 use ilmenite_error::Error;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::decompress::FileDecompressor;
-use super::files::{ImportLocation, SourceFile};
-use crate::error::{DdlError, Result};
+use super::files::ImportLocation;
 
 /// The size of the first read and of later reads. The first read is small because the caller may want only a
 /// sample. Later reads are prefetched while the previous data is processed.

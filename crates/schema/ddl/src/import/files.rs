@@ -1,58 +1,18 @@
 //! Finds the files that an import URI refers to. In the last path segment, `*` matches any sequence of
 //! characters and `[a-c]` matches one character of the set.
 
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
+use ilmenite_alter::{DdlError, Result, SourceFile};
 use ilmenite_error::Error;
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_objstore::uri::{Scheme, StorageUri};
-use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
-
-use crate::error::{DdlError, Result};
 
 /// The maximum number of files in one import. It is limited because every file is listed in the job's row and
 /// may need its own subtask.
 const MAX_FILES: usize = 10_000;
-
-/// The metadata of an import file at the time when the files were listed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SourceFile {
-    /// The file name, relative to the URI's directory.
-    pub name: String,
-    pub bytes: u64,
-    /// The modification time in milliseconds since the Unix epoch, or 0 if unknown.
-    #[serde(default)]
-    pub modified_ms: u64,
-    /// The byte offsets at which the second and later parts of the file start, in ascending order. Each part
-    /// is read independently.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub divisions: Vec<u64>,
-}
-
-impl SourceFile {
-    pub(crate) fn parts(&self) -> impl Iterator<Item = Range<u64>> {
-        let starts = std::iter::once(0).chain(self.divisions.iter().copied());
-        let ends = self.divisions.iter().copied().chain([self.bytes]);
-        starts.zip(ends).map(|(start, end)| start..end)
-    }
-
-    /// Splits the file name into the name without its compression extension and that extension, if there is
-    /// one.
-    pub fn packing(&self) -> (&str, Option<&str>) {
-        let is_packed = |ending: &str| {
-            super::decompress::ENDINGS
-                .iter()
-                .any(|known| known.eq_ignore_ascii_case(ending))
-        };
-        match self.name.rsplit_once('.') {
-            Some((name, ending)) if is_packed(ending) => (name, Some(ending)),
-            _ => (&self.name, None),
-        }
-    }
-}
 
 /// A parsed import URI: a directory in object storage and a file name pattern.
 pub(super) struct ImportLocation {
@@ -311,7 +271,7 @@ mod tests {
         let cancel = CancellationToken::new();
         let found = async |name: &str| {
             let files = find_files(&format!("file://{}/{name}", root.display()), &cancel).await?;
-            Ok::<_, crate::error::DdlError>(
+            Ok::<_, ilmenite_alter::DdlError>(
                 files
                     .into_iter()
                     .map(|file| (file.name, file.bytes))

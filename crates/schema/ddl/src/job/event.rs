@@ -2,13 +2,12 @@
 //! is deleted after delivery, so a node failure loses no events.
 
 use bytes::Bytes;
+use ilmenite_alter::{JobId, Result};
 use ilmenite_store::rows::encode;
 use ilmenite_store::{Check, Timestamp, Transaction};
 use serde::{Deserialize, Serialize};
 
 use super::Job;
-use crate::error::Result;
-use crate::ids::JobId;
 
 pub(crate) const EVENT_PREFIX: &[u8] = b"i/ddl/event/";
 

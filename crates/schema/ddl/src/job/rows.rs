@@ -17,17 +17,17 @@
 //! changes.
 
 use bytes::Bytes;
+use ilmenite_alter::{JobId, Result};
 use ilmenite_catalog::{Name, SchemaInfo, TableId, TableInfo};
 use ilmenite_store::rows::{
     self, ConditionalWrite, ConditionalWriteOutcome, MetadataRowQueue, StoredMetadataRow,
 };
 use ilmenite_store::{CommitOptions, KeyRange, ScanOptions, StoreRef};
 use ilmenite_task::TaskId;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use super::Job;
-use crate::error::Result;
-use crate::ids::JobId;
 
 const JOB_PREFIX: &[u8] = b"i/ddl/job/";
 const HISTORY_PREFIX: &[u8] = b"i/ddl/history/";

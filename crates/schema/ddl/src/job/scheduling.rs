@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use ilmenite_alter::{DdlStatement, InvolvedObject};
 use ilmenite_catalog::{
     ALL_TABLES, Blocker, LockHolder, LockMode, ReadOnly, SchemaView, TableLock, TableRef,
 };
 use ilmenite_store::Timestamp;
 
-use super::{InvolvedObject, Job, JobStage, JobState};
-use crate::statement::DdlStatement;
+use super::{Job, JobStage, JobState};
 
 impl Job {
     /// Adds the tables related by foreign keys to `involving`. They are changed together with the named

@@ -1,10 +1,8 @@
 //! The record in a job's row that `ADMIN UNDO DDL JOBS` uses to undo the job.
 
+use ilmenite_alter::{JobId, ReversibleChange};
 use ilmenite_store::Timestamp;
 use serde::{Deserialize, Serialize};
-
-use crate::ids::JobId;
-use crate::statement::ReversibleChange;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct UndoRecord {

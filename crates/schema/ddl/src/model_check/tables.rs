@@ -1,15 +1,15 @@
 //! Builds the model's table definitions before, during and after the job.
 
+use ilmenite_alter::schema::{
+    begin_alter, build_table, change_row_keys, keep_dropped, leaves_clustered_key, publish_alter,
+};
+use ilmenite_alter::{AlterAction, CreateTable, IndexPart, IndexSpec};
 use ilmenite_catalog::{ColumnInfo, Name, SchemaState, TableInfo};
 use ilmenite_expr::{EvalContext, StatementFacts};
 use ilmenite_table::TableWriter;
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use super::{ExtraAlterAction, ModelCheckConfig, Value};
-use crate::schema::{
-    begin_alter, build_table, change_row_keys, keep_dropped, leaves_clustered_key, publish_alter,
-};
-use crate::statement::{AlterAction, CreateTable, IndexPart, IndexSpec};
 
 pub(super) fn table() -> TableInfo {
     let column = |name| ColumnInfo::new(name, FieldType::new(TypeCode::LongLong));

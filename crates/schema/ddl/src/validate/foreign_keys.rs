@@ -4,6 +4,7 @@
 //! the snapshot cannot disappear afterwards.
 
 use async_trait::async_trait;
+use ilmenite_alter::DdlError;
 use ilmenite_store::{StoreRef, Timestamp};
 use ilmenite_table::OrphanRowFinder;
 use ilmenite_task::TaskError;
@@ -11,7 +12,6 @@ use ilmenite_task::TaskError;
 use super::{RowCheck, StoredRowBatch, Violation};
 use crate::backfill::Backfill;
 use crate::backfill::meta::BuildMeta;
-use crate::error::DdlError;
 
 pub(super) struct ForeignKeysCheck {
     orphans: OrphanRowFinder,

@@ -1,12 +1,12 @@
 //! Checks that every row has a valid value for the virtual columns and expressions of new indexes.
 
 use async_trait::async_trait;
+use ilmenite_alter::Result;
 use ilmenite_catalog::TableInfo;
 use ilmenite_table::RowExtender;
 use ilmenite_task::TaskError;
 
 use super::{RowCheck, StoredRowBatch, Violation};
-use crate::error::Result;
 
 pub(super) struct IndexPartsCheck {
     extension: RowExtender,

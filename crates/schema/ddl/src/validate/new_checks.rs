@@ -1,12 +1,12 @@
 //! Validates existing rows against CHECK constraints that are new or newly enforced.
 
 use async_trait::async_trait;
+use ilmenite_alter::DdlError;
 use ilmenite_error::Error;
 use ilmenite_table::CheckConstraintValidator;
 use ilmenite_task::TaskError;
 
 use super::{RowCheck, StoredRowBatch, Violation};
-use crate::error::DdlError;
 
 #[async_trait]
 impl RowCheck for CheckConstraintValidator {

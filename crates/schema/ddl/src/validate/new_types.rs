@@ -1,12 +1,12 @@
 //! Validates that the values in existing rows fit the new types of modified columns.
 
 use async_trait::async_trait;
+use ilmenite_alter::DdlError;
 use ilmenite_table::TypeChangeValidator;
 use ilmenite_task::TaskError;
 use ilmenite_types::Datum;
 
 use super::{RowCheck, StoredRowBatch, Violation};
-use crate::error::DdlError;
 
 pub(super) struct NewTypesCheck {
     types: TypeChangeValidator,

@@ -1,15 +1,14 @@
 //! Validates and, if necessary, rewrites the rows of one key range while the caller scans them.
 
+use ilmenite_alter::{BuildFailure, Conflict, DdlError};
 use ilmenite_codec::key::{record_key, record_range};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
 use ilmenite_task::{SubtaskContext, TaskError};
 
 use super::rewrite::RowRewriter;
 use super::{RowCheck, StoredRowBatch, Violation, checks_of};
-use crate::backfill::meta::{BuildFailure, BuildMeta, cancelled, store_error};
+use crate::backfill::meta::{BuildMeta, cancelled, store_error};
 use crate::backfill::{Backfill, IngestWriter};
-use crate::error::DdlError;
-use crate::job::Conflict;
 
 pub(crate) struct RangeValidator<'a> {
     engine: &'a Backfill,

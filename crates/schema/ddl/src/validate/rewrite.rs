@@ -6,13 +6,13 @@
 //! `finish` task then verifies the new values at a fresh snapshot.
 
 use async_trait::async_trait;
+use ilmenite_alter::Result;
 use ilmenite_store::KvBatch;
 use ilmenite_table::RowExtender;
 use ilmenite_task::TaskError;
 
 use super::{RowCheck, StoredRowBatch, Violation};
 use crate::backfill::meta::BuildMeta;
-use crate::error::Result;
 
 pub(super) struct RowRewriter {
     extension: RowExtender,

@@ -1,14 +1,13 @@
 //! Builds the COMMENTS column of ADMIN SHOW DDL JOBS.
 
+use ilmenite_alter::{JobId, VerifyLevel};
 use ilmenite_base::ErrorClass;
 use ilmenite_store::Timestamp;
 use ilmenite_task::RetryStatus;
 
 use super::BlockerRow;
-use crate::ids::JobId;
 use crate::job::{BuildCost, Job, JobStage, JobState};
 use crate::progress::JobProgress;
-use crate::statement::VerifyLevel;
 
 const LAST_ERROR: &str = "last error";
 const BLOCKED: &str = "blocked by connection";

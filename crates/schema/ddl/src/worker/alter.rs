@@ -1,15 +1,14 @@
 //! The first step and the publish step of an ALTER TABLE job.
 
-use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
-
-use super::step::Step;
-use crate::error::Result;
-use crate::job::JobStage;
-use crate::schema::{
+use ilmenite_alter::schema::{
     SubJob, begin_alter, check_tied_values, drop_step, duplicate_indexes, gains_members, goes_through_rows,
     leaves_clustered_key, publish_alter,
 };
-use crate::statement::{AlterAction, TableName};
+use ilmenite_alter::{AlterAction, Result, TableName};
+use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
+
+use super::step::Step;
+use crate::job::JobStage;
 
 impl Step<'_> {
     /// Validates the whole ALTER TABLE and creates its new objects. An ALTER TABLE without new objects is

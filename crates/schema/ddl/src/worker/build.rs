@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ilmenite_alter::{BuildFailure, Conflict, DdlError, DdlStatement, VerifyLevel};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{OwnerTerm, TableInfo};
 use ilmenite_error::{Error, code};
@@ -17,15 +18,11 @@ use super::import::{begin_anew_without_writers, begins_anew_with_a_sort, note_re
 use super::outcome::{StepAction, StepError, StepResult};
 use crate::backfill::distinct_counts::{DistinctCounts, KeyColumns};
 use crate::backfill::meta::{
-    BACKFILL_KIND, BuildFailure, BuildMeta, COPIES, FINISH_KIND, FinishOutput, INGEST_STEP, IngestOutput,
-    READ_STEP, RESOLVING_KIND, ReadOutput, SHUFFLING_KIND, VERIFY_STEP, VerifyPart, parse, value,
+    BACKFILL_KIND, BuildMeta, COPIES, FINISH_KIND, FinishOutput, INGEST_STEP, IngestOutput, READ_STEP,
+    RESOLVING_KIND, ReadOutput, SHUFFLING_KIND, VERIFY_STEP, VerifyPart, parse, value,
 };
 use crate::backfill::shuffle::{READ_LOST_STEP, ShuffleKind};
-use crate::error::DdlError;
-use crate::job::{
-    Conflict, Job, JobStage, JobState, ObjectSweep, VerifiedIndex, hold_job, hold_prefix, sweep_key,
-};
-use crate::statement::{DdlStatement, VerifyLevel};
+use crate::job::{Job, JobStage, JobState, ObjectSweep, VerifiedIndex, hold_job, hold_prefix, sweep_key};
 
 /// The interval at which to check that the node to which a task is pinned is still alive.
 const LOOK_AT_NODES: Duration = Duration::from_secs(1);

@@ -4,16 +4,15 @@
 
 use std::time::Duration;
 
+use ilmenite_alter::{DdlError, JobId, Result};
 use ilmenite_catalog::pending_deletion;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
+use ilmenite_table::{all_notes, note_owner, note_range};
 use ilmenite_task::Task;
 
 use super::Worker;
 use crate::backfill::StorageLocation;
-use crate::error::{DdlError, Result};
-use crate::ids::JobId;
 use crate::job::{delete_range_job, hold_job};
-use ilmenite_table::{all_notes, note_owner, note_range};
 
 /// The interval between periodic scans for orphaned data.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(600);

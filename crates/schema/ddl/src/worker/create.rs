@@ -1,13 +1,12 @@
 //! The job steps for CREATE TABLE and TRUNCATE TABLE, including the linking of foreign keys.
 
+use ilmenite_alter::schema::{build_table, duplicate_indexes, forget_row_keys};
+use ilmenite_alter::{CreateTable, DdlError, Result, TableName};
 use ilmenite_catalog::{SchemaInfo, SchemaState, TableInfo};
 
 use super::schema_objects::unknown_table;
 use super::step::Step;
-use crate::error::{DdlError, Result};
 use crate::job::JobStage;
-use crate::schema::{build_table, duplicate_indexes, forget_row_keys};
-use crate::statement::{CreateTable, TableName};
 
 impl Step<'_> {
     pub(super) async fn create_table(&mut self, create: &CreateTable) -> Result<()> {

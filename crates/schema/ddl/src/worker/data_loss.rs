@@ -1,15 +1,14 @@
 //! Finds the data that a schema change would discard, for EXPLAIN.
 
+use ilmenite_alter::schema::{SubJob, begin_alter, lossy_columns, reversible};
+use ilmenite_alter::{AlterAction, DdlStatement, PartitionChange, Result, TableName};
 use ilmenite_catalog::{SchemaView, TableInfo};
 use ilmenite_codec::key::record_range;
 use ilmenite_store::KeyRange;
 
 use super::Worker;
 use super::estimate::COUNTED_ON_REQUEST;
-use crate::error::Result;
 use crate::job::Job;
-use crate::schema::{SubJob, begin_alter, lossy_columns, reversible};
-use crate::statement::{AlterAction, DdlStatement, PartitionChange, TableName};
 
 /// At most this many rows are counted for all tables of a statement together. Beyond that, estimates are used.
 const COUNTED: u64 = COUNTED_ON_REQUEST;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ilmenite_alter::{DdlError, JobId};
 use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::{LockMode, OwnerTerm, SchemaState, SchemaVersion, TableId};
 use ilmenite_store::rows::{StoredMetadataRow, encode};
@@ -14,8 +15,6 @@ use super::outcome::{StepAction, StepError, StepResult};
 use super::step::Step;
 use super::step_catalog::StepCatalog;
 use super::{RunningJob, Worker};
-use crate::error::DdlError;
-use crate::ids::JobId;
 use crate::job::{EventKind, Job, JobStage, JobState, history_key, job_key, source_key, storage_key};
 
 /// The retry policy for a step whose transaction conflicts with another. The step counts as failed only after

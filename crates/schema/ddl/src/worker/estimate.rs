@@ -3,24 +3,35 @@
 //!
 //! Correctness does not depend on the estimate. It is used only for display, to choose the sort strategy that
 //! is tried first, and to reject an import that clearly exceeds the free disk space.
+//!
+//! - `sample` samples and counts the table's rows.
+//! - `build_history` records the timings of recent builds, and `cost_model` predicts a duration from them.
+//! - `preview` and `import_preview` perform the dry runs for EXPLAIN.
+//! - `actual_cost` measures a build, so that the job can report its cost next to the estimate.
+
+mod actual_cost;
+mod build_history;
+mod cost_model;
+pub(crate) mod import_preview;
+pub(crate) mod preview;
+pub(crate) mod sample;
 
 use std::time::Duration;
 
+use build_history::BuildHistory;
+use cost_model::{AvailableWorkers, BuildStrategy};
+use ilmenite_alter::{DdlError, ImportInto, Result};
 use ilmenite_catalog::{IndexId, IndexInfo, TableInfo};
 use ilmenite_codec::key::{INDEX_PREFIX_LEN, record_range};
 use ilmenite_sort::{RunSorter, SortCostEstimate, SortWorkload};
 use ilmenite_store::{KeyRange, KvBatch, Region};
 use ilmenite_table::{SizedKeyRange, cut_range};
+use sample::{RowCountSource, SampledEntries, TableSample};
 
 use super::Worker;
-use super::build_history::BuildHistory;
-use super::cost_model::{AvailableWorkers, BuildStrategy};
-use super::sample::{RowCountSource, SampledEntries, TableSample};
 use crate::backfill::StorageLocation;
 use crate::backfill::shuffle::{RangeOwner, SampledIndex, ShuffleLayout, ShuffleNode};
 use crate::backfill::sizing::{MIN_INGEST_BYTES, ingest_target_bytes, merge_budget_bytes, sorters};
-use crate::error::{DdlError, Result};
-use crate::import::ImportInto;
 use crate::job::{BuildCost, Job};
 
 /// The maximum time for which a build waits for its estimate.

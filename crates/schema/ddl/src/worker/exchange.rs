@@ -1,16 +1,15 @@
 //! Validates that the incoming rows of EXCHANGE PARTITION belong in the partition. Both tables are locked, so
 //! the rows cannot change during the check.
 
+use ilmenite_alter::schema::have_same_layout;
+use ilmenite_alter::{DdlError, DdlStatement, PartitionChange};
 use ilmenite_error::Error;
 use ilmenite_table::has_misplaced_row;
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
 use super::outcome::{StepAction, StepError, StepResult};
-use crate::error::DdlError;
 use crate::job::{Job, JobStage};
-use crate::schema::have_same_layout;
-use crate::statement::{DdlStatement, PartitionChange};
 
 impl Worker {
     pub(super) async fn check_coming_rows(&self, job: &Job, interrupt: &CancellationToken) -> StepResult<()> {

@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::time::Duration;
 
+use ilmenite_alter::{DdlError, JobId, JobWarning};
 use ilmenite_base::{ErrorClass, RetryPolicy, clock};
 use ilmenite_catalog::OwnerTerm;
 use ilmenite_error::Error;
@@ -13,10 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Worker;
 use super::outcome::{StepAction, StepError, StepResult};
-use crate::error::DdlError;
-use crate::ids::JobId;
 use crate::job::{Job, JobStage, JobState};
-use crate::statement::JobWarning;
 
 /// The backoff for a job row that cannot be read or written. It is unlimited, because the job cannot end
 /// until its row is accessible.

@@ -1,15 +1,14 @@
 //! Maintains the foreign key links between tables within one job step. A table and its related tables change
 //! in one transaction and one schema version, so no node ever sees only one side of a link.
 
+use ilmenite_alter::schema::{own_path, rename_constraints, tie};
+use ilmenite_alter::{DdlError, Result, TableName};
 use ilmenite_catalog::{
     ColumnInfo, ForeignKey, ForeignKeyBackReference, IndexInfo, Name, SchemaInfo, SchemaState, TableId,
     TableInfo,
 };
 
 use super::step::Step;
-use crate::error::{DdlError, Result};
-use crate::schema::{own_path, rename_constraints, tie};
-use crate::statement::TableName;
 
 /// A table, with its database, that is related by a foreign key to the table that the step changes.
 type RelatedTable = (SchemaInfo, TableInfo);

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ilmenite_alter::{DdlError, Result};
 use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::{IndexId, IndexInfo, TableId, TableRef};
 use ilmenite_codec::key::{decode_record_handle, decode_table_id, record_range};
@@ -18,7 +19,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::Worker;
 use super::outcome::{StepError, StepResult};
-use crate::error::{DdlError, Result};
 use crate::job::Job;
 
 /// The number of row ranges processed concurrently.

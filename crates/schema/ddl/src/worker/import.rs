@@ -1,5 +1,6 @@
 //! The job steps of IMPORT INTO. The crate's top-level `import` module describes the design.
 
+use ilmenite_alter::{DdlError, ImportInto, JobWarning, OnDuplicate, Result, TableName, VerifyLevel};
 use ilmenite_catalog::{LockMode, Meta, Name, SchemaInfo, SchemaState, TableId, TableInfo};
 use ilmenite_error::Error;
 use ilmenite_table::row_handles;
@@ -9,10 +10,8 @@ use super::outcome::{StepError, StepResult};
 use super::step::Step;
 use crate::backfill::conflicts_table::{conflicts_table, last_captured_id};
 use crate::backfill::meta::ReadOutput;
-use crate::error::{DdlError, Result};
-use crate::import::{ImportDiagnostics, ImportInto, OnDuplicate};
+use crate::import::ImportDiagnostics;
 use crate::job::{Job, JobStage};
-use crate::statement::{JobWarning, TableName, VerifyLevel};
 
 /// Records the results of an import's read step in the job once all rows are ingested. The counts of skipped
 /// rows become the first warnings. Fails if more records were invalid than the import tolerates.

@@ -10,6 +10,8 @@
 //! beginning after a failover, and after a pause, which releases the locks.
 
 use bytes::Bytes;
+use ilmenite_alter::schema::{SubJob, finished_table, forget_row_keys};
+use ilmenite_alter::{DdlError, DdlStatement, PartitionChange, Result};
 use ilmenite_catalog::{LockMode, OwnerTerm, TableId, TableInfo};
 use ilmenite_codec::key::{decode_record_handle, record_range};
 use ilmenite_codec::{Handle, HandleRef};
@@ -25,10 +27,7 @@ use super::locks::StepLocks;
 use super::outcome::{StepAction, StepError, StepResult};
 use super::row_keys::first_number;
 use super::step::Step;
-use crate::error::{DdlError, Result};
 use crate::job::{Job, JobStage, LockedCopy};
-use crate::schema::{SubJob, finished_table, forget_row_keys};
-use crate::statement::{DdlStatement, PartitionChange};
 
 /// The size at which a transaction of the copy is committed.
 const TRANSACTION_BYTES: usize = 1 << 20;

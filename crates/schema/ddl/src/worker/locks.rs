@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ilmenite_alter::{DdlError, DdlStatement, Result};
 use ilmenite_catalog::{
     ALL_TABLES, LockHolder, LockMode, Meta, ReadOnly, SchemaState, SchemaView, SessionId, TableId, TableLock,
 };
@@ -14,9 +15,7 @@ use ilmenite_store::Transaction;
 
 use super::outcome::StepAction;
 use super::step::Step;
-use crate::error::{DdlError, Result};
 use crate::job::{Job, JobStage, JobState};
-use crate::statement::DdlStatement;
 
 pub(super) struct StepLocks {
     view: Arc<SchemaView>,

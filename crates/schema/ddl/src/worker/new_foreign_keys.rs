@@ -11,6 +11,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use ilmenite_alter::schema::{SubJob, finished_table, tie};
+use ilmenite_alter::{DdlError, Result};
 use ilmenite_catalog::{ForeignKey, SchemaInfo, SchemaState, TableId, TableInfo};
 use ilmenite_codec::key::{decode_record_handle, record_range};
 use ilmenite_store::{KeyRange, KvBatch, Transaction, TxnMode};
@@ -19,9 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Worker;
 use super::step::Step;
-use crate::error::{DdlError, Result};
 use crate::job::{Job, JobStage};
-use crate::schema::{SubJob, finished_table, tie};
 
 fn is_new(job: &Job, key: &ForeignKey) -> bool {
     let mut added = job.subjobs.iter().filter_map(SubJob::added_foreign_key);

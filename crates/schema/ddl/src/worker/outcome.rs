@@ -1,8 +1,8 @@
 //! The actions that a job step can perform, and the ways in which a step can fail.
 
+use ilmenite_alter::DdlError;
 use ilmenite_catalog::SchemaState;
 
-use crate::error::DdlError;
 use crate::job::JobStage;
 
 /// The reason why a step did not commit.

@@ -1,6 +1,8 @@
 //! The job steps that add, drop, truncate, exchange and reorganize partitions. Like a table, a partition is
 //! switched under an exclusive table lock, so two nodes never disagree about which partition holds a row.
 
+use ilmenite_alter::schema::{change_partitions, check_exchange, divide, have_same_layout};
+use ilmenite_alter::{DdlError, PartitionChange, Result, TableName};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{
     IndexInfo, LockMode, Meta, Name, NonUndoableJobs, RepartitionTarget, SchemaState, TableInfo,
@@ -11,10 +13,7 @@ use ilmenite_store::KeyRange;
 use ilmenite_table::{greatest_auto_id, ranges_only_in};
 
 use super::step::Step;
-use crate::error::{DdlError, Result};
 use crate::job::{JobStage, JobState, JobStore};
-use crate::schema::{change_partitions, check_exchange, divide, have_same_layout};
-use crate::statement::{PartitionChange, TableName};
 
 impl Step<'_> {
     pub(super) async fn change_partitions(

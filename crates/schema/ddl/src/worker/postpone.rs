@@ -4,15 +4,14 @@
 //! reconciliation, and the job does not hold back garbage collection, so it can wait indefinitely. The
 //! indexes are verified again before they become visible.
 
+use ilmenite_alter::{DdlError, JobWarning, Result};
 use ilmenite_error::Error;
 use ilmenite_store::Timestamp;
 
 use super::Worker;
 use super::outcome::{StepAction, StepResult};
 use super::step::Step;
-use crate::error::{DdlError, Result};
 use crate::job::{Job, JobStage};
-use crate::statement::JobWarning;
 
 impl Worker {
     /// Replaces `Publish` with `Postpone` if the job postpones publishing. Any other action is returned

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ilmenite_alter::{AlterAction, DdlStatement, JobRequest, JobSettings, Result, TableName};
 use ilmenite_catalog::{TableId, TableInfo};
 use ilmenite_codec::key::index_range;
 use ilmenite_store::KeyRange;
@@ -11,9 +12,7 @@ use ilmenite_table::whole_tables;
 use tokio::time::Instant;
 
 use super::Worker;
-use crate::error::Result;
 use crate::job::Job;
-use crate::statement::{AlterAction, DdlStatement, JobRequest, JobSettings, TableName};
 
 /// How long the disk must stay full before anything is released early, and again before each further release.
 /// A shorter shortage is usually caused by another program's temporary file.

@@ -1,14 +1,13 @@
 //! Handles the existing rows' keys when a table gains or loses a clustered primary key.
 
+use ilmenite_alter::schema::{SubJob, change_row_keys, forget_row_keys};
+use ilmenite_alter::{AlterAction, DdlError, Result};
 use ilmenite_catalog::{ColumnInfo, Meta, SchemaInfo, TableInfo};
 use ilmenite_codec::Handle;
 use ilmenite_table::row_handles;
 
 use super::new_foreign_keys::parents_if_numbered;
 use super::step::Step;
-use crate::error::{DdlError, Result};
-use crate::schema::{SubJob, change_row_keys, forget_row_keys};
-use crate::statement::AlterAction;
 
 /// Returns the value that a new AUTO_INCREMENT column gives the first row.
 pub(super) fn first_number(subjobs: &[SubJob]) -> u64 {

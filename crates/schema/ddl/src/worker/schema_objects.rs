@@ -1,14 +1,14 @@
 //! The job steps for views and sequences, for dropping tables, and for publishing tables whose rows already
 //! exist.
 
+use ilmenite_alter::schema::{check_table_name, define_sequence};
+use ilmenite_alter::{
+    AdoptTable, AdoptTables, CreateView, DdlError, DdlStatement, JobWarning, Result, SequenceOptions,
+    TableName,
+};
 use ilmenite_catalog::{Meta, SchemaInfo, SchemaState, SequenceInfo, TableInfo};
 
 use super::step::Step;
-use crate::error::{DdlError, Result};
-use crate::schema::{check_table_name, define_sequence};
-use crate::statement::{
-    AdoptTable, AdoptTables, CreateView, DdlStatement, JobWarning, SequenceOptions, TableName,
-};
 
 /// The object kind that DROP GLOBAL TEMPORARY TABLE passes to `drop_tables`.
 pub(super) const TEMPORARY: &str = "GLOBAL TEMPORARY";

@@ -2,17 +2,16 @@
 //! transaction. The committed state contains everything that the next step needs, so any node can run that
 //! step.
 
+use ilmenite_alter::schema::{
+    check_database_name, check_table_name, copy_table, drop_step, rollback_alter, rollback_step,
+};
+use ilmenite_alter::{DdlError, DdlStatement, JobWarning, NewDatabase, PartitionChange, Result, TableName};
 use ilmenite_catalog::{Meta, Name, SchemaInfo, SchemaState, SchemaVersion, TableId, TableInfo};
 use ilmenite_store::{KeyRange, Timestamp, Transaction};
 
 use super::schema_objects::{TEMPORARY, check_kind, unknown_table};
 use super::step_catalog::StepCatalog;
-use crate::error::{DdlError, Result};
 use crate::job::{Job, JobStage, JobState};
-use crate::schema::{
-    check_database_name, check_table_name, copy_table, drop_step, rollback_alter, rollback_step,
-};
-use crate::statement::{DdlStatement, JobWarning, NewDatabase, PartitionChange, TableName};
 
 /// A job step in progress, with its transaction.
 pub(super) struct Step<'a> {

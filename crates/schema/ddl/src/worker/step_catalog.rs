@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ilmenite_alter::schema::SubJob;
+use ilmenite_alter::{AlterAction, DdlError, Result};
 use ilmenite_catalog::{
     AffectedTable, Catalog, ColumnInfo, LockMode, Meta, Name, SchemaDiff, SchemaId, SchemaInfo,
     SchemaVersion, SchemaView, TableId, TableInfo,
@@ -15,10 +17,7 @@ use ilmenite_table::{greatest_auto_id, row_handles};
 use ilmenite_types::FieldFlags;
 
 use super::locks::StepLocks;
-use crate::error::{DdlError, Result};
 use crate::job::Job;
-use crate::schema::SubJob;
-use crate::statement::AlterAction;
 
 /// The catalog as one job step sees it, with the changes that the step has made.
 ///

@@ -2,16 +2,14 @@
 
 use std::time::Duration;
 
+use ilmenite_alter::{DdlError, DdlStatement, JobId, JobRequest, Result};
 use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::Meta;
 use ilmenite_store::rows::encode;
 use ilmenite_store::{Check, Timestamp, Transaction, TxnMode};
 
 use super::Worker;
-use crate::error::{DdlError, Result};
-use crate::ids::JobId;
 use crate::job::{EventKind, Job, job_key, source_key, storage_key};
-use crate::statement::{DdlStatement, JobRequest};
 
 /// The retry policy for a submission that conflicts with a concurrent transaction.
 const SUBMIT: RetryPolicy = RetryPolicy {

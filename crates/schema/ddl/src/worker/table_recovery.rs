@@ -4,6 +4,8 @@
 //! data is not scheduled for deletion while that row exists. The transaction that removes the row, on
 //! recovery or on expiry, decides whether the data is restored or deleted.
 
+use ilmenite_alter::schema::{check_database_name, check_table_name, rename_constraints};
+use ilmenite_alter::{DdlError, DdlStatement, JobId, JobWarning, NewDatabase, Result, TableName};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{Meta, Name, SchemaInfo, SchemaState, TableId, TableInfo};
 use ilmenite_error::Error;
@@ -13,11 +15,7 @@ use ilmenite_table::whole_tables;
 
 use super::Worker;
 use super::step::Step;
-use crate::error::{DdlError, Result};
-use crate::ids::JobId;
 use crate::job::{DeleteRange, DroppedTable, JobStore, JobType, delete_range_key, dropped_key};
-use crate::schema::{check_database_name, check_table_name, rename_constraints};
-use crate::statement::{DdlStatement, JobWarning, NewDatabase, TableName};
 
 impl Step<'_> {
     /// Schedules a dropped table's data for deletion, or retains the table for recovery if the job has an

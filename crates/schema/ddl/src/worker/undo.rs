@@ -1,16 +1,15 @@
 //! Records the information needed to undo a change: the inverse changes in the job's row, and the retained
 //! indexes and columns in the table.
 
+use ilmenite_alter::schema::{keep_columns, keep_dropped, reversible};
+use ilmenite_alter::{Result, ReversibleChange, TableName};
 use ilmenite_catalog::{IndexId, SchemaInfo, TableInfo};
 use ilmenite_store::rows::encode;
 use ilmenite_store::{Check, Transaction};
 
 use super::Worker;
 use super::step::Step;
-use crate::error::Result;
 use crate::job::{Job, JobState, UndoRecord, history_key};
-use crate::schema::{keep_columns, keep_dropped, reversible};
-use crate::statement::{ReversibleChange, TableName};
 
 impl Step<'_> {
     /// Records how to undo the change that has just turned `before` into `table`, and retains the indexes and

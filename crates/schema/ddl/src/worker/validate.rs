@@ -1,5 +1,6 @@
 //! Submits and monitors the task that validates a table's existing rows.
 
+use ilmenite_alter::VerifyLevel;
 use ilmenite_catalog::{OwnerTerm, TableInfo};
 use ilmenite_store::Transaction;
 use ilmenite_store::rows::StoredMetadataRow;
@@ -9,7 +10,6 @@ use super::Worker;
 use super::outcome::{StepAction, StepResult};
 use crate::backfill::meta::{BuildMeta, parse};
 use crate::job::{Job, JobStage};
-use crate::statement::VerifyLevel;
 use crate::validate::{VALIDATE_KIND, ValidateOutput};
 
 impl Worker {

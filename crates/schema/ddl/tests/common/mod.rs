@@ -6,6 +6,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ilmenite_alter::{
+    AlterAction, CreateTable, DdlError, DdlStatement, IndexPart, IndexSpec, JobId, JobOutcome, JobRequest,
+    JobSettings, Result, TableName,
+};
 use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::{
     Catalog, CatalogConfig, ColumnInfo, Name, PinOutcome, TableInfo, TableRef, TransactionPins,

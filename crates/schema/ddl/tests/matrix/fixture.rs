@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ilmenite_catalog::{CheckInfo, Name, ReferentialAction, SchemaState, TableId};
-use ilmenite_codec::Handle;
-use ilmenite_ddl::{
+use ilmenite_alter::{
     AlterAction, DdlError, DdlStatement, ForeignKeySpec, JobId, JobRequest, JobSettings, TableName,
 };
+use ilmenite_catalog::{CheckInfo, Name, ReferentialAction, SchemaState, TableId};
+use ilmenite_codec::Handle;
 use ilmenite_store::{Check, CommitOptions, KeyRange, Transaction, TxnMode};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -488,7 +488,7 @@ pub(crate) async fn undisturbed(
     node: &Node,
     directory: &Path,
     scenario: Scenario,
-) -> ilmenite_ddl::Result<ilmenite_ddl::JobOutcome> {
+) -> ilmenite_alter::Result<ilmenite_alter::JobOutcome> {
     let writing = write_meanwhile(node, scenario.size);
     let work = async {
         let ran = match node.ddl.submit(request(node, directory, scenario).await).await {
@@ -513,7 +513,7 @@ pub(crate) async fn outcome(
     node: &Node,
     id: JobId,
     kind: Kind,
-) -> ilmenite_ddl::Result<ilmenite_ddl::JobOutcome> {
+) -> ilmenite_alter::Result<ilmenite_alter::JobOutcome> {
     let is_over = async || {
         node.ddl
             .job_details(id)

@@ -127,6 +127,7 @@ fn matrix_covers_every_failpoint() {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut found = Vec::new();
     for (layer, name) in [
+        ("schema", "alter"),
         ("schema", "catalog"),
         ("schema", "ddl"),
         ("schema", "task"),

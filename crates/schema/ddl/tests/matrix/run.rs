@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
+use ilmenite_alter::{DdlError, JobId, JobOutcome, Result};
 use ilmenite_ddl::*;
 use ilmenite_objstore::Op as StorageOp;
 use ilmenite_task::SubtaskState;

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use ilmenite_alter::schema::{check_database_name, check_table_name, rename_constraints};
 use ilmenite_backup::Manifest;
 use ilmenite_catalog::{Name, TableInfo};
-use ilmenite_ddl::schema::{check_database_name, check_table_name, rename_constraints};
 use ilmenite_error::{Result, WarningLevel, code};
 use ilmenite_parser::{Backup, BackupSelection};
 use ilmenite_session::SessionContext;

@@ -1,8 +1,8 @@
 //! Translates the clauses of ALTER TABLE into actions, preserving their order.
 
+use ilmenite_alter::schema::{SubJob, begin_alter, goes_through_rows};
+use ilmenite_alter::{AlterAction as Action, ColumnPosition as Position, DdlStatement, TableName as Target};
 use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
-use ilmenite_ddl::schema::{SubJob, begin_alter, goes_through_rows};
-use ilmenite_ddl::{AlterAction as Action, ColumnPosition as Position, DdlStatement, TableName as Target};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{
     AlterAction, CharsetOptions, ColumnDef, ColumnPosition, OnlineOptions, PartitionChange, TableName,

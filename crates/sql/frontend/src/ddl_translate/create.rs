@@ -1,7 +1,7 @@
 //! Translates CREATE TABLE.
 
+use ilmenite_alter::{CreateTable as NewTable, DdlStatement, IndexPart, IndexSpec};
 use ilmenite_catalog::{Checks, ColumnInfo, TableInfo};
-use ilmenite_ddl::{CreateTable as NewTable, DdlStatement, IndexPart, IndexSpec};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{CreateTable, TableOptions};
 use ilmenite_session::Warnings;

@@ -1,7 +1,7 @@
 //! Translates foreign key definitions.
 
+use ilmenite_alter::{ForeignKeySpec, TableName as Target};
 use ilmenite_catalog::{Name, ReferentialAction};
-use ilmenite_ddl::{ForeignKeySpec, TableName as Target};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{ForeignKeyDef, ReferenceAction, TableName};
 

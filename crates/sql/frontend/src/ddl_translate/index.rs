@@ -1,8 +1,7 @@
 //! Translates index definitions.
 
+use ilmenite_alter::{IndexPart, IndexSpec};
 use ilmenite_catalog::Name;
-use ilmenite_ddl::{IndexPart, IndexSpec};
-
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{ColumnDef, IndexDef, IndexKind, IndexPartDef, parse_expression};
 use ilmenite_types::Collation;

@@ -1,10 +1,10 @@
 //! Translates PARTITION BY into `PartitionInfo`. Partition values are evaluated here, with the session's
 //! settings. The DDL job checks whether the table can be partitioned that way.
 
+use ilmenite_alter::PartitionChange as NewPartitions;
 use ilmenite_catalog::{
     ColumnInfo, Name, PartitionDefinition, PartitionInfo, PartitionKind, TableInfo, TableRef,
 };
-use ilmenite_ddl::PartitionChange as NewPartitions;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, StatementFacts};
 use ilmenite_parser::{

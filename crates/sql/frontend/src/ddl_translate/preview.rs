@@ -3,12 +3,10 @@
 
 use std::sync::Arc;
 
+use ilmenite_alter::schema::begin_alter;
+use ilmenite_alter::{AlterAction as Action, DdlStatement, JobRequest};
 use ilmenite_catalog::{IndexInfo, SchemaState, TableId, TableInfo};
-use ilmenite_ddl::schema::begin_alter;
-use ilmenite_ddl::{
-    AlterAction as Action, BuildEstimate, ChangeWorkKind, DataLoss, DdlPreview, DdlStatement, JobRequest,
-    RowCountSource,
-};
+use ilmenite_ddl::{BuildEstimate, ChangeWorkKind, DataLoss, DdlPreview, RowCountSource};
 use ilmenite_error::{Result, WarningLevel};
 use ilmenite_parser::Ddl;
 use ilmenite_planner::Privilege;

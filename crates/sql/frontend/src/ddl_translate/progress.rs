@@ -4,7 +4,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use ilmenite_ddl::{Ddl, JobId};
+use ilmenite_alter::JobId;
+use ilmenite_ddl::Ddl;
 use ilmenite_executor::{ResultSink, StatementContext};
 
 const EVERY: Duration = Duration::from_secs(1);

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use ilmenite_catalog::{ColumnInfo, SchemaView, TableInfo};
-use ilmenite_ddl::schema::build_table;
-use ilmenite_ddl::{
+use ilmenite_alter::schema::build_table;
+use ilmenite_alter::{
     AlterAction as Action, DdlError, DdlStatement, JobId, JobRequest, JobSettings, VerifyLevel,
 };
+use ilmenite_catalog::{ColumnInfo, SchemaView, TableInfo};
 use ilmenite_error::{Error, Result, WarningLevel};
 use ilmenite_executor::{ResultSink, StatementOutcome, StopReason};
 use ilmenite_expr::SqlMode;

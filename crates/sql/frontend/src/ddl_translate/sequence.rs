@@ -1,6 +1,6 @@
 //! Translates CREATE SEQUENCE and ALTER SEQUENCE.
 
-use ilmenite_ddl::{DdlStatement, SequenceOptions};
+use ilmenite_alter::{DdlStatement, SequenceOptions};
 use ilmenite_error::Result;
 use ilmenite_parser::SequenceDef;
 

@@ -160,7 +160,7 @@ fn alter_table_translates_every_clause_in_order() {
     assert_eq!(column.origin_default.as_deref(), Some("2020-01-01 00:00:00"));
     assert_eq!(
         *position,
-        Some(ilmenite_ddl::ColumnPosition::After(Name::new("b")))
+        Some(ilmenite_alter::ColumnPosition::After(Name::new("b")))
     );
     assert!(matches!(&actions[3], Action::RenameTable(to) if to.to_string() == "e.v"));
     assert!(matches!(&actions[1], Action::AddIndex(_)));

@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
 
+use ilmenite_alter::{CreateView as NewView, DdlStatement};
 use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{Definer, Name, TableInfo, ViewAlgorithm, ViewCheck, ViewInfo, ViewSecurity};
-use ilmenite_ddl::{CreateView as NewView, DdlStatement};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{self as parser, CreateView, Statement as Parsed, parse_single};
 use ilmenite_planner::{

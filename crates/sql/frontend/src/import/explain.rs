@@ -1,6 +1,7 @@
 //! Builds the output of EXPLAIN for an import, in the row format of EXPLAIN for schema changes.
 
-use ilmenite_ddl::{ImportInto, ImportPreview, OnDuplicate};
+use ilmenite_alter::{ImportInto, OnDuplicate};
+use ilmenite_ddl::ImportPreview;
 use ilmenite_error::Error;
 use ilmenite_session::SessionContext;
 

@@ -4,11 +4,10 @@
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
+use ilmenite_alter::{ImportInto, JobWarning};
 use ilmenite_auth::UserPrivileges;
 use ilmenite_base::ErrorClass;
-use ilmenite_ddl::{
-    ImportDiagnostics, ImportFileReader, ImportInto, ImportRowSample, ImportRowSink, JobWarning,
-};
+use ilmenite_ddl::{ImportDiagnostics, ImportFileReader, ImportRowSample, ImportRowSink};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{Format, StoredRows};
 use ilmenite_parser::{DataFormat, LoadData, LoadTarget};

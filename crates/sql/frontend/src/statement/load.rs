@@ -9,9 +9,9 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ilmenite_alter::{DdlError, JobSettings, TableName};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{ColumnInfo, TableInfo};
-use ilmenite_ddl::{DdlError, JobSettings, TableName};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{LoadDataSummary, ResultSink, StatementOutcome, load};
 use ilmenite_parser::{
@@ -364,7 +364,7 @@ async fn as_import(
     statement: &LoadData,
     table: &TableInfo,
     files: ImportInputFiles,
-) -> Result<(ImportInto, ilmenite_ddl::ImportInto, JobSettings)> {
+) -> Result<(ImportInto, ilmenite_alter::ImportInto, JobSettings)> {
     let mut load = LoadData {
         local: false,
         on_duplicate: OnDuplicate::Default,

@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ilmenite_alter::schema::build_index;
+use ilmenite_alter::{IndexPart, IndexSpec};
 use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{IndexId, SchemaState, TableInfo, TableRef};
-use ilmenite_ddl::schema::build_index;
-use ilmenite_ddl::{IndexPart, IndexSpec};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, Row, StatementOutcome};
 use ilmenite_parser::{Statement, parse_single};
@@ -31,7 +31,7 @@ const ROWS_LEAST: f64 = 100.0;
 /// it.
 const HYPOTHETICAL: IndexId = 1 << 30;
 
-pub async fn recommend(
+pub(crate) async fn recommend(
     ctx: &mut SessionContext,
     text: &str,
     sink: &mut dyn ResultSink,

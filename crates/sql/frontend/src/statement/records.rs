@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use ilmenite_alter::DdlError;
 use ilmenite_base::background;
-use ilmenite_ddl::{DdlError, ImportFileReader};
+use ilmenite_ddl::ImportFileReader;
 use ilmenite_error::Result;
 use ilmenite_executor::Row;
 use ilmenite_formats::{DumpHeader, DumpReader, ParquetFile, ReadAt};
@@ -59,7 +60,7 @@ struct Batch {
     lost_nanoseconds: bool,
 }
 
-type Fetch = Box<dyn Fn(Range<u64>) -> BoxFuture<'static, ilmenite_ddl::Result<Bytes>> + Send + Sync>;
+type Fetch = Box<dyn Fn(Range<u64>) -> BoxFuture<'static, ilmenite_alter::Result<Bytes>> + Send + Sync>;
 
 /// A blocking random-access reader over an asynchronously fetched file, for use on the Parquet thread.
 struct BlockingFileReader {

@@ -1,10 +1,10 @@
 //! Runs DDL on temporary tables. These changes need no job or schema version, and do not wait for other
 //! sessions.
 
+use ilmenite_alter::schema::{begin_alter, build_table, copy_table, finished_table, leaves_clustered_key};
+use ilmenite_alter::{AlterAction as Action, DdlStatement, PartitionChange};
 use ilmenite_auth::quote::{identifier, quoted};
 use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
-use ilmenite_ddl::schema::{begin_alter, build_table, copy_table, finished_table, leaves_clustered_key};
-use ilmenite_ddl::{AlterAction as Action, DdlStatement, PartitionChange};
 use ilmenite_error::{Error, Result, WarningLevel};
 use ilmenite_executor::StatementOutcome;
 use ilmenite_parser::{CreateTable, Ddl, TableName};

@@ -6,10 +6,10 @@
 
 use std::sync::Arc;
 
+use ilmenite_alter::schema::copy_table;
+use ilmenite_alter::{AdoptTable, AdoptTables, DdlStatement};
 use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{Name, TableInfo, TableRef};
-use ilmenite_ddl::schema::copy_table;
-use ilmenite_ddl::{AdoptTable, AdoptTables, DdlStatement};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::StatementOutcome;
 use ilmenite_parser::{CreateTable, Ddl, LexMode, OnDuplicate, Statement as Parsed, parse_single};

@@ -34,7 +34,7 @@ async fn file_is_split_only_at_record_boundaries() {
         );
         let id = ok(s, &import).await.column("Job_ID")[0].parse().unwrap();
         let job = node.engine.ddl.job_details(id).await.unwrap().unwrap();
-        let ilmenite_ddl::DdlStatement::ImportInto(job) = job.statement else {
+        let ilmenite_alter::DdlStatement::ImportInto(job) = job.statement else {
             panic!()
         };
         assert_eq!(job.files[0].divisions.len() > 10, table == "parts");

@@ -1,9 +1,9 @@
 //! Tests SHOW statements and the rows of virtual tables.
 
+use ilmenite_alter::DdlStatement;
+use ilmenite_alter::schema::build_table;
 use ilmenite_auth::{Account, Grants, PrivilegeSet};
 use ilmenite_catalog::TableInfo;
-use ilmenite_ddl::DdlStatement;
-use ilmenite_ddl::schema::build_table;
 use ilmenite_error::{Result, WarningLevel};
 use ilmenite_executor::VirtualFilter;
 use ilmenite_infoschema;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ilmenite_ddl::{DdlError, ImportInto as Import, Job, JobId, JobRow, TableName};
+use ilmenite_alter::{DdlError, ImportInto as Import, JobId, TableName};
+use ilmenite_ddl::{Job, JobRow};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::Row;
 use ilmenite_planner::Privilege;

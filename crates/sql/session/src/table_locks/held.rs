@@ -1,18 +1,18 @@
 //! Tracks the table locks that a session holds.
 
+use ilmenite_alter::{AlterAction, DdlStatement, TableName};
 use ilmenite_catalog::LockMode;
-use ilmenite_ddl::{AlterAction, DdlStatement, TableName};
 use ilmenite_error::{Error, Result};
 use ilmenite_planner::same_name;
 
 /// A session's record of its own table locks, against which its statements are checked. Other sessions see
 /// these locks in the schema.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct TableLocks {
+pub struct TableLocks {
     /// The database, table and mode of each lock from LOCK TABLES, or `None` if LOCK TABLES is not in effect.
-    pub(super) tables: Option<Vec<(String, String, LockMode)>>,
+    pub tables: Option<Vec<(String, String, LockMode)>>,
     /// Whether the session holds the global read lock (FLUSH TABLES WITH READ LOCK).
-    pub(super) all: bool,
+    pub all: bool,
 }
 
 impl TableLocks {
@@ -35,13 +35,13 @@ impl TableLocks {
     }
 
     /// Returns whether LOCK TABLES is in effect.
-    pub(crate) fn hold(&self) -> bool {
+    pub fn hold(&self) -> bool {
         self.tables.is_some()
     }
 
     /// Fails with error 1223 if the session holds the global read lock. Used by statements that change
     /// server-wide state.
-    pub(crate) fn check_unfrozen(&self) -> Result<()> {
+    pub fn check_unfrozen(&self) -> Result<()> {
         match self.all {
             true => Err(Error::cant_update_with_read_lock()),
             false => Ok(()),
@@ -50,7 +50,7 @@ impl TableLocks {
 
     /// Fails if the session holds any table lock. Used by statements whose target tables are not known in
     /// advance.
-    pub(crate) fn check_none(&self) -> Result<()> {
+    pub fn check_none(&self) -> Result<()> {
         match self.hold() {
             true => Err(Error::lock_or_active_transaction()),
             false => self.check_unfrozen(),
@@ -58,7 +58,7 @@ impl TableLocks {
     }
 
     /// Moves the locks of renamed tables to their new names.
-    pub(crate) fn follow(&mut self, renames: &[(TableName, TableName)]) {
+    pub fn follow(&mut self, renames: &[(TableName, TableName)]) {
         for (from, to) in renames {
             for (database, table, _) in self.tables.iter_mut().flatten() {
                 if same_name(database, &from.schema.original) && same_name(table, &from.table.original) {
@@ -69,7 +69,7 @@ impl TableLocks {
     }
 
     /// Checks that these locks allow the schema change.
-    pub(crate) fn check_ddl(&self, statement: &DdlStatement) -> Result<()> {
+    pub fn check_ddl(&self, statement: &DdlStatement) -> Result<()> {
         self.check_unfrozen()?;
         if self.tables.is_none() {
             return Ok(());

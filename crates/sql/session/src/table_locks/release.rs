@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use ilmenite_alter::{DdlStatement, JobId, JobRequest, JobSettings};
 use ilmenite_catalog::{LockHolder, SessionId};
-use ilmenite_ddl::{DdlStatement, JobId, JobRequest, JobSettings};
 use ilmenite_error::Result;
 
 use crate::node_services::NodeServices;

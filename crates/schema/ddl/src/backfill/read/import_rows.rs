@@ -3,6 +3,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_alter::{DdlError, ImportInto};
 use ilmenite_codec::key::record_range;
 use ilmenite_store::{KeyRange, KvBatch};
 use ilmenite_task::{Progress, TaskError};
@@ -11,8 +12,7 @@ use super::{ReadIndexContext, ReadPass};
 use crate::backfill::conflict_resolution::SurvivingRowReader;
 use crate::backfill::meta::{BackfillRowSource, ReadOutput, cancelled, sort_error};
 use crate::backfill::ordered_ingest::OrderedIngest;
-use crate::error::DdlError;
-use crate::import::{ImportDiagnostics, ImportInto, ImportRowSink};
+use crate::import::{ImportDiagnostics, ImportRowSink};
 use crate::validate::RangeValidator;
 
 impl ReadPass<'_> {
@@ -131,7 +131,7 @@ struct ImportRowSorter<'p, 'a> {
 
 #[async_trait]
 impl ImportRowSink for ImportRowSorter<'_, '_> {
-    async fn take(&mut self, rows: &mut KvBatch, share: f64) -> crate::Result<()> {
+    async fn take(&mut self, rows: &mut KvBatch, share: f64) -> ilmenite_alter::Result<()> {
         let sorted = async {
             if self.pass.of.context.cancel.is_cancelled() {
                 return Err(cancelled());

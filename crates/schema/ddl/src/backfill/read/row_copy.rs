@@ -1,6 +1,7 @@
 //! Copies whole rows, with all their index entries, into the destination table of an import or
 //! repartitioning.
 
+use ilmenite_alter::DdlError;
 use ilmenite_base::background;
 use ilmenite_codec::key::{decode_record_handle, decode_table_id};
 use ilmenite_sort::RunSorter;
@@ -11,7 +12,6 @@ use ilmenite_task::TaskError;
 use crate::backfill::conflict_resolution::{place, row_key};
 use crate::backfill::meta::sort_error;
 use crate::backfill::ordered_ingest::OrderedIngest;
-use crate::error::DdlError;
 
 pub(super) struct RowCopyState<'a> {
     copier: RepartitionCopier,
@@ -55,7 +55,7 @@ impl RowCopyState<'_> {
     }
 
     /// Generates the destination key-value pairs of one row into `pairs`.
-    fn make(&mut self, key: &[u8], row: &[u8]) -> crate::Result<()> {
+    fn make(&mut self, key: &[u8], row: &[u8]) -> ilmenite_alter::Result<()> {
         let (from, handle) = (
             decode_table_id(key).unwrap_or_default(),
             decode_record_handle(key)?,

@@ -162,8 +162,9 @@ impl<'a> Outbox<'a> {
             .cancel
             .run_until_cancelled(self.in_flight.join_next())
             .await;
-        let ended =
-            || crate::DdlError::bug("the background task that sends a shuffle batch ended unexpectedly");
+        let ended = || {
+            ilmenite_alter::DdlError::bug("the background task that sends a shuffle batch ended unexpectedly")
+        };
         let (range, outcome) = joined
             .ok_or_else(cancelled)?
             .and_then(Result::ok)

@@ -2,6 +2,7 @@
 //! always empty, followed by the same three steps for rebuilding lost ranges.
 
 use async_trait::async_trait;
+use ilmenite_alter::DdlError;
 use ilmenite_codec::key::INDEX_PREFIX_LEN;
 use ilmenite_sort::sort_parcels;
 use ilmenite_task::{Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind};
@@ -16,7 +17,6 @@ use crate::backfill::meta::{
 };
 use crate::backfill::plan::outputs;
 use crate::backfill::{Backfill, BackfillKind};
-use crate::error::DdlError;
 
 pub(crate) const LOST_STEPS: [&str; 3] = ["read-lost", "merge-lost", "ingest-lost"];
 const STEPS: [&str; 6] = {

@@ -2,6 +2,8 @@
 //! Names are resolved to ids only in the job's first step, because earlier jobs in the queue may create,
 //! rename or drop the objects.
 
+pub(crate) mod properties;
+
 use ilmenite_catalog::{
     CheckInfo, ColumnId, ColumnInfo, IndexId, LockMode, Name, PartitionDefinition, PartitionInfo, ReadOnly,
     ReferentialAction, SessionId, TableId, TableInfo,
@@ -171,7 +173,7 @@ pub enum PartitionChange {
 
 impl PartitionChange {
     /// Returns whether the change moves rows between partitions, which requires an online copy.
-    pub(crate) fn copies_rows(&self) -> bool {
+    pub fn copies_rows(&self) -> bool {
         !matches!(
             self,
             PartitionChange::Add(_)
@@ -436,7 +438,7 @@ impl AlterAction {
     }
 
     /// Returns the table's new name if this action renames the table.
-    pub(crate) fn new_name(&self) -> Option<&TableName> {
+    pub fn new_name(&self) -> Option<&TableName> {
         match self {
             AlterAction::RenameTable(to) => Some(to),
             AlterAction::Undo(undo) => match &undo.change {
@@ -612,7 +614,7 @@ pub struct JobWarning {
 }
 
 impl JobWarning {
-    pub(crate) fn of(note: &ilmenite_error::Error) -> Self {
+    pub fn of(note: &ilmenite_error::Error) -> Self {
         JobWarning {
             code: note.code,
             message: note.message.clone(),

@@ -77,7 +77,7 @@ impl SubJob {
         self.new_numbered_column().and(self.column_id)
     }
 
-    pub(crate) fn new_numbered_column(&self) -> Option<&ColumnInfo> {
+    pub fn new_numbered_column(&self) -> Option<&ColumnInfo> {
         match &self.action {
             AlterAction::AddColumn { column, .. } if self.skipped.is_none() => {
                 let is_automatic = column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);

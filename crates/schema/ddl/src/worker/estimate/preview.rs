@@ -1,17 +1,16 @@
 //! Performs a dry run of a schema change. The job's first step runs in a transaction that is never committed,
 //! which finds the errors that would reject the statement without changing anything.
 
+use ilmenite_alter::{JobRequest, JobWarning, Result};
 use ilmenite_catalog::TableId;
 use ilmenite_store::{Transaction, TxnMode};
 
-use super::Worker;
-use super::data_loss::DataLoss;
-use super::estimate::{BuildEstimate, COUNTED_ON_REQUEST};
-use super::step::Step;
-use super::step_catalog::StepCatalog;
-use crate::error::Result;
+use super::{BuildEstimate, COUNTED_ON_REQUEST};
 use crate::job::{Job, JobStage, JobType};
-use crate::statement::{JobRequest, JobWarning};
+use crate::worker::Worker;
+use crate::worker::data_loss::DataLoss;
+use crate::worker::step::Step;
+use crate::worker::step_catalog::StepCatalog;
 
 /// The kind of work that a schema change requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

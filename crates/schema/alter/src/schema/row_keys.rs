@@ -64,7 +64,7 @@ pub fn forget_row_keys(table: &mut TableInfo) {
 
 /// Applies the job's change to the meaning of row keys. `leaves_key` is true if the current clustered primary
 /// key is removed. The job must hold an exclusive lock on the table.
-pub(crate) fn change_row_keys(table: &mut TableInfo, leaves_key: bool, subjobs: &[SubJob]) {
+pub fn change_row_keys(table: &mut TableInfo, leaves_key: bool, subjobs: &[SubJob]) {
     if leaves_key {
         uncluster(table);
     }

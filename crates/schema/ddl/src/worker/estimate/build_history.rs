@@ -6,12 +6,12 @@
 //! and small builds the overhead, so the two are modelled separately.
 
 use bytes::Bytes;
+use ilmenite_alter::{DdlError, Result};
 use ilmenite_store::rows::{self, encode};
 use ilmenite_store::{Check, CommitOptions, StoreRef, run_txn};
 use serde::{Deserialize, Serialize};
 
 use crate::backfill::meta::{INGEST_STEP, READ_STEP};
-use crate::error::{DdlError, Result};
 use crate::job::{BUILD_STEPS, BuildCost, Job, JobState};
 
 const KEY: &[u8] = b"i/ddl/rates";
@@ -50,11 +50,11 @@ const OTHER_WAY: f64 = 2.0;
 /// waited for their own writes, so only the smallest overhead among them is used.
 const MUCH_LARGER: f64 = 4.0;
 
-pub(super) type StepSeconds = [f64; BUILD_STEPS.len()];
+pub(crate) type StepSeconds = [f64; BUILD_STEPS.len()];
 
 /// The timings of recent builds, oldest first.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-pub(super) struct BuildHistory {
+pub(crate) struct BuildHistory {
     builds: Vec<BuildRecord>,
 }
 
@@ -121,13 +121,13 @@ fn has_runs(cost: &BuildCost) -> bool {
 }
 
 impl BuildHistory {
-    pub(super) async fn read(store: &StoreRef) -> Result<BuildHistory> {
+    pub(crate) async fn read(store: &StoreRef) -> Result<BuildHistory> {
         let row = rows::read(store, Bytes::from_static(KEY)).await?;
         Ok(row.map(|row| row.value).unwrap_or_default())
     }
 
     /// Adds the job's build to the history if it ran without interruption.
-    pub(super) async fn learn(store: &StoreRef, options: CommitOptions, job: &Job) -> Result<()> {
+    pub(crate) async fn learn(store: &StoreRef, options: CommitOptions, job: &Job) -> Result<()> {
         let Some(build) = BuildRecord::of(job) else {
             return Ok(());
         };
@@ -154,7 +154,7 @@ impl BuildHistory {
     }
 
     /// Returns the number of recorded builds that are comparable to the given build.
-    pub(super) fn known(&self, through_storage: bool, cost: &BuildCost) -> usize {
+    pub(crate) fn known(&self, through_storage: bool, cost: &BuildCost) -> usize {
         self.of_kind(through_storage, has_runs(cost)).count()
     }
 
@@ -170,7 +170,7 @@ impl BuildHistory {
 
     /// Predicts the work time of each step and the total overhead, in seconds. Returns `None` if no
     /// comparable build has been recorded.
-    pub(super) fn predict(&self, through_storage: bool, cost: &BuildCost) -> Option<(StepSeconds, f64)> {
+    pub(crate) fn predict(&self, through_storage: bool, cost: &BuildCost) -> Option<(StepSeconds, f64)> {
         let builds = self.of_kind(through_storage, has_runs(cost));
         if work_seconds(cost) <= 0.0 {
             let beside = builds.map(|build| build.beside_seconds);

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use ilmenite_alter::{DdlError, ImportInto, JobRequest, Result};
 use ilmenite_catalog::{IndexInfo, SchemaState, TableId, TableInfo};
 use ilmenite_codec::key::{TableKey, decode_record_handle, decode_table_key};
 use ilmenite_error::Error;
@@ -11,17 +12,15 @@ use ilmenite_store::{KvBatch, Timestamp, Transaction, TxnMode};
 use ilmenite_table::RepartitionCopier;
 use ilmenite_types::FieldFlags;
 
-use super::Worker;
-use super::estimate::ImportEstimate;
-use super::import::check_replacing;
+use super::ImportEstimate;
 use super::sample::{SAMPLE_BYTES, SAMPLE_ROWS};
-use super::step::Step;
-use super::step_catalog::StepCatalog;
 use crate::backfill::{duplicate_under, file_groups};
-use crate::error::{DdlError, Result};
-use crate::import::{ImportInto, ImportRowSample};
+use crate::import::ImportRowSample;
 use crate::job::Job;
-use crate::statement::JobRequest;
+use crate::worker::Worker;
+use crate::worker::import::check_replacing;
+use crate::worker::step::Step;
+use crate::worker::step_catalog::StepCatalog;
 
 /// The number of keys looked up in one request to the store.
 const LOOKED_UP: usize = 256;

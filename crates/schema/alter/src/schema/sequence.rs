@@ -11,7 +11,7 @@ const CACHE: i64 = 1000;
 /// Returns the sequence defined by `options`, with unspecified options taken from `old`, the existing
 /// definition. The current position is not carried over: `first` is the start value, and no counter is
 /// assigned yet.
-pub(crate) fn define_sequence(
+pub fn define_sequence(
     name: &TableName,
     old: Option<&SequenceInfo>,
     options: &SequenceOptions,

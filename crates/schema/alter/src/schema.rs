@@ -25,23 +25,21 @@ mod uncluster;
 mod undo;
 
 pub use alter::{begin_alter, drop_step, finished_table, rollback_alter, rollback_step};
-pub(crate) use column_diff::{gains_members, lossy_columns};
+pub use column_diff::{gains_members, lossy_columns};
 pub use create_table::{build_table, copy_table};
-pub(crate) use exchange::{check_exchange, have_same_layout};
-pub(crate) use foreign_key::check_tied_values;
-pub use foreign_key::{own_path, rename_constraints, tie};
-pub(crate) use index::duplicate_indexes;
+pub use exchange::{check_exchange, have_same_layout};
+pub use foreign_key::{check_tied_values, own_path, rename_constraints, tie};
 use index::forbid_nulls;
-pub use index::{build_index, recompute_key_flags};
-pub(crate) use partition::{change_partitions, divide};
+pub use index::recompute_key_flags;
+pub use index::{build_index, duplicate_indexes};
+pub use partition::{change_partitions, divide};
 pub use publish::publish_alter;
-pub(crate) use retention::{keep_columns, keep_dropped};
-pub(crate) use row_keys::change_row_keys;
-pub use row_keys::forget_row_keys;
-pub(crate) use sequence::define_sequence;
+pub use retention::{keep_columns, keep_dropped};
+pub use row_keys::{change_row_keys, forget_row_keys};
+pub use sequence::define_sequence;
 pub use subjob::SubJob;
 pub use uncluster::leaves_clustered_key;
-pub(crate) use undo::reversible;
+pub use undo::reversible;
 
 use ilmenite_catalog::{CheckInfo, ColumnId, ColumnInfo, SchemaState, TableInfo};
 
@@ -125,7 +123,7 @@ pub(crate) fn reorder_columns(table: &mut TableInfo, change: impl FnOnce(&mut Ta
     Ok(())
 }
 
-pub(super) fn remove_column(table: &mut TableInfo, id: Option<ColumnId>) -> Result<()> {
+pub(crate) fn remove_column(table: &mut TableInfo, id: Option<ColumnId>) -> Result<()> {
     match id {
         Some(id) => reorder_columns(table, |table| table.columns.retain(|c| c.id != id)),
         None => Ok(()),

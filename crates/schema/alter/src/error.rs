@@ -270,7 +270,7 @@ impl std::fmt::Display for CommentedObject {
 pub type Result<T, E = DdlError> = std::result::Result<T, E>;
 
 impl DdlError {
-    pub(crate) fn no_referenced_row(
+    pub fn no_referenced_row(
         schema: &str,
         table: &ilmenite_catalog::Name,
         key: &ilmenite_catalog::ForeignKey,

@@ -1,19 +1,19 @@
 //! Samples and counts a table's rows for a build estimate.
 
 use bytes::Bytes;
+use ilmenite_alter::{DdlError, Result};
 use ilmenite_catalog::{IndexId, IndexInfo, TableInfo};
 use ilmenite_codec::key::{decode_record_handle, decode_table_id, record_range};
 use ilmenite_sort::after_key;
 use ilmenite_store::{KeyRange, KvBatch, Region, ScanOptions, Timestamp};
 use ilmenite_table::{IndexCodec, RepartitionCopier, RowExtender};
 
-use super::Worker;
-use crate::error::{DdlError, Result};
+use crate::worker::Worker;
 
 /// The target number of sampled rows. A table with at most this many rows is read completely.
-pub(super) const SAMPLE_ROWS: u64 = 8192;
+pub(crate) const SAMPLE_ROWS: u64 = 8192;
 /// The maximum size of a sample. It matters for jobs that copy rows, because their samples hold whole rows.
-pub(super) const SAMPLE_BYTES: u64 = 32 << 20;
+pub(crate) const SAMPLE_BYTES: u64 = 32 << 20;
 /// The number of positions at which a larger table is sampled. `PLACE_ROWS` rows are read at each position.
 const PLACES: u64 = 32;
 const PLACE_ROWS: usize = 256;
@@ -38,7 +38,7 @@ pub enum RowCountSource {
 impl Worker {
     /// Returns the row count of a table stored in `regions`, and the source of that count. If the statistics
     /// are missing or stale, up to `countable` rows are counted by a scan.
-    pub(super) async fn count_rows(
+    pub(crate) async fn count_rows(
         &self,
         table: &TableInfo,
         regions: &[&Region],
@@ -84,7 +84,7 @@ impl Worker {
     }
 
     /// Fills the sample from the regions. Returns `true` if the sample contains the whole table.
-    pub(super) async fn fill(&self, sample: &mut TableSample, regions: &[&Region]) -> Result<bool> {
+    pub(crate) async fn fill(&self, sample: &mut TableSample, regions: &[&Region]) -> Result<bool> {
         let ts = self.store.timestamp().await?;
         let stored: u64 = regions.iter().map(|region| region.approximate_keys).sum();
         if stored <= SAMPLE_ROWS {
@@ -179,7 +179,7 @@ fn spread(range: &KeyRange, places: u64) -> Vec<Bytes> {
 
 /// The index entries generated from a sample of rows. `entries` has one element per index, followed by one
 /// for the row copies if the job copies rows.
-pub(super) struct TableSample {
+pub(crate) struct TableSample {
     extension: RowExtender,
     codecs: Vec<IndexCodec>,
     copier: Option<RepartitionCopier>,
@@ -190,7 +190,7 @@ pub(super) struct TableSample {
 
 /// The sampled entries of one index.
 #[derive(Default, Clone)]
-pub(super) struct SampledEntries {
+pub(crate) struct SampledEntries {
     pub keys: Vec<(Vec<u8>, Vec<u8>)>,
     pub bytes: u64,
     /// The cumulative row count and byte count after each batch.
@@ -205,7 +205,7 @@ impl SampledEntries {
 
     /// Returns the relative error of the estimated bytes per row, as twice the standard error. Adjacent rows
     /// are correlated, so each batch counts as one observation.
-    pub(super) fn error(&self) -> f64 {
+    pub(crate) fn error(&self) -> f64 {
         let (Some(&(rows, bytes @ 1..)), batches @ 2..) = (self.marks.last(), self.marks.len()) else {
             return 0.0;
         };
@@ -220,7 +220,7 @@ impl SampledEntries {
 
     /// Returns the compression ratio of the sorted entries, with the first `prefix` bytes of each key
     /// removed.
-    pub(super) fn stored_share(&mut self, prefix: usize) -> Result<f64> {
+    pub(crate) fn stored_share(&mut self, prefix: usize) -> Result<f64> {
         // The sort ignores the key prefix, because it differs between partitions.
         self.keys
             .sort_unstable_by(|(a, _), (b, _)| a[prefix..].cmp(&b[prefix..]));
@@ -230,13 +230,13 @@ impl SampledEntries {
 }
 
 impl TableSample {
-    pub(super) fn new(table: &TableInfo, indexes: &[&IndexInfo]) -> Result<Self> {
+    pub(crate) fn new(table: &TableInfo, indexes: &[&IndexInfo]) -> Result<Self> {
         TableSample::with(table, indexes, RepartitionCopier::of(table)?)
     }
 
     /// Creates an empty sample that collects whole rows with all their index entries, as an import writes
     /// them.
-    pub(super) fn filling(table: &TableInfo) -> Result<Self> {
+    pub(crate) fn filling(table: &TableInfo) -> Result<Self> {
         TableSample::with(table, &[], Some(RepartitionCopier::filling(table)?))
     }
 
@@ -257,7 +257,7 @@ impl TableSample {
         self.entries.iter().map(|entries| entries.bytes).sum::<u64>() > SAMPLE_BYTES
     }
 
-    pub(super) fn add(&mut self, batch: &KvBatch) -> Result<()> {
+    pub(crate) fn add(&mut self, batch: &KvBatch) -> Result<()> {
         let (mut key, mut value, mut extended) = (Vec::new(), Vec::new(), Vec::new());
         for (at, codec) in self.codecs.iter().enumerate() {
             let mut encoder = codec.encoder()?;

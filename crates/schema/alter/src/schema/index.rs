@@ -106,7 +106,7 @@ fn index_condition(table: &TableInfo, spec: &IndexSpec, name: &Name) -> Result<S
 }
 
 /// Returns a warning for each index that satisfies `is_new` and duplicates an earlier index of `table`.
-pub(crate) fn duplicate_indexes(
+pub fn duplicate_indexes(
     schema: &Name,
     table: &TableInfo,
     is_new: impl Fn(&IndexInfo) -> bool,

@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::statement::IndexSpec;
 
 /// Checks that both tables have the same definition, and returns the position of the partition.
-pub(crate) fn check_exchange(table: &TableInfo, partition: &Name, other: &TableInfo) -> Result<usize> {
+pub fn check_exchange(table: &TableInfo, partition: &Name, other: &TableInfo) -> Result<usize> {
     let of = table.partition.as_ref().ok_or_else(Error::not_partitioned)?;
     if other.partition.is_some() {
         return Err(Error::exchange_with_partitioned(&other.name).into());
@@ -80,7 +80,7 @@ fn key_definitions(table: &TableInfo) -> BTreeMap<String, Option<IndexSpec>> {
 
 /// Returns whether two tables with the same definition also encode rows and index entries identically, so
 /// that they can swap their data without converting it.
-pub(crate) fn have_same_layout(table: &TableInfo, other: &TableInfo) -> bool {
+pub fn have_same_layout(table: &TableInfo, other: &TableInfo) -> bool {
     let kind = |table: &TableInfo| {
         (
             table.pk_is_handle,

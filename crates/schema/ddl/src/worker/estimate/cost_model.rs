@@ -1,12 +1,12 @@
 //! The cost model that predicts a build's duration from its sort strategy and the available workers.
 
+use ilmenite_alter::VerifyLevel;
 use ilmenite_sort::SortCostEstimate;
 
 use super::build_history::{BuildHistory, StepSeconds};
 use crate::backfill::meta::{INGEST_STEP, READ_STEP};
 use crate::backfill::shuffle::ShuffleNode;
 use crate::job::BuildCost;
-use crate::statement::VerifyLevel;
 
 /// The CPU time to scan one row, in nanoseconds. Rows are scanned for the build and again for verification.
 /// The constants in this file were measured on one machine, and except for tiny builds only their ratios
@@ -33,7 +33,7 @@ const RECONCILED_SHARE: f64 = 0.1;
 const LEAST_SHARE: f64 = 0.15;
 
 /// The nodes and threads available to a job.
-pub(super) struct AvailableWorkers {
+pub(crate) struct AvailableWorkers {
     pub nodes: u32,
     pub slots: u32,
     pub threads: u32,
@@ -43,7 +43,7 @@ pub(super) struct AvailableWorkers {
 }
 
 /// The predicted execution strategy of a build.
-pub(super) struct BuildStrategy {
+pub(crate) struct BuildStrategy {
     /// The number of read-index subtasks. `ranges` is the number of write&ingest subtasks.
     pub reads: u64,
     pub ranges: u64,
@@ -58,7 +58,7 @@ pub(super) struct BuildStrategy {
 impl BuildStrategy {
     /// Fills in the predicted times of `cost`. Returns the number of earlier builds on which the prediction
     /// is based.
-    pub(super) fn foretell(
+    pub(crate) fn foretell(
         &self,
         cost: &mut BuildCost,
         workers: &AvailableWorkers,

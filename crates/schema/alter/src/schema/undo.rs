@@ -25,7 +25,7 @@ impl ColumnDefault {
 }
 
 /// Returns the reversible changes that an ALTER TABLE made, or `None` if any part of it cannot be undone.
-pub(crate) fn reversible(
+pub fn reversible(
     before: &TableInfo,
     after: &TableInfo,
     name: &TableName,
@@ -221,7 +221,7 @@ impl DdlStatement {
 impl ReversibleChange {
     /// Returns whether this change can still be undone, which requires that its objects have not changed
     /// since the job. `all` lists all of the job's changes.
-    pub(crate) fn can_be_undone(&self, job: JobId, table: &TableInfo, all: &[ReversibleChange]) -> bool {
+    pub fn can_be_undone(&self, job: JobId, table: &TableInfo, all: &[ReversibleChange]) -> bool {
         let undo = UndoRequest {
             job,
             table: table.id,

@@ -95,7 +95,7 @@ fn changes_key_prefix(before: &TableInfo, after: &TableInfo, column: &ColumnInfo
 }
 
 /// Returns the columns whose values the change rounds, truncates or replaces without an error.
-pub(crate) fn lossy_columns<'t>(before: &TableInfo, after: &'t TableInfo) -> Vec<&'t ColumnInfo> {
+pub fn lossy_columns<'t>(before: &TableInfo, after: &'t TableInfo) -> Vec<&'t ColumnInfo> {
     let is_lossy = |new: &&ColumnInfo| {
         let old = known(before, new).filter(|old| !old.is_generated());
         old.is_some_and(|old| new.is_generated() || rounds(&old.field_type, &new.field_type))
@@ -128,7 +128,7 @@ fn rounds(old: &FieldType, new: &FieldType) -> bool {
 
 /// Returns whether an ENUM or SET column gains members. A transaction that uses the old definition would read
 /// values without the new members and write those truncated values back.
-pub(crate) fn gains_members(before: &TableInfo, after: &TableInfo) -> bool {
+pub fn gains_members(before: &TableInfo, after: &TableInfo) -> bool {
     let members = |column: &ColumnInfo| column.field_type.elems.as_ref().map_or(0, |all| all.len());
     let gains = |new: &ColumnInfo| known(before, new).is_some_and(|old| members(old) < members(new));
     after.columns.iter().any(gains)

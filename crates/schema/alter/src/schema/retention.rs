@@ -74,7 +74,7 @@ pub(super) fn forget_kept(table: &mut TableInfo, actions: &[AlterAction]) {
 
 /// Moves the indexes that the subjobs drop to the table's retained indexes, where possible. A retained index
 /// stays in write-only state until `until_ms` instead of continuing through the drop states.
-pub(crate) fn keep_dropped(table: &mut TableInfo, subjobs: &mut [SubJob], job: JobId, until_ms: u64) {
+pub fn keep_dropped(table: &mut TableInfo, subjobs: &mut [SubJob], job: JobId, until_ms: u64) {
     for subjob in subjobs {
         let AlterAction::DropIndex { .. } = subjob.action else {
             continue;
@@ -95,7 +95,7 @@ pub(crate) fn keep_dropped(table: &mut TableInfo, subjobs: &mut [SubJob], job: J
 
 /// Retains the values of the columns that a job drops. `zone` is the session's time zone, and `now_ms` is the
 /// time of the drop.
-pub(crate) fn keep_columns(
+pub fn keep_columns(
     table: &mut TableInfo,
     changes: &[ReversibleChange],
     (job, until_ms): (JobId, u64),

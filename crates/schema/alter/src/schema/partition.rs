@@ -104,7 +104,7 @@ pub(super) fn check_rows_stay(table: &TableInfo, differing: &BTreeSet<String>) -
 
 /// Applies a partition change that copies no rows (ADD, DROP or TRUNCATE). New partitions get id 0. Returns
 /// the ids of the partitions that are removed together with their rows.
-pub(crate) fn change_partitions(table: &mut TableInfo, change: &PartitionChange) -> Result<Vec<TableId>> {
+pub fn change_partitions(table: &mut TableInfo, change: &PartitionChange) -> Result<Vec<TableId>> {
     let name = table.name.clone();
     let partition = table.partition.as_mut().ok_or_else(Error::not_partitioned)?;
     let by_values = matches!(partition.kind, PartitionKind::Range | PartitionKind::List);
@@ -167,11 +167,7 @@ pub(crate) fn change_partitions(table: &mut TableInfo, change: &PartitionChange)
 
 /// Returns the table definition after a repartitioning that copies rows. New partitions have id 0. `indexes`
 /// lists index names with whether each should become global or local.
-pub(crate) fn divide(
-    table: &TableInfo,
-    change: &PartitionChange,
-    indexes: &[(Name, bool)],
-) -> Result<TableInfo> {
+pub fn divide(table: &TableInfo, change: &PartitionChange, indexes: &[(Name, bool)]) -> Result<TableInfo> {
     let now = || table.partition.clone().ok_or_else(Error::not_partitioned);
     let by_values = |of: &PartitionInfo| matches!(of.kind, PartitionKind::Range | PartitionKind::List);
     let partition = match change {

@@ -1,0 +1,33 @@
+//! Defines schema change statements and computes their effect on table definitions.
+//!
+//! Nothing here performs I/O. `ilmenite_ddl` runs a statement as a durable job: it reads a definition, calls
+//! these functions and writes the result.
+//!
+//! - `statement`: the schema changes that a session can request, and the settings of their jobs. `import`
+//!   holds the parameters of IMPORT INTO.
+//! - [`schema`]: validates a statement and computes the table definition for each schema state.
+//! - `error`, `failure`: the errors of schema changes, and the form in which a subtask reports them. The crate
+//!   depends on `task`, `sort` and `objstore` only for these error conversions.
+//! - `ids`: job identifiers.
+
+// Hash iteration order is random, and a simulation run must be reproducible from its seed.
+#![deny(clippy::iter_over_hash_type)]
+
+mod error;
+mod failure;
+mod ids;
+mod import;
+pub mod schema;
+mod statement;
+
+pub use error::{CommentedObject, DdlError, Result};
+pub use failure::{BuildFailure, Conflict};
+pub use ids::JobId;
+pub use import::{ImportInto, ImportJobState, OnDuplicate, SourceFile};
+pub use statement::properties::InvolvedObject;
+pub use statement::{
+    AdoptTable, AdoptTables, AlterAction, ColumnDefault, ColumnPosition, CreateTable, CreateView,
+    DdlStatement, ForeignKeySpec, IndexPart, IndexSpec, JobChange, JobOutcome, JobRequest, JobSettings,
+    JobWarning, NewDatabase, PartitionChange, ReversibleChange, SequenceOptions, TableName, UndoRequest,
+    VerifyLevel,
+};

@@ -1,0 +1,316 @@
+//! The properties of a statement that determine how its job is scheduled, locked and displayed.
+
+use ilmenite_catalog::{LockMode, ReadOnly};
+use ilmenite_types::FieldFlags;
+use serde::{Deserialize, Serialize};
+
+use super::{AlterAction, DdlStatement, PartitionChange, TableName};
+use crate::error::{DdlError, Result};
+use crate::ids::JobId;
+use crate::import::ImportInto;
+
+/// A database or table that a job involves. A `table` of `None` means the whole database, and an empty
+/// `schema` means all databases.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct InvolvedObject {
+    pub schema: String,
+    pub table: Option<String>,
+}
+
+impl InvolvedObject {
+    pub fn everything() -> Self {
+        InvolvedObject {
+            schema: String::new(),
+            table: None,
+        }
+    }
+
+    pub fn conflicts_with(&self, other: &InvolvedObject) -> bool {
+        let same_table = match (&self.table, &other.table) {
+            (Some(a), Some(b)) => a == b,
+            _ => true,
+        };
+        self.schema.is_empty() || other.schema.is_empty() || (self.schema == other.schema && same_table)
+    }
+}
+
+impl DdlStatement {
+    pub fn adds_index(&self) -> bool {
+        matches!(self, DdlStatement::AlterTable { actions, .. }
+            if actions.iter().any(|a| matches!(a, AlterAction::AddIndex(_))))
+    }
+
+    /// Returns the job that this statement undoes, if any. An undo job cannot itself be undone; the original
+    /// statement can be run again instead.
+    pub fn undoes(&self) -> Option<JobId> {
+        let DdlStatement::AlterTable { actions, .. } = self else {
+            return None;
+        };
+        actions.iter().find_map(|action| match action {
+            AlterAction::Undo(undo) => Some(undo.job),
+            _ => None,
+        })
+    }
+
+    /// Returns whether the statement may need a build. The job's first step decides whether it does, because
+    /// MODIFY COLUMN can also rebuild indexes.
+    pub fn may_build(&self) -> bool {
+        matches!(
+            self,
+            DdlStatement::AlterTable { .. }
+                | DdlStatement::AlterPartitions { .. }
+                | DdlStatement::ImportInto(_)
+        )
+    }
+
+    pub fn imports(&self) -> bool {
+        self.import().is_some()
+    }
+
+    pub fn import(&self) -> Option<&ImportInto> {
+        match self {
+            DdlStatement::ImportInto(import) => Some(import),
+            _ => None,
+        }
+    }
+
+    /// Returns the import, for callers that know that the statement is IMPORT INTO. Any other statement is
+    /// reported as a bug.
+    pub fn as_import(&self) -> Result<&ImportInto> {
+        self.import()
+            .ok_or_else(|| DdlError::bug("expected an IMPORT INTO statement"))
+    }
+
+    pub fn import_mut(&mut self) -> Option<&mut ImportInto> {
+        match self {
+            DdlStatement::ImportInto(import) => Some(import),
+            _ => None,
+        }
+    }
+
+    /// Returns whether a step may need table locks. Locks are needed, among other cases, when a name will
+    /// refer to another table or to none, when an AUTO_INCREMENT counter is set, and when an ENUM or SET
+    /// gains members.
+    pub fn needs_locks(&self) -> bool {
+        match self {
+            DdlStatement::DropDatabase { .. }
+            | DdlStatement::DropTables { .. }
+            | DdlStatement::DropViews { .. }
+            | DdlStatement::DropSequences { .. }
+            | DdlStatement::TruncateTable { .. }
+            | DdlStatement::ImportInto(_)
+            | DdlStatement::RenameTables { .. } => true,
+            DdlStatement::AlterPartitions { change, .. } => !change.copies_rows(),
+            DdlStatement::AlterTable { actions, .. } => actions.iter().any(|action| match action {
+                AlterAction::AutoIncrement(_) => true,
+                AlterAction::ModifyColumn { column, .. } => {
+                    let ty = &column.field_type;
+                    ty.flags.has(FieldFlags::AUTO_INCREMENT) || ty.elems.is_some()
+                }
+                _ => action.new_name().is_some(),
+            }),
+            _ => self.is_about_locks() && !self.unlocks(),
+        }
+    }
+
+    /// Returns whether the job's first step locks the tables that the statement names.
+    pub fn begins_with_locks(&self) -> bool {
+        self.needs_locks() && !matches!(self, DdlStatement::AlterTable { .. })
+    }
+
+    /// Returns whether the statement changes only table locks or the read-only mode, and no table definition.
+    pub fn is_about_locks(&self) -> bool {
+        matches!(
+            self,
+            DdlStatement::LockTables { .. }
+                | DdlStatement::LockAllTables
+                | DdlStatement::UnlockTables { .. }
+                | DdlStatement::SetReadOnly { .. }
+        )
+    }
+
+    pub fn unlocks(&self) -> bool {
+        matches!(self, DdlStatement::UnlockTables { .. })
+    }
+
+    /// Returns whether the statement takes only read locks, which are compatible with each other.
+    pub fn locks_to_read(&self) -> bool {
+        match self {
+            DdlStatement::LockTables { tables } => tables.iter().all(|(_, mode)| *mode == LockMode::Read),
+            DdlStatement::LockAllTables => true,
+            _ => false,
+        }
+    }
+
+    /// Returns every database and table that the statement names. Jobs that share one of them run in queue
+    /// order.
+    pub fn involving(&self) -> Vec<InvolvedObject> {
+        let database = |name: &ilmenite_catalog::Name| InvolvedObject {
+            schema: name.lower.clone(),
+            table: None,
+        };
+        let table = |name: &TableName| InvolvedObject {
+            schema: name.schema.lower.clone(),
+            table: Some(name.table.lower.clone()),
+        };
+        match self {
+            DdlStatement::CreateDatabase { name, .. }
+            | DdlStatement::AlterDatabase { name, .. }
+            | DdlStatement::DropDatabase { name, .. } => vec![database(name)],
+            DdlStatement::RecoverDatabase { name, to, .. } => vec![database(name), database(to)],
+            DdlStatement::CreateTable(create) => {
+                let keys = create.foreign_keys.iter();
+                let parents = keys.map(|key| (&key.ref_schema, &key.ref_table));
+                std::iter::once((&create.schema, &create.table.name))
+                    .chain(parents)
+                    .map(|(schema, table)| InvolvedObject {
+                        schema: schema.lower.clone(),
+                        table: Some(table.lower.clone()),
+                    })
+                    .collect()
+            }
+            DdlStatement::CreateTableLike {
+                table: name, like, ..
+            } => vec![table(name), table(like)],
+            DdlStatement::AdoptTables(adopt) => {
+                let tables = adopt.tables.iter().map(|one| InvolvedObject {
+                    schema: one.schema.lower.clone(),
+                    table: Some(one.table.name.lower.clone()),
+                });
+                // No table has an empty name, so this conflicts only with jobs on the database as a whole.
+                let databases = adopt.databases.iter().map(|one| InvolvedObject {
+                    table: Some(String::new()),
+                    ..database(&one.name)
+                });
+                databases.chain(tables).collect()
+            }
+            DdlStatement::CreateView(create) => vec![InvolvedObject {
+                schema: create.schema.lower.clone(),
+                table: Some(create.view.name.lower.clone()),
+            }],
+            DdlStatement::DropTables { tables, .. }
+            | DdlStatement::DropViews { views: tables, .. }
+            | DdlStatement::DropSequences {
+                sequences: tables, ..
+            } => tables.iter().map(table).collect(),
+            DdlStatement::AlterPartitions {
+                table: name,
+                change: PartitionChange::Exchange { with, .. },
+                ..
+            } => vec![table(name), table(with)],
+            DdlStatement::ImportInto(import) => {
+                let mut involved = vec![table(&import.table)];
+                involved.extend(import.conflicts_name().as_ref().map(table));
+                involved
+            }
+            DdlStatement::TruncateTable { table: name }
+            | DdlStatement::AlterPartitions { table: name, .. }
+            | DdlStatement::CreateSequence { sequence: name, .. }
+            | DdlStatement::AlterSequence { sequence: name, .. } => vec![table(name)],
+            DdlStatement::RecoverTable { table: name, to, .. } => name.iter().chain(to).map(table).collect(),
+            DdlStatement::RenameTables { renames } => renames
+                .iter()
+                .flat_map(|(from, to)| [table(from), table(to)])
+                .collect(),
+            DdlStatement::AlterTable { table: name, actions } => {
+                let mut all = vec![table(name)];
+                for action in actions {
+                    all.extend(action.new_name().map(table));
+                    if let AlterAction::AddForeignKey(key) = action {
+                        all.push(InvolvedObject {
+                            schema: key.ref_schema.lower.clone(),
+                            table: Some(key.ref_table.lower.clone()),
+                        });
+                    }
+                }
+                all
+            }
+            DdlStatement::LockTables { tables } => tables.iter().map(|(name, _)| table(name)).collect(),
+            DdlStatement::UnlockTables { .. }
+            | DdlStatement::SetReadOnly {
+                read_only: ReadOnly::Off,
+            } => Vec::new(),
+            DdlStatement::LockAllTables | DdlStatement::SetReadOnly { .. } => {
+                vec![InvolvedObject::everything()]
+            }
+        }
+    }
+
+    /// Returns whether the statement may also change tables that are related by foreign keys to the tables
+    /// that it names.
+    pub fn changes_relatives(&self) -> bool {
+        match self {
+            DdlStatement::CreateTable(_)
+            | DdlStatement::CreateTableLike { .. }
+            | DdlStatement::DropDatabase { .. }
+            | DdlStatement::DropTables { .. }
+            | DdlStatement::TruncateTable { .. }
+            | DdlStatement::ImportInto(_)
+            | DdlStatement::RecoverTable { .. }
+            | DdlStatement::RecoverDatabase { .. }
+            | DdlStatement::RenameTables { .. } => true,
+            DdlStatement::AlterTable { actions, .. } => actions.iter().any(|action| {
+                matches!(
+                    action,
+                    AlterAction::DropIndex { .. }
+                        | AlterAction::DropPrimaryKey
+                        | AlterAction::DropColumn { .. }
+                        | AlterAction::ModifyColumn { .. }
+                        | AlterAction::RenameColumn { .. }
+                        | AlterAction::RenameTable(_)
+                        | AlterAction::Undo(_)
+                        | AlterAction::AddForeignKey(_)
+                        | AlterAction::DropForeignKey { .. }
+                        | AlterAction::Charset { .. }
+                )
+            }),
+            _ => false,
+        }
+    }
+
+    /// Returns the database and table names under which the job is displayed.
+    pub fn subject(&self) -> (String, String) {
+        let of = |name: &TableName| (name.schema.original.clone(), name.table.original.clone());
+        match self {
+            DdlStatement::CreateDatabase { name, .. }
+            | DdlStatement::AlterDatabase { name, .. }
+            | DdlStatement::RecoverDatabase { to: name, .. }
+            | DdlStatement::DropDatabase { name, .. } => (name.original.clone(), String::new()),
+            DdlStatement::CreateTable(create) => {
+                (create.schema.original.clone(), create.table.name.original.clone())
+            }
+            DdlStatement::ImportInto(import) => of(&import.table),
+            DdlStatement::CreateTableLike { table, .. }
+            | DdlStatement::TruncateTable { table }
+            | DdlStatement::AlterPartitions { table, .. }
+            | DdlStatement::CreateSequence { sequence: table, .. }
+            | DdlStatement::AlterSequence { sequence: table, .. }
+            | DdlStatement::AlterTable { table, .. } => of(table),
+            DdlStatement::AdoptTables(adopt) => adopt
+                .tables
+                .first()
+                .map(|one| (one.schema.original.clone(), one.table.name.original.clone()))
+                .unwrap_or_default(),
+            DdlStatement::CreateView(create) => {
+                (create.schema.original.clone(), create.view.name.original.clone())
+            }
+            DdlStatement::DropTables { tables, .. }
+            | DdlStatement::DropViews { views: tables, .. }
+            | DdlStatement::DropSequences {
+                sequences: tables, ..
+            } => tables.first().map(of).unwrap_or_default(),
+            DdlStatement::RecoverTable { table, to, .. } => {
+                to.as_ref().or(table.as_ref()).map(of).unwrap_or_default()
+            }
+            DdlStatement::RenameTables { renames } => {
+                renames.first().map(|(_, to)| of(to)).unwrap_or_default()
+            }
+            DdlStatement::LockTables { tables } => {
+                tables.first().map(|(name, _)| of(name)).unwrap_or_default()
+            }
+            DdlStatement::LockAllTables
+            | DdlStatement::UnlockTables { .. }
+            | DdlStatement::SetReadOnly { .. } => Default::default(),
+        }
+    }
+}
