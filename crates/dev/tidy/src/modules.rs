@@ -8,7 +8,8 @@ use std::path::PathBuf;
 
 use proc_macro2::{TokenStream, TokenTree};
 use quote::ToTokens;
-use syn::{Item, UseTree, Visibility};
+use syn::visit::Visit;
+use syn::{Item, ItemUse, UseTree, Visibility};
 
 use crate::{files, metadata, read, shown};
 
@@ -73,8 +74,8 @@ struct Module {
 type Modules = BTreeMap<Path, Module>;
 
 /// Returns the dependency cycles among a crate's modules, as strongly connected components of two or more
-/// modules. Test code is ignored.
-pub fn circles(of: &Crate) -> Vec<Vec<String>> {
+/// modules. Test code is ignored, and so are the dependencies of the modules named in `dispatchers`.
+pub fn circles(of: &Crate, dispatchers: &[&str]) -> Vec<Vec<String>> {
     let mut modules = read_modules(of);
     let paths: Vec<Path> = modules.keys().cloned().collect();
     for path in &paths {
@@ -83,8 +84,11 @@ pub fn circles(of: &Crate) -> Vec<Vec<String>> {
             module.exports = exports;
         }
     }
-    let edges: BTreeMap<&Path, BTreeSet<Path>> =
-        paths.iter().map(|path| (path, edges(&modules, path))).collect();
+    let edges: BTreeMap<&Path, BTreeSet<Path>> = paths
+        .iter()
+        .filter(|path| !dispatchers.contains(&path.join("::").as_str()))
+        .map(|path| (path, edges(&modules, path)))
+        .collect();
     let reach = |from: &Path| {
         let mut seen = BTreeSet::new();
         let mut next = vec![from];
@@ -189,7 +193,10 @@ fn edges(modules: &Modules, at: &Path) -> BTreeSet<Path> {
                 named.extend(leaves(&item.tree).into_iter().map(|(segments, _)| segments));
             }
             Item::Use(_) | Item::Mod(_) => {}
-            other => paths_in(other.to_token_stream(), &mut named),
+            other => {
+                paths_in(other.to_token_stream(), &mut named);
+                NestedImports(&mut named).visit_item(other);
+            }
         }
         for segments in named {
             if let Some(path) = absolute(modules, at, &segments) {
@@ -199,6 +206,17 @@ fn edges(modules: &Modules, at: &Path) -> BTreeSet<Path> {
     }
     found.remove(at);
     found
+}
+
+/// Collects the paths of the `use` declarations inside an item, such as in a function body. `paths_in` misses
+/// them, because it does not expand groups such as `super::{a, b}`.
+struct NestedImports<'a>(&'a mut Vec<Vec<String>>);
+
+impl Visit<'_> for NestedImports<'_> {
+    fn visit_item_use(&mut self, item: &ItemUse) {
+        self.0
+            .extend(leaves(&item.tree).into_iter().map(|(segments, _)| segments));
+    }
 }
 
 /// Collects every path of the form `a::b::…` in the tokens, including those inside macros.

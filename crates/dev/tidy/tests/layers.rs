@@ -1,12 +1,35 @@
-//! Checks the crate table in `ARCHITECTURE.md` against the Cargo manifests.
+//! Checks the dependencies between layer folders, between crates and between modules, and compares the crate
+//! table in `ARCHITECTURE.md` with the Cargo manifests.
 //!
 //! The table lists crates from the highest layer to the lowest. Each crate must depend on exactly the crates
 //! that its row names, and all of them must be in lower layers. Dev-dependencies are exempt.
 
-use ilmenite_tidy::{circles, crates, read, root};
+use std::path::Path;
+
+use ilmenite_tidy::{Crate, circles, crates, read, root, shown};
 
 /// The maximum number of modules in a dependency cycle within one crate.
 const MAX_CIRCLE: usize = 6;
+
+/// The folders in `crates/`, lowest layer first. `ilmenite` is the crate of the server binary.
+const LAYERS: &[&str] = &[
+    "foundation",
+    "storage",
+    "language",
+    "schema",
+    "sql",
+    "server",
+    "ilmenite",
+    "dev",
+];
+
+/// The modules that dispatch to many others and are called back by them, as (crate, module, reason). Cycles
+/// through these modules are allowed. All other cycles in their crates are still limited.
+const DISPATCHERS: &[(&str, &str, &str)] = &[(
+    "ilmenite-executor",
+    "build",
+    "creates the operator for each plan node, and operators call it to create their inputs",
+)];
 
 /// A row of the crate table in `ARCHITECTURE.md`.
 struct Row {
@@ -109,10 +132,41 @@ fn no_crate_depends_on_a_higher_layer() {
 }
 
 #[test]
+fn no_crate_depends_on_a_crate_in_a_higher_folder() {
+    let crates = crates();
+    let layer = |of: &Crate| {
+        let dir = shown(&of.dir);
+        let folder = dir.split('/').nth(1).unwrap_or_default();
+        let found = LAYERS.iter().position(|layer| *layer == folder);
+        found.unwrap_or_else(|| panic!("{dir} is not in one of the layer folders {LAYERS:?}"))
+    };
+    let mut wrong = Vec::new();
+    for of in &crates {
+        let own = layer(of);
+        for dependency in crates.iter().filter(|other| of.knows.contains(&other.name)) {
+            if layer(dependency) > own {
+                wrong.push(format!(
+                    "{} depends on {}",
+                    shown(&of.dir),
+                    shown(&dependency.dir)
+                ));
+            }
+        }
+    }
+    assert!(
+        wrong.is_empty(),
+        "dependencies on a higher layer:\n{}",
+        wrong.join("\n")
+    );
+}
+
+#[test]
 fn module_dependency_cycles_are_small() {
     let mut large = Vec::new();
     for of in crates() {
-        for circle in circles(&of) {
+        let listed = DISPATCHERS.iter().filter(|(name, ..)| *name == of.name);
+        let dispatchers: Vec<&str> = listed.map(|(_, module, _)| *module).collect();
+        for circle in circles(&of, &dispatchers) {
             if circle.len() > MAX_CIRCLE {
                 large.push(format!(
                     "{}: {} modules form a dependency cycle: {}",
@@ -124,4 +178,41 @@ fn module_dependency_cycles_are_small() {
         }
     }
     assert!(large.is_empty(), "{}", large.join("\n"));
+}
+
+#[test]
+fn every_listed_dispatcher_is_in_a_large_cycle() {
+    let crates = crates();
+    for (name, module, _) in DISPATCHERS {
+        let of = crates.iter().find(|of| of.name == *name).expect(name);
+        let is_large = |circle: &Vec<String>| circle.len() > MAX_CIRCLE && circle.iter().any(|m| m == module);
+        assert!(
+            circles(of, &[]).iter().any(is_large),
+            "{name}: {module} needs no exception; remove it"
+        );
+    }
+}
+
+#[test]
+fn imports_inside_function_bodies_count_as_dependencies() {
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("nested-imports");
+    std::fs::create_dir_all(dir.join("src")).unwrap();
+    for (file, source) in [
+        ("lib.rs", "mod a; mod b; mod c;"),
+        ("a.rs", "pub fn run() { use super::{b, c}; b::B::run(); }"),
+        (
+            "b.rs",
+            "pub struct B; impl B { pub fn run() { use crate::{a::run}; run(); } }",
+        ),
+        ("c.rs", ""),
+    ] {
+        std::fs::write(dir.join("src").join(file), source).unwrap();
+    }
+    let of = Crate {
+        name: "fixture".into(),
+        dir,
+        knows: Vec::new(),
+    };
+    assert_eq!(circles(&of, &[]), [["a", "b"]]);
+    assert!(circles(&of, &["a"]).is_empty());
 }

@@ -12,44 +12,47 @@ const MAX_FUNCTION_LINES: usize = 100;
 const MAX_FILE_LINES: usize = 600;
 
 /// The functions allowed to exceed the limit, as (file, function, maximum lines, reason).
-const LONG_FUNCTIONS: &[(&str, &str, usize, &str)] = &[(
-    "crates/storage/tikv-server/src/convert.rs",
-    "key_error",
-    104,
-    "a flat table: each error of a transaction as TiKV's protocol has it",
-)];
+const LONG_FUNCTIONS: &[(&str, &str, usize, &str)] = &[
+    (
+        "crates/storage/tikv-server/src/convert.rs",
+        "key_error",
+        104,
+        "a flat table that maps each transaction error to TiKV's protocol",
+    ),
+    (
+        "crates/storage/tikv/src/retry_policy.rs",
+        "plan_region",
+        116,
+        "a flat table that maps each region error to a retry action",
+    ),
+];
 
 /// The files allowed to exceed the limit, as (file, maximum lines, reason).
 const LONG_FILES: &[(&str, usize, &str)] = &[
     (
         "crates/language/error/src/codes.rs",
-        922,
+        915,
         "one table: every error with its number and text",
     ),
     (
         "crates/schema/ddl/tests/jobs.rs",
-        759,
+        746,
         "a list of independent cases",
     ),
     (
         "crates/dev/sim/tests/scenarios.rs",
-        642,
+        606,
         "a list of independent cases",
     ),
     (
         "crates/schema/task/tests/framework.rs",
-        695,
+        674,
         "a list of independent cases",
     ),
     (
         "crates/storage/tikv-server/tests/bank.rs",
-        699,
-        "one program: a bank's clients and the checks of its books",
-    ),
-    (
-        "crates/storage/tikv-server/tests/locks.rs",
-        605,
-        "a list of independent cases",
+        681,
+        "one program: a bank workload and its consistency checks",
     ),
 ];
 

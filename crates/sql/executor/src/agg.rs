@@ -10,15 +10,16 @@ use std::hash::{BuildHasher, Hasher};
 
 use ahash::{AHashMap, RandomState};
 use async_trait::async_trait;
-use ilmenite_types::Datum;
-
-use super::runtime::{Executor, MemoryGuard, Runtime, build, row_bytes};
-use super::spill::{SpillReader, SpillWriter};
-use crate::result::Row;
-use crate::statement::{LONG_BYTES, compute_aside};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateState, Comparer, EvalContext, Expr, append_group_key};
 use ilmenite_planner::{Aggregate, EvalRequirements};
+use ilmenite_types::Datum;
+
+use super::runtime::{Executor, MemoryGuard, Runtime, row_bytes};
+use super::spill::{SpillReader, SpillWriter};
+use crate::build::build;
+use crate::result::Row;
+use crate::statement::{LONG_BYTES, compute_aside};
 
 const PARTS: usize = 16;
 /// The maximum depth of recursive repartitioning. Beyond it, hashing is assumed not to separate the keys, and

@@ -12,6 +12,7 @@ use ilmenite_planner::{
 use ilmenite_store::{Timestamp, Transaction, TxnMode};
 use ilmenite_types::FieldType;
 
+use crate::build::build;
 use crate::cte::MaterializedRows;
 use crate::env::StatementEnv;
 use crate::insert::{
@@ -21,7 +22,7 @@ use crate::insert::{
 use crate::query;
 use crate::result::{ResultSink, Row, StatementOutcome};
 use crate::runtime::{
-    BATCH_ROWS, MemoryGuard, ReadView, Runtime, SubqueryRows, SubqueryRunner, build, collect, row_bytes,
+    BATCH_ROWS, MemoryGuard, ReadView, Runtime, SubqueryRows, SubqueryRunner, collect, row_bytes,
 };
 use crate::scan::TableAccess;
 use crate::table_cache::WritableTable;

@@ -4,15 +4,16 @@
 use std::collections::VecDeque;
 
 use async_trait::async_trait;
-use ilmenite_types::{Datum, TypeCode};
-
-use super::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, build, holds};
-use crate::env::VirtualFilter;
-use crate::result::Row;
-use crate::statement::compute_aside;
 use ilmenite_error::Result;
 use ilmenite_expr::{Comparer, EvalContext, Expr, JsonTable, Op, append_group_key};
 use ilmenite_planner::{DerivedScan, EvalRequirements, Limit, Slot, VirtualScan, limit_number};
+use ilmenite_types::{Datum, TypeCode};
+
+use super::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, holds};
+use crate::build::build;
+use crate::env::VirtualFilter;
+use crate::result::Row;
+use crate::statement::compute_aside;
 
 pub(crate) struct Dual {
     row: Option<Row>,

@@ -2,12 +2,13 @@
 //! other readers reuse them.
 
 use async_trait::async_trait;
+use ilmenite_error::Result;
 use ilmenite_planner::Node;
 
-use super::runtime::{BATCH_BYTES, BATCH_ROWS, Executor, MemoryGuard, Runtime, build, row_bytes};
+use super::runtime::{BATCH_BYTES, BATCH_ROWS, Executor, MemoryGuard, Runtime, row_bytes};
 use super::spill::{SpillReader, SpillWriter, SpilledRows};
+use crate::build::build;
 use crate::result::Row;
-use ilmenite_error::Result;
 
 /// The materialized rows of a CTE, retained until the statement ends, or the rows of one iteration of a
 /// recursive CTE.

@@ -14,10 +14,14 @@ mod merge;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::{Expr, SubqueryId};
+use ilmenite_planner::{EvalRequirements, Join, JoinKind, JoinMethod, SemiJoin, Slot, SubqueryResultMode};
 use ilmenite_types::Datum;
 
 use super::basic_operators::{group_key, values};
-use super::runtime::{BATCH_ROWS, Executor, Runtime, build as build_node, holds};
+use super::runtime::{BATCH_ROWS, Executor, Runtime, holds};
+use crate::build::build as build_node;
 use crate::cte::CteExecutor;
 use crate::deduplication::Distinct;
 use crate::result::Row;
@@ -25,9 +29,6 @@ use crate::spill_partitions::PartitionMerger;
 use crate::value_set::SubqueryValueSet;
 use grace_hash::GraceJoinPartitioner;
 use hash::HashJoin;
-use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Expr, SubqueryId};
-use ilmenite_planner::{EvalRequirements, Join, JoinKind, JoinMethod, SemiJoin, Slot, SubqueryResultMode};
 use index::IndexJoin;
 use merge::MergeJoin;
 

@@ -4,7 +4,8 @@
 //! use. This crate does not depend on sessions.
 //!
 //! - Framework: `runtime` defines the operator interface, in which operators pull batches of rows from their
-//!   inputs, and runs subqueries. `decorrelation` decorrelates subqueries at run time.
+//!   inputs, and runs subqueries. `build` creates the operator for each plan node.
+//!   `decorrelation` decorrelates subqueries at run time.
 //! - Row-based operators: `scan`, `index_intersection` (index intersection), `join`, `agg`, `sort`, `window`, `set_operations`,
 //!   `deduplication` (DISTINCT), `cte`, `recursive_cte` and `basic_operators`.
 //! - Vectorized execution: `vectorized` runs plan fragments that read many rows, in parallel on all cores.
@@ -22,6 +23,7 @@
 mod agg;
 mod attempt;
 mod basic_operators;
+mod build;
 mod cascade;
 mod cte;
 mod decorrelation;

@@ -4,20 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ilmenite_error::Result;
+use ilmenite_expr::EvalContext;
+use ilmenite_planner::{LockWait, QueryPlan, SubqueryPlan};
 use ilmenite_store::{self as store, Transaction, TxnMode};
 use ilmenite_types::Datum;
 
 use super::basic_operators::limit_values;
-use super::runtime::{
-    MemoryGuard, ReadView, Runtime, SubqueryRows, SubqueryRunner, build, collect, row_bytes,
-};
+use super::runtime::{MemoryGuard, ReadView, Runtime, SubqueryRows, SubqueryRunner, collect, row_bytes};
 use crate::attempt::AttemptContext;
+use crate::build::build;
 use crate::env::StatementEnv;
 use crate::result::{ResultSink, Row};
 use crate::write::WriteContext;
-use ilmenite_error::Result;
-use ilmenite_expr::EvalContext;
-use ilmenite_planner::{LockWait, QueryPlan, SubqueryPlan};
 
 pub struct SentRowCounts {
     pub rows: u64,

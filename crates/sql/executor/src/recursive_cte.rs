@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use ahash::AHashSet;
 use async_trait::async_trait;
+use ilmenite_error::{Error, Result};
 use ilmenite_planner::RecursiveCtePlan;
 use ilmenite_types::Datum;
 
 use super::basic_operators::group_key;
 use super::cte::{MaterializedRowReader, MaterializedRows, RowMaterializer};
-use super::runtime::{Executor, MemoryGuard, Runtime, build};
+use super::runtime::{Executor, MemoryGuard, Runtime};
+use crate::build::build;
 use crate::result::Row;
-use ilmenite_error::{Error, Result};
 
 pub(crate) struct RecursiveExecutor<'p> {
     node: &'p RecursiveCtePlan,

@@ -1,5 +1,5 @@
-//! The infrastructure that all operators share: the `Executor` trait, operator construction, the read
-//! snapshot, expression evaluation and subquery execution.
+//! The infrastructure that all operators share: the `Executor` trait, the read snapshot, expression evaluation
+//! and subquery execution.
 
 mod memory_guard;
 mod subquery_results;
@@ -10,6 +10,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_base::off_the_runtime;
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::{Comparer, EvalContext, Expr, RecordedCalls, Subqueries, SubqueryId};
+use ilmenite_planner::{EvalRequirements, Node, SemiJoin, SubqueryPlan, SubqueryResultMode};
 use ilmenite_store::{KeyRange, Scan, ScanOptions, StoreRef, Timestamp, Transaction};
 use ilmenite_types::Datum;
 use parking_lot::Mutex;
@@ -17,18 +20,16 @@ use tokio::sync::OnceCell;
 
 use super::cte::MaterializedRows;
 use super::decorrelation::{DecorrelatedSubquery, EmptyAggregateCache, LazyInSubquery, SubqueryLookup};
+use crate::build::build;
 use crate::env::StatementEnv;
-use crate::profile::{ProfiledExecutor, operator_of};
 use crate::result::Row;
 use crate::spill::SpillWriter;
 use crate::statement::{LONG_BYTES, compute_aside};
 use crate::value_set::{SubqueryValueSet, extremes};
-use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Comparer, EvalContext, Expr, RecordedCalls, Subqueries, SubqueryId};
-use ilmenite_planner::{EvalRequirements, Node, NodeKind, SemiJoin, SubqueryPlan, SubqueryResultMode};
+use subquery_results::{CACHED_ROWS, SubqueryResult, SubqueryResultCache};
+
 pub(crate) use memory_guard::MemoryGuard;
 pub use subquery_results::SubqueryRows;
-use subquery_results::{CACHED_ROWS, SubqueryResult, SubqueryResultCache};
 
 /// The target number of rows in a batch.
 pub(crate) const BATCH_ROWS: usize = 1024;
@@ -189,79 +190,6 @@ impl Runtime<'_> {
 pub(crate) trait Executor: Send {
     /// Replaces the contents of `out` with the next non-empty batch. Returns `false` when no rows remain.
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool>;
-}
-
-/// Builds the executor for `node`, using vectorized execution if the node is eligible.
-pub(crate) fn build(node: &Node) -> Result<Box<dyn Executor + '_>> {
-    build_as(node, true)
-}
-
-/// Builds the row-based executor for `node`.
-pub(crate) fn build_rows(node: &Node) -> Result<Box<dyn Executor + '_>> {
-    build_as(node, false)
-}
-
-fn build_as(node: &Node, in_columns: bool) -> Result<Box<dyn Executor + '_>> {
-    use super::recursive_cte::{RecursiveExecutor, WorkingTableScan};
-    use super::{
-        agg, basic_operators, cte, deduplication, join, scan, set_operations, sort, vectorized, window,
-    };
-    if in_columns && let Some(executor) = vectorized::build(node) {
-        return Ok(executor);
-    }
-    let executor: Box<dyn Executor + '_> = match &node.kind {
-        NodeKind::Dual { width } => Box::new(basic_operators::Dual::new(*width)),
-        NodeKind::Empty => Box::new(basic_operators::Empty),
-        NodeKind::Table(table) => Box::new(scan::TableExecutor::new(table)),
-        NodeKind::Virtual(table) => Box::new(basic_operators::VirtualTableExecutor::new(table)),
-        NodeKind::Derived(derived) => Box::new(basic_operators::DerivedTableExecutor::new(derived)?),
-        NodeKind::Cte(scan) => Box::new(cte::CteExecutor::new(scan.subquery)),
-        NodeKind::Recursive(node) => Box::new(RecursiveExecutor::new(node)?),
-        NodeKind::JsonTable { document, table } => Box::new(basic_operators::JsonRows::new(document, table)),
-        NodeKind::Working { subquery } => Box::new(WorkingTableScan::new(*subquery)),
-        NodeKind::Expand { input, keys } => {
-            Box::new(basic_operators::RollupExpandExecutor::new(build(input)?, *keys))
-        }
-        NodeKind::Values { rows } => Box::new(basic_operators::Values::new(rows)),
-        NodeKind::Filter { input, conditions } => {
-            Box::new(basic_operators::Filter::new(build(input)?, conditions))
-        }
-        NodeKind::Join(node) => join::build(node)?,
-        NodeKind::SemiJoin(node) => Box::new(join::SemiJoinExecutor::new(node)?),
-        NodeKind::Aggregate(node) => Box::new(agg::AggregateExecutor::new(node)?),
-        NodeKind::Window(node) => Box::new(window::WindowExecutor::new(node)?),
-        NodeKind::Project { input, exprs } => Box::new(basic_operators::Project::new(build(input)?, exprs)),
-        NodeKind::Distinct { input, keys } => Box::new(deduplication::Distinct::new(build(input)?, keys)),
-        NodeKind::Sort { input, keys, limit } => {
-            Box::new(sort::SortExecutor::new(build(input)?, keys, limit.as_ref()))
-        }
-        NodeKind::Limit { input, limit } => {
-            Box::new(basic_operators::LimitExecutor::new(build(input)?, limit))
-        }
-        NodeKind::Leading {
-            input,
-            keys,
-            limit,
-            of_groups,
-        } => Box::new(sort::SortedPrefixLimit::new(
-            build(input)?,
-            keys,
-            limit,
-            *of_groups,
-        )),
-        NodeKind::Cut { input, width } => Box::new(basic_operators::TruncateColumnsExecutor::new(
-            build(input)?,
-            *width,
-        )),
-        NodeKind::SetOp(node) => Box::new(set_operations::SetOpExecutor::new(node)?),
-        NodeKind::Union(node) | NodeKind::IndexMerge(node) => {
-            Box::new(set_operations::UnionExecutor::new(node))
-        }
-    };
-    Ok(match operator_of(node) {
-        None => executor,
-        Some(operator) => Box::new(ProfiledExecutor::new(executor, operator)),
-    })
 }
 
 /// Runs `node` and collects up to `limit` rows, which count against the statement's memory quota.

@@ -2,14 +2,15 @@
 
 use ahash::AHashMap;
 use async_trait::async_trait;
+use ilmenite_error::Result;
+use ilmenite_planner::{SetKind, SetOp, Union};
 
 use super::basic_operators::group_key;
 use super::deduplication::{RowDeduplicator, SET_ENTRY_BYTES};
-use super::runtime::{Executor, MemoryGuard, Runtime, build};
+use super::runtime::{Executor, MemoryGuard, Runtime};
 use super::spill_partitions::{PartitionMerger, PartitionOutput, SpillPartition, SpillPartitioner};
+use crate::build::build;
 use crate::result::Row;
-use ilmenite_error::Result;
-use ilmenite_planner::{SetKind, SetOp, Union};
 
 /// Executes UNION by reading its inputs one after another.
 pub(crate) struct UnionExecutor<'p> {

@@ -36,7 +36,8 @@ use ilmenite_error::Result;
 use ilmenite_expr::vectorized::Batch;
 use ilmenite_planner::Node;
 
-use super::runtime::{BATCH_ROWS, Executor, Runtime, build_rows};
+use super::runtime::{BATCH_ROWS, Executor, Runtime};
+use crate::build::build_rows;
 use crate::result::Row;
 use stream::Stream;
 

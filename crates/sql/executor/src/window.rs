@@ -6,17 +6,18 @@ use std::cmp::Ordering;
 use std::collections::VecDeque;
 
 use async_trait::async_trait;
-use ilmenite_types::Datum;
-
-use super::runtime::{Executor, MemoryGuard, Runtime, build};
-use super::window_partition::{Partition, WindowPartitionBuilder};
-use crate::result::Row;
 use ilmenite_error::Result;
 use ilmenite_expr::{
     AggregateCall, AggregateKind, AggregateState, Comparer, EvalContext, FrameBound, WindowCall,
     WindowFunction, frame_rows,
 };
 use ilmenite_planner::{SortKey, Window};
+use ilmenite_types::Datum;
+
+use super::runtime::{Executor, MemoryGuard, Runtime};
+use super::window_partition::{Partition, WindowPartitionBuilder};
+use crate::build::build;
+use crate::result::Row;
 
 /// The memory, in bytes, that a window function may use before it counts against the statement's quota.
 const UNCOUNTED_BYTES: u64 = 64 << 10;

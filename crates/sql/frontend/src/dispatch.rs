@@ -24,7 +24,8 @@ use ilmenite_types::Datum;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::session::Session;
-use crate::{admin, analyze, backup, import, lock_tables, statement_log};
+use crate::statement::{binding, bulk_copy, explain, load, recommend};
+use crate::{accounts, admin, analyze, backup, export, import, lock_tables, set, statement_log};
 
 static STATEMENT_SECONDS: LazyLock<HistogramVec> = LazyLock::new(|| {
     histograms(
@@ -118,7 +119,7 @@ impl Session {
             Statement::Query(_) | Statement::QueryInto { .. } | Statement::Explain(_)
                 if !parsed.settings.is_empty() =>
             {
-                Some(Box::pin(crate::set::set_by_hints(&mut self.ctx, &parsed.settings)).await)
+                Some(Box::pin(set::set_by_hints(&mut self.ctx, &parsed.settings)).await)
             }
             _ => None,
         };
@@ -323,45 +324,33 @@ impl Session {
         // The futures of rare statement types are boxed, so that they do not enlarge the future of every
         // statement.
         match &parsed.statement {
-            Statement::Query(query) => {
-                crate::statement::bulk_copy::run_or_copy(ctx, query, params, sink).await
-            }
+            Statement::Query(query) => bulk_copy::run_or_copy(ctx, query, params, sink).await,
             Statement::QueryInto { query, variables } => {
                 Box::pin(statement::run_query_into(ctx, query, params, variables)).await
             }
-            Statement::LoadData(load) => Box::pin(crate::statement::load::load_data(ctx, load, sink)).await,
+            Statement::LoadData(load) => Box::pin(load::load_data(ctx, load, sink)).await,
             Statement::ImportInto(import) => import::import_into(ctx, import, sink).boxed().await,
             Statement::CancelImport(id) => Box::pin(import::cancel(ctx, *id)).await,
-            Statement::Explain(it) if it.is_of_load() => {
-                crate::statement::load::explain_load(ctx, it, sink).boxed().await
-            }
-            Statement::Explain(explain) => {
-                Box::pin(crate::statement::explain::explain(ctx, explain, params, sink)).await
-            }
-            Statement::Binding(binding) => {
-                Box::pin(crate::statement::binding::binding(ctx, binding, sink)).await
-            }
-            Statement::RecommendIndex(text) => {
-                Box::pin(crate::statement::recommend::recommend(ctx, text, sink)).await
-            }
+            Statement::Explain(it) if it.is_of_load() => load::explain_load(ctx, it, sink).boxed().await,
+            Statement::Explain(explain) => Box::pin(explain::explain(ctx, explain, params, sink)).await,
+            Statement::Binding(binding) => Box::pin(binding::binding(ctx, binding, sink)).await,
+            Statement::RecommendIndex(text) => Box::pin(recommend::recommend(ctx, text, sink)).await,
             Statement::Ddl(ddl) => {
                 // Temporary tables are not part of the shared schema, so their DDL causes no implicit commit.
                 if !ddl.is_temporary() {
                     ctx.check_writable()?;
                     ctx.txn.commit().await?;
                 }
-                crate::statement::bulk_copy::change_or_copy(ctx, ddl, sink)
-                    .boxed()
-                    .await
+                bulk_copy::change_or_copy(ctx, ddl, sink).boxed().await
             }
             Statement::Backup(statement) => {
                 ctx.txn.commit().await?;
                 backup::run(ctx, statement, sink).boxed().await
             }
-            Statement::Export(export) => crate::export::run(ctx, export, sink).boxed().await,
+            Statement::Export(export) => export::run(ctx, export, sink).boxed().await,
             Statement::Show(show) => Box::pin(show::run(ctx, show, sink)).await,
             Statement::Admin(statement) => Box::pin(admin::run(ctx, statement, sink)).await,
-            Statement::Set(items) => Box::pin(crate::set::run_set(ctx, items, params)).await,
+            Statement::Set(items) => Box::pin(set::run_set(ctx, items, params)).await,
             Statement::Transaction(statement) => self.transaction(statement).await,
             Statement::Prepare { name, source } => {
                 let text = match source {
@@ -395,7 +384,7 @@ impl Session {
             Statement::Account(statement) => {
                 ctx.check_writable()?;
                 ctx.txn.commit().await?;
-                Box::pin(crate::accounts::run_account(ctx, statement)).await
+                Box::pin(accounts::run_account(ctx, statement)).await
             }
             // FLUSH only commits, because the server always uses the stored state and has no caches to flush.
             Statement::Flush(_) => ctx.txn.commit().await.map(|()| StatementOutcome::default()),

@@ -3,16 +3,17 @@
 
 use ahash::AHashMap;
 use async_trait::async_trait;
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::{Comparer, EvalContext, Expr, append_group_key};
+use ilmenite_planner::{EvalRequirements, Join};
 use ilmenite_types::Datum;
 
 use super::JoinMatcher;
 use super::grace_hash::GraceJoinPartitioner;
+use crate::build::build as build_node;
 use crate::result::Row;
-use crate::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, build as build_node, row_bytes};
+use crate::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, row_bytes};
 use crate::spill_partitions::PartitionMerger;
-use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Comparer, EvalContext, Expr, append_group_key};
-use ilmenite_planner::{EvalRequirements, Join};
 
 /// One side's join key expressions. They are encoded so that rows with equal keys produce the same bytes.
 struct JoinKeyEncoder<'p> {

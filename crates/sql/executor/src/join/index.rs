@@ -10,9 +10,10 @@ use ilmenite_error::{Error, Result};
 use ilmenite_planner::{Join, Node, NodeKind};
 
 use super::JoinMatcher;
+use crate::build::build;
 use crate::profile::{OperatorCounters, operator_of};
 use crate::result::Row;
-use crate::runtime::{BATCH_ROWS, Executor, Runtime, build};
+use crate::runtime::{BATCH_ROWS, Executor, Runtime};
 use crate::scan::{TableAccess, TableScanCursor};
 
 /// The size of the first batch of left rows when the query has a small LIMIT.

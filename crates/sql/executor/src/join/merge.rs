@@ -11,8 +11,9 @@ use ilmenite_types::Datum;
 
 use super::JoinMatcher;
 use super::hash::{JoinHashTable, RowProbe};
+use crate::build::build;
 use crate::result::Row;
-use crate::runtime::{BATCH_ROWS, Executor, Runtime, build};
+use crate::runtime::{BATCH_ROWS, Executor, Runtime};
 
 /// One join input, read one row at a time.
 struct MergeJoinInput<'p> {

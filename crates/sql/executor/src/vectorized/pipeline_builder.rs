@@ -8,9 +8,7 @@ use ilmenite_expr::vectorized::Batch;
 use ilmenite_expr::{AggregateCall, Comparer, Expr};
 use ilmenite_planner::{Aggregate, EvalRequirements, Join, JoinKind, JoinMethod, Node, NodeKind, Slot};
 
-use super::adaptive_join;
 use super::column_pruning::NeededSlots;
-use super::eligibility;
 use super::groups::{Grouping, Groups};
 use super::join::{HashStep, JoinOutputSpec};
 use super::materialize::{all_of, keep};
@@ -19,8 +17,10 @@ use super::runtime_filter::RuntimeFilter;
 use super::scan::TableSource;
 use super::semi_join::SemiStep;
 use super::stream::{Pipeline, Source, Step, Stream};
+use super::{adaptive_join, eligibility};
+use crate::build::build;
 use crate::index_intersection::IntersectedRowKeys;
-use crate::runtime::{MemoryGuard, Runtime, build};
+use crate::runtime::{MemoryGuard, Runtime};
 
 /// Builds and starts the pipeline for a plan fragment, and returns the stream of its rows.
 pub(super) async fn stream(node: &Node, rt: &Runtime<'_>) -> Result<Stream> {

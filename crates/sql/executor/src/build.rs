@@ -1,0 +1,79 @@
+//! Builds the operator for each kind of plan node. Operators call back into this module to build their inputs,
+//! often lazily, so it forms a dependency cycle with them.
+
+use ilmenite_error::Result;
+use ilmenite_planner::{Node, NodeKind};
+
+use crate::profile::{ProfiledExecutor, operator_of};
+use crate::recursive_cte::{RecursiveExecutor, WorkingTableScan};
+use crate::runtime::Executor;
+use crate::{agg, basic_operators, cte, deduplication, join, scan, set_operations, sort, vectorized, window};
+
+/// Builds the executor for `node`, using vectorized execution if the node is eligible.
+pub(crate) fn build(node: &Node) -> Result<Box<dyn Executor + '_>> {
+    build_as(node, true)
+}
+
+/// Builds the row-based executor for `node`.
+pub(crate) fn build_rows(node: &Node) -> Result<Box<dyn Executor + '_>> {
+    build_as(node, false)
+}
+
+fn build_as(node: &Node, in_columns: bool) -> Result<Box<dyn Executor + '_>> {
+    if in_columns && let Some(executor) = vectorized::build(node) {
+        return Ok(executor);
+    }
+    let executor: Box<dyn Executor + '_> = match &node.kind {
+        NodeKind::Dual { width } => Box::new(basic_operators::Dual::new(*width)),
+        NodeKind::Empty => Box::new(basic_operators::Empty),
+        NodeKind::Table(table) => Box::new(scan::TableExecutor::new(table)),
+        NodeKind::Virtual(table) => Box::new(basic_operators::VirtualTableExecutor::new(table)),
+        NodeKind::Derived(derived) => Box::new(basic_operators::DerivedTableExecutor::new(derived)?),
+        NodeKind::Cte(scan) => Box::new(cte::CteExecutor::new(scan.subquery)),
+        NodeKind::Recursive(node) => Box::new(RecursiveExecutor::new(node)?),
+        NodeKind::JsonTable { document, table } => Box::new(basic_operators::JsonRows::new(document, table)),
+        NodeKind::Working { subquery } => Box::new(WorkingTableScan::new(*subquery)),
+        NodeKind::Expand { input, keys } => {
+            Box::new(basic_operators::RollupExpandExecutor::new(build(input)?, *keys))
+        }
+        NodeKind::Values { rows } => Box::new(basic_operators::Values::new(rows)),
+        NodeKind::Filter { input, conditions } => {
+            Box::new(basic_operators::Filter::new(build(input)?, conditions))
+        }
+        NodeKind::Join(node) => join::build(node)?,
+        NodeKind::SemiJoin(node) => Box::new(join::SemiJoinExecutor::new(node)?),
+        NodeKind::Aggregate(node) => Box::new(agg::AggregateExecutor::new(node)?),
+        NodeKind::Window(node) => Box::new(window::WindowExecutor::new(node)?),
+        NodeKind::Project { input, exprs } => Box::new(basic_operators::Project::new(build(input)?, exprs)),
+        NodeKind::Distinct { input, keys } => Box::new(deduplication::Distinct::new(build(input)?, keys)),
+        NodeKind::Sort { input, keys, limit } => {
+            Box::new(sort::SortExecutor::new(build(input)?, keys, limit.as_ref()))
+        }
+        NodeKind::Limit { input, limit } => {
+            Box::new(basic_operators::LimitExecutor::new(build(input)?, limit))
+        }
+        NodeKind::Leading {
+            input,
+            keys,
+            limit,
+            of_groups,
+        } => Box::new(sort::SortedPrefixLimit::new(
+            build(input)?,
+            keys,
+            limit,
+            *of_groups,
+        )),
+        NodeKind::Cut { input, width } => Box::new(basic_operators::TruncateColumnsExecutor::new(
+            build(input)?,
+            *width,
+        )),
+        NodeKind::SetOp(node) => Box::new(set_operations::SetOpExecutor::new(node)?),
+        NodeKind::Union(node) | NodeKind::IndexMerge(node) => {
+            Box::new(set_operations::UnionExecutor::new(node))
+        }
+    };
+    Ok(match operator_of(node) {
+        None => executor,
+        Some(operator) => Box::new(ProfiledExecutor::new(executor, operator)),
+    })
+}
