@@ -1,4 +1,5 @@
-# Rules for Prometheus: `rule_files: [alerts.yml]`. Thresholds that depend on the application are marked.
+# Prometheus alert rules for Ilmenite. Load them with `rule_files: [alerts.yml]`.
+# Comments mark the thresholds that depend on your application.
 groups:
   - name: ilmenite
     rules:
@@ -6,76 +7,77 @@ groups:
         expr: increase(ilmenite_catalog_leases_lost_total[10m]) > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} lost its lease, and refused writes until it had joined again"
-          description: "It could not reach its store for 15 s, or stood still. Look at the store, the network, and the machine's load."
+          summary: "{{ $labels.instance }} lost its lease and rejected writes until it rejoined the cluster"
+          description: "The node could not reach the store for 15 seconds, or was stalled. Check the store, the network and the machine's load."
 
       - alert: IlmeniteNodesApart
         expr: max(ilmenite_catalog_schema_version) - min(ilmenite_catalog_schema_version) > 1
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "A node does not get the newest schema"
-          description: "Schema changes wait for it. Its log says why it cannot read the schema."
+          summary: "A node is not loading the latest schema version"
+          description: "Schema changes wait for this node. Check its log for the reason why it cannot load the schema."
 
       - alert: IlmeniteBuildFailed
         expr: increase(ilmenite_task_tasks_ended_total{state=~"failed|reverted"}[15m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "The work of a schema change failed or was cancelled"
-          description: "ADMIN SHOW DDL JOBS says why; the table is as it was."
+          summary: "A background task, such as an index build, failed or was cancelled"
+          description: "ADMIN SHOW DDL JOBS shows the error. A failed schema change is rolled back."
 
       - alert: IlmeniteBuildRetries
         expr: rate(ilmenite_task_subtask_retries_total[10m]) > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "Builds on {{ $labels.instance }} keep trying again"
-          description: "information_schema.ddl_subtasks has the error that is retried."
+          summary: "Subtasks on {{ $labels.instance }} are being retried frequently"
+          description: "information_schema.ddl_subtasks shows the error that causes the retries."
 
       - alert: IlmeniteBuildsWaitForMemory
         expr: ilmenite_sort_memory_waiters > 0
         for: 30m
         labels: { severity: info }
         annotations:
-          summary: "Index builds on {{ $labels.instance }} wait for memory"
-          description: "SET GLOBAL ilmenite_ddl_memory_budget gives them more."
+          summary: "Index builds on {{ $labels.instance }} are waiting for memory"
+          description: "Raise ilmenite_ddl_memory_budget with SET GLOBAL to give builds more memory."
 
       - alert: IlmeniteTransactionsInTheWay
         expr: histogram_quantile(0.99, sum by (le) (rate(ilmenite_catalog_mdl_wait_seconds_bucket[15m]))) > 5
         labels: { severity: info }
         annotations:
-          summary: "Schema changes wait long for open transactions"
-          description: "information_schema.ddl_blockers names them."
+          summary: "Open transactions are blocking schema changes"
+          description: "The p99 metadata lock wait is above 5 seconds. information_schema.ddl_blockers lists the blocking transactions."
 
       - alert: IlmeniteMemoryShort
         expr: increase(ilmenite_memory_stopped_total[10m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} ended statements for want of memory"
-          description: "Who held the most was ended. Look at the statements of that time, or raise --memory-limit."
+          summary: "{{ $labels.instance }} cancelled statements to stay within its memory limit"
+          description: "The node stopped the sessions that held the most memory. Review the statements that ran at that time, or raise --memory-limit."
 
       - alert: IlmeniteSlowDisk
         expr: histogram_quantile(0.99, sum by (le, instance) (rate(ilmenite_store_fsync_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "Commits on {{ $labels.instance }} take long to reach the disk"
-          description: "Every commit waits for that. Look at what else uses the disk."
+          summary: "The p99 time to sync commits on {{ $labels.instance }} is above 100 ms"
+          description: "Every commit waits for this sync. Check the disk's health and its other users."
 
-      # By the application: half a second is long for a shop, and short for reports.
+      # Set this threshold to your application's latency target, in seconds.
       - alert: IlmeniteSlowStatements
         expr: histogram_quantile(0.99, sum by (le) (rate(ilmenite_statement_seconds_bucket{type=~"insert|update|delete"}[5m]))) > 0.5
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "One of a hundred writes takes longer than half a second"
-          description: "The console's page Statements shows what runs. Index builds give way by SET GLOBAL ilmenite_ddl_target_p99_ms."
+          summary: "The p99 latency of writes is above 500 ms"
+          description: "Check the Statements page of the console. To throttle index builds, set ilmenite_ddl_target_p99_ms."
 
-      # By the application: how much it can afford to lose.
+      # Set this threshold to your recovery point objective, in milliseconds. A lag of -1 means that nothing
+      # can be restored yet.
       - alert: IlmeniteLogNotShipped
         expr: ilmenite_log_lag_ms > 60000 or ilmenite_log_lag_ms < 0
         for: 10m
         labels: { severity: critical }
         annotations:
-          summary: "Commits on {{ $labels.instance }} would be lost with its disk"
-          description: "SHOW BACKUP LOGS STATUS has the last error. Look at the object store and its credentials."
+          summary: "Log shipping on {{ $labels.instance }} is behind, so a disk failure would lose commits"
+          description: "SHOW BACKUP LOGS STATUS shows the last error. Check the object storage and its credentials."
