@@ -12,7 +12,7 @@ mod table_expr;
 use ilmenite_catalog::{ColumnInfo, SchemaState, TableInfo};
 use ilmenite_error::code;
 use ilmenite_expr::{EvalContext, Expr, Op, convert_for_column};
-use ilmenite_types::{Datum, FieldType, TypeCode};
+use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 use jiff::tz::TimeZone;
 
 use crate::error::{Error, Result};
@@ -130,13 +130,14 @@ impl CompiledGeneratedColumn {
 /// would not.
 ///
 /// This preserves the displayed value: 1 becomes the ENUM member '1' instead of the first member, a FLOAT
-/// gains no extra digits, and a DOUBLE is not rounded to fit a short string.
+/// gains no extra digits, a DOUBLE is not rounded to fit a short string, and leading zeros remain.
 fn goes_by_text(from: &FieldType, to: &FieldType, is_copy: bool) -> bool {
     let is_member = matches!(to.tp, TypeCode::Enum | TypeCode::Set);
     match from.tp {
         TypeCode::Float => is_member || to.is_string(),
         TypeCode::Double => is_copy && (is_member || to.is_string()),
         TypeCode::NewDecimal => is_copy && is_member,
+        _ if is_copy && to.is_string() => from.tp == TypeCode::Year || from.flags.has(FieldFlags::ZEROFILL),
         _ => is_member && from.is_integer(),
     }
 }

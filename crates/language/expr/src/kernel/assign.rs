@@ -41,6 +41,8 @@ pub fn convert_for_column(
             };
             time
         }
+        // The error value, which non-strict mode stores for an unknown member, is valid in every ENUM.
+        Datum::Enum(0) if target.tp == TypeCode::Enum => value,
         // An ENUM stores a position and a SET stores a bit mask, so the number is valid only for an identical
         // type. Convert by member name otherwise.
         Datum::Enum(_) | Datum::Set(_)
@@ -484,9 +486,10 @@ impl ColumnConverter<'_> {
             Datum::Decimal(d) => d.to_string().into(),
             Datum::Double(number) => self.text_of_double(*number)?,
             Datum::Float(number) if !self.ty.is_blob() => self.text_of_double(f64::from(*number))?,
-            // Store BIT and YEAR values as plain numbers, not in their display format.
+            // Store BIT, YEAR and ZEROFILL values as plain numbers, not in their display format.
             Datum::Bit(n) if !self.ty.is_blob() => n.to_string().into(),
-            Datum::Int(n) if from.tp == TypeCode::Year => n.to_string().into(),
+            Datum::Int(n) => n.to_string().into(),
+            Datum::UInt(n) => n.to_string().into(),
             _ => value::text_of(value, from),
         })
     }

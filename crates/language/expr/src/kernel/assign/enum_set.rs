@@ -16,12 +16,10 @@ impl ColumnConverter<'_> {
         let number = match value {
             Datum::Enum(n) => Some(*n),
             Datum::Bytes(b) => self.ty.member_number(b).or_else(|| {
-                // A string that matches no member name may be a member's index.
+                // A string that matches no member name may be a member's index. As in MySQL, the
+                // string '0' selects the error value without a warning, although the number 0 does not.
                 let text = std::str::from_utf8(b).ok()?;
-                text.trim()
-                    .parse::<u64>()
-                    .ok()
-                    .filter(|n| (1..=count).contains(n))
+                text.trim().parse::<u64>().ok().filter(|n| *n <= count)
             }),
             Datum::Json(_) | Datum::Time(_) | Datum::Duration(_) => {
                 self.ty.member_number(&value::to_text(value))
