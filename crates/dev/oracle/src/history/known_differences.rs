@@ -28,6 +28,9 @@ pub(super) fn different_outcome(
     if *code == 3819 && succeeded(ours) && sql.starts_with("ALTER") && !sql.contains("CHECK") {
         return Some(REVALIDATES);
     }
+    if [1832, 1846].contains(code) && succeeded(ours) && table.has_foreign_key {
+        return Some("MySQL cannot change or rename a foreign key's column while it copies the table");
+    }
     if !MISFITS.contains(code) {
         return None;
     }
@@ -36,8 +39,20 @@ pub(super) fn different_outcome(
     let is_only_virtual =
         |column: &Column| column.definition.contains("VIRTUAL") && !table.is_indexed(column);
     let is_changed = |column: &Column| sql.split([' ', '(', ')', ',']).any(|word| word == column.name);
+    let is_defined = |column: &Column| {
+        ["ADD", "MODIFY"]
+            .iter()
+            .any(|verb| sql.contains(&format!("{verb} {} ", column.name)))
+    };
+    let has_generated = table.columns.iter().any(Column::is_generated);
     match named {
         Some(column) if sql.starts_with("UPDATE") && column.is_generated() => Some(RECOMPUTES),
+        Some(column) if sql.starts_with("REPLACE") && is_only_virtual(column) && succeeded(ours) => {
+            Some(RECOMPUTES)
+        }
+        None if sql.starts_with("UPDATE") && has_generated && *code == 1292 && succeeded(ours) => {
+            Some(RECOMPUTES)
+        }
         Some(column)
             if column.definition.contains("VIRTUAL")
                 && is_changed(column)
@@ -61,7 +76,8 @@ pub(super) fn different_outcome(
         _ if text.contains("'0000-00-00") => Some("Ilmenite keeps a stored zero date in every sql_mode"),
         Some(column) if is_only_virtual(column) || !is_changed(column) => Some(REVALIDATES),
         Some(column) if column.is_generated() && !sql.contains("ADD ") => Some(REVALIDATES),
-        None if table.columns.iter().any(Column::is_generated) => Some(REVALIDATES),
+        Some(column) if column.definition.contains("STORED") && !is_defined(column) => Some(REVALIDATES),
+        None if has_generated => Some(REVALIDATES),
         _ => None,
     }
 }
