@@ -26,32 +26,48 @@ use std::sync::LazyLock;
 
 use ilmenite_error::{Error, Result};
 
+use crate::agg::call::AggregateKind;
 use crate::node::{Expr, FuncDef, Op};
 use crate::options::BuildOptions;
+use crate::window::WindowFunction;
 
 pub(crate) use json::JSON_CONTAINS;
 pub(crate) use json_search::{JSON_OVERLAPS, MEMBER_OF};
 
+/// The registered functions, each table with the category under which the manual lists it.
+static TABLES: &[(&str, &[FuncDef])] = &[
+    ("String", string::FUNCTIONS),
+    ("Regular expression", regexp::FUNCTIONS),
+    ("Encoding and hashing", encode::FUNCTIONS),
+    ("Numeric", math::FUNCTIONS),
+    ("Date and time", clock::FUNCTIONS),
+    ("Date and time", date::FUNCTIONS),
+    ("Date and time", time::FUNCTIONS),
+    ("JSON", json::FUNCTIONS),
+    ("JSON", json_search::FUNCTIONS),
+    ("JSON", json_schema::FUNCTIONS),
+    ("Miscellaneous", misc::FUNCTIONS),
+    ("Encryption", crypt::FUNCTIONS),
+    ("IP address and UUID", inet_uuid::FUNCTIONS),
+    ("Session and server", info::FUNCTIONS),
+    ("Sequence", sequence::FUNCTIONS),
+];
+
 static BY_NAME: LazyLock<HashMap<&'static str, &'static FuncDef>> = LazyLock::new(|| {
-    let tables = [
-        string::FUNCTIONS,
-        regexp::FUNCTIONS,
-        encode::FUNCTIONS,
-        math::FUNCTIONS,
-        clock::FUNCTIONS,
-        date::FUNCTIONS,
-        time::FUNCTIONS,
-        json::FUNCTIONS,
-        json_search::FUNCTIONS,
-        json_schema::FUNCTIONS,
-        misc::FUNCTIONS,
-        crypt::FUNCTIONS,
-        inet_uuid::FUNCTIONS,
-        info::FUNCTIONS,
-        sequence::FUNCTIONS,
-    ];
-    tables.into_iter().flatten().map(|def| (def.name, def)).collect()
+    let functions = TABLES.iter().flat_map(|(_, table)| *table);
+    functions.map(|def| (def.name, def)).collect()
 });
+
+/// Lists the category and name of every registered, aggregate and window function. Functions that the builder
+/// compiles to operators, such as `IF` and `CAST`, are not included.
+pub fn function_names() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let scalar = TABLES
+        .iter()
+        .flat_map(|(category, table)| table.iter().map(|def| (*category, def.name)));
+    let aggregate = AggregateKind::NAMES.iter().map(|(name, _)| ("Aggregate", *name));
+    let window = WindowFunction::NAMES.iter().map(|(name, _)| ("Window", *name));
+    scalar.chain(aggregate).chain(window)
+}
 
 /// Looks up a function by its upper-case name.
 pub(crate) fn find(name: &str) -> Option<&'static FuncDef> {

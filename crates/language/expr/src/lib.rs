@@ -58,6 +58,7 @@ pub use context::{
     DeferredWarnings, EvalContext, LockWait, SequenceFuture, Sequences, StatementFacts, Subqueries,
     SubqueryId, UserLocks, UserNames, UserVariable, Variables,
 };
+pub use func::function_names;
 pub use json_elements::RequiredElements;
 pub use json_table::JsonTable;
 pub use kernel::assign::convert_for_column;

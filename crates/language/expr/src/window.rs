@@ -27,23 +27,24 @@ pub enum WindowFunction {
 }
 
 impl WindowFunction {
+    pub(crate) const NAMES: &[(&str, WindowFunction)] = &[
+        ("ROW_NUMBER", Self::RowNumber),
+        ("RANK", Self::Rank),
+        ("DENSE_RANK", Self::DenseRank),
+        ("PERCENT_RANK", Self::PercentRank),
+        ("CUME_DIST", Self::CumeDist),
+        ("NTILE", Self::Ntile),
+        ("LAG", Self::Lag),
+        ("LEAD", Self::Lead),
+        ("FIRST_VALUE", Self::FirstValue),
+        ("LAST_VALUE", Self::LastValue),
+        ("NTH_VALUE", Self::NthValue),
+    ];
+
     /// Looks up a non-aggregate window function by its upper-case name.
     pub(crate) fn from_name(name: &str) -> Option<WindowFunction> {
-        use WindowFunction::*;
-        Some(match name {
-            "ROW_NUMBER" => RowNumber,
-            "RANK" => Rank,
-            "DENSE_RANK" => DenseRank,
-            "PERCENT_RANK" => PercentRank,
-            "CUME_DIST" => CumeDist,
-            "NTILE" => Ntile,
-            "LAG" => Lag,
-            "LEAD" => Lead,
-            "FIRST_VALUE" => FirstValue,
-            "LAST_VALUE" => LastValue,
-            "NTH_VALUE" => NthValue,
-            _ => return None,
-        })
+        let entry = Self::NAMES.iter().find(|(known, _)| *known == name);
+        entry.map(|(_, function)| function.clone())
     }
 
     fn name(&self) -> &'static str {

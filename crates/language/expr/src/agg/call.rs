@@ -31,27 +31,31 @@ pub enum AggregateKind {
 }
 
 impl AggregateKind {
+    pub(crate) const NAMES: &[(&str, AggregateKind)] = &[
+        ("COUNT", Self::Count),
+        ("SUM", Self::Sum),
+        ("AVG", Self::Avg),
+        ("MIN", Self::Min),
+        ("MAX", Self::Max),
+        ("GROUP_CONCAT", Self::GroupConcat),
+        ("BIT_AND", Self::BitAnd),
+        ("BIT_OR", Self::BitOr),
+        ("BIT_XOR", Self::BitXor),
+        ("STD", Self::StdPop),
+        ("STDDEV", Self::StdPop),
+        ("STDDEV_POP", Self::StdPop),
+        ("STDDEV_SAMP", Self::StdSamp),
+        ("VARIANCE", Self::VarPop),
+        ("VAR_POP", Self::VarPop),
+        ("VAR_SAMP", Self::VarSamp),
+        ("JSON_ARRAYAGG", Self::JsonArrayAgg),
+        ("JSON_OBJECTAGG", Self::JsonObjectAgg),
+    ];
+
     /// Looks up an aggregate function by its upper-case name.
     pub fn from_name(name: &str) -> Option<AggregateKind> {
-        use AggregateKind::*;
-        Some(match name {
-            "COUNT" => Count,
-            "SUM" => Sum,
-            "AVG" => Avg,
-            "MIN" => Min,
-            "MAX" => Max,
-            "GROUP_CONCAT" => GroupConcat,
-            "BIT_AND" => BitAnd,
-            "BIT_OR" => BitOr,
-            "BIT_XOR" => BitXor,
-            "STD" | "STDDEV" | "STDDEV_POP" => StdPop,
-            "STDDEV_SAMP" => StdSamp,
-            "VARIANCE" | "VAR_POP" => VarPop,
-            "VAR_SAMP" => VarSamp,
-            "JSON_ARRAYAGG" => JsonArrayAgg,
-            "JSON_OBJECTAGG" => JsonObjectAgg,
-            _ => return None,
-        })
+        let entry = Self::NAMES.iter().find(|(known, _)| *known == name);
+        entry.map(|(_, function)| *function)
     }
 
     pub(crate) fn name(self) -> &'static str {
