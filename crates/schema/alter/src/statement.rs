@@ -540,6 +540,8 @@ pub struct JobSettings {
     pub lock_wait_seconds: Option<u64>,
     /// The submitting session. Its table locks do not block the job.
     pub session: Option<SessionId>,
+    /// The submitting client as `user@host`. Empty for a job that the server submits.
+    pub submitted_by: String,
     /// Whether the submitting user is an administrator, and therefore exempt from `read_only`.
     pub by_administrator: bool,
     /// The session's value of `foreign_key_checks`.
@@ -575,6 +577,7 @@ impl Default for JobSettings {
             service_scope: String::new(),
             lock_wait_seconds: None,
             session: None,
+            submitted_by: String::new(),
             by_administrator: false,
             foreign_key_checks: true,
             time_zone: "+00:00".into(),

@@ -127,6 +127,8 @@ pub struct NodeHealth {
     pub store_micros: Option<u64>,
     /// The number of object storage requests that were retried since the node started.
     pub object_retries: u64,
+    /// The rate of queries, DML and transaction control statements in the last measurement round.
+    pub statements_per_second: Option<u64>,
 }
 
 /// A node's statement latency, and the resulting throttling of index builds while a latency target is set.

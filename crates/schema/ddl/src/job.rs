@@ -281,6 +281,13 @@ pub struct Job {
     /// The session that submitted the job.
     #[serde(default)]
     pub session: Option<SessionId>,
+    /// The client that submitted the job, as `user@host`. Empty if the server submitted it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub submitted_by: String,
+    /// The highest p99 statement latency of any node at submission, in microseconds. It is recorded only for
+    /// a job that may build, and only if statements were running.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub baseline_p99_micros: Option<u64>,
     #[serde(default)]
     pub by_administrator: bool,
     /// Whether `foreign_key_checks` is off. Foreign keys may then reference missing tables, and referenced
@@ -414,6 +421,8 @@ impl Job {
             skip_wait: false,
             lock_wait_seconds: settings.lock_wait_seconds,
             session: settings.session.clone(),
+            submitted_by: settings.submitted_by.clone(),
+            baseline_p99_micros: None,
             by_administrator: settings.by_administrator,
             loose_foreign_keys: !settings.foreign_key_checks,
             time_zone: settings.time_zone.clone(),

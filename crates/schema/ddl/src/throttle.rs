@@ -13,6 +13,7 @@ use ilmenite_base::{background, memory};
 use ilmenite_catalog::{Catalog, NodeHealth, NodeThrottling};
 use ilmenite_sort::MemoryBudget;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// The interval between measurements of statement latency. `HOLDING_ROUND` is used instead while a latency
@@ -108,6 +109,7 @@ impl BuildThrottler {
             CpuUsage::from_now(),
         );
         let (mut own, mut has_worked, mut hinders, mut held_to) = (StatementLoad::Idle, false, false, ALL);
+        let mut round_start = Instant::now();
         loop {
             let round = self.pace.lock().target_p99.map_or(ROUND, |_| HOLDING_ROUND);
             tokio::select! {
@@ -119,7 +121,8 @@ impl BuildThrottler {
             has_worked |= has_just_worked;
             let (statements, judged) = meter.round(round);
             let busy_share = busy.share();
-            self.note_health(busy_share);
+            let elapsed = std::mem::replace(&mut round_start, Instant::now()).elapsed();
+            self.note_health(busy_share, statements as f64 / elapsed.max(round).as_secs_f64());
             let without_builds = busy_share.filter(|_| !has_just_worked);
             self.demand.lock().note(round, statements, without_builds);
             if let Some(load) = judged {
@@ -172,6 +175,15 @@ impl BuildThrottler {
         Some(others.map(|node| node.pace).collect())
     }
 
+    /// Returns the highest p99 statement latency of the nodes that can be read in time, or `None` if they are
+    /// idle.
+    pub(crate) async fn highest_p99_micros(&self) -> Option<u64> {
+        let mut paces = self.of_others().await.unwrap_or_default();
+        paces.push(self.catalog.node_info().pace);
+        let highest = paces.iter().map(|pace| pace.p99_micros).max();
+        highest.filter(|micros| *micros > 0)
+    }
+
     fn show(&self, pace: NodeThrottling, target: Option<Duration>) {
         let shown = self.catalog.node_info().pace;
         let is_over =
@@ -181,7 +193,7 @@ impl BuildThrottler {
         self.catalog.show_pace(pace, is_news);
     }
 
-    fn note_health(&self, busy: Option<f64>) {
+    fn note_health(&self, busy: Option<f64>, statements_per_second: f64) {
         let budget = self.memory.status();
         self.catalog.show_health(NodeHealth {
             busy_percent: busy.map(|share| (share * 100.0).round() as u8),
@@ -190,6 +202,7 @@ impl BuildThrottler {
             build_bytes: budget.held_bytes,
             build_budget_bytes: budget.limit_bytes,
             object_retries: ilmenite_objstore::object_retries(),
+            statements_per_second: Some(statements_per_second.round() as u64),
             ..NodeHealth::default()
         });
     }

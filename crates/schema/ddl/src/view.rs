@@ -56,6 +56,14 @@ pub struct JobRow {
     pub undone_by: Option<JobId>,
     /// The follow-up action that is currently available for the job: `complete`, `undo` or `recover`.
     pub offers: Option<&'static str>,
+    /// The client that submitted the job, as `user@host`. Empty if it is unknown or was the server.
+    pub submitted_by: String,
+    /// The earlier jobs that must finish before this job can start.
+    pub blocked_by_jobs: Vec<JobId>,
+    /// The p99 statement latency at submission, in microseconds.
+    pub baseline_p99_micros: Option<u64>,
+    /// The start and end of each recorded pause, in Unix milliseconds. A pause in progress has no end.
+    pub pauses: Vec<(u64, Option<u64>)>,
 }
 
 /// One row of information_schema.ddl_blockers.
@@ -325,6 +333,10 @@ impl Ddl {
             verified: job.verified.clone(),
             undone_by: undone_by(job),
             offers,
+            submitted_by: job.submitted_by.clone(),
+            blocked_by_jobs: blocked_by,
+            baseline_p99_micros: job.baseline_p99_micros,
+            pauses: pauses(job),
         };
         let rows_of_children = subjob_rows(job, &parent);
         rows.push(parent);
@@ -407,6 +419,14 @@ impl Ddl {
             "can be recovered for {left}, {kept} about {kib} KiB"
         )))
     }
+}
+
+fn pauses(job: &Job) -> Vec<(u64, Option<u64>)> {
+    let millis = |ts: Timestamp| (ts != Timestamp::ZERO).then(|| ts.millis());
+    // A job that is cancelled while paused is never resumed, so its last pause ends with the job.
+    let last = millis(job.paused_ts).map(|start| (start, millis(job.end_ts)));
+    let resumed = job.pauses.intervals().iter();
+    resumed.map(|ms| (ms.start, Some(ms.end))).chain(last).collect()
 }
 
 fn subjob_rows(job: &Job, parent: &JobRow) -> Vec<JobRow> {

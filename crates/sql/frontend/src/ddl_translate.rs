@@ -4,6 +4,7 @@
 mod alter;
 mod column;
 mod create;
+mod definitions;
 mod field_type;
 mod foreign_key;
 mod index;

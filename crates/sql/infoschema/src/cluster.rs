@@ -41,7 +41,8 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[
             CACHE_LIMIT_BYTES bigint unsigned
             DISK_FREE_BYTES bigint unsigned
             STORE_SECONDS double
-            OBJECT_RETRIES bigint unsigned",
+            OBJECT_RETRIES bigint unsigned
+            STATEMENTS_PER_SECOND bigint unsigned",
         source: VirtualRowSource::Store(nodes),
     },
     VirtualTableDefinition {
@@ -152,6 +153,7 @@ fn nodes<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Res
                 maybe_uint(store.map(|store| store.disk_free_bytes)),
                 seconds(health.store_micros),
                 Datum::UInt(health.object_retries),
+                maybe_uint(health.statements_per_second),
             ]
         });
         Ok(rows.collect())

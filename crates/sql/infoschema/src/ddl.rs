@@ -61,7 +61,11 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[
             BOTTLENECK varchar(16)
             VERIFIED text
             UNDONE_BY bigint
-            OFFERS varchar(16)",
+            OFFERS varchar(16)
+            SUBMITTED_BY varchar(288)
+            BLOCKED_BY_JOBS text
+            BASELINE_P99_SECONDS double
+            PAUSES text",
         source: VirtualRowSource::Store(jobs),
     },
     VirtualTableDefinition {
@@ -219,7 +223,28 @@ fn job_row(ctx: &SessionContext, job: JobRow, blocked_by: Option<String>) -> Row
         job.undone_by.map_or(Datum::Null, Datum::Int),
         maybe_text(job.offers),
     ]);
+    // Other users' names and the latency of their statements require PROCESS, as in the process list.
+    let submitter = job.submitted_by.rsplit_once('@').map(|(user, _)| user);
+    let sees_submitter = submitter.is_some_and(|user| ctx.only_of().is_none_or(|own| own == user));
+    let baseline = job.baseline_p99_micros.filter(|_| ctx.only_of().is_none());
+    let blocking_jobs = job.blocked_by_jobs.iter().map(ToString::to_string);
+    row.extend([
+        maybe_text(sees_submitter.then_some(job.submitted_by)),
+        maybe_text(blocking_jobs.reduce(|all, one| all + "," + &one)),
+        baseline.map_or(Datum::Null, |micros| Datum::Double(micros as f64 / 1e6)),
+        maybe_text(pauses_json(&job.pauses)),
+    ]);
     row
+}
+
+/// Formats pauses as a JSON array of `[start, end]` pairs in Unix milliseconds, or `None` if there are none.
+fn pauses_json(pauses: &[(u64, Option<u64>)]) -> Option<String> {
+    let pairs = pauses.iter().map(|(start, end)| match end {
+        Some(end) => format!("[{start},{end}]"),
+        None => format!("[{start},null]"),
+    });
+    let pairs = pairs.reduce(|all, one| all + "," + &one)?;
+    Some(format!("[{pairs}]"))
 }
 
 /// Returns the four cost columns: index bytes, objects, object requests and seconds.

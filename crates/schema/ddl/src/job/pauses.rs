@@ -17,6 +17,10 @@ impl PauseHistory {
         self.0.is_empty()
     }
 
+    pub(crate) fn intervals(&self) -> &[Range<u64>] {
+        &self.0
+    }
+
     pub(super) fn add(&mut self, pause_ms: Range<u64>) {
         self.0.push(pause_ms);
         self.0.drain(..self.0.len().saturating_sub(KEPT));

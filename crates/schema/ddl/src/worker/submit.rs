@@ -44,6 +44,10 @@ impl Worker {
 
     async fn try_submit(&self, request: &JobRequest) -> Result<JobId> {
         crate::failpoint("ddl::submit::before")?;
+        let baseline_p99_micros = match request.statement.may_build() {
+            true => self.pacer.highest_p99_micros().await,
+            false => None,
+        };
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
         let id = Meta::new(&mut txn).alloc_global_ids(1).await?;
         let settings = &request.settings;
@@ -54,6 +58,7 @@ impl Worker {
             settings,
             txn.start_ts(),
         );
+        job.baseline_p99_micros = baseline_p99_micros;
         job.involve_relatives(&self.catalog.view());
         txn.put(job_key(id), encode(&job)?, Check::None)?;
         job.announce(&mut txn, EventKind::Queued, None)?;

@@ -13,6 +13,7 @@ use ilmenite_planner::Privilege;
 use ilmenite_session::{NodeRequest, SessionContext};
 use serde::Serialize;
 
+use super::definitions::{DefinitionChange, definition_changes};
 use super::privileges::check_rights;
 use super::run::{job_settings, translated};
 use super::view::create_view;
@@ -37,6 +38,9 @@ pub(crate) struct PreviewRow {
     #[serde(rename = "estPrice", skip_serializing_if = "Option::is_none")]
     pub price: Option<f64>,
     pub info: String,
+    /// The table definitions that the change modifies. Only the JSON format reports them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub definitions: Vec<DefinitionChange>,
 }
 
 impl PreviewRow {
@@ -102,6 +106,7 @@ async fn of_job(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> 
         ctx.warnings.push(WarningLevel::Note, code, message);
     }
     let mut rows = work(ctx, &preview);
+    rows[0].definitions = definition_changes(ctx, &request);
     let undo_hours = request.settings.undo_seconds / 3600;
     rows.extend(
         preview

@@ -212,6 +212,7 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
         },
         service_scope: ctx.engine.catalog.service_scope(),
         session: Some(ctx.txn.session_id()),
+        submitted_by: format!("{}@{}", ctx.user, ctx.host),
         by_administrator: ctx.is_administrator(),
         foreign_key_checks: ctx.vars.foreign_key_checks,
         time_zone: match &*ctx.variable("time_zone", Scope::Session)? {
