@@ -564,6 +564,9 @@ pub struct JobSettings {
     /// The length of the undo window, in seconds (from `ilmenite_ddl_undo_hours`). Dropped objects are
     /// retained for that long. 0 disables undo.
     pub undo_seconds: u64,
+    /// The statement's clause that rules out a blocking copy, such as `LOCK=NONE`, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub online_clause: Option<String>,
 }
 
 impl Default for JobSettings {
@@ -587,6 +590,7 @@ impl Default for JobSettings {
             manual_recovery: false,
             shuffles: false,
             undo_seconds: 0,
+            online_clause: None,
         }
     }
 }

@@ -278,6 +278,9 @@ pub struct Job {
     /// The time limit for each wait for transactions, in seconds (`lock_wait_timeout`).
     #[serde(default)]
     pub lock_wait_seconds: Option<u64>,
+    /// The statement's clause that rules out a blocking copy, such as `LOCK=NONE`, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub online_clause: Option<String>,
     /// The session that submitted the job.
     #[serde(default)]
     pub session: Option<SessionId>,
@@ -420,6 +423,7 @@ impl Job {
             changed_tables: Vec::new(),
             skip_wait: false,
             lock_wait_seconds: settings.lock_wait_seconds,
+            online_clause: settings.online_clause.clone(),
             session: settings.session.clone(),
             submitted_by: settings.submitted_by.clone(),
             baseline_p99_micros: None,

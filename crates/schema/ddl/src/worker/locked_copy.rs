@@ -34,8 +34,14 @@ const TRANSACTION_BYTES: usize = 1 << 20;
 
 impl Step<'_> {
     /// Reserves a new id for each table in `locked`, and schedules the row copy that precedes the job's
-    /// publish step.
+    /// publish step. Fails with error 1846 if the statement rules out a blocking copy. Only the job can check
+    /// this, because the need for a copy depends on the existing rows.
     pub(super) async fn plan_locked_copy(&mut self, locked: Vec<TableId>) -> Result<()> {
+        if let Some(clause) = &self.job.online_clause {
+            let reason = "Every row must be copied while writes are blocked";
+            let instead = format!("again without {clause}");
+            return Err(Error::alter_not_supported_reason(clause, reason, instead).into());
+        }
         let mut targets = Vec::with_capacity(locked.len());
         for _ in &locked {
             targets.push(self.names.new_id(self.txn).await?);

@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::definitions::{DefinitionChange, definition_changes};
 use super::privileges::check_rights;
-use super::run::{job_settings, translated};
+use super::run::{job_settings, online_clause, translated};
 use super::view::create_view;
 use crate::statement::hypothetical::changed_plans;
 use crate::temporary_tables::preview::preview_own;
@@ -90,9 +90,11 @@ async fn of_job(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> 
         _ => translated(ctx, ddl)?,
     };
     ctx.table_locks.check_ddl(&statement)?;
+    let mut settings = job_settings(ctx)?;
+    settings.online_clause = online_clause(ddl);
     let request = JobRequest {
         query: String::new(),
-        settings: job_settings(ctx)?,
+        settings,
         statement,
     };
     // The preview reads from the store, which may be slow or unavailable, so it must be cancellable.

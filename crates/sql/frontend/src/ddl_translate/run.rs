@@ -64,21 +64,22 @@ pub(crate) async fn run(
         };
     }
     ctx.table_locks.check_ddl(&statement)?;
-    if goes_on_alone(&statement)
+    let mut request = request(ctx, statement)?;
+    request.settings.online_clause = online_clause(ddl);
+    if goes_on_alone(&request.statement)
         // A job runs under its session's table locks, so a session that holds locks must wait and not write
         // concurrently.
         && !ctx.table_locks.hold()
         && &*ctx.variable("ilmenite_ddl_async", Scope::Any)? == "ON"
     {
-        let mut request = request(ctx, statement)?;
         request.settings.session = None;
         let id = ctx.engine.ddl.submit(request).await?;
         let mut answer = RowSet::new(vec![int_column("JOB_ID")]);
         answer.rows.push(vec![Datum::Int(id)]);
         return answer.send(sink).await;
     }
-    let (running, renames) = (ctx.statement.clone(), renames_of(&statement));
-    beside(Box::pin(submit_and_wait(ctx, statement)), report(&running, sink)).await?;
+    let (running, renames) = (ctx.statement.clone(), renames_of(&request.statement));
+    beside(Box::pin(run_request(ctx, request)), report(&running, sink)).await?;
     ctx.table_locks.follow(&renames);
     if let Ddl::DropDatabase { name, .. } = ddl
         && ctx
@@ -146,6 +147,18 @@ fn request(ctx: &SessionContext, statement: DdlStatement) -> Result<JobRequest> 
         settings: job_settings(ctx)?,
         statement,
     })
+}
+
+/// Returns the ALGORITHM or LOCK clause with which the statement rules out a blocking copy, if it has one.
+pub(super) fn online_clause(ddl: &Ddl) -> Option<String> {
+    let Ddl::AlterTable { online, .. } = ddl else {
+        return None;
+    };
+    match (online.algorithm.as_deref(), online.lock.as_deref()) {
+        (Some("INSTANT"), _) => Some("ALGORITHM=INSTANT".to_owned()),
+        (_, Some("NONE")) => Some("LOCK=NONE".to_owned()),
+        _ => None,
+    }
 }
 
 /// Returns whether `ilmenite_ddl_async` applies to the statement.
@@ -226,6 +239,7 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
         shuffles: globals.flag("ilmenite_ddl_shuffle"),
         undo_seconds: number("ilmenite_ddl_undo_hours")? * 3600,
         lock_wait_seconds: Some(ctx.vars.table_lock_wait_timeout.as_secs()),
+        online_clause: None,
     })
 }
 
@@ -256,9 +270,15 @@ fn name_of_system_zone(zone: &TimeZone) -> String {
 /// wait. A table lock job is the exception and is cancelled too, because a lock is useless without its
 /// session.
 pub(crate) async fn submit_and_wait(ctx: &mut SessionContext, statement: DdlStatement) -> Result<()> {
+    let request = request(ctx, statement)?;
+    Box::pin(run_request(ctx, request)).await
+}
+
+/// Implements `submit_and_wait` for a request whose settings the caller has built.
+async fn run_request(ctx: &mut SessionContext, request: JobRequest) -> Result<()> {
     ctx.statement.check()?;
-    let locks = statement.is_about_locks();
-    let id = ctx.engine.ddl.submit(request(ctx, statement)?).await?;
+    let locks = request.statement.is_about_locks();
+    let id = ctx.engine.ddl.submit(request).await?;
     wait_for_end(ctx, id, locks).await
 }
 
