@@ -127,6 +127,10 @@ fn work(ctx: &SessionContext, preview: &DdlPreview) -> Vec<PreviewRow> {
             "blocking",
             "every row is copied; writes to the table wait until the job ends",
         ),
+        ChangeWorkKind::LockedCheck => (
+            "blocking",
+            "every incoming row is validated; reads and writes of both tables wait until the job ends",
+        ),
         ChangeWorkKind::Schema if !preview.losses.is_empty() => ("instant", "no row is read or written"),
         ChangeWorkKind::Schema => ("instant", "only the schema changes, no row is read or written"),
         ChangeWorkKind::Check => ("online", "every row is validated; reads and writes continue"),

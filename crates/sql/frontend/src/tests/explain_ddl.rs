@@ -71,6 +71,35 @@ async fn explain_describes_and_estimates_a_schema_change() {
     node.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn explain_reports_an_exchange_that_scans_or_copies_as_blocking() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    ok(
+        a,
+        "CREATE TABLE p (id INT PRIMARY KEY) PARTITION BY HASH (id) PARTITIONS 2",
+    )
+    .await;
+    ok(a, "CREATE TABLE same_layout (id INT PRIMARY KEY)").await;
+    ok(a, "CREATE TABLE other_layout (id INT PRIMARY KEY NONCLUSTERED)").await;
+    for (with, how, info) in [
+        ("same_layout", "blocking", "every incoming row is validated"),
+        ("same_layout WITHOUT VALIDATION", "instant", "no row is read"),
+        ("other_layout", "blocking", "every row is copied"),
+        (
+            "other_layout WITHOUT VALIDATION",
+            "blocking",
+            "every row is copied",
+        ),
+    ] {
+        let explain = format!("EXPLAIN ALTER TABLE p EXCHANGE PARTITION p0 WITH TABLE {with}");
+        let planned = rows(a, &explain).await;
+        assert_eq!(planned[0].split('|').nth(1), Some(how), "{with}");
+        assert!(planned[0].contains(info), "{with}: {planned:?}");
+    }
+    node.stop().await;
+}
+
 /// Creates table `t` with `count` rows.
 async fn fill(a: &mut SessionContext, count: u32) {
     ok(

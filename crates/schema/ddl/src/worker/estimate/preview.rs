@@ -1,7 +1,7 @@
 //! Performs a dry run of a schema change. The job's first step runs in a transaction that is never committed,
 //! which finds the errors that would reject the statement without changing anything.
 
-use ilmenite_alter::{JobRequest, JobWarning, Result};
+use ilmenite_alter::{DdlStatement, JobRequest, JobWarning, PartitionChange, Result};
 use ilmenite_catalog::TableId;
 use ilmenite_store::{Transaction, TxnMode};
 
@@ -23,6 +23,8 @@ pub enum ChangeWorkKind {
     Build,
     /// All rows are copied while writes are blocked.
     LockedCopy,
+    /// The incoming rows of EXCHANGE PARTITION are validated while both tables are locked.
+    LockedCheck,
 }
 
 /// The result of a schema change's dry run.
@@ -52,13 +54,14 @@ impl Worker {
         step.begin().await?;
         let work = match step.job.stage {
             _ if step.job.locked_copy.is_some() => ChangeWorkKind::LockedCopy,
+            _ if validates_exchange(&request.statement) => ChangeWorkKind::LockedCheck,
             JobStage::DeleteOnly => ChangeWorkKind::Build,
             _ if step.job.replaces() => ChangeWorkKind::Build,
             JobStage::Validate => ChangeWorkKind::Check,
             _ => ChangeWorkKind::Schema,
         };
         let table = match work {
-            ChangeWorkKind::Schema | ChangeWorkKind::LockedCopy => None,
+            ChangeWorkKind::Schema | ChangeWorkKind::LockedCopy | ChangeWorkKind::LockedCheck => None,
             _ => Some(step.own_table().await?.1),
         };
         let mut schema_versions = match step.job.stage {
@@ -92,4 +95,14 @@ impl Worker {
         }
         Ok(preview)
     }
+}
+
+fn validates_exchange(statement: &DdlStatement) -> bool {
+    matches!(
+        statement,
+        DdlStatement::AlterPartitions {
+            change: PartitionChange::Exchange { validates: true, .. },
+            ..
+        }
+    )
 }
