@@ -11,6 +11,7 @@ use ilmenite_error::Error;
 use ilmenite_table::{ExprOwner, TableExpr, newest_column};
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
+use super::foreign_key::made_number;
 use super::index::index_name;
 use super::subjob::SubJob;
 use super::{check_name_length, reorder_columns};
@@ -100,10 +101,10 @@ fn names_read(columns: &[ColumnInfo], made: &TableExpr) -> impl Iterator<Item = 
 /// Validates a CHECK constraint, records the columns that it reads, and generates a name if it has none.
 pub(super) fn define_check(table: &TableInfo, check: &mut CheckInfo) -> Result<()> {
     if check.name.original.is_empty() {
-        let prefix = format!("{}_chk_", table.name.lower);
-        let numbers = table.checks.list.iter();
-        let numbers = numbers.filter_map(|other| other.name.lower.strip_prefix(&prefix)?.parse::<u32>().ok());
-        let number = numbers.max().unwrap_or(0) + 1;
+        let others = table.checks.list.iter();
+        let numbers = others.filter_map(|other| made_number(&table.name, "chk", &other.name));
+        // At the largest number, the name repeats and is rejected as a duplicate.
+        let number = numbers.max().unwrap_or(0).saturating_add(1);
         check.name = Name::new(format!("{}_chk_{number}", table.name.original));
     }
     let name = check.name.original.clone();

@@ -107,7 +107,7 @@ pub(super) fn implicit_index_changes(table: &TableInfo, action: &AlterAction) ->
 
 /// Returns the number in a generated constraint name of the form `<table>_<kind>_<number>`, where `kind` is
 /// `ibfk` or `chk`.
-fn made_number(table: &Name, kind: &str, name: &Name) -> Option<u64> {
+pub(super) fn made_number(table: &Name, kind: &str, name: &Name) -> Option<u64> {
     name.lower
         .strip_prefix(&format!("{}_{kind}_", table.lower))?
         .parse()
@@ -147,7 +147,8 @@ pub(super) fn add_foreign_key(
     made: &mut u64,
 ) -> Result<i64> {
     let name = spec.name.clone().unwrap_or_else(|| {
-        *made += 1;
+        // At the largest number, the name repeats and is rejected as a duplicate.
+        *made = made.saturating_add(1);
         Name::new(format!("{}_ibfk_{made}", table.name))
     });
     check_name(&name.original, |name| DdlError::WrongIndexName { name })?;

@@ -5,7 +5,7 @@ use ilmenite_error::Error;
 use ilmenite_table::{ExprOwner, TableExpr};
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
-use super::{MAX_KEY_BYTES, MAX_KEY_PARTS, MAX_KEYS, check_name};
+use super::{MAX_KEY_BYTES, MAX_KEY_PARTS, MAX_KEYS, MAX_NAME_CHARS, check_name};
 use crate::error::{CommentedObject, DdlError, Result};
 use crate::statement::{IndexPart, IndexSpec, JobWarning};
 
@@ -166,7 +166,11 @@ pub(super) fn index_name(table: &TableInfo, spec: &IndexSpec) -> Result<Name> {
     }
     // A table has at most `MAX_KEYS` indexes, so one of these `MAX_KEYS + 2` names is free.
     let name = (2..MAX_KEYS + 4)
-        .map(|n| format!("{base}_{n}"))
+        .map(|n| {
+            let suffix = format!("_{n}");
+            let stem: String = base.chars().take(MAX_NAME_CHARS - suffix.len()).collect();
+            format!("{stem}{suffix}")
+        })
         .find(|name| free(name));
     name.map(Name::new).ok_or(DdlError::TooManyKeys { max: MAX_KEYS })
 }
