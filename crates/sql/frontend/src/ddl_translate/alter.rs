@@ -5,8 +5,8 @@ use ilmenite_alter::{AlterAction as Action, ColumnPosition as Position, DdlState
 use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{
-    AlterAction, CharsetOptions, ColumnDef, ColumnPosition, OnlineOptions, PartitionChange, TableName,
-    TableOptions,
+    AlterAction, CharsetOptions, ColumnDef, ColumnPosition, IndexKind, OnlineOptions, PartitionChange,
+    TableName, TableOptions,
 };
 use ilmenite_session::Warnings;
 use ilmenite_types::{Collation, FieldFlags, TypeCode};
@@ -102,6 +102,9 @@ pub(super) fn alter_table(
             check_primary_parts(index, defined)?;
         }
     }
+    if let Some(table) = ctx.table(&target) {
+        warn_of_ignored_clustering(table, clauses, &actions, warnings);
+    }
     if online.algorithm.as_deref() == Some("INSTANT")
         && let Some(table) = ctx.table(&target)
     {
@@ -121,6 +124,31 @@ pub(super) fn alter_table(
         table: target,
         actions,
     })
+}
+
+/// Adds a warning if a new primary key does not get the CLUSTERED or NONCLUSTERED option that it specifies.
+/// ALTER TABLE clusters a key only if its column is a new AUTO_INCREMENT column.
+fn warn_of_ignored_clustering(
+    table: &TableInfo,
+    clauses: &[AlterAction],
+    actions: &[Action],
+    warnings: &mut Warnings,
+) {
+    let requested = clauses.iter().find_map(|clause| match clause {
+        AlterAction::AddIndex(index) if index.kind == IndexKind::Primary => index.clustered,
+        AlterAction::AddColumn { column, .. } | AlterAction::ModifyColumn { column, .. } => {
+            column.clustered.filter(|_| column.primary)
+        }
+        _ => None,
+    });
+    // Errors of the dry run are ignored here because the job reports them.
+    if let Some(clustered) = requested
+        && let Ok((_, after)) = begin_alter(&mut table.clone(), 0, actions, "UTC")
+        && after.has_clustered_key() != clustered
+    {
+        let option = if clustered { "CLUSTERED" } else { "NONCLUSTERED" };
+        warnings.warn(&Error::option_ignored(option));
+    }
 }
 
 /// Rewrites self-referencing foreign keys that use the table's new name from a RENAME clause in the same
