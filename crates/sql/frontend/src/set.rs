@@ -207,13 +207,17 @@ async fn variable(
         SetExpr::Expr(expr) => SetValue::from_datum(&evaluate(ctx, expr, params).await?),
     };
     if value == SetValue::Default {
-        changes.push(match global {
-            true => PendingAssignment::GlobalDefault { at },
-            false => PendingAssignment::Session {
-                at,
-                text: ctx.vars.default_of(&ctx.engine.globals, at).to_string(),
-            },
-        });
+        // The paired variable is reset too, because the two defaults are consistent with each other.
+        let paired = companion(&ctx.vars, def.name, def.default).and_then(|(other, _)| position(other));
+        for at in paired.into_iter().chain([at]) {
+            changes.push(match global {
+                true => PendingAssignment::GlobalDefault { at },
+                false => PendingAssignment::Session {
+                    at,
+                    text: ctx.vars.default_of(&ctx.engine.globals, at).to_string(),
+                },
+            });
+        }
         return Ok(());
     }
     if def.kind == VariableKind::StorageUri {

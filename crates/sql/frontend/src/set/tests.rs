@@ -174,3 +174,31 @@ async fn storage_uri_is_validated_and_its_secrets_are_masked() {
         .unwrap();
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn set_default_also_resets_the_paired_variable() {
+    let node = Node::open().await;
+    let mut ctx = node.session();
+    for (name, changed, paired) in [
+        ("character_set_connection", "latin1", "collation_connection"),
+        ("collation_connection", "latin1_bin", "character_set_connection"),
+        ("character_set_server", "latin1", "collation_server"),
+        ("collation_server", "latin1_bin", "character_set_server"),
+        ("max_join_size", "10", "sql_big_selects"),
+    ] {
+        for (keyword, scope) in [("SESSION", Scope::Session), ("GLOBAL", Scope::Global)] {
+            let before = ctx.variable(paired, scope).unwrap().to_string();
+            let change = format!("SET {keyword} {name} = {changed}");
+            set(&mut ctx, &change).await.unwrap();
+            assert_ne!(
+                &*ctx.variable(paired, scope).unwrap(),
+                before.as_str(),
+                "{change}"
+            );
+            let reset = format!("SET {keyword} {name} = DEFAULT");
+            set(&mut ctx, &reset).await.unwrap();
+            assert_eq!(&*ctx.variable(paired, scope).unwrap(), before.as_str(), "{reset}");
+        }
+    }
+    node.stop().await;
+}
