@@ -1,9 +1,10 @@
 //! Parses CREATE SEQUENCE and ALTER SEQUENCE, after those keywords.
 
+use ilmenite_error::Error;
 use sqlparser::tokenizer::Token;
 
 use super::ast::*;
-use super::cursor::{Cursor, Parse};
+use super::cursor::{Cursor, Parse, ParseFailure};
 
 pub(crate) fn sequence(c: &mut Cursor, alter: bool) -> Parse<Ddl> {
     let if_there = match alter {
@@ -13,7 +14,7 @@ pub(crate) fn sequence(c: &mut Cursor, alter: bool) -> Parse<Ddl> {
     let name = c.table_name()?;
     let mut options = SequenceOptions::default();
     while !c.at_end() {
-        option(c, &mut options, alter)?;
+        option(c, &name.name, &mut options, alter)?;
     }
     Ok(Ddl::Sequence(SequenceDef {
         name,
@@ -23,21 +24,21 @@ pub(crate) fn sequence(c: &mut Cursor, alter: bool) -> Parse<Ddl> {
     }))
 }
 
-fn option(c: &mut Cursor, options: &mut SequenceOptions, alter: bool) -> Parse<()> {
+fn option(c: &mut Cursor, sequence: &str, options: &mut SequenceOptions, alter: bool) -> Parse<()> {
     if c.word("START") {
-        options.start = Some(number(c, "WITH")?);
+        options.start = Some(number(c, sequence, "WITH")?);
     } else if c.word("INCREMENT") {
-        options.increment = Some(number(c, "BY")?);
+        options.increment = Some(number(c, sequence, "BY")?);
     } else if c.word("MINVALUE") {
-        options.min = Some(number(c, "")?);
+        options.min = Some(number(c, sequence, "")?);
     } else if c.word("MAXVALUE") {
-        options.max = Some(number(c, "")?);
+        options.max = Some(number(c, sequence, "")?);
     } else if c.word("NOMINVALUE") || c.words(&["NO", "MINVALUE"]) {
         options.min = Some(i64::MIN);
     } else if c.word("NOMAXVALUE") || c.words(&["NO", "MAXVALUE"]) {
         options.max = Some(i64::MAX);
     } else if c.word("CACHE") {
-        options.cache = Some(number(c, "")?);
+        options.cache = Some(number(c, sequence, "")?);
     } else if c.word("NOCACHE") || c.words(&["NO", "CACHE"]) {
         options.cache = Some(0);
     } else if c.word("CYCLE") {
@@ -53,7 +54,7 @@ fn option(c: &mut Cursor, options: &mut SequenceOptions, alter: bool) -> Parse<(
     } else if alter && c.word("RESTART") {
         options.restart = true;
         if c.peek_word("WITH") || !c.at_end() && !next_is_word(c) {
-            options.restart_with = Some(number(c, "WITH")?);
+            options.restart_with = Some(number(c, sequence, "WITH")?);
         }
     } else {
         return c.stop();
@@ -65,10 +66,14 @@ fn next_is_word(c: &Cursor) -> bool {
     matches!(c.parser.peek_token_ref().token, Token::Word(_))
 }
 
-/// Parses `[word | =] n`.
-fn number(c: &mut Cursor, word: &str) -> Parse<i64> {
+/// Parses `[word | =] n`. Fails with error 4136 if the magnitude of `n` exceeds `i64::MAX`. This excludes
+/// `i64::MIN`, which represents NO MINVALUE.
+fn number(c: &mut Cursor, sequence: &str, word: &str) -> Parse<i64> {
     if !c.word(word) {
         c.token(&Token::Eq);
     }
-    c.signed()
+    let negative = c.token(&Token::Minus);
+    let out_of_range = |_| ParseFailure::Error(Error::sequence_options_conflict(sequence));
+    let magnitude = i64::try_from(c.unsigned()?).map_err(out_of_range)?;
+    Ok(if negative { -magnitude } else { magnitude })
 }
