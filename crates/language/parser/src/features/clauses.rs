@@ -1,7 +1,7 @@
 //! The feature table for hints and for the clauses of queries, DML and LOAD DATA.
 
 use super::row::FeatureKind::*;
-use super::row::{Feature, Support, done, ignored, other, refused};
+use super::row::{Feature, Support, done, ignored, other, partitioned, refused};
 
 pub(super) const FEATURES: &[Feature] = &[
     done(
@@ -54,13 +54,7 @@ pub(super) const FEATURES: &[Feature] = &[
         "WITH ROLLUP",
         "SELECT a, COUNT(*) FROM t GROUP BY a WITH ROLLUP",
     ),
-    other(
-        Clause,
-        // The example fails because its table is not partitioned.
-        Support::Refused(1747),
-        "PARTITION",
-        "SELECT * FROM t PARTITION (p0)",
-    ),
+    done(Clause, "PARTITION", partitioned!("SELECT * FROM x PARTITION (p)")),
     done(Clause, "WITH n BUCKETS", "ANALYZE TABLE t WITH 16 BUCKETS"),
     done(
         Clause,

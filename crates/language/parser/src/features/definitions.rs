@@ -1,7 +1,7 @@
 //! The feature table for table, column and index options, and for ALTER TABLE actions.
 
 use super::row::FeatureKind::*;
-use super::row::{Feature, Support, done, ignored, other, refused};
+use super::row::{Feature, Support, done, ignored, other, partitioned, refused};
 
 pub(super) const FEATURES: &[Feature] = &[
     done(
@@ -182,40 +182,46 @@ pub(super) const FEATURES: &[Feature] = &[
     // FORCE succeeds without any work, because tables never need rebuilding.
     done(Alteration, "FORCE", "FORCE"),
     refused(Alteration, "DISCARD TABLESPACE", "DISCARD TABLESPACE"),
-    // The examples with error 1505 fail because their table is not partitioned.
-    other(
+    done(
         Alteration,
-        Support::Refused(1505),
         "ADD PARTITION",
-        "ADD PARTITION (PARTITION p VALUES LESS THAN (1))",
+        partitioned!("ALTER TABLE x ADD PARTITION (PARTITION r VALUES LESS THAN (30))"),
     ),
-    other(
+    done(
         Alteration,
-        Support::Refused(1505),
         "DROP PARTITION",
-        "DROP PARTITION p",
+        partitioned!("ALTER TABLE x DROP PARTITION p"),
     ),
-    other(
+    done(
         Alteration,
-        Support::Refused(1505),
         "TRUNCATE PARTITION",
-        "TRUNCATE PARTITION p",
+        partitioned!("ALTER TABLE x TRUNCATE PARTITION p"),
     ),
-    done(Alteration, "ANALYZE PARTITION", "ANALYZE PARTITION p"),
-    done(Alteration, "CHECK PARTITION", "CHECK PARTITION p"),
-    other(
+    done(
         Alteration,
-        Support::Refused(1505),
+        "ANALYZE PARTITION",
+        partitioned!("ALTER TABLE x ANALYZE PARTITION p"),
+    ),
+    done(
+        Alteration,
+        "CHECK PARTITION",
+        partitioned!("ALTER TABLE x CHECK PARTITION p"),
+    ),
+    done(
+        Alteration,
         "COALESCE PARTITION",
-        "COALESCE PARTITION 1",
+        "CREATE TABLE x (a INT) PARTITION BY HASH (a) PARTITIONS 4; ALTER TABLE x COALESCE PARTITION 1",
     ),
-    other(
+    done(
         Alteration,
-        Support::Refused(1505),
         "EXCHANGE PARTITION",
-        "EXCHANGE PARTITION p WITH TABLE t2",
+        "CREATE TABLE x (a INT) PARTITION BY HASH (a); CREATE TABLE y (a INT); ALTER TABLE x EXCHANGE PARTITION p0 WITH TABLE y",
     ),
-    done(Alteration, "OPTIMIZE PARTITION", "OPTIMIZE PARTITION p"),
+    done(
+        Alteration,
+        "OPTIMIZE PARTITION",
+        partitioned!("ALTER TABLE x OPTIMIZE PARTITION p"),
+    ),
     done(Alteration, "ALTER PARTITION BY", "PARTITION BY HASH (id)"),
     done(
         Alteration,
@@ -223,31 +229,36 @@ pub(super) const FEATURES: &[Feature] = &[
         "PARTITION BY HASH (id) UPDATE INDEXES (a GLOBAL)",
     ),
     done(Alteration, "REMOVE PARTITIONING", "REMOVE PARTITIONING"),
-    other(
+    done(
         Alteration,
-        Support::Refused(1505),
         "REBUILD PARTITION",
-        "REBUILD PARTITION p",
+        partitioned!("ALTER TABLE x REBUILD PARTITION p"),
     ),
-    other(
+    done(
         Alteration,
-        Support::Refused(1505),
         "FIRST PARTITION",
-        "FIRST PARTITION LESS THAN (1)",
+        partitioned!("ALTER TABLE x FIRST PARTITION LESS THAN (20)"),
     ),
-    other(
+    done(
         Alteration,
-        Support::Refused(1505),
         "LAST PARTITION",
-        "LAST PARTITION LESS THAN (1)",
+        partitioned!("ALTER TABLE x LAST PARTITION LESS THAN (40)"),
     ),
-    other(
+    done(
         Alteration,
-        Support::Refused(1505),
         "REORGANIZE PARTITION",
-        "REORGANIZE PARTITION p INTO (PARTITION q VALUES LESS THAN (1))",
+        partitioned!("ALTER TABLE x REORGANIZE PARTITION p, q INTO (PARTITION r VALUES LESS THAN (20))"),
     ),
-    done(Alteration, "REPAIR PARTITION", "REPAIR PARTITION p"),
+    done(
+        Alteration,
+        "REPAIR PARTITION",
+        partitioned!("ALTER TABLE x REPAIR PARTITION p"),
+    ),
+    ignored(
+        Alteration,
+        "ADD PRIMARY KEY ... CLUSTERED",
+        "CREATE TABLE x (a INT NOT NULL); ALTER TABLE x ADD PRIMARY KEY (a) CLUSTERED",
+    ),
     ignored(Alteration, "DISABLE KEYS", "DISABLE KEYS"),
     ignored(Alteration, "ENABLE KEYS", "ENABLE KEYS"),
     ignored(Alteration, "ORDER BY", "ORDER BY a"),

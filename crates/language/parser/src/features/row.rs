@@ -44,12 +44,13 @@ pub struct Feature {
     pub kind: FeatureKind,
     pub support: Support,
     /// An example that uses the table `t (id INT PRIMARY KEY, a INT, KEY a (a))`. For options and ALTER TABLE
-    /// actions, it is only the clause if the surrounding statement does not matter.
+    /// actions, it is only the clause if the surrounding statement does not matter. An example that needs
+    /// another table creates it first.
     example: &'static str,
 }
 
 impl Feature {
-    /// Returns the example as a complete statement.
+    /// Returns the example as complete statements, separated by semicolons.
     pub fn example(&self) -> String {
         let example = self.example;
         if example.starts_with("CREATE ") {
@@ -109,3 +110,15 @@ pub(super) const fn other(
         example,
     }
 }
+
+/// Builds an example that first creates the table `x` with the range partitions `p` and `q`.
+macro_rules! partitioned {
+    ($statement:literal) => {
+        concat!(
+            "CREATE TABLE x (a INT) PARTITION BY RANGE (a) ",
+            "(PARTITION p VALUES LESS THAN (10), PARTITION q VALUES LESS THAN (20)); ",
+            $statement
+        )
+    };
+}
+pub(super) use partitioned;
