@@ -7,6 +7,7 @@
 //!    name resolution interface, which the planner implements. `context.rs` holds the state that evaluation
 //!    needs besides the row: the statement's time, session values and warnings.
 //! 2. `build` compiles the AST into nodes, with one file for each kind of syntax, and folds constants.
+//!    `sort_order.rs` turns an ORDER BY item into sort keys.
 //! 3. `typing` does type inference: it selects the operator for the operand types, inserts implicit casts,
 //!    and derives the collation and the result type. `types.rs` constructs the result types.
 //! 4. `node.rs` defines the compiled form, `Expr`: an operator with its operands and type. All typing
@@ -43,6 +44,7 @@ mod node;
 mod nullability;
 mod options;
 mod scope;
+mod sort_order;
 #[cfg(test)]
 mod tests;
 mod types;
@@ -68,6 +70,7 @@ pub use mode::SqlMode;
 pub use node::{Coercibility, Expr, Op, SubqueryUse};
 pub use options::BuildOptions;
 pub use scope::{BoundSubquery, ColumnName, NoColumns, Scope};
+pub use sort_order::SortOrder;
 pub use typing::cast::coerced;
 pub use typing::collation::common_type;
 pub use typing::compare::comparison;

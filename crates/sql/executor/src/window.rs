@@ -353,17 +353,26 @@ async fn first_not(
         return Ok(from);
     };
     let limit = limit.eval(rows.row(at)?, &rt.eval)?;
+    let is_current_null = value.eval(rows.row(at)?, &rt.eval)? == Datum::Null;
     // The bound overflowed the date range, so all values are on the same side of it.
-    let is_beyond = limit == Datum::Null && value.eval(rows.row(at)?, &rt.eval)? != Datum::Null;
+    let is_beyond = limit == Datum::Null && !is_current_null;
+    let directed = |order: Ordering| if *descending { order.reverse() } else { order };
     let mut found = from;
     while found < rows.len() {
         let value = value.eval(rows.row(found)?, &rt.eval)?;
-        let order = match is_beyond {
-            true if *is_below && value != Datum::Null => Ordering::Greater,
-            true => Ordering::Less,
-            false => comparer.sort_order(&value, &limit, &rt.eval)?,
+        let order = if (value == Datum::Null) != is_current_null {
+            // NULLs can sort at either end, so the positions decide between a NULL and a value.
+            found.cmp(&at)
+        } else if is_beyond {
+            directed(if *is_below {
+                Ordering::Greater
+            } else {
+                Ordering::Less
+            })
+        } else {
+            directed(comparer.sort_order(&value, &limit, &rt.eval)?)
         };
-        if !passed(if *descending { order.reverse() } else { order }) {
+        if !passed(order) {
             break;
         }
         found += 1;

@@ -6,7 +6,7 @@
 //! query, whose result is discarded, locks the underlying rows.
 
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::AggregateKind;
+use ilmenite_expr::{AggregateKind, SortOrder};
 use sqlparser::ast::{
     BinaryOperator, Expr as Ast, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Select,
     SelectItem, Value,
@@ -90,7 +90,7 @@ impl Binder<'_> {
                         right: Box::new(known),
                     }),
             );
-            tail.order_by = vec![(value, descending)];
+            tail.order_by = vec![(value, SortOrder::new(descending))];
             tail.limit = self.limit(Some(&one), None)?;
         }
         let plan = self.select(&rows, parent, tail)?;

@@ -11,7 +11,7 @@ use crate::ResultColumn;
 use crate::physical::node_builders::{cut, limited, project, sort, sort_key};
 use crate::physical::traversal::levels;
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::Expr;
+use ilmenite_expr::{Expr, SortOrder};
 
 /// The maximum stack space that binding one query level needs, and the size of the new stack segment that is
 /// allocated when less than that remains.
@@ -31,7 +31,7 @@ pub(crate) struct PushdownRequest<'q> {
 /// The clauses that follow a query's body: ORDER BY, LIMIT and the locking clause.
 #[derive(Default)]
 pub(crate) struct TrailingClauses<'q> {
-    pub order_by: Vec<(&'q Ast, bool)>,
+    pub order_by: Vec<(&'q Ast, SortOrder)>,
     pub limit: Option<Limit>,
     pub lock: Option<LockMode>,
     /// The tables named in FOR UPDATE OF. If the list is empty, all tables are locked.
@@ -130,9 +130,10 @@ impl Binder<'_> {
         let order_by = match &query.order_by {
             None => Vec::new(),
             Some(order_by) => match &order_by.kind {
-                OrderByKind::Expressions(items) => {
-                    items.iter().map(|item| (&item.expr, descending(item))).collect()
-                }
+                OrderByKind::Expressions(items) => items
+                    .iter()
+                    .map(|item| (&item.expr, SortOrder::of(item)))
+                    .collect(),
                 OrderByKind::All(_) => return Err(Error::syntax("'ALL'")),
             },
         };
@@ -318,7 +319,7 @@ impl Binder<'_> {
     fn order_of_columns(
         &mut self,
         columns: &[ResultColumn],
-        order_by: &[(&Ast, bool)],
+        order_by: &[(&Ast, SortOrder)],
     ) -> Result<(Vec<Expr>, Vec<SortKey>)> {
         let mut exprs: Vec<Expr> = columns
             .iter()
@@ -326,7 +327,7 @@ impl Binder<'_> {
             .map(|(at, column)| column.value(at))
             .collect();
         let mut keys = Vec::with_capacity(order_by.len());
-        for (ast, descending) in order_by {
+        for (ast, order) in order_by {
             let expr = match ordinal(ast, columns.len())? {
                 Some(at) => exprs[at].clone(),
                 None => {
@@ -345,7 +346,9 @@ impl Binder<'_> {
                     built?
                 }
             };
-            keys.push(sort_key(&mut exprs, expr, *descending));
+            for (key, descending) in order.keys(expr) {
+                keys.push(sort_key(&mut exprs, key, descending));
+            }
         }
         Ok((exprs, keys))
     }
@@ -358,10 +361,6 @@ pub(crate) fn is_bare(query: &Query) -> bool {
         || query.fetch.is_some()
         || !query.locks.is_empty();
     query.with.is_none() && !has_tail
-}
-
-pub(crate) fn descending(item: &sqlparser::ast::OrderByExpr) -> bool {
-    matches!(item.options.sort, Some(sqlparser::ast::OrderBySort::Desc))
 }
 
 /// Converts a LIMIT or OFFSET argument to a row count.

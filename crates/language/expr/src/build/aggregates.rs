@@ -1,11 +1,12 @@
 //! Compiles aggregate calls. The scope supplies the expression that represents each call's result.
 
 use ilmenite_error::{Error, Result};
-use sqlparser::ast::{Expr as Ast, FunctionArg, FunctionArgExpr, FunctionArgumentClause, OrderBySort, Value};
+use sqlparser::ast::{Expr as Ast, FunctionArg, FunctionArgExpr, FunctionArgumentClause, Value};
 
 use super::ExprBuilder;
 use crate::agg::call::{AggregateCall, AggregateKind};
 use crate::node::Expr;
+use crate::sort_order::SortOrder;
 
 impl ExprBuilder<'_> {
     pub(super) fn aggregate(
@@ -46,13 +47,12 @@ impl ExprBuilder<'_> {
             match clause {
                 FunctionArgumentClause::OrderBy(items) if kind == AggregateKind::GroupConcat => {
                     for item in items {
-                        let descending = matches!(item.options.sort, Some(OrderBySort::Desc));
                         let key = match position(&item.expr) {
                             Some(at) => at.checked_sub(1).and_then(|at| built.get(at)).cloned(),
                             None => Some(self.operand(&item.expr)?),
                         };
                         let key = key.ok_or_else(|| Error::unknown_column(&item.expr, "order clause"))?;
-                        order_by.push((key, descending));
+                        order_by.extend(SortOrder::of(item).keys(key));
                     }
                 }
                 FunctionArgumentClause::Separator(value) if kind == AggregateKind::GroupConcat => {

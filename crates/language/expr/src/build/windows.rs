@@ -3,14 +3,15 @@
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Decimal, FieldFlags, FieldType, TypeCode};
 use sqlparser::ast::{
-    Expr as Ast, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, NullTreatment, OrderBySort,
-    Value, WindowFrame, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType,
+    Expr as Ast, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, NullTreatment, Value,
+    WindowFrame, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType,
 };
 
 use super::{ExprBuilder, WindowCallPart};
 use crate::agg::call::AggregateKind;
 use crate::kernel::arith::ArithOp;
 use crate::node::{Coercibility, Expr};
+use crate::sort_order::SortOrder;
 use crate::types::{self, EvalType};
 use crate::typing::{arith, cast, collation, compare, time};
 use crate::window::{Frame, FrameBound, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows};
@@ -125,12 +126,15 @@ impl ExprBuilder<'_> {
             ast => self.operand(ast),
         };
         call.partition = spec.partition_by.iter().map(&mut key).collect::<Result<_>>()?;
+        // A RANGE offset applies to the ORDER BY item as written, without the key that places its NULLs.
+        let mut written = Vec::with_capacity(spec.order_by.len());
         for item in &spec.order_by {
-            let descending = matches!(item.options.sort, Some(OrderBySort::Desc));
-            call.order.push((key(&item.expr)?, descending));
+            let (expr, order) = (key(&item.expr)?, SortOrder::of(item));
+            written.push((expr.clone(), order.descending));
+            call.order.extend(order.keys(expr));
         }
         call.frame = match &spec.window_frame {
-            Some(frame) => self.frame(frame, &call.order, window)?,
+            Some(frame) => self.frame(frame, &written, window)?,
             None if call.order.is_empty() => Frame::WHOLE,
             None => Frame {
                 end: FrameBound::Current,

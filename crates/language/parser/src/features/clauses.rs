@@ -38,6 +38,11 @@ pub(super) const FEATURES: &[Feature] = &[
         "CHARACTER SET",
         "LOAD DATA LOCAL INFILE 'x' INTO TABLE t CHARACTER SET latin1",
     ),
+    done(
+        Clause,
+        "NULLS FIRST, NULLS LAST",
+        "SELECT id FROM t ORDER BY a NULLS LAST",
+    ),
     done(Clause, "OVER", "SELECT ROW_NUMBER() OVER (ORDER BY id) FROM t"),
     done(
         Clause,

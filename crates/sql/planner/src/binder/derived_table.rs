@@ -193,7 +193,7 @@ impl Binder<'_> {
             return Ok(None);
         }
         let mut keys = Vec::with_capacity(tail.order_by.len());
-        for (key, descending) in &tail.order_by {
+        for (key, order) in &tail.order_by {
             let at = match key {
                 Ast::Identifier(name) if !name.value.starts_with('@') => columns
                     .iter()
@@ -205,13 +205,10 @@ impl Binder<'_> {
             else {
                 return Ok(None);
             };
-            keys.push((
-                Ast::value(Value::Number((at + 1).to_string(), false)),
-                *descending,
-            ));
+            keys.push((Ast::value(Value::Number((at + 1).to_string(), false)), *order));
         }
         let own = TrailingClauses {
-            order_by: keys.iter().map(|(key, descending)| (key, *descending)).collect(),
+            order_by: keys.iter().map(|(key, order)| (key, *order)).collect(),
             limit: Some(limit),
             ..TrailingClauses::default()
         };

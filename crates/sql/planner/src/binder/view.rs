@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 
 use ilmenite_catalog::{ViewAlgorithm, ViewCheck};
 use ilmenite_error::{Error, Result, code};
-use ilmenite_expr::{AggregateKind, BuildOptions, Expr};
+use ilmenite_expr::{AggregateKind, BuildOptions, Expr, SortOrder};
 use ilmenite_types::{Collation, FieldType};
 
 use super::from::{FromTree, derived};
@@ -21,7 +21,7 @@ use crate::binder::{
 use crate::condition::split_where;
 use crate::context::ResolvedTable;
 use crate::expr_format::{named_column, written};
-use crate::query::{descending, ordinal};
+use crate::query::ordinal;
 use crate::{JoinKind, Privilege, PrivilegeExtent};
 
 impl Binder<'_> {
@@ -268,7 +268,7 @@ impl Binder<'_> {
                 Some(at) => self.blocks[level].selected[at].expr.clone(),
                 None => self.expr(level, Clause::OrderBy, &item.expr)?,
             };
-            keys.push((key, descending(item)));
+            keys.extend(SortOrder::of(item).keys(key));
         }
         Ok(keys)
     }

@@ -13,10 +13,9 @@ use crate::condition::split_where;
 use crate::context::PlanEnv;
 use crate::physical::node_builders::{limited, project, sort, sort_key, whole_row};
 use crate::physical::partition_pruning::ids_of;
-use crate::query::descending;
 use crate::{Limit, Node, Privilege};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::Expr;
+use ilmenite_expr::{Expr, SortOrder};
 use ilmenite_parser::{is_delete_ignore, with_before};
 
 /// Binds the table references of an UPDATE or DELETE. Privileges are checked separately: write privileges
@@ -91,10 +90,11 @@ fn target_rows(
             return Err(Error::unknown_column(digits, Clause::OrderBy.as_str()));
         }
     }
-    let mut order: Vec<(Expr, bool)> = order_by
-        .iter()
-        .map(|item| Ok((binder.expr(level, Clause::OrderBy, &item.expr)?, descending(item))))
-        .collect::<Result<_>>()?;
+    let mut order: Vec<(Expr, bool)> = Vec::with_capacity(order_by.len());
+    for item in order_by {
+        let key = binder.expr(level, Clause::OrderBy, &item.expr)?;
+        order.extend(SortOrder::of(item).keys(key));
+    }
     let limit: Option<Limit> = binder.limit(limit, None)?;
     if order.is_empty() && limit.is_some() {
         order = std::mem::take(&mut binder.blocks[level].view_order);

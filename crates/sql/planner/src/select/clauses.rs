@@ -89,15 +89,15 @@ impl Binder<'_> {
         }
         let grouped = !keys.is_empty() || !self.blocks[level].aggregates.is_empty();
         let mut order: Vec<(Expr, bool)> = Vec::with_capacity(tail.order_by.len());
-        for (ast, descending) in &tail.order_by {
+        for (item_at, (ast, sort_order)) in tail.order_by.iter().enumerate() {
             let expr = match ordinal(ast, items.len())? {
                 Some(at) => items[at].expr.clone(),
                 None => self.expr(level, Clause::OrderBy, ast)?,
             };
             if !grouped && !self.blocks[level].aggregates.is_empty() {
-                return Err(Error::aggregate_in_order_alone(order.len() + 1));
+                return Err(Error::aggregate_in_order_alone(item_at + 1));
             }
-            order.push((expr, *descending));
+            order.extend(sort_order.keys(expr));
         }
         if grouped && keys.is_empty() {
             // An aggregate without GROUP BY returns one row, so drop ORDER BY. Its expressions are then
