@@ -55,8 +55,10 @@ impl PartialEq for Op {
             (Subquery { id: a, usage: x, .. }, Subquery { id: b, usage: y, .. }) => a == b && x == y,
             (DateArith { unit: a, subtract: x }, DateArith { unit: b, subtract: y }) => a == b && x == y,
             (Extract(a), Extract(b)) | (TimestampDiff(a), TimestampDiff(b)) => a == b,
+            (JsonValue(a), JsonValue(b)) => a == b,
             // A volatile call or a call with side effects is not equal to any expression, not even itself.
             (Func(a), Func(b)) => std::ptr::eq(*a, *b) && a.purity < Purity::Volatile,
+            // `Assign` and `Let` are always volatile, so they have no arm.
             _ => false,
         }
     }

@@ -41,7 +41,7 @@ enum JsonTableOutputColumn {
 
 /// The action of an ON EMPTY or ON ERROR clause, which applies when a value is missing or cannot be
 /// converted.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(crate) enum JsonFallback {
     Null,
     Error,

@@ -12,7 +12,7 @@ use crate::types::{self, EvalType};
 use crate::value::{self, json};
 
 /// The compiled path, result type, and ON EMPTY and ON ERROR clauses of a `JSON_VALUE` call.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub struct JsonValue {
     path: JsonPath,
     ty: FieldType,
