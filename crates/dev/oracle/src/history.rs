@@ -57,7 +57,8 @@ struct HistoryStats {
     differences: Vec<String>,
 }
 
-/// Runs the histories, prints a summary, and returns a report with all statements for each unexplained difference.
+/// Runs the histories, prints a summary, and returns a report with all statements for each unexplained
+/// difference.
 pub async fn histories(settings: HistorySettings) -> Result<Vec<String>, String> {
     let program = &settings.server;
     let reference = match &settings.mysqld {

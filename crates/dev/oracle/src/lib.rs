@@ -9,12 +9,12 @@
 //!   difference, and [`known_differences`] lists accepted differences that no server confirms.
 //! - [`history`] runs long sequences of schema changes on one table, and compares the table with MySQL's
 //!   after each step.
-//! - [`collation_order`](mod@letters) compares the order and equality of characters with MySQL or MariaDB, for each
-//!   collation.
+//! - [`collation_order`](mod@letters) compares the order and equality of characters with MySQL or MariaDB,
+//!   for each collation.
 //! - [`type_pairs`](mod@pairs) compares every function on every pair of types with MySQL or MariaDB.
 //! - [`reduce`] minimizes a failing case.
-//! - [`server`] starts the servers, [`client`] sends statements to them, and [`time_zones`] loads time zone data
-//!   into the reference servers.
+//! - [`server`] starts the servers, [`client`] sends statements to them, and [`time_zones`] loads time zone
+//!   data into the reference servers.
 //!
 //! The techniques come from SQLancer's oracles (ternary logic partitioning, non-optimizing reference engine
 //! construction, differential query plans and differential query execution) and from random query generators.

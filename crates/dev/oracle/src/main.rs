@@ -52,7 +52,8 @@ struct Arguments {
     /// with --peer, or by default with a second Ilmenite.
     #[arg(long, value_name = "COUNT")]
     histories: Option<u64>,
-    /// The store for --histories: embedded, process (a new `ilmenite store`), or the tikv:// URL of a test cluster.
+    /// The store for --histories: embedded, process (a new `ilmenite store`), or the tikv:// URL of a test
+    /// cluster.
     #[arg(long, default_value = "embedded", requires = "histories", value_parser = history_store)]
     store: HistoryStore,
     /// The server binary to test. The default is `ilmenite` in this program's directory.

@@ -5,14 +5,15 @@
 //!
 //! - `settings.rs` derives the configuration from a seed, and `run.rs` drives a run from setup to the final
 //!   checks.
-//! - `world.rs` holds the state that all nodes share. `store_state.rs` and `bucket_state.rs` contain the data of the two
-//!   stores, which nodes access through `store.rs` and `bucket.rs`.
+//! - `world.rs` holds the state that all nodes share. `store_state.rs` and `bucket_state.rs` contain the data
+//!   of the two stores, which nodes access through `store.rs` and `bucket.rs`.
 //! - `link.rs` is a node's connection to the stores, where crashes, freezes and network partitions take
 //!   effect.
 //! - `node.rs` assembles a node, `task_kinds.rs` wraps its task kinds, and `sim.rs` tracks the running nodes.
 //! - `dml.rs`, `jobs.rs` and `recover.rs` are the clients, and `oracle.rs` records the outcomes that they
 //!   observed.
-//! - `nemesis.rs` injects faults, and `newer_version.rs` simulates a newer Ilmenite version that shares the store.
+//! - `nemesis.rs` injects faults, and `newer_version.rs` simulates a newer Ilmenite version that shares the
+//!   store.
 //! - `check.rs` checks the invariants, and `mutation.rs` defines deliberate bugs that the checks must detect.
 //!
 //! Determinism relies on these rules:

@@ -3,7 +3,7 @@
 //! A lower priority alone does not protect latency. Linux lets a running thread finish its time slice, which
 //! lasts milliseconds, before it schedules a higher-priority thread that has just woken up, and one commit
 //! involves several such wakeups. CPU-bound background work therefore yields several thousand times per
-//! second, and sleeps briefly while statements are arriving. The watchdog in `steward` sets the CPU affinity
+//! second, and sleeps briefly while statements are arriving. The `watchdog` sets the CPU affinity
 //! and scheduling class of background threads.
 
 mod runtime;
@@ -126,8 +126,8 @@ impl Priority {
 thread_local! {
     /// The current time slice, or `None` if this is not a background thread.
     static TURNS: Cell<Option<TimeSlice>> = const { Cell::new(None) };
-    /// The number of live `ThrottleExemption` guards on this thread. It is positive while another thread waits for this
-    /// thread's work.
+    /// The number of live `ThrottleExemption` guards on this thread. It is positive while another thread
+    /// waits for this thread's work.
     static URGENT: Cell<u32> = const { Cell::new(0) };
 }
 

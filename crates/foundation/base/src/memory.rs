@@ -1,9 +1,9 @@
 //! Accounts for memory across the whole process. It provides the process limit ([`set_limit`]), the resident
 //! size ([`resident_bytes`]), and one [`MemoryTracker`] per client.
 //!
-//! Code that allocates a lot first reserves the amount as a [`MemoryReservation`] on its client's tracker. A large value
-//! that is passed around carries its own reservation ([`MemoryReservation::with`]) until its last reference is dropped.
-//! Small values are counted by the code that accumulates many of them.
+//! Code that allocates a lot first reserves the amount as a [`MemoryReservation`] on its client's tracker. A
+//! large value that is passed around carries its own reservation ([`MemoryReservation::with`]) until its last
+//! reference is dropped. Small values are counted by the code that accumulates many of them.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;

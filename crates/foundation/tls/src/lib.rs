@@ -1,5 +1,5 @@
-//! Builds TLS server and client configurations from PEM files. `ReloadableTls` reloads a configuration when its files
-//! are replaced.
+//! Builds TLS server and client configurations from PEM files. `ReloadableTls` reloads a configuration when
+//! its files are replaced.
 
 mod reload;
 

@@ -23,8 +23,8 @@
 //! longer string that starts with it, as in TiDB. In MySQL, strings that continue with a tab or a newline
 //! sort first.
 //!
-//! Weights must never change, because sort keys are stored. `legacy_weights.rs` holds the weights of release 0.1.0,
-//! which columns created by that release still use.
+//! Weights must never change, because sort keys are stored. `legacy_weights.rs` holds the weights of release
+//! 0.1.0, which columns created by that release still use.
 
 mod chars;
 mod charset;

@@ -14,8 +14,8 @@
 //!    decisions are made at compile time, not per row. `display.rs` formats an expression, `equal.rs`
 //!    compares two expressions, and `nullability.rs` infers nullability.
 //! 5. `eval` evaluates an `Expr` for one row. It evaluates the operands and passes their values to a kernel
-//!    or a function. Evaluation is synchronous, so `blocking_calls.rs` handles functions that must block, such as
-//!    `SLEEP`.
+//!    or a function. Evaluation is synchronous, so `blocking_calls.rs` handles functions that must block,
+//!    such as `SLEEP`.
 //! 6. `kernel` implements the operators on values: arithmetic, comparison, pattern matching, casts, intervals
 //!    and column assignment. Kernels do not depend on expressions. They use `value` for conversions between
 //!    value types.

@@ -1,19 +1,20 @@
 //! Parses MySQL's SQL dialect into statements. The crate has its own lexer, uses sqlparser for queries and
 //! DML, and has a hand-written grammar for all other statements.
 //!
-//! [`parse`] splits SQL text into [`ParsedStatement`] statements, and a [`ParseCache`] (`cache`) caches the results
-//! for frequently used texts. Parsing takes these steps:
+//! [`parse`] splits SQL text into [`ParsedStatement`] statements, and a [`ParseCache`] (`cache`) caches the
+//! results for frequently used texts. Parsing takes these steps:
 //!
 //! 1. `lexer` turns bytes into sqlparser tokens, following MySQL's rules and the relevant `sql_mode` flags.
 //! 2. The tokens are preprocessed. `values` extracts long VALUES lists so that they bypass sqlparser,
 //!    `modifiers` removes modifiers and hints, `rewrite` bridges small differences between MySQL's grammar
 //!    and sqlparser's, and `table_lists` turns `(a, b)` in FROM into joins.
 //! 3. `statement` identifies the statement and parses the short ones. It passes queries and DML to sqlparser,
-//!    extended by `dialect`, `special_syntax` (expressions with special syntax) and `update_delete` (extra clauses of UPDATE
-//!    and DELETE). `column_names` names result columns that have no alias.
+//!    extended by `dialect`, `special_syntax` (expressions with special syntax) and `update_delete` (extra
+//!    clauses of UPDATE and DELETE). `column_names` names result columns that have no alias.
 //! 4. Other statements have their own modules: `create`, `alter` and `view` (which share `column`, `index`
 //!    and `options`), `show`, `admin`, `set`, `account`, `password`, `grant`, `role`, `load_data`, `import`,
-//!    `analyze`, `binding` (SQL plan bindings) and `stored_programs` (stored programs, which are not supported).
+//!    `analyze`, `binding` (SQL plan bindings) and `stored_programs` (stored programs, which are not
+//!    supported).
 //!
 //! Supporting modules:
 //!

@@ -6,8 +6,8 @@
 //! - `statement`: the schema changes that a session can request, and the settings of their jobs. `import`
 //!   holds the parameters of IMPORT INTO.
 //! - [`schema`]: validates a statement and computes the table definition for each schema state.
-//! - `error`, `failure`: the errors of schema changes, and the form in which a subtask reports them. The crate
-//!   depends on `task`, `sort` and `objstore` only for these error conversions.
+//! - `error`, `failure`: the errors of schema changes, and the form in which a subtask reports them. The
+//!   crate depends on `task`, `sort` and `objstore` only for these error conversions.
 //! - `ids`: job identifiers.
 
 // Hash iteration order is random, and a simulation run must be reproducible from its seed.

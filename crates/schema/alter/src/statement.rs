@@ -553,8 +553,8 @@ pub struct JobSettings {
     pub postpones: bool,
     /// Whether the job records events for the webhook, that is, whether `ilmenite_ddl_webhook_url` is set.
     pub announces: bool,
-    /// The time window in which the job may build (`ilmenite_ddl_window`), in the syntax of `BuildWindow`. Empty
-    /// means any time.
+    /// The time window in which the job may build (`ilmenite_ddl_window`), in the syntax of `BuildWindow`.
+    /// Empty means any time.
     pub window: String,
     /// Whether a build that cannot continue pauses and keeps its progress, instead of rolling back
     /// (`ilmenite_ddl_manual_recovery`).

@@ -11,9 +11,10 @@
 //!
 //! - `copy`: the backup task. It protects a snapshot from garbage collection, copies key ranges and writes
 //!   the `manifest`.
-//! - `restore`: the restore task. It ingests the runs under new table ids (`id_mapping`) that no schema refers to
-//!   yet. The submitting session then makes all tables visible atomically.
-//! - `export`: the export task. It writes rows, not key-value pairs, to `export_files` that other programs can read.
+//! - `restore`: the restore task. It ingests the runs under new table ids (`id_mapping`) that no schema
+//!   refers to yet. The submitting session then makes all tables visible atomically.
+//! - `export`: the export task. It writes rows, not key-value pairs, to `export_files` that other programs
+//!   can read.
 //! - `from_log`: builds a backup from any point in time that an archived log covers.
 //! - `jobs`: the job record of each task, which holds the storage URI and the cancellation flag.
 //! - `scope` and `snapshot`: select the tables and read their keys at one timestamp.

@@ -26,7 +26,8 @@ pub(crate) type Upgrade = for<'a> fn(&'a StoreRef) -> BoxFuture<'a, Result<()>>;
 /// The upgrade steps in order. The first converts format 1, written by release 0.1.0, to format 2.
 pub(crate) const UPGRADES: &[Upgrade] = &[collation_weights::keep, locks::gather, exclude_older_nodes];
 
-/// Format 4 changes no row. It adds job steps and retained columns, which a node of format 3 would misread or discard.
+/// Format 4 changes no row. It adds job steps and retained columns, which a node of format 3 would misread or
+/// discard.
 fn exclude_older_nodes(_: &StoreRef) -> BoxFuture<'_, Result<()>> {
     Box::pin(async { Ok(()) })
 }

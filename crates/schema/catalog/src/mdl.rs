@@ -160,8 +160,8 @@ impl TransactionPins {
         tables.filter(|table| wanted(table)).cloned().collect()
     }
 
-    /// Returns a handle that follows renewals of the node's current lease. Take it before `commit_options`, which
-    /// checks that this is the lease under which the tables were pinned.
+    /// Returns a handle that follows renewals of the node's current lease. Take it before `commit_options`,
+    /// which checks that this is the lease under which the tables were pinned.
     pub fn lease_end(&self) -> LeaseEnd {
         let (local, incarnation) = (self.local.clone(), self.local.lease.incarnation());
         LeaseEnd(Arc::new(move || {

@@ -40,7 +40,7 @@
 //! skipped.
 //!
 //! A build runs two kinds of task: `backfill` (read-index → merge-sort → write&ingest) and, after the
-//! barrier, `finish_task` (reconcile → verify). Planning depends only on persisted rows, and any step may be
+//! barrier, `finish` (reconcile → verify). Planning depends only on persisted rows, and any step may be
 //! planned with zero subtasks. If the entries fit in memory, the first task does not write sorted runs; see
 //! `shuffle`.
 
@@ -106,7 +106,8 @@ pub struct BackfillConfig {
     pub scratch_directory: PathBuf,
     /// The cluster id. It is part of every object path, so that several clusters can share a bucket.
     pub cluster_id: String,
-    /// An override for `StorageLocation::open` that opens a build's object storage. Tests use it to inject faults.
+    /// An override for `StorageLocation::open` that opens a build's object storage. Tests use it to inject
+    /// faults.
     pub open_storage: Option<OpenStorage>,
 }
 

@@ -27,8 +27,9 @@
 //!
 //! Row ids are assigned and defaults are evaluated as rows are read, so reading a file again after a failure
 //! may produce different rows. Data is therefore ingested only from sorted runs, which makes ingestion
-//! idempotent; `backfill::ordered_ingest` is the exception. A restarted build fills a new shadow table. If the
-//! import resolves duplicate keys, `backfill::conflict_resolution` removes the conflicting rows before they are sorted.
+//! idempotent; `backfill::ordered_ingest` is the exception. A restarted build fills a new shadow table. If
+//! the import resolves duplicate keys, `backfill::conflict_resolution` removes the conflicting rows before
+//! they are sorted.
 //!
 //! - `files` finds the files that a URI refers to, and `file_reader` reads a file's decompressed contents.
 //! - This module defines the [`ImportRowParser`] trait; the statement's parameters are in `ilmenite_alter`. A

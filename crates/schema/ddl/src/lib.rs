@@ -3,7 +3,8 @@
 //!
 //! - `ddl`, `view`: the public API, which submits, controls and lists jobs.
 //! - `job`: the durable record of one schema change.
-//! - `worker`: advances each job step by step on the DDL owner. `worker::estimate` predicts the cost of a job.
+//! - `worker`: advances each job step by step on the DDL owner. `worker::estimate` predicts the cost of a
+//!   job.
 //! - `backfill`: index builds and their correctness argument. Index maintenance by concurrent DML is in
 //!   `ilmenite_table`.
 //! - `import`: IMPORT INTO, which loads a table from files.
@@ -12,8 +13,8 @@
 //! - `events`: job events for the webhook.
 //! - `progress`, `samples`: a build's progress and ETA, and its throughput history.
 //!
-//! Statements, errors and the pure transformations of table definitions are in `ilmenite_alter`.
-//! This crate does not depend on sessions or on the MySQL protocol.
+//! Statements, errors and the pure transformations of table definitions are in `ilmenite_alter`. This crate
+//! does not depend on sessions or on the MySQL protocol.
 
 // Hash iteration order is random, and a simulation run must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]

@@ -9,8 +9,8 @@
 //! If rows lack a stored column that is computed from others (the shadow column of a type change, or a new
 //! generated column), the same scan rewrites them; see `rewrite`.
 //!
-//! If the job also builds indexes, validation happens during the backfill's scan ([`RangeValidator`]), so that
-//! rewritten rows are indexed without being read again.
+//! If the job also builds indexes, validation happens during the backfill's scan ([`RangeValidator`]), so
+//! that rewritten rows are indexed without being read again.
 //!
 //! To add another kind of constraint:
 //!

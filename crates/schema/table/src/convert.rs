@@ -39,7 +39,8 @@ impl RowConverter {
         })
     }
 
-    /// Replaces `out` with the converted row and returns its handle. `row_id` is used if the key is not clustered.
+    /// Replaces `out` with the converted row and returns its handle. `row_id` is used if the key is not
+    /// clustered.
     pub fn convert(
         &mut self,
         row: &[u8],

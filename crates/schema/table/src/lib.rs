@@ -6,15 +6,16 @@
 //!   its schema state and enforces foreign keys. `change.rs` defines its inputs and results, and `batch.rs`
 //!   buffers the encoded entries.
 //! - `encoding.rs`: builds row and index codecs from catalog definitions.
-//! - `generated_columns.rs`: evaluates generated columns and CHECK constraints. [`RowExtender`] adds unstored generated
-//!   columns to a stored row. DML, index builds and consistency checks all encode index entries from such
-//!   rows.
+//! - `generated_columns.rs`: evaluates generated columns and CHECK constraints. [`RowExtender`] adds unstored
+//!   generated columns to a stored row. DML, index builds and consistency checks all encode index entries
+//!   from such rows.
 //! - `unique_key_notes.rs`: records the keys that DML touches in a unique index that is being built.
 //! - `duplicate.rs`: formats duplicate key errors.
 //! - `locked_keys.rs`: writes the keys that a transaction only locked, so that TiKV's Lock records do not
 //!   hide backfilled versions.
 //! - `partition.rs` ([`Partitioner`]): maps rows to partitions, for writes and for partition pruning.
-//! - `repartition_copier.rs` ([`RepartitionCopier`]): produces the rows and entries of a table that is being repartitioned.
+//! - `repartition_copier.rs` ([`RepartitionCopier`]): produces the rows and entries of a table that is being
+//!   repartitioned.
 //! - `convert.rs` ([`RowConverter`]): converts rows to the storage layout of another table with the same
 //!   definition. `handle_maker.rs` computes their handles.
 //! - `type_change.rs`: validates values against a column's new type while the type is being changed.

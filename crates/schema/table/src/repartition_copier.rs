@@ -110,8 +110,8 @@ impl RepartitionCopier {
     /// Appends the row's record and index entries in the target layout to `out`. `from` is the row's current
     /// partition or table.
     ///
-    /// Returns `false` if the row has no valid target partition. [`RepartitionCopier::no_place`] then provides the
-    /// error.
+    /// Returns `false` if the row has no valid target partition. [`RepartitionCopier::no_place`] then
+    /// provides the error.
     pub fn copy(
         &mut self,
         from: TableId,

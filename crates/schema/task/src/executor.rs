@@ -590,8 +590,8 @@ impl Executor {
                     None => {
                         let mut error = error.clone();
                         if error.class == ErrorClass::Cancelled {
-                            // The subtask reported a cancellation that was never requested. Treat that as a bug,
-                            // because waiting for the cancellation to complete would hang.
+                            // The subtask reported a cancellation that was never requested. Treat that as a
+                            // bug, because waiting for the cancellation to complete would hang.
                             error.class = ErrorClass::Bug;
                         }
                         s.state = SubtaskState::Failed;

@@ -6,7 +6,8 @@
 //! - `stream`, `compress` and `packet` turn the byte stream into protocol packets.
 //! - `connection` runs the command loop. `reply`, `sink`, `values` and `cursor` encode the responses, and
 //!   `idle_timer` enforces `wait_timeout`.
-//! - `status_listener` and `status` serve the status port. `peers` and `shuffle` carry requests between nodes.
+//! - `status_listener` and `status` serve the status port. `peers` and `shuffle` carry requests between
+//!   nodes.
 //! - `webhook` sends schema change events to an external URL.
 
 // A statement's future type is nested more deeply than the compiler's default recursion limit allows.

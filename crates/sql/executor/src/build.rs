@@ -1,5 +1,5 @@
-//! Builds the operator for each kind of plan node. Operators call back into this module to build their inputs,
-//! often lazily, so it forms a dependency cycle with them.
+//! Builds the operator for each kind of plan node. Operators call back into this module to build their
+//! inputs, often lazily, so it forms a dependency cycle with them.
 
 use ilmenite_error::Result;
 use ilmenite_planner::{Node, NodeKind};

@@ -4,13 +4,13 @@
 //! use. This crate does not depend on sessions.
 //!
 //! - Framework: `runtime` defines the operator interface, in which operators pull batches of rows from their
-//!   inputs, and runs subqueries. `build` creates the operator for each plan node.
-//!   `decorrelation` decorrelates subqueries at run time.
-//! - Row-based operators: `scan`, `index_intersection` (index intersection), `join`, `agg`, `sort`, `window`, `set_operations`,
-//!   `deduplication` (DISTINCT), `cte`, `recursive_cte` and `basic_operators`.
+//!   inputs, and runs subqueries. `build` creates the operator for each plan node. `decorrelation`
+//!   decorrelates subqueries at run time.
+//! - Row-based operators: `scan`, `index_intersection` (index intersection), `join`, `agg`, `sort`, `window`,
+//!   `set_operations`, `deduplication` (DISTINCT), `cte`, `recursive_cte` and `basic_operators`.
 //! - Vectorized execution: `vectorized` runs plan fragments that read many rows, in parallel on all cores.
-//! - Spilling: `spill` writes rows to temporary files, `spill_partitions` hash-partitions them for joins and set
-//!   operations, and `window_partition` gives window functions random access to them.
+//! - Spilling: `spill` writes rows to temporary files, `spill_partitions` hash-partitions them for joins and
+//!   set operations, and `window_partition` gives window functions random access to them.
 //! - Statements: `query` sends rows to the client, `attempt` runs one attempt of a statement that writes or
 //!   locks, and `retry` decides whether to try again.
 //! - Writes: `insert`, `update` and `write` build and write rows, `cascade` applies foreign key actions,

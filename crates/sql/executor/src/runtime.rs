@@ -1,5 +1,5 @@
-//! The infrastructure that all operators share: the `Executor` trait, the read snapshot, expression evaluation
-//! and subquery execution.
+//! The infrastructure that all operators share: the `Executor` trait, the read snapshot, expression
+//! evaluation and subquery execution.
 
 mod memory_guard;
 mod subquery_results;

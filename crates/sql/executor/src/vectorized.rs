@@ -1,13 +1,13 @@
 //! Vectorized, parallel execution of plan fragments that read many rows.
 //!
-//! 1. `eligibility` selects the eligible fragments: scans with their filters, hash joins, index joins, aggregations
-//!    and projections.
-//! 2. `pipeline_builder` turns a fragment into a pipeline, which is a source followed by steps. The source is a table
-//!    (`scan`) or materialized rows (`materialize`). It is split into units of work called *morsels*, which the
-//!    workers take in order. The steps include `join`, `lookup` and `semi_join`. A `runtime_filter` is pushed in
-//!    the opposite direction, from a join down to its source.
-//! 3. `stream` runs the pipeline and delivers the output of each morsel (through the queues of `output_queue`) *in
-//!    morsel order*, so the result does not depend on the number of workers.
+//! 1. `eligibility` selects the eligible fragments: scans with their filters, hash joins, index joins,
+//!    aggregations and projections.
+//! 2. `pipeline_builder` turns a fragment into a pipeline, which is a source followed by steps. The source is
+//!    a table (`scan`) or materialized rows (`materialize`). It is split into units of work called *morsels*,
+//!    which the workers take in order. The steps include `join`, `lookup` and `semi_join`. A `runtime_filter`
+//!    is pushed in the opposite direction, from a join down to its source.
+//! 3. `stream` runs the pipeline and delivers the output of each morsel (through the queues of
+//!    `output_queue`) *in morsel order*, so the result does not depend on the number of workers.
 //! 4. `groups` aggregates each morsel and merges the partial results in that order, so even floating-point
 //!    sums are reproducible.
 //!

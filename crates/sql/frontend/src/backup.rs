@@ -102,8 +102,8 @@ fn check_may_have_settings(ctx: &SessionContext, backup: &Backup) -> Result<()> 
         .try_for_each(|privilege| ctx.check(privilege, "", ""))
 }
 
-/// Converts the statement's object list to a `BackupScope`. Names are lowercased, and table names are qualified
-/// with their database.
+/// Converts the statement's object list to a `BackupScope`. Names are lowercased, and table names are
+/// qualified with their database.
 pub(crate) fn scope(ctx: &SessionContext, of: &BackupSelection) -> Result<BackupScope> {
     Ok(match of {
         BackupSelection::Everything => BackupScope::Everything,

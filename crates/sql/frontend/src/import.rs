@@ -1,7 +1,6 @@
 //! Executes IMPORT INTO: validates the statement and submits its job.
 //!
 //! - `source` stages a query's rows or a client's upload as files.
-//! - `show` lists import import_jobs, with TiDB's columns and terms.
 //! - `explain` implements EXPLAIN IMPORT INTO.
 
 mod explain;

@@ -1,14 +1,14 @@
 //! Takes a client's SQL from text to results: parses it, dispatches each statement, and implements the
 //! statements other than queries, DML and SHOW.
 //!
-//! 1. The server starts a node with [`open`] (`startup`), and passes each connection's SQL text to a [`Session`]
-//!    (`session`). `prepared` and `template_plan_cache` hold the session's reusable statements.
+//! 1. The server starts a node with [`open`] (`startup`), and passes each connection's SQL text to a
+//!    [`Session`] (`session`). `prepared` and `template_plan_cache` hold the session's reusable statements.
 //! 2. `dispatch` runs the statements one at a time, and does the setup and accounting that they share.
 //!    `statement_log` writes the slow query and audit logs.
 //! 3. Queries and DML run in `ilmenite_session`, and SHOW runs in `ilmenite_infoschema`. The rest is here:
 //!
-//! - `ddl_translate` turns schema changes into jobs for the DDL worker, and `ddl_keywords` lists their leading
-//!   keywords. `temporary_tables` changes tables that need no job.
+//! - `ddl_translate` turns schema changes into jobs for the DDL worker, and `ddl_keywords` lists their
+//!   leading keywords. `temporary_tables` changes tables that need no job.
 //! - `statement` implements EXPLAIN, LOAD DATA, RECOMMEND INDEX and plan bindings.
 //! - `set`, `accounts` and `lock_tables` implement SET, the account statements and LOCK TABLES.
 //! - `admin` and `analyze` implement ADMIN, table maintenance and the statistics statements.

@@ -134,7 +134,7 @@ pub(crate) struct Binder<'a> {
     /// The IDs of the subqueries that a `NO_SEMIJOIN` hint excludes from semi-join conversion.
     pub as_written: BTreeSet<usize>,
     /// The information needed to replan expensive uncorrelated subqueries, by subquery ID. See
-    /// `join::join_predicate_pushdown`.
+    /// `rewrite::join_predicate_pushdown`.
     pub origins: BTreeMap<usize, ReplannableQuery>,
     /// The number of times that a query has been replanned in this statement.
     pub planned_again: usize,

@@ -230,8 +230,8 @@ impl<'a> PlanEnv<'a> {
         }
     }
 
-    /// Records a planning warning (see `PlannedStatement::warnings`). Duplicates are dropped, because parts of a
-    /// statement may be bound more than once. At most `MAX_WARNINGS` are recorded.
+    /// Records a planning warning (see `PlannedStatement::warnings`). Duplicates are dropped, because parts
+    /// of a statement may be bound more than once. At most `MAX_WARNINGS` are recorded.
     pub(crate) fn warn(&self, warning: Error) {
         const MAX_WARNINGS: usize = 64;
         let mut warnings = self.warnings.borrow_mut();

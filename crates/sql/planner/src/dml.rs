@@ -1,7 +1,7 @@
 //! Binds and plans INSERT, REPLACE, UPDATE, DELETE and LOAD DATA.
 //!
-//! `plan` defines the resulting plan types. `assignment` contains the shared code that resolves target columns and
-//! binds the values assigned to them.
+//! `plan` defines the resulting plan types. `assignment` contains the shared code that resolves target
+//! columns and binds the values assigned to them.
 
 mod assignment;
 mod insert;

@@ -1,42 +1,23 @@
 //! The SQL planner: binds a parsed statement and builds an optimized physical plan for it.
 //!
-//! The entry points are in `statement`, and return a [`PlannedStatement`]. The planner gets schemas, privileges and
-//! variables through [`PlanContext`] (see `context`), which never blocks. It has no access to a session, a
-//! transaction or the store.
+//! The entry points are in `statement`, and return a [`PlannedStatement`]. The planner gets schemas,
+//! privileges and variables through [`PlanContext`] (see `context`), which never blocks. It has no access to
+//! a session, a transaction or the store.
 //!
 //! # Modules
 //!
-//! Binding:
 //! - `binder` holds the state for one statement: a *block* for each SELECT, identified by its *level*, and a
-//!   *source* for each entry in that block's FROM clause.
-//! - `from` adds the sources and builds the join tree (`join_tree`). `view`, `derived_table` and `json_table` handle
-//!   views, derived tables and JSON_TABLE.
-//! - `name_resolution` resolves column names and binds subqueries, and `block_scope` exposes a block to the expression
-//!   builder. `aggregate_scope` assigns each aggregate to its query, and `named_windows` resolves named windows.
-//! - `privilege` defines the privileges that binding checks.
-//!
-//! Statements:
-//! - `query` handles WITH, ORDER BY and LIMIT, and `select` plans one SELECT. `set_operations` plans set operations,
-//!   `recursive_cte` plans recursive CTEs, and `locking_reads` plans nested locking reads.
-//! - `dml` plans INSERT, UPDATE, DELETE and LOAD DATA, with column defaults from `defaults`.
-//!
-//! Optimization:
-//! - `join` performs predicate pushdown, subquery unnesting and join reordering. `condition` analyzes
-//!   predicates.
-//! - `access` selects each table's access path, using `cost` for the cost model and `cardinality` for
-//!   cardinality estimation.
-//! - `range_analysis` derives key ranges from predicates, and `partition_pruning` prunes partitions. `generated_column_substitution` and `multi_valued_index`
-//!   match predicates to expression indexes and multi-valued indexes.
-//! - `hints` applies optimizer hints, and `optimizer_switch` implements `optimizer_switch`.
-//!
-//! Plans:
-//! - `node` defines the operator tree, and `node_builders` has helpers that build it.
-//! - `scan_decoders` precomputes each scan's decoders. At execution time, `key_ranges` builds the encoded key ranges,
-//!   using `bound_conversion` to convert values to column types.
-//! - `explain` and `expr_format` format a plan for EXPLAIN, and `candidates` records the alternatives that were
-//!   considered.
-//! - `digest` computes plan digests, and `custom_plan` decides when a cached plan should be replaced by a custom
-//!   plan.
+//!   *source* for each entry in that block's FROM clause. Its submodules resolve tables, views, columns,
+//!   aggregates and windows. `privilege` defines the privileges that binding checks.
+//! - `query` handles WITH, ORDER BY and LIMIT, and `select` plans one SELECT. `set_operations`,
+//!   `recursive_cte` and `locking_reads` plan the remaining query forms. `dml` plans INSERT, UPDATE, DELETE
+//!   and LOAD DATA.
+//! - `rewrite` has the logical optimizations, such as predicate pushdown, subquery unnesting and
+//!   decorrelation. `condition` analyzes predicates for them.
+//! - `physical` selects access paths, the join order and join methods by cost, and defines the operator tree.
+//!   `hints` and `optimizer_switch` restrict its choices.
+//! - `explain` and `expr_format` format a plan for EXPLAIN, and `digest` computes plan digests.
+//! - `custom_plan` decides when a cached plan should be replaced by one for the actual parameter values.
 //! - `safety_limits` enforces `sql_safe_updates` and `max_join_size`.
 //!
 //! # Row layout

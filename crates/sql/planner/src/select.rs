@@ -1,13 +1,14 @@
 //! Binds and plans a single SELECT. `select_in` runs these steps in order:
 //!
-//! 1. `select::clauses` binds the clauses, using `select::select_list` for the select list. `select::nullability` infers
-//!    which result columns are NOT NULL.
-//! 2. `select::decorrelation` removes the correlation predicates if the query is being decorrelated.
-//! 3. `select::logical_rewrites` applies predicate pushdown, derived table merging and outer join elimination.
-//! 4. `select::limit_pushdown` plans FROM and WHERE, choosing a scan order that helps the later steps.
-//! 5. `select::group` adds aggregation. `select::functional_dependency` finds the columns that are functionally
-//!    dependent on the grouping keys, `select::aggregate_pushdown` pushes aggregation below joins, and `select::rollup`
-//!    implements WITH ROLLUP.
+//! 1. `select::clauses` binds the clauses, using `select::select_list` for the select list.
+//!    `select::nullability` infers which result columns are NOT NULL.
+//! 2. `rewrite::decorrelation` removes the correlation predicates if the query is being decorrelated.
+//! 3. `rewrite::logical_rewrites` applies predicate pushdown, derived table merging and outer join
+//!    elimination.
+//! 4. `rewrite::limit_pushdown` plans FROM and WHERE, choosing a scan order that helps the later steps.
+//! 5. `select::group` adds aggregation. `select::functional_dependency` finds the columns that are
+//!    functionally dependent on the grouping keys, `rewrite::aggregate_pushdown` pushes aggregation below
+//!    joins, and `select::rollup` implements WITH ROLLUP.
 //! 6. `select::windows` adds window functions.
 //! 7. `select::output` adds the projection, DISTINCT, ORDER BY and LIMIT.
 

@@ -6,8 +6,8 @@ use ilmenite_parser::Transfer;
 
 use crate::context::SessionContext;
 
-/// Returns the client error for a failed BACKUP, RESTORE or EXPORT. An interrupted statement reports the reason
-/// for the interruption instead.
+/// Returns the client error for a failed BACKUP, RESTORE or EXPORT. An interrupted statement reports the
+/// reason for the interruption instead.
 pub fn failed(ctx: &SessionContext, what: Transfer, error: BackupError) -> Error {
     if ctx.statement.cancel.is_cancelled() && error.class() == ilmenite_base::ErrorClass::Cancelled {
         return ctx.statement.stop_error();

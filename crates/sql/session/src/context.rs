@@ -283,8 +283,8 @@ impl SessionContext {
     }
 }
 
-/// The tables of `information_schema`, `performance_schema` and `mysql` whose rows are computed. They describe
-/// sessions, so a higher crate defines them and passes them to [`NodeServices::open`].
+/// The tables of `information_schema`, `performance_schema` and `mysql` whose rows are computed. They
+/// describe sessions, so a higher crate defines them and passes them to [`NodeServices::open`].
 #[async_trait]
 pub trait VirtualTables: Sync {
     /// Looks up a virtual table by schema and name, ignoring case.

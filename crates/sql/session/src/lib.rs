@@ -19,7 +19,8 @@
 //! - `registry` and `connection_ids` track sessions, and `node_requests` sends KILL and other requests to all
 //!   nodes.
 //! - [`bindings`] holds plan bindings, and `user_locks` holds the named locks of GET_LOCK.
-//! - [`auto_analyze`], `analyze_task`, `modified_row_counts` and `table_stats_cache` maintain table statistics.
+//! - [`auto_analyze`], `analyze_task`, `modified_row_counts` and `table_stats_cache` maintain table
+//!   statistics.
 //! - [`summary`] aggregates statements by digest, and [`write_key_sampler`] samples the keys that they write.
 //! - `memory_watchdog` stops the largest consumer when the process is close to its memory limit.
 

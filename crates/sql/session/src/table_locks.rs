@@ -1,5 +1,5 @@
-//! A session's table locks, against which its statements are checked. The statements that acquire the locks are
-//! in `ilmenite_frontend`.
+//! A session's table locks, against which its statements are checked. The statements that acquire the locks
+//! are in `ilmenite_frontend`.
 //!
 //! - `held` records the locks that a session holds.
 //! - `release` releases the locks of sessions that have ended.

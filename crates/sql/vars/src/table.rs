@@ -59,8 +59,8 @@ const fn uint(min: u64, max: u64) -> VariableKind {
 pub const DATABASE_CHARSET: &str = "character_set_database";
 pub const DATABASE_COLLATION: &str = "collation_database";
 
-/// The variable definitions, sorted by name. A modifier such as `no_effect` sets the variable's `VariableEffect`. A
-/// settable variable without such a modifier is implemented.
+/// The variable definitions, sorted by name. A modifier such as `no_effect` sets the variable's
+/// `VariableEffect`. A settable variable without such a modifier is implemented.
 pub(crate) const VARIABLES: &[VarDef] = &[
     global("activate_all_roles_on_login", Bool, "OFF"),
     both("auto_increment_increment", uint(1, 65535), "1"),

@@ -1,9 +1,9 @@
 //! Reserves disk space and decides which writes may use the reserve.
 //!
 //! A write that fails partway has an unknown outcome and makes fjall reject all further writes (see
-//! `write_failure`). In contrast, a write that is rejected in advance for lack of space can simply be retried. The
-//! store therefore keeps some disk space in reserve. As the reserve shrinks, only increasingly essential
-//! writes are admitted, so data can still be deleted from a full store.
+//! `write_failure`). In contrast, a write that is rejected in advance for lack of space can simply be
+//! retried. The store therefore keeps some disk space in reserve. As the reserve shrinks, only increasingly
+//! essential writes are admitted, so data can still be deleted from a full store.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

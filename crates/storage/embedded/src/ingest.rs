@@ -125,8 +125,8 @@ impl EmbeddedIngest {
         })
     }
 
-    /// Marks the ingest as pending if `writing` is `Some`. `writing` is the token that `PendingIngestTable::join`
-    /// returned.
+    /// Marks the ingest as pending if `writing` is `Some`. `writing` is the token that
+    /// `PendingIngestTable::join` returned.
     pub(crate) fn pending(self, writing: Option<Arc<()>>) -> Self {
         EmbeddedIngest {
             is_pending: writing.is_some(),

@@ -12,25 +12,25 @@
 //! marker* is an MVCC version that records a deletion, whereas a *tombstone* removes an entry from fjall.
 //!
 //! **Data and shared state.** A value is stored under its key and commit timestamp (`format`) in one of the
-//! `keyspaces`. The store's own metadata is unversioned (`meta`). `keyspace_list` keeps fjall's list of keyspaces
-//! small, and `startup_backlog` limits the work that fjall queues at startup. `oracle` allocates timestamps.
-//! `transactions` tracks active transactions and their `locks`, and `twophase::index` tracks prewrite locks.
-//! `core` holds the state that all modules share.
+//! `keyspaces`. The store's own metadata is unversioned (`meta`). `keyspace_list` keeps fjall's list of
+//! keyspaces small, and `startup_backlog` limits the work that fjall queues at startup. `oracle` allocates
+//! timestamps. `transactions` tracks active transactions and their `locks`, and `twophase::index` tracks
+//! prewrite locks. `core` holds the state that all modules share.
 //!
 //! **Commit path.** `store` implements the public `Store` trait. In `commit`, the caller locks the keys,
 //! checks for conflicts, puts its writes (`commit::write`) into a queue (`commit::queue`) and waits. The
 //! committer thread (`commit::committer`) merges all queued requests into one fjall batch, takes commit
 //! timestamps from the oracle, numbers the batch (`watermark`) and syncs it to journal blocks that were
 //! allocated in advance (`preallocate`). The committer then updates the range caches, makes the timestamps
-//! visible, counts obsolete versions (`garbage_counter`) and wakes the callers. `memtables` bounds the size of
-//! memtables and journals.
+//! visible, counts obsolete versions (`garbage_counter`) and wakes the callers. `memtables` bounds the size
+//! of memtables and journals.
 //!
 //! **Read path.** A point read (`read`) first tries the `range_cache`, which holds the newest rows of hot
 //! ranges and is populated by `range_cache::fill`. On a miss, it reads the newest visible version from a
 //! fjall snapshot. A `scan` splits its range by keyspace (`segment`) and iterates over each part with a
 //! cursor (`scan::cursor`), which switches to the range cache where most entries are old versions. `lookup`
-//! reads many keys or short ranges in one pass. Forward reads get their `entries` directly from SSTs
-//! (`sst`) where possible, bypassing fjall's slower iterator.
+//! reads many keys or short ranges in one pass. Forward reads get their `entries` directly from SSTs (`sst`)
+//! where possible, bypassing fjall's slower iterator.
 //!
 //! **Bulk operations.** `ingest` writes sorted pairs at a given timestamp directly to SSTs, bypassing the
 //! journal and the memtable. The pairs become visible atomically at the end, and newer versions still take
@@ -55,8 +55,8 @@
 //! **Replication.** `log` records all changes in one ordered log, and applies such a log to replica
 //! directories.
 //!
-//! **Full or failing disks.** `disk_space` decides which writes may use the reserved disk space. `write_failure` handles
-//! the state after a failed write.
+//! **Full or failing disks.** `disk_space` decides which writes may use the reserved disk space.
+//! `write_failure` handles the state after a failed write.
 //!
 //! **Other modules.** `error` converts fjall's errors, `compaction` throttles compactions, and `metrics`
 //! defines the Prometheus metrics.

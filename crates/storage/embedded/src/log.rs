@@ -1,10 +1,10 @@
 //! The replication log: an ordered sequence of all changes to the store, used for backups and standbys.
 //!
 //! The log is physical: its records contain the writes given to fjall (`record`), and it knows nothing about
-//! transactions, jobs or tables. A base backup (`base_backup`) and the following records, applied up to any record
-//! (`replica`), produce **the state that a crash at that moment would have left**. Normal recovery does the
-//! rest when that directory is opened. Garbage collection logs only its safe point, not the versions that it
-//! removes.
+//! transactions, jobs or tables. A base backup (`base_backup`) and the following records, applied up to any
+//! record (`replica`), produce **the state that a crash at that moment would have left**. Normal recovery
+//! does the rest when that directory is opened. Garbage collection logs only its safe point, not the versions
+//! that it removes.
 //!
 //! A batch is first written to the `spool`, then applied together with its log position, and only then made
 //! available to the shipper. After a process crash, the log therefore resumes exactly at the store's state.

@@ -20,8 +20,8 @@ pub(crate) const STAGED: &[u8] = b"staged/piece/";
 /// The prefix of the commit rows of large transactions. Each row maps a start timestamp to a commit timestamp
 /// (8 bytes, big-endian).
 pub(crate) const STAGED_COMMIT: &[u8] = b"staged/commit/";
-/// The `LogPosition` in the replication log at which the last batch ends. The row is absent if the store has no
-/// log.
+/// The `LogPosition` in the replication log at which the last batch ends. The row is absent if the store has
+/// no log.
 pub(crate) const LOG_POSITION: &[u8] = b"log/position";
 /// An empty marker row, present if the directory is a replica of another store.
 pub(crate) const REPLICA: &[u8] = b"log/replica";

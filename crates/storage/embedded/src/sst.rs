@@ -2,9 +2,9 @@
 //! passes it through seven layers, even if the range is within one sorted run.
 //!
 //! Both iterators return the same data: the newest entry of each key up to the snapshot's sequence number.
-//! Direct reading is not possible if the set of SSTs has changed since the snapshot (see `SstVersionTracker`). A
-//! compaction drops entries that an open snapshot still needs, because fjall serves that snapshot from the
-//! old SSTs.
+//! Direct reading is not possible if the set of SSTs has changed since the snapshot (see
+//! `SstVersionTracker`). A compaction drops entries that an open snapshot still needs, because fjall serves
+//! that snapshot from the old SSTs.
 //!
 //! This module uses interfaces that fjall intends only for its own crates, which is why `Cargo.toml` pins the
 //! exact version.

@@ -3,7 +3,7 @@
 pub struct RegionSizeRequest {
     #[prost(uint64, tag = "1")]
     pub region_id: u64,
-    /// `default`, `write`, `lock`.
+    /// The column families to measure: `default`, `write` or `lock`.
     #[prost(string, repeated, tag = "2")]
     pub cfs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -18,7 +18,7 @@ pub mod region_size_response {
     pub struct Entry {
         #[prost(string, tag = "1")]
         pub cf: ::prost::alloc::string::String,
-        /// Bytes.
+        /// The size in bytes.
         #[prost(uint64, tag = "2")]
         pub size: u64,
     }
@@ -33,7 +33,7 @@ pub struct GetRegionPropertiesResponse {
     #[prost(message, repeated, tag = "1")]
     pub props: ::prost::alloc::vec::Vec<Property>,
 }
-/// `mvcc.num_rows`, `mvcc.num_versions` and others, with decimal values.
+/// A region property with a decimal value, such as `mvcc.num_rows` or `mvcc.num_versions`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Property {
     #[prost(string, tag = "1")]
@@ -132,7 +132,7 @@ pub mod debug_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Exact, and dear: TiKV reads the whole region for it.
+        /// Returns the exact size of a region. This is expensive because TiKV scans the whole region.
         pub async fn region_size(
             &mut self,
             request: impl tonic::IntoRequest<super::RegionSizeRequest>,
@@ -154,7 +154,8 @@ pub mod debug_client {
             req.extensions_mut().insert(GrpcMethod::new("debugpb.Debug", "RegionSize"));
             self.inner.unary(req, path, codec).await
         }
-        /// An estimate from the properties of the region's files, and cheap: counts of rows and versions, no bytes.
+        /// Returns a cheap estimate from the properties of the region's SST files. It has row and version counts,
+        /// but no size in bytes.
         pub async fn get_region_properties(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRegionPropertiesRequest>,
@@ -194,7 +195,7 @@ pub mod debug_server {
     /// Generated trait containing gRPC methods that should be implemented for use with DebugServer.
     #[async_trait]
     pub trait Debug: std::marker::Send + std::marker::Sync + 'static {
-        /// Exact, and dear: TiKV reads the whole region for it.
+        /// Returns the exact size of a region. This is expensive because TiKV scans the whole region.
         async fn region_size(
             &self,
             request: tonic::Request<super::RegionSizeRequest>,
@@ -202,7 +203,8 @@ pub mod debug_server {
             tonic::Response<super::RegionSizeResponse>,
             tonic::Status,
         >;
-        /// An estimate from the properties of the region's files, and cheap: counts of rows and versions, no bytes.
+        /// Returns a cheap estimate from the properties of the region's SST files. It has row and version counts,
+        /// but no size in bytes.
         async fn get_region_properties(
             &self,
             request: tonic::Request<super::GetRegionPropertiesRequest>,

@@ -3,7 +3,7 @@
 pub struct NotLeader {
     #[prost(uint64, tag = "1")]
     pub region_id: u64,
-    /// Absent while an election is under way.
+    /// The current leader. Absent during a leader election.
     #[prost(message, optional, tag = "2")]
     pub leader: ::core::option::Option<super::metapb::Peer>,
 }
@@ -56,7 +56,8 @@ pub struct KeyNotInRegion {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EpochNotMatch {
-    /// The regions that now hold the requested one's keys, as far as the store knows; may be empty.
+    /// The regions that currently cover the requested region's key range, as far as the store knows. May be
+    /// empty.
     #[prost(message, repeated, tag = "1")]
     pub current_regions: ::prost::alloc::vec::Vec<super::metapb::Region>,
 }
@@ -130,7 +131,7 @@ pub struct UndeterminedResult {
     #[prost(string, tag = "1")]
     pub message: ::prost::alloc::string::String,
 }
-/// One of the fields is set.
+/// A region error. One of the fields after `message` is set.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Error {
     #[prost(string, tag = "1")]
@@ -175,7 +176,7 @@ pub struct Error {
     pub mismatch_peer_id: ::core::option::Option<MismatchPeerId>,
     #[prost(message, optional, tag = "21")]
     pub bucket_version_not_match: ::core::option::Option<BucketVersionNotMatch>,
-    /// The outcome of the request is not known.
+    /// The request may or may not have taken effect.
     #[prost(message, optional, tag = "22")]
     pub undetermined_result: ::core::option::Option<UndeterminedResult>,
 }

@@ -22,23 +22,23 @@ pub mod chaos_request {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChaosResponse {
-    /// The regions that were changed, as they are now. A merged region that is gone is not among them.
+    /// The new state of the changed regions. The source region of a merge no longer exists and is not included.
     #[prost(message, repeated, tag = "1")]
     pub regions: ::prost::alloc::vec::Vec<super::metapb::Region>,
-    /// Of the fault that was added.
+    /// The ID of the added fault.
     #[prost(uint64, tag = "2")]
     pub fault_id: u64,
-    /// How often a cleared fault had struck.
+    /// The number of times that the cleared faults were triggered.
     #[prost(uint64, tag = "3")]
     pub struck: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SplitRegion {
-    /// Memcomparable-encoded, as region bounds are. Must lie inside a region, not on its bound.
+    /// The split key, memcomparable-encoded like region bounds. It must be strictly inside a region.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: ::prost::bytes::Bytes,
 }
-/// Two neighbours in either order; the target's id stays.
+/// Merges two adjacent regions, given in either key order. The merged region keeps the target's ID.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MergeRegions {
     #[prost(uint64, tag = "1")]
@@ -46,7 +46,7 @@ pub struct MergeRegions {
     #[prost(uint64, tag = "2")]
     pub target_region_id: u64,
 }
-/// To the region's peer on another of the stores that the process pretends to be.
+/// Transfers a region's leadership to its peer on another of the stores that the process simulates.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeader {
     #[prost(uint64, tag = "1")]
@@ -54,37 +54,38 @@ pub struct TransferLeader {
     #[prost(uint64, tag = "2")]
     pub store_id: u64,
 }
-/// Strikes the requests that all of its conditions fit. At least one of `requests` and `duration_ms` must be given, so
-/// that no fault lasts for ever; it ends with the first of them.
+/// An injected fault, which applies to the requests that match all of its conditions. At least one of
+/// `requests` and `duration_ms` must be set, so that every fault expires. The fault ends when the first limit
+/// is reached.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Fault {
     #[prost(enumeration = "FaultKind", tag = "1")]
     pub kind: i32,
-    /// 0: any.
+    /// The region to match. For both `region_id` and `store_id`, 0 matches any ID.
     #[prost(uint64, tag = "2")]
     pub region_id: u64,
     #[prost(uint64, tag = "3")]
     pub store_id: u64,
-    /// The name of the call in its service, such as `KvPrewrite`; empty: any.
+    /// The gRPC method to match, such as `KvPrewrite`. An empty string matches any method.
     #[prost(string, tag = "4")]
     pub method: ::prost::alloc::string::String,
-    /// Requests to strike.
+    /// The maximum number of requests to affect.
     #[prost(uint32, tag = "5")]
     pub requests: u32,
     #[prost(uint64, tag = "6")]
     pub duration_ms: u64,
     #[prost(uint64, tag = "7")]
     pub delay_ms: u64,
-    /// Told to the client with SERVER_IS_BUSY.
+    /// The backoff that a SERVER_IS_BUSY error suggests to the client, in milliseconds.
     #[prost(uint64, tag = "8")]
     pub backoff_ms: u64,
-    /// Calls to PD, and not to stores: all of them, and with UNAVAILABLE only.
+    /// If set, the fault applies to all PD calls instead of store calls. Only the kind UNAVAILABLE is supported.
     #[prost(bool, tag = "9")]
     pub of_pd: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClearFaults {
-    /// 0: all.
+    /// The fault to clear, or 0 to clear all faults.
     #[prost(uint64, tag = "1")]
     pub fault_id: u64,
 }
@@ -92,17 +93,17 @@ pub struct ClearFaults {
 #[repr(i32)]
 pub enum FaultKind {
     Unspecified = 0,
-    /// Answered with this region error instead of being carried out.
+    /// This kind and the next four return the named region error without executing the request.
     ServerIsBusy = 1,
     NotLeader = 2,
     EpochNotMatch = 3,
     StaleCommand = 4,
     RegionNotFound = 5,
-    /// Carried out after `delay_ms`.
+    /// The request is executed after a delay of `delay_ms`.
     Delay = 6,
-    /// The call fails with UNAVAILABLE, not carried out.
+    /// The call fails with UNAVAILABLE, and the request is not executed.
     Unavailable = 7,
-    /// The call fails with UNAVAILABLE, but was carried out.
+    /// The request is executed, but the call then fails with UNAVAILABLE.
     LostReply = 8,
 }
 impl FaultKind {
@@ -230,7 +231,8 @@ pub mod ilmenite_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Trouble on demand, for tests. Fails with PERMISSION_DENIED unless the store was started for testing.
+        /// Injects faults and region changes. Fails with PERMISSION_DENIED unless the store was started in testing
+        /// mode.
         pub async fn chaos(
             &mut self,
             request: impl tonic::IntoRequest<super::ChaosRequest>,
@@ -266,7 +268,8 @@ pub mod ilmenite_server {
     /// Generated trait containing gRPC methods that should be implemented for use with IlmeniteServer.
     #[async_trait]
     pub trait Ilmenite: std::marker::Send + std::marker::Sync + 'static {
-        /// Trouble on demand, for tests. Fails with PERMISSION_DENIED unless the store was started for testing.
+        /// Injects faults and region changes. Fails with PERMISSION_DENIED unless the store was started in testing
+        /// mode.
         async fn chaos(
             &self,
             request: tonic::Request<super::ChaosRequest>,

@@ -3,7 +3,7 @@
 pub struct SwitchModeRequest {
     #[prost(enumeration = "SwitchMode", tag = "1")]
     pub mode: i32,
-    /// Empty: the whole store.
+    /// The key ranges to switch. An empty list means the whole store.
     #[prost(message, repeated, tag = "2")]
     pub ranges: ::prost::alloc::vec::Vec<Range>,
 }
@@ -18,10 +18,10 @@ pub struct Range {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SstMeta {
-    /// 16 bytes.
+    /// The 16-byte identifier of the SST file.
     #[prost(bytes = "bytes", tag = "1")]
     pub uuid: ::prost::bytes::Bytes,
-    /// Both ends inclusive, unless `end_key_exclusive`.
+    /// The key range of the file. Both ends are inclusive unless `end_key_exclusive` is set.
     #[prost(message, optional, tag = "2")]
     pub range: ::core::option::Option<Range>,
     #[prost(uint32, tag = "3")]
@@ -91,7 +91,7 @@ pub mod pair {
         }
     }
 }
-/// `meta` in the first message of a stream, a `batch` in each of the others.
+/// A message of a write stream. The first message carries `meta`, and each later message carries a `batch`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WriteRequest {
     #[prost(message, optional, tag = "3")]
@@ -122,7 +122,7 @@ pub struct Error {
 pub struct WriteResponse {
     #[prost(message, optional, tag = "1")]
     pub error: ::core::option::Option<Error>,
-    /// One for each column family that got data.
+    /// The written SST files, one for each column family that received data.
     #[prost(message, repeated, tag = "2")]
     pub metas: ::prost::alloc::vec::Vec<SstMeta>,
 }
@@ -145,7 +145,8 @@ pub struct IngestResponse {
     #[prost(message, optional, boxed, tag = "1")]
     pub error: ::core::option::Option<::prost::alloc::boxed::Box<super::errorpb::Error>>,
 }
-/// Which keys have more than one live version, with one of them after `min_commit_ts`?
+/// Finds the keys that have more than one live version, at least one of which was committed after
+/// `min_commit_ts`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DuplicateDetectRequest {
     #[prost(message, optional, tag = "1")]
@@ -176,7 +177,7 @@ pub struct DuplicateDetectResponse {
     >,
     #[prost(message, optional, tag = "2")]
     pub key_error: ::core::option::Option<Error>,
-    /// Keys ascending, versions of one key newest first.
+    /// The duplicate versions in ascending key order. The versions of one key are ordered newest first.
     #[prost(message, repeated, tag = "3")]
     pub pairs: ::prost::alloc::vec::Vec<KvPair>,
 }
@@ -184,7 +185,7 @@ pub struct DuplicateDetectResponse {
 pub struct AddPartitionRangeRequest {
     #[prost(message, optional, tag = "1")]
     pub range: ::core::option::Option<Range>,
-    /// 0: an hour.
+    /// The lifetime of the setting in seconds. 0 means one hour.
     #[prost(uint64, tag = "2")]
     pub ttl_seconds: u64,
 }

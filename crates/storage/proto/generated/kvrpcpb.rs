@@ -13,25 +13,28 @@ pub struct Context {
     pub isolation_level: i32,
     #[prost(bool, tag = "8")]
     pub not_fill_cache: bool,
-    /// Start timestamps of transactions whose locks a read passes by: rolled back, or committed after the read's timestamp.
+    /// The start timestamps of transactions whose locks a read ignores, because they rolled back or commit after
+    /// the read timestamp.
     #[prost(uint64, repeated, tag = "13")]
     pub resolved_locks: ::prost::alloc::vec::Vec<u64>,
     #[prost(uint64, tag = "14")]
     pub max_execution_duration_ms: u64,
-    /// Comes back in `deadlock.WaitForEntry`.
+    /// An opaque tag that the store echoes in `deadlock.WaitForEntry`.
     #[prost(bytes = "bytes", tag = "18")]
     pub resource_group_tag: ::prost::bytes::Bytes,
     #[prost(enumeration = "DiskFullOpt", tag = "19")]
     pub disk_full_opt: i32,
-    /// The same request may have been carried out before: answer as the first time.
+    /// Marks a retry of a request that may already have been executed. The store must return the same result as
+    /// for the first attempt.
     #[prost(bool, tag = "20")]
     pub is_retry_request: bool,
     #[prost(enumeration = "ApiVersion", tag = "21")]
     pub api_version: i32,
-    /// Start timestamps of transactions known to be committed at or before the read's timestamp: read through their locks.
+    /// The start timestamps of transactions known to have committed at or before the read timestamp. A read
+    /// returns the values in their locks.
     #[prost(uint64, repeated, tag = "22")]
     pub committed_locks: ::prost::alloc::vec::Vec<u64>,
-    /// For TiKV's metrics.
+    /// The origin of the request, used as a label in TiKV's metrics.
     #[prost(string, tag = "24")]
     pub request_source: ::prost::alloc::string::String,
     #[prost(uint64, tag = "25")]
@@ -41,7 +44,7 @@ pub struct Context {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResourceControlContext {
-    /// Whose share of the store the request takes; empty: that of the group `default`.
+    /// The resource group that the request is charged to. An empty name means the group `default`.
     #[prost(string, tag = "1")]
     pub resource_group_name: ::prost::alloc::string::String,
 }
@@ -49,12 +52,12 @@ pub struct ResourceControlContext {
 pub struct LockInfo {
     #[prost(bytes = "bytes", tag = "1")]
     pub primary_lock: ::prost::bytes::Bytes,
-    /// The start timestamp of the lock's owner.
+    /// The start timestamp of the transaction that holds the lock.
     #[prost(uint64, tag = "2")]
     pub lock_version: u64,
     #[prost(bytes = "bytes", tag = "3")]
     pub key: ::prost::bytes::Bytes,
-    /// Milliseconds from the physical part of `lock_version`.
+    /// The lock's time to live in milliseconds, counted from the physical part of `lock_version`.
     #[prost(uint64, tag = "4")]
     pub lock_ttl: u64,
     #[prost(uint64, tag = "5")]
@@ -67,21 +70,21 @@ pub struct LockInfo {
     pub use_async_commit: bool,
     #[prost(uint64, tag = "9")]
     pub min_commit_ts: u64,
-    /// Of an async-commit primary: all other keys of the transaction.
+    /// All other keys of the transaction. Set only on the primary lock of an async commit.
     #[prost(bytes = "bytes", repeated, tag = "10")]
     pub secondaries: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     #[prost(uint64, tag = "11")]
     pub duration_to_last_update_ms: u64,
 }
-/// One of the fields is set.
+/// An error about a key. Exactly one field is set.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct KeyError {
     #[prost(message, optional, tag = "1")]
     pub locked: ::core::option::Option<LockInfo>,
-    /// The transaction may be started anew.
+    /// An error after which the client may restart the transaction.
     #[prost(string, tag = "2")]
     pub retryable: ::prost::alloc::string::String,
-    /// The transaction is lost.
+    /// An error after which the client must abort the transaction.
     #[prost(string, tag = "3")]
     pub abort: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "4")]
@@ -107,7 +110,7 @@ pub struct KeyError {
 pub struct WriteConflict {
     #[prost(uint64, tag = "1")]
     pub start_ts: u64,
-    /// Start and commit timestamp of the version that is in the way.
+    /// The start timestamp of the conflicting version. Its commit timestamp is `conflict_commit_ts`.
     #[prost(uint64, tag = "2")]
     pub conflict_ts: u64,
     #[prost(bytes = "bytes", tag = "3")]
@@ -180,7 +183,7 @@ pub struct AlreadyExist {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Deadlock {
-    /// The lock that was asked for: its owner and key.
+    /// The start timestamp of the transaction that holds the requested lock on `lock_key`.
     #[prost(uint64, tag = "1")]
     pub lock_ts: u64,
     #[prost(bytes = "bytes", tag = "2")]
@@ -189,7 +192,7 @@ pub struct Deadlock {
     pub deadlock_key_hash: u64,
     #[prost(message, repeated, tag = "4")]
     pub wait_chain: ::prost::alloc::vec::Vec<super::deadlock::WaitForEntry>,
-    /// The key held by the asking transaction that closes the circle.
+    /// The key, locked by the requesting transaction, that closes the wait cycle.
     #[prost(bytes = "bytes", tag = "5")]
     pub deadlock_key: ::prost::bytes::Bytes,
 }
@@ -285,10 +288,10 @@ pub struct BatchGetResponse {
     pub region_error: ::core::option::Option<
         ::prost::alloc::boxed::Box<super::errorpb::Error>,
     >,
-    /// Only of keys that exist, or are locked; in any order.
+    /// The pairs for the keys that exist or are locked, in any order.
     #[prost(message, repeated, tag = "2")]
     pub pairs: ::prost::alloc::vec::Vec<KvPair>,
-    /// A lock that could not be laid to one key: `pairs` is empty then.
+    /// A lock error that cannot be attributed to a single key. If it is set, `pairs` is empty.
     #[prost(message, optional, boxed, tag = "5")]
     pub error: ::core::option::Option<::prost::alloc::boxed::Box<KeyError>>,
 }
@@ -296,7 +299,8 @@ pub struct BatchGetResponse {
 pub struct ScanRequest {
     #[prost(message, optional, tag = "1")]
     pub context: ::core::option::Option<Context>,
-    /// The bound the scan starts from: the lower one forward (inclusive), the upper one in reverse (exclusive).
+    /// The bound where the scan starts: the inclusive lower bound of a forward scan, or the exclusive upper
+    /// bound of a reverse scan.
     #[prost(bytes = "bytes", tag = "2")]
     pub start_key: ::prost::bytes::Bytes,
     #[prost(uint32, tag = "3")]
@@ -307,7 +311,7 @@ pub struct ScanRequest {
     pub key_only: bool,
     #[prost(bool, tag = "6")]
     pub reverse: bool,
-    /// The other bound: exclusive forward, inclusive in reverse.
+    /// The bound where the scan ends: exclusive for a forward scan, inclusive for a reverse scan.
     #[prost(bytes = "bytes", tag = "7")]
     pub end_key: ::prost::bytes::Bytes,
 }
@@ -336,12 +340,12 @@ pub struct PrewriteRequest {
     pub lock_ttl: u64,
     #[prost(bool, tag = "6")]
     pub skip_constraint_check: bool,
-    /// Of a pessimistic transaction: one for each mutation.
+    /// One action per mutation. Set only for a pessimistic transaction.
     #[prost(enumeration = "prewrite_request::PessimisticAction", repeated, tag = "7")]
     pub pessimistic_actions: ::prost::alloc::vec::Vec<i32>,
     #[prost(uint64, tag = "8")]
     pub txn_size: u64,
-    /// Above 0: a pessimistic transaction.
+    /// A value above 0 marks a pessimistic transaction.
     #[prost(uint64, tag = "9")]
     pub for_update_ts: u64,
     #[prost(uint64, tag = "10")]
@@ -350,10 +354,12 @@ pub struct PrewriteRequest {
     pub use_async_commit: bool,
     #[prost(bytes = "bytes", repeated, tag = "12")]
     pub secondaries: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// Commit in this one step, where TiKV can; only when all of the transaction is in this request.
+    /// Requests a one-phase commit if TiKV can perform one. Allowed only if this request contains the whole
+    /// transaction.
     #[prost(bool, tag = "13")]
     pub try_one_pc: bool,
-    /// The limit of a commit timestamp that TiKV chooses (one-phase, async commit); 0: none.
+    /// The upper limit for a commit timestamp that TiKV chooses in a one-phase or async commit. 0 means no
+    /// limit.
     #[prost(uint64, tag = "14")]
     pub max_commit_ts: u64,
     #[prost(enumeration = "AssertionLevel", tag = "15")]
@@ -367,7 +373,7 @@ pub struct PrewriteRequest {
 pub mod prewrite_request {
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct ForUpdateTsConstraint {
-        /// Of a key, in `mutations`.
+        /// The position of the key in `mutations`.
         #[prost(uint32, tag = "1")]
         pub index: u32,
         #[prost(uint64, tag = "2")]
@@ -386,11 +392,11 @@ pub mod prewrite_request {
     )]
     #[repr(i32)]
     pub enum PessimisticAction {
-        /// Not locked before, and not checked for conflicts now.
+        /// The key has no pessimistic lock, and prewrite does not check it for conflicts.
         SkipPessimisticCheck = 0,
-        /// Must still be locked by this transaction.
+        /// The key must still hold this transaction's pessimistic lock.
         DoPessimisticCheck = 1,
-        /// Not locked before; checked now as in an optimistic transaction.
+        /// The key has no pessimistic lock, and prewrite checks it as in an optimistic transaction.
         DoConstraintCheck = 2,
     }
     impl PessimisticAction {
@@ -424,14 +430,15 @@ pub struct PrewriteResponse {
     >,
     #[prost(message, repeated, tag = "2")]
     pub errors: ::prost::alloc::vec::Vec<KeyError>,
-    /// 0 when async commit was not possible.
+    /// The minimum commit timestamp of an async commit, or 0 if async commit was not possible.
     #[prost(uint64, tag = "3")]
     pub min_commit_ts: u64,
-    /// 0 when the commit was not made in one phase: ordinary locks are left.
+    /// The timestamp of a one-phase commit, or 0 if the store wrote ordinary locks instead.
     #[prost(uint64, tag = "4")]
     pub one_pc_commit_ts: u64,
 }
-/// A prewrite long before the commit, which a later one of the same key replaces.
+/// Prewrites mutations long before the transaction commits. A later flush of the same key replaces the earlier
+/// write.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FlushRequest {
     #[prost(message, optional, tag = "1")]
@@ -444,7 +451,8 @@ pub struct FlushRequest {
     pub start_ts: u64,
     #[prost(uint64, tag = "5")]
     pub min_commit_ts: u64,
-    /// From 1 on: what is of an earlier one than the lock on the key is late, and changes nothing.
+    /// The sequence number of the flush, starting at 1. A mutation with a lower generation than the key's
+    /// existing lock is stale and has no effect.
     #[prost(uint64, tag = "6")]
     pub generation: u64,
     #[prost(uint64, tag = "7")]
@@ -461,14 +469,14 @@ pub struct FlushResponse {
     #[prost(message, repeated, tag = "2")]
     pub errors: ::prost::alloc::vec::Vec<KeyError>,
 }
-/// Reads what the transaction itself has prewritten.
+/// Reads the values that the transaction itself has already prewritten.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BufferBatchGetRequest {
     #[prost(message, optional, tag = "1")]
     pub context: ::core::option::Option<Context>,
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// When it began.
+    /// The start timestamp of the transaction.
     #[prost(uint64, tag = "3")]
     pub version: u64,
 }
@@ -480,7 +488,7 @@ pub struct BufferBatchGetResponse {
     >,
     #[prost(message, optional, boxed, tag = "2")]
     pub error: ::core::option::Option<::prost::alloc::boxed::Box<KeyError>>,
-    /// Of a deleted key the value is empty.
+    /// The prewritten pairs. A deleted key has an empty value.
     #[prost(message, repeated, tag = "3")]
     pub pairs: ::prost::alloc::vec::Vec<KvPair>,
 }
@@ -534,7 +542,7 @@ pub struct BatchRollbackResponse {
 pub struct PessimisticLockRequest {
     #[prost(message, optional, tag = "1")]
     pub context: ::core::option::Option<Context>,
-    /// All with `Op.PessimisticLock`.
+    /// The keys to lock. Every mutation must have `Op.PessimisticLock`.
     #[prost(message, repeated, tag = "2")]
     pub mutations: ::prost::alloc::vec::Vec<Mutation>,
     #[prost(bytes = "bytes", tag = "3")]
@@ -545,10 +553,11 @@ pub struct PessimisticLockRequest {
     pub lock_ttl: u64,
     #[prost(uint64, tag = "6")]
     pub for_update_ts: u64,
-    /// The transaction holds no lock yet, so it cannot be part of a deadlock.
+    /// Set if the transaction holds no lock yet and therefore cannot be part of a deadlock.
     #[prost(bool, tag = "7")]
     pub is_first_lock: bool,
-    /// Milliseconds; 0: the store's default; negative: do not wait.
+    /// The lock wait timeout in milliseconds. 0 selects the store's default, and a negative value disables
+    /// waiting.
     #[prost(int64, tag = "8")]
     pub wait_timeout: i64,
     #[prost(bool, tag = "10")]
@@ -557,7 +566,7 @@ pub struct PessimisticLockRequest {
     pub min_commit_ts: u64,
     #[prost(bool, tag = "12")]
     pub check_existence: bool,
-    /// Needs `return_values`.
+    /// Locks only the keys that exist. Requires `return_values`.
     #[prost(bool, tag = "13")]
     pub lock_only_if_exists: bool,
     #[prost(enumeration = "PessimisticLockWakeUpMode", tag = "14")]
@@ -584,7 +593,7 @@ pub struct PessimisticLockResponse {
     >,
     #[prost(message, repeated, tag = "2")]
     pub errors: ::prost::alloc::vec::Vec<KeyError>,
-    /// In the order of the mutations.
+    /// The current values, in the order of the request's mutations.
     #[prost(bytes = "bytes", repeated, tag = "5")]
     pub values: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     #[prost(bool, repeated, tag = "6")]
@@ -660,10 +669,10 @@ pub struct CheckTxnStatusRequest {
     pub primary_key: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "3")]
     pub lock_ts: u64,
-    /// The reader's: the lock's `min_commit_ts` is pushed past it.
+    /// The start timestamp of the reader. The store advances the lock's `min_commit_ts` past it.
     #[prost(uint64, tag = "4")]
     pub caller_start_ts: u64,
-    /// Decides whether the lock has outlived its time; the greatest value: roll it back in any case.
+    /// The current time, used to decide whether the lock has expired. The maximum value forces a rollback.
     #[prost(uint64, tag = "5")]
     pub current_ts: u64,
     #[prost(bool, tag = "6")]
@@ -675,7 +684,8 @@ pub struct CheckTxnStatusRequest {
     #[prost(bool, tag = "9")]
     pub verify_is_primary: bool,
 }
-/// Locked: `lock_ttl` > 0. Committed: `commit_version` > 0. Rolled back: neither.
+/// The status of a transaction: still locked if `lock_ttl` > 0, committed if `commit_version` > 0, and
+/// otherwise rolled back.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CheckTxnStatusResponse {
     #[prost(message, optional, boxed, tag = "1")]
@@ -719,7 +729,7 @@ pub struct CheckSecondaryLocksResponse {
 pub struct ScanLockRequest {
     #[prost(message, optional, tag = "1")]
     pub context: ::core::option::Option<Context>,
-    /// Locks of transactions that began at or before it.
+    /// Only locks of transactions that started at or before this timestamp are returned.
     #[prost(uint64, tag = "2")]
     pub max_version: u64,
     #[prost(bytes = "bytes", tag = "3")]
@@ -742,10 +752,10 @@ pub struct ScanLockResponse {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TxnInfo {
-    /// Start timestamp.
+    /// The start timestamp of the transaction.
     #[prost(uint64, tag = "1")]
     pub txn: u64,
-    /// Commit timestamp; 0: rolled back.
+    /// The commit timestamp, or 0 if the transaction rolled back.
     #[prost(uint64, tag = "2")]
     pub status: u64,
 }
@@ -753,15 +763,15 @@ pub struct TxnInfo {
 pub struct ResolveLockRequest {
     #[prost(message, optional, tag = "1")]
     pub context: ::core::option::Option<Context>,
-    /// One transaction, with its commit timestamp (0: rolled back) …
+    /// A single transaction to resolve. `commit_version` is its commit timestamp, or 0 to roll it back.
     #[prost(uint64, tag = "2")]
     pub start_version: u64,
     #[prost(uint64, tag = "3")]
     pub commit_version: u64,
-    /// … or several.
+    /// Several transactions to resolve, as an alternative to `start_version`.
     #[prost(message, repeated, tag = "4")]
     pub txn_infos: ::prost::alloc::vec::Vec<TxnInfo>,
-    /// Only these keys; empty: all of the region.
+    /// The keys to resolve. An empty list means all keys of the region.
     #[prost(bytes = "bytes", repeated, tag = "5")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
@@ -782,7 +792,7 @@ pub struct CleanupRequest {
     pub key: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "3")]
     pub start_version: u64,
-    /// 0: whatever the lock's time to live says.
+    /// The current time, used to decide whether the lock has expired. 0 removes the lock regardless of its TTL.
     #[prost(uint64, tag = "4")]
     pub current_ts: u64,
 }
@@ -794,7 +804,7 @@ pub struct CleanupResponse {
     >,
     #[prost(message, optional, boxed, tag = "2")]
     pub error: ::core::option::Option<::prost::alloc::boxed::Box<KeyError>>,
-    /// Above 0: it was committed.
+    /// The commit timestamp if the transaction has committed, and otherwise 0.
     #[prost(uint64, tag = "3")]
     pub commit_version: u64,
 }
@@ -834,7 +844,7 @@ pub struct DeleteRangeResponse {
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
 }
-/// To every store; takes files away without asking the regions.
+/// Deletes the data files of a key range directly, bypassing regions and Raft. It must be sent to every store.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnsafeDestroyRangeRequest {
     #[prost(message, optional, tag = "1")]
@@ -859,7 +869,7 @@ pub struct SplitRegionRequest {
     pub context: ::core::option::Option<Context>,
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub split_keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// The keys are encoded already.
+    /// Set if the split keys are already encoded.
     #[prost(bool, tag = "4")]
     pub is_raw_kv: bool,
 }
@@ -890,14 +900,14 @@ pub struct MvccGetByKeyResponse {
     #[prost(message, optional, tag = "3")]
     pub info: ::core::option::Option<MvccInfo>,
 }
-/// Newest first.
+/// The lock and the MVCC versions of a key, newest first.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MvccInfo {
     #[prost(message, optional, tag = "1")]
     pub lock: ::core::option::Option<MvccLock>,
     #[prost(message, repeated, tag = "2")]
     pub writes: ::prost::alloc::vec::Vec<MvccWrite>,
-    /// Values too long to stand in their write record, by start timestamp.
+    /// The values that are too long to be inlined in their write records, identified by start timestamp.
     #[prost(message, repeated, tag = "3")]
     pub values: ::prost::alloc::vec::Vec<MvccValue>,
 }
@@ -934,7 +944,7 @@ pub struct MvccWrite {
     pub short_value: ::prost::bytes::Bytes,
     #[prost(bool, tag = "5")]
     pub has_overlapped_rollback: bool,
-    /// With `gc_fence` above 0: the version counts only while there is one at that commit timestamp.
+    /// If `gc_fence` is above 0, this version is valid only while a version with that commit timestamp exists.
     #[prost(bool, tag = "6")]
     pub has_gc_fence: bool,
     #[prost(uint64, tag = "7")]
@@ -980,7 +990,7 @@ impl CommandPri {
 #[repr(i32)]
 pub enum IsolationLevel {
     Si = 0,
-    /// Reads ignore locks.
+    /// Read committed: reads ignore locks.
     Rc = 1,
     RcCheckTs = 2,
 }
@@ -1006,7 +1016,7 @@ impl IsolationLevel {
         }
     }
 }
-/// What may still be done on a store that is filling up.
+/// Specifies whether a request is still allowed when the store's disk is almost or completely full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum DiskFullOpt {
@@ -1070,13 +1080,13 @@ impl ApiVersion {
 pub enum Op {
     Put = 0,
     Del = 1,
-    /// Writes no value; a version that later writers conflict with.
+    /// Writes no value, but leaves a version that conflicts with later writers.
     Lock = 2,
     Rollback = 3,
-    /// A put of a key that must not exist.
+    /// Writes a key that must not already exist.
     Insert = 4,
     PessimisticLock = 5,
-    /// Checks at prewrite that the key does not exist, writes nothing.
+    /// Checks during prewrite that the key does not exist, and writes nothing.
     CheckNotExists = 6,
     SharedLock = 7,
     SharedPessimisticLock = 8,
@@ -1148,7 +1158,7 @@ impl Assertion {
 #[repr(i32)]
 pub enum AssertionLevel {
     Off = 0,
-    /// Where it costs no extra read.
+    /// Checks assertions only where no extra read is needed.
     Fast = 1,
     Strict = 2,
 }
@@ -1206,9 +1216,11 @@ impl CommitRole {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum PessimisticLockWakeUpMode {
-    /// After a wait: a write conflict, when there is a newer version. Results are in `values` and `not_founds`.
+    /// After a lock wait, the request fails with a write conflict if a newer version exists. Results are in
+    /// `values` and `not_founds`.
     WakeUpModeNormal = 0,
-    /// Locks all the same, and says at which timestamp, for a single key. Results are in `results`.
+    /// Locks the key even if a newer version exists, and reports the conflicting timestamp. Only for single-key
+    /// requests. Results are in `results`.
     WakeUpModeForceLock = 1,
 }
 impl PessimisticLockWakeUpMode {

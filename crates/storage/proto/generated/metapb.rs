@@ -3,11 +3,12 @@
 pub struct Cluster {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// Replicas a region should have.
+    /// The target number of replicas per region.
     #[prost(uint32, tag = "2")]
     pub max_peer_count: u32,
 }
-/// `engine` = `tiflash` marks a store that holds column replicas only: it takes no part in anything of ours.
+/// A store label. `engine` = `tiflash` marks a store that holds only columnar replicas; Ilmenite ignores such
+/// stores.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoreLabel {
     #[prost(string, tag = "1")]
@@ -19,7 +20,7 @@ pub struct StoreLabel {
 pub struct Store {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// HOST:PORT for clients.
+    /// The HOST:PORT address for clients.
     #[prost(string, tag = "2")]
     pub address: ::prost::alloc::string::String,
     #[prost(enumeration = "StoreState", tag = "3")]
@@ -28,15 +29,15 @@ pub struct Store {
     pub labels: ::prost::alloc::vec::Vec<StoreLabel>,
     #[prost(string, tag = "5")]
     pub version: ::prost::alloc::string::String,
-    /// HOST:PORT for other stores, and for import; empty: the same as `address`.
+    /// The HOST:PORT address for other stores and for SST import. If empty, `address` is used.
     #[prost(string, tag = "6")]
     pub peer_address: ::prost::alloc::string::String,
     #[prost(string, tag = "7")]
     pub status_address: ::prost::alloc::string::String,
-    /// Seconds since 1970.
+    /// The start time of the store, in seconds since the Unix epoch.
     #[prost(int64, tag = "9")]
     pub start_timestamp: i64,
-    /// Nanoseconds since 1970.
+    /// The time of the last heartbeat, in nanoseconds since the Unix epoch.
     #[prost(int64, tag = "11")]
     pub last_heartbeat: i64,
     #[prost(enumeration = "NodeState", tag = "13")]
@@ -44,10 +45,10 @@ pub struct Store {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegionEpoch {
-    /// Grows when a peer is added or removed.
+    /// Increases when a peer is added or removed.
     #[prost(uint64, tag = "1")]
     pub conf_ver: u64,
-    /// Grows when the region is split or merged.
+    /// Increases when the region is split or merged.
     #[prost(uint64, tag = "2")]
     pub version: u64,
 }
@@ -55,7 +56,7 @@ pub struct RegionEpoch {
 pub struct Region {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// Memcomparable-encoded, like every key PD speaks of; empty: from the first key, or to the last.
+    /// The region's bounds, memcomparable-encoded like all keys in PD messages. An empty key means unbounded.
     #[prost(bytes = "bytes", tag = "2")]
     pub start_key: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", tag = "3")]
@@ -73,7 +74,7 @@ pub struct Peer {
     pub store_id: u64,
     #[prost(enumeration = "PeerRole", tag = "3")]
     pub role: i32,
-    /// Holds the log but no data: neither read from it nor send it files.
+    /// A witness stores the Raft log but no data. Do not read from a witness or send SST files to it.
     #[prost(bool, tag = "4")]
     pub is_witness: bool,
 }

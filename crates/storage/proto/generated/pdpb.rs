@@ -26,7 +26,7 @@ pub struct Error {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetClusterInfoRequest {
-    /// A response's header in a request: the protocol's slip, not ours.
+    /// The upstream protocol declares a response header in this request, so this declaration must match it.
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
 }
@@ -36,7 +36,7 @@ pub struct GetClusterInfoResponse {
     pub header: ::core::option::Option<ResponseHeader>,
     #[prost(enumeration = "ServiceMode", repeated, tag = "2")]
     pub service_modes: ::prost::alloc::vec::Vec<i32>,
-    /// Timestamps are served here instead, in `API_SVC_MODE`.
+    /// The URLs of the separate timestamp service that replaces PD's own in `API_SVC_MODE`.
     #[prost(string, repeated, tag = "3")]
     pub tso_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -48,7 +48,7 @@ pub struct Member {
     pub member_id: u64,
     #[prost(string, repeated, tag = "3")]
     pub peer_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// With their scheme: <http://HOST:PORT.>
+    /// The client URLs, including the scheme: `<http://HOST:PORT`.>
     #[prost(string, repeated, tag = "4")]
     pub client_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(int32, tag = "5")]
@@ -95,24 +95,25 @@ pub struct TsoRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Timestamp {
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     #[prost(int64, tag = "1")]
     pub physical: i64,
-    /// 18 bits.
+    /// An 18-bit counter within the millisecond.
     #[prost(int64, tag = "2")]
     pub logical: i64,
     #[prost(uint32, tag = "3")]
     pub suffix_bits: u32,
 }
-/// In the order of the requests.
+/// A batch of allocated timestamps. Responses arrive in request order.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TsoResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
-    /// As asked for.
+    /// The number of allocated timestamps, equal to the requested count.
     #[prost(uint32, tag = "2")]
     pub count: u32,
-    /// The last of them: `logical - count + 1` to `logical` belong to the asker.
+    /// The last timestamp of the batch. The client owns the logical values from `logical - count + 1` to
+    /// `logical`.
     #[prost(message, optional, tag = "3")]
     pub timestamp: ::core::option::Option<Timestamp>,
 }
@@ -123,7 +124,7 @@ pub struct AllocIdRequest {
     #[prost(uint32, tag = "2")]
     pub count: u32,
 }
-/// `id` is the last of `count`, which an old PD takes for 1.
+/// `id` is the last of `count` allocated IDs. Older PD versions always allocate a single ID.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AllocIdResponse {
     #[prost(message, optional, tag = "1")]
@@ -144,7 +145,7 @@ pub struct GetStoreRequest {
 pub struct StoreStats {
     #[prost(uint64, tag = "1")]
     pub store_id: u64,
-    /// Bytes.
+    /// The disk capacity of the store in bytes.
     #[prost(uint64, tag = "2")]
     pub capacity: u64,
     #[prost(uint64, tag = "3")]
@@ -200,14 +201,14 @@ pub struct PeerStats {
     #[prost(uint64, tag = "2")]
     pub down_seconds: u64,
 }
-/// Without `region` when there is none.
+/// The result of a region lookup. `region` is absent if no region was found.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetRegionResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
     #[prost(message, optional, tag = "2")]
     pub region: ::core::option::Option<super::metapb::Region>,
-    /// Absent, or with id 0, while there is none.
+    /// The leader peer. It is absent or has ID 0 while the region has no leader.
     #[prost(message, optional, tag = "3")]
     pub leader: ::core::option::Option<super::metapb::Peer>,
     #[prost(message, repeated, tag = "5")]
@@ -221,10 +222,10 @@ pub struct ScanRegionsRequest {
     pub header: ::core::option::Option<RequestHeader>,
     #[prost(bytes = "bytes", tag = "2")]
     pub start_key: ::prost::bytes::Bytes,
-    /// 0 or less: no limit.
+    /// The maximum number of regions to return. 0 or less means no limit.
     #[prost(int32, tag = "3")]
     pub limit: i32,
-    /// Exclusive; empty: to the last.
+    /// The exclusive end of the range. An empty key means unbounded.
     #[prost(bytes = "bytes", tag = "4")]
     pub end_key: ::prost::bytes::Bytes,
 }
@@ -243,7 +244,7 @@ pub struct Region {
 pub struct ScanRegionsResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
-    /// The same as in `regions`, for old clients.
+    /// The same regions as in `regions`, for older clients.
     #[prost(message, repeated, tag = "2")]
     pub region_metas: ::prost::alloc::vec::Vec<super::metapb::Region>,
     #[prost(message, repeated, tag = "3")]
@@ -264,13 +265,13 @@ pub struct BatchScanRegionsRequest {
     pub header: ::core::option::Option<RequestHeader>,
     #[prost(bool, tag = "2")]
     pub need_buckets: bool,
-    /// Ascending, not overlapping.
+    /// The ranges to scan, in ascending order and without overlaps.
     #[prost(message, repeated, tag = "3")]
     pub ranges: ::prost::alloc::vec::Vec<KeyRange>,
-    /// Regions in all.
+    /// The maximum number of regions across all ranges.
     #[prost(int32, tag = "4")]
     pub limit: i32,
-    /// Fail with `REGIONS_NOT_CONTAIN_ALL_KEY_RANGE` rather than leave a gap.
+    /// If set, the call fails with `REGIONS_NOT_CONTAIN_ALL_KEY_RANGE` instead of returning regions with a gap.
     #[prost(bool, tag = "5")]
     pub contain_all_key_range: bool,
 }
@@ -278,7 +279,7 @@ pub struct BatchScanRegionsRequest {
 pub struct BatchScanRegionsResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
-    /// None twice.
+    /// The regions that overlap the ranges, without duplicates.
     #[prost(message, repeated, tag = "2")]
     pub regions: ::prost::alloc::vec::Vec<Region>,
 }
@@ -326,15 +327,15 @@ pub struct SplitAndScatterRegionsResponse {
 pub struct ScatterRegionRequest {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<RequestHeader>,
-    /// One region, for a PD that does not know `regions_id`.
+    /// A single region to scatter, for PD versions that do not support `regions_id`.
     #[prost(uint64, tag = "2")]
     pub region_id: u64,
-    /// Of that one region, when PD may not have heard of it yet.
+    /// The metadata of the region `region_id`, in case PD does not know that region yet.
     #[prost(message, optional, tag = "3")]
     pub region: ::core::option::Option<super::metapb::Region>,
     #[prost(message, optional, tag = "4")]
     pub leader: ::core::option::Option<super::metapb::Peer>,
-    /// Regions of one group are spread evenly among themselves.
+    /// The scatter group. PD spreads the regions of one group evenly across the stores.
     #[prost(string, tag = "5")]
     pub group: ::prost::alloc::string::String,
     #[prost(uint64, repeated, tag = "6")]
@@ -366,7 +367,7 @@ pub struct GetOperatorResponse {
     pub header: ::core::option::Option<ResponseHeader>,
     #[prost(uint64, tag = "2")]
     pub region_id: u64,
-    /// `scatter-region` while that is what is going on.
+    /// The operator's description, which is `scatter-region` while the region is being scattered.
     #[prost(bytes = "bytes", tag = "3")]
     pub desc: ::prost::bytes::Bytes,
     #[prost(enumeration = "OperatorStatus", tag = "4")]
@@ -393,7 +394,7 @@ pub struct UpdateGcSafePointRequest {
     #[prost(uint64, tag = "2")]
     pub safe_point: u64,
 }
-/// The safe point that holds now: the one asked for, or a greater one that was set before.
+/// Returns the effective GC safe point: the requested value, or a greater value that was set earlier.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateGcSafePointResponse {
     #[prost(message, optional, tag = "1")]
@@ -401,8 +402,10 @@ pub struct UpdateGcSafePointResponse {
     #[prost(uint64, tag = "2")]
     pub new_safe_point: u64,
 }
-/// Keeps garbage collection at or before `safe_point` for `TTL` seconds. Again: moves it. `TTL` 0 or less: removes it.
-/// The greatest value: for ever. Refused, silently, when it lies before the least that holds: see the answer.
+/// Registers or moves a service safe point, which keeps the GC safe point at or before `safe_point` for `TTL`
+/// seconds. A `TTL` of 0 or less removes the service safe point, and the maximum `TTL` never expires. PD
+/// silently ignores a value below the current minimum service safe point, so the client must check the
+/// response.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateServiceGcSafePointRequest {
     #[prost(message, optional, tag = "1")]
@@ -414,8 +417,8 @@ pub struct UpdateServiceGcSafePointRequest {
     #[prost(uint64, tag = "4")]
     pub safe_point: u64,
 }
-/// The least of all services', after the change: whose it is, and the seconds it has left. It is set when
-/// `min_safe_point` is not greater than what was asked for.
+/// The minimum of all service safe points after the update, with its service ID and remaining TTL in seconds.
+/// The update was accepted if `min_safe_point` is not greater than the requested safe point.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateServiceGcSafePointResponse {
     #[prost(message, optional, tag = "1")]
@@ -811,7 +814,7 @@ pub mod pd_client {
             req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "GetRegion"));
             self.inner.unary(req, path, codec).await
         }
-        /// The region before the key's.
+        /// Returns the region that precedes the region containing the key.
         pub async fn get_prev_region(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRegionRequest>,
@@ -1122,7 +1125,7 @@ pub mod pd_server {
             tonic::Response<super::GetRegionResponse>,
             tonic::Status,
         >;
-        /// The region before the key's.
+        /// Returns the region that precedes the region containing the key.
         async fn get_prev_region(
             &self,
             request: tonic::Request<super::GetRegionRequest>,

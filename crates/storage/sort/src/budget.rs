@@ -185,7 +185,8 @@ impl State {
             let Some(waiter) = self.waiting.pop_front() else {
                 break;
             };
-            // A cancelled waiter has either left the queue already, or releases the grant in `BudgetQueueGuard::drop`.
+            // A cancelled waiter has either left the queue already, or releases the grant in
+            // `BudgetQueueGuard::drop`.
             if waiter.granted.send(Ok(())).is_ok() {
                 self.held += waiter.bytes;
                 self.peak = self.peak.max(self.held);

@@ -5,7 +5,8 @@
 //! flows through these steps:
 //!
 //! 1. [`RunSorter`] accepts entries in any order and writes sorted runs ([`RunMeta`]) to an
-//!    [`ilmenite_objstore::ObjectStorage`]. If all entries fit in memory, it can return them without writing a run.
+//!    [`ilmenite_objstore::ObjectStorage`]. If all entries fit in memory, it can return them without writing
+//!    a run.
 //! 2. [`needs_merge`] decides whether too many runs overlap to be read together. If so, [`merge_groups`]
 //!    groups them and [`merge_runs`] merges each group.
 //! 3. [`plan_ranges`] splits the key space into ranges.

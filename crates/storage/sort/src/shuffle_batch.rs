@@ -1,5 +1,5 @@
-//! An in-memory shuffle sort that writes no runs. Entries are partitioned by key range into [`ShuffleBatch`]s as
-//! they arrive. The worker that receives all batches of a range sorts them in place.
+//! An in-memory shuffle sort that writes no runs. Entries are partitioned by key range into [`ShuffleBatch`]s
+//! as they arrive. The worker that receives all batches of a range sorts them in place.
 //!
 //! ```text
 //! batch := (key length (u32, little-endian), value length (u32, little-endian), key, value)*

@@ -472,7 +472,8 @@ pub trait Store: Send + Sync + 'static {
     }
 
     /// Returns a staging area where the transaction can spill writes before it commits, or `None` if the
-    /// writes must stay in memory. `whole` promises that the transaction will never call `StagedWrites::undo_to`.
+    /// writes must stay in memory. `whole` promises that the transaction will never call
+    /// `StagedWrites::undo_to`.
     fn stage(&self, _start_ts: Timestamp, _whole: bool) -> Option<Box<dyn StagedWrites>> {
         None
     }

@@ -1,11 +1,13 @@
 //! A model of TiKV's Lock records, shared by the stores that imitate TiKV in tests.
 //!
-//! TiKV commits a key that a transaction locked but did not write as a Lock record. The record stores a *last change*
-//! pointer, computed when the lock was acquired: either "the key has no value", or the timestamp of the newest Put and
-//! the number of records in between. Each new Lock record inherits the pointer of the record below it.
+//! TiKV commits a key that a transaction locked but did not write as a Lock record. The record stores a *last
+//! change* pointer, computed when the lock was acquired: either "the key has no value", or the timestamp of
+//! the newest Put and the number of records in between. Each new Lock record inherits the pointer of the
+//! record below it.
 //!
-//! Point reads and forward scans trust the pointer. A version that is ingested below a Lock record later is therefore
-//! skipped: always if the key had no value, and otherwise once the Put is `SEEK_BOUND` records away.
+//! Point reads and forward scans trust the pointer. A version that is ingested below a Lock record later is
+//! therefore skipped: always if the key had no value, and otherwise once the Put is `SEEK_BOUND` records
+//! away.
 
 use std::collections::BTreeMap;
 

@@ -7,8 +7,8 @@
 //! clients.
 //!
 //! The main modules are:
-//! - `pd`, `tikv`, `import` and `debug_services`: the PD, transactional, SST import, debug and fault injection
-//!   services.
+//! - `pd`, `tikv`, `import` and `debug_services`: the PD, transactional, SST import, debug and fault
+//!   injection services.
 //! - `region_request`: the handling that all region requests share.
 //! - `convert`: conversion between protocol messages and the embedded engine's types.
 //! - `cluster`, `regions` and `ids`: the shared state, the region map and the ID allocator.

@@ -6,7 +6,8 @@
 //! - `pd`: timestamps, and the locations of regions and stores.
 //! - `store_connections`: the connections to each store.
 //! - `region`: the region cache.
-//! - `request` and `retry_policy`: a single request to a region, and the retry policy for each kind of failure.
+//! - `request` and `retry_policy`: a single request to a region, and the retry policy for each kind of
+//!   failure.
 //! - `cluster`: requests routed by key, with retries.
 //! - `resolve` and `outcome`: resolution of other transactions' locks, and a cache of those transactions'
 //!   outcomes.

@@ -277,7 +277,8 @@ fn write(index: &Keyspace, sorted: &[Entries], cut: &RunSlices) -> Result<(), St
     ingestion.finish().map_err(failed)
 }
 
-/// The half-open range of stored keys that a `RunSlices` covers. Both bounds are empty if the range has no entries.
+/// The half-open range of stored keys that a `RunSlices` covers. Both bounds are empty if the range has no
+/// entries.
 struct SliceKeyRange {
     from: Vec<u8>,
     to: Vec<u8>,

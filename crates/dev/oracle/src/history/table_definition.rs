@@ -37,8 +37,8 @@ pub(super) struct ParsedTableDefinition {
     pub comparable: Vec<String>,
 }
 
-/// Text that the servers print differently for the same definition: feature comments, default character sets, and the
-/// quotes, parentheses and spaces of expressions.
+/// Text that the servers print differently for the same definition: feature comments, default character sets,
+/// and the quotes, parentheses and spaces of expressions.
 static NOISE: LazyLock<Regex> = LazyLock::new(|| {
     let noise =
         r"/\*t!.*?\*/|character set utf8mb4|collate utf8mb4_0900_ai_ci|_utf8mb4|engine = innodb|[`() ,]";

@@ -484,7 +484,8 @@ impl Accumulator {
                     squares: s,
                 },
             ) => {
-                // Chan, Golub, LeVeque: Updating Formulae and a Pairwise Algorithm for Computing Sample Variances (1979).
+                // Chan, Golub, LeVeque: Updating Formulae and a Pairwise Algorithm for Computing Sample
+                // Variances (1979).
                 let (of_this, of_other) = (*count as f64, c as f64);
                 let delta = m - *mean;
                 *count += c;

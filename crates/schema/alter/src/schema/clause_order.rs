@@ -88,8 +88,8 @@ fn renaming(action: &AlterAction) -> Option<(bool, &Name, &Name)> {
     }
 }
 
-/// Gives an action a temporary target if a later action frees its target name, as in `RENAME INDEX a TO b, RENAME INDEX b
-/// TO a`. Returns the action that completes the rename.
+/// Gives an action a temporary target if a later action frees its target name, as in
+/// `RENAME INDEX a TO b, RENAME INDEX b TO a`. Returns the action that completes the rename.
 fn rename_temporarily(action: &mut AlterAction, at: usize, later: &[AlterAction]) -> Option<AlterAction> {
     let (is_index, _, to) = renaming(action)?;
     let mut later = later.iter().filter_map(renaming);

@@ -176,7 +176,8 @@ fn differing(pairs: &[(&ColumnInfo, &ColumnInfo)]) -> BTreeSet<String> {
     }
 }
 
-/// Returns whether a generated column may hold a value that was clipped to fit the old type, and fits the new one.
+/// Returns whether a generated column may hold a value that was clipped to fit the old type, and fits the new
+/// one.
 fn admits_more(old: &FieldType, new: &FieldType) -> bool {
     !old.holds_all_of(new) || (old.is_not_null() && !new.is_not_null())
 }

@@ -45,8 +45,8 @@ pub(super) fn settle(table: &TableInfo, action: &AlterAction, later: &[AlterActi
     Ok(action)
 }
 
-/// Returns the columns that expressions can name after the remaining actions, because a generated column may read a
-/// column that a later clause adds or renames.
+/// Returns the columns that expressions can name after the remaining actions, because a generated column may
+/// read a column that a later clause adds or renames.
 fn final_columns(table: &TableInfo, remaining: &[AlterAction]) -> Vec<ColumnInfo> {
     let mut columns = table.columns.clone();
     for action in remaining {
@@ -214,8 +214,8 @@ pub(super) fn hide_expressions(
     Ok(spec)
 }
 
-/// Derives the types of the hidden columns of expression indexes again, after the columns that they read have changed.
-/// Otherwise an index would clip the values of a column that has grown.
+/// Derives the types of the hidden columns of expression indexes again, after the columns that they read have
+/// changed. Otherwise an index would clip the values of a column that has grown.
 pub(super) fn retype_hidden_columns(table: &mut TableInfo, changed: &[String]) -> Result<()> {
     for at in 0..table.columns.len() {
         let column = &table.columns[at];

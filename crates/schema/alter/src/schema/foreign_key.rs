@@ -67,8 +67,8 @@ fn needed_key(spec: &ForeignKeySpec) -> IndexSpec {
     }
 }
 
-/// Returns the changes to implicit indexes that precede the action. As in MySQL, a new foreign key gets an index if it has
-/// none, and an implicit index is replaced by any later index that begins with its columns.
+/// Returns the changes to implicit indexes that precede the action. As in MySQL, a new foreign key gets an
+/// index if it has none, and an implicit index is replaced by any later index that begins with its columns.
 pub(super) fn implicit_index_changes(table: &TableInfo, action: &AlterAction) -> Vec<AlterAction> {
     let replaced_by = |new: &IndexSpec| -> Vec<&IndexInfo> {
         let is_skipped = new.if_not_exists

@@ -1,4 +1,5 @@
-//! Decides which dropped indexes and columns are retained for an undo; see `RetainedIndex` and `RetainedColumn`.
+//! Decides which dropped indexes and columns are retained for an undo; see `RetainedIndex` and
+//! `RetainedColumn`.
 //!
 //! Queries never read a retained index, so it must not obstruct other schema changes. A change to the table's
 //! columns or row keys discards all retained indexes before it starts. Discarding needs no intermediate

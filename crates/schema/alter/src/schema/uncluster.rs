@@ -2,9 +2,9 @@
 //! encoding of its columns.
 //!
 //! No row moves. Each row keeps its existing key, which becomes an opaque row id. Values that were stored
-//! only in the key are written into the rows, using the shadow columns of `type_change`. The primary key, if the
-//! table still has one, becomes an ordinary index. If the key was a common handle, all indexes are rebuilt,
-//! because their entries also contain data from the key's columns. The final switch happens under an
+//! only in the key are written into the rows, using the shadow columns of `type_change`. The primary key, if
+//! the table still has one, becomes an ordinary index. If the key was a common handle, all indexes are
+//! rebuilt, because their entries also contain data from the key's columns. The final switch happens under an
 //! exclusive lock on the table.
 
 use ilmenite_catalog::{ColumnInfo, IndexColumn, IndexId, IndexInfo, Name, SchemaState, TableInfo};

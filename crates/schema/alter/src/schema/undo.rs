@@ -87,8 +87,9 @@ pub fn reversible(
     Some(changes)
 }
 
-/// Returns the changes that restore the dropped columns with their indexes and constraints. Returns `None` if a column was
-/// part of the primary key or had AUTO_INCREMENT, because rows inserted since would have no valid value for it.
+/// Returns the changes that restore the dropped columns with their indexes and constraints. Returns `None` if
+/// a column was part of the primary key or had AUTO_INCREMENT, because rows inserted since would have no
+/// valid value for it.
 fn dropped_columns(before: &TableInfo, subjobs: &[SubJob]) -> Option<Vec<ReversibleChange>> {
     let is_dropped = |column: &ColumnInfo| {
         subjobs

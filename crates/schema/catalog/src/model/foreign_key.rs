@@ -127,7 +127,8 @@ pub struct ForeignKey {
     /// row can reference it.
     #[serde(rename = "ilmenite_parent", default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<ForeignKeyTarget>,
-    /// The ids of `columns` while the key is not public, because the same ALTER TABLE may add, rename or rewrite them.
+    /// The ids of `columns` while the key is not public, because the same ALTER TABLE may add, rename or
+    /// rewrite them.
     #[serde(
         rename = "ilmenite_column_ids",
         default,

@@ -19,7 +19,8 @@ pub struct RetainedIndex {
     pub until_ms: u64,
 }
 
-/// A dropped column whose values are retained. An update copies the value from the old row, and an insert stores `fill`.
+/// A dropped column whose values are retained. An update copies the value from the old row, and an insert
+/// stores `fill`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RetainedColumn {
     /// The column's definition before the drop.

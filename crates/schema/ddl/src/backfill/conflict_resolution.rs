@@ -3,9 +3,9 @@
 //! Conflicts are known only after all rows have been read, and there can be any number of them, so they are
 //! also found by an external sort:
 //!
-//! 1. *read-keys* assigns each row a [`InputRowPosition`], its position in the whole input, and saves the row in a run
-//!    under that position. The row's unique keys are sorted separately, each with the position as its value.
-//!    *merge-keys* is an ordinary merge-sort.
+//! 1. *read-keys* assigns each row a [`InputRowPosition`], its position in the whole input, and saves the row
+//!    in a run under that position. The row's unique keys are sorted separately, each with the position as
+//!    its value. *merge-keys* is an ordinary merge-sort.
 //! 2. *collect-conflicts* reads the unique keys in order. Among the rows that share a key, the first or the
 //!    last wins, and the others are marked as losers. The marks are sorted by position.
 //! 3. *read-index* merges the rows saved by one read-keys subtask with the marks, which sort directly before

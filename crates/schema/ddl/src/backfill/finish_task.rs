@@ -1,4 +1,4 @@
-//! Implements the `finish_task` task, which reconciles unique indexes and then verifies the build. The job submits
+//! Implements the `finish` task, which reconciles unique indexes and then verifies the build. The job submits
 //! this task after waiting for the barrier that follows the last ingest.
 
 use std::sync::Arc;

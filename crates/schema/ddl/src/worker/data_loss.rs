@@ -10,7 +10,8 @@ use super::Worker;
 use super::estimate::COUNTED_ON_REQUEST;
 use crate::job::Job;
 
-/// At most this many rows are counted for all tables of a statement together. Beyond that, estimates are used.
+/// At most this many rows are counted for all tables of a statement together. Beyond that, estimates are
+/// used.
 const COUNTED: u64 = COUNTED_ON_REQUEST;
 
 /// Data that a schema change discards.

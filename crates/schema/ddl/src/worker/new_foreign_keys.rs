@@ -45,7 +45,8 @@ pub(super) fn parents_if_numbered(job: &Job, after: &TableInfo) -> Option<BTreeS
 }
 
 impl Worker {
-    /// Fails if a row of `copy`, the job's final table under its new id, violates one of the job's new foreign keys.
+    /// Fails if a row of `copy`, the job's final table under its new id, violates one of the job's new
+    /// foreign keys.
     pub(super) async fn validate_foreign_keys(
         &self,
         job: &Job,

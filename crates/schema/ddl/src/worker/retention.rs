@@ -29,8 +29,8 @@ struct RetainedObject {
     name: String,
 }
 
-/// Returns the oldest objects that together free `shortfall` bytes. Returns none if all of them together do not, because
-/// releasing them would lose data without making the store writable.
+/// Returns the oldest objects that together free `shortfall` bytes. Returns none if all of them together do
+/// not, because releasing them would lose data without making the store writable.
 fn to_release(mut retained: Vec<RetainedObject>, shortfall: u64) -> Vec<RetainedObject> {
     retained.retain(|one| one.bytes > 0);
     retained.sort_by_key(|one| (one.until_ms, one.table));

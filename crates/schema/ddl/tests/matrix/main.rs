@@ -91,11 +91,11 @@ macro_rules! whole {
 
 whole! {
     whole_matrix_over_an_empty_table: Size::Empty,
-        "long (minutes): cargo test --release -p ilmenite-ddl --test matrix -- --ignored --nocapture";
+        "long (minutes): cargo test --release --workspace --test matrix -- --ignored --nocapture";
     whole_matrix_over_a_small_table: Size::Small,
-        "long (ten minutes): cargo test --release -p ilmenite-ddl --test matrix -- --ignored --nocapture";
+        "long (ten minutes): cargo test --release --workspace --test matrix -- --ignored --nocapture";
     whole_matrix_over_a_large_table: Size::Large,
-        "long (half an hour): cargo test --release -p ilmenite-ddl --test matrix -- --ignored --nocapture";
+        "long (half an hour): cargo test --release --workspace --test matrix -- --ignored --nocapture";
 }
 
 async fn whole_matrix(size: Size) {

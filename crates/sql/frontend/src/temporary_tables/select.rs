@@ -1,8 +1,8 @@
 //! Implements CREATE TABLE … SELECT.
 //!
 //! The table is private to the session while it is filled. It then becomes visible atomically with all its
-//! rows, and a failure leaves nothing behind. `statement::bulk_copy` may first have tried to run the statement as
-//! an import.
+//! rows, and a failure leaves nothing behind. `statement::bulk_copy` may first have tried to run the
+//! statement as an import.
 
 use std::sync::Arc;
 

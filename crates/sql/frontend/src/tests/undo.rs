@@ -467,7 +467,8 @@ async fn undo_follows_modified_or_renamed_columns_and_reverts_view_renames() {
     node.stop().await;
 }
 
-/// With a retained index, writers maintain 65 indexes. A partial index must not affect the index 64 positions after it.
+/// With a retained index, writers maintain 65 indexes. A partial index must not affect the index 64 positions
+/// after it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partial_index_leaves_the_other_indexes_complete_beyond_64() {
     let node = Node::open().await;

@@ -74,7 +74,8 @@ pub(crate) struct CostedAccessPath {
     /// The additional index paths of an index intersection, each with the estimated number of entries it
     /// reads. See `TableScan::intersected`.
     pub intersected: Vec<(AccessPath, f64)>,
-    /// Tighter key bounds for each branch of an OR predicate, for keyset pagination. See `ScanDecoders::branches`.
+    /// Tighter key bounds for each branch of an OR predicate, for keyset pagination. See
+    /// `ScanDecoders::branches`.
     pub branches: Vec<Vec<ColumnBound>>,
     pub scan_rows: f64,
     /// The estimated number of rows after all filters.

@@ -2,25 +2,26 @@
 //! reordering and join method selection.
 //!
 //! Logical rewrites:
-//! - `join::derived_table_merge` merges simple derived tables into the outer query, and `join::outer_join_elimination` removes outer joins
-//!   that cannot affect the result. Both run before the rest of join planning.
-//! - `join::subquery_unnesting` converts EXISTS and IN subqueries to joins, and `join::subquery_flattening` flattens the subqueries
-//!   nested within them.
-//! - `join::exists_to_in` converts an EXISTS that cannot become a join to IN, so that the subquery can drive an
-//!   index lookup.
-//! - `join::join_predicate_pushdown` pushes join predicates into derived tables and IN subqueries.
-//! - `join::lazy_in_subquery` defers the expensive filters of an IN subquery until a value is probed.
+//! - `rewrite::derived_table_merge` merges simple derived tables into the outer query, and
+//!   `rewrite::outer_join_elimination` removes outer joins that cannot affect the result. Both run before the
+//!   rest of join planning.
+//! - `rewrite::subquery_unnesting` converts EXISTS and IN subqueries to joins, and
+//!   `rewrite::subquery_flattening` flattens the subqueries nested within them.
+//! - `rewrite::exists_to_in` converts an EXISTS that cannot become a join to IN, so that the subquery can
+//!   drive an index lookup.
+//! - `rewrite::join_predicate_pushdown` pushes join predicates into derived tables and IN subqueries.
+//! - `rewrite::lazy_in_subquery` defers the expensive filters of an IN subquery until a value is probed.
 //!
 //! Join planning:
 //! - `join::unit` flattens inner joins into units. Each unit is a single source, which `join::source` plans,
 //!   or a whole outer join.
 //! - `join::graph` builds the join graph and estimates cardinalities, and `join::reorder` searches for the
 //!   cheapest join order.
-//! - `join::method` chooses each join's method. `join::index_join` plans index joins, `join::merge_join` plans merge
-//!   joins, and `join::lateral` plans lateral joins.
-//! - `join::semi_to_inner_join` lets the subquery of a semi-join drive the join, and `join::semi_join_reorder` reorders consecutive
-//!   semi-joins and anti-joins.
-//! - `join::subquery_predicates` costs and applies the predicates that contain subqueries.
+//! - `join::method` chooses each join's method. `join::index_join` plans index joins, `join::merge_join`
+//!   plans merge joins, and `join::lateral` plans lateral joins.
+//! - `rewrite::semi_to_inner_join` lets the subquery of a semi-join drive the join, and
+//!   `rewrite::semi_join_reorder` reorders consecutive semi-joins and anti-joins.
+//! - `rewrite::subquery_predicates` costs and applies the predicates that contain subqueries.
 
 pub(crate) mod graph;
 pub(crate) mod index_join;

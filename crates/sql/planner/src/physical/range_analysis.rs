@@ -1,8 +1,9 @@
 //! Range analysis: converts predicates on key columns to intervals.
 //!
-//! This module decides at planning time which predicates form ranges. `key_ranges` computes the actual endpoints at
-//! execution time, because values may come from parameters, outer rows or the other side of a join. The
-//! endpoints are encoded bytes, so that ranges can be intersected and sorted without type information.
+//! This module decides at planning time which predicates form ranges. `key_ranges` computes the actual
+//! endpoints at execution time, because values may come from parameters, outer rows or the other side of a
+//! join. The endpoints are encoded bytes, so that ranges can be intersected and sorted without type
+//! information.
 
 use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
 

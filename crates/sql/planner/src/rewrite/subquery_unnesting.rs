@@ -4,9 +4,9 @@
 //! - EXISTS and IN become inner joins if a unique key guarantees at most one match.
 //! - Any other IN is treated as EXISTS if it is correlated or there are few outer rows.
 //!
-//! The subquery must be a SELECT with only tables and predicates. Its bound form is saved as a `FlattenableQuery`.
-//! When the outer query is planned, the subquery's tables become sources of the outer block that no name can
-//! refer to.
+//! The subquery must be a SELECT with only tables and predicates. Its bound form is saved as a
+//! `FlattenableQuery`. When the outer query is planned, the subquery's tables become sources of the outer
+//! block that no name can refer to.
 
 use crate::binder::from::FromTree;
 use crate::binder::{Binder, FlattenableQuery, IndexHints, QueryBlock, Source, SourceKind};

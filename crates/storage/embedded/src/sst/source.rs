@@ -226,8 +226,8 @@ struct MemtableIter {
     /// The position after which the next chunk starts: the last copied entry, or a position just before the
     /// seek target.
     behind: (Vec<u8>, SeqNo),
-    /// The end hint of the read (see `ReadBounds`). It avoids scanning the millions of invisible entries that a
-    /// concurrent bulk load may have added after the range.
+    /// The end hint of the read (see `ReadBounds`). It avoids scanning the millions of invisible entries that
+    /// a concurrent bulk load may have added after the range.
     end: Option<UserKey>,
     ahead: usize,
     /// Whether the last chunk reached the end. Entries that were added there since then are newer than the

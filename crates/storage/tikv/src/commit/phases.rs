@@ -167,8 +167,8 @@ impl CommitPhases {
         }
     }
 
-    /// Starts the heartbeat, because two phases may take long. The primary must be locked already: a heartbeat that
-    /// finds no lock marks the transaction as lost.
+    /// Starts the heartbeat, because two phases may take long. The primary must be locked already: a
+    /// heartbeat that finds no lock marks the transaction as lost.
     fn live(&self) {
         let primary = || self.plan.primary_key().clone();
         self.txn.locks.lock().primary.get_or_insert_with(primary);

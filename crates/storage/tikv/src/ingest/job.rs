@@ -103,8 +103,8 @@ pub(super) async fn run(
 
 impl IngestJob {
     /// Makes one attempt to ingest the pairs in `from..end`, which all belong to `region`. Uses SST files, or
-    /// the Raft log if a follower's store is unreachable. A [`RequestFailure`] is retryable, but an [`Error`] is
-    /// not.
+    /// the Raft log if a follower's store is unreachable. A [`RequestFailure`] is retryable, but an [`Error`]
+    /// is not.
     async fn bring_in(
         &self,
         region: &Region,

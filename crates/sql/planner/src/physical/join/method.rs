@@ -1,5 +1,5 @@
-//! Join method selection: index nested loop join, hash join, merge join (see `join::merge_join`) or plain nested
-//! loop join.
+//! Join method selection: index nested loop join, hash join, merge join (see `join::merge_join`) or plain
+//! nested loop join.
 
 use super::graph::{JoinInputEstimate, classes};
 use super::unit::JoinUnit;

@@ -22,7 +22,7 @@ pub(crate) struct JoinUnit {
     /// The predicates that reference only this unit's sources.
     pub conditions: Vec<Expr>,
     /// The columns to deduplicate on, if the unit is the subquery of a converted semi-join (see
-    /// `join::semi_to_inner_join`). The unit then returns only these columns.
+    /// `rewrite::semi_to_inner_join`). The unit then returns only these columns.
     pub distinct: Vec<Expr>,
 }
 
