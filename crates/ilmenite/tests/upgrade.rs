@@ -1,6 +1,10 @@
-//! Tests that a data directory written by an older version opens correctly, and that its unfinished index
-//! build resumes.
+//! Tests that data directories, backups and shipped logs written by older versions still open, and that their
+//! unfinished jobs finish. `input/README.md` describes the fixtures.
 
+// The fixture's jobs find their files through `/proc/self/cwd`.
+#[cfg(target_os = "linux")]
+#[path = "upgrade/released.rs"]
+mod released;
 mod support;
 
 use std::path::Path;
