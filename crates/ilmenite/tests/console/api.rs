@@ -98,12 +98,12 @@ async fn api_supports_the_same_actions_as_the_console() {
 
     post(&format!("/jobs/{id}"), json!({ "act": "speed", "threads": 3 })).await;
     steer(id, "resume").await;
-    job::wait_for(&mut conn, id, 60, "at work", |job| {
+    job::wait_for(&mut conn, id, 60, "running", |job| {
         job.state == "running" && job.comments.contains("thread=3")
     })
     .await;
     steer(id, "cancel").await;
-    job::wait_for(&mut conn, id, 60, "its end", job::Job::is_over).await;
+    job::wait_for(&mut conn, id, 60, "the job to finish", job::Job::is_over).await;
 
     run(&mut conn, "CREATE TABLE t (a INT)").await;
     let mut change = json!({ "database": "test", "statement": "ALTER TABLE t ADD INDEX i (a)" });
@@ -254,7 +254,7 @@ async fn oversized_credentials_are_bounded_and_sessions_end_with_their_account()
     );
     assert!(
         server.log_bytes() - before < 20_000,
-        "the name is not written down"
+        "the user name must not be logged"
     );
     let create = format!("CREATE USER l IDENTIFIED WITH caching_sha2_password BY '{long}'");
     assert_eq!(crate::support::error(&mut conn, &create).await.code, 1210);
@@ -313,7 +313,7 @@ async fn dropped_table_can_be_recovered_from_its_job_page() {
     let id = job::newest(&mut conn).await.id;
     let root = ConsoleClient::login(server.status_address(), "root", "").await;
     let page = root.get(&format!("/jobs/{id}")).await.body;
-    assert!(page.contains("Bring its rows back"), "{page}");
+    assert!(page.contains("Recover the dropped data"), "{page}");
     let kept = "can be recovered for 24 h, 1 table is retained until then and uses about";
     assert!(page.contains(kept), "{page}");
     let recover = format!("RECOVER TABLE BY JOB {id}");
@@ -330,7 +330,7 @@ async fn dropped_table_can_be_recovered_from_its_job_page() {
     run(&mut conn, "DROP TABLE t").await;
     let page = root.get(&format!("/jobs/{id}")).await.body;
     assert!(
-        !page.contains("Bring its rows back") && !page.contains(kept),
+        !page.contains("Recover the dropped data") && !page.contains(kept),
         "{page}"
     );
 }
@@ -471,7 +471,7 @@ async fn check_violation_shows_the_row_as_literals_and_not_as_a_duplicate() {
     let root = ConsoleClient::login(server.status_address(), "root", "").await;
     let page = root.get(&format!("/jobs/{id}")).await.body;
     assert!(
-        page.contains("Values that do not fit") && !page.contains("not unique"),
+        page.contains("Conflicting values") && !page.contains("not unique"),
         "{page}"
     );
 }

@@ -2,8 +2,9 @@
 //! index.
 //!
 //! Each page is inspected at three widths, in light and dark mode. If `ILMENITE_AXE` is the path of the
-//! axe-core script, the pages are checked for accessibility. If `ILMENITE_SCREENSHOTS` is a directory,
-//! screenshots are saved there. `scripts/screenshots` sets both.
+//! axe-core script, the pages are checked for accessibility. If `ILMENITE_SCREENSHOTS` is a directory, the
+//! manual's screenshots are saved there. `scripts/screenshots` sets both. Set `ILMENITE_ALL_SCREENSHOTS` as
+//! well to save every page in every view.
 
 use std::time::Duration;
 
@@ -18,8 +19,40 @@ use crate::support::browser::Browser;
 use crate::support::cluster::Cluster;
 use crate::support::{admin_check, rows, run, within};
 
+/// The browser's time zone. It never equals UTC, so a time that is not converted is detected.
+const TIME_ZONE: &str = "Europe/Berlin";
+
 const AXE: &str = "axe.run({ preload: false, rules: { 'target-size': { enabled: true } } })\
     .then((found) => found.violations.map((rule) => rule.id + ': ' + rule.nodes[0].html + rule.nodes[0].failureSummary))";
+
+/// The screenshots in `docs/console`.
+const MANUAL_SCREENSHOTS: [&str; 8] = [
+    "overview-1280-light",
+    "change-1280-light",
+    "job-1280-light",
+    "job-1280-dark",
+    "job-blocked-1280-light",
+    "tables-1280-light",
+    "statements-1280-dark",
+    "nodes-1280-dark",
+];
+
+async fn save_screenshot(browser: &mut Browser, name: &str) {
+    let Ok(directory) = std::env::var("ILMENITE_SCREENSHOTS") else {
+        return;
+    };
+    if !MANUAL_SCREENSHOTS.contains(&name) && std::env::var("ILMENITE_ALL_SCREENSHOTS").is_err() {
+        return;
+    }
+    let clip = "({ x: 0, y: 0, scale: 1, width: innerWidth, \
+                height: Math.min(1800, Math.ceil(document.body.getBoundingClientRect().height)) })";
+    let clip = browser.evaluate(clip).await;
+    let options = json!({ "format": "webp", "quality": 70, "clip": clip, "captureBeyondViewport": true });
+    let shot = browser.call("Page.captureScreenshot", options).await;
+    let picture = STANDARD.decode(shot["data"].as_str().expect("a picture"));
+    std::fs::write(format!("{directory}/{name}.webp"), picture.expect("base64"))
+        .expect("the screenshot is written");
+}
 
 /// Checks that the current page is at most 100 kB, fits every screen width and has no accessibility
 /// violations.
@@ -30,7 +63,6 @@ async fn inspect(browser: &mut Browser, name: &str) {
     browser.evaluate(hold).await;
     browser.until("performance.getEntries().reduce((sum, one) => sum + (one.initiatorType != 'other' && one.decodedBodySize || 0), 0) <= 100000").await;
     let axe = std::env::var("ILMENITE_AXE").ok();
-    let pictures = std::env::var("ILMENITE_SCREENSHOTS").ok();
     if let Some(path) = &axe {
         browser
             .evaluate(&std::fs::read_to_string(path).expect("axe-core's script"))
@@ -47,34 +79,15 @@ async fn inspect(browser: &mut Browser, name: &str) {
         for scheme in ["dark", "light"] {
             let media = json!({ "features": [{ "name": "prefers-color-scheme", "value": scheme }] });
             browser.call("Emulation.setEmulatedMedia", media).await;
-            // axe-core is slow, so it checks only two of the views unless screenshots are being taken.
-            let is_sample = matches!((width, scheme), (360, "dark") | (1280, "light"));
-            if axe.is_some() && (is_sample || pictures.is_some()) {
+            // axe-core is slow, so it checks only two of the six views.
+            if axe.is_some() && matches!((width, scheme), (360, "dark") | (1280, "light")) {
                 assert_eq!(
                     browser.evaluate(AXE).await,
                     json!([]),
                     "{name}, {width} px, {scheme}"
                 );
             }
-            if let Some(directory) = &pictures {
-                let height = browser
-                    .evaluate(
-                        "Math.min(innerHeight, Math.ceil(document.body.getBoundingClientRect().bottom))",
-                    )
-                    .await;
-                let clip = json!({ "x": 0, "y": 0, "width": width, "height": height, "scale": 1 });
-                let shot = browser
-                    .call(
-                        "Page.captureScreenshot",
-                        json!({ "format": "webp", "quality": 40, "clip": clip }),
-                    )
-                    .await;
-                let picture = STANDARD
-                    .decode(shot["data"].as_str().expect("a picture"))
-                    .expect("base64");
-                std::fs::write(format!("{directory}/{name}-{width}-{scheme}.webp"), picture)
-                    .expect("room for it");
-            }
+            save_screenshot(browser, &format!("{name}-{width}-{scheme}")).await;
         }
     }
     browser.evaluate("getSelection().removeAllRanges()").await;
@@ -143,15 +156,16 @@ async fn begin_build(browser: &mut Browser, cluster: &Cluster) {
             "ALTER TABLE test.orders ADD INDEX by_reference (reference)",
         )
         .await;
-    browser.press("See what it would do").await;
+    browser.press("Preview").await;
     browser.sees("index by_reference").await;
     browser.sees(&format!("connection {}", blocker.id())).await;
     browser
         .evaluate("document.getElementById('postpone').click()")
         .await;
     inspect(browser, "change").await;
-    browser.press("Run it").await;
-    browser.sees("In its way").await;
+    browser.press("Run").await;
+    browser.sees("Blocking transactions").await;
+    state_is(browser, "blocked").await;
     inspect(browser, "job-blocked").await;
     browser.press("Kill").await;
     // The page updates automatically and shows times in the browser's time zone.
@@ -165,19 +179,29 @@ async fn begin_build(browser: &mut Browser, cluster: &Cluster) {
     browser
         .until("!document.querySelector('time').textContent.includes('UTC')")
         .await;
+    browser.sees(&format!("Time ({TIME_ZONE})")).await;
+    browser
+        .until(&format!(
+            "{{ const tick = document.querySelector('.tick'); new Date(tick.dataset.time * 1000)\
+             .toLocaleString('sv', {{ timeZone: '{TIME_ZONE}' }}).includes(tick.textContent) }}"
+        ))
+        .await;
 }
 
-async fn look_around(browser: &mut Browser, cluster: &Cluster) {
+async fn visit_other_pages(browser: &mut Browser, cluster: &Cluster) {
+    browser.press("Overview").await;
+    browser.sees("Total of 3 nodes").await;
+    inspect(browser, "overview").await;
     browser.press("Jobs").await;
     inspect(browser, "jobs").await;
     browser.fill("search", "nothing like it").await;
     browser.press("Search").await;
-    browser.sees("No job is like that").await;
+    browser.sees("No jobs match").await;
     browser.press("Nodes").await;
     browser
         .until("document.querySelector('tbody').rows.length == 3")
         .await;
-    browser.sees("Store answers in").await;
+    browser.sees("Store latency").await;
     inspect(browser, "nodes").await;
     browser.press("Settings").await;
     browser.sees("one per CPU core").await;
@@ -186,12 +210,13 @@ async fn look_around(browser: &mut Browser, cluster: &Cluster) {
     inspect(browser, "settings").await;
     browser.press("Tables").await;
     browser.press("test").await;
-    browser.sees("In no plan since").await;
+    browser.sees("Not used in").await;
     browser.until("!!document.querySelector('.heat rect')").await;
     inspect(browser, "tables").await;
-    browser.press("Drop by_status").await;
+    browser.press("orders").await;
+    browser.press("Add an index").await;
     browser
-        .until("document.querySelector('textarea').value.includes('DROP INDEX `by_status`')")
+        .until("document.querySelector('textarea').value.includes('`orders` ADD INDEX')")
         .await;
 
     // All the statements below run on nodes other than the one that serves the console.
@@ -204,7 +229,7 @@ async fn look_around(browser: &mut Browser, cluster: &Cluster) {
     browser.sees("DO SLEEP(0.4)").await;
     inspect(browser, "slow").await;
     let sleep = tokio::spawn(async move { sleeper.query_drop("DO SLEEP(900)").await });
-    browser.press("Running now").await;
+    browser.press("Running").await;
     browser
         .until("/^[1-9].*SLEEP/s.test(document.querySelector('tbody tr')?.innerText)")
         .await;
@@ -222,26 +247,26 @@ async fn set_speed(browser: &mut Browser, bytes: &str) {
 
 /// Opens a statement's page, adds the recommended index with a maintenance window in the future, and cancels
 /// the waiting job.
-async fn follow_advice(browser: &mut Browser) {
+async fn add_recommended_index(browser: &mut Browser) {
     browser.press("Statements").await;
     browser.press("select * from orders where customer = ?").await;
     browser.sees("TableFullScan orders").await;
     inspect(browser, "statement").await;
-    browser.press("Look for an index").await;
+    browser.press("Recommend an index").await;
     browser.sees("ADD INDEX (`customer`)").await;
-    inspect(browser, "suggested").await;
-    browser.press("Add it").await;
-    browser.press("See what it would do").await;
+    inspect(browser, "recommended").await;
+    browser.press("Add this index").await;
+    browser.press("Preview").await;
     let hour = (ilmenite_base::clock::wall_ms() / 3_600_000 + 12) % 24;
     browser
         .fill("window", &format!("{hour:02}:00-{hour:02}:30"))
         .await;
-    browser.press("Run it").await;
+    browser.press("Run").await;
     state_is(browser, "paused").await;
     browser.sees("outside the DDL time window").await;
     browser.press("Cancel…").await;
     browser.press("Cancel job").await;
-    browser.sees("Ended").await;
+    browser.sees("Finished").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -263,7 +288,7 @@ async fn a_destructive_change_runs_only_after_it_is_confirmed() {
     browser
         .fill("statement", "ALTER TABLE test.t DROP COLUMN x")
         .await;
-    browser.press("See what it would do").await;
+    browser.press("Preview").await;
     browser
         .sees("discards the values of column x; rows affected: 1")
         .await;
@@ -274,7 +299,7 @@ async fn a_destructive_change_runs_only_after_it_is_confirmed() {
     browser
         .evaluate("document.getElementById('confirm').click()")
         .await;
-    browser.press("Run it").await;
+    browser.press("Run").await;
     browser.sees("can be undone").await;
     assert_eq!(rows(&mut conn, "SELECT * FROM t").await, [["1"]]);
 }
@@ -305,35 +330,43 @@ async fn every_page_works_in_a_browser_without_third_party_requests() {
     }));
 
     let base = format!("http://{}", cluster.nodes[0].status_address());
+    browser
+        .call(
+            "Emulation.setTimezoneOverride",
+            json!({ "timezoneId": TIME_ZONE }),
+        )
+        .await;
     browser.open(&base).await;
     browser.fill("user", "root").await;
     inspect(browser, "login").await;
     browser.press("Log in").await;
     begin_build(browser, &cluster).await;
     let job = browser.evaluate("location.href").await;
-    look_around(browser, &cluster).await;
+    visit_other_pages(browser, &cluster).await;
 
     browser.open(job.as_str().expect("an address")).await;
     browser.press("Pause").await;
     state_is(browser, "paused").await;
     browser
-        .until("!/to go|a second,|[1-9] at work/.test(document.querySelector('main').innerText)")
+        .until("!/remaining|[1-9] running/.test(document.querySelector('main').innerText)")
         .await;
+    browser.until("!!document.querySelector('rect.pause')").await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
     browser.press("Resume").await;
     state_is(browser, "running").await;
     set_speed(browser, "100KiB").await;
     browser
         .until("document.querySelectorAll('.node rect').length >= 6")
         .await;
-    browser.sees("builds may take").await;
+    browser.sees("Build memory").await;
     inspect(browser, "job").await;
     drop(application);
     browser.sees("thread=2").await;
-    state_is(browser, "built, waits for you").await;
-    browser.press("Make it visible").await;
+    state_is(browser, "postponed").await;
+    browser.press("Make visible").await;
     state_is(browser, "synced").await;
     browser
-        .until("document.querySelectorAll('.chart svg').length == 3")
+        .until("document.querySelectorAll('.chart > svg').length == 3")
         .await;
     browser.sees("by_reference: 40000 entries").await;
     admin_check(&mut conn, "orders").await;
@@ -343,11 +376,12 @@ async fn every_page_works_in_a_browser_without_third_party_requests() {
     browser.sees("This change was undone").await;
     browser.press("job ").await;
     browser.sees("ADMIN UNDO DDL JOBS").await;
-    follow_advice(browser).await;
+    add_recommended_index(browser).await;
     assert_eq!(rows(&mut conn, "SHOW INDEX FROM orders").await.len(), 2);
     paints_in_time(browser, job.as_str().expect("an address")).await;
     for page in [
         "/",
+        "/overview",
         "/change",
         "/tables?database=test",
         "/statements",
@@ -366,5 +400,5 @@ async fn every_page_works_in_a_browser_without_third_party_requests() {
     browser.fill("user", "root").await;
     browser.press("Log in").await;
     cluster.nodes[0].kill();
-    browser.sees("The server does not answer").await;
+    browser.sees("The server is not responding").await;
 }

@@ -21,7 +21,7 @@ async fn failing_build_pauses_when_manual_recovery_is_enabled() {
     )
     .await;
     run(&mut conn, "INSERT INTO w VALUES (0, 7), (1, 7)").await;
-    std::fs::remove_dir_all(s3.bucket_dir()).expect("the bucket goes");
+    std::fs::remove_dir_all(s3.bucket_dir()).expect("the bucket is removed");
     // A global index over several partitions is sorted through object storage even if the table is tiny.
     let build = "ALTER TABLE w ADD INDEX i (b) GLOBAL";
 
@@ -35,9 +35,12 @@ async fn failing_build_pauses_when_manual_recovery_is_enabled() {
         job.state == "paused" && job.comments.contains("storage")
     })
     .await;
-    std::fs::create_dir(s3.bucket_dir()).expect("the bucket again");
+    std::fs::create_dir(s3.bucket_dir()).expect("the bucket is recreated");
     run(&mut conn, &format!("ADMIN RESUME DDL JOBS {id}")).await;
-    job::wait_for(&mut conn, id, 90, "its end", |job| job.state == "synced").await;
+    job::wait_for(&mut conn, id, 90, "the job to finish", |job| {
+        job.state == "synced"
+    })
+    .await;
     admin_check(&mut conn, "w").await;
 
     // A duplicate key rolls the job back even with manual recovery, because it is in the job's snapshot and a

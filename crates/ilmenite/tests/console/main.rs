@@ -3,6 +3,7 @@
 mod api;
 mod browser;
 mod job_control;
+mod pages;
 mod scalability;
 mod statements;
 #[path = "../support/mod.rs"]
@@ -17,8 +18,9 @@ use support::load::create;
 use support::{Server, job, rows, run, value, within};
 use tokio::io::AsyncReadExt;
 
-const PAGES: [&str; 11] = [
+const PAGES: [&str; 12] = [
     "/",
+    "/overview",
     "/jobs/1",
     "/change",
     "/tables",
@@ -45,7 +47,7 @@ async fn slow_build(server: &Server, conn: &mut Conn) -> i64 {
     let phase = format!("SELECT COUNT(START_TIME) FROM information_schema.ddl_subtasks WHERE JOB_ID = {id}");
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
     while value(conn, &phase).await == "0" {
-        assert!(std::time::Instant::now() < deadline, "the build does not begin");
+        assert!(std::time::Instant::now() < deadline, "the build did not start");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
     id
@@ -62,7 +64,7 @@ async fn console_can_explain_run_pause_and_cancel_a_schema_change() {
         let server = Server::with_small_slots().await;
         let mut conn = server.connect().await;
         let root = ConsoleClient::login(server.status_address(), "root", "").await;
-        assert!(root.get("/").await.body.contains("No schema has been changed"));
+        assert!(root.get("/").await.body.contains("There are no jobs yet"));
         let id = slow_build(&server, &mut conn).await;
 
         let list = root.get("/").await.body;
@@ -103,7 +105,7 @@ async fn console_can_explain_run_pause_and_cancel_a_schema_change() {
             "{comments}"
         );
         assert_eq!(root.post(&path, &[("act", "cancel")]).await.status, 303);
-        job::wait_for(&mut conn, id, 20, "its end", job::Job::is_over).await;
+        job::wait_for(&mut conn, id, 20, "the job to finish", job::Job::is_over).await;
         assert_ne!(value(&mut conn, &state).await, "synced");
         run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 0").await;
 
@@ -117,7 +119,7 @@ async fn console_can_explain_run_pause_and_cancel_a_schema_change() {
             .await;
         assert_eq!(plan.status, 200);
         assert!(
-            plan.body.contains("index i_new") && plan.body.contains("Run it"),
+            plan.body.contains("index i_new") && plan.body.contains(">Run<"),
             "{}",
             plan.body
         );
@@ -125,10 +127,10 @@ async fn console_can_explain_run_pause_and_cancel_a_schema_change() {
         let ran = root
             .post("/change", &[&change[..], &[("act", "run")]].concat())
             .await;
-        let location = ran.header("location").expect("on to the job").to_owned();
+        let location = ran.header("location").expect("a redirect to the job").to_owned();
         let new: i64 = location.trim_start_matches("/jobs/").parse().expect("a job");
         assert!(new > before);
-        job::wait_for(&mut conn, new, 60, "its end", |job| job.state == "synced").await;
+        job::wait_for(&mut conn, new, 60, "the job to finish", |job| job.state == "synced").await;
         assert!(root.get(&location).await.body.contains("synced"));
         let tables = root.get("/tables?database=test").await.body;
         assert!(
@@ -161,7 +163,7 @@ async fn console_can_explain_run_pause_and_cancel_a_schema_change() {
 /// Reads from `socket` into `seen` until `seen` contains `part`.
 async fn read_until(socket: &mut tokio::net::TcpStream, seen: &mut Vec<u8>, part: &str) {
     while !String::from_utf8_lossy(seen).contains(part) {
-        let read = socket.read_buf(seen).await.expect("it can be read");
+        let read = socket.read_buf(seen).await.expect("the read succeeds");
         assert!(read > 0, "no {part}: {}", String::from_utf8_lossy(seen));
     }
 }
@@ -175,7 +177,7 @@ async fn live_page_streams_updates_until_logout() {
         let root = ConsoleClient::login(server.status_address(), "root", "").await;
         let (to, cookie) = (server.status_address(), &root.cookie);
         let mut page = support::raw_client::RawMysqlClient {
-            socket: tokio::net::TcpStream::connect(to).await.expect("it listens"),
+            socket: tokio::net::TcpStream::connect(to).await.expect("the endpoint is listening"),
         };
         let headers = format!("Host: {to}\r\nCookie: {cookie}\r\nAccept: text/event-stream");
         let get = format!("GET / HTTP/1.1\r\nConnection: close\r\n{headers}\r\n\r\n");
@@ -189,7 +191,7 @@ async fn live_page_streams_updates_until_logout() {
         assert_eq!(root.post("/logout", &[]).await.status, 303);
         run(&mut conn, "ALTER TABLE t DROP INDEX i_followed").await;
         let end = within(30, "the stream's end", page.socket.read_to_end(&mut seen)).await;
-        end.expect("it can be read");
+        end.expect("the read succeeds");
         let events = String::from_utf8_lossy(&seen);
         assert!(events.contains("content-type: text/event-stream\r\n"), "{events}");
         assert!(!events.contains("drop index"), "{events}");
@@ -350,10 +352,10 @@ async fn console_enforces_account_privileges() {
             ann.get("/nodes")
                 .await
                 .body
-                .contains("Your account may not see this")
+                .contains("Your account lacks the privilege")
         );
         let id = job::newest(&mut conn).await.id;
-        assert!(ann.get(&format!("/jobs/{id}")).await.body.contains("no such job"));
+        assert!(ann.get(&format!("/jobs/{id}")).await.body.contains("This job does not exist"));
         let refused = ann.post(&format!("/jobs/{id}"), &[("act", "pause")]).await;
         assert_eq!(refused.status, 422, "{refused:?}");
         let drop = [
@@ -366,14 +368,14 @@ async fn console_enforces_account_privileges() {
 
         // Privilege changes apply to an existing session.
         run(&mut conn, "GRANT PROCESS ON *.* TO ann").await;
-        assert!(ann.get("/nodes").await.body.contains("owns schema changes"));
+        assert!(ann.get("/nodes").await.body.contains("DDL owner"));
         run(&mut conn, "REVOKE PROCESS ON *.* FROM ann").await;
         run(&mut conn, "REVOKE SELECT ON test.mine FROM ann").await;
         assert!(!ann.get("/").await.body.contains("test.mine"));
         run(&mut conn, "ALTER USER ann ACCOUNT LOCK").await;
         assert!(leads_to_login(&ann.get("/").await));
         run(&mut conn, "ALTER USER ann ACCOUNT UNLOCK").await;
-        assert!(leads_to_login(&ann.get("/").await), "the visit is over for good");
+        assert!(leads_to_login(&ann.get("/").await), "unlocking must not restore the session");
         for change in ["ALTER USER ann IDENTIFIED BY 'new'", "DROP USER ann"] {
             run(&mut conn, "ALTER USER ann IDENTIFIED BY 'right'").await;
             let ann = ConsoleClient::login(to, "ann", "right").await;
@@ -411,13 +413,13 @@ async fn console_prevents_html_and_sql_injection() {
             for markup in ["<script>", "<b>", "<i>"] {
                 assert!(!page.body.contains(markup), "{path}: {markup}");
             }
-            let rules = page.header("content-security-policy").expect("rules for the browser");
+            let rules = page.header("content-security-policy").expect("a content security policy");
             assert!(rules.starts_with("default-src 'none'") && !rules.contains("unsafe"), "{rules}");
         }
 
         // User input must not allow SQL injection either.
-        assert!(root.get("/?search=%27%20OR%201%3D1%20--%20").await.body.contains("No job is like that"));
-        assert!(root.get("/?search=%5C%27%20OR%201%3D1%20--%20").await.body.contains("No job is like that"));
+        assert!(root.get("/?search=%27%20OR%201%3D1%20--%20").await.body.contains("No jobs match"));
+        assert!(root.get("/?search=%5C%27%20OR%201%3D1%20--%20").await.body.contains("No jobs match"));
         run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY)").await;
         run(&mut conn, "INSERT INTO t VALUES (1)").await;
         for statement in ["ANALYZE DELETE FROM t", "DELETE FROM t", "", "/* ALTER */ DELETE FROM t", "DROP TABLE t; DROP TABLE t"] {
@@ -451,7 +453,7 @@ async fn remote_requests_require_tls_and_authentication() {
     within(120, "the test", async {
         const TOKEN: &str = "what-a-scraper-shows";
         let file = tempfile::NamedTempFile::new().expect("a file");
-        std::fs::write(file.path(), TOKEN).expect("it can be written");
+        std::fs::write(file.path(), TOKEN).expect("the write succeeds");
         let file_name = file.path().to_str().expect("a plain name");
         let server = Server::with_args(&["--host", "0.0.0.0", "--metrics-token-file", file_name]).await;
         let bearer = format!("Bearer {TOKEN}");
@@ -472,12 +474,12 @@ async fn remote_requests_require_tls_and_authentication() {
         );
 
         let mut nameless = support::raw_client::RawMysqlClient {
-            socket: tokio::net::TcpStream::connect(to).await.expect("it listens"),
+            socket: tokio::net::TcpStream::connect(to).await.expect("the endpoint is listening"),
         };
         nameless.send_bytes(b"GET /login HTTP/1.0\r\n\r\n").await;
         let mut head = [0; 12];
         nameless.socket.read_exact(&mut head).await.expect("an answer");
-        assert_eq!(&head, b"HTTP/1.0 421", "in clear, without a Host");
+        assert_eq!(&head, b"HTTP/1.0 421", "an unencrypted request without a Host header");
 
         let Some(curl) = support::installed("curl") else {
             println!("skipped the rest: curl is not installed");

@@ -27,7 +27,7 @@ async fn job_lookup_by_id_matches_the_full_job_list() {
     assert!(rows(&mut conn, none).await.is_empty());
     let root = ConsoleClient::login(server.status_address(), "root", "").await;
     let page = root.get(&format!("/jobs/{id}")).await.body;
-    assert!(page.contains("Values that do not fit"), "{page}");
+    assert!(page.contains("Conflicting values"), "{page}");
     assert!(page.contains("id=1, a=7") && page.contains("id=2, a=7"), "{page}");
 }
 
@@ -36,8 +36,8 @@ async fn follow(server: &Server, visitor: &ConsoleClient, path: &str) -> TcpStre
     let (to, cookie) = (server.status_address(), &visitor.cookie);
     let get =
         format!("GET {path} HTTP/1.1\r\nHost: {to}\r\nCookie: {cookie}\r\nAccept: text/event-stream\r\n\r\n");
-    let mut page = TcpStream::connect(to).await.expect("it listens");
-    page.write_all(get.as_bytes()).await.expect("it reads");
+    let mut page = TcpStream::connect(to).await.expect("the endpoint is listening");
+    page.write_all(get.as_bytes()).await.expect("the write succeeds");
     page
 }
 
@@ -68,7 +68,7 @@ async fn viewers_share_page_rendering_but_not_tokens_or_privileges() {
             assert!(!String::from_utf8_lossy(&seen).contains(&roots[1 - nth % 2].token));
         }
         let mut seen = Vec::new();
-        read_until(&mut hers, &mut seen, "There is no such job").await;
+        read_until(&mut hers, &mut seen, "This job does not exist").await;
         assert!(!String::from_utf8_lossy(&seen).contains("i_seen"));
     })
     .await;
@@ -93,7 +93,7 @@ async fn live_page_honours_revoke_and_ends_when_the_account_is_locked() {
         // Each schema change triggers an early refresh of the page.
         run(&mut conn, "REVOKE SELECT ON test.mine FROM ann").await;
         run(&mut conn, "ALTER TABLE mine ADD b INT").await;
-        read_until(&mut page, &mut seen, "No job is like that").await;
+        read_until(&mut page, &mut seen, "No jobs match").await;
         run(&mut conn, "ALTER USER ann ACCOUNT LOCK").await;
         run(&mut conn, "ALTER TABLE mine ADD c INT").await;
         // The zero-length HTTP chunk marks the end of the stream.
@@ -113,7 +113,7 @@ async fn rendering_of_different_live_pages_is_rate_limited() {
     }
     for page in &mut pages {
         let mut seen = Vec::new();
-        within(90, "its turn", read_until(page, &mut seen, "data:")).await;
+        within(90, "the first rendering", read_until(page, &mut seen, "data:")).await;
     }
     // Pages are rendered two at a time, with a pause of at least half a second before the next two.
     assert!(began.elapsed() >= Duration::from_secs(1));
@@ -137,7 +137,7 @@ async fn truncated_table_list_shows_complete_indexes_and_supports_search() {
     let page = root.get("/tables?database=test").await.body;
     assert!(page.len() < 100_000, "{} bytes", page.len());
     assert!(
-        page.contains("There are more tables") && !page.contains("more indexes than"),
+        page.contains("largest tables are shown") && !page.contains("Some indexes are not shown"),
         "{page}"
     );
     for n in 100..230 {

@@ -42,7 +42,7 @@ async fn statements_that_differ_in_values_are_counted_as_one() {
     for a in 0..3 {
         conn.exec_drop("SELECT b FROM t WHERE a = ?", (a,))
             .await
-            .expect("it runs");
+            .expect("the statement succeeds");
     }
     assert_eq!(
         summary(&mut conn, "DIGEST_TEXT, EXEC_COUNT, PLAN", "select b %").await,
@@ -54,7 +54,7 @@ async fn statements_that_differ_in_values_are_counted_as_one() {
     );
     conn.exec_drop("INSERT INTO t VALUES (?, 0, 0), (?, 0, 0), (?, 0, 0)", (4, 5, 6))
         .await
-        .expect("it runs");
+        .expect("the statement succeeds");
     error(&mut conn, "INSERT INTO t VALUES (1, 1, 1)").await;
     let columns = "STMT_TYPE, TABLE_NAMES, EXEC_COUNT, SUM_ERRORS, AVG_AFFECTED_ROWS, \
                    0 < MIN_LATENCY AND MIN_LATENCY < AVG_LATENCY AND AVG_LATENCY < MAX_LATENCY AND MAX_LATENCY < SUM_LATENCY";
@@ -90,9 +90,9 @@ async fn a_change_of_plan_shows_in_the_summary_and_the_slow_log() {
     let (server, mut conn) = with_table().await;
     run(&mut conn, "SET ilmenite_slow_statement_ms = 10").await;
     let slow = "SELECT SLEEP(0.02) FROM t WHERE b = ?";
-    conn.exec_drop(slow, (1,)).await.expect("it runs");
+    conn.exec_drop(slow, (1,)).await.expect("the statement succeeds");
     run(&mut conn, "ALTER TABLE t ADD UNIQUE INDEX i (b)").await;
-    conn.exec_drop(slow, (1,)).await.expect("it runs");
+    conn.exec_drop(slow, (1,)).await.expect("the statement succeeds");
     let plans = summary(
         &mut conn,
         "PLAN, DIGEST, PLAN_DIGEST, PREV_PLAN_DIGEST",
@@ -129,7 +129,7 @@ async fn summary_and_slow_log_hide_secrets_and_other_users_statements() {
     run(&mut conn, "SELECT 's3://b?secret-access-key=hunter2'").await;
     conn.exec_drop("SELECT LENGTH(?)", ("hunter2",))
         .await
-        .expect("it runs");
+        .expect("the statement succeeds");
     run(&mut conn, "GRANT SELECT ON test.* TO ann").await;
     run(&mut conn, "SELECT SLEEP(0.01), 'of root'").await;
     let mut ann = server

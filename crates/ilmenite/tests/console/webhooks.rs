@@ -55,7 +55,9 @@ impl Receiver {
     /// event and the channel for its response.
     async fn next(&mut self, event: &str) -> (Value, oneshot::Sender<StatusCode>) {
         loop {
-            let call = within(90, event, self.calls.recv()).await.expect("it listens");
+            let call = within(90, event, self.calls.recv())
+                .await
+                .expect("the endpoint is listening");
             assert_eq!(call.uri, "/hush?a=b");
             let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, b"hush2"), call.body.as_bytes());
             assert_eq!(
@@ -142,7 +144,7 @@ async fn events_are_redelivered_after_a_receiver_hang_or_a_server_crash() {
     assert_eq!(
         job::newest(&mut conn).await.state,
         "synced",
-        "it waits for no answer"
+        "the job must not wait for the webhook"
     );
     let (first, _unanswered) = hook.next("queued").await;
     assert_eq!(

@@ -1,20 +1,29 @@
-// Times in the reader's zone, and open pages that follow what happens. Without this script pages load themselves anew.
+// Converts times to the browser's time zone and applies live updates. Without this script, pages show UTC and
+// reload periodically.
 "use strict";
 (() => {
   const two = (number) => String(number).padStart(2, "0");
+
+  const localTime = (at) =>
+    `${at.getFullYear()}-${two(at.getMonth() + 1)}-${two(at.getDate())} ` +
+    `${two(at.getHours())}:${two(at.getMinutes())}:${two(at.getSeconds())}`;
+  const zoneName = Intl.DateTimeFormat().resolvedOptions().timeZone ?? "browser time";
 
   function localise(root) {
     for (const time of root.querySelectorAll("time")) {
       const at = new Date(time.dateTime);
       if (isNaN(at)) continue;
       time.title = time.textContent;
-      time.textContent =
-        `${at.getFullYear()}-${two(at.getMonth() + 1)}-${two(at.getDate())} ` +
-        `${two(at.getHours())}:${two(at.getMinutes())}:${two(at.getSeconds())}`;
+      time.textContent = localTime(at);
     }
+    for (const tick of root.querySelectorAll("[data-time]")) {
+      const { time, from, to } = tick.dataset;
+      tick.textContent = localTime(new Date(time * 1000)).slice(from, to);
+    }
+    for (const zone of root.querySelectorAll(".zone")) zone.textContent = zoneName;
   }
 
-  // Whoever writes, marks something or is about to press a button is not disturbed.
+  // Returns whether an update would disturb the user, who is typing, selecting text or pointing at a button.
   function isInUse(live) {
     if (live.querySelector("button:hover, summary:hover")) return true;
     const active = document.activeElement;
@@ -26,17 +35,17 @@
     return !selection.isCollapsed && live.contains(selection.anchorNode);
   }
 
-  // The same thing in the page before and after. A button for another row is another one.
+  // Identifies an element across updates, so that it keeps the focus. Buttons of different rows must differ.
   const nameOf = (element) =>
     `${element.tagName} ${element.href ?? element.getAttribute("aria-label") ?? element.textContent}`;
 
   function show(live, html) {
     const open = [...live.querySelectorAll("details[open]")].map((details) => details.id);
     const active = live.contains(document.activeElement) ? nameOf(document.activeElement) : "";
-    const scrolled = [...live.querySelectorAll(".wide")].map((part) => part.scrollLeft);
+    const scrolled = [...live.querySelectorAll(".scrollable")].map((part) => part.scrollLeft);
     live.innerHTML = html;
     for (const id of open) document.getElementById(id)?.setAttribute("open", "");
-    live.querySelectorAll(".wide").forEach((part, nth) => (part.scrollLeft = scrolled[nth] ?? 0));
+    live.querySelectorAll(".scrollable").forEach((part, nth) => (part.scrollLeft = scrolled[nth] ?? 0));
     if (active) {
       const all = [...live.querySelectorAll("a, button, summary, [tabindex]")];
       all.find((element) => nameOf(element) === active)?.focus({ preventScroll: true });
@@ -47,13 +56,13 @@
   localise(document);
   const live = document.querySelector("#live[data-follow]");
   if (!live) return;
-  const pulse = document.getElementById("pulse");
-  const say = (text) => {
-    if (pulse.textContent !== text) pulse.textContent = text;
-    pulse.hidden = !text;
+  const status = document.getElementById("connection");
+  const setStatus = (text) => {
+    if (status.textContent !== text) status.textContent = text;
+    status.hidden = !text;
   };
   const stream = new EventSource(location.href);
-  // What comes while the page is in use is shown afterwards: it may be the last that is sent.
+  // An update that arrives while the page is in use is deferred and not dropped, because it may be the last.
   let waiting = null;
   function catchUp() {
     if (!waiting || isInUse(live)) return;
@@ -63,15 +72,15 @@
   }
   setInterval(catchUp, 500);
   stream.onmessage = (event) => {
-    say("");
+    setStatus("");
     waiting = JSON.parse(event.data);
     catchUp();
   };
   stream.onerror = () => {
-    say(
+    setStatus(
       stream.readyState === EventSource.CLOSED
-        ? "This page does not follow any more. Load it again."
-        : "The server does not answer. Trying again …",
+        ? "Live updates have stopped. Reload the page."
+        : "The server is not responding. Reconnecting…",
     );
   };
 })();

@@ -1,7 +1,8 @@
-//! `/api/v1`: whatever the pages show and do, in JSON.
+//! Serves `/api/v1`, which offers the console's data and actions as JSON.
 //!
-//! `endpoints` is the one table from which routes, the checks of fields and the description (`openapi`) are made; `replies` and `trace`
-//! are what is answered. Each request has an account, also on this machine, and no cookie counts.
+//! `endpoints` is the table from which the routes, the field validation and the OpenAPI document (`openapi`)
+//! are generated. `replies` and `trace` build the responses. Every request needs basic authentication, even
+//! from this machine. Session cookies are ignored.
 
 mod endpoints;
 mod openapi;
@@ -17,11 +18,11 @@ use axum::routing::{MethodFilter, get, on};
 use axum::{Extension, Json, Router};
 use serde_json::{Map, Value};
 
-use crate::doors;
-use crate::orders::Fields;
-use crate::visit::{Console, Peer, is_own};
+use crate::access;
+use crate::actions::Fields;
+use crate::request::{Console, Peer, is_same_origin};
 use endpoints::{ENDPOINTS, Endpoint, PREFIX};
-use replies::Failure;
+use replies::ApiError;
 
 pub(crate) fn routes() -> Router<Arc<Console>> {
     ENDPOINTS.iter().fold(Router::new(), |router, endpoint| {
@@ -31,13 +32,14 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
             MethodFilter::GET
         };
         let handler = move |State(console), Extension(peer), path, request| {
-            answer(endpoint, console, peer, path, request)
+            handle(endpoint, console, peer, path, request)
         };
         router.route(&format!("{PREFIX}{}", endpoint.path), on(method, handler))
     })
 }
 
-/// It says nothing of this database, and is read as figures are.
+/// Returns the route for the OpenAPI document. The document contains no data, so it has the access rules of
+/// the monitoring routes.
 pub(crate) fn description() -> Router {
     Router::new().route(
         &format!("{PREFIX}/openapi.json"),
@@ -45,49 +47,52 @@ pub(crate) fn description() -> Router {
     )
 }
 
-async fn answer(
+async fn handle(
     endpoint: &'static Endpoint,
     console: Arc<Console>,
     peer: Peer,
     path: RawPathParams,
     request: Request,
-) -> Result<Json<Value>, Failure> {
-    // A browser that was once given an account sends it along with other sites' requests, too.
-    if !is_own(request.headers()) {
-        return Err(Failure::new(
+) -> Result<Json<Value>, ApiError> {
+    // A browser that has cached basic credentials also attaches them to requests from other sites.
+    if !is_same_origin(request.headers()) {
+        return Err(ApiError::new(
             StatusCode::FORBIDDEN,
-            "This request was sent by another site's page.",
+            "This request was sent from another site.",
         ));
     }
-    let account = doors::account(&console, peer, request.headers()).await;
-    let account = account.map_err(|why| Failure::new(StatusCode::UNAUTHORIZED, why))?;
+    let account = access::account(&console, peer, request.headers()).await;
+    let account = account.map_err(|message| ApiError::new(StatusCode::UNAUTHORIZED, message))?;
     let mut fields = fields(endpoint, request).await?;
     fields.extend(
         path.iter()
             .map(|(name, value)| (name.to_owned(), value.to_owned())),
     );
-    let question = (endpoint.question)(&Fields(fields)).map_err(Failure::bad_request)?;
-    let answers = console.client.ask(account, question).await?.answers;
-    let answers: Vec<_> = answers.into_iter().collect::<Result<_, _>>()?;
-    endpoint.reply.of(&answers).map(Json)
+    let batch = (endpoint.batch)(&Fields(fields)).map_err(ApiError::bad_request)?;
+    let results = console.client.execute(account, batch).await?.results;
+    let results: Vec<_> = results.into_iter().collect::<Result<_, _>>()?;
+    endpoint.reply.of(&results).map(Json)
 }
 
-/// Those of the query, or of the body. One that is not known is refused: a misspelt `postpone` must not publish.
-async fn fields(endpoint: &Endpoint, request: Request) -> Result<HashMap<String, String>, Failure> {
+/// Reads the fields from the query string or the JSON body. Unknown fields are rejected, because a misspelt
+/// `postpone` would otherwise publish an index.
+async fn fields(endpoint: &Endpoint, request: Request) -> Result<HashMap<String, String>, ApiError> {
     let query = request.uri().query().unwrap_or_default();
     let mut fields: HashMap<_, _> = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
     if endpoint.is_post {
         if !fields.is_empty() {
-            return Err(Failure::bad_request("The fields of a POST stand in its body."));
+            return Err(ApiError::bad_request(
+                "Send the fields of a POST in its JSON body.",
+            ));
         }
         let body = Json::<Map<String, Value>>::from_request(request, &()).await;
-        for (name, value) in body.map_err(|e| Failure::new(e.status(), e.body_text()))?.0 {
+        for (name, value) in body.map_err(|e| ApiError::new(e.status(), e.body_text()))?.0 {
             let text = match value {
                 Value::String(text) => text,
                 Value::Number(_) | Value::Bool(_) => value.to_string(),
                 _ => {
-                    return Err(Failure::bad_request(format!(
-                        "'{name}' is no text, number or truth value."
+                    return Err(ApiError::bad_request(format!(
+                        "'{name}' must be a string, a number or a boolean."
                     )));
                 }
             };
@@ -98,14 +103,17 @@ async fn fields(endpoint: &Endpoint, request: Request) -> Result<HashMap<String,
         .keys()
         .find(|name| endpoint.fields.iter().all(|field| field.name != *name))
     {
-        return Err(Failure::bad_request(format!("There is no field '{name}'.")));
+        return Err(ApiError::bad_request(format!("Unknown field '{name}'.")));
     }
     match endpoint
         .fields
         .iter()
         .find(|field| field.is_required && !fields.contains_key(field.name))
     {
-        Some(field) => Err(Failure::bad_request(format!("'{}' is missing.", field.name))),
+        Some(field) => Err(ApiError::bad_request(format!(
+            "The field '{}' is required.",
+            field.name
+        ))),
         None => Ok(fields),
     }
 }

@@ -1,5 +1,5 @@
-//! The files that pages refer to. Nothing is painted before the style is there, so browsers keep them: under an address that has
-//! a hash of the content, which another version of the server does not share.
+//! Serves the stylesheet, the script and the icon. Browsers may cache them indefinitely, because each URL
+//! contains a hash of the content.
 
 use axum::extract::{Path, RawQuery};
 use axum::http::StatusCode;
@@ -43,13 +43,14 @@ pub(crate) async fn show(Path(name): Path<String>, RawQuery(version): RawQuery) 
     let Some(asset) = [STYLE, SCRIPT, ICON].into_iter().find(|asset| asset.name == name) else {
         return StatusCode::NOT_FOUND.into_response();
     };
-    // Behind one address there may be nodes of two versions.
-    let keep = match version == Some(asset.version()) {
+    // A load balancer may send the request to a node of another version, whose content must not be cached
+    // under this URL.
+    let caching = match version == Some(asset.version()) {
         true => "max-age=31536000, immutable",
         false => "no-store",
     };
     (
-        [(CONTENT_TYPE, asset.media_type), (CACHE_CONTROL, keep)],
+        [(CONTENT_TYPE, asset.media_type), (CACHE_CONTROL, caching)],
         asset.text,
     )
         .into_response()

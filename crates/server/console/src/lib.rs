@@ -1,29 +1,35 @@
-//! The console: pages at the status port's `/`, on which people see schema changes coming, watch them, and hold them.
+//! Serves the web console and the `/api/v1` HTTP API on the status port.
 //!
-//! `client` asks the SQL engine as the account that has logged in, and `answer` is what it says. `visitors` knows who is logged
-//! in, `doors` and `visit` let nobody else past; `live` has open pages follow what happens. `shell` is what all pages share, `parts` are
-//! the pieces that they are made of, `page` says what one is, and `pages` are they themselves.
-//! What they ask is in `queries`, what their buttons do in `orders`; `api` has both for programs.
+//! The console is an ordinary SQL client, so an account sees and does exactly the things that its privileges
+//! allow. A page request takes these steps:
 //!
-//! No page needs its script, none asks anything of another server, and whatever a database says is text and never markup.
+//! 1. `access` checks the host name and requires TLS from other machines.
+//! 2. `request` finds the login in `sessions`, and checks the CSRF token of a form.
+//! 3. A `page::Page` in `pages` chooses statements from `queries` or `actions`.
+//! 4. `sql_client` runs the statements and collects each `result_set`.
+//! 5. The page renders the results with `widgets`, and `layout` adds the navigation.
+//! 6. `live` streams new renderings to the browser while the page is open.
+//!
+//! `api` runs the same statements and returns JSON. Every page works without JavaScript and loads nothing
+//! from other servers. Text from the database is always escaped.
 
-// The future of a statement is nested deeper than the compiler looks by itself.
+// The type of a statement's future is nested more deeply than the compiler's default limit.
 #![recursion_limit = "256"]
 
-mod answer;
+mod access;
+mod actions;
 mod api;
 mod assets;
-mod client;
-mod doors;
+mod layout;
 mod live;
-mod orders;
 mod page;
 mod pages;
-mod parts;
 mod queries;
-mod shell;
-mod visit;
-mod visitors;
+mod request;
+mod result_set;
+mod sessions;
+mod sql_client;
+mod widgets;
 
 use std::sync::Arc;
 
@@ -34,40 +40,44 @@ use ilmenite_base::lanes::Lanes;
 use ilmenite_session::NodeServices;
 use tokio_util::sync::CancellationToken;
 
-pub use visit::Peer;
+pub use request::Peer;
 
-use client::Client;
-use live::Followers;
-use visit::Console;
-use visitors::Visitors;
+use live::LiveStreams;
+use request::Console;
+use sessions::SessionStore;
+use sql_client::SqlClient;
 
 pub struct ConsoleConfig {
     pub engine: Arc<NodeServices>,
-    /// Where the statements of the pages run.
+    /// The runtimes on which the console's statements run.
     pub statements: Lanes,
-    /// By which others reach this server.
+    /// The host names and addresses under which clients reach this server.
     pub hosts: Vec<String>,
-    /// Who shows it reads `/metrics` and `/status` without an account.
+    /// A bearer token that grants access to `/metrics` and `/status` without an account.
     pub metrics_token: Option<String>,
-    /// Ends pages that follow what happens.
+    /// Ends the live update streams.
     pub stop: CancellationToken,
 }
 
-/// The pages, and `figures` for programs, which are shown to nobody else than the pages are. Requests need a [`Peer`].
-pub fn router(config: ConsoleConfig, figures: Router) -> Router {
+/// Builds the router for the pages, the API and the `monitoring` routes, with their access checks. Every
+/// request must have a [`Peer`] extension.
+pub fn router(config: ConsoleConfig, monitoring: Router) -> Router {
     let console = Arc::new(Console {
-        names: doors::names(config.hosts),
+        host_names: access::host_names(config.hosts),
         metrics_token: config.metrics_token,
-        client: Client::new(config.engine, config.statements),
-        visitors: Visitors::default(),
-        followers: Followers::new(),
+        client: SqlClient::new(config.engine, config.statements),
+        sessions: SessionStore::default(),
+        streams: LiveStreams::new(),
         stop: config.stop,
     });
-    figures
+    monitoring
         .merge(api::description())
-        .layer(from_fn_with_state(console.clone(), doors::readers))
+        .layer(from_fn_with_state(
+            console.clone(),
+            access::require_monitoring_access,
+        ))
         .merge(pages::pages().merge(api::routes()).with_state(console.clone()))
-        .layer(DefaultBodyLimit::max(doors::BODY_BYTES_MAX))
-        .layer(map_response(doors::guarded))
-        .layer(from_fn_with_state(console, doors::by_own_name))
+        .layer(DefaultBodyLimit::max(access::BODY_BYTES_MAX))
+        .layer(map_response(access::add_security_headers))
+        .layer(from_fn_with_state(console, access::check_host_and_tls))
 }

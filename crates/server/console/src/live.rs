@@ -1,5 +1,7 @@
-//! Pages as they are asked for. Open ones follow what happens: the same address answers a browser's script with a stream, of the page as it changes.
-//! Those who have one address open as one account see the same, so it is asked for and drawn once for them all.
+//! Serves pages and their live updates. When a page's script requests the page's own URL as an event stream,
+//! it receives a new rendering whenever the content changes.
+//!
+//! Viewers with the same account and URL see the same content, so they share one rendering.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -17,74 +19,77 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::page::{Pace, Page};
-use crate::shell;
-use crate::visit::{Visit, to_login};
-use crate::visitors::{Visitor, secret};
+use crate::layout;
+use crate::page::{Page, RefreshRate};
+use crate::request::{PageRequest, to_login};
+use crate::sessions::{SessionUser, secret};
 
-/// At once.
-const FOLLOWERS_MAX: usize = 500;
-/// Pages drawn anew at the same time.
-const REDRAWS: usize = 2;
-/// Many changes at once are one, and so are followers who are due at about the same time.
-const SETTLE: Duration = Duration::from_millis(300);
-/// After a page the next one waits so many times as long as that took, within these bounds: with many different pages open changes
-/// are seen later, and no more is taken from builds and statements than with a few.
-const REST_TIMES: u32 = 30;
-const REST_MIN: Duration = Duration::from_millis(500);
-const REST_MAX: Duration = Duration::from_secs(2);
-/// Sending costs, too: between two drawings of a page lies so much for each follower of any.
-const GAP_FOR_EACH: Duration = Duration::from_millis(10);
+/// The maximum number of open streams.
+const STREAMS_MAX: usize = 500;
+/// The maximum number of concurrent renderings.
+const RENDER_SLOTS: usize = 2;
+/// The delay before a rendering. It combines a burst of changes, and viewers that are due at about the same
+/// time.
+const DEBOUNCE: Duration = Duration::from_millis(300);
+/// After a rendering, its slot stays idle for this multiple of the rendering time, within the bounds below.
+/// Many open pages therefore update less often instead of taking more CPU time from builds and statements.
+const IDLE_FACTOR: u32 = 30;
+const IDLE_MIN: Duration = Duration::from_millis(500);
+const IDLE_MAX: Duration = Duration::from_secs(2);
+/// The minimum interval between two renderings of a page grows by this much for each open stream, because
+/// sending also takes CPU time.
+const GAP_PER_STREAM: Duration = Duration::from_millis(10);
 
-/// All open pages that follow what happens.
-pub(crate) struct Followers {
-    places: Arc<Semaphore>,
-    /// Of pages that are drawn anew at this moment, or were just now: page after page, however many there are.
-    redraws: Arc<Semaphore>,
-    /// By the user, the host of their account, and the address of the page.
-    views: Mutex<HashMap<[String; 3], Weak<View>>>,
+/// The open live update streams of this node.
+pub(crate) struct LiveStreams {
+    stream_slots: Arc<Semaphore>,
+    /// The slots for renderings that are in progress or in their idle period.
+    render_slots: Arc<Semaphore>,
+    /// The shared views, keyed by user, account host and URL.
+    views: Mutex<HashMap<[String; 3], Weak<SharedView>>>,
 }
 
 /// One page as one account sees it.
-struct View {
-    /// Stands where each follower gets the token of their own forms. Nobody knows it, so no text of the database has it.
-    blank: String,
-    /// Held by who draws the next.
-    last: tokio::sync::Mutex<Option<Arc<Drawing>>>,
+struct SharedView {
+    /// A placeholder that is replaced with each viewer's CSRF token. It is secret, so text from the database
+    /// cannot contain it.
+    token_placeholder: String,
+    /// The latest rendering. The stream that renders the next one holds the lock.
+    last: tokio::sync::Mutex<Option<Arc<Rendering>>>,
 }
 
-struct Drawing {
+struct Rendering {
     began: Instant,
-    /// Title and content.
+    /// The page's title and body, as a JSON array.
     json: String,
-    pace: Duration,
+    refresh_rate: Duration,
 }
 
-struct Follower<P> {
-    visit: Visit,
+struct LiveStream<P> {
+    request: PageRequest,
     page: P,
-    view: Arc<View>,
+    view: Arc<SharedView>,
     changed: Subscription,
-    shown: Option<Arc<Drawing>>,
-    _place: OwnedSemaphorePermit,
+    shown: Option<Arc<Rendering>>,
+    _slot: OwnedSemaphorePermit,
 }
 
-impl Followers {
-    pub(crate) fn new() -> Followers {
-        Followers {
-            places: Arc::new(Semaphore::new(FOLLOWERS_MAX)),
-            redraws: Arc::new(Semaphore::new(REDRAWS)),
+impl LiveStreams {
+    pub(crate) fn new() -> LiveStreams {
+        LiveStreams {
+            stream_slots: Arc::new(Semaphore::new(STREAMS_MAX)),
+            render_slots: Arc::new(Semaphore::new(RENDER_SLOTS)),
             views: Mutex::default(),
         }
     }
 
-    fn view(&self, visitor: &Visitor, address: &str) -> Arc<View> {
-        let key = [visitor.user.as_str(), visitor.login.account_host(), address].map(str::to_owned);
+    fn view(&self, viewer: &SessionUser, address: &str) -> Arc<SharedView> {
+        let key = [viewer.user.as_str(), viewer.login.account_host(), address].map(str::to_owned);
         let mut views = self.views.lock();
         views.retain(|_, view| view.strong_count() > 0);
         views.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let view = Arc::new(View {
-                blank: secret(),
+            let view = Arc::new(SharedView {
+                token_placeholder: secret(),
                 last: tokio::sync::Mutex::new(None),
             });
             views.insert(key, Arc::downgrade(&view));
@@ -93,109 +98,115 @@ impl Followers {
     }
 
     fn gap(&self) -> Duration {
-        GAP_FOR_EACH * (FOLLOWERS_MAX - self.places.available_permits()) as u32
+        GAP_PER_STREAM * (STREAMS_MAX - self.stream_slots.available_permits()) as u32
     }
 }
 
-impl Visit {
-    /// The page, or, for the script of an open one, what becomes of it.
+impl PageRequest {
+    /// Responds with the page, or with its update stream if the page's script sent the request.
     pub(crate) async fn show(self, page: impl Page) -> Response {
-        if let Some(address) = &self.follows {
-            let view = self.console.followers.view(&self.visitor, address);
-            return follow(self, page, view);
+        if let Some(address) = &self.stream_url {
+            let view = self.console.streams.view(&self.viewer, address);
+            return stream_updates(self, page, view);
         }
-        match self.ask(page.question()).await {
+        match self.execute(page.batch()).await {
             None => to_login("/"),
-            Some(answers) => shell::page(&page, &answers, &self.visitor),
+            Some(results) => layout::page(&page, &results, &self.viewer),
         }
     }
 }
 
-fn follow(visit: Visit, page: impl Page, view: Arc<View>) -> Response {
-    let Ok(place) = visit.console.followers.places.clone().try_acquire_owned() else {
-        // A browser's script asks no more after this.
+fn stream_updates(request: PageRequest, page: impl Page, view: Arc<SharedView>) -> Response {
+    let Ok(slot) = request.console.streams.stream_slots.clone().try_acquire_owned() else {
+        // The browser does not reconnect after an error status.
         return StatusCode::SERVICE_UNAVAILABLE.into_response();
     };
-    let catalog = &visit.console.client.engine.catalog;
-    let follower = Follower {
+    let catalog = &request.console.client.engine.catalog;
+    let live = LiveStream {
         changed: catalog.notifier(Topic::Jobs).subscribe(),
         shown: None,
-        visit,
+        request,
         page,
         view,
-        _place: place,
+        _slot: slot,
     };
-    let events = stream::unfold(follower, |mut follower| {
-        apart(async move {
-            let stop = follower.visit.console.stop.clone();
-            let event = stop.run_until_cancelled(follower.next()).await.flatten()?;
-            Some((Ok::<_, Infallible>(event), follower))
+    let events = stream::unfold(live, |mut live| {
+        in_own_task(async move {
+            let stop = live.request.console.stop.clone();
+            let event = stop.run_until_cancelled(live.next()).await.flatten()?;
+            Some((Ok::<_, Infallible>(event), live))
         })
     });
     Sse::new(events).keep_alive(KeepAlive::default()).into_response()
 }
 
-/// It goes on by itself, and ends when this is dropped. The stream of a client that reads no more is not polled, wherever its follower
-/// stands: others would wait for the view, or for the turn, that it holds.
-async fn apart<T: Send + 'static>(work: impl Future<Output = Option<T>> + Send + 'static) -> Option<T> {
+/// Runs `work` in its own task, which is aborted when the returned future is dropped. A stream is no longer
+/// polled when its client stops reading, and would otherwise hold a view's lock or a rendering slot
+/// indefinitely.
+async fn in_own_task<T: Send + 'static>(work: impl Future<Output = Option<T>> + Send + 'static) -> Option<T> {
     AbortOnDropHandle::new(tokio::spawn(work)).await.ok().flatten()
 }
 
-impl<P: Page> Follower<P> {
-    /// The page when it has become another one. `None`: the visit has come to its end.
+impl<P: Page> LiveStream<P> {
+    /// Waits until the page's content changes and returns it. Returns `None` if the session has ended.
     async fn next(&mut self) -> Option<Event> {
         loop {
-            let pace = self.shown.as_ref().map_or(Duration::ZERO, |shown| shown.pace);
+            let refresh_rate = self
+                .shown
+                .as_ref()
+                .map_or(Duration::ZERO, |shown| shown.refresh_rate);
             tokio::select! {
-                () = sleep(pace.saturating_sub(SETTLE)) => {}
+                () = sleep(refresh_rate.saturating_sub(DEBOUNCE)) => {}
                 () = self.changed.notified() => {}
             }
             let since = Instant::now();
-            sleep(SETTLE).await;
-            let drawing = self.drawing(since).await?;
-            // It may be another's, who is still let in while this one is not.
-            self.visit = self.visit.again()?;
-            self.visit.account()?;
-            let before = self.shown.replace(drawing.clone());
-            if before.is_none_or(|before| before.json != drawing.json) {
-                let token = &self.visit.visitor.form_token;
-                return Some(Event::default().data(drawing.json.replace(&self.view.blank, token)));
+            sleep(DEBOUNCE).await;
+            let rendering = self.rendering(since).await?;
+            // The rendering may come from another session, so check that this session is still valid.
+            self.request = self.request.renewed_session()?;
+            self.request.account()?;
+            let before = self.shown.replace(rendering.clone());
+            if before.is_none_or(|before| before.json != rendering.json) {
+                let token = &self.request.viewer.form_token;
+                return Some(
+                    Event::default().data(rendering.json.replace(&self.view.token_placeholder, token)),
+                );
             }
         }
     }
 
-    /// One that has all that was before `since`.
-    async fn drawing(&self, since: Instant) -> Option<Arc<Drawing>> {
-        let followers = &self.visit.console.followers;
+    /// Returns a rendering that started at or after `since`.
+    async fn rendering(&self, since: Instant) -> Option<Arc<Rendering>> {
+        let streams = &self.request.console.streams;
         let mut last = self.view.last.lock().await;
         if let Some(last) = &*last {
             if last.began >= since {
                 return Some(last.clone());
             }
-            sleep_until(last.began + followers.gap()).await;
+            sleep_until(last.began + streams.gap()).await;
         }
-        let redraw = followers.redraws.clone().acquire_owned().await.ok()?;
+        let render_slot = streams.render_slots.clone().acquire_owned().await.ok()?;
         let began = Instant::now();
-        let answers = self.visit.ask(self.page.question()).await?;
-        let anybody = Visitor {
-            form_token: self.view.blank.clone(),
-            ..Visitor::clone(&self.visit.visitor)
+        let results = self.request.execute(self.page.batch()).await?;
+        let shared_user = SessionUser {
+            form_token: self.view.token_placeholder.clone(),
+            ..SessionUser::clone(&self.request.viewer)
         };
-        let (title, body) = shell::content(&self.page, &answers, &anybody);
-        let drawing = Drawing {
+        let (title, body) = layout::content(&self.page, &results, &shared_user);
+        let rendering = Rendering {
             began,
             json: serde_json::to_string(&[title, body]).ok()?,
-            pace: match answers.as_ref().map(|answers| self.page.pace(answers)) {
-                Ok(Pace::Quick) => Duration::from_secs(1),
+            refresh_rate: match results.as_ref().map(|results| self.page.refresh_rate(results)) {
+                Ok(RefreshRate::Fast) => Duration::from_secs(1),
                 _ => Duration::from_secs(10),
             },
         };
-        let rest = (began.elapsed() * REST_TIMES).clamp(REST_MIN, REST_MAX);
+        let idle = (began.elapsed() * IDLE_FACTOR).clamp(IDLE_MIN, IDLE_MAX);
         tokio::spawn(async move {
-            sleep(rest).await;
-            drop(redraw);
+            sleep(idle).await;
+            drop(render_slot);
         });
-        Some(last.insert(Arc::new(drawing)).clone())
+        Some(last.insert(Arc::new(rendering)).clone())
     }
 }
 
@@ -206,16 +217,16 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_is_polled_no_more_lets_go_of_what_others_wait_for() {
-        let turns = Arc::new(Semaphore::new(1));
-        let turn = turns.clone().try_acquire_owned().unwrap();
-        let mut stalled = Box::pin(apart(async move {
+    async fn stream_that_is_no_longer_polled_releases_its_slot() {
+        let slots = Arc::new(Semaphore::new(1));
+        let held = slots.clone().try_acquire_owned().unwrap();
+        let mut stalled = Box::pin(in_own_task(async move {
             tokio::task::yield_now().await;
-            drop(turn);
+            drop(held);
             Some(())
         }));
         assert!(stalled.as_mut().now_or_never().is_none());
-        let next = tokio::time::timeout(Duration::from_secs(60), turns.acquire()).await;
+        let next = tokio::time::timeout(Duration::from_secs(60), slots.acquire()).await;
         assert!(next.is_ok());
     }
 }

@@ -1,13 +1,14 @@
-//! What a page is: it says what to ask the database, and draws the answers.
+//! Defines the interface of a console page, which chooses its queries and renders their results.
 
 use maud::{Markup, html};
 
-use crate::client::{Answers, Question};
-use crate::visitors::Visitor;
+use crate::sessions::SessionUser;
+use crate::sql_client::{BatchResults, QueryBatch};
 
-/// Ways from each page.
+/// An entry in the navigation bar.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Section {
+    Overview,
     Jobs,
     Change,
     Tables,
@@ -16,36 +17,37 @@ pub(crate) enum Place {
     Settings,
 }
 
-impl Place {
-    pub(crate) const ALL: &[(Place, &str, &str)] = &[
-        (Place::Jobs, "/", "Jobs"),
-        (Place::Change, "/change", "Change"),
-        (Place::Tables, "/tables", "Tables"),
-        (Place::Statements, "/statements", "Statements"),
-        (Place::Nodes, "/nodes", "Nodes"),
-        (Place::Settings, "/settings", "Settings"),
+impl Section {
+    pub(crate) const ALL: &[(Section, &str, &str)] = &[
+        (Section::Overview, "/overview", "Overview"),
+        (Section::Jobs, "/", "Jobs"),
+        (Section::Change, "/change", "Change"),
+        (Section::Tables, "/tables", "Tables"),
+        (Section::Statements, "/statements", "Statements"),
+        (Section::Nodes, "/nodes", "Nodes"),
+        (Section::Settings, "/settings", "Settings"),
     ];
 }
 
-/// How soon there may be something new to see.
+/// How often an open page is rendered again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Pace {
+pub(crate) enum RefreshRate {
     /// Every second.
-    Quick,
-    /// When a job changes, and now and then.
+    Fast,
+    /// When a job changes, and every 10 seconds.
     Slow,
-    /// Never: the page is as it was loaded.
-    Still,
+    /// The page stays as it was loaded.
+    Never,
 }
 
 pub(crate) trait Page: Send + Sync + 'static {
-    fn place(&self) -> Place;
-    fn question(&self) -> Question;
-    fn title(&self, answers: &Answers) -> String;
-    /// What stays as it is while the page is open: searches, forms.
-    fn head(&self, _: &Answers) -> Markup {
+    fn section(&self) -> Section;
+    fn batch(&self) -> QueryBatch;
+    fn title(&self, results: &BatchResults) -> String;
+    /// Renders the part that live updates do not replace, such as a search form.
+    fn head(&self, _: &BatchResults) -> Markup {
         html! {}
     }
-    fn body(&self, answers: &Answers, visitor: &Visitor) -> Markup;
-    fn pace(&self, answers: &Answers) -> Pace;
+    fn body(&self, results: &BatchResults, viewer: &SessionUser) -> Markup;
+    fn refresh_rate(&self, results: &BatchResults) -> RefreshRate;
 }

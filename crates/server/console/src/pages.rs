@@ -1,13 +1,17 @@
-//! The pages, and their addresses.
+//! Maps URLs to the console's pages.
 
+mod axis;
 mod change;
 mod charts;
-mod heat;
+mod heat_map;
 mod job;
+mod job_controls;
 mod jobs;
 mod login;
 mod nodes;
+mod overview;
 mod running;
+mod schema_diff;
 mod settings;
 mod statements;
 mod tables;
@@ -19,14 +23,15 @@ use axum::Router;
 use axum::routing::{get, post};
 
 use crate::assets;
-use crate::visit::Console;
+use crate::request::Console;
 
-/// The pages. Those who have not logged in see the door, and what it looks like.
+/// Returns the page routes. Only the login page and the assets are served without a session.
 pub(crate) fn pages() -> Router<Arc<Console>> {
     Router::new()
         .route("/", get(jobs::show))
-        .route("/jobs/{id}", get(job::show).post(job::order))
-        .route("/change", get(change::show).post(change::order))
+        .route("/overview", get(overview::show))
+        .route("/jobs/{id}", get(job::show).post(job_controls::submit))
+        .route("/change", get(change::show).post(change::submit))
         .route("/tables", get(tables::show))
         .route("/statements", get(statements::by_time))
         .route("/statements/slow", get(statements::slow))
@@ -36,7 +41,7 @@ pub(crate) fn pages() -> Router<Arc<Console>> {
         .route("/kill", post(running::kill))
         .route("/nodes", get(nodes::show))
         .route("/settings", get(settings::show))
-        .route("/login", get(login::show).post(login::enter))
-        .route("/logout", post(login::leave))
+        .route("/login", get(login::show).post(login::log_in))
+        .route("/logout", post(login::log_out))
         .route("/assets/{name}", get(assets::show))
 }

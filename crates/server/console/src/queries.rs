@@ -1,17 +1,19 @@
-//! What is asked of the database: the pages and the API show the answers to the same statements.
+//! Builds the read-only SQL queries that the pages and the API share.
 
 use ilmenite_auth::quote::quoted;
 
-/// From a job's begin to its end, or until now.
+/// The time from a job's start until its end, or until now.
 const ELAPSED: &str =
     "TIMESTAMPDIFF(MICROSECOND, START_TIME, IFNULL(END_TIME, NOW(6))) / 1000000 AS ELAPSED_SECONDS";
 
-/// As addresses have it, its name, and the condition.
-pub(crate) type JobKind = (&'static str, &'static str, &'static str);
+/// A filter for the job list: its value in URLs, its label and its SQL condition.
+pub(crate) type JobFilter = (&'static str, &'static str, &'static str);
 
-pub(crate) const JOB_KINDS: [JobKind; 3] = [
+pub(crate) const ACTIVE_JOBS: JobFilter = ("live", "Active", "END_TIME IS NULL");
+
+pub(crate) const JOB_FILTERS: [JobFilter; 3] = [
     ("all", "All", "TRUE"),
-    ("live", "Live", "END_TIME IS NULL"),
+    ACTIVE_JOBS,
     ("failed", "Failed", "END_TIME IS NOT NULL AND ERROR IS NOT NULL"),
 ];
 
@@ -23,6 +25,9 @@ pub(crate) const NODES: &str = "SELECT *, TIMESTAMPDIFF(SECOND, START_TIME, NOW(
 pub(crate) const RUNNING: &str = "SELECT * FROM information_schema.cluster_processlist WHERE COMMAND <> 'Sleep' AND \
      ID <> CONNECTION_ID() ORDER BY TIME DESC, ID";
 
+pub(crate) const CONNECTIONS: &str = "SELECT COUNT(*) AS CONNECTIONS, SUM(COMMAND <> 'Sleep') AS ACTIVE \
+     FROM information_schema.cluster_processlist WHERE ID <> CONNECTION_ID()";
+
 pub(crate) const DIGESTS: &str = "SELECT DIGEST, SCHEMA_NAME, MAX(DIGEST_TEXT) AS DIGEST_TEXT, SUM(EXEC_COUNT) AS EXEC_COUNT, \
      SUM(SUM_LATENCY) AS SUM_LATENCY, MAX(MAX_LATENCY) AS MAX_LATENCY, SUM(SUM_ERRORS) AS SUM_ERRORS, \
      COUNT(DISTINCT PLAN_DIGEST) AS PLANS FROM information_schema.cluster_statements_summary \
@@ -30,28 +35,30 @@ pub(crate) const DIGESTS: &str = "SELECT DIGEST, SCHEMA_NAME, MAX(DIGEST_TEXT) A
 
 pub(crate) const SLOW: &str = "SELECT * FROM information_schema.cluster_slow_query ORDER BY Time DESC";
 
-/// No more than so many of its rows.
+/// Limits a query to its first `rows` rows.
 pub(crate) fn first(rows: usize, query: &str) -> String {
     format!("{query} LIMIT {rows}")
 }
 
-pub(crate) fn job_kind(name: &str) -> Option<JobKind> {
-    JOB_KINDS
+pub(crate) fn job_filter(name: &str) -> Option<JobFilter> {
+    JOB_FILTERS
         .into_iter()
         .find(|(value, ..)| name.is_empty() || *value == name)
 }
 
-/// `search`: anything that stands in the row.
-pub(crate) fn jobs((.., condition): JobKind, search: &str) -> String {
+/// Lists jobs, active ones first. `search` matches the id, table, type, state, statement, comments or
+/// submitter.
+pub(crate) fn jobs((.., condition): JobFilter, search: &str) -> String {
     let search = quoted(&search.trim().to_lowercase());
     format!(
         "SELECT *, {ELAPSED} FROM information_schema.ddl_jobs WHERE JOB_TYPE NOT LIKE '%subjob%' AND {condition} AND \
          ({search} = '' OR LOCATE({search}, LOWER(CONCAT_WS(' ', JOB_ID, CONCAT(DB_NAME, '.', TABLE_NAME), JOB_TYPE, \
-         STATE, QUERY, COMMENTS))) > 0) ORDER BY END_TIME IS NOT NULL, JOB_ID DESC"
+         STATE, QUERY, COMMENTS, SUBMITTED_BY))) > 0) \
+         ORDER BY END_TIME IS NOT NULL, JOB_ID DESC"
     )
 }
 
-/// Its own row, then those of its parts.
+/// Selects a job's row, followed by the rows of its sub-jobs.
 pub(crate) fn job(id: i64) -> String {
     format!("SELECT *, {ELAPSED} FROM information_schema.ddl_jobs WHERE JOB_ID = {id}")
 }
@@ -80,17 +87,19 @@ pub(crate) fn samples(id: i64) -> String {
     )
 }
 
-/// `search`: a part of their names.
+/// Lists the tables whose names contain `search`, largest first. CREATE_TIME is the time at which the
+/// definition last changed.
 pub(crate) fn tables(database: &str, search: &str) -> String {
     let (database, search) = (quoted(database), quoted(&search.trim().to_lowercase()));
     format!(
-        "SELECT TABLE_NAME, TABLE_TYPE, TABLE_ROWS, DATA_LENGTH, INDEX_LENGTH FROM information_schema.TABLES \
+        "SELECT TABLE_NAME, TABLE_TYPE, TABLE_ROWS, DATA_LENGTH, INDEX_LENGTH, \
+         TIMESTAMPDIFF(SECOND, CREATE_TIME, NOW()) AS UNCHANGED_SECONDS FROM information_schema.TABLES \
          WHERE TABLE_SCHEMA = {database} AND LOCATE({search}, LOWER(TABLE_NAME)) > 0 \
          ORDER BY DATA_LENGTH + INDEX_LENGTH DESC, TABLE_NAME"
     )
 }
 
-/// A further condition: of no other tables than these, of which there is one at least.
+/// Returns an `AND` condition that restricts a query to `tables`, which must not be an empty list.
 fn among(tables: Option<&[&str]>) -> String {
     tables.map_or(String::new(), |tables| {
         let names: Vec<String> = tables.iter().map(|name| quoted(name)).collect();
@@ -98,7 +107,7 @@ fn among(tables: Option<&[&str]>) -> String {
     })
 }
 
-/// A row for each of their columns.
+/// Selects one row for each index column.
 pub(crate) fn indexes(database: &str, tables: Option<&[&str]>) -> String {
     let (database, among) = (quoted(database), among(tables));
     format!(
@@ -116,17 +125,20 @@ pub(crate) fn columns(database: &str, table: &str) -> String {
     )
 }
 
-/// Of all nodes together.
+/// Sums the usage of each index over all nodes. `COUNTED_SECONDS` is the time for which all nodes have been
+/// counting.
 pub(crate) fn index_usage(database: &str, tables: Option<&[&str]>) -> String {
     let (database, among) = (quoted(database), among(tables));
     format!(
         "SELECT TABLE_NAME, INDEX_NAME, SUM(QUERY_TOTAL) AS QUERY_TOTAL, MAX(LAST_ACCESS_TIME) AS LAST_ACCESS_TIME, \
-         MAX(COUNTED_SINCE) AS COUNTED_SINCE FROM information_schema.cluster_tidb_index_usage \
+         MAX(COUNTED_SINCE) AS COUNTED_SINCE, \
+         TIMESTAMPDIFF(SECOND, MAX(COUNTED_SINCE), NOW()) AS COUNTED_SECONDS \
+         FROM information_schema.cluster_tidb_index_usage \
          WHERE TABLE_SCHEMA = {database}{among} GROUP BY TABLE_NAME, INDEX_NAME ORDER BY 1, 2"
     )
 }
 
-/// The hottest first.
+/// Lists the rows written per key range and minute, highest count first.
 pub(crate) fn hot_ranges(database: &str) -> String {
     let database = quoted(database);
     format!(
@@ -135,7 +147,7 @@ pub(crate) fn hot_ranges(database: &str) -> String {
     )
 }
 
-/// Of one statement, the one that was used last first.
+/// Lists the plans of one statement digest, most recently used first.
 pub(crate) fn plans(digest: &str) -> String {
     let digest = quoted(digest);
     format!(
@@ -158,7 +170,8 @@ pub(crate) fn settings(search: &str) -> String {
     )
 }
 
-/// What nodes were started with, and variables that are not the same on all of them. A node that does not answer has no key.
+/// Lists the nodes' startup flags and the variables that differ between nodes. A node that does not respond
+/// has one row with a NULL key.
 pub(crate) fn node_settings(search: &str) -> String {
     let search = quoted(&search.trim().to_lowercase());
     format!(

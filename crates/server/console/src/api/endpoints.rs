@@ -1,9 +1,9 @@
-//! Every endpoint, once.
+//! Defines the endpoints of `/api/v1`.
 
 use super::replies::Reply;
-use crate::client::Question;
-use crate::orders::{self, Asked, Fields};
+use crate::actions::{self, Fields, ValidatedBatch};
 use crate::queries;
+use crate::sql_client::QueryBatch;
 
 pub(super) const PREFIX: &str = "/api/v1";
 
@@ -11,15 +11,15 @@ pub(super) struct Endpoint {
     pub is_post: bool,
     pub path: &'static str,
     pub summary: &'static str,
-    /// Beside those of the path.
+    /// The fields of the query string or the body. Path parameters are not listed.
     pub fields: &'static [Field],
-    pub question: fn(&Fields) -> Asked,
+    pub batch: fn(&Fields) -> ValidatedBatch,
     pub reply: Reply,
 }
 
 pub(super) struct Field {
     pub name: &'static str,
-    /// As JSON Schema calls it.
+    /// The JSON Schema type.
     pub kind: &'static str,
     pub description: &'static str,
     pub is_required: bool,
@@ -41,22 +41,22 @@ const fn required(name: &'static str, kind: &'static str, description: &'static 
     }
 }
 
-const fn get(path: &'static str, summary: &'static str, question: fn(&Fields) -> Asked) -> Endpoint {
+const fn get(path: &'static str, summary: &'static str, batch: fn(&Fields) -> ValidatedBatch) -> Endpoint {
     Endpoint {
         is_post: false,
         path,
         summary,
         fields: &[],
-        question,
+        batch,
         reply: Reply::Rows,
     }
 }
 
-const fn post(path: &'static str, summary: &'static str, question: fn(&Fields) -> Asked) -> Endpoint {
+const fn post(path: &'static str, summary: &'static str, batch: fn(&Fields) -> ValidatedBatch) -> Endpoint {
     Endpoint {
         is_post: true,
         reply: Reply::Done,
-        ..get(path, summary, question)
+        ..get(path, summary, batch)
     }
 }
 
@@ -70,139 +70,173 @@ impl Endpoint {
     }
 }
 
-fn one(statement: impl Into<String>) -> Asked {
-    Ok(Question::of([statement.into()]))
+fn one(statement: impl Into<String>) -> ValidatedBatch {
+    Ok(QueryBatch::of([statement.into()]))
 }
 
 fn job(fields: &Fields) -> Result<i64, &'static str> {
-    fields.get("job").parse().map_err(|_| "The job is no number.")
+    fields
+        .get("job")
+        .parse()
+        .map_err(|_| "The job id must be an integer.")
 }
 
-/// The job itself first: of one that is not there, nothing is an empty list.
-fn of_job(fields: &Fields, query: fn(i64) -> String) -> Asked {
-    job(fields).map(|id| Question::of([queries::job(id), query(id)]))
+/// Selects the job before running `query`, so that a missing job returns 404 and not an empty list.
+fn of_job(fields: &Fields, query: fn(i64) -> String) -> ValidatedBatch {
+    job(fields).map(|id| QueryBatch::of([queries::job(id), query(id)]))
 }
 
-fn jobs(fields: &Fields) -> Asked {
-    let kind = queries::job_kind(fields.get("only")).ok_or("'only' is none of all, live and failed.")?;
+fn jobs(fields: &Fields) -> ValidatedBatch {
+    let kind = queries::job_filter(fields.get("only")).ok_or("'only' must be all, live or failed.")?;
     one(queries::jobs(kind, fields.get("search")))
 }
 
-const SEARCH: Field = optional("search", "string", "Only those that have this text");
+const SEARCH: Field = optional("search", "string", "Return only the rows that contain this text");
 const STATEMENT: Field = required(
     "statement",
     "string",
-    "One ALTER, CREATE, DROP, RENAME, TRUNCATE, RECOVER or FLASHBACK",
+    "One ALTER, CREATE, DROP, RENAME, TRUNCATE, RECOVER or FLASHBACK statement",
 );
-const DATABASE: Field = optional("database", "string", "Of names without one");
+const DATABASE: Field = optional("database", "string", "The default database for unqualified names");
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
     get(
         "/jobs",
-        "Schema changes, live ones first: information_schema.ddl_jobs",
+        "List schema change jobs from information_schema.ddl_jobs, active jobs first",
         jobs,
     )
     .with(&[SEARCH, optional("only", "string", "all, live or failed")]),
-    get("/jobs/{job}", "One job, followed by its parts", |f| {
+    get("/jobs/{job}", "Get a job and its sub-jobs", |f| {
         one(queries::job(job(f)?))
     })
     .replies(Reply::OfJob),
-    get("/jobs/{job}/blockers", "Transactions in its way", |f| {
-        of_job(f, queries::blockers)
-    })
+    get(
+        "/jobs/{job}/blockers",
+        "List the transactions that block a job",
+        |f| of_job(f, queries::blockers),
+    )
     .replies(Reply::OfJob),
     get(
         "/jobs/{job}/conflicts",
-        "Values that are not unique or break a rule, with their rows as these are now",
+        "List the values that violate a job's constraints, with the current contents of their rows",
         |f| of_job(f, queries::conflicts),
     )
     .replies(Reply::OfJob),
-    get("/jobs/{job}/subtasks", "Its subtasks, while it is live", |f| {
-        of_job(f, queries::subtasks)
-    })
+    get(
+        "/jobs/{job}/subtasks",
+        "List the subtasks of an active job",
+        |f| of_job(f, queries::subtasks),
+    )
     .replies(Reply::OfJob),
     get(
         "/jobs/{job}/samples",
-        "Its speed and the statements' p99, over time",
+        "Get a job's throughput and the p99 statement latency over time",
         |f| of_job(f, queries::samples),
     )
     .replies(Reply::OfJob),
-    get("/jobs/{job}/trace", "The job as an OpenTelemetry trace", |f| {
-        job(f).map(|id| Question::of([queries::job(id), queries::samples(id), queries::subtasks(id)]))
+    get("/jobs/{job}/trace", "Get a job as an OpenTelemetry trace", |f| {
+        job(f).map(|id| QueryBatch::of([queries::job(id), queries::samples(id), queries::subtasks(id)]))
     })
     .replies(Reply::Trace),
-    post("/jobs/{job}", "Steer a job", |f| orders::steer(job(f)?, f)).with(&[
+    post(
+        "/jobs/{job}",
+        "Pause, resume, cancel, complete, undo or throttle a job",
+        |f| actions::control_job(job(f)?, f),
+    )
+    .with(&[
         required("act", "string", "pause, resume, cancel, complete, undo or speed"),
-        optional("threads", "integer", "With speed: on each node"),
+        optional("threads", "integer", "For speed: the number of threads per node"),
         optional(
             "write_speed",
             "string",
-            "With speed: bytes a second and node, such as 20MiB",
+            "For speed: the write limit in bytes per second per node, such as 20MiB; 0 means no limit",
         ),
     ]),
-    post("/jobs", "Make a schema change", orders::change).with(&[
+    post("/jobs", "Submit a schema change", actions::change).with(&[
         STATEMENT,
         DATABASE,
         optional(
             "window",
             "string",
-            "As ilmenite_ddl_window; without a zone in UTC",
+            "The time window for the build, as in ilmenite_ddl_window; the default zone is UTC",
         ),
-        optional("postpone", "boolean", "As ilmenite_ddl_postpone_publish"),
+        optional(
+            "postpone",
+            "boolean",
+            "Keep new indexes invisible until the job is completed (ilmenite_ddl_postpone_publish)",
+        ),
     ]),
-    post("/explain", "What a schema change would do", orders::explain)
-        .with(&[STATEMENT, DATABASE])
-        .replies(Reply::Explained),
-    post("/recommend", "Indexes that would help a statement", |f| {
-        Ok(orders::recommend(f))
+    post(
+        "/explain",
+        "Preview a schema change without running it",
+        actions::explain,
+    )
+    .with(&[STATEMENT, DATABASE])
+    .replies(Reply::Explained),
+    post("/recommend", "Recommend indexes for a statement", |f| {
+        Ok(actions::recommend(f))
     })
     .with(&[
-        required("statement", "string", "A query or DML; it is not run"),
+        required(
+            "statement",
+            "string",
+            "A query or DML statement, which is not executed",
+        ),
         DATABASE,
     ])
     .replies(Reply::Rows),
-    get("/databases", "Databases", |_| one(queries::DATABASES)),
-    get("/databases/{database}/tables", "Tables, the largest first", |f| {
-        one(queries::tables(f.get("database"), f.get("search")))
-    })
+    get("/databases", "List databases", |_| one(queries::DATABASES)),
+    get(
+        "/databases/{database}/tables",
+        "List tables, largest first",
+        |f| one(queries::tables(f.get("database"), f.get("search"))),
+    )
     .with(&[SEARCH]),
-    get("/databases/{database}/indexes", "The columns of indexes", |f| {
+    get("/databases/{database}/indexes", "List index columns", |f| {
         one(queries::indexes(f.get("database"), None))
     }),
     get(
         "/databases/{database}/index-usage",
-        "How often indexes were used",
+        "Get the usage count of each index",
         |f| one(queries::index_usage(f.get("database"), None)),
     ),
     get(
         "/databases/{database}/hot-ranges",
-        "Rows written, by range of keys and minute",
+        "List the rows written per key range and minute",
         |f| one(queries::hot_ranges(f.get("database"))),
     ),
-    get("/statements", "Digests by total time, in nanoseconds", |_| {
-        one(queries::DIGESTS)
-    }),
-    get("/statements/slow", "Slow statements, the newest first", |_| {
+    get(
+        "/statements",
+        "List statement digests by total latency, in nanoseconds",
+        |_| one(queries::DIGESTS),
+    ),
+    get("/statements/slow", "List slow statements, newest first", |_| {
         one(queries::SLOW)
     }),
-    get("/statements/running", "What runs now", |_| one(queries::RUNNING)),
-    get("/statements/{digest}", "The plans of one statement", |f| {
-        one(queries::plans(f.get("digest")))
+    get("/statements/running", "List running statements", |_| {
+        one(queries::RUNNING)
     }),
-    post("/kill", "End a statement, or its connection", orders::kill).with(&[
-        required("connection", "integer", "Its id, on whichever node"),
+    get(
+        "/statements/{digest}",
+        "List the plans of a statement digest",
+        |f| one(queries::plans(f.get("digest"))),
+    ),
+    post("/kill", "Kill a statement or a connection", actions::kill).with(&[
+        required("connection", "integer", "The id of a connection on any node"),
         required("act", "string", "statement or connection"),
     ]),
-    get("/nodes", "Nodes: information_schema.cluster_info", |_| {
-        one(queries::NODES)
-    }),
-    get("/settings", "Global variables and their defaults", |f| {
+    get(
+        "/nodes",
+        "List nodes from information_schema.cluster_info",
+        |_| one(queries::NODES),
+    ),
+    get("/settings", "List global variables and their defaults", |f| {
         one(queries::settings(f.get("search")))
     })
     .with(&[SEARCH]),
     get(
         "/settings/nodes",
-        "What nodes were started with, and variables that differ by node",
+        "List each node's startup flags, and the variables that differ between nodes",
         |f| one(queries::node_settings(f.get("search"))),
     )
     .with(&[SEARCH]),

@@ -1,14 +1,15 @@
-//! The API as OpenAPI 3.1 describes one.
+//! Generates the OpenAPI 3.1 document for `/api/v1`.
 
 use serde_json::{Value, json};
 
 use super::endpoints::{ENDPOINTS, Endpoint, Field, PREFIX};
 use super::replies::Reply;
-use crate::answer::ROWS_MAX;
+use crate::result_set::ROWS_MAX;
 
-const FAILURES: &str = "400, 413, 415: the request is malformed; 401: no account; 403: it may not; 404: no such job; \
-    409: not in the state that the job is in; 422: the database refuses it; 503: later; \
-    504: it took over 20 s, and a job that it began goes on";
+const FAILURES: &str = "400, 413, 415: malformed request; 401: authentication failed; \
+    403: missing privilege; 404: job not found; \
+    409: the job's state does not allow the action; 422: the statement failed; 503: temporarily unavailable; \
+    504: the statement took more than 20 s, and any job that it submitted continues";
 
 pub(super) fn document() -> Value {
     let mut paths = json!({});
@@ -25,12 +26,12 @@ pub(super) fn document() -> Value {
     };
     let row = json!({
         "type": "object",
-        "description": "Columns of information_schema, in lower case; times by RFC 3339. Columns may be added.",
+        "description": "Keys are lower-case column names, and times use RFC 3339. Later versions may add keys.",
         "additionalProperties": { "type": ["string", "number", "null"] },
     });
     json!({
         "openapi": "3.1.0",
-        "info": { "title": "Ilmenite", "version": "1", "description": "What the console shows and does, with the rights of an account." },
+        "info": { "title": "Ilmenite", "version": "1", "description": "The console's data and actions, with the privileges of the authenticated account." },
         "servers": [{ "url": PREFIX }],
         "security": [{ "account": [] }],
         "paths": paths,
@@ -39,17 +40,17 @@ pub(super) fn document() -> Value {
             "schemas": {
                 "Rows": object(json!({
                     "rows": { "type": "array", "maxItems": ROWS_MAX, "items": row },
-                    "truncated": { "type": "boolean", "description": "There are more" },
+                    "truncated": { "type": "boolean", "description": "Whether further rows were omitted" },
                 })),
                 "Done": object(json!({
-                    "job_id": { "type": ["integer", "null"], "description": "The job to follow; null: all is done" },
+                    "job_id": { "type": ["integer", "null"], "description": "The id of the job, or null if the action involved no job" },
                 })),
                 "Trace": object(json!({
-                    "resourceSpans": { "type": "array", "items": { "type": "object" }, "description": "As OTLP/HTTP takes it at /v1/traces" },
+                    "resourceSpans": { "type": "array", "items": { "type": "object" }, "description": "Spans in the format that OTLP/HTTP accepts at /v1/traces" },
                 })),
                 "Failure": object(json!({
                     "error": { "type": "string" },
-                    "code": { "type": "integer", "description": "MySQL's number of the error" },
+                    "code": { "type": "integer", "description": "The MySQL error number" },
                     "class": { "enum": ["transient", "permanent", "user", "resource", "cancelled", "bug"] },
                 })),
             },

@@ -1,4 +1,4 @@
-//! What the API answers, and how it says no.
+//! Converts statement results and errors into API responses.
 
 use axum::Json;
 use axum::http::StatusCode;
@@ -8,14 +8,14 @@ use ilmenite_error::Error;
 use serde_json::{Value, json};
 
 use super::trace::trace;
-use crate::answer::{Answer, Row, is_denied};
-use crate::doors::CHALLENGE;
-use crate::orders::refusal;
+use crate::access::CHALLENGE;
+use crate::actions::refusal;
+use crate::result_set::{ResultSet, Row, is_denied};
 
 #[derive(Clone, Copy)]
 pub(super) enum Reply {
     Rows,
-    /// The rows of the last statement, if the first has found its job.
+    /// The rows of the last statement, or 404 if the first statement found no job.
     OfJob,
     Explained,
     Trace,
@@ -23,58 +23,58 @@ pub(super) enum Reply {
 }
 
 impl Reply {
-    pub(super) fn of(self, answers: &[Answer]) -> Result<Value, Failure> {
-        match (self, answers) {
+    pub(super) fn of(self, results: &[ResultSet]) -> Result<Value, ApiError> {
+        match (self, results) {
             (Reply::OfJob | Reply::Trace, [job, ..]) if job.is_empty() => {
-                let why = "There is no such job, or the account does not see its table.";
-                Err(Failure::new(StatusCode::NOT_FOUND, why))
+                let message = "The job does not exist, or the account has no privileges on its table.";
+                Err(ApiError::new(StatusCode::NOT_FOUND, message))
             }
-            (Reply::Rows | Reply::OfJob, [.., answer]) => {
-                let rows: Value = answer.rows().map(Row::json).collect();
-                Ok(json!({ "rows": rows, "truncated": answer.is_truncated }))
+            (Reply::Rows | Reply::OfJob, [.., result]) => {
+                let rows: Value = result.rows().map(Row::json).collect();
+                Ok(json!({ "rows": rows, "truncated": result.is_truncated }))
             }
-            (Reply::Explained, [answer]) => {
-                let text = answer.first().map_or("", |row| row.text("EXPLAIN"));
+            (Reply::Explained, [result]) => {
+                let text = result.first().map_or("", |row| row.text("EXPLAIN"));
                 let rows: Value = serde_json::from_str(text).map_err(|e| Error::bug(e.to_string()))?;
                 Ok(json!({ "rows": rows, "truncated": false }))
             }
             (Reply::Trace, [job, samples, subtasks]) => {
                 Ok(job.first().map(|job| trace(job, samples, subtasks)).into())
             }
-            (Reply::Done, [answer]) => {
-                let job = answer
+            (Reply::Done, [result]) => {
+                let job = result
                     .first()
                     .and_then(|row| row.text("JOB_ID").parse::<i64>().ok());
-                match refusal(answer) {
-                    Some(why) => Err(Failure::new(StatusCode::CONFLICT, why)),
+                match refusal(result) {
+                    Some(message) => Err(ApiError::new(StatusCode::CONFLICT, message)),
                     None => Ok(json!({ "job_id": job })),
                 }
             }
-            _ => Err(Error::bug("an endpoint's reply does not fit its statements").into()),
+            _ => Err(Error::bug("an endpoint's reply type does not match its statements").into()),
         }
     }
 }
 
-pub(super) struct Failure {
+pub(super) struct ApiError {
     status: StatusCode,
     error: Error,
 }
 
-impl Failure {
-    pub(super) fn new(status: StatusCode, why: impl Into<String>) -> Failure {
-        Failure {
+impl ApiError {
+    pub(super) fn new(status: StatusCode, message: impl Into<String>) -> ApiError {
+        ApiError {
             status,
-            error: Error::other(ErrorClass::User, why.into()),
+            error: Error::other(ErrorClass::User, message.into()),
         }
     }
 
-    pub(super) fn bad_request(why: impl Into<String>) -> Failure {
-        Failure::new(StatusCode::BAD_REQUEST, why)
+    pub(super) fn bad_request(message: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::BAD_REQUEST, message)
     }
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Failure {
+impl From<Error> for ApiError {
+    fn from(error: Error) -> ApiError {
         let status = match error.class() {
             _ if is_denied(&error) => StatusCode::FORBIDDEN,
             ErrorClass::User => StatusCode::UNPROCESSABLE_ENTITY,
@@ -82,13 +82,13 @@ impl From<Error> for Failure {
             ErrorClass::Cancelled => StatusCode::GATEWAY_TIMEOUT,
             ErrorClass::Permanent | ErrorClass::Bug => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        Failure { status, error }
+        ApiError { status, error }
     }
 }
 
-impl IntoResponse for Failure {
+impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let Failure { status, error } = self;
+        let ApiError { status, error } = self;
         let body = json!({ "error": error.message, "code": error.code, "class": error.class() });
         (
             status,

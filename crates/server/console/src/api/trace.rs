@@ -1,16 +1,17 @@
-//! A job as an OpenTelemetry trace, in OTLP's JSON: a span for the job, and within it its wait for its turn, its phases as far as they
-//! were sampled, and, while it is live, its subtasks. Made of its rows when somebody asks, so nothing is recorded for it.
+//! Converts a job to an OpenTelemetry trace in OTLP JSON. The job's span contains spans for its time in the
+//! queue, its sampled phases and, while the job is active, its subtasks. The trace is built on request from
+//! the system tables.
 
 use ilmenite_base::clock;
 use serde_json::{Value, json};
 
-use crate::answer::{Answer, Row};
-use crate::parts;
+use crate::result_set::{ResultSet, Row};
+use crate::widgets;
 
 const SPAN_KIND_INTERNAL: u8 = 1;
 const STATUS_CODE_ERROR: u8 = 2;
 
-/// Columns, and what they are called as attributes.
+/// Column names and the span attributes to which they map.
 const ATTRIBUTES: [(&str, &str); 6] = [
     ("DB_NAME", "db.namespace"),
     ("TABLE_NAME", "db.collection.name"),
@@ -20,8 +21,8 @@ const ATTRIBUTES: [(&str, &str); 6] = [
     ("STATE", "ilmenite.state"),
 ];
 
-pub(super) fn trace(job: Row<'_>, samples: &Answer, subtasks: &Answer) -> Value {
-    // What has not ended yet, ends now.
+pub(super) fn trace(job: Row<'_>, samples: &ResultSet, subtasks: &ResultSet) -> Value {
+    // A span that has not ended is reported as ending now.
     let now = clock::since_epoch().as_nanos() as u64;
     let nanos = |row: Row<'_>, column| {
         let time = format!("{}Z", row.text(column)).parse::<jiff::Timestamp>();
@@ -53,7 +54,7 @@ pub(super) fn trace(job: Row<'_>, samples: &Answer, subtasks: &Answer) -> Value 
         spans.push(span);
     };
     let ended = nanos(job, "END_TIME");
-    add(&parts::kind(job), created, ended, Some(job));
+    add(&widgets::kind(job), created, ended, Some(job));
     add("queueing", created, nanos(job, "START_TIME").min(ended), None);
     let samples: Vec<Row<'_>> = samples.rows().collect();
     for phase in

@@ -1,19 +1,20 @@
-//! A change that is to be made: first what it would do and who is in its way, then the button.
+//! Renders the form for a schema change, its preview, and the button that runs it.
 
 use axum::extract::Query;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use crate::answer::Answer;
-use crate::client::{Answers, Question};
-use crate::orders;
-use crate::page::{Pace, Page, Place};
-use crate::parts;
+use super::schema_diff::{DefinitionChange, schema_diff};
+use crate::actions;
+use crate::layout;
+use crate::page::{Page, RefreshRate, Section};
 use crate::queries;
-use crate::shell;
-use crate::visit::{Order, Visit};
-use crate::visitors::Visitor;
+use crate::request::{FormPost, PageRequest};
+use crate::result_set::ResultSet;
+use crate::sessions::SessionUser;
+use crate::sql_client::{BatchResults, QueryBatch};
+use crate::widgets;
 
 #[derive(Deserialize, Default)]
 pub(super) struct Change {
@@ -21,17 +22,17 @@ pub(super) struct Change {
     database: String,
     #[serde(default)]
     statement: String,
-    /// How its box is at first.
+    /// Whether the checkbox that postpones new indexes is initially checked.
     #[serde(default)]
     postpone: bool,
-    /// It was asked what it would do.
+    /// The EXPLAIN statement, if the user requested a preview.
     #[serde(skip)]
-    explain: Option<Question>,
+    explain: Option<QueryBatch>,
 }
 
-/// A row of EXPLAIN FORMAT = JSON.
+/// A row of `EXPLAIN FORMAT = JSON`.
 #[derive(Deserialize)]
-struct Step {
+struct PreviewRow {
     change: String,
     how: String,
     #[serde(rename = "estRows")]
@@ -39,63 +40,69 @@ struct Step {
     #[serde(rename = "estBytes")]
     bytes: Option<f64>,
     info: String,
+    #[serde(default)]
+    definitions: Vec<DefinitionChange>,
 }
 
-pub(super) async fn show(visit: Visit, Query(change): Query<Change>) -> Response {
-    visit.show(change).await
+/// The `how` values of the rows that estimate a resource. They are not shown, because they add no information.
+const RESOURCE_VERBS: [&str; 3] = ["takes", "needs", "holds"];
+
+pub(super) async fn show(request: PageRequest, Query(change): Query<Change>) -> Response {
+    request.show(change).await
 }
 
-pub(super) async fn order(Order { visit, fields }: Order) -> Result<Response, Response> {
+pub(super) async fn submit(FormPost { request, fields }: FormPost) -> Result<Response, Response> {
     let (database, statement) = (fields.get("database"), fields.get("statement"));
     let back = address(database, statement);
     if fields.get("act") != "run" {
-        let explain = orders::explain(&fields).map_err(|why| shell::refusal(why, &back, &visit.visitor))?;
+        let explain =
+            actions::explain(&fields).map_err(|why| layout::refusal(why, &back, &request.viewer))?;
         let change = Change {
             database: database.into(),
             statement: statement.into(),
             postpone: fields.get("postponed") == "true",
             explain: Some(explain),
         };
-        return Ok(visit.show(change).await);
+        return Ok(request.show(change).await);
     }
-    let answer = visit.run(orders::change(&fields), &back).await?;
-    let job = answer.first().and_then(|row| row.get("JOB_ID"));
+    let result = request.run(actions::change(&fields), &back).await?;
+    let job = result.first().and_then(|row| row.get("JOB_ID"));
     let path = job.map_or("/".to_owned(), |id| format!("/jobs/{id}"));
     Ok(Redirect::to(&path).into_response())
 }
 
-/// Of the page with this change filled in.
+/// Returns the URL of this page with the statement filled in.
 pub(super) fn address(database: &str, statement: &str) -> String {
-    let (database, statement) = (parts::encoded(database), parts::encoded(statement));
+    let (database, statement) = (widgets::encoded(database), widgets::encoded(statement));
     format!("/change?database={database}&statement={statement}")
 }
 
 impl Page for Change {
-    fn place(&self) -> Place {
-        Place::Change
+    fn section(&self) -> Section {
+        Section::Change
     }
 
-    fn question(&self) -> Question {
-        let mut question = self.explain.clone().unwrap_or_default();
-        question.statements.insert(0, queries::DATABASES.into());
-        question
+    fn batch(&self) -> QueryBatch {
+        let mut batch = self.explain.clone().unwrap_or_default();
+        batch.statements.insert(0, queries::DATABASES.into());
+        batch
     }
 
-    fn title(&self, _: &Answers) -> String {
+    fn title(&self, _: &BatchResults) -> String {
         "Change".into()
     }
 
-    fn body(&self, answers: &Answers, visitor: &Visitor) -> Markup {
-        let databases = answers.answers.first().and_then(|answer| answer.as_ref().ok());
+    fn body(&self, results: &BatchResults, viewer: &SessionUser) -> Markup {
+        let databases = results.results.first().and_then(|result| result.as_ref().ok());
         let is_only = self.statement.is_empty() && databases.is_some_and(|all| all.rows().len() == 1);
         html! {
-            h1 { "Change a schema" }
-            (parts::order(visitor, "/change", html! {
+            h1 { "New schema change" }
+            (widgets::post_form(viewer, "/change", html! {
                 input type="hidden" name="postponed" value=(self.postpone);
                 div.editor {
                     label for="database" { "Database" }
                     select id="database" name="database" {
-                        option value="" { "named in the statement" }
+                        option value="" { "(named in the statement)" }
                         @for row in databases.iter().flat_map(|databases| databases.rows()) {
                             @let name = row.text("SCHEMA_NAME");
                             option value=(name) selected[is_only || name == self.database] { (name) }
@@ -104,93 +111,95 @@ impl Page for Change {
                     label for="statement" { "Statement" }
                     textarea id="statement" name="statement" rows="5" required spellcheck="false" autocapitalize="none"
                         placeholder="ALTER TABLE orders ADD INDEX by_customer (customer_id)" { (self.statement) }
-                    button name="act" value="explain" { "See what it would do" }
+                    button name="act" value="explain" { "Preview" }
                 }
             }))
-            @if let Some(explained) = answers.answers.get(1) {
+            @if let Some(explained) = results.results.get(1) {
                 section {
-                    h2 { "What it would do" }
+                    h2 { "Preview" }
                     @match explained {
-                        Ok(plan) => { (plan_table(plan)) (self.run_form(visitor, "Run it", is_destructive(plan))) },
-                        // What is not explained yet can be done all the same.
+                        Ok(plan) => { (plan_table(plan)) (self.run_form(viewer, "Run", is_destructive(plan))) },
+                        // A statement that EXPLAIN does not support can still be run.
                         Err(error) if error.code == 1235 => {
                             p.notice { (error.message) "." }
-                            (self.run_form(visitor, "Run it all the same", false))
+                            (self.run_form(viewer, "Run without a preview", false))
                         },
-                        Err(error) => (parts::trouble(error)),
+                        Err(error) => (widgets::error_notice(error)),
                     }
                 }
             }
         }
     }
 
-    fn pace(&self, _: &Answers) -> Pace {
-        Pace::Still
+    fn refresh_rate(&self, _: &BatchResults) -> RefreshRate {
+        RefreshRate::Never
     }
 }
 
 impl Change {
-    fn run_form(&self, visitor: &Visitor, word: &str, is_destructive: bool) -> Markup {
-        parts::order(
-            visitor,
+    fn run_form(&self, viewer: &SessionUser, label: &str, is_destructive: bool) -> Markup {
+        widgets::post_form(
+            viewer,
             "/change",
             html! {
                 input type="hidden" name="database" value=(self.database);
                 input type="hidden" name="statement" value=(self.statement);
                 div.editor {
-                    label for="window" { "Build only during " span.dim { "(in UTC unless a zone is named; empty: as the server is set)" } }
+                    label for="window" { "Time window for the build " span.dim { "(optional; in UTC unless you name a zone)" } }
                     input id="window" name="window" size="32" autocomplete="off" placeholder="Mon-Fri 22:00-05:00 Europe/Berlin";
-                    label.check { input id="postpone" name="postpone" type="checkbox" checked[self.postpone]; "Build new indexes, and wait with making them visible" }
+                    label.check { input id="postpone" name="postpone" type="checkbox" checked[self.postpone]; "Keep new indexes invisible until I make them visible" }
                     @if is_destructive {
                         p.notice { strong { "This change is destructive." } " The rows marked \"data loss\" above show what it discards." }
                         label.check { input id="confirm" name="confirm" type="checkbox" required; "I understand that this change discards data" }
                     }
-                    button name="act" value="run" { (word) }
+                    button name="act" value="run" { (label) }
                 }
             },
         )
     }
 }
 
-fn plan_text(plan: &Answer) -> &str {
+fn plan_text(plan: &ResultSet) -> &str {
     plan.first().and_then(|row| row.get("EXPLAIN")).unwrap_or("[]")
 }
 
-fn is_destructive(plan: &Answer) -> bool {
-    let steps: Vec<Step> = serde_json::from_str(plan_text(plan)).unwrap_or_default();
+fn is_destructive(plan: &ResultSet) -> bool {
+    let steps: Vec<PreviewRow> = serde_json::from_str(plan_text(plan)).unwrap_or_default();
     steps.iter().any(|step| step.how == "destructive")
 }
 
-fn plan_table(plan: &Answer) -> Markup {
+fn plan_table(plan: &ResultSet) -> Markup {
     let text = plan_text(plan);
-    let steps: Vec<Step> = match serde_json::from_str(text) {
+    let steps: Vec<PreviewRow> = match serde_json::from_str(text) {
         Ok(steps) => steps,
         Err(_) => return html! { pre { (text) } },
     };
-    let (blockers, work): (Vec<&Step>, Vec<&Step>) = steps.iter().partition(|step| step.how == "waits for");
+    let (blockers, work): (Vec<&PreviewRow>, Vec<&PreviewRow>) =
+        steps.iter().partition(|step| step.how == "waits for");
     html! {
-        (parts::wide("What it would do", html! {
+        @for definition in steps.iter().flat_map(|step| &step.definitions) { (schema_diff(definition)) }
+        (widgets::scrollable("Preview", html! {
             table {
                 thead { tr {
                     th scope="col" { "Change" }
-                    th.number scope="col" { "Rows" }
-                    th.number scope="col" { "Size" }
+                    th.number scope="col" { "Estimated rows" }
+                    th.number scope="col" { "Estimated size" }
                 } }
                 tbody {
                     @for step in work {
                         tr {
-                            td { strong { (step.change) } " " (step.how) div.dim { (step.info) } }
-                            td.number { @if let Some(rows) = step.rows { (parts::count(rows)) } }
-                            td.number { @if let Some(bytes) = step.bytes { (parts::size(bytes)) } }
+                            td { strong { (step.change) } @if !RESOURCE_VERBS.contains(&step.how.as_str()) { " " (step.how) } div.dim { (step.info) } }
+                            td.number { @if let Some(rows) = step.rows { (widgets::count(rows)) } }
+                            td.number { @if let Some(bytes) = step.bytes { (widgets::size(bytes)) } }
                         }
                     }
                 }
             }
         }))
         @if blockers.is_empty() {
-            p { "Nobody is in its way now." }
+            p { "No transactions or jobs would block this change at the moment." }
         } @else {
-            p.notice { "It would wait for:" }
+            p.notice { "This change would be blocked by:" }
             ul { @for step in blockers { li { strong { (step.change) } ": " (step.info) } } }
         }
     }

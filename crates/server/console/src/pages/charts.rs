@@ -1,90 +1,169 @@
-//! A build's speed over time, and below it, on the same axis, how long statements took meanwhile.
+//! Renders a build's throughput and the statement latency during the build, on a shared time axis.
 
 use std::collections::BTreeMap;
 
+use ilmenite_base::clock;
 use maud::{Markup, html};
 
-use super::timeline::{WIDTH, class, legend};
-use crate::answer::Answer;
-use crate::parts;
+use super::axis::{LABEL_HEIGHT, TimeAxis, ValueAxis, percent, time_caption};
+use super::timeline::{class, legend};
+use crate::result_set::{ResultSet, Row};
+use crate::widgets;
 
-const HEIGHT: f64 = 56.0;
+/// The height of the plot area in pixels.
+const HEIGHT: f64 = 96.0;
+/// The minimum width of a pause mark, as a percentage, so that a short pause is visible.
+const PAUSE_WIDTH_MIN: f64 = 0.3;
 
 struct Chart {
     title: &'static str,
+    /// The column of `ddl_samples` that is plotted.
     column: &'static str,
-    with_unit: fn(f64) -> String,
-    /// It is of the build, and has the colours of its phases.
-    by_phase: bool,
+    /// The available units, smallest first, each with its size in the column's own unit.
+    units: &'static [(&'static str, f64)],
+    /// Whether the chart shows statement latency, which has a baseline and is not coloured by build phase.
+    is_latency: bool,
 }
 
 const CHARTS: [Chart; 3] = [
     Chart {
-        title: "Rows a second",
+        title: "Rows processed",
         column: "ROWS_PER_SECOND",
-        with_unit: parts::count,
-        by_phase: true,
+        units: &[("rows/s", 1.0)],
+        is_latency: false,
     },
     Chart {
-        title: "Bytes a second",
+        title: "Data processed",
         column: "BYTES_PER_SECOND",
-        with_unit: parts::size,
-        by_phase: true,
+        units: &[("KiB/s", 1024.0), ("MiB/s", 1_048_576.0)],
+        is_latency: false,
     },
     Chart {
-        title: "p99 of statements",
+        title: "p99 statement latency",
         column: "STATEMENT_P99_SECONDS",
-        with_unit: parts::latency,
-        by_phase: false,
+        units: &[("ms", 0.001), ("s", 1.0)],
+        is_latency: true,
     },
 ];
 
-pub(super) fn charts(samples: &Answer) -> Markup {
-    let Some((first, last)) = samples.first().zip(samples.rows().next_back()) else {
+/// The data that all of a job's charts share.
+struct History<'a> {
+    samples: &'a ResultSet,
+    axis: TimeAxis,
+    /// The start and end of each pause, in Unix seconds.
+    pauses: Vec<(f64, f64)>,
+    baseline_seconds: Option<f64>,
+}
+
+pub(super) fn charts(job: Row<'_>, samples: &ResultSet) -> Markup {
+    let start = samples.first().and_then(|first| first.number("BEGAN"));
+    let end = samples.rows().next_back().and_then(|last| last.number("ENDED"));
+    let Some((start, end)) = start.zip(end) else {
         return html! {};
     };
-    let began = first.number("BEGAN").unwrap_or(0.0);
-    let seconds = (last.number("ENDED").unwrap_or(0.0) - began).max(1.0);
+    let mut pauses = pauses(job);
+    pauses.retain(|pause| pause.1 > start);
+    // No samples are taken during a pause, so the last pause may end after the last sample.
+    let end = pauses.iter().map(|pause| pause.1).fold(end, f64::max);
+    let history = History {
+        samples,
+        axis: TimeAxis::new(start, end),
+        pauses,
+        baseline_seconds: job.number("BASELINE_P99_SECONDS"),
+    };
     html! {
-        (legend())
-        @for chart in &CHARTS { (chart.draw(samples, |time| (time - began) / seconds * WIDTH)) }
-        p.axis { (parts::time(first.text("START_TIME"))) (parts::time(last.text("END_TIME"))) }
+        (legend(samples.rows().map(|sample| sample.text("PHASE")), !history.pauses.is_empty()))
+        @for chart in &CHARTS { (chart.draw(&history)) }
+        (time_caption())
     }
 }
 
+/// Parses the PAUSES column into Unix seconds. A pause that is in progress ends now.
+fn pauses(job: Row<'_>) -> Vec<(f64, f64)> {
+    let pauses: Vec<(u64, Option<u64>)> = serde_json::from_str(job.text("PAUSES")).unwrap_or_default();
+    let seconds = |ms: u64| ms as f64 / 1000.0;
+    let interval =
+        |(start, end): (u64, Option<u64>)| (seconds(start), seconds(end.unwrap_or_else(clock::wall_ms)));
+    pauses.into_iter().map(interval).collect()
+}
+
 impl Chart {
-    /// A column for each sample, from zero to the highest: a pause is a gap.
-    fn draw(&self, samples: &Answer, x: impl Fn(f64) -> f64) -> Markup {
-        let values = || samples.rows().filter_map(|sample| sample.number(self.column));
-        let highest = values().fold(0.0, f64::max);
-        let mut paths: BTreeMap<String, String> = BTreeMap::new();
-        for sample in samples.rows().filter(|_| highest > 0.0) {
-            if let [Some(began), Some(ended), Some(value)] =
-                ["BEGAN", "ENDED", self.column].map(|column| sample.number(column))
-            {
-                let (left, right, top) = (x(began), x(ended), HEIGHT * (1.0 - value / highest));
-                let phase = if self.by_phase { sample.text("PHASE") } else { "" };
-                *paths.entry(class(phase)).or_default() +=
-                    &format!("M{left:.0} {HEIGHT}V{top:.1}H{right:.0}V{HEIGHT}z");
-            }
-        }
+    fn draw(&self, history: &History<'_>) -> Markup {
+        let values = || {
+            history
+                .samples
+                .rows()
+                .filter_map(|sample| sample.number(self.column))
+        };
+        let Some(last) = values().next_back() else {
+            return html! { p { strong { (self.title) } " " span.dim { "was not measured, because too few statements ran." } } };
+        };
+        let baseline = history.baseline_seconds.filter(|_| self.is_latency);
+        let highest = values().chain(baseline).fold(0.0, f64::max);
+        let fitting = self.units.iter().rfind(|(_, size)| highest >= 2.0 * size);
+        let (unit, size) = *fitting.unwrap_or(&self.units[0]);
+        let axis = ValueAxis::up_to(highest / size);
+        let y = |value: f64| (HEIGHT * (1.0 - axis.fraction(value / size))).round();
+        let with_unit = |value: f64| match value / size {
+            scaled @ ..100.0 if scaled > 0.0 => format!("{scaled:.1} {unit}"),
+            scaled => format!("{} {unit}", widgets::count(scaled)),
+        };
         html! {
             figure.chart {
                 figcaption {
-                    strong { (self.title) } " "
-                    span.dim {
-                        @match values().next_back() {
-                            Some(last) => { ((self.with_unit)(highest)) " at most, " ((self.with_unit)(last)) " last" },
-                            None => "too few ran to tell",
-                        }
+                    strong { (self.title) " (" (unit) ")" }
+                    span.dim { "Last sample: " (with_unit(last)) }
+                    @if let Some(baseline) = baseline {
+                        span.dim.baseline-key { "Baseline before the build: " (with_unit(baseline)) }
+                    } @else if self.is_latency {
+                        span.dim { "No baseline: too few statements ran before the build" }
                     }
                 }
-                @if !paths.is_empty() {
-                    svg viewBox=(format!("0 0 {WIDTH} {HEIGHT}")) height=(HEIGHT) preserveAspectRatio="none" role="img" aria-label=(format!("{} over time", self.title)) {
-                        @for (class, path) in &paths { path class=(class) d=(path) {} }
+                svg height=(HEIGHT + LABEL_HEIGHT) role="img" aria-label=(format!("{} over time", self.title)) {
+                    @for (start, end) in &history.pauses {
+                        @let (left, right) = (history.axis.position(*start), history.axis.position(*end));
+                        rect.pause x=(percent(left)) width=(percent((right - left).max(PAUSE_WIDTH_MIN))) height=(HEIGHT) {
+                            title { "Paused for " (widgets::duration(end - start)) }
+                        }
+                    }
+                    @for (value, label) in axis.ticks() {
+                        @let at = y(value * size);
+                        line.grid x1="0" x2="100%" y1=(at) y2=(at) {}
+                        text.value x="-8" y=(at + 4.0) { (label) }
+                    }
+                    (history.axis.draw(HEIGHT))
+                    svg viewBox=(format!("0 0 100 {HEIGHT}")) height=(HEIGHT) preserveAspectRatio="none" {
+                        @for (class, path) in self.paths(history, y) { path class=(class) d=(path) {} }
+                    }
+                    @if let Some(baseline) = baseline {
+                        line.baseline x1="0" x2="100%" y1=(y(baseline)) y2=(y(baseline)) {}
                     }
                 }
             }
         }
+    }
+
+    /// Builds a step line through the samples, as one SVG path for each CSS class. The line has a gap
+    /// wherever there is no sample.
+    fn paths(&self, history: &History<'_>, y: impl Fn(f64) -> f64) -> BTreeMap<String, String> {
+        let mut paths: BTreeMap<String, String> = BTreeMap::new();
+        let mut previous: Option<(f64, f64)> = None;
+        for sample in history.samples.rows() {
+            let [Some(start), Some(end), Some(value)] =
+                ["BEGAN", "ENDED", self.column].map(|column| sample.number(column))
+            else {
+                continue;
+            };
+            let (left, right, top) = (history.axis.position(start), history.axis.position(end), y(value));
+            let adjacent = previous.filter(|(previous_end, _)| *previous_end == start);
+            let from = adjacent.map_or(top, |(_, previous_top)| previous_top);
+            let class = match self.is_latency {
+                true => "latency".to_owned(),
+                false => class(sample.text("PHASE")),
+            };
+            *paths.entry(class).or_default() += &format!("M{left:.2} {from}V{top}H{right:.2}");
+            previous = Some((end, top));
+        }
+        paths
     }
 }

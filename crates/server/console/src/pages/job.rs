@@ -1,43 +1,59 @@
-//! One schema change: how far it is, who works on it, what is in its way, and the buttons to steer it by.
+//! Renders the page of one job: its progress, blockers, charts, subtasks and costs. Each quantity appears
+//! once.
 
 use axum::extract::Path;
-use axum::response::{Redirect, Response};
-use ilmenite_auth::quote::identifier;
+use axum::response::Response;
 use maud::{Markup, html};
 
 use super::change::address;
 use super::charts::charts;
+use super::job_controls::{controls, recovery_statement};
 use super::running;
 use super::timeline::timeline;
-use crate::answer::{Answer, Row};
-use crate::client::{Answers, Question};
-use crate::page::{Pace, Page, Place};
-use crate::visit::{Order, Visit};
-use crate::visitors::Visitor;
-use crate::{orders, parts, queries};
+use crate::page::{Page, RefreshRate, Section};
+use crate::request::PageRequest;
+use crate::result_set::{ResultSet, Row};
+use crate::sessions::SessionUser;
+use crate::sql_client::{BatchResults, QueryBatch};
+use crate::{queries, widgets};
 
-/// Duplicates, and what a check, a foreign key or a column's new type refuses.
-const CONFLICTS: &str = "Values that do not fit";
+/// The heading for duplicate keys, and for values that a check, a foreign key or a new column type rejects.
+const CONFLICTS: &str = "Conflicting values";
 
-/// A build goes through them in this order.
+/// The phases of a build, in order.
 const PHASES: [&str; 5] = ["read-index", "merge-sort", "write&ingest", "reconcile", "verify"];
-/// Of a build with more of them only the newest are drawn.
+/// The maximum number of subtasks drawn. The newest ones are preferred.
 const SUBTASKS: usize = 600;
+
+/// The beginnings of the parts of a job's COMMENTS that the page shows elsewhere.
+const COMMENTS_SHOWN_ELSEWHERE: [&str; 11] = [
+    "ingest",
+    "DXF",
+    "cloud",
+    "last error:",
+    "attempt ",
+    "next try in ",
+    "error ",
+    "blocked by connection ",
+    "waits for job ",
+    "bottleneck: ",
+    "undone by job ",
+];
 
 struct Job(i64);
 
-pub(super) async fn show(visit: Visit, Path(id): Path<i64>) -> Response {
-    visit.show(Job(id)).await
+pub(super) async fn show(request: PageRequest, Path(id): Path<i64>) -> Response {
+    request.show(Job(id)).await
 }
 
 impl Page for Job {
-    fn place(&self) -> Place {
-        Place::Jobs
+    fn section(&self) -> Section {
+        Section::Jobs
     }
 
-    fn question(&self) -> Question {
+    fn batch(&self) -> QueryBatch {
         let id = self.0;
-        Question::of([
+        QueryBatch::of([
             queries::job(id),
             queries::blockers(id),
             queries::conflicts(id),
@@ -46,116 +62,100 @@ impl Page for Job {
         ])
     }
 
-    fn title(&self, answers: &Answers) -> String {
-        match job_of(answers).and_then(|job| job.number("PROGRESS")) {
+    fn title(&self, results: &BatchResults) -> String {
+        match job_of(results).and_then(|job| job.number("PROGRESS")) {
             Some(percent) => format!("{percent:.0} % · Job {}", self.0),
             None => format!("Job {}", self.0),
         }
     }
 
-    fn body(&self, answers: &Answers, visitor: &Visitor) -> Markup {
-        let [jobs, blockers, conflicts, subtasks, samples] = &answers.answers[..] else {
+    fn body(&self, results: &BatchResults, viewer: &SessionUser) -> Markup {
+        let [jobs, blockers, conflicts, subtasks, samples] = &results.results[..] else {
             return html! {};
         };
-        let nothing = "There is no such job, or your account does not see its table.";
-        parts::list(Some(jobs), nothing, |jobs| {
+        let nothing = "This job does not exist, or your account has no privileges on its table.";
+        widgets::rows_or_message(Some(jobs), nothing, |jobs| {
             let Some(job) = jobs.first() else {
                 return html! {};
             };
-            let is_live = job.get("END_TIME").is_none();
+            let blockers = blockers.as_ref().ok().filter(|blockers| !blockers.is_empty());
+            let has_charts =
+                results.has_process_privilege && !samples.as_ref().is_ok_and(ResultSet::is_empty);
             html! {
                 (heading(job))
-                @if answers.may_steer && (is_live || is_undoable(job)) { (controls(self.0, job, visitor)) }
-                @if let Some(statement) = way_back(job) {
-                    p { a href=(address("", &statement)) { "Bring its rows back…" } }
+                @if results.may_control_jobs { (controls(job, viewer)) }
+                @if let Some(statement) = recovery_statement(job) {
+                    p { a href=(address("", &statement)) { "Recover the dropped data…" } }
                 }
                 @for part in jobs.rows().skip(1) {
-                    p.part { (part.text("JOB_TYPE").trim_end_matches(" /* subjob */")) ": " (part.text("SCHEMA_STATE")) }
+                    p { (part.text("JOB_TYPE").trim_end_matches(" /* subjob */")) ": " (part.text("SCHEMA_STATE")) }
                 }
-                (facts(job))
-                @if blockers.as_ref().is_ok_and(|blockers| !blockers.is_empty()) {
-                    h2 { "In its way" }
-                    p { "The next step begins when these transactions are over." }
-                    (parts::list(Some(blockers), "", |blockers| blocker_table(self.0, blockers, visitor)))
+                (facts(job, blockers))
+                @if let Some(blockers) = blockers {
+                    h2 { "Blocking transactions" }
+                    p { "The job continues when these transactions end." }
+                    (blocker_table(self.0, blockers, viewer))
+                } @else if let Some(connections) = job.get("BLOCKED_BY") {
+                    p.notice { "Blocked by " (connections) "." }
                 }
                 @if conflicts.as_ref().is_ok_and(|conflicts| !conflicts.is_empty()) {
                     h2 { (CONFLICTS) }
-                    (parts::list(Some(conflicts), "", conflict_table))
+                    (widgets::rows_or_message(Some(conflicts), "", conflict_table))
                 }
-                @if answers.may_see && !samples.as_ref().is_ok_and(Answer::is_empty) {
-                    h2 { "Over time" }
-                    (parts::list(Some(samples), "", charts))
+                @if has_charts {
+                    h2 { "Throughput and latency" }
+                    (widgets::rows_or_message(Some(samples), "", |samples| charts(job, samples)))
                 }
                 @if let Ok(samples) = samples { (error_history(samples)) }
-                @if is_live && job.get("PHASE").is_some() {
-                    h2 { "Who works on it" }
-                    (parts::list(Some(subtasks), "No subtask has begun.", timeline))
+                @if job.get("END_TIME").is_none() && job.get("PHASE").is_some() {
+                    h2 { "Subtasks by node" }
+                    (widgets::rows_or_message(Some(subtasks), "No subtasks have started.", timeline))
                 }
-                (costs(job))
+                (work_table(job, has_charts))
                 @if let Some(verified) = job.get("VERIFIED") {
-                    h2 { "Equal in table and index" }
+                    h2 { "Verification" }
+                    p { "The entry count and checksum of each new index match the table." }
                     @for index in verified.split("; ") { p { code { (index) } } }
                 }
             }
         })
     }
 
-    fn pace(&self, answers: &Answers) -> Pace {
-        match job_of(answers) {
-            Some(job) if job.get("END_TIME").is_none() => Pace::Quick,
-            Some(_) => Pace::Slow,
-            None => Pace::Still,
+    fn refresh_rate(&self, results: &BatchResults) -> RefreshRate {
+        match job_of(results) {
+            Some(job) if job.get("END_TIME").is_none() => RefreshRate::Fast,
+            Some(_) => RefreshRate::Slow,
+            None => RefreshRate::Never,
         }
     }
 }
 
-fn job_of(answers: &Answers) -> Option<Row<'_>> {
-    answers.answers.first()?.as_ref().ok()?.first()
-}
-
-fn is_undoable(job: Row<'_>) -> bool {
-    job.text("OFFERS") == "undo"
-}
-
-/// The statement that brings back what the job has dropped, while that is kept.
-fn way_back(job: Row<'_>) -> Option<String> {
-    if job.text("OFFERS") != "recover" {
-        return None;
-    }
-    let (database, table) = (identifier(job.text("DB_NAME")), job.text("TABLE_NAME"));
-    let id = job.text("JOB_ID");
-    match (job.text("JOB_TYPE"), job.text("STATE")) {
-        ("drop table", "synced") => Some(format!("RECOVER TABLE BY JOB {id}")),
-        ("drop schema", "synced") => Some(format!("FLASHBACK DATABASE {database} BY JOB {id}")),
-        ("truncate table", "synced") => {
-            let (table, to) = (identifier(table), identifier(&format!("{table}_before")));
-            Some(format!("FLASHBACK TABLE {database}.{table} BY JOB {id} TO {to}"))
-        }
-        _ => None,
-    }
+fn job_of(results: &BatchResults) -> Option<Row<'_>> {
+    results.results.first()?.as_ref().ok()?.first()
 }
 
 fn heading(job: Row<'_>) -> Markup {
-    let phase = job.text("PHASE");
-    // What a shuffle has lost is made up for before the ingest is over.
-    let phase = if phase.ends_with("-lost") {
-        "write&ingest"
-    } else {
-        phase
+    // The steps that rebuild the lost ranges of a shuffle count as part of ingestion.
+    let phase = match job.text("PHASE") {
+        phase if phase.ends_with("-lost") => "write&ingest",
+        phase => phase,
     };
     let at = PHASES.iter().position(|known| *known == phase);
+    let is_postponed = widgets::job_state(job) == "postponed";
     html! {
         h1 {
             "Job " (job.text("JOB_ID")) " "
-            span.dim { (parts::kind(job)) " · " (parts::subject(job)) }
+            span.dim { (widgets::kind(job)) " · " (widgets::subject(job)) }
         }
         pre.statement { (job.text("QUERY")) }
-        p.now {
-            @if parts::awaits_word(job) { (parts::awaiting()) } @else {
-                (parts::state(job.text("STATE")))
-                @if let Some(percent) = job.number("PROGRESS") { (parts::bar(percent, "The whole build")) }
+        p.status {
+            (widgets::state_badge(job))
+            @if let Some(percent) = job.number("PROGRESS").filter(|_| !is_postponed) {
+                span { span.dim { "Progress of all phases " } (widgets::bar(percent, "Overall progress")) }
             }
-            @if let Some(seconds) = job.number("ETA_SECONDS") { span { "about " (parts::span(seconds)) " to go" } }
+            @if let Some(seconds) = job.number("ETA_SECONDS") {
+                span { "About " (widgets::duration(seconds)) " remaining" }
+            }
         }
         @if let Some(at) = at {
             ol.phases aria-label="Phases" {
@@ -164,217 +164,230 @@ fn heading(job: Row<'_>) -> Markup {
                 }
             }
         }
+        @if let Some(jobs) = widgets::blocking_jobs(job) {
+            p.notice { "Blocked by " (jobs) ", which must finish first." }
+        }
         @if let Some(by) = job.get("UNDONE_BY") {
             p.notice { "This change was undone by " a href=(format!("/jobs/{by}")) { "job " (by) } "." }
         }
         @if let Some(error) = job.get("ERROR") {
             p.notice.bad role="alert" {
                 (error)
-                @if let Some(class) = job.get("ERROR_CLASS") { span.dim { " (" (class) ")" } }
+                @if let Some(class) = job.get("ERROR_CLASS") { span.dim { " (error class: " (class) ")" } }
                 @if let Some(attempts) = job.number("ATTEMPTS") {
-                    " Attempt " (parts::count(attempts)) " failed; next at " (parts::maybe_time(job.get("NEXT_TRY"))) "."
+                    " Attempt " (widgets::count(attempts)) " failed. The next attempt is at " (widgets::maybe_time(job.get("NEXT_TRY"))) "."
                 }
             }
         }
     }
 }
 
-fn facts(job: Row<'_>) -> Markup {
-    let number = |column, draw: fn(f64) -> String| {
-        let number = job.number(column).filter(|number| *number > 0.0);
-        number.map(|number| html! { (draw(number)) })
-    };
-    let (asked, began) = (job.text("CREATE_TIME"), job.text("START_TIME"));
-    // To the second they are the same, where nothing was in its way.
-    let waited = asked.get(..19) != began.get(..19);
+fn facts(job: Row<'_>, blockers: Option<&ResultSet>) -> Markup {
+    let text = |column| job.get(column).map(|text| html! { (text) });
+    let time = |column| job.get(column).map(widgets::time);
+    let bottleneck = job.get("BOTTLENECK").map(|value| match value {
+        "pacing" => "throttling",
+        "processor" => "CPU",
+        "write speed" => "write speed limit",
+        value => value,
+    });
+    // The start time is omitted if the job started in the second in which it was submitted.
+    let has_waited = job.text("CREATE_TIME").get(..19) != job.text("START_TIME").get(..19);
     let facts = [
-        ("Rows", number("ROW_COUNT", parts::count)),
-        ("Rows a second", number("ROWS_PER_SECOND", parts::count)),
-        ("Limited by", job.get("BOTTLENECK").map(|by| html! { (by) })),
-        ("Read and written", number("BYTES", parts::size)),
-        ("Took", number("ELAPSED_SECONDS", parts::span)),
-        ("Schema state", Some(html! { (job.text("SCHEMA_STATE")) })),
-        ("Asked for", waited.then(|| parts::time(asked))),
-        ("Began", job.get("START_TIME").map(parts::time)),
-        ("Ended", job.get("END_TIME").map(parts::time)),
-        (
-            "Notes",
-            job.get("COMMENTS")
-                .filter(|text| !text.is_empty())
-                .map(|text| html! { (text) }),
-        ),
+        ("Submitted by", text("SUBMITTED_BY")),
+        ("Submitted", time("CREATE_TIME")),
+        ("Started", time("START_TIME").filter(|_| has_waited)),
+        ("Finished", time("END_TIME")),
+        ("Schema state", text("SCHEMA_STATE")),
+        ("Bottleneck", bottleneck.map(|name| html! { (name) })),
     ];
+    let notes = notes(job, blockers);
     html! {
         dl.facts {
             @for (name, fact) in facts {
                 @if let Some(fact) = fact { div { dt { (name) } dd { (fact) } } }
             }
+            @if !notes.is_empty() { div.notes { dt { "Notes" } dd { (notes) } } }
         }
     }
 }
 
-/// What the build was thought to take, and beside it what it took.
-fn costs(job: Row<'_>) -> Markup {
-    let costs = [
-        ("Rows", "EST_ROWS", "ROW_COUNT", parts::count as fn(f64) -> String),
-        (
-            "Size of the indexes",
-            "EST_INDEX_BYTES",
-            "INDEX_BYTES",
-            parts::size,
-        ),
-        ("Objects on storage", "EST_OBJECTS", "OBJECTS", parts::count),
-        (
-            "Requests to it",
-            "EST_OBJECT_REQUESTS",
-            "OBJECT_REQUESTS",
-            parts::count,
-        ),
-        ("Price", "EST_PRICE", "PRICE", |price| format!("{price:.4}")),
-        ("Time", "EST_SECONDS", "ELAPSED_SECONDS", parts::span),
-    ];
-    let known = |column| job.number(column).filter(|number| *number > 0.0);
-    if job.get("EST_ROWS").is_none() {
-        return html! {};
-    }
+/// Returns the job's COMMENTS without the parts that the page shows elsewhere.
+fn notes(job: Row<'_>, blockers: Option<&ResultSet>) -> String {
+    let statements = blockers.into_iter().flat_map(ResultSet::rows);
+    let statements = statements.filter_map(|blocker| blocker.get("STATEMENT"));
+    // Quoted errors and statements are removed first, because they may contain the separator.
+    let quoted = statements.chain(job.get("ERROR")).filter(|text| !text.is_empty());
+    let comments = quoted.fold(job.text("COMMENTS").to_owned(), |comments, text| {
+        comments.replace(&format!(": {text}"), ": ")
+    });
+    let progress = format!("{} ", job.text("PHASE"));
+    let is_shown_elsewhere = |part: &str| {
+        COMMENTS_SHOWN_ELSEWHERE.iter().any(|start| part.starts_with(start))
+            || (part.starts_with(&progress) && part.ends_with('%'))
+            // A number continues the list in "waits for job 1, 2".
+            || part.parse::<i64>().is_ok()
+    };
+    let parts = comments.split(", ").filter(|part| !is_shown_elsewhere(part));
+    parts.collect::<Vec<_>>().join(", ")
+}
+
+/// A row of the work table: its label, the columns of the actual and the estimated value, and their format.
+type Quantity = (
+    &'static str,
+    &'static str,
+    Option<&'static str>,
+    fn(f64) -> String,
+);
+
+const QUANTITIES: [Quantity; 8] = [
+    (
+        "Elapsed time",
+        "ELAPSED_SECONDS",
+        Some("EST_SECONDS"),
+        widgets::duration,
+    ),
+    ("Rows read", "ROW_COUNT", Some("EST_ROWS"), widgets::count),
+    (
+        "Rows per second in this phase",
+        "ROWS_PER_SECOND",
+        None,
+        widgets::count,
+    ),
+    ("Data read and written", "BYTES", None, widgets::size),
+    (
+        "Index size",
+        "INDEX_BYTES",
+        Some("EST_INDEX_BYTES"),
+        widgets::size,
+    ),
+    (
+        "Temporary objects",
+        "OBJECTS",
+        Some("EST_OBJECTS"),
+        widgets::count,
+    ),
+    (
+        "Object storage requests",
+        "OBJECT_REQUESTS",
+        Some("EST_OBJECT_REQUESTS"),
+        widgets::count,
+    ),
+    ("Object storage cost", "PRICE", Some("EST_PRICE"), |price| {
+        format!("{price:.4}")
+    }),
+];
+
+/// Renders the job's totals next to their estimates. The row rate is omitted if the charts show it.
+fn work_table(job: Row<'_>, has_charts: bool) -> Markup {
+    let known = |column: &str| job.number(column).filter(|number| *number > 0.0);
+    let rows: Vec<_> = QUANTITIES
+        .into_iter()
+        .filter(|(_, column, ..)| !(has_charts && *column == "ROWS_PER_SECOND"))
+        .map(|(label, actual, estimated, format)| {
+            (
+                label,
+                known(actual).map(format),
+                estimated.and_then(known).map(format),
+            )
+        })
+        .filter(|(_, actual, estimated)| actual.is_some() || estimated.is_some())
+        .collect();
+    let has_estimate = rows.iter().any(|(.., estimated)| estimated.is_some());
     html! {
-        h2 { "What it takes" }
-        (parts::wide("What it takes", html! {
-            table {
-                thead { tr {
-                    th scope="col" { span.sr { "What" } }
-                    th.number scope="col" { "Expected" }
-                    th.number scope="col" { "So far, or in all" }
-                } }
-                tbody {
-                    @for (name, expected, taken, draw) in costs {
-                        @if known(expected).or(known(taken)).is_some() {
+        @if !rows.is_empty() {
+            h2 { "Work" }
+            div.narrow { (widgets::scrollable("Work", html! {
+                table {
+                    thead { tr {
+                        th scope="col" { "Quantity" }
+                        th.number scope="col" { @if job.get("END_TIME").is_some() { "Actual" } @else { "So far" } }
+                        @if has_estimate { th.number scope="col" { "Estimated total" } }
+                    } }
+                    tbody {
+                        @for (label, actual, estimated) in &rows {
                             tr {
-                                td { (name) }
-                                td.number { @if let Some(number) = known(expected) { (draw(number)) } }
-                                td.number { @if let Some(number) = known(taken) { (draw(number)) } }
+                                td { (label) }
+                                td.number { (actual.as_deref().unwrap_or("–")) }
+                                @if has_estimate { td.number { (estimated.as_deref().unwrap_or("–")) } }
                             }
                         }
                     }
                 }
+            })) }
+            @if PHASES.contains(&job.text("PHASE")) {
+                p.dim { "Rows read counts only the table scan, so it reaches its total before the later phases run." }
             }
-        }))
+        }
     }
 }
 
-/// What was tried again, each time from when on.
-fn error_history(samples: &Answer) -> Markup {
+/// Lists the errors that the job retried, each with the time of the first sample that contains it.
+fn error_history(samples: &ResultSet) -> Markup {
     let mut errors: Vec<Row<'_>> = samples.rows().collect();
     errors.dedup_by_key(|sample| sample.get("ERROR"));
     errors.retain(|sample| sample.get("ERROR").is_some());
     html! {
         @if !errors.is_empty() {
-            h2 { "What held it up" }
-            @for sample in errors { p.notice { (parts::time(sample.text("START_TIME"))) ": " (sample.text("ERROR")) } }
+            h2 { "Retried errors" }
+            @for sample in errors { p.notice { (widgets::time(sample.text("START_TIME"))) ": " (sample.text("ERROR")) } }
         }
     }
 }
 
-fn blocker_table(id: i64, blockers: &Answer, visitor: &Visitor) -> Markup {
-    parts::wide(
-        "Transactions in its way",
-        html! {
-            table {
-                thead { tr {
-                    th.number scope="col" { "Connection" }
-                    th scope="col" { "User" }
-                    th scope="col" { "Last statement" }
-                    th.number scope="col" { "Open for" }
-                    th scope="col" { span.sr { "Action" } }
-                } }
-                tbody {
-                    @for blocker in blockers.rows() {
-                        @let connection = blocker.text("CONNECTION_ID");
-                        tr {
-                            // 0: a node that is behind, which has nothing to kill.
-                            td.number { @if connection != "0" { (connection) } }
-                            td { (blocker.text("USER")) }
-                            td { code { (blocker.text("STATEMENT")) } }
-                            td.number { @if let Some(age) = blocker.number("AGE_SECONDS") { (parts::span(age)) } }
-                            td { @if connection != "0" {
-                                (running::kill_button(visitor, connection, false, &format!("/jobs/{id}")))
-                            } }
-                        }
+fn blocker_table(id: i64, blockers: &ResultSet, viewer: &SessionUser) -> Markup {
+    let table = html! {
+        table {
+            thead { tr {
+                th.number scope="col" { "Connection" }
+                th scope="col" { "User" }
+                th scope="col" { "Last statement" }
+                th.number scope="col" { "Open for" }
+                th scope="col" { span.sr { "Action" } }
+            } }
+            tbody {
+                @for blocker in blockers.rows() {
+                    @let connection = blocker.text("CONNECTION_ID");
+                    tr {
+                        // Connection 0 stands for a node with an outdated schema, which cannot be killed.
+                        td.number { @if connection != "0" { (connection) } }
+                        td { (blocker.text("USER")) }
+                        td { code { (blocker.text("STATEMENT")) } }
+                        td.number { @if let Some(age) = blocker.number("AGE_SECONDS") { (widgets::duration(age)) } }
+                        td { @if connection != "0" {
+                            (running::kill_button(viewer, connection, false, &format!("/jobs/{id}")))
+                        } }
                     }
                 }
             }
-        },
-    )
+        }
+    };
+    widgets::scrollable("Blocking transactions", table)
 }
 
-fn conflict_table(conflicts: &Answer) -> Markup {
-    parts::wide(
-        CONFLICTS,
-        html! {
-            table {
-                thead { tr {
-                    th scope="col" { "Index or rule" }
-                    th scope="col" { "Value" }
-                    th scope="col" { "Rows that had it, as they are now" }
-                } }
-                tbody {
-                    @for conflict in conflicts.rows() {
-                        tr {
-                            td { (conflict.text("INDEX_NAME")) }
-                            td { code { (conflict.text("ENTRY")) } }
-                            td {
-                                (conflict.text("HANDLES"))
-                                @for column in ["FIRST_ROW", "SECOND_ROW"] {
-                                    @if let Some(row) = conflict.get(column) { div class="one-row" { code { (row) } } }
-                                }
+fn conflict_table(conflicts: &ResultSet) -> Markup {
+    let table = html! {
+        table {
+            thead { tr {
+                th scope="col" { "Index or constraint" }
+                th scope="col" { "Value" }
+                th scope="col" { "Affected rows (current contents)" }
+            } }
+            tbody {
+                @for conflict in conflicts.rows() {
+                    tr {
+                        td { (conflict.text("INDEX_NAME")) }
+                        td { code { (conflict.text("ENTRY")) } }
+                        td {
+                            (conflict.text("HANDLES"))
+                            @for column in ["FIRST_ROW", "SECOND_ROW"] {
+                                @if let Some(row) = conflict.get(column) { div class="one-row" { code { (row) } } }
                             }
                         }
                     }
                 }
             }
-        },
-    )
-}
-
-fn controls(id: i64, job: Row<'_>, visitor: &Visitor) -> Markup {
-    let path = format!("/jobs/{id}");
-    let button = |act: &str, word: &str| {
-        parts::order(visitor, &path, html! { button name="act" value=(act) { (word) } })
-    };
-    let state = job.text("STATE");
-    html! {
-        div.controls {
-            @if parts::awaits_word(job) {
-                (parts::order(visitor, &path, html! { button.main name="act" value="complete" { "Make it visible" } }))
-            }
-            @if is_undoable(job) {
-                (parts::confirmed("undo", "Undo", "Another job takes this change back, at once.", button("undo", &format!("Undo job {id}"))))
-            }
-            @if matches!(state, "running" | "queueing") && !parts::awaits_word(job) { (button("pause", "Pause")) }
-            @if state == "paused" { (button("resume", "Resume")) }
-            @if matches!(state, "running" | "queueing" | "paused" | "pausing") {
-                @let undone = "The change ends, and what it has done so far is undone. The table stays as it was.";
-                (parts::confirmed("cancel", "Cancel", undone, html! {
-                    (parts::order(visitor, &path, html! { button.bad name="act" value="cancel" { "Cancel job " (id) } }))
-                }))
-            }
-            @if job.get("PHASE").is_some() {
-                (parts::confirmed("speed", "Speed", "Takes effect within a second. Leave empty what is to stay as it is.", html! {
-                    (parts::order(visitor, &path, html! {
-                        label for="threads" { "Threads on each node" }
-                        input id="threads" name="threads" inputmode="numeric" pattern="[0-9]*" autocomplete="off";
-                        label for="write-speed" { "Bytes written a second on each node, such as 20MiB; 0: as many as there can be" }
-                        input id="write-speed" name="write_speed" autocomplete="off";
-                        button name="act" value="speed" { "Set speed" }
-                    }))
-                }))
-            }
         }
-    }
-}
-
-pub(super) async fn order(Path(id): Path<i64>, order: Order) -> Result<Redirect, Response> {
-    let path = format!("/jobs/{id}");
-    order.visit.run(orders::steer(id, &order.fields), &path).await?;
-    Ok(Redirect::to(&path))
+    };
+    widgets::scrollable(CONFLICTS, table)
 }

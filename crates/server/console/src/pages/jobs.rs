@@ -1,70 +1,70 @@
-//! Schema changes: those that go on, and those that are over.
+//! Renders the list of active and finished schema change jobs.
 
 use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use crate::answer::Row;
-use crate::client::{Answers, Question};
-use crate::page::{Pace, Page, Place};
-use crate::parts;
-use crate::queries::{self, JOB_KINDS, JobKind};
-use crate::visit::Visit;
-use crate::visitors::Visitor;
+use crate::page::{Page, RefreshRate, Section};
+use crate::queries::{self, JOB_FILTERS, JobFilter};
+use crate::request::PageRequest;
+use crate::result_set::{ResultSet, Row};
+use crate::sessions::SessionUser;
+use crate::sql_client::{BatchResults, QueryBatch};
+use crate::widgets;
 
-const SHOWN: usize = 100;
+pub(super) const SHOWN: usize = 100;
 
 #[derive(Deserialize)]
 pub(super) struct Jobs {
-    /// Anything that stands in the row.
+    /// The search text. See `queries::jobs`.
     #[serde(default)]
     search: String,
-    /// A kind of `JOB_KINDS`.
+    /// The value of one of the `JOB_FILTERS`.
     #[serde(default)]
     only: String,
 }
 
-pub(super) async fn show(visit: Visit, Query(jobs): Query<Jobs>) -> Response {
-    visit.show(jobs).await
+pub(super) async fn show(request: PageRequest, Query(jobs): Query<Jobs>) -> Response {
+    request.show(jobs).await
 }
 
 impl Jobs {
-    fn kind(&self) -> JobKind {
-        queries::job_kind(&self.only).unwrap_or(JOB_KINDS[0])
+    fn kind(&self) -> JobFilter {
+        queries::job_filter(&self.only).unwrap_or(JOB_FILTERS[0])
     }
 }
 
 impl Page for Jobs {
-    fn place(&self) -> Place {
-        Place::Jobs
+    fn section(&self) -> Section {
+        Section::Jobs
     }
 
-    fn question(&self) -> Question {
-        // One more than is shown: there are others.
-        Question::of([queries::first(
+    fn batch(&self) -> QueryBatch {
+        // The extra row shows whether the list is incomplete.
+        QueryBatch::of([queries::first(
             SHOWN + 1,
             &queries::jobs(self.kind(), &self.search),
         )])
     }
 
-    fn title(&self, answers: &Answers) -> String {
-        let live = answers.answers.iter().flatten().flat_map(|jobs| jobs.rows());
+    fn title(&self, results: &BatchResults) -> String {
+        let live = results.results.iter().flatten().flat_map(|jobs| jobs.rows());
         match live.filter(|job| job.get("END_TIME").is_none()).count() {
             0 => "Jobs".into(),
-            live => format!("{live} live · Jobs"),
+            live => format!("{live} active · Jobs"),
         }
     }
 
-    fn head(&self, _: &Answers) -> Markup {
+    fn head(&self, _: &BatchResults) -> Markup {
         html! {
             h1 { "Schema changes" }
             form.filter method="get" role="search" {
                 label.sr for="search" { "Search" }
-                input id="search" name="search" type="search" value=(self.search) placeholder="Table, statement, state …";
-                label.sr for="only" { "Which" }
+                input id="search" name="search" type="search" value=(self.search) placeholder="Table, statement, state or user";
+                label.sr for="only" { "Filter" }
                 select id="only" name="only" {
-                    @for (value, name, _) in JOB_KINDS {
+                    @for (value, name, _) in JOB_FILTERS {
                         option value=(value) selected[value == self.kind().0] { (name) }
                     }
                 }
@@ -74,47 +74,50 @@ impl Page for Jobs {
         }
     }
 
-    fn body(&self, answers: &Answers, _: &Visitor) -> Markup {
+    fn body(&self, results: &BatchResults, _: &SessionUser) -> Markup {
         let nothing = match (self.search.trim(), self.kind().0) {
             ("", "all") => {
-                "No schema has been changed here yet. ALTER TABLE begins a job, and so does New change."
+                "There are no jobs yet. Run a schema change from a SQL client, or choose New change."
             }
-            ("", "live") => "No change is going on.",
-            ("", _) => "No change has failed.",
-            _ => "No job is like that. Older ones than the newest 1,000 are not listed.",
+            ("", "live") => "No jobs are active.",
+            ("", _) => "No jobs have failed.",
+            _ => "No jobs match. Only the newest 1,000 finished jobs are searched.",
         };
-        parts::list(answers.answers.first(), nothing, |jobs| {
-            html! {
-                (parts::wide("Jobs", html! {
-                    table {
-                        thead { tr {
-                            th.number scope="col" { "Job" }
-                            th scope="col" { "Change" }
-                            th scope="col" { "State" }
-                            th.number.least scope="col" { "Rows" }
-                            th.least scope="col" { "Began" }
-                            th.number.less scope="col" { "Took" }
-                        } }
-                        tbody { @for job in jobs.rows().take(SHOWN) { (row(job)) } }
-                    }
-                }))
-                @if jobs.rows().len() > SHOWN {
-                    p.dim { "There are more than these " (SHOWN) ". Search for others." }
-                }
-            }
-        })
+        widgets::rows_or_message(results.results.first(), nothing, job_table)
     }
 
-    fn pace(&self, answers: &Answers) -> Pace {
-        let mut jobs = answers.answers.iter().flatten().flat_map(|jobs| jobs.rows());
+    fn refresh_rate(&self, results: &BatchResults) -> RefreshRate {
+        let mut jobs = results.results.iter().flatten().flat_map(|jobs| jobs.rows());
         match jobs.any(|job| {
             matches!(
                 job.text("STATE"),
                 "running" | "cancelling" | "rollingback" | "pausing"
             )
         }) {
-            true => Pace::Quick,
-            false => Pace::Slow,
+            true => RefreshRate::Fast,
+            false => RefreshRate::Slow,
+        }
+    }
+}
+
+pub(super) fn job_table(jobs: &ResultSet) -> Markup {
+    html! {
+        (widgets::scrollable("Jobs", html! {
+            table {
+                thead { tr {
+                    th.number scope="col" { "Job" }
+                    th scope="col" { "Change" }
+                    th scope="col" { "State" }
+                    th.less scope="col" { "Submitted by" }
+                    th.number.least scope="col" { "Rows read" }
+                    th.least scope="col" { "Started" }
+                    th.number.less scope="col" { "Elapsed" }
+                } }
+                tbody { @for job in jobs.rows().take(SHOWN) { (row(job)) } }
+            }
+        }))
+        @if jobs.rows().len() > SHOWN {
+            p.dim { "Only the first " (SHOWN) " jobs are shown. Use the search to find others." }
         }
     }
 }
@@ -126,25 +129,27 @@ fn row(job: Row<'_>) -> Markup {
         tr {
             td.number { a href=(format!("/jobs/{id}")) { (id) } }
             td {
-                a href=(format!("/jobs/{id}")) { strong { (parts::subject(job)) } } " "
-                span.kind { (parts::kind(job)) }
-                div.dim { (parts::excerpt(job.text("QUERY"))) }
-                @if let Some(waits) = job.get("BLOCKED_BY") {
-                    div.note { "Waits for " (waits) }
+                a href=(format!("/jobs/{id}")) { strong { (widgets::subject(job)) } } " "
+                span.kind { (widgets::kind(job)) }
+                div.dim { (widgets::excerpt(job.text("QUERY"))) }
+                @if let Some(connections) = job.get("BLOCKED_BY") {
+                    div.note { "Blocked by " (connections) }
+                } @else if let Some(jobs) = widgets::blocking_jobs(job) {
+                    div.note { "Blocked by " (jobs) }
                 } @else if let Some(error) = job.get("ERROR") {
                     div.note { (error) }
                 }
             }
             td {
-                @match job.number("PROGRESS") {
-                    _ if parts::awaits_word(job) => (parts::awaiting()),
-                    Some(percent) if job.text("STATE") == "running" => (parts::bar(percent, job.text("PHASE"))),
-                    _ => (parts::state(job.text("STATE"))),
+                (widgets::state_badge(job))
+                @if let Some(percent) = job.number("PROGRESS").filter(|percent| *percent < 100.0) {
+                    div { (widgets::bar(percent, "Overall progress")) }
                 }
             }
-            td.number.least { @if let Some(rows) = rows { (parts::count(rows)) } }
-            td.least { (parts::maybe_time(job.get("START_TIME"))) }
-            td.number.less { @if let Some(seconds) = job.number("ELAPSED_SECONDS") { (parts::span(seconds)) } }
+            td.less { (job.text("SUBMITTED_BY")) }
+            td.number.least { @if let Some(rows) = rows { (widgets::count(rows)) } }
+            td.least { (widgets::maybe_time(job.get("START_TIME"))) }
+            td.number.less { @if let Some(seconds) = job.number("ELAPSED_SECONDS") { (widgets::duration(seconds)) } }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! In and out.
+//! Handles login and logout.
 
 use std::sync::Arc;
 
@@ -8,9 +8,9 @@ use axum::response::Response;
 use ilmenite_session::Caller;
 use serde::Deserialize;
 
-use crate::client::{Account, Question};
-use crate::shell;
-use crate::visit::{Console, Cookie, Order, Peer, fields, own_path};
+use crate::layout;
+use crate::request::{Console, FormPost, Peer, SessionCookie, fields, local_path};
+use crate::sql_client::{Account, QueryBatch};
 
 #[derive(Deserialize)]
 pub(super) struct Next {
@@ -19,10 +19,10 @@ pub(super) struct Next {
 }
 
 pub(super) async fn show(Query(Next { next }): Query<Next>) -> Response {
-    shell::login("", own_path(&next), None)
+    layout::login("", local_path(&next), None)
 }
 
-pub(super) async fn enter(
+pub(super) async fn log_in(
     State(console): State<Arc<Console>>,
     Extension(peer): Extension<Peer>,
     request: Request,
@@ -33,7 +33,7 @@ pub(super) async fn enter(
         Err(response) => return response,
     };
     let field = |name| fields.get(name).map_or("", String::as_str);
-    let (user, next) = (field("user").trim(), own_path(field("next")));
+    let (user, next) = (field("user").trim(), local_path(field("next")));
     let caller = Caller {
         user,
         address: peer.address,
@@ -42,23 +42,24 @@ pub(super) async fn enter(
     let engine = &console.client.engine;
     let login = match engine.login_by_password(caller, field("password")).await {
         Ok(login) => login,
-        Err(error) => return shell::login(user, next, Some(&error.message)),
+        Err(error) => return layout::login(user, next, Some(&error.message)),
     };
-    // An expired password, or too many connections: now is the time to say so.
+    // Open a SQL session now, so that an expired password or a connection limit is reported on the login
+    // page.
     let account = Account {
         user: user.to_owned(),
         host: peer.address.to_string(),
         login: login.clone(),
         tls: peer.tls.clone(),
     };
-    if let Err(error) = console.client.ask(account, Question::default()).await {
-        return shell::login(user, next, Some(&error.message));
+    if let Err(error) = console.client.execute(account, QueryBatch::default()).await {
+        return layout::login(user, next, Some(&error.message));
     }
-    let secret = console.visitors.enter(user.to_owned(), login, peer.address);
-    Cookie::new(&headers, secret).taken_to(next, &peer)
+    let secret = console.sessions.create(user.to_owned(), login, peer.address);
+    SessionCookie::new(&headers, secret).redirect_with(next, &peer)
 }
 
-pub(super) async fn leave(order: Order) -> Response {
-    order.visit.leave();
-    order.visit.out()
+pub(super) async fn log_out(form: FormPost) -> Response {
+    form.request.end_session();
+    form.request.clear_cookie()
 }

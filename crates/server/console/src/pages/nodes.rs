@@ -1,124 +1,132 @@
-//! The cluster's nodes.
+//! Renders the cluster's nodes and their health.
 
 use axum::response::Response;
 use maud::{Markup, html};
 
-use crate::answer::{Answer, Row};
-use crate::client::{Answers, Question};
-use crate::page::{Pace, Page, Place};
-use crate::parts;
+use crate::page::{Page, RefreshRate, Section};
 use crate::queries;
-use crate::visit::Visit;
-use crate::visitors::Visitor;
+use crate::request::PageRequest;
+use crate::result_set::{ResultSet, Row};
+use crate::sessions::SessionUser;
+use crate::sql_client::{BatchResults, QueryBatch};
+use crate::widgets;
 
 struct Nodes;
 
-pub(super) async fn show(visit: Visit) -> Response {
-    visit.show(Nodes).await
+pub(super) async fn show(request: PageRequest) -> Response {
+    request.show(Nodes).await
 }
 
 impl Page for Nodes {
-    fn place(&self) -> Place {
-        Place::Nodes
+    fn section(&self) -> Section {
+        Section::Nodes
     }
 
-    fn question(&self) -> Question {
-        Question::of([queries::NODES.into()])
+    fn batch(&self) -> QueryBatch {
+        QueryBatch::of([queries::NODES.into()])
     }
 
-    fn title(&self, _: &Answers) -> String {
+    fn title(&self, _: &BatchResults) -> String {
         "Nodes".into()
     }
 
-    fn body(&self, answers: &Answers, _: &Visitor) -> Markup {
+    fn body(&self, results: &BatchResults, _: &SessionUser) -> Markup {
         html! {
             h1 { "Nodes" }
-            (parts::list(answers.answers.first(), "No node holds a lease.", |nodes| {
+            (widgets::rows_or_message(results.results.first(), "No nodes are live.", |nodes| {
                 html! {
-                    (parts::wide("Nodes", html! {
+                    (widgets::scrollable("Nodes", html! {
                         table {
                             thead { tr {
                                 th scope="col" { "Address" }
-                                th scope="col" { "Duty" }
-                                th.number scope="col" { "Schema" }
-                                th.number.less scope="col" { "Subtasks at once" }
-                                th.less scope="col" { "Scope" }
-                                th.number scope="col" { "Up for" }
-                                th.less scope="col" { "Lease until" }
+                                th scope="col" { "Role" }
+                                th.number scope="col" { "Schema version" }
+                                th.number.less scope="col" { "Task slots" }
+                                th.less scope="col" { "Service scope" }
+                                th.number scope="col" { "Uptime" }
+                                th.less scope="col" { "Lease expires" }
                                 th.least scope="col" { "Version" }
                             } }
                             tbody {
                                 @for node in nodes.rows() {
                                     tr {
                                         td { strong.whole { (node.text("INSTANCE")) } }
-                                        td { @if node.text("IS_OWNER") == "YES" { "owns schema changes" } }
+                                        td { @if node.text("IS_OWNER") == "YES" { "DDL owner" } }
                                         td.number { (node.text("SCHEMA_VERSION")) }
                                         td.number.less { (node.text("SLOTS")) }
                                         td.less { (node.text("SERVICE_SCOPE")) }
-                                        td.number { (parts::span(node.number("UPTIME_SECONDS").unwrap_or(0.0))) }
-                                        td.less { (parts::maybe_time(node.get("LEASE_END"))) }
+                                        td.number { (widgets::duration(node.number("UPTIME_SECONDS").unwrap_or(0.0))) }
+                                        td.less { (widgets::maybe_time(node.get("LEASE_END"))) }
                                         td.least { (node.text("VERSION")) }
                                     }
                                 }
                             }
                         }
                     }))
-                    p.dim { "A node that dies stays listed until its lease has run out, for some 15 s." }
+                    p.dim { "A failed node stays in the list until its lease expires, which takes about 15 s." }
                     (health(nodes))
                 }
             }))
         }
     }
 
-    fn pace(&self, _: &Answers) -> Pace {
-        Pace::Quick
+    fn refresh_rate(&self, _: &BatchResults) -> RefreshRate {
+        RefreshRate::Fast
     }
 }
 
-/// Its heading, the class that says on which screens it is left out, and what a node has there.
-type Figure = (&'static str, &'static str, fn(Row<'_>) -> Option<String>);
+/// A column of the health table: its heading, the CSS class that hides it on small screens, and a function
+/// that formats a node's value.
+type HealthColumn = (&'static str, &'static str, fn(Row<'_>) -> Option<String>);
 
-const FIGURES: [Figure; 8] = [
-    ("Processors", "", |node| {
+const HEALTH_COLUMNS: [HealthColumn; 9] = [
+    ("Queries/s", "least", |node| {
+        node.number("STATEMENTS_PER_SECOND").map(widgets::count)
+    }),
+    ("CPU", "", |node| {
         Some(format!("{} %", node.get("PROCESSOR_PERCENT")?))
     }),
-    ("p99 of statements", "least", |node| {
-        node.number("STATEMENT_P99_SECONDS").map(parts::latency)
+    ("p99 latency", "least", |node| {
+        node.number("STATEMENT_P99_SECONDS").map(widgets::latency)
     }),
     ("Memory", "", |node| {
         part(node, "MEMORY_BYTES", "MEMORY_LIMIT_BYTES")
     }),
-    ("Reserved by builds", "less", |node| {
+    ("Build memory", "less", |node| {
         part(node, "BUILD_BYTES", "BUILD_BUDGET_BYTES")
     }),
     ("Cache", "less", |node| {
         part(node, "CACHE_BYTES", "CACHE_LIMIT_BYTES")
     }),
-    ("Disk free", "least", |node| {
-        node.number("DISK_FREE_BYTES").map(parts::size)
+    ("Free disk", "least", |node| {
+        node.number("DISK_FREE_BYTES").map(widgets::size)
     }),
-    ("Store answers in", "least", |node| {
-        node.number("STORE_SECONDS").map(parts::latency)
+    ("Store latency", "least", |node| {
+        node.number("STORE_SECONDS").map(widgets::latency)
     }),
-    ("Object requests repeated", "less", |node| {
-        node.number("OBJECT_RETRIES").map(parts::count)
+    ("Object storage retries", "less", |node| {
+        node.number("OBJECT_RETRIES").map(widgets::count)
     }),
 ];
 
 fn part(node: Row<'_>, bytes: &str, limit_bytes: &str) -> Option<String> {
-    Some(parts::part_of(node.number(bytes)?, node.number(limit_bytes)?))
+    Some(widgets::size_of_limit(
+        node.number(bytes)?,
+        node.number(limit_bytes)?,
+    ))
 }
 
-/// Without what no node knows: cache and disk are those of a store within its process.
-fn health(nodes: &Answer) -> Markup {
+/// Renders the health table. A column is omitted if no node reports it, such as the cache size when the store
+/// is remote.
+fn health(nodes: &ResultSet) -> Markup {
     let known = || {
-        FIGURES
+        HEALTH_COLUMNS
             .iter()
-            .filter(|(.., figure)| nodes.rows().any(|node| figure(node).is_some()))
+            .filter(|(.., value)| nodes.rows().any(|node| value(node).is_some()))
     };
     html! {
-        h2 { "How they are" }
-        (parts::wide("How they are", html! {
+        h2 { "Health" }
+        (widgets::scrollable("Health", html! {
             table {
                 thead { tr {
                     th scope="col" { "Address" }
@@ -128,12 +136,12 @@ fn health(nodes: &Answer) -> Markup {
                     @for node in nodes.rows() {
                         tr {
                             td { strong.whole { (node.text("INSTANCE")) } }
-                            @for (_, class, figure) in known() { td.number.(class) { (figure(node).unwrap_or_default()) } }
+                            @for (_, class, value) in known() { td.number.(class) { (value(node).unwrap_or_default()) } }
                         }
                     }
                 }
             }
         }))
-        p.dim { "Of other nodes than this one as of the last renewal of their leases, at most 5 s ago." }
+        p.dim { "Figures for other nodes date from their last lease renewal, at most 5 s ago." }
     }
 }

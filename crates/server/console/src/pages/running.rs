@@ -1,47 +1,47 @@
-//! What the cluster does at this moment, and how to stop it.
+//! Renders the statements that are running on all nodes, and kills them on request.
 
 use axum::response::{Redirect, Response};
 use maud::{Markup, html};
 
 use super::statements::heading;
-use crate::client::{Answers, Question};
-use crate::orders;
-use crate::page::{Pace, Page, Place};
-use crate::parts;
+use crate::actions;
+use crate::page::{Page, RefreshRate, Section};
 use crate::queries;
-use crate::visit::{Order, Visit, own_path};
-use crate::visitors::Visitor;
+use crate::request::{FormPost, PageRequest, local_path};
+use crate::sessions::SessionUser;
+use crate::sql_client::{BatchResults, QueryBatch};
+use crate::widgets;
 
 struct Running;
 
-pub(super) async fn show(visit: Visit) -> Response {
-    visit.show(Running).await
+pub(super) async fn show(request: PageRequest) -> Response {
+    request.show(Running).await
 }
 
 impl Page for Running {
-    fn place(&self) -> Place {
-        Place::Statements
+    fn section(&self) -> Section {
+        Section::Statements
     }
 
-    fn question(&self) -> Question {
-        Question::of([queries::first(500, queries::RUNNING)])
+    fn batch(&self) -> QueryBatch {
+        QueryBatch::of([queries::first(500, queries::RUNNING)])
     }
 
-    fn title(&self, _: &Answers) -> String {
+    fn title(&self, _: &BatchResults) -> String {
         "Running statements".into()
     }
 
-    fn head(&self, _: &Answers) -> Markup {
+    fn head(&self, _: &BatchResults) -> Markup {
         heading("/statements/running")
     }
 
-    fn body(&self, answers: &Answers, visitor: &Visitor) -> Markup {
+    fn body(&self, results: &BatchResults, viewer: &SessionUser) -> Markup {
         html! {
-            (parts::list(answers.answers.first(), "Nothing runs right now, on no node.", |running| {
-                parts::wide("Running statements", html! {
+            (widgets::rows_or_message(results.results.first(), "No statements are running.", |running| {
+                widgets::scrollable("Running statements", html! {
                     table {
                         thead { tr {
-                            th.number scope="col" { "For" }
+                            th.number scope="col" { "Elapsed" }
                             th scope="col" { "Statement" }
                             th scope="col" { "User" }
                             th.less scope="col" { "Node" }
@@ -51,12 +51,12 @@ impl Page for Running {
                         tbody {
                             @for statement in running.rows() {
                                 tr {
-                                    td.number { (parts::span(statement.number("TIME").unwrap_or(0.0))) }
+                                    td.number { (widgets::duration(statement.number("TIME").unwrap_or(0.0))) }
                                     td { code { (statement.text("INFO")) } }
                                     td { (statement.text("USER")) }
                                     td.less { (statement.text("INSTANCE")) }
-                                    td.number.less { (parts::size(statement.number("MEM").unwrap_or(0.0))) }
-                                    td { (kill_button(visitor, statement.text("ID"), true, "/statements/running")) }
+                                    td.number.less { (widgets::size(statement.number("MEM").unwrap_or(0.0))) }
+                                    td { (kill_button(viewer, statement.text("ID"), true, "/statements/running")) }
                                 }
                             }
                         }
@@ -66,30 +66,35 @@ impl Page for Running {
         }
     }
 
-    fn pace(&self, _: &Answers) -> Pace {
-        Pace::Quick
+    fn refresh_rate(&self, _: &BatchResults) -> RefreshRate {
+        RefreshRate::Fast
     }
 }
 
-/// Ends a connection, or only its statement.
-pub(super) fn kill_button(visitor: &Visitor, connection: &str, only_statement: bool, back: &str) -> Markup {
-    let (act, word) = match only_statement {
+/// Renders a button that kills a connection, or only its current statement.
+pub(super) fn kill_button(
+    viewer: &SessionUser,
+    connection: &str,
+    only_statement: bool,
+    back: &str,
+) -> Markup {
+    let (act, label) = match only_statement {
         true => ("statement", "Stop"),
         false => ("connection", "Kill"),
     };
-    parts::order(
-        visitor,
+    widgets::post_form(
+        viewer,
         "/kill",
         html! {
             input type="hidden" name="back" value=(back);
             input type="hidden" name="connection" value=(connection);
-            button.bad name="act" value=(act) aria-label=(format!("{word} connection {connection}")) { (word) }
+            button.bad name="act" value=(act) aria-label=(format!("{label} connection {connection}")) { (label) }
         },
     )
 }
 
-pub(super) async fn kill(order: Order) -> Result<Redirect, Response> {
-    let back = own_path(order.fields.get("back"));
-    order.visit.run(orders::kill(&order.fields), back).await?;
+pub(super) async fn kill(form: FormPost) -> Result<Redirect, Response> {
+    let back = local_path(form.fields.get("back"));
+    form.request.run(actions::kill(&form.fields), back).await?;
     Ok(Redirect::to(back))
 }

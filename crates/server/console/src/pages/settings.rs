@@ -1,17 +1,17 @@
-//! Flags of nodes and system variables: what is set where, and what differs from the default.
+//! Renders the nodes' startup flags and the global variables, with their defaults.
 
 use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use crate::answer::{Answer, Row};
-use crate::client::{Answers, Question};
-use crate::page::{Pace, Page, Place};
-use crate::parts;
+use crate::page::{Page, RefreshRate, Section};
 use crate::queries;
-use crate::visit::Visit;
-use crate::visitors::Visitor;
+use crate::request::PageRequest;
+use crate::result_set::{ResultSet, Row};
+use crate::sessions::SessionUser;
+use crate::sql_client::{BatchResults, QueryBatch};
+use crate::widgets;
 
 #[derive(Deserialize)]
 pub(super) struct Settings {
@@ -19,59 +19,59 @@ pub(super) struct Settings {
     search: String,
 }
 
-pub(super) async fn show(visit: Visit, Query(settings): Query<Settings>) -> Response {
-    visit.show(settings).await
+pub(super) async fn show(request: PageRequest, Query(settings): Query<Settings>) -> Response {
+    request.show(settings).await
 }
 
 impl Page for Settings {
-    fn place(&self) -> Place {
-        Place::Settings
+    fn section(&self) -> Section {
+        Section::Settings
     }
 
-    fn question(&self) -> Question {
-        Question::of([
+    fn batch(&self) -> QueryBatch {
+        QueryBatch::of([
             queries::settings(&self.search),
             queries::node_settings(&self.search),
         ])
     }
 
-    fn title(&self, _: &Answers) -> String {
+    fn title(&self, _: &BatchResults) -> String {
         "Settings".into()
     }
 
-    fn head(&self, _: &Answers) -> Markup {
+    fn head(&self, _: &BatchResults) -> Markup {
         html! {
             h1 { "Settings" }
             form.filter method="get" role="search" {
                 label.sr for="search" { "Search" }
-                input id="search" name="search" type="search" value=(self.search) placeholder="Name of a flag or variable";
+                input id="search" name="search" type="search" value=(self.search) placeholder="Flag or variable name";
                 button { "Search" }
             }
         }
     }
 
-    fn body(&self, answers: &Answers, _: &Visitor) -> Markup {
+    fn body(&self, results: &BatchResults, _: &SessionUser) -> Markup {
         html! {
-            @if answers.may_see {
-                h2 { "Of each node" }
-                (parts::list(answers.answers.get(1), "Nothing like that is set for a node.", of_nodes))
+            @if results.has_process_privilege {
+                h2 { "Node settings" }
+                (widgets::rows_or_message(results.results.get(1), "No node settings match.", node_settings_table))
             }
-            h2 { "Variables" }
-            (parts::list(answers.answers.first(), "No variable is called like that.", |variables| {
-                of_cluster(variables, !self.search.trim().is_empty())
+            h2 { "Global variables" }
+            (widgets::rows_or_message(results.results.first(), "No variables match.", |variables| {
+                global_variables(variables, !self.search.trim().is_empty())
             }))
         }
     }
 
-    fn pace(&self, _: &Answers) -> Pace {
-        Pace::Still
+    fn refresh_rate(&self, _: &BatchResults) -> RefreshRate {
+        RefreshRate::Never
     }
 }
 
-fn of_nodes(settings: &Answer) -> Markup {
+fn node_settings_table(settings: &ResultSet) -> Markup {
     html! {
-        p.dim { "What nodes were started with, and variables that differ among them. What is not the same on all is bold." }
-        (parts::wide("Settings of each node", html! {
+        p.dim { "Startup flags, and variables that differ between nodes. Bold rows differ between nodes." }
+        (widgets::scrollable("Node settings", html! {
             table.even {
                 thead { tr {
                     th scope="col" { "Setting" }
@@ -95,27 +95,28 @@ fn of_nodes(settings: &Answer) -> Markup {
     }
 }
 
-/// Hundreds have their defaults. They are folded away unless one is looked for: laying them out takes longer than all else.
-fn of_cluster(variables: &Answer, is_searched: bool) -> Markup {
+/// Renders the global variables. Those with default values are collapsed unless the user searches, because
+/// laying out hundreds of rows would dominate the page's load time.
+fn global_variables(variables: &ResultSet, is_searched: bool) -> Markup {
     let (changed, others): (Vec<Row<'_>>, Vec<_>) = variables
         .rows()
         .partition(|variable| variable.text("IS_CHANGED") == "1");
     html! {
-        p.dim { "Of the whole cluster. SET GLOBAL changes them." }
+        p.dim { "These apply to the whole cluster. Change them with SET GLOBAL." }
         @if !changed.is_empty() {
-            (listed("Variables that were changed", &changed, true))
+            (variable_table("Changed variables", &changed, true))
         }
         @if !others.is_empty() {
             details.folded open[is_searched] {
-                summary { "As by default (" (others.len()) ")" }
-                (listed("Variables as by default", &others, false))
+                summary { "Variables with default values (" (others.len()) ")" }
+                (variable_table("Variables with default values", &others, false))
             }
         }
     }
 }
 
-fn listed(title: &str, variables: &[Row<'_>], are_changed: bool) -> Markup {
-    parts::wide(
+fn variable_table(title: &str, variables: &[Row<'_>], are_changed: bool) -> Markup {
+    widgets::scrollable(
         title,
         html! {
             table.even {

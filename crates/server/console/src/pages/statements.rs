@@ -1,49 +1,50 @@
-//! What statements have taken, on all nodes: by their digests, the plans of one and indexes that would help it, and the slow ones.
+//! Renders the statement statistics of all nodes: digests, the plans of one digest, recommended indexes and
+//! slow statements.
 
 use axum::extract::Path;
 use axum::response::Response;
 use maud::{Markup, html};
 
 use super::change::address;
-use crate::answer::{Answer, Row};
-use crate::client::{Answers, Question};
-use crate::page::{Pace, Page, Place};
-use crate::visit::{Order, Visit};
-use crate::visitors::Visitor;
-use crate::{orders, parts, queries};
+use crate::page::{Page, RefreshRate, Section};
+use crate::request::{FormPost, PageRequest};
+use crate::result_set::{ResultSet, Row};
+use crate::sessions::SessionUser;
+use crate::sql_client::{BatchResults, QueryBatch};
+use crate::{actions, queries, widgets};
 
 const SHOWN: usize = 100;
-/// Each has its texts in full.
+/// Fewer plans are shown, because each includes its full SQL text.
 const PLANS_SHOWN: usize = 10;
 
 const VIEWS: [(&str, &str); 3] = [
     ("/statements", "By total time"),
     ("/statements/slow", "Slow"),
-    ("/statements/running", "Running now"),
+    ("/statements/running", "Running"),
 ];
 
 enum Statements {
     ByTime,
     Slow,
     PlansOf(String),
-    IndexesFor(Question),
+    IndexesFor(QueryBatch),
 }
 
-pub(super) async fn by_time(visit: Visit) -> Response {
-    visit.show(Statements::ByTime).await
+pub(super) async fn by_time(request: PageRequest) -> Response {
+    request.show(Statements::ByTime).await
 }
 
-pub(super) async fn slow(visit: Visit) -> Response {
-    visit.show(Statements::Slow).await
+pub(super) async fn slow(request: PageRequest) -> Response {
+    request.show(Statements::Slow).await
 }
 
-pub(super) async fn plans(visit: Visit, Path(digest): Path<String>) -> Response {
-    visit.show(Statements::PlansOf(digest)).await
+pub(super) async fn plans(request: PageRequest, Path(digest): Path<String>) -> Response {
+    request.show(Statements::PlansOf(digest)).await
 }
 
-pub(super) async fn recommend(Order { visit, fields }: Order) -> Response {
-    visit
-        .show(Statements::IndexesFor(orders::recommend(&fields)))
+pub(super) async fn recommend(FormPost { request, fields }: FormPost) -> Response {
+    request
+        .show(Statements::IndexesFor(actions::recommend(&fields)))
         .await
 }
 
@@ -59,146 +60,146 @@ pub(super) fn heading(current: &str) -> Markup {
 }
 
 impl Page for Statements {
-    fn place(&self) -> Place {
-        Place::Statements
+    fn section(&self) -> Section {
+        Section::Statements
     }
 
-    fn question(&self) -> Question {
-        Question::of([match self {
+    fn batch(&self) -> QueryBatch {
+        QueryBatch::of([match self {
             Statements::ByTime => queries::first(SHOWN, queries::DIGESTS),
             Statements::Slow => queries::first(SHOWN, queries::SLOW),
             Statements::PlansOf(digest) => queries::first(PLANS_SHOWN, &queries::plans(digest)),
-            Statements::IndexesFor(question) => return question.clone(),
+            Statements::IndexesFor(batch) => return batch.clone(),
         }])
     }
 
-    fn title(&self, _: &Answers) -> String {
+    fn title(&self, _: &BatchResults) -> String {
         match self {
             Statements::ByTime => "Statements".into(),
             Statements::Slow => "Slow statements".into(),
             Statements::PlansOf(digest) => format!("Statement {digest}"),
-            Statements::IndexesFor(_) => "Suggested indexes".into(),
+            Statements::IndexesFor(_) => "Recommended indexes".into(),
         }
     }
 
-    fn body(&self, answers: &Answers, visitor: &Visitor) -> Markup {
-        let answer = answers.answers.first();
+    fn body(&self, results: &BatchResults, viewer: &SessionUser) -> Markup {
+        let result = results.results.first();
         html! {
             @match self {
                 Statements::ByTime => {
                     (heading("/statements"))
-                    (parts::list(answer, "No statement has run yet, or tidb_enable_stmt_summary is OFF.", digest_table))
+                    (widgets::rows_or_message(result, "No statements have run yet, or tidb_enable_stmt_summary is OFF.", digest_table))
                 },
                 Statements::Slow => {
                     (heading("/statements/slow"))
-                    (parts::list(answer, "No statement has taken longer than ilmenite_slow_statement_ms.", slow_table))
+                    (widgets::rows_or_message(result, "No statements have taken longer than ilmenite_slow_statement_ms.", slow_table))
                 },
                 Statements::PlansOf(digest) => {
                     h1 { "Statement " span.dim { (digest) } }
-                    (parts::list(answer, "No node knows such a statement.", |plans| plan_table(plans, visitor)))
+                    (widgets::rows_or_message(result, "No node has statistics for this digest.", |plans| plan_table(plans, viewer)))
                 },
                 Statements::IndexesFor(_) => {
-                    h1 { "Suggested indexes" }
-                    (parts::list(answer, "No index was found by which it would read far fewer rows.", index_list))
+                    h1 { "Recommended indexes" }
+                    (widgets::rows_or_message(result, "No new index would substantially reduce the rows that this statement reads.", index_list))
                 },
             }
-            @if !answers.may_see { p.dim { "Without the privilege PROCESS you see only your own." } }
+            @if !results.has_process_privilege { p.dim { "Without the PROCESS privilege, you see only your own statements." } }
         }
     }
 
-    /// Each look asks every node for all that it has.
-    fn pace(&self, _: &Answers) -> Pace {
-        Pace::Still
+    /// These pages do not update, because each rendering fetches the complete statistics of every node.
+    fn refresh_rate(&self, _: &BatchResults) -> RefreshRate {
+        RefreshRate::Never
     }
 }
 
-/// Rows with what they have taken, each behind the cell that says what it is.
-fn sums(label: &str, rows: &Answer, what: impl Fn(Row<'_>) -> Markup) -> Markup {
+/// Renders a table of latency totals. `describe` renders the first cell of each row.
+fn totals_table(label: &str, rows: &ResultSet, describe: impl Fn(Row<'_>) -> Markup) -> Markup {
     let table = html! {
         table {
             thead { tr {
                 th scope="col" { (label) }
-                th.number scope="col" { "Total" }
-                th.number.least scope="col" { "Runs" }
-                th.number scope="col" { "Mean" }
-                th.number.least scope="col" { "Longest" }
+                th.number scope="col" { "Total time" }
+                th.number.least scope="col" { "Executions" }
+                th.number scope="col" { "Mean time" }
+                th.number.least scope="col" { "Max time" }
                 th.number.less scope="col" { "Errors" }
             } }
             tbody {
                 @for row in rows.rows() {
                     @let number = |column| row.number(column).unwrap_or(0.0);
                     tr {
-                        td { (what(row)) }
-                        td.number { (parts::latency(number("SUM_LATENCY") / 1e9)) }
-                        td.number.least { (parts::count(number("EXEC_COUNT"))) }
-                        td.number { (parts::latency(number("SUM_LATENCY") / 1e9 / number("EXEC_COUNT").max(1.0))) }
-                        td.number.least { (parts::latency(number("MAX_LATENCY") / 1e9)) }
-                        td.number.less { (parts::count(number("SUM_ERRORS"))) }
+                        td { (describe(row)) }
+                        td.number { (widgets::latency(number("SUM_LATENCY") / 1e9)) }
+                        td.number.least { (widgets::count(number("EXEC_COUNT"))) }
+                        td.number { (widgets::latency(number("SUM_LATENCY") / 1e9 / number("EXEC_COUNT").max(1.0))) }
+                        td.number.least { (widgets::latency(number("MAX_LATENCY") / 1e9)) }
+                        td.number.less { (widgets::count(number("SUM_ERRORS"))) }
                     }
                 }
             }
         }
     };
-    parts::wide(label, table)
+    widgets::scrollable(label, table)
 }
 
 fn link(digest: &str, text: &str) -> Markup {
     let text = if text.is_empty() { "(only a comment)" } else { text };
-    html! { a href=(format!("/statements/{digest}")) { (parts::excerpt(text)) } }
+    html! { a href=(format!("/statements/{digest}")) { (widgets::excerpt(text)) } }
 }
 
-fn digest_table(digests: &Answer) -> Markup {
+fn digest_table(digests: &ResultSet) -> Markup {
     html! {
-        (sums("Statement", digests, |row| html! {
+        (totals_table("Statement", digests, |row| html! {
             @match row.get("DIGEST") {
                 Some(digest) => { (link(digest, row.text("DIGEST_TEXT"))) " " span.kind { (row.text("SCHEMA_NAME")) } },
-                None => span.dim { "All that have made room for newer ones" },
+                None => span.dim { "Other statements (evicted from the summary)" },
             }
-            @if row.number("PLANS") > Some(1.0) { div.note { "Has run by " (row.text("PLANS")) " plans." } }
+            @if row.number("PLANS") > Some(1.0) { div.note { "Executed with " (row.text("PLANS")) " different plans." } }
         }))
-        p.dim { "The first " (SHOWN) " at most, of all nodes since each was started." }
+        p.dim { "Totals cover all nodes since each node started. At most " (SHOWN) " statements are shown." }
     }
 }
 
-fn plan_table(plans: &Answer, visitor: &Visitor) -> Markup {
+fn plan_table(plans: &ResultSet, viewer: &SessionUser) -> Markup {
     html! {
         @if let Some(newest) = plans.first() { pre.statement tabindex="0" { (newest.text("DIGEST_TEXT")) } }
-        (sums("Plan", plans, |row| html! {
+        (totals_table("Plan", plans, |row| html! {
             strong { (row.get("PLAN_DIGEST").map_or("None", |_| row.text("PLAN"))) } " "
             span.kind { (row.text("SCHEMA_NAME")) " " (row.text("PLAN_DIGEST")) }
-            div.dim { (parts::maybe_time(row.get("FIRST_SEEN"))) " to " (parts::maybe_time(row.get("LAST_SEEN"))) }
+            div.dim { (widgets::maybe_time(row.get("FIRST_SEEN"))) " to " (widgets::maybe_time(row.get("LAST_SEEN"))) }
             code { (row.text("QUERY_SAMPLE_TEXT")) }
             @if row.get("PLAN_DIGEST").is_some() {
-                (parts::order(visitor, "/recommend", html! {
+                (widgets::post_form(viewer, "/recommend", html! {
                     input type="hidden" name="database" value=(row.text("SCHEMA_NAME"));
-                    button name="statement" value=(row.text("QUERY_SAMPLE_TEXT")) { "Look for an index" }
+                    button name="statement" value=(row.text("QUERY_SAMPLE_TEXT")) { "Recommend an index" }
                 }))
             }
         }))
     }
 }
 
-fn index_list(indexes: &Answer) -> Markup {
+fn index_list(indexes: &ResultSet) -> Markup {
     html! {
         @for index in indexes.rows() {
-            @let rows = |column| parts::count(index.number(column).unwrap_or(0.0));
+            @let rows = |column| widgets::count(index.number(column).unwrap_or(0.0));
             @let statement = index.text("create_index_statement");
             pre.statement { (statement) }
             p {
-                "Planned as if it were there, the statement reads about " (rows("est_rows_after")) " rows instead of " (rows("est_rows_before")) ". "
-                a href=(address(index.text("database"), statement)) { "Add it…" }
+                "With this index, the statement would read about " (rows("est_rows_after")) " rows instead of " (rows("est_rows_before")) ". "
+                a href=(address(index.text("database"), statement)) { "Add this index…" }
             }
         }
     }
 }
 
-fn slow_table(slow: &Answer) -> Markup {
+fn slow_table(slow: &ResultSet) -> Markup {
     let table = html! {
         table {
             thead { tr {
                 th scope="col" { "Statement" }
-                th.number scope="col" { "Took" }
-                th.least scope="col" { "Ended" }
+                th.number scope="col" { "Duration" }
+                th.least scope="col" { "Finished" }
                 th.less scope="col" { "User" }
                 th.less scope="col" { "Node" }
             } }
@@ -207,10 +208,10 @@ fn slow_table(slow: &Answer) -> Markup {
                     tr {
                         td {
                             (link(row.text("Digest"), row.text("Query")))
-                            @if row.get("Prev_plan_digest").is_some() { div.note { "It had another plan before." } }
+                            @if row.get("Prev_plan_digest").is_some() { div.note { "The plan has changed." } }
                         }
-                        td.number { (parts::latency(row.number("Query_time").unwrap_or(0.0))) }
-                        td.least { (parts::time(row.text("Time"))) }
+                        td.number { (widgets::latency(row.number("Query_time").unwrap_or(0.0))) }
+                        td.least { (widgets::time(row.text("Time"))) }
                         td.less { (row.text("User")) }
                         td.less { (row.text("INSTANCE")) }
                     }
@@ -218,5 +219,5 @@ fn slow_table(slow: &Answer) -> Markup {
             }
         }
     };
-    parts::wide("Slow statements", table)
+    widgets::scrollable("Slow statements", table)
 }

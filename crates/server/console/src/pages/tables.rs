@@ -1,4 +1,4 @@
-//! Tables of a database: how large they are, and which of their indexes are used, and which others make superfluous.
+//! Renders a database's tables with their sizes, and points out unused and redundant indexes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,29 +10,31 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::change::address;
-use super::heat::heat_map;
-use crate::answer::{Answer, Row};
-use crate::client::{Answers, FollowUp, Question};
-use crate::page::{Pace, Page, Place};
-use crate::visit::Visit;
-use crate::visitors::Visitor;
-use crate::{parts, queries};
+use super::heat_map::heat_map;
+use crate::page::{Page, RefreshRate, Section};
+use crate::request::PageRequest;
+use crate::result_set::{ResultSet, Row};
+use crate::sessions::SessionUser;
+use crate::sql_client::{BatchResults, FollowUp, QueryBatch};
+use crate::{queries, widgets};
 
 const SHOWN: usize = 100;
+/// The minimum observation time before dropping an index is suggested, so that weekly workloads have run.
+const OBSERVATION_SECONDS: f64 = 7.0 * 86_400.0;
 
 #[derive(Deserialize)]
 pub(super) struct Tables {
     #[serde(default)]
     database: String,
-    /// The one whose columns are shown.
+    /// The table whose columns are shown.
     #[serde(default)]
     table: String,
-    /// A part of their names.
+    /// Text that the table names must contain.
     #[serde(default)]
     search: String,
 }
 
-/// An index, by its columns as they are written in its definition.
+/// An index, with its columns as they appear in its definition.
 struct Index<'a> {
     name: &'a str,
     columns: Vec<String>,
@@ -40,14 +42,15 @@ struct Index<'a> {
     is_visible: bool,
 }
 
-pub(super) async fn show(visit: Visit, Query(tables): Query<Tables>) -> Response {
-    visit.show(tables).await
+pub(super) async fn show(request: PageRequest, Query(tables): Query<Tables>) -> Response {
+    request.show(tables).await
 }
 
-/// Their indexes, and how much those are read. By name: to find the largest again would have the store measure all tables again.
-fn of_shown_tables(database: String) -> FollowUp {
-    Arc::new(move |answers| {
-        let tables = answers.get(1).into_iter().flatten().flat_map(Answer::rows);
+/// Queries the indexes of the listed tables and their usage. The tables are selected by name, because
+/// selecting the largest again would measure all tables a second time.
+fn index_queries(database: String) -> FollowUp {
+    Arc::new(move |results| {
+        let tables = results.get(1).into_iter().flatten().flat_map(ResultSet::rows);
         let names: Vec<&str> = tables.take(SHOWN).map(|table| table.text("TABLE_NAME")).collect();
         if names.is_empty() {
             return Vec::new();
@@ -60,17 +63,17 @@ fn of_shown_tables(database: String) -> FollowUp {
 }
 
 impl Page for Tables {
-    fn place(&self) -> Place {
-        Place::Tables
+    fn section(&self) -> Section {
+        Section::Tables
     }
 
-    fn question(&self) -> Question {
+    fn batch(&self) -> QueryBatch {
         let databases = queries::DATABASES.to_owned();
         match self.database.as_str() {
-            "" => Question::of([databases]),
-            database => Question {
-                then: Some(of_shown_tables(database.to_owned())),
-                ..Question::of([
+            "" => QueryBatch::of([databases]),
+            database => QueryBatch {
+                then: Some(index_queries(database.to_owned())),
+                ..QueryBatch::of([
                     databases,
                     queries::first(SHOWN + 1, &queries::tables(database, &self.search)),
                     queries::hot_ranges(database),
@@ -80,26 +83,26 @@ impl Page for Tables {
         }
     }
 
-    fn title(&self, _: &Answers) -> String {
+    fn title(&self, _: &BatchResults) -> String {
         match self.database.as_str() {
             "" => "Tables".into(),
             database => format!("{database} · Tables"),
         }
     }
 
-    fn body(&self, answers: &Answers, _: &Visitor) -> Markup {
-        let databases = answers.answers.first();
+    fn body(&self, results: &BatchResults, _: &SessionUser) -> Markup {
+        let databases = results.results.first();
         let nothing = match self.search.trim() {
             "" => "This database has no tables.",
-            _ => "No table is called like that.",
+            _ => "No tables match.",
         };
         html! {
             h1 { "Tables" }
-            (parts::list(databases, "Your account sees no database.", |databases| html! {
+            (widgets::rows_or_message(databases, "Your account has no privileges on any database.", |databases| html! {
                 ul.choices aria-label="Databases" {
                     @for row in databases.rows() {
                         @let name = row.text("SCHEMA_NAME");
-                        li { a href=(format!("/tables?database={}", parts::encoded(name))) aria-current=[(name == self.database).then_some("true")] { (name) } }
+                        li { a href=(format!("/tables?database={}", widgets::encoded(name))) aria-current=[(name == self.database).then_some("true")] { (name) } }
                     }
                 }
             }))
@@ -109,50 +112,50 @@ impl Page for Tables {
                 form.filter method="get" action="/tables" role="search" {
                     input type="hidden" name="database" value=(self.database);
                     label.sr for="search" { "Search" }
-                    input id="search" name="search" type="search" value=(self.search) placeholder="Name of a table";
+                    input id="search" name="search" type="search" value=(self.search) placeholder="Table name";
                     button { "Search" }
                 }
             }
-            (parts::list(answers.answers.get(1), nothing, |tables| {
-                let answer = |at: usize| answers.answers.get(at).and_then(|answer| answer.as_ref().ok());
-                self.table(tables, answer(4), answer(5), answer(3))
+            (widgets::rows_or_message(results.results.get(1), nothing, |tables| {
+                let result = |at: usize| results.results.get(at).and_then(|result| result.as_ref().ok());
+                self.table(tables, result(4), result(5), result(3))
             }))
-            @for error in answers.answers.iter().skip(4).filter_map(|answer| answer.as_ref().err()) { (parts::trouble(error)) }
-            @if let Some(cells) = answers.answers.get(2) {
-                h2 { "Where rows are written" }
-                (parts::list(Some(cells), "None was in the last half hour.", heat_map))
+            @for error in results.results.iter().skip(4).filter_map(|result| result.as_ref().err()) { (widgets::error_notice(error)) }
+            @if let Some(cells) = results.results.get(2) {
+                h2 { "Write hotspots" }
+                (widgets::rows_or_message(Some(cells), "No rows were written in the last 30 minutes.", heat_map))
             }
         }
     }
 
-    fn pace(&self, _: &Answers) -> Pace {
-        Pace::Still
+    fn refresh_rate(&self, _: &BatchResults) -> RefreshRate {
+        RefreshRate::Never
     }
 }
 
 impl Tables {
     fn table(
         &self,
-        tables: &Answer,
-        indexes: Option<&Answer>,
-        usage: Option<&Answer>,
-        columns: Option<&Answer>,
+        tables: &ResultSet,
+        indexes: Option<&ResultSet>,
+        usage: Option<&ResultSet>,
+        columns: Option<&ResultSet>,
     ) -> Markup {
         let usage: BTreeMap<_, _> = usage
             .into_iter()
-            .flat_map(Answer::rows)
+            .flat_map(ResultSet::rows)
             .map(|row| ((row.text("TABLE_NAME"), row.text("INDEX_NAME")), row))
             .collect();
         let by_table = indexes.map(indexes_by_table).unwrap_or_default();
         html! {
-            (parts::wide("Tables", html! {
+            (widgets::scrollable("Tables", html! {
                 table {
                     thead { tr {
                         th scope="col" { "Table" }
                         th.number scope="col" { "Rows" }
-                        th.number.least scope="col" { "Data" }
-                        th.number.least scope="col" { "Indexes" }
-                        th scope="col" { "Indexed by" }
+                        th.number.least scope="col" { "Data size" }
+                        th.number.least scope="col" { "Index size" }
+                        th scope="col" { "Indexes" }
                     } }
                     tbody {
                         @for table in tables.rows().take(SHOWN) {
@@ -160,30 +163,30 @@ impl Tables {
                             @let indexes = by_table.get(name).map_or(&[][..], Vec::as_slice);
                             tr {
                                 td {
-                                    a href=(format!("/tables?database={}&search={}&table={}#columns", parts::encoded(&self.database), parts::encoded(&self.search), parts::encoded(name))) { strong { (name) } }
+                                    a href=(format!("/tables?database={}&search={}&table={}#columns", widgets::encoded(&self.database), widgets::encoded(&self.search), widgets::encoded(name))) { strong { (name) } }
                                     @if table.text("TABLE_TYPE") != "BASE TABLE" { " " span.kind { (table.text("TABLE_TYPE").to_lowercase()) } }
                                     @if let Some(columns) = columns.filter(|_| name == self.table) { (self.columns(table, columns)) }
                                 }
-                                td.number { (number(table, "TABLE_ROWS", parts::count)) }
-                                td.number.least { (number(table, "DATA_LENGTH", parts::size)) }
-                                td.number.least { (number(table, "INDEX_LENGTH", parts::size)) }
-                                td { @for index in indexes { (self.index(name, index, indexes, usage.get(&(name, index.name)))) } }
+                                td.number { (number(table, "TABLE_ROWS", widgets::count)) }
+                                td.number.least { (number(table, "DATA_LENGTH", widgets::size)) }
+                                td.number.least { (number(table, "INDEX_LENGTH", widgets::size)) }
+                                td { @for index in indexes { (self.index(table, index, indexes, usage.get(&(name, index.name)))) } }
                             }
                         }
                     }
                 }
             }))
-            p.dim { "Rows and sizes are the store's estimates." }
+            p.dim { "Row counts and sizes are estimates. Dropping an index is suggested only after its usage has been observed for a week." }
             @if tables.rows().len() > SHOWN {
-                p.dim { "There are more tables; these are the " (SHOWN) " largest. The search finds the others." }
+                p.dim { "Only the " (SHOWN) " largest tables are shown. Use the search to find others." }
             }
             @if indexes.is_some_and(|indexes| indexes.is_truncated) {
-                p.notice { "They have more indexes than are shown. Search for fewer tables." }
+                p.notice { "Some indexes are not shown. Narrow the search to see them." }
             }
         }
     }
 
-    fn columns(&self, table: Row<'_>, columns: &Answer) -> Markup {
+    fn columns(&self, table: Row<'_>, columns: &ResultSet) -> Markup {
         let add = format!("ALTER TABLE {} ADD INDEX (", identifier(&self.table));
         html! {
             div id="columns" {
@@ -195,28 +198,26 @@ impl Tables {
         }
     }
 
-    fn index(&self, table: &str, index: &Index<'_>, all: &[Index<'_>], usage: Option<&Row<'_>>) -> Markup {
-        let reads = usage.and_then(|usage| usage.number("QUERY_TOTAL"));
-        // A unique one does its work without being read.
-        let unused = usage.filter(|_| reads == Some(0.0) && !index.is_unique);
-        let drop = format!(
+    fn index(&self, table: Row<'_>, index: &Index<'_>, all: &[Index<'_>], usage: Option<&Row<'_>>) -> Markup {
+        let usage_number = |column| usage.and_then(|usage| usage.number(column));
+        let uses = usage_number("QUERY_TOTAL");
+        // The index may have been created or renamed by the table's last schema change, and the counters
+        // restart with each node.
+        let observed = usage_number("COUNTED_SECONDS").zip(table.number("UNCHANGED_SECONDS"));
+        let observed = observed.map(|(counted, unchanged)| counted.min(unchanged));
+        let statement = format!(
             "ALTER TABLE {} DROP INDEX {}",
-            identifier(table),
+            identifier(table.text("TABLE_NAME")),
             identifier(index.name)
         );
-        let drop = html! { a href=(address(&self.database, &drop)) { "Drop " (index.name) "…" } };
-        let wider = all.iter().find(|other| other.makes_superfluous(index));
+        let wider = all.iter().find(|other| other.makes_redundant(index));
         html! {
             div.index {
                 (index.name) " " span.dim { "(" (index.columns.join(", ")) ")" }
                 @if index.is_unique { " " span.kind { "unique" } }
                 @if !index.is_visible { " " span.kind { "invisible" } }
-                @if let Some(reads) = reads.filter(|reads| *reads > 0.0) { " " span.kind { "used " (parts::count(reads)) " ×" } }
-                @if let Some(wider) = wider {
-                    div.note { (wider.name) " begins with the same columns. " (drop) }
-                } @else if let Some(usage) = unused {
-                    div.note { "In no plan since " (parts::maybe_time(usage.get("COUNTED_SINCE"))) ". " (drop) }
-                }
+                @if let Some(uses) = uses.filter(|uses| *uses > 0.0) { " " span.kind { "uses: " (widgets::count(uses)) } }
+                (index.advice(wider, uses, observed, &address(&self.database, &statement)))
             }
         }
     }
@@ -226,7 +227,7 @@ fn number(row: Row<'_>, column: &str, draw: fn(f64) -> String) -> String {
     row.number(column).map(draw).unwrap_or_default()
 }
 
-fn indexes_by_table(rows: &Answer) -> BTreeMap<&str, Vec<Index<'_>>> {
+fn indexes_by_table(rows: &ResultSet) -> BTreeMap<&str, Vec<Index<'_>>> {
     let mut tables: BTreeMap<&str, Vec<Index<'_>>> = BTreeMap::new();
     for row in rows.rows() {
         let (indexes, name) = (
@@ -252,10 +253,38 @@ fn indexes_by_table(rows: &Answer) -> BTreeMap<&str, Vec<Index<'_>>> {
 }
 
 impl Index<'_> {
-    /// Whatever the other is good for, this one is, too. What a unique one forbids no other does.
-    fn makes_superfluous(&self, other: &Index<'_>) -> bool {
+    /// Renders a note if the index is redundant because of `wider`, or is unused. The note links to
+    /// `drop_url` only if usage has been observed for `OBSERVATION_SECONDS`.
+    fn advice(
+        &self,
+        wider: Option<&Index<'_>>,
+        uses: Option<f64>,
+        observed_seconds: Option<f64>,
+        drop_url: &str,
+    ) -> Markup {
+        let observed = observed_seconds.unwrap_or(0.0);
+        let finding = match wider {
+            Some(wider) => format!("Redundant: {} begins with the same columns.", wider.name),
+            // A unique index enforces its constraint even if no query reads it.
+            None if uses == Some(0.0) && !self.is_unique => {
+                format!("Not used in {} of observation.", widgets::duration(observed))
+            }
+            None => return html! {},
+        };
+        html! {
+            @if observed >= OBSERVATION_SECONDS {
+                div.note { (finding) " " a href=(drop_url) { "Drop " (self.name) "…" } }
+            } @else {
+                div.note.dim { (finding) }
+            }
+        }
+    }
+
+    /// Returns whether this index serves every query that `other` serves. A unique index is never redundant,
+    /// because it enforces a constraint.
+    fn makes_redundant(&self, other: &Index<'_>) -> bool {
         let is_longer = self.columns.len() > other.columns.len();
-        // Of two that are the same, the later one goes.
+        // Of two identical indexes, the one whose name sorts last is redundant.
         let is_first =
             self.columns.len() == other.columns.len() && (self.is_unique || self.name < other.name);
         self.is_visible
@@ -271,7 +300,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_index_is_superfluous_where_another_begins_with_it() {
+    fn dropping_an_index_is_suggested_only_after_a_week_of_observation() {
+        let index = |name, is_unique| Index {
+            name,
+            columns: vec!["x".into()],
+            is_unique,
+            is_visible: true,
+        };
+        let (plain, unique) = (index("plain", false), index("unique", true));
+        let suggests = |index: &Index<'_>, wider: Option<&Index<'_>>, uses: f64, days: Option<f64>| {
+            let advice = index.advice(wider, Some(uses), days.map(|days| days * 86_400.0), "/drop");
+            advice.into_string().contains("/drop")
+        };
+        for (wider, uses) in [(None, 0.0), (Some(&unique), 5.0)] {
+            assert!(suggests(&plain, wider, uses, Some(7.0)));
+            assert!(!suggests(&plain, wider, uses, Some(6.99)));
+            assert!(!suggests(&plain, wider, uses, None));
+        }
+        assert!(!suggests(&plain, None, 1.0, Some(30.0)));
+        assert!(!suggests(&unique, None, 0.0, Some(30.0)));
+    }
+
+    #[test]
+    fn index_is_redundant_if_it_is_a_prefix_of_another() {
         let index = |name, columns: &[&str], is_unique| Index {
             name,
             columns: columns.iter().map(|column| (*column).to_owned()).collect(),
@@ -286,10 +337,10 @@ mod tests {
             index("part", &["x(10)"], false),
             index("u", &["x"], true),
         ];
-        let superfluous = |index: &Index<'_>| all.iter().any(|other| other.makes_superfluous(index));
+        let redundant = |index: &Index<'_>| all.iter().any(|other| other.makes_redundant(index));
         let names: Vec<&str> = all
             .iter()
-            .filter(|index| superfluous(index))
+            .filter(|index| redundant(index))
             .map(|index| index.name)
             .collect();
         assert_eq!(names, ["a", "b2"]);
@@ -298,7 +349,7 @@ mod tests {
                 is_visible: false,
                 ..index("ab", &["x", "y"], false)
             }
-            .makes_superfluous(&all[0])
+            .makes_redundant(&all[0])
         );
     }
 }

@@ -1,20 +1,20 @@
-//! Subtasks over time: a band for each node, as high as it works on many at once.
+//! Renders a build's subtasks over time. Each node has a band with one lane for each concurrent subtask.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
 
-use crate::answer::{Answer, Row};
-use crate::parts;
+use super::axis::{LABEL_HEIGHT, TimeAxis, percent, time_caption};
+use crate::result_set::{ResultSet, Row};
+use crate::widgets;
 
-/// Of the drawing, which is as wide as the page has room.
-pub(super) const WIDTH: f64 = 1000.0;
-const HEIGHT: f64 = 14.0;
-const GAP: f64 = 2.0;
-/// Even a short one is to be seen.
-const LEAST: f64 = 2.0;
+/// The height of a bar, and of a lane including its gap, in pixels.
+const BAR_HEIGHT: f64 = 14.0;
+const LANE_HEIGHT: f64 = 16.0;
+/// The minimum width of a bar, as a percentage, so that a short subtask is visible.
+const BAR_WIDTH_MIN: f64 = 0.2;
 
-/// The steps that have a colour of their own, in the order of a build.
+/// The steps that have their own colour, in build order. All other steps share one colour.
 const STEPS: [&str; 4] = ["read-index", "merge-sort", "write&ingest", "verify"];
 
 struct Bar<'a> {
@@ -24,7 +24,7 @@ struct Bar<'a> {
     lane: usize,
 }
 
-pub(super) fn timeline(subtasks: &Answer) -> Markup {
+pub(super) fn timeline(subtasks: &ResultSet) -> Markup {
     let mut nodes: BTreeMap<&str, Vec<Bar<'_>>> = BTreeMap::new();
     for subtask in subtasks.rows() {
         if let (Some(began), Some(ended)) = (subtask.number("BEGAN"), subtask.number("ENDED")) {
@@ -39,70 +39,62 @@ pub(super) fn timeline(subtasks: &Answer) -> Markup {
     let all = || nodes.values().flatten();
     let first = all().map(|bar| bar.began).fold(f64::INFINITY, f64::min);
     let last = all().map(|bar| bar.ended).fold(f64::NEG_INFINITY, f64::max);
+    let key = legend(all().map(|bar| bar.subtask.text("STEP")), false);
     let waiting = subtasks
         .rows()
         .filter(|subtask| subtask.get("START_TIME").is_none())
         .count();
-    let seconds = (last - first).max(1.0);
     html! {
-        @if !nodes.is_empty() { (legend()) }
-        @for (node, bars) in &mut nodes {
-            (band(node, bars, first, seconds))
+        @if !nodes.is_empty() {
+            @let axis = TimeAxis::new(first, last);
+            (key)
+            @for (node, bars) in &mut nodes { (band(node, bars, &axis)) }
+            div.node-axis { svg height=(LABEL_HEIGHT) aria-hidden="true" { (axis.draw(1.0)) } }
+            (time_caption())
         }
-        p.dim {
-            @if !nodes.is_empty() { (parts::span(last - first)) " from left to right. " }
-            @if waiting > 0 { (parts::count(waiting as f64)) " more subtasks wait for a node." }
-        }
-        (troubles(subtasks))
+        @if waiting > 0 { p.dim { "Subtasks waiting for a node: " (widgets::count(waiting as f64)) } }
+        (error_table(subtasks))
     }
 }
 
-pub(super) fn legend() -> Markup {
+/// Renders the colour key for the given steps, and for the pause marks if there are any.
+pub(super) fn legend<'a>(steps: impl Iterator<Item = &'a str>, has_pauses: bool) -> Markup {
+    let steps: BTreeSet<(String, &str)> = steps.map(|step| (class(step), step)).collect();
     html! {
         ul.legend aria-hidden="true" {
-            @for step in STEPS { li class=(class(step)) { (step) } }
+            @for (class, step) in steps { li class=(class) { (step) } }
+            @if has_pauses { li.pause { "paused" } }
         }
     }
 }
 
-fn band(node: &str, bars: &mut [Bar<'_>], first: f64, seconds: f64) -> Markup {
-    let lanes = spread(bars);
-    let rows: f64 = bars
-        .iter()
-        .filter_map(|bar| bar.subtask.number("ROW_COUNT"))
-        .sum();
-    let running = || bars.iter().filter(|bar| bar.subtask.text("STATE") == "running");
-    let done = bars
-        .iter()
-        .filter(|bar| bar.subtask.get("END_TIME").is_some())
-        .count();
-    let speed =
-        |bar: &Bar<'_>| bar.subtask.number("ROW_COUNT").unwrap_or(0.0) / (bar.ended - bar.began).max(0.1);
-    let (rows_per_second, running) = (running().map(speed).sum::<f64>(), running().count());
+fn band(node: &str, bars: &mut [Bar<'_>], axis: &TimeAxis) -> Markup {
+    let height = assign_lanes(bars) as f64 * LANE_HEIGHT;
+    let running = bars.iter().filter(|bar| bar.subtask.text("STATE") == "running");
+    let finished = bars.iter().filter(|bar| bar.subtask.get("END_TIME").is_some());
+    let (running, finished) = (running.count(), finished.count());
     let of_node = |column| bars.first().and_then(|bar| bar.subtask.number(column));
     let memory = of_node("BUILD_BYTES").zip(of_node("BUILD_BUDGET_BYTES"));
-    let height = lanes as f64 * (HEIGHT + GAP);
-    let x = |time: f64| (time - first) / seconds * WIDTH;
     html! {
         figure.node {
             figcaption {
-                strong { (node) } " "
-                span.dim {
-                    (running) " at work, " (done) " done; " (parts::count(rows)) " rows"
-                    @if running > 0 { ", " (parts::count(rows_per_second)) " a second" }
-                    @if let Some((held, budget)) = memory { "; builds may take " (parts::part_of(held, budget)) }
+                strong { (node) }
+                span.dim { "Subtasks: " (running) " running, " (finished) " finished" }
+                @if let Some((used, budget)) = memory {
+                    span.dim { "Build memory: " (widgets::size_of_limit(used, budget)) }
                 }
             }
-            svg viewBox=(format!("0 0 {WIDTH} {height}")) height=(height) preserveAspectRatio="none" role="img" aria-label=(format!("Subtasks of {node} over time")) {
+            svg height=(height) role="img" aria-label=(format!("Subtasks of {node} over time")) {
                 @for bar in bars.iter() {
+                    @let (left, right) = (axis.position(bar.began), axis.position(bar.ended));
                     rect class=(class(bar.subtask.text("STEP")))
-                        x=(format!("{:.1}", x(bar.began)))
-                        y=(format!("{:.0}", bar.lane as f64 * (HEIGHT + GAP)))
-                        width=(format!("{:.1}", (x(bar.ended) - x(bar.began)).max(LEAST)))
-                        height=(HEIGHT)
+                        x=(percent(left))
+                        y=(bar.lane as f64 * LANE_HEIGHT)
+                        width=(percent((right - left).max(BAR_WIDTH_MIN)))
+                        height=(BAR_HEIGHT)
                     { title {
                         (bar.subtask.text("STEP")) " " (bar.subtask.text("ORDINAL")) ", " (bar.subtask.text("STATE")) ", "
-                        (parts::span(bar.ended - bar.began))
+                        (widgets::duration(bar.ended - bar.began))
                     } }
                 }
             }
@@ -110,8 +102,8 @@ fn band(node: &str, bars: &mut [Bar<'_>], first: f64, seconds: f64) -> Markup {
     }
 }
 
-/// Puts those that overlap into lanes of their own, and tells how many lanes there are.
-fn spread(bars: &mut [Bar<'_>]) -> usize {
+/// Places overlapping bars in separate lanes and returns the number of lanes.
+fn assign_lanes(bars: &mut [Bar<'_>]) -> usize {
     bars.sort_by(|a, b| a.began.total_cmp(&b.began));
     let mut free_from: Vec<f64> = Vec::new();
     for bar in bars {
@@ -125,25 +117,26 @@ fn spread(bars: &mut [Bar<'_>]) -> usize {
     free_from.len()
 }
 
+/// Returns the CSS class that sets a step's colour.
 pub(super) fn class(step: &str) -> String {
     let at = STEPS.iter().position(|known| *known == step);
     format!("step{}", at.unwrap_or(STEPS.len()))
 }
 
-/// Subtasks that failed, or are tried again.
-fn troubles(subtasks: &Answer) -> Markup {
+/// Lists the subtasks that failed or are being retried.
+fn error_table(subtasks: &ResultSet) -> Markup {
     let failed = subtasks.rows().filter(|subtask| subtask.get("ERROR").is_some());
     html! {
         @if failed.clone().next().is_some() {
-            h2 { "What went wrong" }
-            (parts::wide("What went wrong", html! {
+            h2 { "Subtask errors" }
+            (widgets::scrollable("Subtask errors", html! {
                 table {
                     thead { tr {
                         th scope="col" { "Subtask" }
                         th scope="col" { "Node" }
                         th scope="col" { "Error" }
                         th.number scope="col" { "Retries" }
-                        th scope="col" { "Next try" }
+                        th scope="col" { "Next attempt" }
                     } }
                     tbody {
                         @for subtask in failed {
@@ -152,7 +145,7 @@ fn troubles(subtasks: &Answer) -> Markup {
                                 td { (subtask.text("ADDRESS")) }
                                 td { (subtask.text("ERROR")) }
                                 td.number { (subtask.text("RETRIES")) }
-                                td { (parts::maybe_time(subtask.get("NEXT_TRY"))) }
+                                td { (widgets::maybe_time(subtask.get("NEXT_TRY"))) }
                             }
                         }
                     }

@@ -1,8 +1,8 @@
-//! Who gets as far as a page or a figure: requests to this server by a name of its own, in clear only on this machine, and from
-//! elsewhere with an account, or to the metrics with their token.
+//! Enforces the status port's access rules. A request must use one of the server's own host names. A request
+//! from another machine must use TLS and authenticate with an account, or with the metrics token.
 //!
-//! A page of somebody else's may send a browser here under a name of its own that it lets point to this address. Such a request
-//! comes from this machine, and only the name gives it away.
+//! The host name check prevents DNS rebinding: another site can point its own name at this address, and the
+//! browser's request then comes from this machine. Only the Host header reveals the attack.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -21,52 +21,58 @@ use base64::engine::general_purpose::STANDARD;
 use ilmenite_auth::same;
 use ilmenite_session::Caller;
 
-use crate::client::{Account, Question};
-use crate::visit::{Console, Peer};
+use crate::request::{Console, Peer};
+use crate::sql_client::{Account, QueryBatch};
 
-/// Of a form, or of JSON. Statements are the longest fields.
+/// The maximum size of a form or JSON body.
 pub(crate) const BODY_BYTES_MAX: usize = 1 << 20;
 
-/// To who has not said who they are.
+/// The header that asks a client for basic authentication.
 pub(crate) const CHALLENGE: [(HeaderName, &str); 1] =
     [(WWW_AUTHENTICATE, "Basic realm=\"Ilmenite\", charset=\"UTF-8\"")];
 
-/// What the token of scrapers opens: nothing that has a statement in it.
+/// The paths that accept the metrics token. They never contain SQL text.
 const SCRAPED: [&str; 2] = ["/metrics", "/status"];
 
-/// For all requests.
-pub(crate) async fn by_own_name(
+/// Rejects unknown host names, and unencrypted requests from other machines. It applies to every route.
+pub(crate) async fn check_host_and_tls(
     State(console): State<Arc<Console>>,
     Extension(peer): Extension<Peer>,
     request: Request,
     next: Next,
 ) -> Response {
-    // Browsers always send it. Leaving it out is no way around TLS.
+    // Browsers always send a Host header, so its absence is harmless unless it would avoid the TLS
+    // requirement.
     let host = match request.headers().get(HOST) {
         None if peer.address.is_loopback() || peer.tls.is_some() => return next.run(request).await,
         None => String::new(),
         Some(host) => host.to_str().unwrap_or_default().to_owned(),
     };
-    if !is_own_name(&host, &console.names) {
-        let why = "This server is not known by that name. Use its address, or start it with --advertise-address NAME.\n";
-        return (StatusCode::MISDIRECTED_REQUEST, why).into_response();
+    if !is_own_name(&host, &console.host_names) {
+        let message =
+            "Unknown host name. Use the server's IP address, or start it with --advertise-address NAME.\n";
+        return (StatusCode::MISDIRECTED_REQUEST, message).into_response();
     }
     if !peer.address.is_loopback() && peer.tls.is_none() {
-        return over_tls(&host, request.method(), request.uri());
+        return require_tls(&host, request.method(), request.uri());
     }
     next.run(request).await
 }
 
-/// Passwords do not travel in clear.
-fn over_tls(host: &str, method: &Method, uri: &Uri) -> Response {
+/// Redirects a GET to HTTPS and rejects other methods, so that passwords are not sent unencrypted.
+fn require_tls(host: &str, method: &Method, uri: &Uri) -> Response {
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
     match *method {
         Method::GET => Redirect::permanent(&format!("https://{host}{path}")).into_response(),
-        _ => (StatusCode::FORBIDDEN, "From other machines only by https://.\n").into_response(),
+        _ => (
+            StatusCode::FORBIDDEN,
+            "Requests from other machines must use HTTPS.\n",
+        )
+            .into_response(),
     }
 }
 
-fn is_own_name(host: &str, names: &[String]) -> bool {
+fn is_own_name(host: &str, host_names: &[String]) -> bool {
     let name = match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
@@ -75,12 +81,12 @@ fn is_own_name(host: &str, names: &[String]) -> bool {
     let is_local = |name: &str| name == "localhost" || name.ends_with(".localhost");
     bare.parse::<IpAddr>().is_ok()
         || is_local(&name.to_ascii_lowercase())
-        || names.iter().any(|known| known.eq_ignore_ascii_case(name))
+        || host_names.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
-/// For what programs read. On this machine they need no account; from elsewhere one that may see everybody's statements,
-/// or the token.
-pub(crate) async fn readers(
+/// Guards the monitoring routes. Local clients need no account. Remote clients need the PROCESS privilege or
+/// the metrics token.
+pub(crate) async fn require_monitoring_access(
     State(console): State<Arc<Console>>,
     Extension(peer): Extension<Peer>,
     request: Request,
@@ -91,11 +97,15 @@ pub(crate) async fn readers(
     }
     let account = match account(&console, peer, request.headers()).await {
         Ok(account) => account,
-        Err(why) => return (StatusCode::UNAUTHORIZED, CHALLENGE, why + "\n").into_response(),
+        Err(message) => return (StatusCode::UNAUTHORIZED, CHALLENGE, message + "\n").into_response(),
     };
-    match console.client.ask(account, Question::default()).await {
-        Ok(answers) if answers.may_see => next.run(request).await,
-        Ok(_) => (StatusCode::FORBIDDEN, "This needs the privilege PROCESS.\n").into_response(),
+    match console.client.execute(account, QueryBatch::default()).await {
+        Ok(results) if results.has_process_privilege => next.run(request).await,
+        Ok(_) => (
+            StatusCode::FORBIDDEN,
+            "This request requires the PROCESS privilege.\n",
+        )
+            .into_response(),
         Err(error) if error.code == ilmenite_error::code::too_many_connections => {
             (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", error.message)).into_response()
         }
@@ -106,13 +116,13 @@ pub(crate) async fn readers(
 fn is_scraper(token: Option<&str>, request: &Request) -> bool {
     let both = token.zip(credentials(request.headers(), "bearer"));
     SCRAPED.contains(&request.uri().path())
-        && both.is_some_and(|(token, shown)| same(shown.as_bytes(), token.as_bytes()))
+        && both.is_some_and(|(token, sent)| same(sent.as_bytes(), token.as_bytes()))
 }
 
-/// The account that a program logs in to with each request, or why there is none.
+/// Authenticates a request by HTTP basic authentication. The error is a message for the client.
 pub(crate) async fn account(console: &Console, peer: Peer, headers: &HeaderMap) -> Result<Account, String> {
-    let (user, password) =
-        shown(headers).ok_or("An account of the database is needed, by HTTP's basic authentication.")?;
+    let (user, password) = basic_credentials(headers)
+        .ok_or("Log in with a database account, using HTTP basic authentication.")?;
     let caller = Caller {
         user: &user,
         address: peer.address,
@@ -127,8 +137,9 @@ pub(crate) async fn account(console: &Console, peer: Peer, headers: &HeaderMap) 
     })
 }
 
-/// A browser that shows one of our pages runs nothing but our script, asks nobody else, and keeps nothing but `assets`.
-pub(crate) async fn guarded(mut response: Response) -> Response {
+/// Adds headers that restrict a page to the console's own scripts and origin, and that disable caching unless
+/// the handler enabled it.
+pub(crate) async fn add_security_headers(mut response: Response) -> Response {
     const RULES: &[(HeaderName, &str)] = &[
         (
             CONTENT_SECURITY_POLICY,
@@ -143,26 +154,26 @@ pub(crate) async fn guarded(mut response: Response) -> Response {
     for (name, value) in RULES {
         headers.insert(name.clone(), HeaderValue::from_static(value));
     }
-    let keeping = headers.entry(CACHE_CONTROL);
-    keeping.or_insert(HeaderValue::from_static("no-store"));
+    let caching = headers.entry(CACHE_CONTROL);
+    caching.or_insert(HeaderValue::from_static("no-store"));
     response
 }
 
-/// What a request shows under this scheme of authentication.
+/// Returns the credentials in the Authorization header if it uses `scheme`.
 fn credentials<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
     let (named, rest) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     named.eq_ignore_ascii_case(scheme).then(|| rest.trim())
 }
 
-/// User and password.
-fn shown(headers: &HeaderMap) -> Option<(String, String)> {
+/// Returns the user name and password of basic authentication.
+fn basic_credentials(headers: &HeaderMap) -> Option<(String, String)> {
     let pair = STANDARD.decode(credentials(headers, "basic")?).ok()?;
     let (user, password) = std::str::from_utf8(&pair).ok()?.split_once(':')?;
     Some((user.to_owned(), password.to_owned()))
 }
 
-/// Those of the hosts that are names.
-pub(crate) fn names(hosts: Vec<String>) -> Vec<String> {
+/// Returns the hosts that are names and not IP addresses.
+pub(crate) fn host_names(hosts: Vec<String>) -> Vec<String> {
     hosts
         .into_iter()
         .filter(|host| host.parse::<IpAddr>().is_err())
@@ -174,8 +185,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_is_asked_by_its_address_or_a_name_of_its_own() {
-        let names = names(vec!["db1.internal".into(), "0.0.0.0".into()]);
+    fn only_addresses_and_configured_host_names_are_accepted() {
+        let host_names = host_names(vec!["db1.internal".into(), "0.0.0.0".into()]);
         for host in [
             "127.0.0.1:10080",
             "10.0.0.7",
@@ -185,7 +196,7 @@ mod tests {
             "x.localhost",
             "DB1.internal:10080",
         ] {
-            assert!(is_own_name(host, &names), "{host}");
+            assert!(is_own_name(host, &host_names), "{host}");
         }
         for host in [
             "",
@@ -196,12 +207,12 @@ mod tests {
             "db1.internal.evil.example",
             "db1",
         ] {
-            assert!(!is_own_name(host, &names), "{host}");
+            assert!(!is_own_name(host, &host_names), "{host}");
         }
     }
 
     #[test]
-    fn the_token_opens_metrics_and_status_and_no_more() {
+    fn metrics_token_grants_access_to_metrics_and_status_only() {
         let opens = |token: Option<&str>, path: &str, value: &str| {
             let request = axum::http::Request::get(path).header(AUTHORIZATION, value);
             is_scraper(token, &request.body(axum::body::Body::empty()).unwrap())
@@ -225,11 +236,11 @@ mod tests {
     }
 
     #[test]
-    fn accounts_come_by_basic_authentication() {
+    fn basic_authentication_header_is_parsed() {
         let of = |value: &str| {
             let mut headers = HeaderMap::new();
             headers.insert(AUTHORIZATION, value.parse().unwrap());
-            shown(&headers)
+            basic_credentials(&headers)
         };
         assert_eq!(
             of("Basic bWU6c2U6Y3JldA=="),

@@ -1,4 +1,4 @@
-//! What a statement answers, as texts: small results, for people to read.
+//! Collects a statement's result as text values, up to a size that is suitable for display.
 
 use std::sync::Arc;
 
@@ -9,32 +9,32 @@ use ilmenite_executor::{OkInfo, ResultSink, Row as Values};
 use ilmenite_planner::ResultColumn;
 use serde_json::Value;
 
-/// More rows than anybody reads are left out.
+/// The maximum number of rows per result. Further rows are discarded.
 pub(crate) const ROWS_MAX: usize = 2000;
-/// Nor is a value longer than this shown whole.
+/// Longer values are truncated to this size.
 const VALUE_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Default)]
-pub(crate) struct Answer {
+pub(crate) struct ResultSet {
     columns: Arc<[ResultColumn]>,
     rows: Vec<Vec<Option<String>>>,
-    /// There were more.
+    /// Whether rows were discarded because of `ROWS_MAX`.
     pub is_truncated: bool,
 }
 
-/// Access denied, in MySQL's kinds.
+/// Returns whether the error is one of MySQL's access-denied errors.
 pub(crate) fn is_denied(error: &Error) -> bool {
     matches!(error.code, 1044 | 1045 | 1095 | 1142 | 1143 | 1227 | 1370)
 }
 
-/// One row, by the names of its columns.
+/// A row whose values are looked up by column name.
 #[derive(Clone, Copy)]
 pub(crate) struct Row<'a> {
     columns: &'a [ResultColumn],
     values: &'a [Option<String>],
 }
 
-impl Answer {
+impl ResultSet {
     pub(crate) fn rows(&self) -> impl DoubleEndedIterator<Item = Row<'_>> + ExactSizeIterator + Clone {
         self.rows.iter().map(|values| Row {
             columns: &self.columns,
@@ -52,18 +52,18 @@ impl Answer {
 }
 
 impl<'a> Row<'a> {
-    /// None: NULL, or a column that the answer does not have.
+    /// Returns the value, or `None` if it is NULL or the column does not exist.
     pub(crate) fn get(self, column: &str) -> Option<&'a str> {
         let at = self.columns.iter().position(|known| known.name == column)?;
         self.values.get(at)?.as_deref()
     }
 
-    /// The same, empty for NULL.
+    /// Returns the value, or an empty string where `get` returns `None`.
     pub(crate) fn text(self, column: &str) -> &'a str {
         self.get(column).unwrap_or_default()
     }
 
-    /// Names in lower case, numbers as numbers, times by RFC 3339.
+    /// Converts the row to a JSON object with lower-case keys, JSON numbers and RFC 3339 times.
     pub(crate) fn json(self) -> Value {
         let pairs = self.columns.iter().zip(self.values).map(|(column, text)| {
             let value = match text.as_deref() {
@@ -83,16 +83,16 @@ impl<'a> Row<'a> {
 }
 
 #[async_trait]
-impl ResultSink for Answer {
+impl ResultSink for ResultSet {
     async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
         self.columns = columns.clone();
         Ok(())
     }
 
     async fn rows(&mut self, rows: &[Values]) -> Result<()> {
-        let room = ROWS_MAX.saturating_sub(self.rows.len());
-        self.is_truncated |= rows.len() > room;
-        let shown = rows.iter().take(room).map(|row| {
+        let capacity = ROWS_MAX.saturating_sub(self.rows.len());
+        self.is_truncated |= rows.len() > capacity;
+        let shown = rows.iter().take(capacity).map(|row| {
             let texts = row.iter().zip(&*self.columns).map(|(value, column)| {
                 let mut text = value.to_text(&column.field_type)?;
                 text.truncate(VALUE_BYTES_MAX);

@@ -1,23 +1,24 @@
-//! What is done to the database: buttons and the API have the same fields, and come to the same statements.
+//! Translates the fields of a form or an API request into SQL statements that act on the database.
 
 use std::collections::HashMap;
 
 use ilmenite_auth::quote::quoted;
 use ilmenite_frontend::SCHEMA_CHANGE_VERBS;
 
-use crate::answer::Answer;
-use crate::client::Question;
+use crate::result_set::ResultSet;
+use crate::sql_client::QueryBatch;
 
-const WRONG_VERB: &str = "This is no schema change: those begin with ALTER, CREATE, DROP, RENAME, TRUNCATE, RECOVER or FLASHBACK. For other statements use a client.";
+const WRONG_VERB: &str = "The statement is not a schema change. It must begin with ALTER, CREATE, DROP, RENAME, \
+    TRUNCATE, RECOVER or FLASHBACK. Use a MySQL client for other statements.";
 
-/// What to ask, or what is wrong with the fields.
-pub(crate) type Asked = Result<Question, &'static str>;
+/// The statements to run, or a message that describes an invalid field.
+pub(crate) type ValidatedBatch = Result<QueryBatch, &'static str>;
 
-/// Of a form, or of a request to the API.
+/// The fields of a form or an API request.
 pub(crate) struct Fields(pub HashMap<String, String>);
 
 impl Fields {
-    /// Without space around it; empty where there is none.
+    /// Returns the trimmed value, or an empty string if the field is absent.
     pub(crate) fn get(&self, name: &str) -> &str {
         self.0.get(name).map_or("", |value| value.trim())
     }
@@ -26,7 +27,8 @@ impl Fields {
         Some(self.get(name)).filter(|value| !value.is_empty())
     }
 
-    /// `name = 'value', …` of those fields that are given; each pair is a field and its name in SQL.
+    /// Builds `name = 'value', …` from the fields that are not empty. Each pair is a field name and its SQL
+    /// name.
     fn assignments(&self, names: [(&str, &str); 2]) -> Option<String> {
         let given = names
             .into_iter()
@@ -35,41 +37,42 @@ impl Fields {
     }
 }
 
-pub(crate) fn steer(job: i64, fields: &Fields) -> Asked {
-    Ok(Question::of([match fields.get("act") {
+pub(crate) fn control_job(job: i64, fields: &Fields) -> ValidatedBatch {
+    Ok(QueryBatch::of([match fields.get("act") {
         act @ ("pause" | "resume" | "cancel" | "complete" | "undo") => {
             format!("ADMIN {} DDL JOBS {job}", act.to_uppercase())
         }
         "speed" => {
             let changes = fields.assignments([("threads", "THREAD"), ("write_speed", "MAX_WRITE_SPEED")]);
-            let changes = changes.ok_or("Neither threads nor a speed is given.")?;
+            let changes = changes.ok_or("Specify the number of threads, the write speed, or both.")?;
             format!("ADMIN ALTER DDL JOBS {job} {changes}")
         }
-        _ => return Err("The act is none of pause, resume, cancel, complete, undo and speed."),
+        _ => return Err("'act' must be pause, resume, cancel, complete, undo or speed."),
     }]))
 }
 
-/// Why it was not done: ADMIN says so in a row, and not by an error.
-pub(crate) fn refusal(answer: &Answer) -> Option<&str> {
-    answer
+/// Returns the reason why an ADMIN statement was rejected. These statements report it in a result row and not
+/// as an error.
+pub(crate) fn refusal(result: &ResultSet) -> Option<&str> {
+    result
         .first()?
         .get("RESULT")
         .filter(|result| *result != "successful")
 }
 
-pub(crate) fn kill(fields: &Fields) -> Asked {
+pub(crate) fn kill(fields: &Fields) -> ValidatedBatch {
     let connection: u64 = fields
         .get("connection")
         .parse()
-        .map_err(|_| "The connection is no number.")?;
-    Ok(Question::of([match fields.get("act") {
+        .map_err(|_| "'connection' must be a connection id.")?;
+    Ok(QueryBatch::of([match fields.get("act") {
         "statement" => format!("KILL QUERY {connection}"),
         "connection" => format!("KILL {connection}"),
-        _ => return Err("The act is neither statement nor connection."),
+        _ => return Err("'act' must be statement or connection."),
     }]))
 }
 
-pub(crate) fn change(fields: &Fields) -> Asked {
+pub(crate) fn change(fields: &Fields) -> ValidatedBatch {
     let statement = fields.get("statement");
     let verb = statement
         .split(|c: char| !c.is_ascii_alphabetic())
@@ -81,28 +84,28 @@ pub(crate) fn change(fields: &Fields) -> Asked {
     {
         return Err(WRONG_VERB);
     }
-    Ok(Question {
+    Ok(QueryBatch {
         database: fields.given("database").map(str::to_owned),
         settings: fields.assignments([
             ("window", "ilmenite_ddl_window"),
             ("postpone", "ilmenite_ddl_postpone_publish"),
         ]),
-        ..Question::of([statement.to_owned()])
+        ..QueryBatch::of([statement.to_owned()])
     })
 }
 
-/// What the change would do.
-pub(crate) fn explain(fields: &Fields) -> Asked {
-    let mut question = change(fields)?;
-    question.statements[0].insert_str(0, "EXPLAIN FORMAT = JSON ");
-    Ok(question)
+/// Builds the EXPLAIN statement for a schema change.
+pub(crate) fn explain(fields: &Fields) -> ValidatedBatch {
+    let mut batch = change(fields)?;
+    batch.statements[0].insert_str(0, "EXPLAIN FORMAT = JSON ");
+    Ok(batch)
 }
 
-/// Which indexes would help a query.
-pub(crate) fn recommend(fields: &Fields) -> Question {
-    Question {
+/// Builds the statement that recommends indexes for a query.
+pub(crate) fn recommend(fields: &Fields) -> QueryBatch {
+    QueryBatch {
         database: fields.given("database").map(str::to_owned),
-        ..Question::of([format!(
+        ..QueryBatch::of([format!(
             "RECOMMEND INDEX RUN FOR {}",
             quoted(fields.get("statement"))
         )])

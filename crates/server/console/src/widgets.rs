@@ -1,12 +1,12 @@
-//! The pieces that pages are made of: numbers with units, times, bars, and what there is to say when there is nothing to show.
+//! Formats numbers and times, and renders the HTML fragments that several pages use.
 
 use ilmenite_error::{Error, Result};
 use maud::{Markup, html};
 
-use crate::answer::{Answer, Row, is_denied};
-use crate::visitors::Visitor;
+use crate::result_set::{ResultSet, Row, is_denied};
+use crate::sessions::SessionUser;
 
-/// `1,234,567`
+/// Formats a count, such as `1,234,567`.
 pub(crate) fn count(number: f64) -> String {
     let digits = format!("{:.0}", number.max(0.0));
     let mut text = String::new();
@@ -19,7 +19,7 @@ pub(crate) fn count(number: f64) -> String {
     text
 }
 
-/// `12.3 MiB`
+/// Formats a size, such as `12.3 MiB`.
 pub(crate) fn size(bytes: f64) -> String {
     let units = ["bytes", "KiB", "MiB", "GiB", "TiB"];
     let mut number = bytes.max(0.0);
@@ -32,13 +32,13 @@ pub(crate) fn size(bytes: f64) -> String {
     format!("{number:.digits$} {}", units[unit])
 }
 
-/// `12.3 MiB of 1.0 GiB`
-pub(crate) fn part_of(bytes: f64, limit_bytes: f64) -> String {
+/// Formats a size and its limit, such as `12.3 MiB of 1.0 GiB`.
+pub(crate) fn size_of_limit(bytes: f64, limit_bytes: f64) -> String {
     format!("{} of {}", size(bytes), size(limit_bytes))
 }
 
-/// `2 min 5 s`
-pub(crate) fn span(seconds: f64) -> String {
+/// Formats a duration, such as `2 min 5 s`.
+pub(crate) fn duration(seconds: f64) -> String {
     let whole = seconds.max(0.0) as u64;
     match whole {
         0..10 => format!("{:.1} s", seconds.max(0.0)),
@@ -49,27 +49,32 @@ pub(crate) fn span(seconds: f64) -> String {
     }
 }
 
-/// `340 µs`
+/// Formats a short duration, such as `340 µs`.
 pub(crate) fn latency(seconds: f64) -> String {
     match seconds {
         ..0.001 => format!("{:.0} µs", seconds * 1e6),
         ..1.0 => format!("{:.1} ms", seconds * 1e3),
-        _ => span(seconds),
+        _ => duration(seconds),
     }
 }
 
-/// The begin of a statement, for a list of them.
+/// Renders the beginning of a statement for a list.
 pub(crate) fn excerpt(text: &str) -> Markup {
     let begin = &text[..text.floor_char_boundary(240)];
     html! { code { (begin) @if begin.len() < text.len() { " …" } } }
 }
 
-/// A DATETIME in UTC. The script tells it in the reader's zone.
+/// Renders a DATETIME that is in UTC. The script converts it to the browser's time zone.
 pub(crate) fn time(value: &str) -> Markup {
     let seconds = value.get(..19).unwrap_or(value);
     html! {
         time datetime=(format!("{}Z", seconds.replace(' ', "T"))) { (seconds) " UTC" }
     }
+}
+
+/// Renders the name of the time zone in which times are shown. The script replaces it with the browser's zone.
+pub(crate) fn time_zone() -> Markup {
+    html! { span.zone { "UTC" } }
 }
 
 pub(crate) fn maybe_time(value: Option<&str>) -> Markup {
@@ -79,7 +84,7 @@ pub(crate) fn maybe_time(value: Option<&str>) -> Markup {
     }
 }
 
-/// How far, with the same as text.
+/// Renders a progress bar followed by its percentage.
 pub(crate) fn bar(percent: f64, of: &str) -> Markup {
     let shown = percent.clamp(0.0, 100.0);
     html! {
@@ -90,83 +95,95 @@ pub(crate) fn bar(percent: f64, of: &str) -> Markup {
     }
 }
 
-/// A job's state, in a colour of its kind and always in words.
-pub(crate) fn state(state: &str) -> Markup {
-    let kind = match state {
-        "running" | "queueing" => "going",
+/// Returns a job's state for display. It is the STATE column, except that a job that cannot continue on its
+/// own is `blocked` or `postponed`.
+pub(crate) fn job_state(job: Row<'_>) -> &str {
+    let is_blocked = job.get("BLOCKED_BY").or(job.get("BLOCKED_BY_JOBS")).is_some();
+    match job.text("STATE") {
+        _ if job.text("OFFERS") == "complete" => "postponed",
+        "running" | "queueing" | "done" if is_blocked => "blocked",
+        state => state,
+    }
+}
+
+/// Renders a job's state as a word, in a colour that indicates its category.
+pub(crate) fn state_badge(job: Row<'_>) -> Markup {
+    let state = job_state(job);
+    let category = match state {
+        "running" | "queueing" => "active",
         "done" | "synced" => "good",
-        "paused" | "pausing" => "held",
+        "paused" | "pausing" | "blocked" | "postponed" => "waiting",
         _ => "bad",
     };
-    html! { span.state.(kind) { (state) } }
+    html! { span.state.(category) { (state) } }
 }
 
-/// It is built, and its publish is postponed.
-pub(crate) fn awaits_word(job: Row<'_>) -> bool {
-    job.text("OFFERS") == "complete"
+/// Renders links to the earlier jobs that must finish before `job` can start.
+pub(crate) fn blocking_jobs(job: Row<'_>) -> Option<Markup> {
+    let ids = job.get("BLOCKED_BY_JOBS")?.split(',');
+    Some(html! {
+        @for (nth, id) in ids.enumerate() {
+            @if nth > 0 { ", " }
+            a href=(format!("/jobs/{id}")) { "job " (id) }
+        }
+    })
 }
 
-/// What such a job has for a state.
-pub(crate) fn awaiting() -> Markup {
-    html! { span.state.held { "built, waits for you" } }
-}
-
-/// Rows, or why there are none to be seen.
-pub(crate) fn list(
-    answer: Option<&Result<Answer>>,
+/// Renders a result with `draw`. An empty result is shown as the message `nothing`, and an error as a notice.
+pub(crate) fn rows_or_message(
+    result: Option<&Result<ResultSet>>,
     nothing: &str,
-    draw: impl FnOnce(&Answer) -> Markup,
+    draw: impl FnOnce(&ResultSet) -> Markup,
 ) -> Markup {
-    match answer {
-        Some(Ok(answer)) if answer.is_empty() => html! { p.empty { (nothing) } },
-        Some(Ok(answer)) => draw(answer),
-        Some(Err(error)) => trouble(error),
+    match result {
+        Some(Ok(result)) if result.is_empty() => html! { p.empty { (nothing) } },
+        Some(Ok(result)) => draw(result),
+        Some(Err(error)) => error_notice(error),
         None => html! {},
     }
 }
 
-/// Why something cannot be shown.
-pub(crate) fn trouble(error: &Error) -> Markup {
+pub(crate) fn error_notice(error: &Error) -> Markup {
     html! {
         @if is_denied(error) {
-            p.notice { "Your account may not see this. " span.dim { (error.message) } }
+            p.notice { "Your account lacks the privilege to see this. " span.dim { (error.message) } }
         } @else {
             p.notice.bad role="alert" { "Error " (error.code) ": " (error.message) }
         }
     }
 }
 
-/// A form that has something done.
-pub(crate) fn order(visitor: &Visitor, action: &str, inside: Markup) -> Markup {
+/// Renders a POST form that includes the CSRF token.
+pub(crate) fn post_form(viewer: &SessionUser, action: &str, inside: Markup) -> Markup {
     html! {
         form method="post" action=(action) {
-            input type="hidden" name="token" value=(visitor.form_token);
+            input type="hidden" name="token" value=(viewer.form_token);
             (inside)
         }
     }
 }
 
-/// What is not to be done by a slip: the button is behind another one, with what would happen.
-pub(crate) fn confirmed(id: &str, word: &str, what: &str, form: Markup) -> Markup {
+/// Renders a button that opens a popover with an explanation and the form, which prevents accidental clicks.
+pub(crate) fn confirmed(id: &str, label: &str, explanation: &str, form: Markup) -> Markup {
     html! {
         details.confirm id=(id) {
-            summary { (word) "…" }
-            div.sheet {
-                p { (what) }
+            summary { (label) "…" }
+            div.popover {
+                p { (explanation) }
                 (form)
             }
         }
     }
 }
 
-/// A table that may be wider than the screen: it scrolls by itself, also by keyboard.
-pub(crate) fn wide(label: &str, table: Markup) -> Markup {
+/// Wraps a table in a region that scrolls horizontally, also by keyboard.
+pub(crate) fn scrollable(label: &str, table: Markup) -> Markup {
     html! {
-        div.wide role="region" aria-label=(label) tabindex="0" { (table) }
+        div.scrollable role="region" aria-label=(label) tabindex="0" { (table) }
     }
 }
 
-/// `db.table`, or only the database.
+/// Returns a job's object as `db.table`, or only the database name.
 pub(crate) fn subject(row: Row<'_>) -> String {
     match (row.text("DB_NAME"), row.text("TABLE_NAME")) {
         (database, "") => database.to_owned(),
@@ -174,12 +191,12 @@ pub(crate) fn subject(row: Row<'_>) -> String {
     }
 }
 
-/// `add index, ingest cloud`: a job's type has how it is done as a comment.
+/// Returns a job's type without the SQL comment syntax, such as `add index, ingest cloud`.
 pub(crate) fn kind(row: Row<'_>) -> String {
     row.text("JOB_TYPE").replace(" /* ", ", ").replace(" */", "")
 }
 
-/// Part of an address.
+/// Percent-encodes text for a query string.
 pub(crate) fn encoded(text: &str) -> String {
     form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
@@ -199,19 +216,19 @@ mod tests {
             ["0 bytes", "1023 bytes", "1.5 KiB", "2.8 GiB"]
         );
         assert_eq!(
-            [0.25, 59.9, 125.0, 7265.0, 180_000.0].map(span),
+            [0.25, 59.9, 125.0, 7265.0, 180_000.0].map(duration),
             ["0.2 s", "59 s", "2 min 5 s", "2 h 1 min", "2 d 2 h"]
         );
     }
 
     #[test]
-    fn times_are_for_machines_and_people() {
+    fn time_has_a_machine_readable_value_and_a_zone() {
         let shown = time("2026-12-24 13:30:05.123456").into_string();
         assert_eq!(
             shown,
             r#"<time datetime="2026-12-24T13:30:05Z">2026-12-24 13:30:05 UTC</time>"#
         );
-        // What is no time harms nobody.
+        // A value that is not a time is escaped.
         assert!(!time("é<b>").into_string().contains("<b>"));
     }
 }

@@ -1,0 +1,75 @@
+//! Renders and handles the buttons that pause, resume, cancel, complete, undo or throttle a job.
+
+use axum::extract::Path;
+use axum::response::{Redirect, Response};
+use ilmenite_auth::quote::identifier;
+use maud::{Markup, html};
+
+use crate::request::FormPost;
+use crate::result_set::Row;
+use crate::sessions::SessionUser;
+use crate::{actions, widgets};
+
+pub(super) async fn submit(Path(id): Path<i64>, form: FormPost) -> Result<Redirect, Response> {
+    let path = format!("/jobs/{id}");
+    form.request
+        .run(actions::control_job(id, &form.fields), &path)
+        .await?;
+    Ok(Redirect::to(&path))
+}
+
+/// Renders the buttons that apply in the job's current state.
+pub(super) fn controls(job: Row<'_>, viewer: &SessionUser) -> Markup {
+    let (id, state, offer) = (job.text("JOB_ID"), job.text("STATE"), job.text("OFFERS"));
+    if job.get("END_TIME").is_some() && offer != "undo" {
+        return html! {};
+    }
+    let form = |inside: Markup| widgets::post_form(viewer, &format!("/jobs/{id}"), inside);
+    let button = |act: &str, label: &str| form(html! { button name="act" value=(act) { (label) } });
+    html! {
+        div.controls {
+            @if offer == "complete" {
+                (form(html! { button.main name="act" value="complete" { "Make visible" } }))
+            } @else if matches!(state, "running" | "queueing") {
+                (button("pause", "Pause"))
+            }
+            @if offer == "undo" {
+                (widgets::confirmed("undo", "Undo", "Starts a new job that reverses this change.", button("undo", &format!("Undo job {id}"))))
+            }
+            @if state == "paused" { (button("resume", "Resume")) }
+            @if matches!(state, "running" | "queueing" | "paused" | "pausing") {
+                @let explanation = "Stops the job and rolls back its work. The table keeps its current definition.";
+                (widgets::confirmed("cancel", "Cancel", explanation, form(html! {
+                    button.bad name="act" value="cancel" { "Cancel job " (id) }
+                })))
+            }
+            @if job.get("PHASE").is_some() {
+                (widgets::confirmed("speed", "Speed", "Takes effect within a second. An empty field keeps its current setting.", form(html! {
+                    label for="threads" { "Threads per node" }
+                    input id="threads" name="threads" inputmode="numeric" pattern="[0-9]*" autocomplete="off";
+                    label for="write-speed" { "Write limit per node and second, such as 20MiB (0 means no limit)" }
+                    input id="write-speed" name="write_speed" autocomplete="off";
+                    button name="act" value="speed" { "Set speed" }
+                })))
+            }
+        }
+    }
+}
+
+/// Returns the statement that recovers the data that the job dropped, while the data is retained.
+pub(super) fn recovery_statement(job: Row<'_>) -> Option<String> {
+    if job.text("OFFERS") != "recover" {
+        return None;
+    }
+    let (database, table) = (identifier(job.text("DB_NAME")), job.text("TABLE_NAME"));
+    let id = job.text("JOB_ID");
+    match (job.text("JOB_TYPE"), job.text("STATE")) {
+        ("drop table", "synced") => Some(format!("RECOVER TABLE BY JOB {id}")),
+        ("drop schema", "synced") => Some(format!("FLASHBACK DATABASE {database} BY JOB {id}")),
+        ("truncate table", "synced") => {
+            let (table, to) = (identifier(table), identifier(&format!("{table}_before")));
+            Some(format!("FLASHBACK TABLE {database}.{table} BY JOB {id} TO {to}"))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,107 @@
+//! Renders the overview page: the cluster's current load and its active jobs.
+
+use axum::response::Response;
+use maud::{Markup, html};
+
+use super::jobs::{SHOWN, job_table};
+use crate::page::{Page, RefreshRate, Section};
+use crate::queries::{self, ACTIVE_JOBS};
+use crate::request::PageRequest;
+use crate::result_set::ResultSet;
+use crate::sessions::SessionUser;
+use crate::sql_client::{BatchResults, QueryBatch};
+use crate::widgets;
+
+struct Overview;
+
+pub(super) async fn show(request: PageRequest) -> Response {
+    request.show(Overview).await
+}
+
+impl Page for Overview {
+    fn section(&self) -> Section {
+        Section::Overview
+    }
+
+    fn batch(&self) -> QueryBatch {
+        QueryBatch::of([
+            queries::NODES.into(),
+            queries::CONNECTIONS.into(),
+            queries::first(SHOWN + 1, &queries::jobs(ACTIVE_JOBS, "")),
+        ])
+    }
+
+    fn title(&self, _: &BatchResults) -> String {
+        "Overview".into()
+    }
+
+    fn body(&self, results: &BatchResults, _: &SessionUser) -> Markup {
+        let [nodes, connections, jobs] = &results.results[..] else {
+            return html! {};
+        };
+        html! {
+            h1 { "Overview" }
+            dl.tiles {
+                @if let Ok(nodes) = nodes { (load_tiles(nodes)) }
+                @if let Ok(connections) = connections { (connection_tile(connections, results.has_process_privilege)) }
+                @if let Ok(jobs) = jobs { (job_tile(jobs)) }
+            }
+            @for result in [nodes, connections] {
+                @if let Err(error) = result { (widgets::error_notice(error)) }
+            }
+            h2 { "Active jobs" }
+            (widgets::rows_or_message(Some(jobs), "No jobs are active.", job_table))
+        }
+    }
+
+    fn refresh_rate(&self, _: &BatchResults) -> RefreshRate {
+        RefreshRate::Fast
+    }
+}
+
+fn tile(label: &str, value: Option<String>, note: &str) -> Markup {
+    html! {
+        div {
+            dt { (label) }
+            dd.figure { (value.as_deref().unwrap_or("–")) }
+            dd.dim { (note) }
+        }
+    }
+}
+
+fn load_tiles(nodes: &ResultSet) -> Markup {
+    let values = |column: &'static str| nodes.rows().filter_map(move |node| node.number(column));
+    let rate = values("STATEMENTS_PER_SECOND").reduce(|sum, rate| sum + rate);
+    let p99 = values("STATEMENT_P99_SECONDS").reduce(f64::max);
+    let (rate_note, p99_note) = match nodes.rows().len() {
+        1 => ("On this node".to_owned(), "On this node"),
+        count => (format!("Total of {count} nodes"), "On the slowest node"),
+    };
+    let p99_note = p99.map_or("Too few statements to measure", |_| p99_note);
+    html! {
+        (tile("Queries per second", rate.map(widgets::count), &rate_note))
+        (tile("p99 statement latency", p99.map(widgets::latency), p99_note))
+    }
+}
+
+fn connection_tile(connections: &ResultSet, sees_all_users: bool) -> Markup {
+    let count = |column: &str| {
+        let number = connections.first().and_then(|row| row.number(column));
+        widgets::count(number.unwrap_or(0.0))
+    };
+    let label = if sees_all_users {
+        "Connections"
+    } else {
+        "Your connections"
+    };
+    let note = format!("{} running a statement", count("ACTIVE"));
+    tile(label, Some(count("CONNECTIONS")), &note)
+}
+
+fn job_tile(jobs: &ResultSet) -> Markup {
+    let is_waiting = |state: &&str| matches!(*state, "queueing" | "blocked" | "paused" | "postponed");
+    let waiting = jobs.rows().map(widgets::job_state).filter(is_waiting).count();
+    let running = jobs.rows().len() - waiting;
+    let note = format!("{waiting} queued, blocked, paused or postponed");
+    tile("Running jobs", Some(running.to_string()), &note)
+}
