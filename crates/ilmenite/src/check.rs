@@ -27,34 +27,34 @@ use target::{CheckUnit, TableToCheck};
 #[derive(Debug, Clone, Args)]
 pub(crate) struct CheckArgs {
     /// PD addresses of the cluster: tikv://PD1:2379[,PD2:2379…]
-    #[arg(long, env = "ILMENITE_STORE", value_name = "URL")]
+    #[arg(long, env = "ILMENITE_STORE", value_name = "URL", help_heading = "Selection")]
     store: String,
 
     #[command(flatten)]
     security: ClusterTlsArgs,
 
     /// Check only this table; can be repeated [default: all]
-    #[arg(long = "table", value_name = "DB.TABLE")]
+    #[arg(long = "table", value_name = "DB.TABLE", help_heading = "Selection")]
     tables: Vec<String>,
 
     /// Number of key ranges to read concurrently [default: one per CPU core]
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..), help_heading = "Throttling")]
     threads: Option<u16>,
 
-    /// Maximum number of bytes to read per second [default: no limit]
-    #[arg(long, value_name = "BYTES", default_value_t = 0)]
+    /// Maximum number of bytes to read per second; 0 means no limit
+    #[arg(long, value_name = "BYTES", default_value_t = 0, help_heading = "Throttling")]
     read_limit: u64,
 
     /// Maximum number of differences to list per index; entry counts always cover the whole index
-    #[arg(long, value_name = "N", default_value_t = 100)]
+    #[arg(long, value_name = "N", default_value_t = 100, help_heading = "Output")]
     differences: usize,
 
     /// Output format on stdout: human-readable text, or one JSON object
-    #[arg(long, value_enum, default_value = "text")]
+    #[arg(long, value_enum, default_value = "text", help_heading = "Output")]
     format: LogFormat,
 
     /// Log level (error, warn, info, debug, trace) or a log filter
-    #[arg(long, default_value = "warn", value_name = "LEVEL")]
+    #[arg(long, default_value = "warn", value_name = "LEVEL", help_heading = "Output")]
     log_level: String,
 }
 

@@ -2,7 +2,7 @@
 //! `restore`, `import`, `export` and `take-over`.
 
 mod explain;
-mod grid;
+pub(crate) mod grid;
 mod jobs;
 mod take_over;
 mod transfer;
@@ -19,18 +19,40 @@ pub(crate) use transfer::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs, backu
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ClientArgs {
     /// Host name or IP address of the server
-    #[arg(long, env = "ILMENITE_HOST", default_value = "127.0.0.1")]
+    #[arg(
+        long,
+        env = "ILMENITE_HOST",
+        default_value = "127.0.0.1",
+        help_heading = "Connection"
+    )]
     host: String,
 
-    #[arg(long, env = "ILMENITE_PORT", default_value_t = 4000)]
+    /// The server's port for MySQL clients
+    #[arg(
+        long,
+        env = "ILMENITE_PORT",
+        default_value_t = 4000,
+        help_heading = "Connection"
+    )]
     port: u16,
 
-    #[arg(long, env = "ILMENITE_USER", default_value = "root")]
+    /// User name to log in with
+    #[arg(
+        long,
+        env = "ILMENITE_USER",
+        default_value = "root",
+        help_heading = "Connection"
+    )]
     user: String,
 
     /// Password. Prefer the environment variable, because other users of this machine can read the command
     /// line [default: none]
-    #[arg(long, env = "ILMENITE_PASSWORD", hide_env_values = true)]
+    #[arg(
+        long,
+        env = "ILMENITE_PASSWORD",
+        hide_env_values = true,
+        help_heading = "Connection"
+    )]
     password: Option<String>,
 }
 

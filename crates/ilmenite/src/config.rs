@@ -27,16 +27,23 @@ pub(crate) struct ClusterTlsArgs {
     /// PEM file with the CA certificates for cluster TLS. With this flag, nodes connect to PD and TiKV over
     /// TLS, and a store accepts only clients with a certificate signed by one of these CAs. In the config
     /// file, the --cluster-ssl-* settings belong in the `security` section [default: none]
-    #[arg(long, env = "ILMENITE_CLUSTER_SSL_CA", value_name = "FILE")]
+    #[arg(
+        long,
+        env = "ILMENITE_CLUSTER_SSL_CA",
+        value_name = "FILE",
+        help_heading = "Cluster TLS"
+    )]
     pub cluster_ssl_ca: Option<PathBuf>,
 
     /// PEM file with the certificate chain to present to the cluster. If the file is replaced, new
     /// connections use the new certificate [default: none]
     #[arg(long, env = "ILMENITE_CLUSTER_SSL_CERT", value_name = "FILE")]
+    #[arg(help_heading = "Cluster TLS")]
     pub cluster_ssl_cert: Option<PathBuf>,
 
     /// PEM file with the private key for --cluster-ssl-cert
     #[arg(long, env = "ILMENITE_CLUSTER_SSL_KEY", value_name = "FILE")]
+    #[arg(help_heading = "Cluster TLS")]
     pub cluster_ssl_key: Option<PathBuf>,
 }
 
@@ -72,90 +79,121 @@ pub(crate) struct ServerArgs {
 
     /// Data location: a directory for the embedded store (created if missing), or tikv://PD1:2379[,PD2:2379…]
     /// for a TiKV cluster or an `ilmenite store` process [default: ./ilmenite-data]
-    #[arg(long, env = "ILMENITE_STORE", value_name = "URL")]
+    #[arg(long, env = "ILMENITE_STORE", value_name = "URL", help_heading = "Storage")]
     pub store: Option<String>,
 
     /// Directory for the spill files of sorts and large queries [default: the store's directory; with a
     /// tikv:// store, ilmenite-PORT in the system's temporary directory]
-    #[arg(long, env = "ILMENITE_TEMP_DIR", value_name = "DIR")]
+    #[arg(long, env = "ILMENITE_TEMP_DIR", value_name = "DIR", help_heading = "Storage")]
     pub temp_dir: Option<PathBuf>,
 
     /// Maximum total size of the spill files of all statements and cursors. A statement that exceeds the
     /// quota fails [default: limited only by free disk space]
-    #[arg(long, env = "ILMENITE_TMP_STORAGE_QUOTA", value_name = "BYTES")]
+    #[arg(
+        long,
+        env = "ILMENITE_TMP_STORAGE_QUOTA",
+        value_name = "BYTES",
+        help_heading = "Storage"
+    )]
     pub tmp_storage_quota: Option<u64>,
 
     /// Restrict file:// URIs, such as `tidb_cloud_storage_uri`, to this directory and its subdirectories. The
     /// directory is created if missing [default: users with the FILE privilege may use any directory except
     /// the server's own]
-    #[arg(long, env = "ILMENITE_SECURE_FILE_PRIV", value_name = "DIR")]
+    #[arg(
+        long,
+        env = "ILMENITE_SECURE_FILE_PRIV",
+        value_name = "DIR",
+        help_heading = "Security"
+    )]
     pub secure_file_priv: Option<PathBuf>,
 
     /// Address to listen on [default: 127.0.0.1]
-    #[arg(long, env = "ILMENITE_HOST")]
+    #[arg(long, env = "ILMENITE_HOST", help_heading = "Network")]
     pub host: Option<String>,
 
     /// Host name or IP address that other nodes and clients use to reach this node [default: same as --host]
-    #[arg(long, env = "ILMENITE_ADVERTISE_ADDRESS", value_name = "HOST")]
+    #[arg(
+        long,
+        env = "ILMENITE_ADVERTISE_ADDRESS",
+        value_name = "HOST",
+        help_heading = "Network"
+    )]
     pub advertise_address: Option<String>,
 
     /// Port for MySQL clients; 0 picks a free port [default: 4000]
-    #[arg(long, env = "ILMENITE_PORT")]
+    #[arg(long, env = "ILMENITE_PORT", help_heading = "Network")]
     pub port: Option<u16>,
 
     /// HTTP port for the console, /status, /metrics and /api; 0 picks a free port [default: 10080]
-    #[arg(long, env = "ILMENITE_STATUS_PORT")]
+    #[arg(long, env = "ILMENITE_STATUS_PORT", help_heading = "Network")]
     pub status_port: Option<u16>,
 
     /// File that contains a bearer token, read at startup. Remote clients that send the token as
     /// `Authorization: Bearer …` can read /metrics and /status without an account [default: none]
     #[arg(long, env = "ILMENITE_METRICS_TOKEN_FILE", value_name = "FILE")]
+    #[arg(help_heading = "Security")]
     pub metrics_token_file: Option<PathBuf>,
 
     /// Service scope of this node. Distributed tasks that target this scope run here [default: none]
     #[arg(long, env = "ILMENITE_SERVICE_SCOPE", value_name = "SCOPE")]
+    #[arg(help_heading = "Index builds")]
     pub service_scope: Option<String>,
 
     /// TiKV resource group to which this node's index builds are charged [default: `default`]
     #[arg(long, env = "ILMENITE_BUILD_RESOURCE_GROUP", value_name = "NAME")]
+    #[arg(help_heading = "Index builds")]
     pub build_resource_group: Option<String>,
 
     /// With `on`, a commit is synced to disk before it is acknowledged. With `off`, a power failure or
     /// machine crash may lose the latest commits, but never part of a transaction [default: on]
-    #[arg(long, env = "ILMENITE_SYNC", value_enum)]
+    #[arg(long, env = "ILMENITE_SYNC", value_enum, help_heading = "Storage")]
     pub sync: Option<Switch>,
 
     /// Memory limit of the process, covering caches, index builds, statements and client buffers. Near the
     /// limit, the statement that uses the most memory fails with error 8175 [default: 80% of the machine's or
     /// cgroup's memory]
     #[arg(long, env = "ILMENITE_MEMORY_LIMIT", value_name = "BYTES", value_parser = clap::value_parser!(u64).range(MEMORY_LIMIT_LEAST..))]
+    #[arg(help_heading = "Memory")]
     pub memory_limit: Option<u64>,
 
     /// Size of the store's block cache. One eighth of it caches frequently read or written rows [default: 256
     /// MiB or one eighth of --memory-limit, whichever is smaller]
-    #[arg(long, env = "ILMENITE_CACHE_BYTES", value_name = "BYTES")]
+    #[arg(
+        long,
+        env = "ILMENITE_CACHE_BYTES",
+        value_name = "BYTES",
+        help_heading = "Memory"
+    )]
     pub cache_bytes: Option<u64>,
 
     /// Free space to reserve on the store's disk. When less is free, writes are rejected but deletes still
     /// work [default: 128 MiB]
-    #[arg(long, env = "ILMENITE_RESERVE_BYTES", value_name = "BYTES")]
+    #[arg(
+        long,
+        env = "ILMENITE_RESERVE_BYTES",
+        value_name = "BYTES",
+        help_heading = "Storage"
+    )]
     pub reserve_bytes: Option<u64>,
 
     /// Maximum number of subtasks that this node runs concurrently [default: one per CPU core]
-    #[arg(long, env = "ILMENITE_SLOTS")]
+    #[arg(long, env = "ILMENITE_SLOTS", help_heading = "Index builds")]
     pub slots: Option<u32>,
 
     /// PEM file with the TLS certificate chain [default: a self-signed certificate generated at startup]
     #[arg(long, env = "ILMENITE_TLS_CERT", value_name = "FILE", requires = "tls_key")]
+    #[arg(help_heading = "Security")]
     pub tls_cert: Option<PathBuf>,
 
     /// PEM file with the private key for --tls-cert
     #[arg(long, env = "ILMENITE_TLS_KEY", value_name = "FILE", requires = "tls_cert")]
+    #[arg(help_heading = "Security")]
     pub tls_key: Option<PathBuf>,
 
     /// PEM file with the CA certificates that verify client certificates, for accounts whose REQUIRE clause
     /// demands one [default: none]
-    #[arg(long, env = "ILMENITE_TLS_CA", value_name = "FILE")]
+    #[arg(long, env = "ILMENITE_TLS_CA", value_name = "FILE", help_heading = "Security")]
     pub tls_ca: Option<PathBuf>,
 
     #[command(flatten)]
@@ -166,16 +204,26 @@ pub(crate) struct ServerArgs {
 
     /// File of SQL statements to run with all privileges at startup, before clients can connect. Use it to
     /// regain access when no administrator can log in
-    #[arg(long, env = "ILMENITE_INIT_FILE", value_name = "FILE")]
+    #[arg(
+        long,
+        env = "ILMENITE_INIT_FILE",
+        value_name = "FILE",
+        help_heading = "Security"
+    )]
     pub init_file: Option<PathBuf>,
 
     /// Log level (error, warn, info, debug, trace) or a filter such as info,ilmenite_ddl=debug [default:
     /// info]
-    #[arg(long, env = "ILMENITE_LOG_LEVEL", value_name = "LEVEL")]
+    #[arg(
+        long,
+        env = "ILMENITE_LOG_LEVEL",
+        value_name = "LEVEL",
+        help_heading = "Logging"
+    )]
     pub log_level: Option<String>,
 
     /// Log format [default: text]
-    #[arg(long, env = "ILMENITE_LOG_FORMAT", value_enum)]
+    #[arg(long, env = "ILMENITE_LOG_FORMAT", value_enum, help_heading = "Logging")]
     pub log_format: Option<LogFormat>,
 
     // The settings that were specified explicitly, each with its source (flag, environment or file).
@@ -195,34 +243,59 @@ pub(crate) struct StoreArgs {
     pub config: Option<PathBuf>,
 
     /// Data directory, created if missing [default: ./ilmenite-data]
-    #[arg(long, env = "ILMENITE_PATH", value_name = "DIR")]
+    #[arg(long, env = "ILMENITE_PATH", value_name = "DIR", help_heading = "Storage")]
     pub path: Option<PathBuf>,
 
     /// Address to listen on; port 0 picks a free port [default: 127.0.0.1:2379]
-    #[arg(long, env = "ILMENITE_LISTEN", value_name = "HOST:PORT")]
+    #[arg(
+        long,
+        env = "ILMENITE_LISTEN",
+        value_name = "HOST:PORT",
+        help_heading = "Network"
+    )]
     pub listen: Option<String>,
 
     /// Address to advertise to clients [default: same as --listen]
-    #[arg(long, env = "ILMENITE_ADVERTISE", value_name = "HOST:PORT")]
+    #[arg(
+        long,
+        env = "ILMENITE_ADVERTISE",
+        value_name = "HOST:PORT",
+        help_heading = "Network"
+    )]
     pub advertise: Option<String>,
 
     /// With `on`, a commit is synced to disk before it is acknowledged. With `off`, a power failure or
     /// machine crash may lose the latest commits, but never part of a transaction [default: on]
-    #[arg(long, env = "ILMENITE_SYNC", value_enum)]
+    #[arg(long, env = "ILMENITE_SYNC", value_enum, help_heading = "Storage")]
     pub sync: Option<Switch>,
 
     /// Size of the store's block cache. One eighth of it caches frequently read or written rows [default: 256
     /// MiB]
-    #[arg(long, env = "ILMENITE_CACHE_BYTES", value_name = "BYTES")]
+    #[arg(
+        long,
+        env = "ILMENITE_CACHE_BYTES",
+        value_name = "BYTES",
+        help_heading = "Storage"
+    )]
     pub cache_bytes: Option<u64>,
 
     /// Free space to reserve on the store's disk. When less is free, writes are rejected but deletes still
     /// work [default: 128 MiB]
-    #[arg(long, env = "ILMENITE_RESERVE_BYTES", value_name = "BYTES")]
+    #[arg(
+        long,
+        env = "ILMENITE_RESERVE_BYTES",
+        value_name = "BYTES",
+        help_heading = "Storage"
+    )]
     pub reserve_bytes: Option<u64>,
 
     /// Target size of a region [default: 96 MiB]
-    #[arg(long, env = "ILMENITE_REGION_BYTES", value_name = "BYTES")]
+    #[arg(
+        long,
+        env = "ILMENITE_REGION_BYTES",
+        value_name = "BYTES",
+        help_heading = "Storage"
+    )]
     pub region_bytes: Option<u64>,
 
     #[command(flatten)]
@@ -233,19 +306,26 @@ pub(crate) struct StoreArgs {
 
     /// For tests: allow clients to inject faults
     #[arg(long, env = "ILMENITE_TESTING", num_args = 0..=1, default_missing_value = "true")]
+    #[arg(hide = true)]
     pub testing: Option<bool>,
 
     /// For tests: simulate this many TiKV stores (1 to 3), all served from the same address [default: 1]
     #[arg(long, env = "ILMENITE_PRETEND_STORES", value_name = "N", value_parser = clap::value_parser!(u64).range(1..=3))]
+    #[arg(hide = true)]
     pub pretend_stores: Option<u64>,
 
     /// Log level (error, warn, info, debug, trace) or a filter such as info,ilmenite_store=debug [default:
     /// info]
-    #[arg(long, env = "ILMENITE_LOG_LEVEL", value_name = "LEVEL")]
+    #[arg(
+        long,
+        env = "ILMENITE_LOG_LEVEL",
+        value_name = "LEVEL",
+        help_heading = "Logging"
+    )]
     pub log_level: Option<String>,
 
     /// Log format [default: text]
-    #[arg(long, env = "ILMENITE_LOG_FORMAT", value_enum)]
+    #[arg(long, env = "ILMENITE_LOG_FORMAT", value_enum, help_heading = "Logging")]
     pub log_format: Option<LogFormat>,
 }
 

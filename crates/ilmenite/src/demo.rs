@@ -51,29 +51,30 @@ const OWN_SECONDS: u64 = 30;
 pub(crate) struct DemoArgs {
     /// Approximate number of rows in lineitem
     #[arg(long, default_value_t = 3_000_000, value_parser = clap::value_parser!(u64).range(1000..=100_000_000))]
+    #[arg(help_heading = "Workload")]
     rows: u64,
 
     /// Directory for the database and the sort files [default: a temporary directory, removed afterwards]
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", help_heading = "Storage")]
     dir: Option<PathBuf>,
 
     /// Object storage to use for the global sort, such as
     /// s3://bucket/prefix?endpoint=…&access-key=…&secret-access-key=… [default: a local directory, via
     /// file://]
-    #[arg(long, value_name = "URI")]
+    #[arg(long, value_name = "URI", help_heading = "Storage")]
     cloud_storage_uri: Option<String>,
 
     /// Throttle index builds to keep p99 statement latency below this multiple of its value before the builds
-    #[arg(long, value_name = "TIMES")]
+    #[arg(long, value_name = "TIMES", help_heading = "Workload")]
     target_p99: Option<f64>,
 
     /// Open the console in a browser to watch the schema changes. The server keeps running after the demo
     /// until it is interrupted
-    #[arg(long)]
+    #[arg(long, help_heading = "Output")]
     open: bool,
 
     /// Level of the log written to stderr during the demo
-    #[arg(long, default_value = "error", value_name = "LEVEL")]
+    #[arg(long, default_value = "error", value_name = "LEVEL", help_heading = "Output")]
     log_level: String,
 }
 
@@ -174,18 +175,18 @@ impl<'a> Demo<'a> {
     }
 
     async fn connect(&self) -> Result<Conn, String> {
-        Conn::new(self.opts.clone()).await.map_err(|e| e.to_string())
+        Conn::new(self.opts.clone()).await.map_err(text)
     }
 
     async fn run(&self, uri: &str, target_p99: Option<f64>) -> Result<(), String> {
-        println!("Ilmenite {} is listening:", env!("CARGO_PKG_VERSION"));
+        let server = &self.node.server;
         println!(
-            "  mysql -h 127.0.0.1 -P {} -u root test",
-            self.node.server.address().port()
-        );
-        println!(
-            "  http://{}/ (user root, no password)\n",
-            self.node.server.status_address()
+            "Ilmenite {} is running. You can connect as root, with no password:\n  \
+             SQL:      mysql -h 127.0.0.1 -P {} -u root test\n  \
+             Console:  http://{}/",
+            env!("CARGO_PKG_VERSION"),
+            server.address().port(),
+            server.status_address()
         );
 
         let mut conn = self.connect().await?;
@@ -196,68 +197,38 @@ impl<'a> Demo<'a> {
             uri.replace('\'', "''")
         );
         execute(&mut conn, &set).await?;
+        println!("\n1. Load the TPC-H table lineitem");
         execute(&mut conn, data::CREATE_TABLE).await?;
         self.load().await?;
 
-        let orders: Option<i64> = conn
-            .query_first("SELECT MAX(l_orderkey) FROM lineitem")
-            .await
-            .map_err(text)?;
-        let load = workload::DemoWorkload::start(&self.opts, WRITERS, READERS, orders.unwrap_or(1)).await?;
-        println!("{WRITERS} writers and {READERS} readers are running against lineitem.\n");
-        let warm_up = Instant::now();
-        tokio::time::sleep(WARM_UP).await;
-        if let Some(times) = target_p99 {
-            hold_builds(&mut conn, times).await?;
-        }
-        let started = Instant::now();
-        for ddl in INDEXES {
-            println!("{ddl}");
-            self.alter(ddl, &load).await?;
-        }
-        let ended = Instant::now();
-        tokio::time::sleep(WARM_UP).await;
-        let periods = [(warm_up, started), (started, ended), (ended, Instant::now())];
-        let periods = periods.map(|(from, to)| (load.latencies(from, to), to - from));
-        let tallies = load.stop().await?;
+        println!("\n2. Add indexes while {WRITERS} writers and {READERS} readers use the table");
+        let clients = self.build_under_load(&mut conn, target_p99).await?;
+        let mut jobs = self.node.engine.ddl.jobs(INDEXES.len()).await.map_err(text)?;
+        jobs.retain(|job| !job.is_subjob);
+        jobs.sort_by_key(|job| job.job_id);
+        report::print_jobs(&jobs);
 
-        report::print_load(&periods, &tallies);
-        report::print_result(&mut conn, "ADMIN SHOW DDL JOBS 3").await?;
-        let check = Instant::now();
+        println!("\n3. Check the result");
         execute(&mut conn, "ADMIN CHECK TABLE lineitem").await?;
-        println!(
-            "ADMIN CHECK TABLE lineitem: all indexes match the table ({:.1} s).",
-            check.elapsed().as_secs_f64()
-        );
-        let (checked, lost) = workload::lost_writes(&mut conn, &tallies).await?;
-        println!("Verified {checked} rows written by the workload: {lost} acknowledged writes were lost.");
-        let storage = ObjectStorage::from_uri(uri).map_err(|e| e.to_string())?;
-        let left = storage
-            .list("", &CancellationToken::new())
-            .await
-            .map_err(|e| e.to_string())?
-            .len();
-        let jobs = self
-            .node
-            .engine
-            .ddl
-            .jobs(INDEXES.len())
-            .await
-            .map_err(|e| e.to_string())?;
-        let builds = jobs
+        println!("  ADMIN CHECK TABLE lineitem: every index matches the table.");
+        let (checked, lost) = workload::lost_writes(&mut conn, &clients).await?;
+        println!("  The workload wrote {checked} rows, and {lost} acknowledged writes were lost.");
+        let storage = ObjectStorage::from_uri(uri).map_err(text)?;
+        let objects = storage.list("", &CancellationToken::new()).await;
+        let left = objects.map_err(text)?.len();
+        let written: u64 = jobs
             .iter()
-            .filter(|job| !job.is_subjob)
-            .filter_map(|job| job.taken);
-        let written: u64 = builds.map(|taken| taken.objects).sum();
-        println!(
-            "{written} objects written to {}, {left} objects left.\n",
-            storage.redacted_uri()
-        );
+            .filter_map(|job| job.taken)
+            .map(|cost| cost.objects)
+            .sum();
+        println!("  The builds wrote {written} temporary objects, and {left} remain in");
+        report::print_clipped(&format!("    {}", storage.redacted_uri()));
         if written == 0 {
             return Err("no index was sorted through the object store".into());
         }
 
         // The writers have stopped, so both queries see the same rows.
+        println!("\n4. Run a query without and with a new index");
         let without = report::measure_query(&mut conn, QUERY_WITHOUT).await?;
         let with = report::measure_query(&mut conn, QUERY).await?;
         report::print_query(QUERY, &without, &with);
@@ -271,6 +242,37 @@ impl<'a> Demo<'a> {
         }
     }
 
+    /// Builds the indexes while the workload runs, and prints the workload's throughput and latency. Returns
+    /// each client's record of its writes.
+    async fn build_under_load(
+        &self,
+        conn: &mut Conn,
+        target_p99: Option<f64>,
+    ) -> Result<Vec<workload::DemoClientStats>, String> {
+        let orders: Option<i64> = conn
+            .query_first("SELECT MAX(l_orderkey) FROM lineitem")
+            .await
+            .map_err(text)?;
+        let load = workload::DemoWorkload::start(&self.opts, WRITERS, READERS, orders.unwrap_or(1)).await?;
+        let warm_up = Instant::now();
+        tokio::time::sleep(WARM_UP).await;
+        if let Some(times) = target_p99 {
+            hold_builds(conn, times).await?;
+        }
+        let started = Instant::now();
+        for ddl in INDEXES {
+            println!("  {}", ddl.replace(", ADD", ",\n    ADD"));
+            self.alter(ddl, &load).await?;
+        }
+        let ended = Instant::now();
+        tokio::time::sleep(WARM_UP).await;
+        let periods = [(warm_up, started), (started, ended), (ended, Instant::now())];
+        let periods = periods.map(|(from, to)| (load.latencies(from, to), to - from));
+        let clients = load.stop().await?;
+        report::print_load(&periods, &clients);
+        Ok(clients)
+    }
+
     /// Invites the user to build an index in the console, and throttles builds so that there is time to pause
     /// one.
     async fn invite(&self) -> Result<(), String> {
@@ -279,22 +281,19 @@ impl<'a> Demo<'a> {
         execute(&mut self.connect().await?, &set).await?;
         self.is_over.set(true);
         println!(
-            "\nThe server runs until you press Ctrl-C. Try building an index yourself, then pause it, \
-             resume it, make it visible and undo it:\n  \
-             http://{}/change?database=test&postpone=true&statement={}\nIndex builds are throttled to give \
-             you time: {set}",
+            "\n5. Build an index yourself, then pause it, resume it, make it visible and undo it\n  \
+             Open   http://{}/change?database=test&postpone=true\n  \
+             Enter  {OWN_INDEX}\n  \
+             Builds are throttled to give you time: {set}\n  \
+             The server runs until you press Ctrl-C.",
             self.node.server.status_address(),
-            OWN_INDEX
-                .replace(' ', "+")
-                .replace('(', "%28")
-                .replace(')', "%29")
         );
         Ok(())
     }
 
     async fn load(&self) -> Result<(), String> {
         let loaded = Arc::new(AtomicU64::new(0));
-        let bar = report::bar(self.rows, "loading lineitem");
+        let bar = report::bar(self.rows);
         let work = data::load(self.opts.clone(), self.rows, loaded.clone());
         let mut work = std::pin::pin!(work);
         let began = Instant::now();
@@ -304,13 +303,16 @@ impl<'a> Demo<'a> {
                     result?;
                     break;
                 }
-                _ = tokio::time::sleep(Duration::from_millis(200)) => bar.at(loaded.load(Ordering::Relaxed), String::new()),
+                _ = tokio::time::sleep(Duration::from_millis(200)) => {
+                    let rows = loaded.load(Ordering::Relaxed);
+                    bar.at(rows, &format!("{rows} rows loaded"));
+                }
             }
         }
         let rows = loaded.load(Ordering::Relaxed);
         let seconds = began.elapsed().as_secs_f64();
         bar.end(format!(
-            "{rows} rows of lineitem loaded in {seconds:.1} s ({:.0} rows/s)",
+            "  Loaded {rows} rows in {seconds:.1} s ({:.0} rows/s).",
             rows as f64 / seconds
         ));
         Ok(())
@@ -321,7 +323,7 @@ impl<'a> Demo<'a> {
         let mut conn = self.connect().await?;
         let began = Instant::now();
         let (mut statements, mut looked) = (load.statements(), began);
-        let bar = report::bar(100, "");
+        let bar = report::bar(100);
         let mut work = std::pin::pin!(execute(&mut conn, ddl));
         loop {
             tokio::select! {
@@ -333,15 +335,15 @@ impl<'a> Demo<'a> {
                     let now = load.statements();
                     let rate = (now - statements) as f64 / looked.elapsed().as_secs_f64();
                     (statements, looked) = (now, Instant::now());
-                    let jobs = self.node.engine.ddl.jobs(0).await.map_err(|e| e.to_string())?;
+                    let jobs = self.node.engine.ddl.jobs(0).await.map_err(text)?;
                     if let Some(job) = jobs.iter().find(|job| job.query == ddl) {
                         let (percent, line) = report::progress_line(job);
-                        bar.at(percent as u64, format!("{line}  |  application {rate:.0} statements/s"));
+                        bar.at(percent as u64, &format!("{line}; workload: {rate:.0} statements/s"));
                     }
                 }
             }
         }
-        bar.end(format!("  done in {:.2} s", began.elapsed().as_secs_f64()));
+        bar.end(format!("    Done in {:.2} s.", began.elapsed().as_secs_f64()));
         Ok(())
     }
 }
@@ -353,7 +355,7 @@ async fn hold_builds(conn: &mut Conn, times: f64) -> Result<(), String> {
     let seconds: Option<f64> = conn.query_first(shown).await.map_err(text)?;
     let target_ms = seconds.unwrap_or(0.0) * 1000.0 * times;
     let set = format!("SET GLOBAL ilmenite_ddl_target_p99_ms = {target_ms:.2}");
-    println!("{set}");
+    println!("  {set}");
     execute(conn, &set).await
 }
 
@@ -361,6 +363,6 @@ async fn execute(conn: &mut Conn, sql: &str) -> Result<(), String> {
     conn.query_drop(sql).await.map_err(|e| format!("{sql}: {e}"))
 }
 
-fn text(e: mysql_async::Error) -> String {
+fn text(e: impl std::fmt::Display) -> String {
     e.to_string()
 }

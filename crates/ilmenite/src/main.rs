@@ -37,7 +37,12 @@ const SIGXFSZ: i32 = 25;
 ///
 /// Exit codes: 0 success, 1 runtime error, 2 invalid usage.
 #[derive(Parser)]
-#[command(name = "ilmenite", version, arg_required_else_help = true)]
+#[command(
+    name = "ilmenite",
+    version,
+    arg_required_else_help = true,
+    max_term_width = 100
+)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -100,7 +105,9 @@ enum Command {
     /// Exit code 0 means that the builds sorted through object storage, every index matches its table, no
     /// acknowledged write was lost, and no temporary object remains.
     Demo(demo::DemoArgs),
-    /// Print a shell completion script. To enable it in bash: source <(ilmenite completions bash)
+    /// Print a shell completion script
+    ///
+    /// To enable completion in bash, run: source <(ilmenite completions bash)
     Completions {
         /// The shell to generate the script for
         shell: clap_complete::Shell,

@@ -29,31 +29,41 @@ pub(crate) struct LogShippingArgs {
     /// recovery and for standbys. In the config file, the --ship* and --standby settings belong in the
     /// `shipping` section [default: none]
     #[arg(long, env = "ILMENITE_SHIP_TO", value_name = "URI", hide_env_values = true)]
+    #[arg(help_heading = "Log shipping and failover")]
     ship_to: Option<String>,
 
     /// With `async`, the log is shipped every second and commits do not wait for it. With `sync`, a commit is
     /// acknowledged only after it is shipped [default: async]
-    #[arg(long, env = "ILMENITE_SHIP", value_enum)]
+    #[arg(
+        long,
+        env = "ILMENITE_SHIP",
+        value_enum,
+        help_heading = "Log shipping and failover"
+    )]
     ship: Option<ShipMode>,
 
     /// Leader lease for automatic failover. The leader stops serving if it cannot reach the log archive for
     /// this long, and a standby then takes over [default: no lease; the leader keeps serving, and a standby
     /// takes over on SIGUSR1]
     #[arg(long, env = "ILMENITE_SHIP_LEASE_MS", value_name = "MS")]
+    #[arg(help_heading = "Log shipping and failover")]
     ship_lease_ms: Option<u64>,
 
     /// How far back point-in-time recovery can go [default: 168]
     #[arg(long, env = "ILMENITE_SHIP_RETENTION_HOURS", value_name = "HOURS")]
+    #[arg(help_heading = "Log shipping and failover")]
     ship_retention_hours: Option<std::num::NonZeroU32>,
 
     /// Maximum size of unshipped changes buffered on the store's disk. If it is exceeded, a full copy of the
     /// store is shipped instead [default: 4 GiB]
     #[arg(long, env = "ILMENITE_SHIP_SPOOL_BYTES", value_name = "BYTES")]
+    #[arg(help_heading = "Log shipping and failover")]
     ship_spool_bytes: Option<std::num::NonZeroU64>,
 
     /// Run as a standby: follow the leader's shipped log, and accept connections only after taking over. A
     /// store that was the last to write to the archive starts as the leader
     #[arg(long, env = "ILMENITE_STANDBY", num_args = 0..=1, default_missing_value = "true")]
+    #[arg(help_heading = "Log shipping and failover")]
     standby: Option<bool>,
 }
 
@@ -209,12 +219,12 @@ pub(crate) struct RestoreStoreArgs {
     uri: String,
 
     /// Data directory to restore into; it must be empty or not exist
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", help_heading = "Restore")]
     store: PathBuf,
 
     /// Point in time to restore to: a time with a time zone (2026-03-01T12:00:00Z) or a store timestamp
     /// [default: the end of the log]
-    #[arg(long, value_name = "TIME", value_parser = moment)]
+    #[arg(long, value_name = "TIME", value_parser = moment, help_heading = "Restore")]
     until: Option<Timestamp>,
 }
 

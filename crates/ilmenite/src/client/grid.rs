@@ -5,7 +5,7 @@ use mysql_async::{Column, Row, Value};
 use serde_json::{Map, Value as Json};
 
 /// Formats `rows` as a text table in which each column is as wide as its longest cell.
-pub(super) fn grid(head: &[&str], rows: &[Vec<String>]) -> String {
+pub(crate) fn grid(head: &[&str], rows: &[Vec<String>]) -> String {
     let width = |at: usize| {
         let cells = rows
             .iter()
@@ -30,7 +30,7 @@ pub(super) fn grid(head: &[&str], rows: &[Vec<String>]) -> String {
 
 /// Returns a column's value as text, or an empty string for NULL. Control characters are replaced with spaces
 /// so that they cannot affect the terminal.
-pub(super) fn cell(row: &Row, column: &str) -> String {
+pub(crate) fn cell(row: &Row, column: &str) -> String {
     let text = match row.get_opt::<Option<String>, _>(column) {
         Some(Ok(Some(text))) => text,
         _ => return String::new(),

@@ -78,11 +78,16 @@ pub(crate) struct RestoreArgs {
 #[derive(Debug, Clone, Args)]
 struct TableSelectionArgs {
     /// Include only this database; can be repeated
-    #[arg(long, value_name = "NAME", conflicts_with = "table")]
+    #[arg(
+        long,
+        value_name = "NAME",
+        conflicts_with = "table",
+        help_heading = "Selection"
+    )]
     database: Vec<String>,
 
     /// Include only this table; can be repeated
-    #[arg(long, value_name = "DATABASE.TABLE")]
+    #[arg(long, value_name = "DATABASE.TABLE", help_heading = "Selection")]
     table: Vec<String>,
 }
 
@@ -100,6 +105,7 @@ struct BackupOptionArgs {
 /// Arguments of `ilmenite import`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ImportArgs {
+    /// The table to import into, which must exist
     #[arg(value_name = "DATABASE.TABLE")]
     table: String,
 
@@ -123,6 +129,7 @@ pub(crate) struct ExportArgs {
 
     /// Export the result of this query instead of tables
     #[arg(long, value_name = "SELECT", conflicts_with_all = ["database", "table"])]
+    #[arg(help_heading = "Selection")]
     query: Option<String>,
 
     #[command(flatten)]
@@ -138,11 +145,11 @@ pub(crate) struct ExportArgs {
 #[derive(Debug, Clone, Args)]
 struct FileFormatArgs {
     /// File format [default: from the file extension, otherwise csv]
-    #[arg(long, value_parser = ["csv", "sql", "parquet"])]
+    #[arg(long, value_parser = ["csv", "sql", "parquet"], help_heading = "File format")]
     format: Option<String>,
 
     /// Options for the statement's WITH clause, such as "skip_rows = 1, fields_terminated_by = ';'"
-    #[arg(long, value_name = "OPTIONS")]
+    #[arg(long, value_name = "OPTIONS", help_heading = "File format")]
     with: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! Prints the demo's progress bars, latency table and query results.
+//! Prints the demo's progress bars, tables and query timings, in at most 100 columns.
 
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
@@ -6,50 +6,45 @@ use std::time::{Duration, Instant};
 use ilmenite_ddl::JobRow;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use mysql_async::prelude::Queryable;
-use mysql_async::{Conn, Row, Value};
+use mysql_async::{Conn, Row};
 
+use super::text;
 use super::workload::DemoClientStats;
+use crate::client::grid::{cell, grid};
+
+const COLUMNS: usize = 100;
+/// The template of a progress bar, and the columns that it uses before the message.
+const BAR_TEMPLATE: &str = "    {bar:16.cyan/dim} {msg}";
+const BAR_COLUMNS: usize = 21;
+const PLAIN_EVERY: Duration = Duration::from_secs(2);
 
 /// A progress indicator: a bar on a terminal, or periodic lines of text otherwise.
 pub(super) struct DemoProgressBar {
     bar: ProgressBar,
     plain: bool,
-    what: &'static str,
     printed: std::cell::Cell<Instant>,
 }
 
-const PLAIN_EVERY: Duration = Duration::from_secs(2);
-
-pub(super) fn bar(length: u64, what: &'static str) -> DemoProgressBar {
-    let plain = !std::io::stderr().is_terminal();
+pub(super) fn bar(length: u64) -> DemoProgressBar {
     let bar = ProgressBar::with_draw_target(Some(length), ProgressDrawTarget::stderr());
-    if let Ok(style) = ProgressStyle::with_template("  {prefix}{wide_bar:.cyan/dim} {percent:>3}% {msg}") {
+    if let Ok(style) = ProgressStyle::with_template(BAR_TEMPLATE) {
         bar.set_style(style);
     }
-    bar.set_prefix(if what.is_empty() {
-        String::new()
-    } else {
-        format!("{what} ")
-    });
     DemoProgressBar {
         bar,
-        plain,
-        what,
+        plain: !std::io::stderr().is_terminal(),
         printed: std::cell::Cell::new(Instant::now()),
     }
 }
 
 impl DemoProgressBar {
-    pub(super) fn at(&self, position: u64, message: String) {
+    pub(super) fn at(&self, position: u64, message: &str) {
         if !self.plain {
             self.bar.set_position(position);
-            self.bar.set_message(message);
+            self.bar.set_message(clipped(message, COLUMNS - BAR_COLUMNS));
         } else if self.printed.get().elapsed() >= PLAIN_EVERY {
             self.printed.set(Instant::now());
-            match message.is_empty() {
-                true => println!("  {}: {position}", self.what),
-                false => println!("  {message}"),
-            }
+            print_clipped(&format!("    {message}"));
         }
     }
 
@@ -59,22 +54,37 @@ impl DemoProgressBar {
     }
 }
 
-/// Returns a job's percentage complete and a status line with its phase, rows, bytes and ETA.
+/// Prints a line whose length is not known in advance, such as one that contains a path.
+pub(super) fn print_clipped(line: &str) {
+    println!("{}", clipped(line, COLUMNS));
+}
+
+fn clipped(line: &str, columns: usize) -> String {
+    if line.chars().count() <= columns {
+        return line.to_owned();
+    }
+    line.chars().take(columns - 1).chain(['…']).collect()
+}
+
+fn print_table(head: &[&str], rows: &[Vec<String>]) {
+    println!();
+    for line in grid(head, rows).lines() {
+        println!("  {line}");
+    }
+}
+
+/// Returns a job's percentage complete and a status line with its phase, speed and ETA.
 pub(super) fn progress_line(job: &JobRow) -> (f64, String) {
     let Some(p) = &job.progress else {
-        return (0.0, format!("{}: {}", job.state, job.comments));
+        return (0.0, job.state.to_string());
     };
     let eta = match p.eta_seconds {
         Some(seconds) => format!("ETA {seconds:.0} s"),
-        None => "estimating".into(),
+        None => "no ETA yet".into(),
     };
     let line = format!(
-        "{} {:.0}%  {} rows  {:.0} rows/s  {}  {eta}",
-        p.phase,
-        p.percent,
-        p.rows,
-        p.rows_per_second,
-        human_bytes(p.bytes)
+        "{:.0}% {}, {:.0} rows/s, {eta}",
+        p.percent, p.phase, p.rows_per_second
     );
     (p.percent, line)
 }
@@ -96,110 +106,80 @@ fn percentile(sorted: &[u32], p: f64) -> f64 {
 
 /// Prints the workload's throughput and latency before, during and after the builds. Each period consists of
 /// its sorted latencies in microseconds and its duration.
-pub(super) fn print_load(periods: &[(Vec<u32>, Duration); 3], tallies: &[DemoClientStats]) {
-    println!("\nThe application          before      during       after the builds");
-    let [before, during, after] = periods
-        .each_ref()
-        .map(|(all, time)| all.len() as f64 / time.as_secs_f64().max(0.001));
-    println!("  statements/s        {before:>9.0}   {during:>9.0}   {after:>9.0}");
-    for (name, p) in [("median", 0.5), ("p99", 0.99), ("longest", 1.0)] {
-        let [before, during, after] = periods.each_ref().map(|(all, _)| percentile(all, p));
-        println!("  {name:<12} ms     {before:>9.2}   {during:>9.2}   {after:>9.2}");
-    }
-    println!(
-        "  retried (1205, 1213)            {:>9}\n",
-        tallies.iter().map(|t| t.retried).sum::<u64>()
-    );
+pub(super) fn print_load(periods: &[(Vec<u32>, Duration); 3], clients: &[DemoClientStats]) {
+    let names = ["Before the builds", "During the builds", "After the builds"];
+    let rows = names.iter().zip(periods).map(|(name, (latencies, time))| {
+        let rate = latencies.len() as f64 / time.as_secs_f64().max(0.001);
+        let mut row = vec![name.to_string(), format!("{rate:.0}")];
+        row.extend([0.5, 0.99, 1.0].map(|p| format!("{:.2} ms", percentile(latencies, p))));
+        row
+    });
+    let head = [
+        "Workload",
+        "Statements/s",
+        "Median latency",
+        "p99 latency",
+        "Slowest",
+    ];
+    print_table(&head, &rows.collect::<Vec<_>>());
+    let retried: u64 = clients.iter().map(|client| client.retried).sum();
+    println!("  Retries after a lock wait timeout or a deadlock: {retried}");
 }
 
-/// The plan, execution time and result of a query.
+/// Prints the indexes that each job built, and their size.
+pub(super) fn print_jobs(jobs: &[JobRow]) {
+    let rows = jobs.iter().filter_map(|job| {
+        let cost = job.taken?;
+        let indexes: Vec<_> = job.verified.iter().map(|index| index.name.to_string()).collect();
+        Some(vec![
+            job.job_id.to_string(),
+            indexes.join(", "),
+            cost.entries.to_string(),
+            human_bytes(cost.bytes),
+            cost.objects.to_string(),
+        ])
+    });
+    let head = ["Job", "Verified indexes", "Entries", "Size", "Temporary objects"];
+    print_table(&head, &rows.collect::<Vec<_>>());
+}
+
+/// The access path, execution time and result of a query.
 pub(super) struct QueryMeasurement {
-    plan: Vec<String>,
+    /// The names of the plan's scan operators.
+    scans: String,
     time: Duration,
-    pub answer: String,
+    /// The row count and the total price.
+    pub answer: (u64, Option<String>),
 }
 
 pub(super) async fn measure_query(conn: &mut Conn, sql: &str) -> Result<QueryMeasurement, String> {
-    let rows: Vec<Row> = conn
-        .query(format!("EXPLAIN {sql}"))
-        .await
-        .map_err(|e| e.to_string())?;
-    let plan = rows.iter().map(|row| cells(row).join("  ")).collect();
+    let plan: Vec<Row> = conn.query(format!("EXPLAIN {sql}")).await.map_err(text)?;
+    // An operator's id looks like `└─IndexRangeScan(Build)_4`.
+    let ids: Vec<String> = plan.iter().map(|row| cell(row, "id")).collect();
+    let words = ids
+        .iter()
+        .flat_map(|id| id.split(|c: char| !c.is_ascii_alphabetic()));
+    let scans: Vec<&str> = words.filter(|word| word.ends_with("Scan")).collect();
+    let scans = scans.join(", ");
     let began = Instant::now();
-    let answer: Vec<Row> = conn.query(sql).await.map_err(|e| e.to_string())?;
-    let time = began.elapsed();
+    let answer = conn.query_first(sql).await.map_err(text)?;
     Ok(QueryMeasurement {
-        plan,
-        time,
-        answer: answer.iter().map(|row| cells(row).join(", ")).collect(),
+        scans,
+        time: began.elapsed(),
+        answer: answer.unwrap_or_default(),
     })
 }
 
 pub(super) fn print_query(sql: &str, without: &QueryMeasurement, with: &QueryMeasurement) {
-    println!("{sql}");
-    for (name, measured) in [("without an index", without), ("with the index", with)] {
-        println!(
-            "  {name}: {:.1} ms, answer {}",
-            measured.time.as_secs_f64() * 1000.0,
-            measured.answer
-        );
-        for line in &measured.plan {
-            println!("    {line}");
-        }
-    }
-}
-
-/// Runs `sql` and prints the result as a table in the style of the `mysql` client.
-pub(super) async fn print_result(conn: &mut Conn, sql: &str) -> Result<(), String> {
-    let rows: Vec<Row> = conn.query(sql).await.map_err(|e| e.to_string())?;
-    println!("{sql}");
-    let Some(first) = rows.first() else {
-        println!("  (no rows)");
-        return Ok(());
-    };
-    let header: Vec<String> = first
-        .columns_ref()
-        .iter()
-        .map(|c| c.name_str().into_owned())
-        .collect();
-    let table: Vec<Vec<String>> = rows.iter().map(cells).collect();
-    let widths: Vec<usize> = (0..header.len())
-        .map(|i| {
-            table
-                .iter()
-                .chain([&header])
-                .map(|r| r[i].chars().count())
-                .max()
-                .unwrap_or(0)
-        })
-        .collect();
-    let rule: String = widths
-        .iter()
-        .map(|w| format!("+{}", "-".repeat(w + 2)))
-        .collect::<String>()
-        + "+";
-    println!("{rule}");
-    for (i, row) in std::iter::once(&header).chain(&table).enumerate() {
-        let line: String = row
-            .iter()
-            .zip(&widths)
-            .map(|(cell, w)| format!("| {cell:<w$} "))
-            .collect();
-        println!("{line}|");
-        if i == 0 {
-            println!("{rule}");
-        }
-    }
-    println!("{rule}");
-    Ok(())
-}
-
-fn cells(row: &Row) -> Vec<String> {
-    (0..row.len())
-        .map(|i| match row.as_ref(i) {
-            None | Some(Value::NULL) => "NULL".into(),
-            Some(Value::Bytes(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
-            Some(other) => other.as_sql(true),
-        })
-        .collect()
+    println!("  {sql}");
+    let rows = [("Without", without), ("With", with)].map(|(name, measured)| {
+        let (count, sum) = &measured.answer;
+        vec![
+            name.to_owned(),
+            format!("{:.1} ms", measured.time.as_secs_f64() * 1000.0),
+            format!("{count}, {}", sum.as_deref().unwrap_or("NULL")),
+            measured.scans.clone(),
+        ]
+    });
+    print_table(&["Index", "Time", "Result", "Access path"], &rows);
 }
