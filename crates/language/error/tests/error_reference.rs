@@ -5,39 +5,30 @@ use std::path::Path;
 
 use ilmenite_error::CODES;
 
-const TABLE: &str = "| Code | SQLSTATE | Class | Text | Way out |\n|---:|---|---|---|---|\n";
+/// Separates the page's hand-written introduction from its generated part.
+const MARKER: &str =
+    "<!-- The rest of this page is generated. See the test in crates/language/error/tests. -->\n";
+const STALE: &str = "docs/reference/errors.md is out of date; run this test with UPDATE_DOCS=1";
 
-/// Compares the table that follows the document's introduction with `CODES`. Set `UPDATE_ERRORS=1` to
-/// regenerate the table.
 #[test]
 fn error_reference_matches_the_error_table() {
-    let mut table = TABLE.to_owned();
+    let mut table =
+        "\n| Code | SQLSTATE | Class | Message | What to do |\n|---:|---|---|---|---|\n".to_owned();
     for info in CODES {
         let state = String::from_utf8_lossy(&info.sqlstate);
-        let class = info.class.as_str();
-        let cell = |text: &str| text.replace('|', "\\|");
-        let (text, way_out) = (cell(info.message), cell(info.way_out));
-        writeln!(
-            table,
-            "| {} | {state} | {class} | {text} | {way_out} |",
-            info.code
-        )
-        .expect("text");
+        let (code, class) = (info.code, info.class.as_str());
+        let [message, advice] = [info.message, info.way_out].map(|text| text.replace('|', "\\|"));
+        writeln!(table, "| {code} | {state} | {class} | {message} | {advice} |").expect("text");
     }
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/errors.md");
-    let document = std::fs::read_to_string(&path).expect("docs/errors.md");
-    let start = document.find(TABLE).expect("docs/errors.md has the table");
-    let (introduction, written) = document.split_at(start);
-    if std::env::var_os("UPDATE_ERRORS").is_some() {
-        std::fs::write(&path, format!("{introduction}{table}")).expect("docs/errors.md is written");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/errors.md");
+    let document = std::fs::read_to_string(&path).expect("the page");
+    let (introduction, written) = document.split_once(MARKER).expect("the page has the marker");
+    if std::env::var_os("UPDATE_DOCS").is_some() {
+        std::fs::write(&path, format!("{introduction}{MARKER}{table}")).expect("the page is writable");
         return;
     }
-    for (ours, theirs) in table.lines().zip(written.lines()) {
-        assert_eq!(ours, theirs, "UPDATE_ERRORS=1 writes docs/errors.md anew");
+    for (written, generated) in written.lines().zip(table.lines()) {
+        assert_eq!(written, generated, "{STALE}");
     }
-    assert_eq!(
-        table.lines().count(),
-        written.lines().count(),
-        "docs/errors.md ends elsewhere"
-    );
+    assert_eq!(written.len(), table.len(), "{STALE}");
 }
