@@ -1,0 +1,46 @@
+//! Checks the layout of `--help`, and generates `cli.md` from it.
+
+use crate::page::Page;
+use crate::{assert_fits_terminal, ilmenite};
+
+pub(crate) async fn help(args: &[&str]) -> String {
+    let (status, text) = ilmenite(args).await;
+    assert_eq!(status, Some(0), "{args:?}: {text}");
+    assert_fits_terminal(&text);
+    let lines: Vec<&str> = text.lines().map(str::trim_end).collect();
+    lines.join("\n")
+}
+
+/// Returns the subcommands that the top-level help lists, except `help` itself.
+fn subcommands(overview: &str) -> Vec<&str> {
+    let list = overview.lines().skip_while(|line| *line != "Commands:").skip(1);
+    let list = list.take_while(|line| !line.is_empty());
+    // A description that wraps continues on a line with a deeper indentation.
+    let names = list.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    names.filter(|name| !matches!(*name, "" | "help")).collect()
+}
+
+#[tokio::test]
+async fn cli_page_matches_the_help() {
+    let overview = help(&["--help"]).await;
+    let mut page = Page::default();
+    page.block("## Overview");
+    page.block(&format!("```text\n{overview}\n```"));
+    for name in subcommands(&overview) {
+        // The short help has another layout, which must fit too.
+        help(&[name, "-h"]).await;
+        page.block(&format!("## `ilmenite {name}`"));
+        page.block(&format!("```text\n{}\n```", help(&[name, "--help"]).await));
+    }
+    page.check("cli.md");
+}
+
+#[tokio::test]
+async fn help_hides_the_flags_for_tests() {
+    let text = help(&["store", "--help"]).await;
+    assert!(text.contains("--listen"), "{text}");
+    assert!(
+        !text.contains("--testing") && !text.contains("--pretend-stores"),
+        "{text}"
+    );
+}

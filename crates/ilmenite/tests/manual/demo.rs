@@ -1,0 +1,26 @@
+//! Runs the demo on a small table.
+
+use crate::{COLUMNS, assert_fits_terminal, ilmenite};
+
+#[tokio::test]
+async fn demo_succeeds_and_fits_the_terminal() {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    // The demo prints this path, which is too long for one line.
+    let dir = temporary.path().join("d".repeat(COLUMNS));
+    let dir = dir.to_str().expect("a UTF-8 path");
+    let (status, text) = ilmenite(&["demo", "--rows", "5000", "--dir", dir]).await;
+    println!("{text}");
+    assert_eq!(status, Some(0));
+    assert_fits_terminal(&text);
+    for expected in [
+        "During the builds",
+        "i_shipdate, i_part_supp",
+        "every index matches the table",
+        " 0 acknowledged writes were lost",
+        " 0 remain",
+        "TableFullScan",
+        "IndexRangeScan",
+    ] {
+        assert!(text.contains(expected), "the output lacks {expected:?}");
+    }
+}
