@@ -45,7 +45,7 @@ async fn save_screenshot(browser: &mut Browser, name: &str) {
         return;
     }
     let clip = "({ x: 0, y: 0, scale: 1, width: innerWidth, \
-                height: Math.min(1800, Math.ceil(document.body.getBoundingClientRect().height)) })";
+                height: Math.min(1800, Math.ceil(document.body.getBoundingClientRect().bottom + scrollY)) })";
     let clip = browser.evaluate(clip).await;
     let options = json!({ "format": "webp", "quality": 70, "clip": clip, "captureBeyondViewport": true });
     let shot = browser.call("Page.captureScreenshot", options).await;
@@ -358,7 +358,7 @@ async fn every_page_works_in_a_browser_without_third_party_requests() {
     browser
         .until("document.querySelectorAll('.node rect').length >= 6")
         .await;
-    browser.sees("Build memory").await;
+    browser.sees("Memory reserved for builds").await;
     inspect(browser, "job").await;
     drop(application);
     browser.sees("thread=2").await;

@@ -88,7 +88,7 @@ pub(crate) fn page(page: &impl Page, results: &Result<BatchResults>, viewer: &Se
             @if is_live {
                 p.connection id="connection" role="status" hidden {}
             }
-            p.footnote { "Time zone: " (widgets::time_zone()) }
+            p.footnote { "Times are shown in the time zone " (widgets::time_zone()) "." }
         }
     };
     frame(&title, is_live, navigation(Some(page.section()), viewer), main).into_response()

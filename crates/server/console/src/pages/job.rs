@@ -151,7 +151,7 @@ fn heading(job: Row<'_>) -> Markup {
         p.status {
             (widgets::state_badge(job))
             @if let Some(percent) = job.number("PROGRESS").filter(|_| !is_postponed) {
-                span { span.dim { "Progress of all phases " } (widgets::bar(percent, "Overall progress")) }
+                span.overall { span.dim { "Progress of all phases" } (widgets::bar(percent, "Overall progress")) }
             }
             @if let Some(seconds) = job.number("ETA_SECONDS") {
                 span { "About " (widgets::duration(seconds)) " remaining" }

@@ -92,7 +92,7 @@ const HEALTH_COLUMNS: [HealthColumn; 9] = [
     ("Memory", "", |node| {
         part(node, "MEMORY_BYTES", "MEMORY_LIMIT_BYTES")
     }),
-    ("Build memory", "less", |node| {
+    ("Reserved for builds", "less", |node| {
         part(node, "BUILD_BYTES", "BUILD_BUDGET_BYTES")
     }),
     ("Cache", "less", |node| {

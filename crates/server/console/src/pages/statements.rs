@@ -148,11 +148,15 @@ fn link(digest: &str, text: &str) -> Markup {
     html! { a href=(format!("/statements/{digest}")) { (widgets::excerpt(text)) } }
 }
 
+fn database(row: Row<'_>) -> Markup {
+    html! { @if let Some(name) = row.get("SCHEMA_NAME") { span.kind { "(database " (name) ")" } } }
+}
+
 fn digest_table(digests: &ResultSet) -> Markup {
     html! {
         (totals_table("Statement", digests, |row| html! {
             @match row.get("DIGEST") {
-                Some(digest) => { (link(digest, row.text("DIGEST_TEXT"))) " " span.kind { (row.text("SCHEMA_NAME")) } },
+                Some(digest) => { (link(digest, row.text("DIGEST_TEXT"))) " " (database(row)) },
                 None => span.dim { "Other statements (evicted from the summary)" },
             }
             @if row.number("PLANS") > Some(1.0) { div.note { "Executed with " (row.text("PLANS")) " different plans." } }
@@ -166,8 +170,9 @@ fn plan_table(plans: &ResultSet, viewer: &SessionUser) -> Markup {
         @if let Some(newest) = plans.first() { pre.statement tabindex="0" { (newest.text("DIGEST_TEXT")) } }
         (totals_table("Plan", plans, |row| html! {
             strong { (row.get("PLAN_DIGEST").map_or("None", |_| row.text("PLAN"))) } " "
-            span.kind { (row.text("SCHEMA_NAME")) " " (row.text("PLAN_DIGEST")) }
-            div.dim { (widgets::maybe_time(row.get("FIRST_SEEN"))) " to " (widgets::maybe_time(row.get("LAST_SEEN"))) }
+            (database(row))
+            @if let Some(digest) = row.get("PLAN_DIGEST") { div.dim { "Plan digest " (digest) } }
+            div.dim { "Used from " (widgets::maybe_time(row.get("FIRST_SEEN"))) " to " (widgets::maybe_time(row.get("LAST_SEEN"))) }
             code { (row.text("QUERY_SAMPLE_TEXT")) }
             @if row.get("PLAN_DIGEST").is_some() {
                 (widgets::post_form(viewer, "/recommend", html! {

@@ -81,7 +81,7 @@ fn band(node: &str, bars: &mut [Bar<'_>], axis: &TimeAxis) -> Markup {
                 strong { (node) }
                 span.dim { "Subtasks: " (running) " running, " (finished) " finished" }
                 @if let Some((used, budget)) = memory {
-                    span.dim { "Build memory: " (widgets::size_of_limit(used, budget)) }
+                    span.dim { "Memory reserved for builds: " (widgets::size_of_limit(used, budget)) }
                 }
             }
             svg height=(height) role="img" aria-label=(format!("Subtasks of {node} over time")) {
