@@ -86,7 +86,8 @@ async fn waiting_client_receives_build_progress_reports() {
     create(&mut conn, 20_000).await;
     run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 20000").await;
     let mut client = RawMysqlClient::greeted(server.address()).await;
-    // CLIENT_PROTOCOL_41, CLIENT_SECURE_CONNECTION, CLIENT_PLUGIN_AUTH, CLIENT_CONNECT_ATTRS, CLIENT_PROGRESS.
+    // CLIENT_PROTOCOL_41, CLIENT_SECURE_CONNECTION, CLIENT_PLUGIN_AUTH, CLIENT_CONNECT_ATTRS,
+    // CLIENT_PROGRESS.
     let flags: u32 = 1 << 9 | 1 << 15 | 1 << 19 | 1 << 20 | 1 << 29;
     let who = b"root\0\0mysql_native_password\0\x18\x0c_client_name\x0alibmariadb";
     client

@@ -130,7 +130,10 @@ async fn console_can_explain_run_pause_and_cancel_a_schema_change() {
         let location = ran.header("location").expect("a redirect to the job").to_owned();
         let new: i64 = location.trim_start_matches("/jobs/").parse().expect("a job");
         assert!(new > before);
-        job::wait_for(&mut conn, new, 60, "the job to finish", |job| job.state == "synced").await;
+        job::wait_for(&mut conn, new, 60, "the job to finish", |job| {
+            job.state == "synced"
+        })
+        .await;
         assert!(root.get(&location).await.body.contains("synced"));
         let tables = root.get("/tables?database=test").await.body;
         assert!(
@@ -177,7 +180,9 @@ async fn live_page_streams_updates_until_logout() {
         let root = ConsoleClient::login(server.status_address(), "root", "").await;
         let (to, cookie) = (server.status_address(), &root.cookie);
         let mut page = support::raw_client::RawMysqlClient {
-            socket: tokio::net::TcpStream::connect(to).await.expect("the endpoint is listening"),
+            socket: tokio::net::TcpStream::connect(to)
+                .await
+                .expect("the endpoint is listening"),
         };
         let headers = format!("Host: {to}\r\nCookie: {cookie}\r\nAccept: text/event-stream");
         let get = format!("GET / HTTP/1.1\r\nConnection: close\r\n{headers}\r\n\r\n");
@@ -355,7 +360,12 @@ async fn console_enforces_account_privileges() {
                 .contains("Your account lacks the privilege")
         );
         let id = job::newest(&mut conn).await.id;
-        assert!(ann.get(&format!("/jobs/{id}")).await.body.contains("This job does not exist"));
+        assert!(
+            ann.get(&format!("/jobs/{id}"))
+                .await
+                .body
+                .contains("This job does not exist")
+        );
         let refused = ann.post(&format!("/jobs/{id}"), &[("act", "pause")]).await;
         assert_eq!(refused.status, 422, "{refused:?}");
         let drop = [
@@ -375,7 +385,10 @@ async fn console_enforces_account_privileges() {
         run(&mut conn, "ALTER USER ann ACCOUNT LOCK").await;
         assert!(leads_to_login(&ann.get("/").await));
         run(&mut conn, "ALTER USER ann ACCOUNT UNLOCK").await;
-        assert!(leads_to_login(&ann.get("/").await), "unlocking must not restore the session");
+        assert!(
+            leads_to_login(&ann.get("/").await),
+            "unlocking must not restore the session"
+        );
         for change in ["ALTER USER ann IDENTIFIED BY 'new'", "DROP USER ann"] {
             run(&mut conn, "ALTER USER ann IDENTIFIED BY 'right'").await;
             let ann = ConsoleClient::login(to, "ann", "right").await;
@@ -436,12 +449,14 @@ async fn console_prevents_html_and_sql_injection() {
     .await;
 }
 
-/// Returns a non-loopback address of this machine, if it has one. Connecting the UDP socket sends no packets.
+/// Returns a non-loopback IPv4 address of this machine, if it has one.
 fn own_address() -> Option<std::net::IpAddr> {
-    let socket = std::net::UdpSocket::bind("0.0.0.0:0").ok()?;
-    socket.connect("198.51.100.1:9").ok()?;
-    let address = socket.local_addr().ok()?.ip();
-    (!address.is_loopback() && !address.is_unspecified()).then_some(address)
+    let output = std::process::Command::new("hostname").arg("-I").output().ok()?;
+    let addresses = String::from_utf8(output.stdout).ok()?;
+    let mut parsed = addresses
+        .split_whitespace()
+        .filter_map(|address| address.parse().ok());
+    parsed.find(std::net::IpAddr::is_ipv4)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -474,12 +489,17 @@ async fn remote_requests_require_tls_and_authentication() {
         );
 
         let mut nameless = support::raw_client::RawMysqlClient {
-            socket: tokio::net::TcpStream::connect(to).await.expect("the endpoint is listening"),
+            socket: tokio::net::TcpStream::connect(to)
+                .await
+                .expect("the endpoint is listening"),
         };
         nameless.send_bytes(b"GET /login HTTP/1.0\r\n\r\n").await;
         let mut head = [0; 12];
         nameless.socket.read_exact(&mut head).await.expect("an answer");
-        assert_eq!(&head, b"HTTP/1.0 421", "an unencrypted request without a Host header");
+        assert_eq!(
+            &head, b"HTTP/1.0 421",
+            "an unencrypted request without a Host header"
+        );
 
         let Some(curl) = support::installed("curl") else {
             println!("skipped the rest: curl is not installed");
