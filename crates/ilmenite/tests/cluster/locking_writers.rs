@@ -1,5 +1,6 @@
-//! Schema changes under transactions that lock keys without writing them. On TiKV such a key is committed as a Lock
-//! record, which can hide the version that a job ingests below it. `scripts/real-tikv` runs these tests on a real TiKV.
+//! Schema changes under transactions that lock keys without writing them. On TiKV such a key is committed as
+//! a Lock record, which can hide the version that a job ingests below it. `scripts/real-tikv` runs these
+//! tests on a real TiKV.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -105,7 +106,8 @@ async fn create(conn: &mut Conn, table: &str) {
     .await;
 }
 
-/// Runs the statements, which may fail, in a transaction that then writes another table. Returns whether all succeeded.
+/// Runs the statements, which may fail, in a transaction that then writes another table. Returns whether all
+/// succeeded.
 async fn commit_with_log(conn: &mut Conn, statements: &[String]) -> bool {
     run(conn, "BEGIN").await;
     let mut succeeded = true;
@@ -301,7 +303,8 @@ async fn every_kind_of_job_keeps_all_values_under_locking_writers() {
         if stores_are_ours() {
             return;
         }
-        // A Lock record newer than the safe point survives the compaction, and the old version it points to does not.
+        // A Lock record newer than the safe point survives the compaction, and the old version it points to
+        // does not.
         run(&mut conn, "BEGIN").await;
         run(&mut conn, "INSERT INTO log VALUES (1)").await;
         let safe_point = value(&mut conn, "SELECT @@tidb_current_ts")

@@ -65,7 +65,8 @@ async fn configuration_keys_are_still_accepted() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("ilmenite.toml");
     let is_known = async |subcommand: &str, key: &str| {
-        // No setting takes an array, so the process always exits with an error that tells the two cases apart.
+        // No setting takes an array, so the process always exits with an error that tells the two cases
+        // apart.
         std::fs::write(&path, format!("{key} = []")).expect("the file is writable");
         let (status, text) = ilmenite(&[subcommand, "--config", &path.to_string_lossy()]).await;
         assert!(

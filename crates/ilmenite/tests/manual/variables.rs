@@ -1,6 +1,7 @@
 //! Generates `variables.md` from the variable definitions and the descriptions in `variables.toml`.
 //!
-//! The defaults come from the definitions, because a running server replaces some with facts about the machine.
+//! The defaults come from the definitions, because a running server replaces some with facts about the
+//! machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 

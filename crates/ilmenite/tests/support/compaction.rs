@@ -24,7 +24,8 @@ struct DebugCompactRequest {
     bottommost: i32,
 }
 
-/// Moves the safe point to `ts` and compacts every store, which removes the versions that are invisible at `ts`.
+/// Moves the safe point to `ts` and compacts every store, which removes the versions that are invisible at
+/// `ts`.
 pub(crate) async fn collect_garbage(pd_address: &str, ts: u64) {
     let mut pd = PdClient::connect(format!("http://{pd_address}"))
         .await

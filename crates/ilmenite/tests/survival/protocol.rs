@@ -86,7 +86,8 @@ pub(crate) mod tls {
 
 pub(crate) const CLIENT_SSL: u32 = 1 << 11;
 const CLIENT_COMPRESS: u32 = 1 << 5;
-/// CLIENT_LONG_PASSWORD, CLIENT_PROTOCOL_41, CLIENT_TRANSACTIONS, CLIENT_SECURE_CONNECTION, CLIENT_PLUGIN_AUTH.
+/// CLIENT_LONG_PASSWORD, CLIENT_PROTOCOL_41, CLIENT_TRANSACTIONS, CLIENT_SECURE_CONNECTION,
+/// CLIENT_PLUGIN_AUTH.
 pub(crate) const CAPABILITIES: u32 = 1 | 1 << 9 | 1 << 13 | 1 << 15 | 1 << 19;
 
 pub(crate) fn packet(sequence: u8, payload: &[u8]) -> Vec<u8> {

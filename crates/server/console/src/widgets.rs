@@ -72,7 +72,8 @@ pub(crate) fn time(value: &str) -> Markup {
     }
 }
 
-/// Renders the name of the time zone in which times are shown. The script replaces it with the browser's zone.
+/// Renders the name of the time zone in which times are shown. The script replaces it with the browser's
+/// zone.
 pub(crate) fn time_zone() -> Markup {
     html! { span.zone { "UTC" } }
 }

@@ -181,26 +181,8 @@ async fn variable(
     changes: &mut Vec<PendingAssignment>,
 ) -> Result<()> {
     let (at, def) = find(name)?;
-    if def.read_only {
-        return Err(Error::wrong_variable_scope(def.name, "read only"));
-    }
     let global = scope == SetScope::Global;
-    if global && !def.has_global() {
-        return Err(Error::local_variable(def.name));
-    }
-    if !global && !def.has_session() {
-        return Err(if def.session_readable {
-            Error::session_variable_read_only(def.name)
-        } else {
-            Error::global_variable(def.name)
-        });
-    }
-    if global {
-        ctx.check(Privilege::SystemVariablesAdmin, "", "")?;
-        if def.kind == VariableKind::Roles {
-            ctx.check(Privilege::RoleAdmin, "", "")?;
-        }
-    }
+    check_settable(ctx, def, global)?;
     let value = match value {
         SetExpr::Default => SetValue::Default,
         SetExpr::Word(word) => SetValue::Text(word.clone()),
@@ -276,6 +258,30 @@ async fn variable(
     } else {
         PendingAssignment::Session { at, text }
     });
+    Ok(())
+}
+
+/// Fails unless the session may set the variable, globally if `global` is true.
+fn check_settable(ctx: &SessionContext, def: &VarDef, global: bool) -> Result<()> {
+    if def.read_only {
+        return Err(Error::wrong_variable_scope(def.name, "read only"));
+    }
+    if global && !def.has_global() {
+        return Err(Error::local_variable(def.name));
+    }
+    if !global && !def.has_session() {
+        return Err(if def.session_readable {
+            Error::session_variable_read_only(def.name)
+        } else {
+            Error::global_variable(def.name)
+        });
+    }
+    if global {
+        ctx.check(Privilege::SystemVariablesAdmin, "", "")?;
+        if def.kind == VariableKind::Roles {
+            ctx.check(Privilege::RoleAdmin, "", "")?;
+        }
+    }
     Ok(())
 }
 

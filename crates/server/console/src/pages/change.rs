@@ -44,7 +44,8 @@ struct PreviewRow {
     definitions: Vec<DefinitionChange>,
 }
 
-/// The `how` values of the rows that estimate a resource. They are not shown, because they add no information.
+/// The `how` values of the rows that estimate a resource. They are not shown, because they add no
+/// information.
 const RESOURCE_VERBS: [&str; 3] = ["takes", "needs", "holds"];
 
 pub(super) async fn show(request: PageRequest, Query(change): Query<Change>) -> Response {

@@ -6,7 +6,6 @@ use ilmenite_auth::{Account, Grants, PrivilegeSet};
 use ilmenite_catalog::TableInfo;
 use ilmenite_error::{Result, WarningLevel};
 use ilmenite_executor::VirtualFilter;
-use ilmenite_infoschema;
 use ilmenite_infoschema::show::{create_table_text, run};
 use ilmenite_parser::{LexMode, Statement, parse_single};
 use ilmenite_planner::{Privilege, VirtualTable};

@@ -204,7 +204,7 @@ async fn rejected_undo_reports_the_reason() {
     ok(a, "SET ilmenite_ddl_undo_hours = 0").await;
     ok(a, "ALTER TABLE t DROP INDEX u_s").await;
     let refused = undo(a).await;
-    assert!(refused.contains("without ilmenite_ddl_undo_hours"), "{refused}");
+    assert!(refused.contains("ilmenite_ddl_undo_hours was 0"), "{refused}");
     node.stop().await;
 }
 
