@@ -439,7 +439,7 @@ async fn index_builds_finish_while_a_store_is_down() {
         elections.abort();
         bring_stores_back(&cluster.store.address()).await;
         // Check the log, because the job row shows the message only temporarily and polling could miss it.
-        let named = format!("store {away} is away");
+        let named = format!("store {away} is unreachable");
         assert!(cluster.nodes.iter().any(|node| node.log().contains(&named)));
         load.stop().await;
         load.settle(&mut conn).await;

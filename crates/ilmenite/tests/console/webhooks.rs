@@ -164,7 +164,7 @@ async fn events_are_redelivered_after_a_receiver_hang_or_a_server_crash() {
 async fn webhook_rejects_invalid_urls_ignores_redirects_and_hides_secrets() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
-    for url in ["http://[/hush", "ftp://127.0.0.1/hush"] {
+    for url in ["http://[/hush", "ftp://127.0.0.1/"] {
         let set = format!("SET GLOBAL ilmenite_ddl_webhook_url = '{url}'");
         assert_eq!(error(&mut conn, &set).await.code, 1231, "{url}");
     }

@@ -163,7 +163,7 @@ async fn job_list_hides_other_users_values_and_statements() {
     let mut root = server.connect().await;
     for text in [
         "CREATE TABLE t (id INT, secret VARCHAR(20))",
-        "INSERT INTO t VALUES (1, 'hidden'), (2, 'hidden')",
+        "INSERT INTO t VALUES (1, 'hunter2'), (2, 'hunter2')",
         "CREATE USER u",
         "GRANT SELECT (id), ALTER ON t TO u",
     ] {
@@ -174,7 +174,7 @@ async fn job_list_hides_other_users_values_and_statements() {
         1062
     );
     run(&mut root, "BEGIN").await;
-    run(&mut root, "UPDATE t SET id = 3 WHERE secret = 'hidden'").await;
+    run(&mut root, "UPDATE t SET id = 3 WHERE secret = 'hunter2'").await;
     let mut user = connect_as(&server, "u").await;
     run(&mut user, "SET ilmenite_ddl_async = ON").await;
     run(&mut user, "ALTER TABLE test.t ADD c INT").await;
@@ -186,7 +186,7 @@ async fn job_list_hides_other_users_values_and_statements() {
     .await;
     let shown = format!("{:?}", rows(&mut user, jobs).await);
     assert!(shown.contains("another user"), "{shown}");
-    assert!(!shown.contains("hidden"), "{shown}");
+    assert!(!shown.contains("hunter2"), "{shown}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -273,7 +273,7 @@ fn arm(
     let waits_for_command = Mutex::new(waits_for_command);
     let trap = match cell.action {
         Action::Error => ArmedFailpoint::returning(cell, "transient", PASSING),
-        Action::ErrorForGood if cell.point.starts_with("sort::") => {
+        Action::ErrorForGood if cell.point.starts_with("objstore::") => {
             ArmedFailpoint::returning(cell, "permission", LASTING)
         }
         Action::ErrorForGood => ArmedFailpoint::returning(cell, "permanent", LASTING),
