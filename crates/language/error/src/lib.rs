@@ -98,8 +98,8 @@ impl From<ilmenite_store::Error> for Error {
                 conflict_ts,
                 ..
             } => Error::write_conflict(start_ts, conflict_ts),
-            // Both errors require restarting the transaction, and clients recognize that by the deadlock
-            // code.
+            // A deadlock and the loss of a transaction's locks both require restarting the transaction.
+            // Clients know to restart when they see MySQL's deadlock error code.
             E::Deadlock { .. } | E::LocksLost(_) => Error::deadlock(),
             E::LockTimeout { .. } => Error::lock_wait_timeout(),
             E::LockNotAvailable { .. } => Error::lock_nowait(),

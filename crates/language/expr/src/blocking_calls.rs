@@ -20,29 +20,32 @@ use parking_lot::Mutex;
 
 use crate::context::EvalContext;
 
-/// The future that a blocked call waits for. It yields the call's value, or `None` if the call only yielded
-/// and must be resumed.
+/// The future that a blocking function call, such as `SLEEP`, waits for. Its output is the call's value, or
+/// `None` if the call merely let other tasks run and must be resumed.
 pub(crate) type PendingCall = Pin<Box<dyn Future<Output = Result<Option<Datum>>> + Send>>;
 
-/// The state of a statement's blocking calls, including the results of the calls already made for the current
-/// row.
+/// The state of a statement's blocking function calls, such as `SLEEP` and `GET_LOCK`. It includes the
+/// results of the calls already made for the current row, which are replayed when evaluation restarts after a
+/// wait.
 #[derive(Default)]
 pub struct BlockingCalls {
-    /// Whether the statement has evaluated anything that may block. Most statements never do, and this flag
-    /// lets them skip the lock.
+    /// Whether the statement has evaluated any expression that may block. Most statements never do, and this
+    /// flag lets them avoid locking the `state` mutex.
     any: AtomicBool,
     state: Mutex<BlockingCallState>,
 }
 
 #[derive(Default)]
 struct BlockingCallState {
-    /// Whether evaluation is running under `waiting`, which can await a future and evaluate again.
+    /// Whether a function call is allowed to block. This is true under `EvalContext::waiting`, which can
+    /// await the call's future and then evaluate the expression again.
     resumable: bool,
     made: Vec<(usize, CallProgress)>,
     wait: Option<(usize, PendingCall)>,
 }
 
-/// The recorded call results of a suspended evaluation, saved while other evaluations run.
+/// The results of the volatile and blocking function calls that a suspended evaluation has already made. They
+/// are saved while other evaluations run, and replayed when the evaluation restarts.
 #[derive(Default)]
 pub struct RecordedCalls(Vec<(usize, CallProgress)>);
 
@@ -64,13 +67,14 @@ impl EvalContext {
         self.waiting_after(RecordedCalls::default(), eval).await
     }
 
-    /// Removes and returns the recorded call results of the last evaluation, for
-    /// [`EvalContext::waiting_after`].
+    /// Removes and returns the results of the volatile and blocking function calls made by the last
+    /// evaluation, so that [`EvalContext::waiting_after`] can replay them.
     pub fn take_calls(&self) -> RecordedCalls {
         RecordedCalls(std::mem::take(&mut self.waits.state.lock().made))
     }
 
-    /// Works like [`EvalContext::waiting`], but resumes an earlier evaluation that has already made `calls`.
+    /// Works like [`EvalContext::waiting`], but restarts an earlier, suspended evaluation. The function calls
+    /// that it had already made return their recorded results from `calls`.
     pub async fn waiting_after<T>(&self, calls: RecordedCalls, eval: impl Fn() -> Result<T>) -> Result<T> {
         let waits = &self.waits;
         waits.any.store(true, Ordering::Relaxed);
@@ -88,7 +92,8 @@ impl EvalContext {
                 return result;
             };
             drop(result);
-            // Discard this attempt's warnings, because the next attempt raises them again.
+            // The expression is evaluated again after the wait and raises the same warnings, so discard the
+            // warnings of this evaluation.
             self.warnings.back_to(&warned);
             if let Some(value) = wait.await? {
                 waits.state.lock().made.push((place, CallProgress::Value(value)));
@@ -149,7 +154,8 @@ impl EvalContext {
             return nobody_waits();
         }
         state.wait = Some((call, Box::pin(wait)));
-        // This error only aborts the evaluation. `waiting` discards it.
+        // The client never sees this error. It only unwinds the evaluation to `EvalContext::waiting`, which
+        // discards it and awaits the future.
         Error::query_interrupted()
     }
 
@@ -168,7 +174,8 @@ impl EvalContext {
                 state.made[index].1 = CallProgress::Rounds(round);
                 return Err(e);
             }
-            // Drop the recorded results, so that the next iteration makes its calls again.
+            // Forget the function results recorded during this `BENCHMARK` iteration, so that the next
+            // iteration calls the functions again instead of replaying the results.
             state.made.truncate(index + 1);
             if round % ROUNDS_PER_LOOK == 0 && began.elapsed() >= TURN {
                 state.made[index].1 = CallProgress::Rounds(round + 1);

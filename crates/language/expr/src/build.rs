@@ -36,7 +36,7 @@ const NODES_PER_LOOK: usize = 4096;
 enum WindowCallPart {
     No,
     Arguments,
-    /// The specification of the window with this name.
+    /// The PARTITION BY, ORDER BY and frame clauses of the window with this name.
     Specification(String),
 }
 

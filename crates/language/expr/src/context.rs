@@ -49,7 +49,8 @@ impl WarningSink {
         }
     }
 
-    /// Returns a marker of the current position, for use with `back_to` and `withhold`.
+    /// Returns a marker of the warnings raised so far. `back_to` and `withhold` remove the warnings raised
+    /// after the marker.
     pub fn mark(&self) -> (usize, u64) {
         (self.kept.lock().len(), self.count())
     }
@@ -131,7 +132,7 @@ impl UserVariable {
         let value = match value {
             Datum::Bit(bits) => Datum::UInt(bits),
             // Copy a small string, because it may be a slice that would keep a large buffer alive. A large
-            // string is already tracked against the memory quota.
+            // string is not copied, because it is already counted against the memory quota.
             Datum::Bytes(bytes) if bytes.len() < LARGE_VALUE_BYTES => Datum::Bytes(bytes.to_vec().into()),
             value => value,
         };
@@ -260,11 +261,13 @@ pub struct StatementFacts {
     pub subqueries: OnceLock<Arc<dyn Subqueries>>,
     /// The 1-based number of the row being written, for error messages.
     pub row_number: AtomicU64,
-    /// The state of blocking function calls. Like `random`, it is empty when the statement starts.
+    /// The state of blocking function calls, such as `SLEEP` and `GET_LOCK`. It is empty when the statement
+    /// starts.
     pub waits: BlockingCalls,
     /// The generator state for `RAND(n)`.
     pub random: Mutex<RandomState>,
-    /// The lazily created context that [`EvalContext::of_tables`] returns.
+    /// The context in which this statement evaluates expressions from table definitions, such as generated
+    /// columns. [`EvalContext::of_tables`] creates it on first use.
     pub of_tables: OnceLock<EvalContext>,
 }
 
@@ -378,8 +381,9 @@ impl EvalContext {
         })
     }
 
-    /// Returns a context like `for_tables` for use while this statement writes rows. A value that does not
-    /// fit fails the statement in strict mode, and otherwise adds a warning to the statement.
+    /// Returns the context in which this statement evaluates expressions from table definitions, such as
+    /// generated columns, while it writes rows. Unlike with `for_tables`, a value that does not fit fails the
+    /// statement in strict mode, and otherwise adds a warning to the statement.
     pub fn of_tables(&self) -> &EvalContext {
         self.of_tables.get_or_init(|| {
             EvalContext::new(StatementFacts {

@@ -132,7 +132,7 @@ fn infix(args: &[Expr], symbol: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result
     f.write_str(")")
 }
 
-/// Returns the text to insert into a negated predicate.
+/// Returns " not" for a negated predicate, and an empty string otherwise.
 fn not(negated: bool) -> &'static str {
     if negated { " not" } else { "" }
 }

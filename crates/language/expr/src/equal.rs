@@ -58,7 +58,8 @@ impl PartialEq for Op {
             (JsonValue(a), JsonValue(b)) => a == b,
             // A volatile call or a call with side effects is not equal to any expression, not even itself.
             (Func(a), Func(b)) => std::ptr::eq(*a, *b) && a.purity < Purity::Volatile,
-            // `Assign` and `Let` are always volatile, so they have no arm.
+            // `Op::Assign` and `Op::Let` also end up here. They are always volatile, so they never equal
+            // another expression.
             _ => false,
         }
     }

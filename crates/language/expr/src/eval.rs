@@ -192,15 +192,16 @@ impl Expr {
         };
         let value = cast::cast(&from, &x.ty, target, ctx)?;
         match (&*from, &value) {
-            // A result that is no longer than the input usually shares the input's buffer, so it is not
-            // charged to the memory tracker again.
+            // A cast result that is no longer than its input string usually shares the input's buffer, so it
+            // is not charged to the memory tracker again.
             (Datum::Bytes(from), Datum::Bytes(to)) if to.len() <= from.len() => Ok(value),
             _ => ctx.made(value),
         }
     }
 
-    /// Evaluates an [`Op::Let`]. The bound values are appended to the row in reverse order, where
-    /// [`Op::Bound`] reads them.
+    /// Evaluates an [`Op::Let`], which computes volatile operands once for a body that uses them several
+    /// times. Their values are appended to the row in reverse order, and the body's [`Op::Bound`] nodes read
+    /// them there.
     fn with_bound_values(&self, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
         let (body, operands) = self
             .args
@@ -261,8 +262,9 @@ impl Expr {
         time_arith::date_arith(&date, &amount, (unit, subtract), &self.ty, ctx)
     }
 
-    /// Prepares `given`, a value of this expression, for a non-string context. If the expression returns a
-    /// temporal value as a string, converts the string back to the temporal value.
+    /// Converts `given`, a value of this expression, from a string back to a date or time if the expression
+    /// returns its temporal result as a string, as date arithmetic on a string does. Other values are
+    /// unchanged.
     pub(crate) fn as_moment<'v>(&self, given: Cow<'v, Datum>) -> Cow<'v, Datum> {
         if !self.is_moment_as_text() {
             return given;

@@ -37,8 +37,8 @@ impl Expr {
                 asked(a, to_json_document(b.clone()), false),
                 asked(b, to_json_document(a.clone()), false),
             ],
-            // Every array contains the empty array, even an array without elements, so an empty candidate
-            // requires no element.
+            // `JSON_CONTAINS(array, '[]')` is true for every array, even an empty one. The predicate
+            // therefore requires elements only if its second argument is known to have some.
             (JSON_CONTAINS, [array, elements]) if has_elements(elements) => {
                 vec![asked(array, to_json_document(elements.clone()), true)]
             }

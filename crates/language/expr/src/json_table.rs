@@ -141,8 +141,8 @@ impl JsonTable {
         Ok(rows)
     }
 
-    /// Appends a row for each match of the path within `node`. This table's columns start at index `first`,
-    /// and the other columns keep their values from `row`.
+    /// Appends a row to `rows` for each match of this `JSON_TABLE`'s path within `node`. Each new row is a
+    /// copy of `row`, with this table's columns filled in starting at index `first`.
     fn add_rows(
         &self,
         node: JsonRef<'_>,

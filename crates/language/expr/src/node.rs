@@ -42,7 +42,8 @@ pub enum Coercibility {
     Ignorable = 6,
 }
 
-/// The origin of a constant, for cases where it affects conversions and cannot be seen from the value.
+/// The kind of expression that produced a constant, such as a hexadecimal literal or a predicate. It affects
+/// type conversions, and the constant's value alone does not reveal it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConstantOrigin {
     Value,
@@ -170,15 +171,16 @@ pub enum Op {
     Let,
     /// A reference to the operand with this index in the innermost [`Op::Let`].
     Bound(usize),
-    /// A volatile select item. Its copies in GROUP BY and ORDER BY compare equal to the item, so it is
-    /// evaluated only once per row.
+    /// A wrapper around a volatile select list item, such as `RAND()`. Volatile expressions normally never
+    /// compare equal. With the wrapper, the item's copies in GROUP BY and ORDER BY compare equal to the item,
+    /// so it is evaluated only once per row.
     Selected(Arc<()>),
     Row,
     Subquery {
         id: SubqueryId,
         usage: SubqueryUse,
         comparers: Arc<[Comparer]>,
-        /// The estimated number of rows.
+        /// The estimated number of rows that the subquery returns.
         rows: usize,
         /// Whether the subquery returns the same rows for every outer row.
         fixed: bool,
@@ -255,7 +257,7 @@ const PREDICATES: [&str; 12] = [
     "REGEXP_LIKE",
 ];
 
-/// The maximum length of a TEXT value. Types that allow more characters count as long.
+/// The maximum length of a TEXT value. `Expr::may_be_long` treats a type that allows more characters as long.
 const LONG_TEXT: i32 = 65_535;
 
 impl Op {
@@ -383,7 +385,8 @@ impl Expr {
     fn with_column_coercibility(self) -> Expr {
         match types::eval_type(&self.ty) {
             types::EvalType::String | types::EvalType::Json => self.with_coercibility(Coercibility::Implicit),
-            // In string context, a BIT column acts as a binary string column.
+            // A BIT column has the collation coercibility of a string column, because it acts as a binary
+            // string when it is combined with strings.
             _ if self.ty.tp == TypeCode::Bit => self.with_coercibility(Coercibility::Implicit),
             _ => self,
         }
@@ -499,7 +502,8 @@ impl Expr {
     }
 
     /// Returns whether this operator depends on the session time zone, the week mode or the current date. If
-    /// so, a value stored in a table may differ from the value that the session would compute.
+    /// so, the value that a table stores for the expression, as in a generated column, may differ from the
+    /// value that the session would compute.
     pub fn goes_by_settings(&self) -> bool {
         // Converting a TIME to a date uses the current date.
         let of_time = self.args.iter().any(|arg| arg.ty.tp == TypeCode::Duration);

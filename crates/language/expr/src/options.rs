@@ -23,7 +23,8 @@ pub struct BuildOptions {
     pub max_allowed_packet: u64,
     /// The tracker of the client connection's memory, to which large constants are charged.
     pub memory: Arc<MemoryTracker>,
-    /// The bytes used so far by copied operands, summed over all expressions compiled with these options.
+    /// The bytes used so far by operands that compilation had to copy, as when expanding a row comparison.
+    /// The sum covers all expressions compiled with these options.
     pub copied_bytes: Arc<std::sync::atomic::AtomicU64>,
 }
 

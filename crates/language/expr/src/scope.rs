@@ -40,7 +40,7 @@ pub struct BoundSubquery {
     pub fixed: bool,
     /// Whether the subquery has side effects. See [`Expr::has_effect`].
     pub has_effect: bool,
-    /// The estimated number of rows.
+    /// The estimated number of rows that the subquery returns.
     pub rows: usize,
 }
 

@@ -174,7 +174,8 @@ pub(crate) fn digits(ty: &FieldType) -> (i32, i32) {
                 TypeCode::Int24 => 8,
                 TypeCode::Long => 10,
                 TypeCode::Year => 4,
-                // A literal or computed integer has an accurate display width.
+                // The display width of an integer literal or computed integer bounds its number of digits, so
+                // it is used instead of BIGINT's 20 digits.
                 TypeCode::LongLong if ty.flen > 0 && ty.flen < 20 => ty.flen,
                 _ => 20,
             };

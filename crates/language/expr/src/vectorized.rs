@@ -149,12 +149,14 @@ impl Expr {
         Ok(self.shown_values(batch, rows, ctx)?.into_column(rows.len()))
     }
 
-    /// Evaluates like `eval_column`, but keeps the extra digits of a quotient, which comparisons use.
+    /// Evaluates the expression for the selected `rows` like `eval_column`, but does not round a quotient to
+    /// its type's scale, because comparisons use the unrounded value.
     pub fn exact_column(&self, batch: &Batch, rows: &[u32], ctx: &EvalContext) -> Result<Arc<Column>> {
         Ok(self.values(batch, rows, ctx)?.into_column(rows.len()))
     }
 
-    /// Evaluates like `values`, and rounds decimals to the scale of the expression's type.
+    /// Evaluates the expression for the selected `rows`, and rounds decimals to the scale of the expression's
+    /// type.
     fn shown_values<'a>(
         &'a self,
         batch: &Batch,
@@ -277,7 +279,8 @@ pub fn rows_where(
             break;
         }
         let truths = condition.truths(batch, &rows, ctx)?;
-        // Compact without a branch, because the branch would often be mispredicted.
+        // Remove the rejected rows from the selection without a branch, because the CPU would often
+        // mispredict it.
         let mut kept = 0;
         for (at, truth) in truths.iter().enumerate() {
             rows[kept] = rows[at];

@@ -75,14 +75,16 @@ pub enum FrameBound {
     Current,
     /// A ROWS bound: `count` rows before or after the current row.
     Rows { count: Expr, following: bool },
-    /// A RANGE bound: the position at which the sort key `value` reaches `limit`. `limit` is evaluated for
-    /// the current row.
+    /// A RANGE bound with an offset, such as `5 PRECEDING`. The bound is the position in the partition at
+    /// which the ORDER BY key `value` reaches `limit`, which is the current row's key plus or minus the
+    /// offset.
     Value {
         value: Expr,
         limit: Expr,
         comparer: Comparer,
         descending: bool,
-        /// Whether the limit is less than the current row's value.
+        /// Whether the RANGE offset is subtracted from the current row's ORDER BY key, so that `limit` is
+        /// below that key.
         is_below: bool,
     },
 }

@@ -110,7 +110,7 @@ fn user_options(c: &mut Cursor) -> Parse<UserOptions> {
         } else if c.word("REQUIRE") {
             options.required = Some(tls_requirement(c)?);
         } else if password::option(c, &mut options.password)? {
-            // The call has consumed the option.
+            // `password::option` has already consumed and stored the option.
         } else if options.attribute.is_none() && c.word("COMMENT") {
             options.attribute = Some(UserAttribute::Comment(c.string()?));
         } else if options.attribute.is_none() && c.word("ATTRIBUTE") {
@@ -147,7 +147,7 @@ pub(crate) fn alter_user(c: &mut Cursor) -> Parse<Statement> {
     c.expect_word("USER")?;
     let if_exists = c.if_exists();
     if c.words(&["USER"]) {
-        // ALTER USER USER() IDENTIFIED BY …
+        // Parse the form `ALTER USER USER() IDENTIFIED BY …`, which changes the current user's password.
         c.expect_token(&Token::LParen)?;
         c.expect_token(&Token::RParen)?;
         let current = AccountName {

@@ -22,8 +22,8 @@ pub(crate) fn alter(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         return database(c);
     }
     if c.words(&["INSTANCE", "RELOAD", "TLS"]) {
-        // This clause has no effect, because the old certificates always stay in use if the new ones are
-        // invalid.
+        // NO ROLLBACK ON ERROR has no effect, because the old TLS certificates always stay in use if the new
+        // ones are invalid.
         c.words(&["NO", "ROLLBACK", "ON", "ERROR"]);
         return Ok(Statement::ReloadTls);
     }

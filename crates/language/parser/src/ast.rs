@@ -2,7 +2,8 @@
 //! own types that follow MySQL's grammar. The small ones are defined here, and the larger ones in a submodule
 //! each.
 
-// Each statement's tree is built once and passed by reference, so boxing large variants would gain nothing.
+// Each statement's tree is built once and passed by reference, so boxing large enum variants would gain
+// nothing.
 #![allow(clippy::large_enum_variant)]
 
 pub(crate) mod account;
@@ -105,8 +106,8 @@ pub enum Statement {
     Maintain {
         kind: Maintenance,
         tables: Vec<TableName>,
-        /// The selected partitions, if the statement names a single table. An empty list means all
-        /// partitions.
+        /// The partitions that a table maintenance statement, such as ANALYZE or CHECK, selects if it names a
+        /// single table. An empty list means all partitions.
         partitions: Option<Vec<String>>,
     },
     Backup(Box<Backup>),

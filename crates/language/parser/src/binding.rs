@@ -40,7 +40,8 @@ pub(crate) fn binding(c: &mut Cursor, text: &[u8]) -> Parse<Option<Statement>> {
     Ok(Some(Statement::Binding(statement)))
 }
 
-/// Consumes and returns the text up to the end, or up to a USING that introduces another statement.
+/// Consumes and returns the text of one statement in `… BINDING FOR statement [USING statement]`. The text
+/// ends at the end of the input, or at a USING that introduces the second statement.
 fn piece(c: &mut Cursor, text: &[u8]) -> String {
     let start = c.offset();
     let verbs = ["SELECT", "WITH", "INSERT", "REPLACE", "UPDATE", "DELETE"];
@@ -89,7 +90,8 @@ impl VisitorMut for HintExchanger<'_> {
         match statement {
             sql::Statement::Update(update) => exchange(&mut update.optimizer_hints, given, taken),
             sql::Statement::Delete(delete) => {
-                // DELETE IGNORE is stored as a final pseudo-hint, which must stay with the statement.
+                // The IGNORE of DELETE IGNORE is stored as the last entry in the statement's list of
+                // optimizer hints. It is not a real hint, so it must stay when the hints are replaced.
                 let ignores = is_delete_ignore(delete).then(|| delete.optimizer_hints.pop());
                 exchange(&mut delete.optimizer_hints, given, taken);
                 delete.optimizer_hints.extend(ignores.flatten());

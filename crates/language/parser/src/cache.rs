@@ -14,8 +14,8 @@ use ilmenite_error::Result;
 
 /// The maximum size of a cached text. Longer texts are mostly bulk data and rarely repeat.
 const MAX_CACHED_TEXT_BYTES: usize = 4 << 10;
-/// The number of copies of a long text's literals, for memory accounting: the tokens, the displayed text and
-/// the plan.
+/// The number of copies of a long statement's literals that memory accounting assumes: one each in the
+/// tokens, the statement text retained for display, and the plan.
 const TEXT_COPIES: u64 = 3;
 /// The limits for each of the two cache generations: the number of entries, and their total text size. The
 /// syntax trees take about fifty times as much memory as the texts.
@@ -94,8 +94,8 @@ impl ParseCache {
         ] = &parsed.all[..]
             && values::are_literal(query)
         {
-            // Do not cache an INSERT of literal rows. Its prefix is already cached, and the same rows rarely
-            // repeat.
+            // Do not cache an INSERT whose rows are all literals. The same rows rarely repeat, and the part
+            // before the rows is already in the INSERT prefix cache.
             return Ok(parsed);
         }
         self.generations.lock().insert(key, parsed.clone());

@@ -492,7 +492,8 @@ impl CanonicalPrinter {
                 self.expr(date);
                 self.push(" as date)");
             }
-            // Write the mode explicitly, because it would otherwise depend on the session.
+            // Write the default week mode 0 explicitly, because the result of WEEK could otherwise depend on
+            // the session's `default_week_format`.
             ("week" | "yearweek", Some([date])) => {
                 self.push(&format!("{name}("));
                 self.expr(date);

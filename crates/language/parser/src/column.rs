@@ -75,7 +75,7 @@ fn attribute(c: &mut Cursor, column: &mut ColumnDef) -> Parse<bool> {
             c.ignore(option);
         }
     } else if engine_attribute(c)? || c.word("VISIBLE") {
-        // An engine attribute only produces a warning, and VISIBLE is the default.
+        // Nothing is stored: ENGINE_ATTRIBUTE only produces a warning, and VISIBLE is the default.
     } else if c.word("INVISIBLE") {
         return Err(ParseFailure::Error(Error::not_supported_yet("invisible columns")));
     } else if c.words(&["GENERATED", "ALWAYS", "AS"]) || c.word("AS") {
@@ -280,7 +280,7 @@ pub(crate) fn data_type(c: &mut Cursor) -> Parse<DataType> {
                 }
                 c.expect_token(&Token::RParen)?;
             } else if found.name == TypeName::Varchar || found.name == TypeName::Varbinary {
-                // These types require a length.
+                // VARCHAR and VARBINARY require a length, so a missing length is a syntax error.
                 return c.stop();
             }
         }

@@ -35,7 +35,8 @@ impl OpenSelectList {
 /// Finds the select lists of a statement, ordered by the position of their SELECT keywords.
 pub(crate) fn select_lists(tokens: &[TokenWithSpan]) -> Vec<SelectList> {
     let mut lists = Vec::new();
-    // One entry for the top level, plus one for each open parenthesis.
+    // The select list being scanned, if any, at each nesting level: one entry for the top level, plus one for
+    // each open parenthesis.
     let mut open: Vec<Option<OpenSelectList>> = vec![None];
     for token in tokens {
         let start = (token.span.start.column as usize).saturating_sub(1);

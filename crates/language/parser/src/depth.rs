@@ -29,14 +29,15 @@ const MAX_DEPTH: usize = 500;
 const MAX_OPERATORS: usize = 2 << 20;
 /// The maximum stack usage for dropping one tree level, even in an unoptimized build.
 const LEVEL_BYTES: usize = 512;
-/// The maximum depth of an operand that is cloned. It exceeds `MAX_DEPTH` because chains are not yet balanced
-/// at that point.
+/// The maximum depth of an operand's syntax tree that the parser will clone. It exceeds `MAX_DEPTH`, because
+/// long operator chains are rebalanced into shallow trees only after parsing.
 const MAX_COPIED_DEPTH: usize = 2000;
 /// The maximum stack usage for cloning one tree level.
 const COPIED_LEVEL_BYTES: usize = 64 << 10;
 /// The stack needed for parsing at the maximum nesting depth.
 const BASE_BYTES: usize = 4 << 20;
-/// The minimum length of a chain that is balanced.
+/// The minimum length at which a chain of one operator, such as `a OR b OR c …`, is rebuilt as a balanced
+/// tree.
 const BALANCED_FROM: usize = 8;
 
 /// Returns an upper bound on the depth of any tree parsed from these tokens.

@@ -95,7 +95,8 @@ impl Dialect for Mysql {
         true
     }
 
-    /// Returns false, because the lexer handles comments and the concatenation of adjacent strings.
+    /// Disables this sqlparser feature, because Ilmenite's own lexer already handles comments and the
+    /// concatenation of adjacent strings.
     fn supports_multiline_comment_hints(&self) -> bool {
         false
     }
@@ -174,7 +175,7 @@ impl Dialect for Mysql {
             Err(error) => return Some(Err(error)),
         };
         Some(parser.parse_subexpr(precedence).map(|right| match right {
-            // COLLATE applies to the extracted value, not to the path.
+            // In `column->'path' COLLATE c`, COLLATE applies to the extracted value, not to the path.
             Expr::Collate {
                 expr: right,
                 collation,

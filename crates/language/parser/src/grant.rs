@@ -8,11 +8,12 @@ use super::cursor::{Cursor, Parse, ParseFailure};
 use super::role::{begins_role, role_name};
 use ilmenite_error::Error;
 
-/// An entry in the list after GRANT or REVOKE. A one-word privilege and an unquoted role can be distinguished
-/// only by the keyword after the list.
+/// An entry in the list after GRANT or REVOKE. A single unquoted word may be a privilege or a role, and only
+/// the keyword after the list (ON, or TO or FROM) decides which.
 enum Entry {
     Role(AccountName),
-    /// The words as written, joined by single spaces, and an optional column list.
+    /// A privilege or an unquoted role name: the words as written, joined by single spaces, and an optional
+    /// column list.
     Words {
         words: String,
         columns: Vec<String>,

@@ -51,9 +51,9 @@ fn option(import: &mut ImportInto, with: &WithOption) -> Result<(), Error> {
         "thread" => import.threads = Some(with.number(1)? as u64),
         "max_write_speed" => import.max_write_speed = Some(with.value.clone().ok_or_else(|| with.wrong())?),
         "checksum_table" => import.without_checksum = with.one_of(&["required", "optional", "off"])? == "off",
-        // -1 means unlimited.
+        // `record_errors = -1` tolerates any number of invalid records.
         "record_errors" => import.tolerated_errors = with.number(-1)? as u64,
-        // The size is optional, because large files are always split.
+        // `split_file` may be given without a part size, because large files are always split anyway.
         "split_file" => import.part_bytes = with.value.as_ref().map(|_| with.bytes()).transpose()?,
         "on_duplicate_key" => {
             import.on_duplicate = match with.one_of(&["error", "ignore", "replace", "capture"])? {
@@ -68,7 +68,8 @@ fn option(import: &mut ImportInto, with: &WithOption) -> Result<(), Error> {
         "disable_precheck" => import.without_precheck = with.flag()?,
         // Ilmenite has no TiKV import mode, so this option has no effect.
         "disable_tikv_import_mode" => drop(with.flag()?),
-        // The location of sorted runs is set by the variable `tidb_cloud_storage_uri` instead.
+        // TiDB's options for where an import sorts its data are rejected. Ilmenite takes that location from
+        // the variable `tidb_cloud_storage_uri` instead.
         name @ ("cloud_storage_uri" | "disk_quota") => {
             return Err(Error::import_option_unsupported(name, "IMPORT INTO"));
         }

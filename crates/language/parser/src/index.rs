@@ -108,7 +108,7 @@ fn index_options(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
             c.identifier()?;
             c.ignore("WITH PARSER");
         } else if column::engine_attribute(c)? {
-            // The attribute is ignored with a warning.
+            // ENGINE_ATTRIBUTE is ignored with a warning.
         } else if let Some(clustered) = column::clustered(c) {
             index.clustered = Some(clustered);
         } else if c.peek_word("GLOBAL") || c.peek_word("LOCAL") {

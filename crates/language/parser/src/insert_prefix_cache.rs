@@ -11,8 +11,8 @@ use super::LexMode;
 
 /// The maximum size of a cached prefix. Longer prefixes are rare.
 const MAX_HEAD_BYTES: usize = 1 << 10;
-/// The cache is cleared when it reaches this size, because a workload with this many prefixes is unlikely to
-/// repeat them.
+/// The number of entries at which the INSERT prefix cache is cleared. A workload with this many different
+/// prefixes is unlikely to repeat them.
 const MAX_HEADS: usize = 512;
 
 /// INSERT statements without their rows, keyed by the text before the rows.

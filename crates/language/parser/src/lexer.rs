@@ -66,7 +66,8 @@ struct Lexer<'a> {
     room: usize,
 }
 
-/// The number of tokens per memory reservation. The first batch needs no reservation.
+/// The number of tokens for which the lexer reserves memory at a time. The first batch of tokens needs no
+/// reservation.
 pub(crate) const TOKENS_AT_ONCE: usize = 4096;
 
 /// Splits `text` into tokens, dropping white space and comments. Optimizer hints `/*+ … */` remain as comment
@@ -206,7 +207,8 @@ impl Lexer<'_> {
                     .take(6)
                     .take_while(|b| b.is_ascii_digit())
                     .count();
-                // Five or six digits are a version number. Fewer digits are part of the comment's content.
+                // After `/*!`, five or six digits are a version number. Fewer digits are part of the
+                // comment's content.
                 let digits = if digits >= 5 { digits } else { 0 };
                 let version = self.text[self.at + 3..self.at + 3 + digits]
                     .iter()
@@ -279,7 +281,8 @@ impl Lexer<'_> {
                         b'r' => out.push(b'\r'),
                         b't' => out.push(b'\t'),
                         b'Z' => out.push(26),
-                        // The backslash is preserved here, because LIKE patterns need it.
+                        // `\%` and `\_` keep their backslash, because LIKE patterns need it to match a
+                        // literal `%` or `_`.
                         b'%' | b'_' => out.extend_from_slice(&[b'\\', escaped]),
                         b'\n' => {
                             self.line += 1;
@@ -305,7 +308,8 @@ impl Lexer<'_> {
                 bytes = charset.sent_bytes(&bytes);
             } else if std::str::from_utf8(&bytes).is_err() {
                 let sent = charset.sent_bytes(&bytes);
-                // The original bytes may still be valid text, if a backslash preceded a multi-byte character.
+                // Although the unescaped literal is not valid UTF-8, the bytes that the client sent may be
+                // valid in its character set. This happens if a backslash preceded a multi-byte character.
                 let Some(text) = charset.exact_text(&sent) else {
                     self.push_string(NotText(hex::encode(&sent)), start, line);
                     return Ok(());

@@ -120,7 +120,8 @@ pub fn parse(text: &[u8], mode: LexMode) -> Result<Vec<ParsedStatement>> {
     parse_within(text, mode, &mut Arc::<MemoryTracker>::default().holder(), None)
 }
 
-/// Works like `parse`, but charges the memory for a long text to `held` and reuses cached INSERT prefixes.
+/// Works like `parse`, but charges the memory for a long text to `held`. If `heads` is given, the part of an
+/// INSERT before its rows is taken from that cache when possible.
 fn parse_within(
     text: &[u8],
     mode: LexMode,
@@ -181,7 +182,8 @@ fn parse_within(
 fn add(statements: &mut Vec<ParsedStatement>, one: Result<Option<ParsedStatement>>) -> Result<bool> {
     match one {
         Err(error) if !statements.is_empty() => {
-            // Omit the text, because it may contain secrets that cannot be located without parsing it.
+            // Record the statement that failed to parse without its text. The text may contain passwords,
+            // which cannot be located and masked without parsing it.
             statements.push(bare("".into(), Statement::Unreadable(error)));
             Ok(false)
         }
@@ -339,8 +341,8 @@ fn parse_one(
     let text: Arc<str> = if has_secrets(&statement, text, &strings) {
         masked(text, from..to.max(from), &strings).into()
     } else {
-        // Take the text from the first token to the last. If that is inside an executable comment, the
-        // closing `*/` is not included.
+        // The statement's text runs from its first token to its last. If the last token is inside an
+        // executable comment `/*! … */`, the closing `*/` is not included.
         lexer::lossy(&text[from..to.max(from)]).trim_end().into()
     };
     let mut warnings = aside.warnings;
@@ -386,7 +388,8 @@ fn number_placeholders(tokens: &mut [TokenWithSpan]) -> usize {
     params
 }
 
-/// Builds an INSERT from a cached parse of its prefix and the rows of this text.
+/// Builds an INSERT from the cached syntax tree of the part before its rows, and the literal rows extracted
+/// from `text`.
 fn with_rows(
     mut insert: sqlparser::ast::Statement,
     rows: values::ExtractedLiteralRows,

@@ -8,7 +8,7 @@ use crate::digest::start_of_explained;
 use crate::hint::hints;
 use ilmenite_error::Error;
 
-/// Hint parsing stops at this many warnings, because a client never sees more.
+/// Hint parsing stops at this many warnings, because a client is never shown more warnings than that.
 const MAX_WARNINGS: usize = 1024;
 
 /// The modifiers and hints that were extracted from a statement's tokens.
@@ -98,7 +98,8 @@ fn take_modifiers(tokens: &mut Vec<TokenWithSpan>, aside: &mut StatementModifier
                 aside.delete_ignores = true;
                 return false;
             }
-            // These modifiers stay in the tokens, and more may follow them.
+            // These SELECT modifiers are left in the token list for the parser. More modifiers may follow
+            // them.
             (
                 Keyword::SELECT,
                 Keyword::ALL

@@ -53,7 +53,8 @@ pub(crate) fn before_parsing(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len() + 2);
     let mut at = 0;
     let mut depth = 0usize;
-    // In other statements, UPDATE and DELETE have different meanings, as in GRANT or ON UPDATE.
+    // Rewrite the table lists after UPDATE and DELETE only in statements that start with these words.
+    // Elsewhere, as in GRANT or ON UPDATE, the two keywords do not start a statement.
     let changes = ["UPDATE", "DELETE", "EXPLAIN", "DESCRIBE", "DESC", "WITH"];
     let changes = changes.iter().any(|word| word_is(tokens.first(), word));
     let inserts = ["INSERT", "REPLACE"];
@@ -172,8 +173,8 @@ fn behind_explain(tokens: &[TokenWithSpan]) -> usize {
     }
 }
 
-/// Returns whether a TABLE keyword after this token starts a query. After a closing parenthesis, it is the
-/// main query of a WITH.
+/// Returns whether a TABLE keyword after this token starts a `TABLE t` query. That includes a closing
+/// parenthesis, after which `TABLE t` is the main query of a WITH.
 fn is_before_query(token: &TokenWithSpan) -> bool {
     const WORDS: &[Keyword] = &[
         Keyword::UNION,
@@ -250,7 +251,7 @@ pub(crate) fn open_first_blocks(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan
             Keyword::UNION | Keyword::EXCEPT | Keyword::INTERSECT
         )
     };
-    // Matches a SELECT that follows two opening parentheses.
+    // Returns whether the token at `at` is the second parenthesis of `((SELECT`.
     let begins = |at: usize| {
         let is_open = |at: usize| tokens.get(at).is_some_and(|token| token.token == Token::LParen);
         at > 0 && is_open(at - 1) && is_open(at) && keyword(tokens.get(at + 1)) == Keyword::SELECT

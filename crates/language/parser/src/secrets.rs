@@ -21,8 +21,8 @@ fn may_set_secrets(statement: &Statement) -> bool {
     }
 }
 
-/// The number of bytes that are searched for the names of secret parameters. Hand-written statements are
-/// shorter, and logs do not show more of a statement.
+/// The number of bytes of a statement that are searched for the names of URI parameters that hold
+/// credentials. Hand-written statements are shorter than this, and logs do not show more of a statement.
 const LOOKED_AT: usize = 4 << 10;
 
 /// Returns whether the statement's string literals must be masked. `strings` holds their byte ranges in
@@ -37,8 +37,9 @@ pub(crate) fn has_secrets(statement: &Statement, text: &[u8], strings: &[(usize,
         })
 }
 
-/// Returns whether the literal is a complete assigned value. A value concatenated from several literals could
-/// be split anywhere, even inside a secret.
+/// Returns whether the string literal at `start..end` is the entire value of an assignment. Only then can a
+/// URI be masked selectively, because a value concatenated from several literals could be split anywhere,
+/// even inside a secret.
 fn is_whole(text: &[u8], start: usize, end: usize) -> bool {
     let before = text[..start].trim_ascii_end();
     let after = text[end..].trim_ascii_start();
@@ -72,7 +73,7 @@ pub(crate) fn masked(text: &[u8], range: std::ops::Range<usize>, strings: &[(usi
         at = *end;
         let literal = lossy(&text[*start..*end]);
         let inner = literal.trim_matches(['\'', '"']);
-        // Any part of a webhook URL may be secret.
+        // An HTTP URL is masked entirely, because it may be a webhook URL, any part of which may be secret.
         let is_web = inner
             .get(..4)
             .is_some_and(|scheme| scheme.eq_ignore_ascii_case("http"));

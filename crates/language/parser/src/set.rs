@@ -133,7 +133,7 @@ fn item(c: &mut Cursor, scope: &mut SetScope) -> Parse<SetItem> {
             value: c.expr()?,
         });
     }
-    // A scope keyword that is directly followed by an assignment operator is a variable name.
+    // SESSION, LOCAL or GLOBAL is a variable name and not a scope if `=` or `:=` directly follows it.
     let names_scope = !matches!(
         c.parser.peek_nth_token_ref(1).token,
         Token::Eq | Token::Assignment

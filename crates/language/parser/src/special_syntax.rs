@@ -137,7 +137,7 @@ fn interval(parser: &mut Parser) -> SqlparserResult<Expr> {
             return Ok(function("INTERVAL", args));
         }
         parser.expect_token(&Token::RParen)?;
-        // The value expression may continue after the closing parenthesis.
+        // The interval's value may continue after the closing parenthesis, as in `INTERVAL (1) + 2 DAY`.
         let mut value = Expr::Nested(Box::new(first));
         loop {
             match parser.get_next_precedence()? {

@@ -149,7 +149,8 @@ fn explain(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
             other => return Err(ParseFailure::Error(Error::unknown_explain_format(other))),
         };
     } else if c.any_word(&["EXTENDED", "PARTITIONS"]).is_some() {
-        // These legacy keywords request output that EXPLAIN always includes.
+        // The legacy keywords EXTENDED and PARTITIONS are ignored, because EXPLAIN always includes the output
+        // that they request.
     }
     analyze |= c.word("ANALYZE");
     if c.words(&["FOR", "CONNECTION"]) {

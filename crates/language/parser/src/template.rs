@@ -8,7 +8,8 @@
 use bytes::Bytes;
 use ilmenite_types::Datum;
 
-/// Longer texts usually contain lists of varying length, so their templates rarely repeat.
+/// The maximum size of a statement that is auto-parameterized. Longer statements usually contain lists of
+/// varying length, so their templates rarely repeat.
 const MAX_TEXT_BYTES: usize = 4 << 10;
 /// Every integer with this many digits fits in a BIGINT.
 const MAX_DIGITS: usize = 18;
@@ -21,7 +22,8 @@ pub struct Template {
 
 #[derive(Clone, Copy, PartialEq)]
 enum TemplateClause {
-    /// A clause whose literals must stay, because they name result columns or determine the plan.
+    /// A clause whose literals are not replaced with `?`, because they name result columns or determine the
+    /// plan.
     Other,
     Set,
     Where,

@@ -107,8 +107,8 @@ fn literal_rows_parse_consistently_with_and_without_the_fast_path() {
     };
     let row = "(1, -2.5, 'a''b', NULL, TRUE, 18446744073709551615)";
     for end in ["", " ON DUPLICATE KEY UPDATE a = 1", " AS new"] {
-        // The first row serves as the reference. If a later row has a value that is not a literal, sqlparser
-        // parses all rows.
+        // Identical rows must parse identically. If a later row has a value that is not a literal, sqlparser
+        // parses all rows instead of the fast path for literals, and must give the same result.
         let read = rows(&format!("INSERT INTO t VALUES {row}, {row}, {row}{end}"));
         assert_eq!(read, vec![read[0].clone(); 3]);
         let mixed = rows(&format!("REPLACE INTO t (a) VALUES {row}, {row}, (1 + 1){end}"));

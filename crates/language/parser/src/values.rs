@@ -13,12 +13,14 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use ilmenite_error::{Error, Result};
 
-/// The minimum number of tokens in a VALUES list for it to be packed.
+/// The minimum number of tokens at which a VALUES list is packed, meaning that its rows are encoded in one
+/// string instead of as syntax tree nodes.
 const MIN_PACKED_TOKENS: usize = 256;
-/// The maximum length of a packed decimal, including its point. A longer number may not fit in a DECIMAL.
+/// The maximum length of a decimal literal, including its point, in a VALUES list that is packed into one
+/// string. A longer number may not fit in a DECIMAL.
 const MAX_DECIMAL_BYTES: usize = 66;
 
-/// One value of a packed VALUES list.
+/// One value of a long VALUES list whose rows the parser packed into a single string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Literal<'t> {
     Null,
@@ -31,8 +33,9 @@ pub enum Literal<'t> {
     Text(&'t str),
 }
 
-/// Unpacks the last row of an INSERT, or returns `None` if it is not a packed row. Yields the values row by
-/// row. Each row has as many values as the unpacked row before it.
+/// Decodes the last row of an INSERT if that row is a string into which the parser packed a long VALUES list.
+/// Returns `None` for an ordinary row. Yields the packed values row by row, and each packed row has as many
+/// values as the ordinary row before `row`.
 pub fn packed_rows(row: &[Expr]) -> Option<impl Iterator<Item = Literal<'_>>> {
     let [Expr::Value(value)] = row else { return None };
     let Value::DollarQuotedString(packed) = &value.value else {
@@ -106,8 +109,8 @@ fn push_digits(number: usize, out: &mut String) {
     out.push(char::from(b'0' + (number % 10) as u8));
 }
 
-/// Packs all rows after the first, if the list is long enough. Returns the index after the first row, and the
-/// packed rows.
+/// Encodes all rows of a VALUES list after the first in one string, if the list is long enough. Returns the
+/// index of the token after the first row, and a row that holds the string.
 fn pack_rest(tokens: &[TokenWithSpan], start: usize, end: usize) -> Option<(usize, Parens<Vec<Expr>>)> {
     let is_with =
         |token: &TokenWithSpan| matches!(&token.token, Token::Word(word) if word.keyword == Keyword::WITH);
@@ -126,10 +129,11 @@ fn pack_rest(tokens: &[TokenWithSpan], start: usize, end: usize) -> Option<(usiz
 #[derive(Default)]
 pub(crate) struct ExtractedLiteralRows {
     rows: Vec<Parens<Vec<Expr>>>,
-    /// The number of rows in the tree that precede these rows.
+    /// The number of rows of the VALUES list that were left for sqlparser to parse and that precede the
+    /// extracted rows. It is 0 or 1.
     behind: usize,
-    /// The byte offset at which the statement's prefix ends, if these rows make up the entire rest of the
-    /// statement.
+    /// The byte offset at which the prefix `INSERT INTO … VALUES` ends, if the extracted rows make up the
+    /// entire rest of the statement.
     pub end_of_head: Option<usize>,
 }
 
@@ -193,8 +197,9 @@ pub(crate) fn take_rows(tokens: &mut Vec<TokenWithSpan>) -> ExtractedLiteralRows
     }
 }
 
-/// Returns the token range of the literal rows, and whether it includes the first row. Returns `None` if
-/// there are none, or if a later row is not all literals.
+/// Returns the token range of an INSERT's rows that contain only literals, and whether the range includes the
+/// first row. Returns `None` if there are no such rows, or if a row after the first contains another kind of
+/// expression.
 fn literal_rows(tokens: &[TokenWithSpan]) -> Option<(usize, usize, bool)> {
     let keyword = |at: usize| match tokens.get(at).map(|token| &token.token) {
         Some(Token::Word(word)) if word.quote_style.is_none() => word.keyword,
@@ -286,8 +291,9 @@ pub(crate) fn add_rows(statement: &mut Statement, rows: ExtractedLiteralRows) ->
         values.rows.extend(rows.rows);
         return Ok(());
     }
-    // The VALUES keyword followed a query. There, rows must be written as `ROW(…)`, and `VALUES(…)` refers to
-    // a column.
+    // The extracted rows are not the source of the INSERT, because the VALUES keyword followed a query. That
+    // is a syntax error: within a query, rows must be written as `ROW(…)`, and `VALUES(…)` refers to a
+    // column.
     Err(Error::syntax("near 'VALUES'"))
 }
 

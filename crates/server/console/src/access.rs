@@ -41,8 +41,8 @@ pub(crate) async fn check_host_and_tls(
     request: Request,
     next: Next,
 ) -> Response {
-    // Browsers always send a Host header, so its absence is harmless unless it would avoid the TLS
-    // requirement.
+    // A request without a Host header cannot be a DNS rebinding attack, because browsers always send the
+    // header. Accept such a request only if it is local or uses TLS.
     let host = match request.headers().get(HOST) {
         None if peer.address.is_loopback() || peer.tls.is_some() => return next.run(request).await,
         None => String::new(),

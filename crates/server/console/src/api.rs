@@ -54,7 +54,8 @@ async fn handle(
     path: RawPathParams,
     request: Request,
 ) -> Result<Json<Value>, ApiError> {
-    // A browser that has cached basic credentials also attaches them to requests from other sites.
+    // Reject cross-site requests, because a browser that has cached basic authentication credentials also
+    // attaches them to requests made by other sites.
     if !is_same_origin(request.headers()) {
         return Err(ApiError::new(
             StatusCode::FORBIDDEN,
@@ -74,8 +75,9 @@ async fn handle(
     endpoint.reply.of(&results).map(Json)
 }
 
-/// Reads the fields from the query string or the JSON body. Unknown fields are rejected, because a misspelt
-/// `postpone` would otherwise publish an index.
+/// Reads a request's fields from the query string or the JSON body. Unknown fields are rejected, because
+/// ignoring a misspelt field is dangerous. For example, without `postpone` a new index becomes visible as
+/// soon as it is built.
 async fn fields(endpoint: &Endpoint, request: Request) -> Result<HashMap<String, String>, ApiError> {
     let query = request.uri().query().unwrap_or_default();
     let mut fields: HashMap<_, _> = form_urlencoded::parse(query.as_bytes()).into_owned().collect();

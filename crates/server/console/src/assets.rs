@@ -43,8 +43,8 @@ pub(crate) async fn show(Path(name): Path<String>, RawQuery(version): RawQuery) 
     let Some(asset) = [STYLE, SCRIPT, ICON].into_iter().find(|asset| asset.name == name) else {
         return StatusCode::NOT_FOUND.into_response();
     };
-    // A load balancer may send the request to a node of another version, whose content must not be cached
-    // under this URL.
+    // Allow caching only if the hash in the URL matches this node's copy of the asset. A load balancer may
+    // send the request to a node of another version, whose content must not be cached under this URL.
     let caching = match version == Some(asset.version()) {
         true => "max-age=31536000, immutable",
         false => "no-store",

@@ -49,13 +49,13 @@ use sql_client::SqlClient;
 
 pub struct ConsoleConfig {
     pub engine: Arc<NodeServices>,
-    /// The runtimes on which the console's statements run.
+    /// The async runtimes on which the console's SQL statements run.
     pub statements: Lanes,
     /// The host names and addresses under which clients reach this server.
     pub hosts: Vec<String>,
     /// A bearer token that grants access to `/metrics` and `/status` without an account.
     pub metrics_token: Option<String>,
-    /// Ends the live update streams.
+    /// The shutdown signal, which ends the event streams that update open pages.
     pub stop: CancellationToken,
 }
 

@@ -26,35 +26,38 @@ use crate::sessions::{SessionUser, secret};
 
 /// The maximum number of open streams.
 const STREAMS_MAX: usize = 500;
-/// The maximum number of concurrent renderings.
+/// The maximum number of pages that are rendered concurrently for live updates.
 const RENDER_SLOTS: usize = 2;
-/// The delay before a rendering. It combines a burst of changes, and viewers that are due at about the same
-/// time.
+/// The delay before a page is rendered for a live update. It lets one rendering cover a burst of changes, and
+/// serve all viewers whose updates are due at about the same time.
 const DEBOUNCE: Duration = Duration::from_millis(300);
-/// After a rendering, its slot stays idle for this multiple of the rendering time, within the bounds below.
-/// Many open pages therefore update less often instead of taking more CPU time from builds and statements.
+/// After a page is rendered for a live update, its concurrency slot (see `RENDER_SLOTS`) stays idle for this
+/// multiple of the rendering time, clamped between `IDLE_MIN` and `IDLE_MAX`. Many open pages therefore
+/// update less often instead of taking more CPU time from index builds and statements.
 const IDLE_FACTOR: u32 = 30;
 const IDLE_MIN: Duration = Duration::from_millis(500);
 const IDLE_MAX: Duration = Duration::from_secs(2);
-/// The minimum interval between two renderings of a page grows by this much for each open stream, because
-/// sending also takes CPU time.
+/// The minimum interval between two live updates of a page grows by this much for each open event stream,
+/// because sending the updates also takes CPU time.
 const GAP_PER_STREAM: Duration = Duration::from_millis(10);
 
 /// The open live update streams of this node.
 pub(crate) struct LiveStreams {
     stream_slots: Arc<Semaphore>,
-    /// The slots for renderings that are in progress or in their idle period.
+    /// Limits the number of pages rendered concurrently for live updates. A permit is held during a rendering
+    /// and during the idle period after it.
     render_slots: Arc<Semaphore>,
-    /// The shared views, keyed by user, account host and URL.
+    /// The pages whose renderings are shared by all their viewers, keyed by user name, account host and URL.
     views: Mutex<HashMap<[String; 3], Weak<SharedView>>>,
 }
 
-/// One page as one account sees it.
+/// One page as one account sees it. All live update streams for that account and URL share its renderings.
 struct SharedView {
-    /// A placeholder that is replaced with each viewer's CSRF token. It is secret, so text from the database
-    /// cannot contain it.
+    /// A placeholder in the shared rendering that is replaced with each viewer's CSRF token. It is secret, so
+    /// text from the database cannot contain it.
     token_placeholder: String,
-    /// The latest rendering. The stream that renders the next one holds the lock.
+    /// The page's latest rendering. A live update stream holds the lock while it renders the page again, so
+    /// that other streams wait for its result.
     last: tokio::sync::Mutex<Option<Arc<Rendering>>>,
 }
 
@@ -118,7 +121,7 @@ impl PageRequest {
 
 fn stream_updates(request: PageRequest, page: impl Page, view: Arc<SharedView>) -> Response {
     let Ok(slot) = request.console.streams.stream_slots.clone().try_acquire_owned() else {
-        // The browser does not reconnect after an error status.
+        // Too many streams are open. An error status stops the browser from reconnecting the event stream.
         return StatusCode::SERVICE_UNAVAILABLE.into_response();
     };
     let catalog = &request.console.client.engine.catalog;
@@ -140,9 +143,9 @@ fn stream_updates(request: PageRequest, page: impl Page, view: Arc<SharedView>) 
     Sse::new(events).keep_alive(KeepAlive::default()).into_response()
 }
 
-/// Runs `work` in its own task, which is aborted when the returned future is dropped. A stream is no longer
-/// polled when its client stops reading, and would otherwise hold a view's lock or a rendering slot
-/// indefinitely.
+/// Runs `work` in its own task, which is aborted when the returned future is dropped. An event stream is no
+/// longer polled when its client stops reading. Work run inline would then hold a shared page's lock or a
+/// rendering permit indefinitely.
 async fn in_own_task<T: Send + 'static>(work: impl Future<Output = Option<T>> + Send + 'static) -> Option<T> {
     AbortOnDropHandle::new(tokio::spawn(work)).await.ok().flatten()
 }
@@ -162,7 +165,8 @@ impl<P: Page> LiveStream<P> {
             let since = Instant::now();
             sleep(DEBOUNCE).await;
             let rendering = self.rendering(since).await?;
-            // The rendering may come from another session, so check that this session is still valid.
+            // The rendering may have been made for another login session of the same account, so check that
+            // this viewer's session is still valid.
             self.request = self.request.renewed_session()?;
             self.request.account()?;
             let before = self.shown.replace(rendering.clone());
@@ -175,7 +179,8 @@ impl<P: Page> LiveStream<P> {
         }
     }
 
-    /// Returns a rendering that started at or after `since`.
+    /// Returns a rendering of the page that started at or after `since`. Reuses the latest shared rendering
+    /// if it is recent enough.
     async fn rendering(&self, since: Instant) -> Option<Arc<Rendering>> {
         let streams = &self.request.console.streams;
         let mut last = self.view.last.lock().await;

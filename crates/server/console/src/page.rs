@@ -32,9 +32,9 @@ impl Section {
 /// How often an open page is rendered again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RefreshRate {
-    /// Every second.
+    /// The page is rendered again every second.
     Fast,
-    /// When a job changes, and every 10 seconds.
+    /// The page is rendered again when a DDL job changes, and every 10 seconds.
     Slow,
     /// The page stays as it was loaded.
     Never,

@@ -24,7 +24,7 @@ use crate::sql_client::{Account, BatchResults, QueryBatch, SqlClient};
 #[derive(Debug, Clone)]
 pub struct Peer {
     pub address: IpAddr,
-    /// `None` if the connection is unencrypted.
+    /// The client's TLS details, or `None` if the connection is unencrypted.
     pub tls: Option<TlsClient>,
 }
 
@@ -227,8 +227,8 @@ pub(crate) fn local_path(next: &str) -> &str {
 /// The cookie that identifies a login session.
 #[derive(Clone)]
 pub(crate) struct SessionCookie {
-    /// The name includes the port, because browsers share cookies among a host's ports and each port may
-    /// belong to a different node.
+    /// The cookie's name. It includes the server's port, because browsers share cookies among a host's ports
+    /// and each port may belong to a different node.
     name: String,
     secret: String,
 }

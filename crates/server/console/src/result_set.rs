@@ -11,7 +11,7 @@ use serde_json::Value;
 
 /// The maximum number of rows per result. Further rows are discarded.
 pub(crate) const ROWS_MAX: usize = 2000;
-/// Longer values are truncated to this size.
+/// The maximum size of one value in a result, in bytes. Longer values are truncated.
 const VALUE_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Default)]

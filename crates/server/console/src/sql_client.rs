@@ -16,17 +16,19 @@ use tokio::sync::Semaphore;
 
 use crate::result_set::ResultSet;
 
-/// The maximum number of batches that run concurrently, which limits the console's load on the server.
+/// The maximum number of batches of SQL statements that the console runs concurrently, which limits its load
+/// on the server.
 const SLOTS: usize = 8;
-/// The maximum for one user, so that one user cannot occupy all slots.
+/// The maximum number of batches that one user may run concurrently, so that one user cannot lock the others
+/// out.
 const SLOTS_PER_USER: usize = SLOTS / 2;
-/// The maximum wait for a free slot.
+/// The maximum time for which a batch of statements waits when the concurrency limit has been reached.
 const SLOT_TIMEOUT: Duration = Duration::from_secs(10);
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 /// MySQL's id for utf8mb4_bin.
 const COLLATION: u16 = 46;
-/// Sessions use UTC, because the browser converts times. Schema changes are asynchronous, so they return
-/// their job id immediately.
+/// The settings of the console's SQL sessions. The time zone is UTC, because the browser converts times for
+/// display. Schema changes are asynchronous, so they return their job id immediately.
 const SETTINGS: &str =
     "SET time_zone = '+00:00', ilmenite_ddl_async = ON, sql_select_limit = 18446744073709551615";
 
@@ -72,7 +74,8 @@ pub(crate) struct SqlClient {
     pub engine: Arc<NodeServices>,
     lanes: Lanes,
     slots: Arc<Semaphore>,
-    /// The slots of the users that currently have a batch running or waiting.
+    /// The semaphores that limit each user's concurrent batches, for the users that currently have a batch
+    /// running or waiting.
     user_slots: Mutex<HashMap<String, Weak<Semaphore>>>,
 }
 
@@ -96,7 +99,8 @@ impl SqlClient {
         })
     }
 
-    /// Runs a batch. Fails if the account cannot open a session or no slot becomes free in time.
+    /// Runs a batch of statements. Fails if the account cannot open a session, or if the wait for the
+    /// concurrency limit times out.
     pub(crate) async fn execute(&self, account: Account, batch: QueryBatch) -> Result<BatchResults> {
         let own = self.slots_of(&account.user);
         let slot = async {

@@ -96,8 +96,8 @@ pub(crate) fn bar(percent: f64, of: &str) -> Markup {
     }
 }
 
-/// Returns a job's state for display. It is the STATE column, except that a job that cannot continue on its
-/// own is `blocked` or `postponed`.
+/// Returns a job's state for display, which is normally its STATE column. The state is `blocked` if the job
+/// waits for a transaction or another job, and `postponed` if it waits for ADMIN COMPLETE DDL JOBS.
 pub(crate) fn job_state(job: Row<'_>) -> &str {
     let is_blocked = job.get("BLOCKED_BY").or(job.get("BLOCKED_BY_JOBS")).is_some();
     match job.text("STATE") {
@@ -184,7 +184,8 @@ pub(crate) fn scrollable(label: &str, table: Markup) -> Markup {
     }
 }
 
-/// Returns a job's object as `db.table`, or only the database name.
+/// Returns the name of the table that a job changes, as `db.table`, or only the database name if the job has
+/// no table.
 pub(crate) fn subject(row: Row<'_>) -> String {
     match (row.text("DB_NAME"), row.text("TABLE_NAME")) {
         (database, "") => database.to_owned(),

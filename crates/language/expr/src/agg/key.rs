@@ -70,8 +70,9 @@ pub fn append_group_key(
     Ok(())
 }
 
-/// Appends the key of a number that is not a valid temporal value. Such a number equals no temporal value,
-/// whereas an invalid string compares as the zero value.
+/// Appends the group key of a number that is compared as a date or time but is not a valid one. The key is
+/// that of a double, because such a number equals no date or time. An invalid string, in contrast, compares
+/// as the zero date or time.
 fn append_no_time(number: &Datum, ctx: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
     out.push(2);
     append_group_key(number, &Comparer::Real, ctx, out)

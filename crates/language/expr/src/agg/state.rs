@@ -59,7 +59,8 @@ enum Accumulator {
     Bits(u64),
     /// The state of a bitwise aggregate over binary strings. NULL until the first value arrives.
     BitString(Datum),
-    /// Welford's running mean and sum of squared differences.
+    /// The state of a variance or standard deviation aggregate: the running mean and sum of squared
+    /// differences of Welford's algorithm.
     Variance {
         count: u64,
         mean: f64,
@@ -188,8 +189,9 @@ impl AggregateState {
         self.add(call, AggregateInput { args, keys }, ctx)
     }
 
-    /// Removes and returns the distinct argument lists seen so far, in arrival order. The accumulator stops
-    /// deduplicating, so the caller must deduplicate both these rows and later rows.
+    /// Removes and returns the distinct argument lists that a DISTINCT aggregate has buffered, in arrival
+    /// order. The accumulator then stops deduplicating, so the caller must deduplicate both these rows and
+    /// later rows.
     pub fn take_distinct(&mut self) -> Vec<Vec<Datum>> {
         let rows = self.distinct.take().into_iter().flat_map(|d| d.rows);
         rows.map(|input| input.args).collect()
@@ -326,9 +328,9 @@ impl Accumulator {
                 for (value, arg) in input.args.iter().zip(&call.args) {
                     text.extend_from_slice(&value::text_of(value, arg.field_type()));
                 }
-                // Without ORDER BY, values that start beyond `group_concat_max_len` never appear in the
-                // result, so they are dropped. `bytes` includes a trailing separator, which does not count
-                // yet.
+                // Without ORDER BY, a `GROUP_CONCAT` value that starts beyond `group_concat_max_len` never
+                // appears in the result, so it is dropped. The running length `bytes` includes a separator
+                // after the last value, which is excluded from this check.
                 let separator = concat::length(call.separator.as_bytes(), call);
                 let shown = bytes.saturating_sub(separator) as u64;
                 if call.order_by.is_empty() && shown > ctx.group_concat_max_len {
@@ -484,8 +486,8 @@ impl Accumulator {
                     squares: s,
                 },
             ) => {
-                // Chan, Golub, LeVeque: Updating Formulae and a Pairwise Algorithm for Computing Sample
-                // Variances (1979).
+                // Merges two variance states with the formula of Chan, Golub and LeVeque, "Updating Formulae
+                // and a Pairwise Algorithm for Computing Sample Variances" (1979).
                 let (of_this, of_other) = (*count as f64, c as f64);
                 let delta = m - *mean;
                 *count += c;

@@ -52,7 +52,8 @@ impl AggregateCall {
         match self.kind {
             AggregateKind::Avg => {
                 let mut average = Expr::new(Op::Arith(ArithOp::Div, NumberKind::Decimal), totals, ty);
-                // Keep the extra digits and let the consumer round, as with a single-phase AVG.
+                // Do not round the quotient to its type's scale. As with a single-phase AVG, the expression
+                // that uses the average does the rounding.
                 average.keep_digits();
                 average
             }

@@ -16,7 +16,8 @@ impl ExprBuilder<'_> {
         clauses: &[FunctionArgumentClause],
         distinct: bool,
     ) -> Result<Expr> {
-        // A nested aggregate is valid if it belongs to an outer query, which the scope decides.
+        // An aggregate inside another aggregate is valid if it belongs to an outer query. The name resolution
+        // scope decides whether it does.
         let was_in_aggregate = std::mem::replace(&mut self.in_aggregate, true);
         self.scope.aggregate_begins();
         let call = self.aggregate_call(kind, args, clauses, distinct);

@@ -13,7 +13,8 @@ use crate::options::BuildOptions;
 use crate::scope::ColumnName;
 use crate::typing::compare;
 
-/// The number of bytes of expression copies allowed before the memory quota is checked.
+/// The number of bytes that a statement may use for copies of expression trees before they are checked
+/// against the memory quota.
 const FREE_BYTES: u64 = 1 << 20;
 
 impl BuildOptions {

@@ -26,8 +26,9 @@ fn bytes_of(value: &Datum) -> usize {
 
 impl ExprBuilder<'_> {
     pub(super) fn finish(&mut self, mut expr: Expr) -> Result<Expr> {
-        // Fold the implicit casts of constant operands, except where numeric context may still need the value
-        // from before the cast (see `chooses_own_number`).
+        // Fold the implicit casts of constant operands. The exception is a cast to string in a branch of IF,
+        // CASE or similar, because numeric context uses the branch's value from before the cast (see
+        // `chooses_own_number`).
         let chooses = expr.chooses_own_number();
         for arg in &mut expr.args {
             let is_kept = chooses && arg.behind_text().is_some();
@@ -92,7 +93,8 @@ fn is_pure(expr: &Expr) -> bool {
     };
     match &expr.op {
         _ if expr.args.iter().any(says_zone) => false,
-        // Folding would keep only the string result and lose the value that is used in numeric context.
+        // A string-typed IF or CASE can have a numeric value that differs from its string, for example if a
+        // branch is a date. Folding would keep only the string.
         _ if expr.chooses_own_number() => false,
         Op::Func(def) => def.purity == Purity::Pure,
         // Casts to temporal types may depend on the current date or the session time zone.

@@ -41,8 +41,9 @@ impl ExprBuilder<'_> {
         let as_moments = compare::are_moments(&x, &list);
         let of_all = compare::collation_among(std::iter::once(&x).chain(&list), "IN")?;
         let all_constant = list.iter().all(Expr::is_constant);
-        // An ENUM is compared with strings by member name and with numbers by member index. Build a separate
-        // IN list for each converted form of the left operand.
+        // The conversion of the left operand can depend on the list item. For example, an ENUM is compared
+        // with strings by member name and with numbers by member index. Build a separate IN list for each
+        // converted form of the left operand.
         let mut lists: Vec<(Vec<Expr>, Vec<Comparer>)> = Vec::new();
         for mut item in list {
             if !x.args.is_empty() {

@@ -9,13 +9,15 @@ use crate::node::{Expr, Op};
 pub(super) struct VolatileBindings(Vec<Expr>);
 
 impl VolatileBindings {
-    /// Returns an expression that may be copied in place of `operand`.
+    /// Returns an expression that can be copied without evaluating `operand` more than once. A volatile
+    /// operand is recorded and replaced by a reference to its value. Other operands are returned unchanged.
     pub(super) fn bind(&mut self, mut operand: Expr) -> Expr {
         if matches!(operand.op, Op::Row) {
             operand.args = operand.args.into_iter().map(|value| self.bind(value)).collect();
             return operand;
         }
-        // A subquery needs no binding, because it runs once per row before the expression is evaluated.
+        // Even a volatile subquery is safe to copy, because it runs once per row before the expression is
+        // evaluated.
         if !operand.is_volatile() || matches!(operand.op, Op::Subquery { .. }) {
             return operand;
         }

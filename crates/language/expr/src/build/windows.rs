@@ -126,7 +126,8 @@ impl ExprBuilder<'_> {
             ast => self.operand(ast),
         };
         call.partition = spec.partition_by.iter().map(&mut key).collect::<Result<_>>()?;
-        // A RANGE offset applies to the ORDER BY item as written, without the key that places its NULLs.
+        // Keep the ORDER BY items as written, for computing RANGE offsets. The sort keys are unsuitable,
+        // because NULLS FIRST or NULLS LAST may add an `IS NULL` key.
         let mut written = Vec::with_capacity(spec.order_by.len());
         for item in &spec.order_by {
             let (expr, order) = (key(&item.expr)?, SortOrder::of(item));
@@ -217,7 +218,8 @@ impl ExprBuilder<'_> {
             (_, EvalType::Time | EvalType::Duration) => return Err(Error::window_range_of_time(window)),
             (Ast::Interval(_), _) => return Err(Error::window_range_of_numbers(window)),
             (_, _) => {
-                // Compute in DECIMAL, because the bound of an unsigned integer may be negative.
+                // Compute a RANGE frame bound over integers in DECIMAL, because subtracting the offset from
+                // an unsigned integer may give a negative value.
                 let of = match kind {
                     EvalType::Int => cast::implicit(value.clone(), types::decimal(20, 0)),
                     _ => value.clone(),

@@ -145,8 +145,9 @@ impl Expr {
         for (arg, comparer) in self.args[1..].iter().zip(comparers) {
             let item = arg.eval_ref(row, ctx)?;
             let equal = match (comparer, &*value, &*item) {
-                // In an IN list, a string that is not a valid TIME does not match 00:00:00, and a
-                // non-constant datetime string does not match its time of day.
+                // IN has two special rules for looking up a TIME among strings. A string that is not a valid
+                // TIME matches nothing, not even 00:00:00. A datetime string matches by its time of day only
+                // if the string is a constant.
                 (Comparer::Duration, Datum::Duration(time), Datum::Bytes(text)) => {
                     let listed = value::to_duration(&item, ctx)?;
                     let is_equal = listed.is_some_and(|listed| listed.micros() == time.micros());

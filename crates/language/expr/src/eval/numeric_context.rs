@@ -31,9 +31,9 @@ impl Expr {
         (self.ty.is_string() && (of.ty.is_time() || codes.contains(&of.ty.tp))).then_some(of)
     }
 
-    /// Returns whether this is a string-typed conditional expression whose selected branch supplies its own
-    /// value in numeric context. This applies to IF, CASE and NULLIF, and to GREATEST and LEAST with a TIME
-    /// argument.
+    /// Returns whether this is a string-typed conditional expression that, in numeric context, converts its
+    /// selected branch directly to a number and not by way of a string. This applies to IF, CASE and NULLIF,
+    /// and to GREATEST and LEAST with a TIME argument.
     pub(crate) fn chooses_own_number(&self) -> bool {
         let has_own = |result: &Expr| {
             result.behind_text().is_some() || result.hex_number().is_some() || result.chooses_own_number()
@@ -53,8 +53,9 @@ impl Expr {
         }
     }
 
-    /// Evaluates like `eval_ref`, for numeric context. A conditional expression (see `chooses_own_number`)
-    /// returns the selected value in its original type.
+    /// Evaluates the expression for use as a number. This is the same as `eval_ref`, except that a
+    /// string-typed IF, CASE or similar returns its selected branch in the branch's original type (see
+    /// `chooses_own_number`).
     #[inline]
     pub(crate) fn eval_for_number<'a>(
         &'a self,

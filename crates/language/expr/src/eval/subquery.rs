@@ -68,7 +68,8 @@ pub(super) fn eval(
         }
         SubqueryUse::Row(op) => {
             let rows = runner.rows(id)?;
-            // Keep the extra digits of quotients, because the subquery's row keeps them too.
+            // Do not round quotients in the left operands to their type's scale, because the subquery's
+            // values are not rounded either.
             let left = args.iter().map(|arg| arg.eval_exact(row, ctx));
             let left = left.collect::<Result<Vec<_>>>()?;
             let nothing = vec![Datum::Null; left.len()];

@@ -37,7 +37,8 @@ impl<'a> Args<'a> {
         self.expr.args[at].eval_ref(self.row, self.ctx)
     }
 
-    /// Evaluates an argument like `datum`, but for numeric context.
+    /// Evaluates an argument for use as a number. For example, a hexadecimal literal gives an integer instead
+    /// of a string.
     pub(super) fn number(&self, at: usize) -> Result<Cow<'a, Datum>> {
         let arg = &self.expr.args[at];
         match arg.hex_number() {
@@ -46,8 +47,9 @@ impl<'a> Args<'a> {
         }
     }
 
-    /// Evaluates an argument like `datum`, but converts ENUM and SET values to their names, BIT values to
-    /// bytes, and string-typed temporal results back to temporal values.
+    /// Evaluates an argument, converting ENUM and SET values to their member names and BIT values to bytes. A
+    /// date or time that was returned as a string, as by date arithmetic on a string, is converted back to a
+    /// temporal value.
     pub(super) fn by_name(&self, at: usize) -> Result<Option<Datum>> {
         let datum = self.expr.args[at].as_moment(self.datum(at)?);
         Ok(match &*datum {
@@ -65,7 +67,8 @@ impl<'a> Args<'a> {
             other => value::text_of(other, self.ty(at)),
         };
         if text.len() > LONG_BYTES {
-            // Processing a long string is slow, and a statement may make many such calls.
+            // Check for cancellation, because processing a long string is slow and a statement may process
+            // many.
             self.ctx.check_cancelled()?;
         }
         Ok(Some(text))

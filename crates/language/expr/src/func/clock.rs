@@ -128,7 +128,8 @@ fn unix_timestamp(a: &Args<'_>) -> Result<Datum> {
         let t = t.with_kind(TimeKind::DateTime);
         t.after_skipped(zone).unwrap_or(t).to_unix_micros(zone).ok()
     });
-    // Invalid dates, dates before the epoch and dates beyond the supported range all give 0.
+    // `UNIX_TIMESTAMP` returns 0 for invalid dates, dates before the epoch and dates beyond the supported
+    // range.
     let micros = micros.filter(|micros| (0..=32_536_771_199_999_999).contains(micros));
     let micros = micros.unwrap_or(0);
     if types::eval_type(&a.expr.ty) == EvalType::Int {
@@ -163,8 +164,8 @@ fn convert_tz(a: &Args<'_>) -> Result<Datum> {
     if t.has_zero_in_date() {
         return Ok(Datum::Null);
     }
-    // Values outside the Unix timestamp range, and values in the first second of the epoch, are returned
-    // unconverted.
+    // `CONVERT_TZ` returns a value unconverted if it is outside the Unix timestamp range or in the first
+    // second of the epoch.
     let micros = t.after_skipped(&from).unwrap_or(t).to_unix_micros(&from);
     let converted = match micros {
         Ok(micros) if (1_000_000..=32_536_771_199_999_999).contains(&micros) => {

@@ -219,7 +219,8 @@ fn str_to_date(a: &Args<'_>) -> Result<Datum> {
     } else {
         TimeKind::DateTime
     };
-    // Each field must be within its range, but the day is not checked against the length of the month.
+    // `STR_TO_DATE` requires each date field to be within its range, but does not check the day against the
+    // length of the month.
     let flags = DateFlags {
         invalid_dates: true,
         ..value::date_flags(a.ctx.sql_mode)

@@ -93,8 +93,8 @@ pub(super) fn t_int(_: &mut [Expr], _: &BuildOptions) -> ResultType {
     Ok((types::int(21), Coercibility::Numeric))
 }
 
-/// Returns an integer type of at most ten digits. The width matters because FLOOR of a quotient is an integer
-/// for a narrow operand, but a decimal for a wide operand.
+/// Returns an integer result type of at most ten digits. The width affects the types of enclosing
+/// expressions: `FLOOR(x / y)` is an integer if the type of `x` is narrow, but a decimal if it is wide.
 pub(super) fn t_short_int(_: &mut [Expr], _: &BuildOptions) -> ResultType {
     Ok((types::int(11), Coercibility::Numeric))
 }

@@ -318,15 +318,16 @@ fn compress(a: &Args<'_>) -> Result<Datum> {
     let mut out = (plain.len() as u32 & LENGTH_MASK).to_le_bytes().to_vec();
     let mut encoder = ZlibEncoder::new(&plain[..], flate2::Compression::default());
     off_the_runtime(|| encoder.read_to_end(&mut out)).map_err(|e| Error::bug(e.to_string()))?;
-    // Append a period, because a CHAR column would strip a trailing space.
+    // If the compressed data ends with a space, append a period, because storing the data in a CHAR column
+    // would strip the space.
     if out.last() == Some(&b' ') {
         out.push(b'.');
     }
     text(out)
 }
 
-/// Returns the uncompressed length from the header. Returns `None` with a warning if the input is too short
-/// to be valid.
+/// Returns the uncompressed length from the header of a `COMPRESS` result. Returns `None` with a warning if
+/// the input is too short to be valid.
 fn length_within(a: &Args<'_>, compressed: &[u8]) -> Option<u32> {
     let length = compressed.first_chunk::<LENGTH_BYTES>();
     let length = length.filter(|_| compressed.len() > LENGTH_BYTES);

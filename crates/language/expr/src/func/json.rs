@@ -97,7 +97,8 @@ pub(super) fn element(a: &Args<'_>, at: usize) -> Result<Json> {
 }
 
 pub(super) fn path(a: &Args<'_>, at: usize) -> Result<Option<JsonPath>> {
-    // A call may have many paths, and each path may traverse the whole document.
+    // Check for cancellation, because a call may have many JSON paths and each path may traverse the whole
+    // document.
     a.ctx.check_cancelled()?;
     let Some(text) = a.string(at)? else {
         return Ok(None);
@@ -215,7 +216,8 @@ fn array(a: &Args<'_>) -> Result<Datum> {
 }
 
 fn valid(a: &Args<'_>) -> Result<Datum> {
-    // A type other than string or JSON is never valid JSON, even if the value is NULL.
+    // `JSON_VALID` returns 0 for an argument whose type is neither string nor JSON, even if the value is
+    // NULL.
     if !may_be_document(a, 0) {
         return int(0);
     }
@@ -545,8 +547,8 @@ fn merge_patch(a: &Args<'_>) -> Result<Datum> {
     let mut merged = nodes(a, 0)?;
     for at in 1..a.len() {
         merged = match (merged, nodes(a, at)?) {
-            // An object patch needs a target, so patching SQL NULL gives NULL. Any other patch replaces the
-            // target, even a NULL target.
+            // In `JSON_MERGE_PATCH`, a patch that is an object is merged into the target, so the result is
+            // NULL if the target is SQL NULL. Any other patch replaces the target, even a NULL target.
             (None, Some((JsonTree::Object(_), _))) => None,
             (None, change) | (_, change @ None) => change,
             (Some((mut target, room)), Some((change, _more))) => {

@@ -237,7 +237,8 @@ impl<'a> SchemaValidator<'a> {
         let known = match self.referred.get(&place) {
             Some(known) => *known,
             None => {
-                // Record success first, so that a reference cycle adds no further constraint.
+                // Memoize this `$ref` as valid before validating it. A cycle of references that returns here
+                // then ends with success instead of recursing forever.
                 self.referred.insert(place, None);
                 let failure = match self.value(schema, value) {
                     Ok(()) => None,
@@ -398,7 +399,8 @@ impl<'a> SchemaValidator<'a> {
     }
 }
 
-/// Returns the JSON Pointer of the value at position `place` within `root`.
+/// Returns the JSON Pointer of a value within the document `root`. `place` is the value's identifier from
+/// `JsonRef::place`.
 fn pointer(root: JsonRef<'_>, place: usize) -> String {
     fn steps(value: JsonRef<'_>, place: usize, found: &mut Vec<String>) -> bool {
         if value.place() == place {

@@ -34,7 +34,8 @@ const JSON_COLLATION: Collation = Collation::UTF8MB4_BIN;
 struct JsonStringSearch<'a> {
     pattern: LikePattern,
     collation: Collation,
-    /// The positions of the subtrees to search. `None` means the whole document.
+    /// The identifiers (`JsonRef::place`) of the JSON values whose subtrees are searched. `None` means the
+    /// whole document.
     within: Option<HashSet<usize>>,
     all: bool,
     ctx: &'a EvalContext,
@@ -123,8 +124,8 @@ fn search(a: &Args<'_>) -> Result<Datum> {
         let within = within.get_or_insert_with(HashSet::new);
         within.extend(places.iter().map(JsonRef::place));
     }
-    // The document's strings are coercible like literals, so the collation of a pattern column takes
-    // precedence.
+    // The document's strings have the collation coercibility of literals. If the search pattern is a column,
+    // the column's collation therefore takes precedence.
     let is_stronger = a.expr.args[2].coercibility < Coercibility::Coercible;
     let collation = match types::eval_type(a.ty(2)) {
         EvalType::String if is_stronger => a.ty(2).collation,
@@ -251,7 +252,8 @@ fn storage_size(a: &Args<'_>) -> Result<Datum> {
     Ok(Datum::UInt(arg!(document(a, 0)).as_slice().len() as u64))
 }
 
-/// Returns 0, because documents are always rewritten in full and never contain free space.
+/// Implements `JSON_STORAGE_FREE`, which returns 0 because documents are always rewritten in full and never
+/// contain free space.
 fn storage_free(a: &Args<'_>) -> Result<Datum> {
     arg!(document(a, 0));
     Ok(Datum::UInt(0))

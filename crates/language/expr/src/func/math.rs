@@ -117,8 +117,8 @@ fn t_extreme(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     for arg in args.iter_mut() {
         *arg = compare::without_json(arg.clone(), false);
     }
-    // If the other arguments are numbers, parameters are compared as numbers even if the client sent them as
-    // strings.
+    // If the other arguments of GREATEST or LEAST are numbers, `?` parameters are compared as numbers even if
+    // the client sent them as strings.
     let others = args.iter().filter(|arg| !cast::is_text_parameter(arg));
     let of_others = types::common(&others.map(|arg| &arg.ty).collect::<Vec<_>>());
     if types::eval_type(&of_others).is_number() {
@@ -429,7 +429,8 @@ fn extreme_moment(a: &Args<'_>, wanted: Ordering, kind: TimeKind) -> Result<Datu
     let (mut best, mut all) = (None::<Time>, Vec::with_capacity(a.len()));
     for at in 0..a.len() {
         let given = match arg!(a.by_name(at)) {
-            // Parse a number from its string form, because as a number even 101 would be a valid date.
+            // Convert a number to a string before parsing it as a date, because the rules for numbers would
+            // accept even 101 as a valid date.
             number if is_number(&number) => Datum::Bytes(value::text_of(&number, a.ty(at))),
             other => other,
         };
@@ -498,7 +499,8 @@ fn rand(a: &Args<'_>) -> Result<Datum> {
     }
     let seed = a.int(0)?.unwrap_or(0) as u32;
     let constant = matches!(a.expr.args[0].op, Op::Const { .. } | Op::Param(_));
-    // The node's address identifies the call site for the duration of the statement.
+    // Each `RAND(seed)` in a statement has its own generator. The address of the expression node identifies
+    // the generator for the duration of the statement.
     let call = std::ptr::from_ref(a.expr) as usize;
     Ok(Datum::Double(a.ctx.seeded_random(call, seed, constant)))
 }

@@ -31,7 +31,7 @@ fn export_set(a: &Args<'_>) -> Result<Datum> {
     let (on, off) = (arg!(a.text(1)), arg!(a.text(2)));
     let separator = if a.len() > 3 { arg!(a.text(3)) } else { ",".into() };
     let count = if a.len() > 4 { arg!(a.int(4)) } else { 64 };
-    // A negative count selects all 64 bits, as does a count above 64.
+    // `EXPORT_SET` examines all 64 bits if the requested number of bits is negative or above 64.
     let count = usize::try_from(count).unwrap_or(64).min(64);
     let parts: Vec<&[u8]> = (0..count)
         .map(|bit| if bits >> bit & 1 == 1 { &on[..] } else { &off[..] })

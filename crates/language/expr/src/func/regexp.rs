@@ -48,7 +48,8 @@ fn characters(a: &Args<'_>, at: usize) -> Result<Option<Bytes>> {
     Ok(a.text(at)?.map(|text| value::by_characters(text, a.is_binary(0))))
 }
 
-/// Converts a result back to the subject's representation, reversing the mapping of `characters`.
+/// Converts the result of a regular expression function to a datum. If the searched string is binary, each
+/// character is mapped back to one byte, which reverses `characters`.
 fn of_characters(a: &Args<'_>, found: String) -> Result<Datum> {
     match a.is_binary(0) {
         true => text(found.chars().map(|c| c as u32 as u8).collect::<Vec<u8>>()),
@@ -174,7 +175,7 @@ fn regexp_replace(a: &Args<'_>) -> Result<Datum> {
     let (position, occurrence) = (arg!(int_or(a, 3, 1)), arg!(int_or(a, 4, 0)));
     let from = start_of(a, &s, position)?;
     let (mut out, mut done) = (String::new(), 0);
-    // An empty subject stays empty, even if the pattern matches it.
+    // `REGEXP_REPLACE` leaves an empty input string empty, even if the pattern matches it.
     let matches = regex.matches(&s, from, a.ctx).take_while(|_| !s.is_empty());
     for (found, number) in matches.zip(1..) {
         let (whole, groups) = found?;
@@ -186,7 +187,8 @@ fn regexp_replace(a: &Args<'_>) -> Result<Datum> {
         let mut rest = &to[..];
         while !rest.is_empty() {
             out.push_str(next_piece(&mut rest, &regex, &groups, &s)?);
-            // Check the limit after every piece, because the complete output could exhaust memory.
+            // Check `max_allowed_packet` after each piece of the replacement is appended, because building
+            // the complete output could exhaust memory.
             if out.len() as u64 > a.ctx.max_allowed_packet {
                 return Ok(a.too_long());
             }
@@ -225,7 +227,8 @@ fn next_piece<'t>(
             return Err(Error::regexp_invalid_group_name());
         }
         None => {
-            // Consume the longest run of digits that is a valid group number.
+            // The group number after `$` is the longest run of digits that refers to an existing capture
+            // group.
             let number = |length: usize| Some((named.get(..length)?.parse::<usize>().ok()?, length));
             let known = (1..6)
                 .map_while(number)

@@ -261,7 +261,8 @@ fn pad(a: &Args<'_>, on_the_left: bool) -> Result<Datum> {
         return text("");
     }
     let missing = width - chars;
-    // Assume the maximum number of bytes per character, so that an oversized result is never allocated.
+    // When checking the padded length against `max_allowed_packet`, assume the maximum number of bytes per
+    // character, so that an oversized result is never allocated.
     let per_char = if binary { 1 } else { 4 };
     if missing.saturating_mul(per_char).saturating_add(s.len() as u64) > a.ctx.max_allowed_packet {
         return Ok(a.too_long());
@@ -353,8 +354,8 @@ fn position(s: &Bytes, needle: &Bytes, from: i64, collation: Collation, binary: 
     int(found.map_or(0, |at| at as i64 + 1))
 }
 
-/// Returns the collation for searching in argument `at`. A character string is searched in its own collation
-/// regardless of the needle's, unless their common collation is binary.
+/// Returns the collation in which a substring is searched for in argument `at`. If that argument is a
+/// character string, its own collation applies, unless the collation derived from both strings is binary.
 fn searched_by(a: &Args<'_>, at: usize) -> Collation {
     let is_text = types::eval_type(a.ty(at)) == types::EvalType::String;
     match collation::of_operands(&[&a.expr.args[0], &a.expr.args[1]], "locate") {
@@ -443,8 +444,8 @@ fn field(a: &Args<'_>) -> Result<Datum> {
     let kind = |at: usize| types::eval_type(a.ty(at));
     let all = |k: types::EvalType| (0..a.len()).all(|at| kind(at) == k);
     let comparer = if all(types::EvalType::String) {
-        // Compare in the collation of the search value, although all arguments must have compatible
-        // collations.
+        // FIELD compares strings in the collation of its first argument, although all arguments must have
+        // compatible collations.
         Comparer::Bytes(a.ty(0).collation)
     } else if all(types::EvalType::Int) {
         Comparer::Int
@@ -489,7 +490,8 @@ fn find_in_set(a: &Args<'_>) -> Result<Datum> {
         let of_member = parts(member);
         of_member.1 == blanks && collation.compare(&member[..of_member.0], &wanted[..end]).is_eq()
     });
-    // For a SET argument, the result is the member's position in the type definition, not in the value.
+    // If the list argument of `FIND_IN_SET` has a SET type, the result is the member's position in the type
+    // definition, not its position in the value.
     let at = found.and_then(|(at, member)| match &a.ty(1).elems {
         Some(all) if a.ty(1).tp == TypeCode::Set => all.iter().position(|name| name.as_bytes() == member),
         _ => Some(at),

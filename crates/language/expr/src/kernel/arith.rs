@@ -220,8 +220,8 @@ pub(crate) fn divide(
     let scale = group(lg + rg + more);
     let scale = match ls + i32::from(increment) < types::MAX_DECIMAL_SCALE {
         true => scale.min(types::MAX_DECIMAL_SCALE),
-        // The displayed scale is already the maximum, so capping the scale here would leave no extra digit
-        // for rounding.
+        // The result's displayed scale is already the DECIMAL maximum. Let the intermediate quotient exceed
+        // that maximum, because rounding needs at least one extra digit.
         false => scale,
     };
     l.div_to_scale(r, scale as u8)

@@ -41,10 +41,11 @@ pub fn convert_for_column(
             };
             time
         }
-        // The error value, which non-strict mode stores for an unknown member, is valid in every ENUM.
+        // ENUM index 0 is valid in every ENUM column. It is the error value that non-strict mode stores for
+        // an unknown member.
         Datum::Enum(0) if target.tp == TypeCode::Enum => value,
-        // An ENUM stores a position and a SET stores a bit mask, so the number is valid only for an identical
-        // type. Convert by member name otherwise.
+        // An ENUM stores a member's position and a SET stores a bit mask, so the stored number can be copied
+        // only to a column with the same members. Otherwise convert by member name.
         Datum::Enum(_) | Datum::Set(_)
             if !types::eval_type(target).is_number()
                 && (from.tp, &from.elems) != (target.tp, &target.elems) =>

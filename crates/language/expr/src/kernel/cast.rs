@@ -21,8 +21,9 @@ pub enum CastTarget {
     Rounded {
         scale: u8,
     },
-    /// The single-precision FLOAT that displays as the input at `scale` fractional digits. If no such FLOAT
-    /// exists, the input is unchanged.
+    /// The single-precision FLOAT value that equals the input when it is displayed with `scale` fractional
+    /// digits. It is used for comparison with `FLOAT(M,D)` columns. If no such FLOAT exists, the input is
+    /// unchanged.
     ShownFloat {
         scale: u8,
     },
@@ -238,8 +239,9 @@ pub(crate) fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalC
                 Datum::Time(_) | Datum::Duration(_) => year_of(x, ctx)?,
                 // Parse the string as a floating-point number, so that '1e1' is the year 2010.
                 Datum::Bytes(_) => value::to_f64(x, ctx)?.round() as i64,
-                // Floating-point values are truncated, as on assignment, whereas decimals are rounded. A
-                // value above the maximum year must stay above it.
+                // In a cast to YEAR, floating-point values are truncated, as on assignment, whereas decimals
+                // are rounded. A value above the maximum year, 2155, is rounded up so that it stays out of
+                // range.
                 Datum::Float(_) | Datum::Double(_) => match value::to_f64(x, ctx)? {
                     beyond if beyond > 2155.0 => beyond.ceil() as i64,
                     within => within.floor() as i64,
@@ -289,7 +291,8 @@ fn to_signed(x: &Datum, ctx: &EvalContext) -> Result<Datum> {
     if let Ok(n) = i64::try_from(number) {
         return Ok(Datum::Int(n));
     }
-    // An out-of-range integer keeps its bit pattern. Non-integer values are clamped.
+    // In a cast to SIGNED, an unsigned integer that is too large keeps its bit pattern and becomes negative.
+    // Non-integer values are clamped to the range.
     Ok(Datum::Int(match x {
         Datum::UInt(n) | Datum::Bit(n) | Datum::Set(n) => *n as i64,
         Datum::Json(document) if matches!(json::as_number(document), Some(Datum::UInt(_))) => number as i64,
@@ -352,7 +355,7 @@ fn to_char(
                 if ctx.sql_mode.is_strict() {
                     return Ok(Datum::Null);
                 }
-                // Keep the valid prefix.
+                // Keep the part of the string before the first invalid byte.
                 text.slice(..from)
             }
         };

@@ -26,7 +26,8 @@ pub enum CmpOp {
 impl CmpOp {
     #[inline]
     pub(crate) fn holds(self, ordering: Ordering) -> bool {
-        // The mask has one bit each for greater, equal and less, so that loops over rows need no branches.
+        // The mask has one bit for each ordering (greater, equal, less), which is set if the operator is true
+        // for that ordering. Loops over rows can thus apply the operator without branching.
         let holds_of: u8 = match self {
             CmpOp::Eq | CmpOp::NullSafeEq => 0b010,
             CmpOp::Ne => 0b101,
@@ -232,8 +233,9 @@ fn sort_key(text: &[u8], collation: Collation) -> Vec<u8> {
 }
 
 impl InSet {
-    /// Builds a set from the list's `constants`. Returns `None` if the list is too short to benefit, or
-    /// unless the `comparers` all compare integers or all compare strings in a compatible collation.
+    /// Builds a hash set from the `constants` of an IN list. Returns `None` if the list is too short to
+    /// benefit. Also returns `None` unless the `comparers` all compare integers or all compare strings in a
+    /// `_bin` collation.
     pub(crate) fn build(constants: &[&Datum], comparers: &[Comparer]) -> Option<InSet> {
         const WORTH_IT: usize = 4;
         if constants.len() < WORTH_IT {

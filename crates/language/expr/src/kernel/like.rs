@@ -17,10 +17,11 @@ enum LikeToken {
     Many,
 }
 
-/// The number of matching steps after which a match moves off the async runtime. These steps take 1 to 2 ms.
+/// The number of steps after which a LIKE match counts as slow and is moved off the async runtime, so that it
+/// does not delay other tasks. This many steps take 1 to 2 ms.
 const FEW_STEPS: usize = 1 << 18;
-/// The maximum number of literal parts for the byte-wise fast path, because each part's substring searcher
-/// takes hundreds of bytes.
+/// The maximum number of literal segments between `%` wildcards for which a LIKE pattern uses the byte-wise
+/// fast path. The limit exists because each segment's substring searcher takes hundreds of bytes.
 const MAX_PARTS: usize = 16;
 
 /// A compiled LIKE pattern.
@@ -131,8 +132,8 @@ impl LikePattern {
         if let Some(fits) = few {
             return Ok(fits);
         }
-        // The worst case is text length times pattern length steps, so restart off the async runtime, with
-        // cancellation checks.
+        // The match is slow, and may take up to text length times pattern length steps. Restart it off the
+        // async runtime, with cancellation checks.
         let all = off_the_runtime(|| {
             self.fits(text, collation, || {
                 steps += 1;

@@ -27,11 +27,11 @@ const SCRATCH_BYTES: usize = 2 << 20;
 /// The capacity of the cache of compiled patterns, in bytes.
 const KEPT_BYTES: usize = 128 << 20;
 
-/// The number of pattern states above which long searches are rejected.
+/// The number of automaton states above which a pattern's searches are subject to a cost limit.
 ///
 /// A linear-time search cannot be cancelled, and in the worst case takes one step per text byte and pattern
-/// state. For larger patterns, a search that could exceed `MAX_STEPS` (about one second) is therefore
-/// rejected up front.
+/// state. If the pattern has more states than this, a search that could exceed `MAX_STEPS` (about one second)
+/// is therefore rejected before it starts.
 const FEW_PLACES: usize = 256;
 const MAX_STEPS: usize = 1 << 27;
 /// The number of steps below which a search runs directly on the async runtime. These steps take at most a
@@ -100,8 +100,8 @@ impl Regex {
     /// Returns the compiled form of `pattern` that is suitable for searching `text`, from the cache if
     /// possible.
     pub(crate) fn of(pattern: Bytes, flags: RegexFlags, text: &str) -> Result<Arc<Regex>> {
-        // `$` also matches before a final line terminator. That requires lookahead, so use it only for texts
-        // that end with a line terminator.
+        // In ICU syntax, `$` also matches before a final line terminator. Emulating that needs a lookahead
+        // and thus the backtracking engine, so it is done only for texts that end with a line terminator.
         let ends_line = text.ends_with(['\n', '\r']) && pattern.contains(&b'$');
         let mut key = RegexCacheKey {
             pattern,
@@ -124,8 +124,8 @@ impl Regex {
         let (places, groups) = (made.places, made.groups);
         if made.needs_backtracking {
             let regex = backtrack::compile(&made, flags, MAX_PATTERN_BYTES)?;
-            // The library does not report memory use, so estimate it. Most patterns use a small fraction of
-            // the limit.
+            // `fancy_regex` does not report a compiled pattern's memory use, so estimate it. Most patterns
+            // use a small fraction of `MAX_PATTERN_BYTES`.
             return Ok(Regex {
                 engine: RegexEngine::Backtracking(regex),
                 bytes: MAX_PATTERN_BYTES / 4,
@@ -144,7 +144,8 @@ impl Regex {
             .configure(limit)
             .build(&made.pattern);
         let regex = built.map_err(|error| refusal(&error))?;
-        // A search stores the position of every capture group for every state.
+        // A search's memory use grows with the pattern size times the number of capture groups, because it
+        // stores every group's position for every automaton state.
         if regex.memory_usage().saturating_mul(groups) > KEPT_BYTES {
             return Err(Error::regexp_too_big());
         }

@@ -223,7 +223,8 @@ pub(crate) struct ParsedDateFields {
     week: Option<Week>,
     /// The day of the week, from 1 for Monday to 7 for Sunday.
     weekday: Option<u16>,
-    /// The week-based year (`%X` or `%x`) to which a `%V` or `%v` week belongs.
+    /// The year to which the parsed week number belongs. The format specifier `%X` gives it for a `%V` week,
+    /// and `%x` for a `%v` week.
     week_year: Option<u16>,
     /// Whether the `%p` specifier of a 12-hour time was PM.
     afternoon: Option<bool>,
@@ -235,7 +236,7 @@ pub(crate) struct ParsedDateFields {
 struct Week {
     number: u16,
     from_sunday: bool,
-    /// Whether the week needs a week-based year, as `%V` and `%v` do.
+    /// Whether the week number was parsed by `%V` or `%v`, and therefore needs its year from `%X` or `%x`.
     own_year: bool,
 }
 

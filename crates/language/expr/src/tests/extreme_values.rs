@@ -64,7 +64,7 @@ fn evaluate(built: Result<Expr>, ctx: &EvalContext) -> bool {
             let value = e.eval(&[], ctx);
             let condition = e.eval_bool(&[], ctx);
             assert!(!shown.is_empty());
-            // The expression counts as successful only if it evaluates both as a value and as a predicate.
+            // Succeed only if the expression can be evaluated both as a value and as a predicate.
             value.is_ok() && condition.is_ok()
         }
         Err(_) => false,

@@ -4,8 +4,8 @@ use super::*;
 use crate::vectorized::{Batch, GroupedStates, KeyTable, rows_where};
 use ilmenite_types::{Column, DateFlags, Decimal, Time};
 
-/// The number of test rows. The factors are the columns' value counts. They are pairwise coprime, so cycling
-/// through the values produces every combination.
+/// The number of test rows. Each factor is the number of sample values of one column. The factors are
+/// pairwise coprime, so cycling through each column's values produces every combination.
 const ROWS: usize = 4 * 5 * 7 * 3 * 11;
 
 fn table() -> Table {
@@ -203,8 +203,9 @@ fn merged_vectorized_aggregates_match_row_aggregates() {
 #[test]
 fn integer_key_numbers_are_stable_for_dense_and_sparse_keys() {
     let ctx = context();
-    // The batches cover ascending keys, descending keys, a distant outlier and the keys in the gap. A final
-    // batch has a range too wide for any array.
+    // The batches of integer keys cover ascending keys, descending keys, a distant outlier, and then keys
+    // between the outlier and the earlier keys. A final batch spans a range too wide for a direct-indexed
+    // array.
     let steps = [
         0..50,
         40..300,

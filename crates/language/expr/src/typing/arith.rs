@@ -32,8 +32,8 @@ pub(crate) fn arith(op: ArithOp, l: Expr, r: Expr, mode: SqlMode, div_increment:
         _ => kind,
     };
     let ((lw, ls), (rw, rs)) = (types::digits(&l.ty), types::digits(&r.ty));
-    // MySQL gives a decimal user variable a scale of 30. This matters only for division, where the extra
-    // digits are not all zeros.
+    // MySQL gives a decimal user variable a scale of 30. That scale is applied only to a dividend, because in
+    // other operations the extra digits would all be zeros.
     let ls = match op == ArithOp::Div && is_of_variable(&l) {
         true => types::MAX_DECIMAL_SCALE,
         false => ls,

@@ -77,7 +77,8 @@ pub(crate) fn is_text_for_a_parameter(x: &Expr) -> bool {
     let is_number = |arg: &Expr| {
         let of = match (&arg.op, &arg.args[..]) {
             (Op::Cast { .. }, [of]) => of,
-            // Constant folding has already converted a numeric literal to a string.
+            // A numeric literal argument of COALESCE appears here as a string constant, because constant
+            // folding has already cast it to the result type.
             (
                 Op::Const {
                     value: Datum::Bytes(text),
@@ -304,7 +305,8 @@ pub(crate) fn collate(x: Expr, name: &str) -> Result<Expr> {
     let collation = Collation::by_name(name).ok_or_else(|| Error::unknown_collation(name))?;
     let x = to_text(x);
     let charset = x.ty.charset();
-    // Numbers, NULL and parameters that are not yet bound accept any collation.
+    // COLLATE accepts a collation of any character set if its operand is a number, NULL, or a parameter that
+    // is not yet bound.
     let is_to_come = matches!(x.op, Op::Param(_)) && types::is_null_type(&x.ty);
     let takes_any = is_to_come || x.coercibility >= Coercibility::Numeric;
     if charset != collation.charset() && !collation.is_binary() && !takes_any {
@@ -316,8 +318,8 @@ pub(crate) fn collate(x: Expr, name: &str) -> Result<Expr> {
 }
 
 impl Expr {
-    /// Casts a string-typed conditional expression to DOUBLE for numeric context, so that its selected branch
-    /// supplies the number. See `chooses_own_number`.
+    /// Casts a string-typed IF, CASE or similar to DOUBLE for use as a number. The cast converts the selected
+    /// branch directly, not by way of its string form. See `chooses_own_number`.
     pub(crate) fn into_chosen_number(self) -> Expr {
         match self.chooses_own_number() {
             true => implicit(self, types::double()),
@@ -325,8 +327,9 @@ impl Expr {
         }
     }
 
-    /// Converts the string-typed expressions that have their own numeric value: hexadecimal literals, and
-    /// temporal results returned as strings.
+    /// Converts the expression to a number if it is a hexadecimal literal, or a date or time that is returned
+    /// as a string. Parsing these strings as text would give the wrong number. Other expressions are
+    /// unchanged.
     pub(crate) fn into_number(self) -> Expr {
         match self.is_moment_as_text() {
             true => node(self, CastTarget::Moment, types::double(), true),

@@ -44,7 +44,8 @@ pub(super) fn illegal_mix(args: &[&Expr], operation: &str) -> Error {
 /// which is an error only if the operands are compared (`to_compare`).
 fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<DerivedCollation> {
     let mut best: Option<DerivedCollation> = None;
-    // The queries of a UNION are combined pairwise, so an error names only two operands.
+    // The queries of a UNION are combined pairwise, so its "Illegal mix of collations" error names only two
+    // operands.
     let is_union = operation == "UNION";
     for (at, arg) in args.iter().enumerate() {
         let text = types::eval_type(&arg.ty) == types::EvalType::String && !types::is_null_type(&arg.ty);
@@ -89,8 +90,8 @@ fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<DerivedCo
             continue;
         }
         let (ours, theirs) = (current.collation, candidate.collation);
-        // Two collations can share a name if one belongs to a column that uses an older version of the
-        // weights. The current version wins.
+        // Two collations can share a name if one belongs to an existing column that still uses an older
+        // version of the collation's sort weights. The collation with the current weights wins.
         let takes_over = if theirs.name() == ours.name() {
             ours.has_first_weights()
         } else if theirs.is_binary() {

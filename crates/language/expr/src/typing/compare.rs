@@ -26,9 +26,10 @@ pub(crate) fn settle(l: &mut Expr, r: &mut Expr, operation: &str) -> Result<Comp
     settle_among(l, r, None, ColumnCoercionSide::Either, operation)
 }
 
-/// Specifies which operand, if it is a YEAR or temporal column, may convert a constant to its own type (rule
-/// 2 of `settle`). An operand that is compared with several others is never converted to their types, and
-/// converts them only in some constructs.
+/// Specifies on which side of a comparison a YEAR or temporal column causes a constant on the other side to
+/// be converted to the column's type (rule 2 of `settle`). In IN, BETWEEN and CASE, the operand that is
+/// compared with several others is never converted to their types, and only some of these constructs convert
+/// the others to its type.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ColumnCoercionSide {
     Either,
@@ -40,7 +41,8 @@ enum ColumnCoercionSide {
 /// operands take part in the derivation.
 ///
 /// Returns `None` if the first operand, with which the others are compared, is a number. Also returns `None`
-/// if there are at most two string operands, because the pair then derives its own collation.
+/// if there are at most two string operands, because their collation is then derived when that pair is
+/// compared.
 pub(crate) fn collation_among<'e>(
     sides: impl IntoIterator<Item = &'e Expr>,
     operation: &str,
@@ -62,8 +64,8 @@ pub(crate) fn collation_among<'e>(
     }
 }
 
-/// Works like `settle`, but compares strings under `of_all`, the collation derived for the whole construct,
-/// if it is given.
+/// Decides how `l` and `r` are compared, as `settle` does. If `of_all` is given, strings are compared in that
+/// collation, which was derived for all operands of an IN, BETWEEN or CASE.
 fn settle_among(
     l: &mut Expr,
     r: &mut Expr,
@@ -133,8 +135,9 @@ fn settle_among(
     })
 }
 
-/// Applies rule 5 of `settle`, so that 19.99 matches itself in a `FLOAT(7,2)` column and a sum of
-/// `DOUBLE(7,2)` values equals its displayed value.
+/// Makes floating-point operands with a fixed scale compare at that scale (rule 5 of `settle`). The literal
+/// 19.99 then matches 19.99 in a `FLOAT(7,2)` column, and a sum of `DOUBLE(7,2)` values equals its displayed
+/// value.
 ///
 /// MySQL compares with a tolerance of half a unit in the last digit. Ilmenite normalizes the values instead,
 /// so that index lookups and hashing work. Columns are left unconverted so that they can use an index.
@@ -155,8 +158,8 @@ fn by_fixed_digits(l: &mut Expr, r: &mut Expr) {
         (_, TypeCode::Float) => (r, l),
         _ => return,
     };
-    // Use the FLOAT's own scale for a constant, which may have been given as a string or a double, or with
-    // extra trailing zeros.
+    // A constant that is compared with a `FLOAT(M,D)` uses the scale D and not its own scale, because the
+    // constant may have been given as a string or a double, or with extra trailing zeros.
     let scale = match other.is_constant() && (is_column(float) || finer.is_some()) {
         true => types::fixed_digits(&float.ty),
         false => finer,
@@ -305,8 +308,9 @@ fn is_text(side: &Expr) -> bool {
     types::eval_type(&side.ty) == EvalType::String
 }
 
-/// Returns whether rule 2 of `settle` applies in every construct. It does for a numeric column, and for a
-/// parameter compared with a temporal column, because the parameter takes the column's type.
+/// Returns whether `constant` is converted to the type of `column` (rule 2 of `settle`) in every kind of
+/// comparison, including IN, BETWEEN and CASE. This is true for a numeric column other than YEAR. It is also
+/// true for a `?` parameter compared with a temporal column, because the parameter takes the column's type.
 fn always_holds(column: &Expr, constant: &Expr) -> bool {
     match types::eval_type(&column.ty) {
         EvalType::Time | EvalType::Duration => matches!(constant.op, Op::Param(_)),
@@ -318,8 +322,8 @@ fn is_column(side: &Expr) -> bool {
     matches!(side.op, Op::Column { .. } | Op::Outer { .. })
 }
 
-/// Prepares a comparison of a YEAR with a date. The year sorts before every date in it, so 2020 becomes
-/// 2020-00-00 00:00:00. Both operands are then compared as numbers.
+/// Prepares a comparison of a YEAR with a date. The year is converted so that it sorts before every date in
+/// that year: 2020 becomes 2020-00-00 00:00:00. Both operands are then compared as numbers.
 fn year_as_moment(year: &mut Expr, moment: &Expr) -> Comparer {
     let factor = match moment.ty.tp {
         TypeCode::Date => 10_000,
@@ -365,7 +369,8 @@ fn as_column(column: &Expr, constant: &mut Expr) -> Option<Comparer> {
                 Comparer::Decimal
             })
         }
-        // Above 2^53, adjacent integers are equal as doubles, so compare them as integers.
+        // Above 2^53, adjacent integers are equal as doubles. An integer column is therefore compared with
+        // such a large double constant as an integer.
         EvalType::Int => {
             let Some(Datum::Double(number)) = known else {
                 return None;

@@ -54,7 +54,8 @@ pub(crate) fn null_if(mut a: Expr, mut b: Expr) -> Result<Expr> {
     let node = if a.ty == kept.ty {
         Expr::new(Op::NullIf(comparer), vec![a, b], ty)
     } else {
-        // The comparison converted `a`, so use a CASE that returns the original value.
+        // The comparison changed the type of `a`, but `NULLIF(a, b)` must return the unconverted value. Build
+        // `CASE WHEN a = b THEN NULL ELSE a END` instead.
         let equal = equality(a, b)?;
         Expr::new(Op::Case, vec![equal, Expr::null(), kept], ty)
     };

@@ -26,8 +26,8 @@ pub(crate) fn is_of_variable(number: &Expr) -> bool {
 }
 
 /// Prepares the duration argument of functions such as ADDTIME. A datetime from a literal, parameter or
-/// function is cast to its time of day. Any other datetime is unchanged and cannot be added, so the result is
-/// NULL.
+/// function is cast to its time of day. Any other datetime, such as a column, is left unchanged, and the
+/// function then returns NULL.
 pub(crate) fn addend(x: Expr) -> Expr {
     let is_given = matches!(
         x.op,
@@ -55,8 +55,9 @@ pub(crate) fn date_arith(date: Expr, amount: Expr, unit: IntervalUnit, subtract:
         unit if unit.has_micros() => 6,
         _ => 0,
     };
-    // For a composite unit, the digits of a decimal are separate interval fields, so use exactly the digits
-    // that its type displays.
+    // With a composite unit such as `HOUR_MINUTE`, the digits before and after a decimal point are separate
+    // interval fields. Convert a decimal amount to a string, so that it has exactly the digits that its type
+    // displays.
     let amount = match amount.ty.tp == TypeCode::NewDecimal && unit.is_composite() {
         true => super::cast::to_text(amount),
         false => amount,

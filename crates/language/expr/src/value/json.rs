@@ -121,8 +121,8 @@ pub(crate) fn room_for_nodes(
             .iter()
             .filter(|b| matches!(b, b',' | b'[' | b'{' | b':'))
             .count() as u64,
-        // Estimate the node count of a binary document: an element takes at least five bytes, and the rest of
-        // the document is string data.
+        // Estimate one tree node per ten bytes of a binary JSON document. An element takes at least five
+        // bytes, and the rest of the document is string data.
         false => document.len() as u64 / 10,
     };
     Ok(Some(ctx.memory.hold(nodes * NODE_BYTES + document.len() as u64)?))

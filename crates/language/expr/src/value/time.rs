@@ -255,7 +255,8 @@ pub(crate) fn moment_of_text(text: &Datum) -> Option<Datum> {
         return None;
     };
     let has_clock = bytes.contains(&b':');
-    // Skip the first byte when looking for a date separator, because a TIME may start with a minus sign.
+    // A `-` distinguishes a date from a TIME. Ignore the first byte, because a TIME may start with a minus
+    // sign.
     if !bytes.iter().skip(1).any(|byte| *byte == b'-') {
         let parsed = Duration::parse(bytes, 6).ok().filter(|_| has_clock)?;
         return Some(Datum::Duration(parsed.duration));

@@ -231,7 +231,8 @@ fn add_up(
 ) -> bool {
     let (of_column, largest) = match &column.values {
         Of::Decimal { unscaled, scale } => {
-            // The XOR gives the bitwise complement of a negative number, which is its magnitude minus one.
+            // Compute an upper bound on the values' magnitudes by ORing their bits. The XOR complements a
+            // negative number, which gives its magnitude minus one.
             let bits = unscaled
                 .iter()
                 .fold(0, |bits, value| bits | (value ^ (value >> 127)));
@@ -257,7 +258,8 @@ fn add_up(
     true
 }
 
-// Not inlined, so that the loop's variables stay in registers.
+// Adds each non-NULL value to its group's sum and count. The function is not inlined, so that the loop's
+// variables stay in registers.
 #[inline(never)]
 fn add_each<T: Copy + Into<i128>>(sums: &mut [(i128, u64)], groups: &[u32], values: &[T], nulls: &[bool]) {
     let add = |(group, value): (&u32, &T)| {

@@ -166,7 +166,8 @@ impl Expr {
             let found: Option<TruthValues> = found.map(|found| Some(found?.map(|b| b != negated))).collect();
             return Ok(found);
         }
-        // A list item of a different type may raise an error, but must do so only for rows that no earlier
+        // Fall back to row-at-a-time evaluation if the IN list's items are compared in different types.
+        // Converting for such an item may raise an error, which must happen only for rows that no earlier
         // item matched.
         if comparers.windows(2).any(|two| two[0] != two[1]) {
             return Ok(None);

@@ -6,13 +6,14 @@
 use ahash::RandomState;
 use hashbrown::HashTable;
 
-/// The key number that means "not found".
+/// The value that a lookup returns in place of a key's number if the key is not in the table.
 pub const NO_KEY: u32 = u32::MAX;
 
-/// The number of array slots per key at which the array takes about as much memory as the hash table.
+/// The number of slots per distinct key at which a direct-indexed array takes about as much memory as a hash
+/// table of the same keys.
 const PLACES: u64 = 5;
-/// The number of slots up to which an array fits in the CPU cache. Such an array may be sparser, with up to
-/// `SHORT_LIST_PLACES` slots per key.
+/// The number of slots up to which a direct-indexed array of keys fits in the CPU cache. Such an array is
+/// used even for sparser keys, with up to `SHORT_LIST_PLACES` slots per key.
 const SHORT_LIST: u64 = 256 << 10;
 const SHORT_LIST_PLACES: u64 = 32;
 
@@ -81,10 +82,10 @@ impl IntKeys {
     ) -> Vec<u32> {
         let wider = |(least, greatest): (i64, i64), key: i64| (least.min(key), greatest.max(key));
         (self.least, self.greatest) = keys.clone().flatten().fold((self.least, self.greatest), wider);
-        // If there are no keys yet, the width is `u64::MAX`.
+        // The distance between the smallest and the largest key. It is `u64::MAX` if there are no keys yet.
         let width = self.greatest.abs_diff(self.least);
-        // An existing array may grow to twice the length at which an array would be created. This hysteresis
-        // avoids frequent switches between array and hash table.
+        // Keep using the direct-indexed array until it would be twice as long as the limit for creating an
+        // array. This hysteresis avoids frequent switches between array and hash table.
         if width < 2 * places_for(u64::from(self.count) + keys.len() as u64) {
             self.widen_list();
         } else {
@@ -113,7 +114,8 @@ impl IntKeys {
                         return *null.get_or_insert_with(|| next(count));
                     };
                     let at = place(key, first);
-                    // Branch-free, because whether a key is new is unpredictable. Assigned numbers are below
+                    // Give a new key the next number without branching, because the CPU cannot predict
+                    // whether a key is new. An empty slot holds `u32::MAX` and assigned numbers are below
                     // `count`, so `min` changes only empty slots.
                     let number = list[at].min(*count);
                     list[at] = number;
@@ -153,7 +155,7 @@ impl IntKeys {
             return;
         };
         if self.least < *first {
-            // Leave spare slots at the front, because the keys may keep decreasing.
+            // Leave spare slots at the front of the array, because later keys may be smaller still.
             let lower = self.least.min(first.saturating_sub(list.len() as i64 / 2));
             let mut longer = vec![NO_KEY; place(*first, lower)];
             longer.extend_from_slice(list);

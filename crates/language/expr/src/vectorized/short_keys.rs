@@ -9,13 +9,15 @@ use ilmenite_types::column::{StringVector, Values};
 
 use super::int_keys::NO_KEY;
 
-/// The maximum number of distinct keys for which the cache is used. More keys would keep evicting each other.
+/// The maximum number of distinct keys for which `ShortKeyCache` is used. With more keys, the cache entries
+/// would keep evicting each other.
 pub(super) const FEW_KEYS: usize = 128;
 const PLACE_BITS: u32 = 9;
 /// The number of bits that store a string's length, which is at most 15 bytes.
 const LENGTH_BITS: usize = 4;
 
-/// The packed keys of a batch, and a cache of recently seen key numbers.
+/// A cache from short grouping or join keys, each packed into one integer, to their numbers in the
+/// `KeyTable`. It also holds the packed key of each row of the batch.
 pub(super) struct ShortKeyCache {
     /// The key columns of each row, packed into one integer.
     rows: Vec<u128>,
@@ -40,7 +42,8 @@ impl ShortKeyCache {
             if used > 128 || !column.nulls().is_empty() {
                 return None;
             }
-            // Multiplication is faster than a 128-bit shift by a variable amount.
+            // Move the column's value to its bit position in the packed key by multiplying, which is faster
+            // than a 128-bit shift by a variable amount.
             let (up, rows) = (1u128 << shift, packed.iter_mut());
             match &column.values {
                 Values::Int(values) => {

@@ -32,12 +32,13 @@ pub struct Backup {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PointInTimeSpec {
-    /// A timestamp of the store.
+    /// A timestamp from the storage engine's clock, as used for MVCC snapshots.
     Timestamp(u64),
     /// A date and time in the session's time zone.
     Time(String),
     SecondsAgo(u64),
-    /// The most recent point available.
+    /// The most recent point in time available: the latest backup for INCREMENTAL, or the end of the archived
+    /// log for UNTIL END.
     Newest,
 }
 

@@ -76,8 +76,8 @@ pub enum Recover {
     },
     /// RECOVER TABLE BY JOB, with the job ID.
     OfJob(i64),
-    /// FLASHBACK DATABASE, which also recovers everything that was dropped with the database. `job` and `to`
-    /// have the same meaning as for a table.
+    /// FLASHBACK DATABASE, which also recovers everything that was dropped with the database. `job` is the
+    /// DDL job that dropped the database (BY JOB), and `to` is a new name for it (TO).
     Database {
         name: String,
         job: Option<i64>,
@@ -187,7 +187,8 @@ pub enum PartitionChange {
     /// `ADD PARTITION PARTITIONS n`.
     Spread(u64),
     Coalesce(u64),
-    /// `FIRST PARTITION LESS THAN (…)`, which drops the partitions before that one.
+    /// `FIRST PARTITION LESS THAN (…)` for interval partitioning. It drops the partitions before the
+    /// partition with this upper bound.
     First(String),
     /// `LAST PARTITION LESS THAN (…)`, which adds partitions of the existing interval up to that bound.
     Last(String),
@@ -374,7 +375,8 @@ pub struct ForeignKeyDef {
     pub name: Option<String>,
     /// The optional index name between FOREIGN KEY and the column list.
     pub index_name: Option<String>,
-    /// The number of indexes defined before this foreign key, excluding those declared in column definitions.
+    /// The number of indexes that the statement defines before this foreign key, excluding those declared in
+    /// column definitions. It determines the position of an index that is created for the foreign key.
     pub keys_before: usize,
     pub columns: Vec<String>,
     pub ref_table: TableName,

@@ -99,12 +99,14 @@ pub enum ImportSource {
 /// `IMPORT INTO t FROM …`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ImportInto {
-    /// The target and the file format. Its `file` is the URI, or the file's name on the client.
+    /// The target table and the file format, in the form of a LOAD DATA statement. `load.file` is the URI of
+    /// the source, or the name of a file on the client.
     pub load: LoadData,
     pub source: ImportSource,
     /// The data format, or `None` to infer it from the file names.
     pub format: Option<DataFormat>,
-    /// The name of one CSV-only option, if any was specified.
+    /// The name of one of the specified options that apply only to CSV, if there is any. It is reported in
+    /// the error if the data has another format.
     pub csv_option: Option<String>,
     /// The SPLIT_FILE option: the size in bytes of the parts that a file is split into.
     pub part_bytes: Option<u64>,
@@ -114,7 +116,8 @@ pub struct ImportInto {
     pub without_precheck: bool,
     /// The THREAD option.
     pub threads: Option<u64>,
-    /// The MAX_WRITE_SPEED option, which accepts the same values as the corresponding system variable.
+    /// The MAX_WRITE_SPEED option, which limits the import's write rate. It accepts the same values as
+    /// `tidb_ddl_reorg_max_write_speed`.
     pub max_write_speed: Option<sql::Expr>,
     /// Whether `CHECKSUM_TABLE = 'off'` was specified.
     pub without_checksum: bool,
@@ -122,8 +125,8 @@ pub struct ImportInto {
     pub detached: bool,
     /// The GROUP_KEY option: a user-chosen label for grouping jobs.
     pub group_key: String,
-    /// The ON_DUPLICATE_KEY option. It is separate from `load.on_duplicate`, which also affects invalid
-    /// values and is never set by IMPORT INTO.
+    /// The ON_DUPLICATE_KEY option. IMPORT INTO never sets `load.on_duplicate` instead, because that LOAD
+    /// DATA setting also changes how invalid values are handled.
     pub on_duplicate: OnDuplicate,
 }
 

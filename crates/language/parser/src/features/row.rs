@@ -43,9 +43,9 @@ pub struct Feature {
     pub name: &'static str,
     pub kind: FeatureKind,
     pub support: Support,
-    /// An example that uses the table `t (id INT PRIMARY KEY, a INT, KEY a (a))`. For options and ALTER TABLE
-    /// actions, it is only the clause if the surrounding statement does not matter. An example that needs
-    /// another table creates it first.
+    /// An example of the feature that uses the table `t (id INT PRIMARY KEY, a INT, KEY a (a))`. For an
+    /// option or ALTER TABLE action, the example may be just that clause, and `Feature::example` adds the
+    /// surrounding statement. An example that needs another table creates it first.
     example: &'static str,
 }
 

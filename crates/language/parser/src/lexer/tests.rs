@@ -128,10 +128,10 @@ fn gbk_literals_are_decoded_or_keep_their_original_bytes() {
     let cases: [(&[u8], &str); 10] = [
         (b"'\xd6\xd0\x95\x5c'", "'中昞'"),
         (b"'\\\xd6\xd0\xd6\xd0'", "'中中'"),
-        // This is how clients escape 0xbf followed by a quote. 0xbf5c is a valid GBK character, but must not
-        // be read as one here.
+        // Clients escape the byte 0xbf followed by a quote like this. 0xbf and the next backslash (0x5c) form
+        // a valid GBK character, but must not be read as one, because the quote would then end the string.
         (b"'\\\xbf\\' OR 1'", "<bf27204f522031>"),
-        // These codes are unassigned in GBK.
+        // These byte pairs are well-formed GBK, but no character is assigned to them.
         (b"'\xa1\x5c'", "<a15c>"),
         (b"'\xa2\xe3'", "<a2e3>"),
         (b"'\xa3\xa0'", "<a3a0>"),

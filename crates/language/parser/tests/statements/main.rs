@@ -100,7 +100,8 @@ fn query_of(statement: &Statement) -> Option<(&sql::Statement, String)> {
 
 /// Prints the query and parses it again. Returns the result if it differs from the original query.
 fn comes_back_as(query: &sql::Statement, mode: LexMode) -> Option<String> {
-    // sqlparser prints strings without escaping backslashes, and prints the numbers of parameters.
+    // sqlparser prints strings without escaping backslashes, and prints placeholders with their numbers
+    // (`?0`). Disable backslash escapes and remove the numbers before parsing its output.
     let mode = LexMode {
         ansi_quotes: false,
         no_backslash_escapes: true,

@@ -153,8 +153,8 @@ impl Reader<'_> {
             if self.take("..") {
                 self.node();
             }
-            // Unwrap transparent wrappers, unless the content is empty, because `Some(false)` must stay
-            // distinct from `None`.
+            // Print the content of `Some` and `ValueWithSpan` without the wrapper. Keep the wrapper around
+            // content that would be omitted as empty, because `Some(false)` must stay distinct from `None`.
             let wraps = matches!(name.as_str(), "Some" | "ValueWithSpan");
             if wraps
                 && !parts

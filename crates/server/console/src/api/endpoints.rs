@@ -81,7 +81,8 @@ fn job(fields: &Fields) -> Result<i64, &'static str> {
         .map_err(|_| "The job id must be an integer.")
 }
 
-/// Selects the job before running `query`, so that a missing job returns 404 and not an empty list.
+/// Builds a batch that selects the DDL job and then runs `query` for it. Selecting the job lets the API
+/// return 404 for a missing job instead of an empty list.
 fn of_job(fields: &Fields, query: fn(i64) -> String) -> ValidatedBatch {
     job(fields).map(|id| QueryBatch::of([queries::job(id), query(id)]))
 }

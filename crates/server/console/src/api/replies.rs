@@ -15,7 +15,8 @@ use crate::result_set::{ResultSet, Row, is_denied};
 #[derive(Clone, Copy)]
 pub(super) enum Reply {
     Rows,
-    /// The rows of the last statement, or 404 if the first statement found no job.
+    /// The response contains the rows of the batch's last statement. It is 404 if the first statement, which
+    /// selects the DDL job, found no job.
     OfJob,
     Explained,
     Trace,

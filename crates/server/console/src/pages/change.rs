@@ -22,7 +22,8 @@ pub(super) struct Change {
     database: String,
     #[serde(default)]
     statement: String,
-    /// Whether the checkbox that postpones new indexes is initially checked.
+    /// The initial state of the checkbox that keeps new indexes invisible after they are built, until the
+    /// user completes the job.
     #[serde(default)]
     postpone: bool,
     /// The EXPLAIN statement, if the user requested a preview.
@@ -44,8 +45,8 @@ struct PreviewRow {
     definitions: Vec<DefinitionChange>,
 }
 
-/// The `how` values of the rows that estimate a resource. They are not shown, because they add no
-/// information.
+/// The verbs in the `how` field of the schema change preview's rows that estimate a resource. The page omits
+/// these verbs, because they add no information.
 const RESOURCE_VERBS: [&str; 3] = ["takes", "needs", "holds"];
 
 pub(super) async fn show(request: PageRequest, Query(change): Query<Change>) -> Response {

@@ -12,7 +12,8 @@ use crate::widgets;
 
 /// The height of the plot area in pixels.
 const HEIGHT: f64 = 96.0;
-/// The minimum width of a pause mark, as a percentage, so that a short pause is visible.
+/// The minimum width of the mark that shows when a job was paused, as a percentage of the chart's width, so
+/// that a short pause is visible.
 const PAUSE_WIDTH_MIN: f64 = 0.3;
 
 struct Chart {
@@ -21,7 +22,8 @@ struct Chart {
     column: &'static str,
     /// The available units, smallest first, each with its size in the column's own unit.
     units: &'static [(&'static str, f64)],
-    /// Whether the chart shows statement latency, which has a baseline and is not coloured by build phase.
+    /// Whether the chart shows statement latency. Such a chart also shows a baseline latency for comparison,
+    /// and is not coloured by the phase of the index build.
     is_latency: bool,
 }
 

@@ -8,7 +8,7 @@ use crate::result_set::{ResultSet, Row};
 use crate::widgets;
 
 const RANGES: usize = 16;
-/// The length of the history that the server retains.
+/// The number of minutes of write history that the server retains and the heat map shows.
 const MINUTES: f64 = 30.0;
 /// The minimum opacity, so that a cell with few writes is visible.
 const FAINTEST: f64 = 0.12;

@@ -17,15 +17,17 @@ use crate::sessions::SessionUser;
 use crate::sql_client::{BatchResults, QueryBatch};
 use crate::{queries, widgets};
 
-/// The heading for duplicate keys, and for values that a check, a foreign key or a new column type rejects.
+/// The heading of the job page's list of offending values: duplicate keys, and values that a CHECK
+/// constraint, a foreign key or a new column type rejects.
 const CONFLICTS: &str = "Conflicting values";
 
-/// The phases of a build, in order.
+/// The phases of an index build, in order.
 const PHASES: [&str; 5] = ["read-index", "merge-sort", "write&ingest", "reconcile", "verify"];
 /// The maximum number of subtasks drawn. The newest ones are preferred.
 const SUBTASKS: usize = 600;
 
-/// The beginnings of the parts of a job's COMMENTS that the page shows elsewhere.
+/// The prefixes of the comma-separated items in a job's COMMENTS column that the job page shows elsewhere,
+/// and therefore omits from its notes.
 const COMMENTS_SHOWN_ELSEWHERE: [&str; 11] = [
     "ingest",
     "DXF",
@@ -135,7 +137,8 @@ fn job_of(results: &BatchResults) -> Option<Row<'_>> {
 }
 
 fn heading(job: Row<'_>) -> Markup {
-    // The steps that rebuild the lost ranges of a shuffle count as part of ingestion.
+    // The steps named `*-lost` rebuild key ranges whose index entries were lost while they were being
+    // shuffled between nodes. Show these steps as part of the ingestion phase.
     let phase = match job.text("PHASE") {
         phase if phase.ends_with("-lost") => "write&ingest",
         phase => phase,
@@ -216,7 +219,8 @@ fn facts(job: Row<'_>, blockers: Option<&ResultSet>) -> Markup {
 fn notes(job: Row<'_>, blockers: Option<&ResultSet>) -> String {
     let statements = blockers.into_iter().flat_map(ResultSet::rows);
     let statements = statements.filter_map(|blocker| blocker.get("STATEMENT"));
-    // Quoted errors and statements are removed first, because they may contain the separator.
+    // COMMENTS is split at commas. First remove the error text and the blocking statements that it quotes,
+    // because they may contain commas.
     let quoted = statements.chain(job.get("ERROR")).filter(|text| !text.is_empty());
     let comments = quoted.fold(job.text("COMMENTS").to_owned(), |comments, text| {
         comments.replace(&format!(": {text}"), ": ")
@@ -225,14 +229,16 @@ fn notes(job: Row<'_>, blockers: Option<&ResultSet>) -> String {
     let is_shown_elsewhere = |part: &str| {
         COMMENTS_SHOWN_ELSEWHERE.iter().any(|start| part.starts_with(start))
             || (part.starts_with(&progress) && part.ends_with('%'))
-            // A number continues the list in "waits for job 1, 2".
+            // A bare number is the continuation of an item such as "waits for job 1, 2", which was split at
+            // its comma.
             || part.parse::<i64>().is_ok()
     };
     let parts = comments.split(", ").filter(|part| !is_shown_elsewhere(part));
     parts.collect::<Vec<_>>().join(", ")
 }
 
-/// A row of the work table: its label, the columns of the actual and the estimated value, and their format.
+/// A row of the table of a job's totals: its label, the names of the result columns that hold the actual and
+/// the estimated value, and the function that formats them.
 type Quantity = (
     &'static str,
     &'static str,
@@ -349,7 +355,8 @@ fn blocker_table(id: i64, blockers: &ResultSet, viewer: &SessionUser) -> Markup 
                 @for blocker in blockers.rows() {
                     @let connection = blocker.text("CONNECTION_ID");
                     tr {
-                        // Connection 0 stands for a node with an outdated schema, which cannot be killed.
+                        // Connection ID 0 means that the job is blocked by a node with an outdated schema, so
+                        // there is no connection to show or kill.
                         td.number { @if connection != "0" { (connection) } }
                         td { (blocker.text("USER")) }
                         td { code { (blocker.text("STATEMENT")) } }

@@ -17,10 +17,10 @@ pub(super) const SHOWN: usize = 100;
 
 #[derive(Deserialize)]
 pub(super) struct Jobs {
-    /// The search text. See `queries::jobs`.
+    /// The text to search for in the jobs. See `queries::jobs` for the columns that are searched.
     #[serde(default)]
     search: String,
-    /// The value of one of the `JOB_FILTERS`.
+    /// The selected filter of the job list, as its URL value in `JOB_FILTERS`.
     #[serde(default)]
     only: String,
 }
@@ -41,7 +41,7 @@ impl Page for Jobs {
     }
 
     fn batch(&self) -> QueryBatch {
-        // The extra row shows whether the list is incomplete.
+        // Fetch one more job than is shown, to detect whether the list is incomplete.
         QueryBatch::of([queries::first(
             SHOWN + 1,
             &queries::jobs(self.kind(), &self.search),

@@ -5,10 +5,12 @@ use serde::Deserialize;
 
 /// The number of unchanged lines shown at each end of a long unchanged run.
 const CONTEXT: usize = 5;
-/// The maximum size of the comparison table. Beyond it, the differing part is shown as entirely replaced.
+/// The maximum number of cells in the dynamic programming table for the longest common subsequence. If the
+/// diff needs more, the differing lines are shown as entirely replaced.
 const CELLS_MAX: usize = 1 << 21;
 
-/// An element of `definitions` in `EXPLAIN FORMAT = JSON`. A side is `None` if the table does not exist then.
+/// A table's definition before and after a schema change, from `definitions` in `EXPLAIN FORMAT = JSON`.
+/// `before` or `after` is `None` if the table does not exist at that point.
 #[derive(Deserialize)]
 pub(super) struct DefinitionChange {
     table: String,

@@ -14,7 +14,8 @@ use crate::sql_client::{BatchResults, QueryBatch};
 use crate::{actions, queries, widgets};
 
 const SHOWN: usize = 100;
-/// Fewer plans are shown, because each includes its full SQL text.
+/// The maximum number of plans shown for one statement digest. It is lower than the limit for other lists,
+/// because each plan includes its full SQL text.
 const PLANS_SHOWN: usize = 10;
 
 const VIEWS: [(&str, &str); 3] = [
@@ -107,7 +108,8 @@ impl Page for Statements {
         }
     }
 
-    /// These pages do not update, because each rendering fetches the complete statistics of every node.
+    /// The statement statistics pages have no live updates, because each rendering fetches the complete
+    /// statistics of every node.
     fn refresh_rate(&self, _: &BatchResults) -> RefreshRate {
         RefreshRate::Never
     }

@@ -19,7 +19,8 @@ use crate::sql_client::{BatchResults, FollowUp, QueryBatch};
 use crate::{queries, widgets};
 
 const SHOWN: usize = 100;
-/// The minimum observation time before dropping an index is suggested, so that weekly workloads have run.
+/// The time for which index usage must have been counted before the page suggests dropping an index. It is
+/// one week, so that weekly workloads have run.
 const OBSERVATION_SECONDS: f64 = 7.0 * 86_400.0;
 
 #[derive(Deserialize)]
@@ -46,8 +47,8 @@ pub(super) async fn show(request: PageRequest, Query(tables): Query<Tables>) -> 
     request.show(tables).await
 }
 
-/// Queries the indexes of the listed tables and their usage. The tables are selected by name, because
-/// selecting the largest again would measure all tables a second time.
+/// Builds the follow-up queries for the indexes of the listed tables and their usage. The queries select the
+/// tables by name, because repeating the query for the largest tables would compute every table's size again.
 fn index_queries(database: String) -> FollowUp {
     Arc::new(move |results| {
         let tables = results.get(1).into_iter().flatten().flat_map(ResultSet::rows);
@@ -201,8 +202,8 @@ impl Tables {
     fn index(&self, table: Row<'_>, index: &Index<'_>, all: &[Index<'_>], usage: Option<&Row<'_>>) -> Markup {
         let usage_number = |column| usage.and_then(|usage| usage.number(column));
         let uses = usage_number("QUERY_TOTAL");
-        // The index may have been created or renamed by the table's last schema change, and the counters
-        // restart with each node.
+        // The index's usage is known only since the later of two events: a node's restart, which resets its
+        // counters, and the table's last schema change, which may have created or renamed the index.
         let observed = usage_number("COUNTED_SECONDS").zip(table.number("UNCHANGED_SECONDS"));
         let observed = observed.map(|(counted, unchanged)| counted.min(unchanged));
         let statement = format!(
@@ -253,8 +254,8 @@ fn indexes_by_table(rows: &ResultSet) -> BTreeMap<&str, Vec<Index<'_>>> {
 }
 
 impl Index<'_> {
-    /// Renders a note if the index is redundant because of `wider`, or is unused. The note links to
-    /// `drop_url` only if usage has been observed for `OBSERVATION_SECONDS`.
+    /// Renders a note if the index is unused, or is redundant because the index `wider` serves the same
+    /// queries. The note links to `drop_url` only if usage has been counted for `OBSERVATION_SECONDS`.
     fn advice(
         &self,
         wider: Option<&Index<'_>>,

@@ -14,7 +14,8 @@ const LANE_HEIGHT: f64 = 16.0;
 /// The minimum width of a bar, as a percentage, so that a short subtask is visible.
 const BAR_WIDTH_MIN: f64 = 0.2;
 
-/// The steps that have their own colour, in build order. All other steps share one colour.
+/// The steps of an index build that have their own colour in the timeline, in execution order. All other
+/// steps share one colour.
 const STEPS: [&str; 4] = ["read-index", "merge-sort", "write&ingest", "verify"];
 
 struct Bar<'a> {

@@ -16,8 +16,9 @@ impl ColumnConverter<'_> {
         let number = match value {
             Datum::Enum(n) => Some(*n),
             Datum::Bytes(b) => self.ty.member_number(b).or_else(|| {
-                // A string that matches no member name may be a member's index. As in MySQL, the
-                // string '0' selects the error value without a warning, although the number 0 does not.
+                // A string that matches no ENUM member name may be a member's index. As in MySQL, the string
+                // '0' selects the error value (index 0) without a warning, whereas the number 0 is reported
+                // as invalid.
                 let text = std::str::from_utf8(b).ok()?;
                 text.trim().parse::<u64>().ok().filter(|n| *n <= count)
             }),

@@ -15,10 +15,12 @@ use super::syntax::TranslatedPattern;
 use super::{CaptureRanges, RegexFlags};
 use crate::context::EvalContext;
 
-/// The number of bytes that can be scanned in a few milliseconds. One step scans the text at most once, so
-/// this budget determines the interval between cancellation checks.
+/// The number of bytes that a backtracking search may scan between cancellation checks, which takes a few
+/// milliseconds. One step scans the text at most once, so this number determines how many steps run between
+/// checks.
 const FEW_BYTES: usize = 1 << 23;
-/// The fixed overhead of one step, expressed as a number of bytes scanned.
+/// The fixed cost of one backtracking step, expressed as the number of bytes that could be scanned in the
+/// same time.
 const STEP_BYTES: usize = 64;
 /// The base step limit of a search. Each byte of the text adds `STEPS_PER_BYTE` to the limit.
 const MAX_STEPS: usize = 1 << 22;
@@ -32,7 +34,8 @@ pub(super) fn compile(made: &TranslatedPattern, flags: RegexFlags, max_bytes: us
         .dot_matches_new_line(flags.dot_is_all)
         .crlf(!flags.unix_lines)
         .backtrack_limit(usize::MAX)
-        // The library may compile each part separately, so divide the memory limit among the parts.
+        // `fancy_regex` may split the pattern into parts and compile each part separately, so divide the
+        // memory limit among the parts.
         .delegate_size_limit(max_bytes / made.parts);
     builder.build().map_err(|error| match error {
         fancy_regex::Error::CompileError(error) => match *error {

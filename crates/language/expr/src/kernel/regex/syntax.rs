@@ -10,7 +10,8 @@ use super::RegexFlags;
 pub(super) struct TranslatedPattern {
     pub pattern: String,
     pub needs_backtracking: bool,
-    /// An upper bound on the number of parts into which groups and word boundaries split the pattern.
+    /// An upper bound on the number of parts that `fancy_regex` may compile separately. Groups and word
+    /// boundaries split the pattern into such parts.
     pub parts: usize,
     pub groups: usize,
     /// The approximate number of states that can be active at once during a search. For example, `a{100}` has 100.
@@ -134,8 +135,9 @@ impl<'a> PatternTranslator<'a> {
     }
 
     fn all(&mut self) -> Result<()> {
-        // `open` holds the state count before each open group. `last` is the state count of the item that a
-        // quantifier would repeat.
+        // These variables serve to estimate the pattern's number of automaton states. For each unclosed
+        // group, `open` holds the count before the group began. `last` is the count of the latest item, which
+        // a quantifier would repeat.
         let (mut open, mut last) = (Vec::new(), 0usize);
         while let Some(next) = self.next() {
             let mut places = 1;
@@ -300,7 +302,8 @@ impl<'a> PatternTranslator<'a> {
     fn set(&mut self) -> Result<()> {
         let mut open = 0usize;
         let mut next = '[';
-        // A nested class cannot start a range, so a `-` after it has a different meaning.
+        // Whether the previous item was a nested character class. A class cannot start a range, so a `-`
+        // after it is a set difference or a literal hyphen.
         let mut is_behind_set = false;
         loop {
             let was_behind_set = std::mem::take(&mut is_behind_set);
