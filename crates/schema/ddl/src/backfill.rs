@@ -106,8 +106,8 @@ pub struct BackfillConfig {
     pub scratch_directory: PathBuf,
     /// The cluster id. It is part of every object path, so that several clusters can share a bucket.
     pub cluster_id: String,
-    /// An override for `StorageLocation::open` that opens a build's object storage. Tests use it to inject
-    /// faults.
+    /// An optional replacement for `StorageLocation::open`, the function that opens a build's object storage.
+    /// Tests use it to inject faults.
     pub open_storage: Option<OpenStorage>,
 }
 
@@ -136,7 +136,8 @@ pub struct Backfill {
     pub(crate) config: BackfillConfig,
     rows: JobStore,
     limiters: Mutex<HashMap<JobId, Arc<LiveSettings>>>,
-    /// The converter from file contents to rows. A higher-level crate registers it at startup.
+    /// The parser that converts the contents of import files to rows. A higher-level crate registers it at
+    /// startup.
     row_maker: OnceLock<Arc<dyn ImportRowParser>>,
     pub(crate) transport: OnceLock<Arc<dyn ShuffleTransport>>,
     pub(crate) inboxes: Inboxes,
@@ -171,7 +172,7 @@ impl Backfill {
 
     /// Registers the converter from file contents to rows, which enables this node to run imports.
     pub(crate) fn make_rows_by(&self, maker: Arc<dyn ImportRowParser>) {
-        // Only one converter is ever registered, so a repeated call can be ignored.
+        // A node has only one parser for import files, so a second registration is ignored.
         let _known = self.row_maker.set(maker);
     }
 
@@ -183,8 +184,8 @@ impl Backfill {
         self.row_maker.get().cloned().ok_or_else(starting)
     }
 
-    /// Opens a byte range of one of the job's import files. The source URI is read from its separate row in
-    /// the store on every call, as the storage URI is.
+    /// Opens a byte range of one of the job's import files. The files' URI contains credentials, so it is
+    /// stored apart from the job's record. It is read from the store on every call.
     pub(crate) async fn text_of(
         &self,
         job: JobId,
@@ -205,8 +206,9 @@ impl Backfill {
         &self.config.store
     }
 
-    /// Returns the store's interface for pending ingests, which an in-place import needs. Fails if the store
-    /// does not support them.
+    /// Returns the store's interface for ingesting data that stays invisible until it is published. An
+    /// in-place import, which adds rows directly to a table in use, needs this interface. Fails if the store
+    /// does not support it.
     pub(crate) fn pending_ingests(&self) -> Result<&dyn PendingIngests> {
         let lacking = || {
             DdlError::permanent(
@@ -221,7 +223,7 @@ impl Backfill {
         &self.config.catalog
     }
 
-    /// Returns the memory budget of one subtask slot, in bytes.
+    /// Returns the memory budget of one slot, in bytes. A slot runs one subtask at a time.
     pub(crate) fn slot_budget_bytes(&self) -> u64 {
         self.config.memory.share(self.config.slots as usize)
     }
@@ -237,8 +239,9 @@ impl Backfill {
         taken.await.map_err(meta::sort_error)
     }
 
-    /// Opens the object storage that holds a build's sorted runs. The URI is read from its separate row in
-    /// the store on every call and is never cached on a node.
+    /// Opens the object storage that holds a build's sorted runs. The storage URI contains credentials, so it
+    /// is stored apart from the job's record. It is read from the store on every call and is never cached on
+    /// a node.
     pub(crate) async fn storage(&self, meta: &BuildMeta) -> Result<ObjectStorage> {
         if !meta.use_cloud_storage {
             return self.scratch();

@@ -173,8 +173,8 @@ impl Ddl {
             match self.ended_job(id).await {
                 Ok(Some(job)) => return outcome(job),
                 Ok(None) => attempts = None,
-                // The job continues regardless, so reporting this error would falsely tell the client that
-                // the job failed.
+                // The job keeps running while the store is unavailable. Returning this transient error would
+                // falsely tell the client that the job failed, so the wait is retried.
                 Err(error) if error.class() == ErrorClass::Transient => {
                     if attempts.get_or_insert_with(|| OUTAGE.begin()).failed().is_none() {
                         return Err(DdlError::Detached { id });
@@ -300,8 +300,8 @@ impl Ddl {
         .await
     }
 
-    /// Implements ADMIN COMPLETE DDL JOBS, which verifies the indexes of a postponed job again and makes them
-    /// visible.
+    /// Implements ADMIN COMPLETE DDL JOBS. For a job that has built its indexes but postponed their
+    /// publication, it verifies the indexes again and makes them visible.
     pub async fn complete(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
         self.each(
             ids,
@@ -312,10 +312,12 @@ impl Ddl {
                     let reason = "the job does not add an index".into();
                     return Err(DdlError::CannotAlter { id: job.id, reason });
                 }
-                // A job that is still building will publish its indexes without waiting.
+                // If the job is still building, clearing this flag makes it publish its indexes as soon as
+                // they are built.
                 job.postpones = false;
                 if job.is_postponed() {
-                    // The job is queued again, because a session may have locked its table in the meantime.
+                    // The job goes back to the queue instead of running immediately, because a session may
+                    // have locked its table while the job was postponed.
                     job.state = JobState::Queueing;
                     job.told = false;
                     job.reorg.round += 1;
@@ -390,7 +392,8 @@ impl Ddl {
         let Some((schema, table)) = view.schema_of(job.table_id).zip(view.table_by_id(job.table_id)) else {
             return refuse("the table has since been dropped or truncated".into());
         };
-        // If this node cannot decode the table's definition, even the table's name is unknown.
+        // Check that this node could decode the table's definition. Otherwise the table's name, which the
+        // undo statement needs, is unknown.
         view.check_usable(table)?;
         let name = TableName {
             schema: schema.name.clone(),

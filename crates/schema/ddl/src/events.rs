@@ -13,8 +13,8 @@ use crate::job::{EVENT_PREFIX, EventKind, JobEvent};
 /// The maximum number of events read at a time.
 const BATCH: usize = 64;
 
-/// The blocked and throttled jobs that the owner saw in its previous poll, and the delays that it has already
-/// reported.
+/// The state for reporting delayed jobs to the webhook: the jobs that were blocked or throttled in the
+/// owner's previous poll, and the delays that have already been reported.
 #[derive(Default)]
 pub struct DelayTracker {
     seen: BTreeSet<(JobId, EventKind)>,

@@ -56,7 +56,8 @@ pub struct ImportRowSample {
     pub rows: KvBatch,
     /// The fraction of the file that was read, from 0 to 1.
     pub share: f64,
-    /// Whether some rows need a generated AUTO_INCREMENT value. In the sample they have a placeholder.
+    /// Whether some rows need a generated AUTO_INCREMENT value. The sample contains a placeholder instead of
+    /// that value.
     pub are_numbered: bool,
     /// Whether some rows have an explicit AUTO_INCREMENT value that the table has not allocated yet.
     pub are_ahead: bool,
@@ -65,8 +66,8 @@ pub struct ImportRowSample {
 /// Converts the contents of import files to table rows.
 #[async_trait]
 pub trait ImportRowParser: Send + Sync + 'static {
-    /// Converts one part of a file and passes all of its rows to `rows`. Fails with error 8173 if the rows
-    /// cannot be added in place.
+    /// Converts one part of a file and passes all of its rows to `rows`. Fails with error 8173 if the import
+    /// writes directly to a table in use and these rows cannot be added that way.
     async fn make_rows(
         &self,
         import: &ImportInto,

@@ -146,8 +146,8 @@ pub enum JobStage {
     Reconcile,
     /// The reconciliation and verification task is running.
     Verify,
-    /// The indexes are built and verified. The job waits for `ADMIN COMPLETE DDL JOBS`, which verifies them
-    /// again and publishes them.
+    /// The indexes are built and verified, but still invisible. The job waits for `ADMIN COMPLETE DDL JOBS`,
+    /// which verifies them again and publishes them.
     Postponed,
     /// Makes the whole change visible.
     Publish,
@@ -178,7 +178,8 @@ pub struct ReorgMeta {
     pub manual_recovery: bool,
     /// Whether index entries may be shuffled between nodes and sorted in memory (`ilmenite_ddl_shuffle`).
     pub shuffles: bool,
-    /// The build's attempt number, from 0. A long pause or a lost snapshot restarts the build in a new round.
+    /// The build's round, which is its attempt number, from 0. The build restarts in a new round after a long
+    /// pause or if its snapshot is lost.
     pub round: u32,
     /// The number of entries that the build ingested, over all its indexes.
     pub ingested: u64,
@@ -224,7 +225,8 @@ pub struct Job {
     /// The shadow table that an import fills and that will replace the existing table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<Box<TableInfo>>,
-    /// Whether the job drops a clustered primary key. Existing rows keep their keys, which become row ids.
+    /// Whether the job drops a clustered primary key. Existing rows keep their storage keys, which serve as
+    /// hidden row ids from then on.
     #[serde(default)]
     pub leaves_key: bool,
     /// Whether the job's foreign keys are still to be added to the table, because they need indexes that the
@@ -246,8 +248,8 @@ pub struct Job {
     pub estimated: Option<BuildCost>,
     #[serde(default)]
     pub taken: Option<BuildCost>,
-    /// The shuffle layout, passed in memory from the estimate to the backfill task. It is persisted in the
-    /// task's row.
+    /// The assignment of key ranges to nodes for an in-memory shuffle. The cost estimate computes it, and
+    /// this field carries it to the backfill task, in whose record it is persisted.
     #[serde(skip)]
     pub(crate) layout: Option<crate::backfill::shuffle::ShuffleLayout>,
     /// The entry count and checksum with which each new index passed verification.
@@ -306,8 +308,9 @@ pub struct Job {
     /// The dropped or truncated partitions whose entries must still be removed from global indexes.
     #[serde(default)]
     pub gone_partitions: Vec<TableId>,
-    /// Whether the outcome may be reported to the client before the job finishes. It is set when the outcome
-    /// is certain but transactions delay the remaining steps, and when the job is postponed.
+    /// Whether the waiting client may be answered before the job finishes. It is set when the outcome is
+    /// certain but open transactions delay the remaining steps, and when the job starts waiting for
+    /// `ADMIN COMPLETE DDL JOBS`.
     #[serde(default)]
     pub told: bool,
     #[serde(default)]
@@ -474,8 +477,9 @@ impl Job {
         subjobs.any(|s| s.added_index().is_some() || s.added_column().is_some())
     }
 
-    /// Returns whether publishing switches to copies of columns, indexes or rows, or changes the meaning of
-    /// row keys. Such a job needs an exclusive table lock while it publishes.
+    /// Returns whether publishing the change replaces columns, indexes or rows with copies that the job
+    /// built, or adds or drops a clustered primary key. Such a job needs an exclusive table lock while it
+    /// publishes.
     pub(crate) fn replaces(&self) -> bool {
         let replaces = |s: &SubJob| s.stands_in_for.is_some() || s.numbered_column().is_some();
         self.leaves_key || self.copies_rows || self.subjobs.iter().any(replaces)
@@ -488,7 +492,8 @@ impl Job {
             .is_some_and(|import| import.found.in_place)
     }
 
-    /// Returns the timestamp of an in-place import's unpublished ingestion. See `Found::pending_ts`.
+    /// Returns the timestamp at which an import has ingested rows that are still invisible into the existing
+    /// table. See `ImportJobState::pending_ts`.
     pub(crate) fn pending_ts(&self) -> Option<Timestamp> {
         self.statement.import()?.found.pending_ts
     }
@@ -504,7 +509,7 @@ impl Job {
             .any(|a| other.involving.iter().any(|b| a.conflicts_with(b)))
     }
 
-    /// Returns the keys of the current round's tasks, in execution order.
+    /// Returns the keys that identify the tasks of the build's current attempt, in execution order.
     pub(crate) fn task_keys(&self) -> [String; 3] {
         [self.validate_key(), self.backfill_key(), self.finish_key()]
     }
@@ -523,8 +528,9 @@ impl Job {
         format!("ddl/backfill/{}/{}/finish", self.id, self.reorg.round)
     }
 
-    /// Restarts the build in a new round, whose first step takes a new snapshot. Entries that were already
-    /// ingested are harmless, because the new snapshot is newer than all of them.
+    /// Restarts the build in a new round (attempt), whose first step takes a new snapshot. Entries that were
+    /// already ingested are harmless, because their timestamps are older than the new snapshot and later
+    /// writes supersede them.
     pub(crate) fn begin_anew(&mut self) {
         self.snapshot = Timestamp::ZERO;
         self.reorg.round += 1;
@@ -575,9 +581,9 @@ impl Job {
         (opens > now.millis()).then_some((window, opens))
     }
 
-    /// Returns the id of the garbage collection hold on the job's snapshot. Each snapshot has a separate
-    /// hold, because moving a single hold would leave the previous snapshot unprotected, and a delayed commit
-    /// that records that snapshot may still succeed.
+    /// Returns the id of the hold that protects the job's snapshot from garbage collection. Each snapshot has
+    /// its own hold. If a single hold were moved to a new snapshot, a delayed commit could still record the
+    /// previous snapshot in the job, and that snapshot would be unprotected.
     pub fn hold_id(&self) -> String {
         format!("{}{}", hold_prefix(self.id), self.snapshot)
     }

@@ -115,7 +115,8 @@ struct ModelCheckState {
     pending: Vec<(Bytes, Bytes)>,
     /// The number of leading items in `pending` that are rows. Rows are ingested before index entries.
     rows: usize,
-    /// The noted keys that have not been reconciled yet, or `None` before the barrier.
+    /// The unique keys that DML wrote during the build and that have not been reconciled yet. `None` until
+    /// the transactions that overlapped the ingestion have ended.
     todo: Option<BTreeSet<Vec<u8>>>,
 }
 
@@ -562,8 +563,8 @@ impl ModelChecker {
         let state = self.memory.state.lock().clone();
         for handle in HANDLES {
             let key = ilmenite_codec::key::record_key(self.table.id, Handle::Int(handle).as_ref());
-            // After the clustered primary key is dropped, a new row always gets an unused handle, so inserts
-            // with an existing handle are skipped.
+            // Once the clustered primary key is dropped, a real insert always gets an unused row id. Inserts
+            // that reuse an existing row's id are therefore not tested.
             let is_taken = !self.public.table().has_clustered_key() && state.memory.newest(&key).is_some();
             let mut statements = self.statements_about(handle);
             statements.retain(|statement| !(is_taken && matches!(statement, Statement::Insert(..))));

@@ -34,23 +34,26 @@ pub struct JobProgress {
 /// The default percentage of each build step, used if the build has no estimate.
 const SHARES: [f64; BUILD_STEPS.len()] = [45.0, 15.0, 25.0, 5.0, 10.0];
 
-/// The minimum fraction of the total that a step gets. It keeps the percentage moving if a step that was
-/// expected to be empty has work.
+/// The minimum fraction of the overall progress that is assigned to a step. It keeps the percentage moving if
+/// a step that was expected to be empty has work.
 const LEAST_SHARE: f64 = 0.01;
 
-/// The percentages of the steps in which an import resolves duplicate keys. They add up to half of the total.
+/// The percentage of the overall progress that is assigned to each step in which an import resolves duplicate
+/// keys. Together these steps account for 50 %.
 const RESOLVING_SHARES: [f64; RESOLVING_STEPS.len()] = [40.0, 4.0, 6.0];
 
 /// The minimum length of the interval over which the recent speed is measured; `MAX_LATELY_SECONDS` is the
 /// maximum. Over a shorter interval, the speed depends mostly on when subtasks happen to finish.
 const MIN_LATELY_SECONDS: f64 = 20.0;
 const MAX_LATELY_SECONDS: f64 = 600.0;
-/// The minimum measurement interval after the build's limits have changed. A short interval under the new
-/// limits predicts better than a long one under the old limits.
+/// The minimum interval over which the build's speed is measured after an operator has changed its limits. A
+/// short interval under the new limits predicts the ETA better than a long one under the old limits.
 const MIN_CHANGED_SECONDS: f64 = 2.0;
 
-/// The assumed relative error of the time attributed to the write speed limit. That much additional work is
-/// assumed to have run at the planned speed, which keeps the speed estimate stable.
+/// The assumed relative error of the time that a build spent waiting for its write speed limit. The ETA
+/// subtracts that wait from the elapsed time to find the speed of the other work. This fraction of the wait
+/// is then added to both the actual and the planned time of that work, which keeps their ratio stable when
+/// both are small.
 const LIMIT_DOUBT: f64 = 0.1;
 
 const READING: &str = BUILD_STEPS[READ_STEP];
@@ -69,16 +72,18 @@ struct ProgressPhase {
     seconds: f64,
 }
 
-/// Returns the progress point from which the recent speed is measured. The interval is the latter half of the
-/// time since the build `began` or since its limits `changed`, because the load and the throttling may have
-/// differed at first. `earlier` is sorted oldest first.
+/// Returns the past progress point from which the recent speed is measured. The point is about halfway
+/// between now and the start of the build (`began`) or the last change of its limits (`changed`). The first
+/// half is excluded because the load and the throttling may have differed then. `earlier` is sorted oldest
+/// first.
 fn lately(
     percent: f64,
     began: f64,
     changed: Option<ProgressPoint>,
     earlier: &[ProgressPoint],
 ) -> ProgressPoint {
-    // Points older than `began` date from before the build restarted.
+    // Ignore progress points from before the build's current attempt began, because a restart resets the
+    // progress.
     let is_within = |&(ago, then): &ProgressPoint, least: f64, most: f64| {
         (least..most).contains(&ago) && 0.0 < then && then < percent
     };
@@ -176,8 +181,8 @@ fn planned_phases(cost: &BuildCost) -> Vec<ProgressPhase> {
     };
     let mut phases: Vec<ProgressPhase> = (0..BUILD_STEPS.len()).map(phase).collect();
     if cost.is_shuffled {
-        // A shuffled build has no runs to merge. The steps that rebuild lost ranges get twice the merge
-        // step's share.
+        // A build that sorts in the nodes' memory has no runs to merge, so its merge step is removed. The
+        // steps that rebuild key ranges lost from memory get twice the merge step's share of the progress.
         let merging = phases.remove(MERGE_STEP);
         phases
             .iter_mut()
@@ -204,8 +209,8 @@ fn percent(phases: &[ProgressPhase], step: &str, done: f64, written: f64) -> f64
     shares.sum()
 }
 
-/// Returns the minimum time for all ingestion under the job's current write speed limit, scaled to the row
-/// count that the scan projects.
+/// Returns the minimum time that ingesting all entries takes under the job's current write speed limit. The
+/// estimated size is corrected by the row count extrapolated from the scan so far.
 fn limit_seconds(job: &Job, reading: Option<&StepProgress>) -> f64 {
     let Some(cost) = reckoned(job) else {
         return 0.0;
@@ -230,7 +235,8 @@ impl JobProgress {
         now: Timestamp,
     ) -> Option<JobProgress> {
         let (first, last) = tasks.first().zip(tasks.last())?;
-        // Between two tasks, the progress is that at the end of the earlier task.
+        // If one task has finished and the next has not started, the progress at the end of the finished task
+        // is reported.
         let step = last.steps.get(last.task.step.unwrap_or(0))?;
         let done = match last.task.state {
             TaskState::Succeed => 1.0,
@@ -314,7 +320,8 @@ mod tests {
     #[test]
     fn eta_applies_the_write_speed_limit_only_to_ingestion() {
         let near = |told: f64, truth: f64| assert!((told / truth - 1.0).abs() < 0.05, "{told} for {truth}");
-        // Under the limit, ingestion takes 100 seconds. The read-index step performs it.
+        // Under the write speed limit, ingestion takes 100 seconds. In this build the read-index step ingests
+        // the entries itself.
         let limited = planned(10);
         let (read, half) = (
             percent(&limited, READING, 1.0, 0.0),

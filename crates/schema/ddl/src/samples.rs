@@ -99,7 +99,8 @@ impl JobSamples {
             self.samples = pairs
                 .filter_map(|pair| pair.iter().cloned().reduce(JobSample::followed_by))
                 .collect();
-            // The cap limits a sample's length to about 24 days, even if frequent pauses force many merges.
+            // Each merge doubles the length of a sample. The cap limits that length to about 24 days, even if
+            // frequent pauses force many merges.
             self.halvings = (self.halvings + 1).min(20);
         }
     }

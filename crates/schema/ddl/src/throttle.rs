@@ -28,13 +28,14 @@ const MAX_WHILE: Duration = Duration::from_secs(3);
 const FEW_STATEMENTS: u64 = 6;
 /// The timeout for reading the other nodes' latencies.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// A change in the builds' time share that exceeds this threshold is published to the other nodes
-/// immediately.
+/// If the fraction of time for which builds may run changes by more than this threshold, the new value is
+/// published to the other nodes immediately.
 const NEWS: u32 = ALL / 5;
 /// The number of recent measurement rounds from which the CPU cost per statement is estimated.
 const COSTED_ROUNDS: usize = 5;
-/// A round is ignored in the CPU cost estimate if its statement rate was lower than the current rate by more
-/// than this factor, because all unrelated CPU use was attributed to its few statements.
+/// When the CPU cost per statement is estimated, a measurement round is ignored if its statement rate was
+/// lower than the current rate by more than this factor. In such a round, unrelated CPU use is divided among
+/// few statements and inflates their cost.
 const TOO_FEW: f64 = 20.0;
 
 /// The throttling limits for a node's builds.
@@ -160,7 +161,8 @@ impl BuildThrottler {
         }
     }
 
-    /// Returns the other nodes' latencies and time shares, or `None` if they cannot be read in time.
+    /// Returns each other node's statement latency and the fraction of time for which its builds may run, or
+    /// `None` if reading them times out.
     async fn of_others(&self) -> Option<Vec<NodeThrottling>> {
         let catalog = &self.catalog;
         // No other node runs statements on a store that this node uses exclusively.
@@ -207,8 +209,8 @@ impl BuildThrottler {
         });
     }
 
-    /// Returns the latencies and time shares of all nodes. This node's values are current, and the other
-    /// nodes' values date from their last lease renewal.
+    /// Returns each node's statement latency and the fraction of time for which its builds may run. This
+    /// node's values are current, and the other nodes' values date from their last lease renewal.
     pub(crate) async fn paces(&self) -> Result<Vec<NodeThrottling>> {
         let mut nodes = self.catalog.live_nodes().await?;
         nodes.retain(|node| node.id != self.catalog.node_id());
@@ -275,9 +277,10 @@ impl LatencyMeter {
     }
 }
 
-/// An estimator of the CPU utilization of statements and their clients. The total CPU utilization of a single
-/// round would mislead: a compaction, or the row count for an estimate, ends before the build starts, and the
-/// statements' part cannot be measured while background work runs.
+/// An estimator of the CPU utilization caused by statements and their clients, based on the CPU cost per
+/// statement in several measurement rounds. The latest total utilization would mislead, because it can
+/// include a compaction or a row count that ends before the build starts. Rounds with background work are not
+/// used, because the statements' part cannot be measured in them.
 #[derive(Default)]
 struct CpuDemandEstimator {
     /// The statement rate per second and the CPU cost per statement (in seconds of the whole machine), for

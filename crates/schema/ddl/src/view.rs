@@ -35,7 +35,8 @@ pub struct JobRow {
     pub end_time: Option<Timestamp>,
     pub state: String,
     pub comments: String,
-    /// `comments` without error messages, which may contain row values, and without other users' statements.
+    /// A version of `comments` that any user may see. It omits error messages, which may contain row values,
+    /// and other users' statements.
     pub public_comments: String,
     pub query: String,
     /// The progress of a running build.
@@ -165,9 +166,9 @@ impl Ddl {
         Ok(self.worker.rows.jobs().await?.len())
     }
 
-    /// Returns the transactions and lock holders that block jobs. The owner has the blocking transactions in
-    /// memory, and other nodes read the reports that nodes have sent to the owner. Table locks are read from
-    /// the schema.
+    /// Returns the transactions and lock holders that block jobs. The DDL owner knows the blocking
+    /// transactions from memory. Any other node finds them in the reports that all nodes write for the owner.
+    /// Table locks are read from the schema.
     pub async fn blockers(&self) -> Result<Vec<BlockerRow>> {
         let mut rows = Vec::new();
         if self.worker.catalog.owner_term().is_none() {
@@ -291,8 +292,8 @@ impl Ddl {
             (Some(_), JobState::Running) => {
                 let of_tasks = tasks.iter().find_map(|task| task.bottleneck);
                 match self.worker.pacer.reason().await {
-                    // Throttling is reported in preference to other bottlenecks, because they are slowed by
-                    // the throttling too.
+                    // If the build is throttled, throttling is reported as its bottleneck. Any bottleneck
+                    // that the tasks measured may be only an effect of the throttling.
                     Some(reason) => {
                         comments.push(reason);
                         Some("pacing")
@@ -490,7 +491,8 @@ fn conflict_rows(job: &Job) -> Vec<ConflictRow> {
         entry: conflict.entry.clone(),
         handles: conflict.handles.join(", "),
         table_id: job.table_id,
-        // The rows of a failed import never entered the table, so their keys would identify different rows.
+        // An import's conflicts have no row keys to display. The rows of a failed import never entered the
+        // table, so looking up their keys would find different rows.
         keys: match at < CONFLICTS_WITH_ROWS && !job.statement.imports() {
             true => conflict.keys.clone(),
             false => Vec::new(),

@@ -77,7 +77,7 @@ pub(crate) struct Worker {
     pub changed: Notifier,
     /// Signalled when this node stops driving a job, to wake the background cleanup.
     pub ended: Notifier,
-    /// The job and table ids that may have key ranges scheduled for deletion.
+    /// The ids of the jobs and dropped tables that may have key ranges scheduled for deletion.
     pub to_reap: Mutex<BTreeSet<JobId>>,
     pub stop: CancellationToken,
     /// The jobs that this node is currently driving.
@@ -158,7 +158,8 @@ impl Worker {
     async fn dispatch(self: &Arc<Self>, term: &OwnerTerm) -> Result<()> {
         let jobs = self.rows.jobs().await?;
         let mut running: BTreeSet<JobId> = self.live.lock().keys().copied().collect();
-        // A timestamp is fetched only if some job is waiting or has a time window.
+        // Fetching a timestamp costs a request to the store, so it is skipped if every job is running and has
+        // no time window.
         let has_no_window = |job: &Job| running.contains(&job.id) && job.reorg.window.is_empty();
         let now = match jobs.iter().all(|job| has_no_window(&job.value)) {
             true => Timestamp::ZERO,
@@ -191,14 +192,15 @@ impl Worker {
             if job.is_postponed() || (job.state == JobState::Paused && !self.pause_is_over(job, now)) {
                 continue;
             }
-            // Cancelling or pausing a job that has not started changes only the job's own row, so it need not
-            // wait in the queue.
+            // Cancelling or pausing a job that has not started changes only the job's own record, so the
+            // request is carried out without waiting for earlier jobs.
             let untouched =
                 job.stage == JobStage::Begin && matches!(job.state, JobState::Cancelling | JobState::Pausing);
             if !untouched {
                 let view = self.catalog.view();
                 let waits_for = |other: &Job| {
-                    // The other job may have just started, before its row shows that.
+                    // Also wait for any conflicting job that this node is running, because that job may have
+                    // just started and its stored state may still say that it is queued.
                     (running.contains(&other.id) && job.conflicts_with(other)) || job.waits_for(other, &view)
                 };
                 if !job.lockers(&view).is_empty()
@@ -262,8 +264,8 @@ impl Worker {
     fn pause_is_over(&self, job: &Job, now: Timestamp) -> bool {
         let is_long = job.paused_ts.0 != 0 && job.paused_ts.plus(self.pause_hold) < now;
         match job.snapshot {
-            // The snapshot is already released, but an import's unpublished ingestion at that snapshot may
-            // still have to be abandoned.
+            // The snapshot is already released. An import may still have invisible rows ingested at that
+            // timestamp, which must be discarded.
             Timestamp::ZERO => job.pending_ts().is_some(),
             _ => job.goes_on_at_ms == 0 && is_long,
         }

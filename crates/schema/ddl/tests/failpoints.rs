@@ -84,7 +84,8 @@ async fn resume_during_snapshot_release_continues_without_a_restart() {
         ..Default::default()
     };
     node.ddl.alter(id, change).await.unwrap();
-    // The job's next step is the release of its snapshot.
+    // The paused job releases its snapshot in its next step, so the ADMIN RESUME below arrives during that
+    // step.
     let (ddl, runtime) = (node.ddl.clone(), tokio::runtime::Handle::current());
     let first = AtomicBool::new(true);
     let resume = move || {

@@ -208,8 +208,8 @@ async fn every_index_kind_builds_on_every_primary_key_kind() {
     node.stop().await;
 }
 
-/// Entries of new indexes (value version 1) store a string once. Indexes in the older format store it twice,
-/// and must keep that format.
+/// New indexes (value version 1) store a string with a binary collation only in the entry's key. Indexes with
+/// value version 0 repeat it in the entry's value, and must keep that format.
 #[tokio::test(flavor = "multi_thread")]
 async fn indexes_from_older_releases_keep_their_value_format() {
     let dir = TempDir::new().unwrap();

@@ -53,8 +53,8 @@ async fn write_until(
         for _ in 0..rng.random_range(1..4) {
             let handle = rng.random_range(0..60) * 4 + writer;
             let value = (rng.random_range(0..10) > 0).then(|| rng.random_range(0..1_000_000));
-            // If the column's type changes right after this call, the write fails with a type error, which is
-            // tolerated below.
+            // If the column's type changes right after this row is built, writing the row fails with a type
+            // error. The test tolerates that error.
             let new = typed(&node, handle, value);
             let op = match rng.random_range(0..4) {
                 0 => Op::Delete(Handle::Int(handle)),
@@ -237,8 +237,9 @@ async fn column_rewrite_and_index_rebuild_share_one_scan() {
     node.stop().await;
 }
 
-/// The publish step schedules the new index's notes for deletion. That pending deletion must not be lost
-/// while the old index goes through its drop states.
+/// When a unique index replaces another, the publish step schedules the deletion of the keys that DML
+/// recorded during the build. That pending deletion must not be lost while the old index goes through its
+/// drop states.
 #[tokio::test(flavor = "multi_thread")]
 async fn replacing_a_unique_index_cleans_up_its_reconciliation_notes() {
     let dir = TempDir::new().unwrap();
@@ -286,7 +287,8 @@ async fn a_rewritten_column_that_has_lost_a_value_is_not_published() {
             .remove(0)
     };
     let (before, (key_of_row, old_row)) = (node.rows("t").await, stored().await);
-    // The write limit lets the rewritten row through and then stalls the job at the index ingest.
+    // With a write speed limit of 1 byte per second, the job ingests the rewritten row and then stalls before
+    // it ingests the index.
     let slow = JobSettings {
         max_write_speed_bytes: 1,
         ..JobSettings::default()

@@ -75,8 +75,8 @@ async fn failed_column_change_deletes_the_retained_index_it_discarded() {
     let t = table(&node, &["k", "k2"]).await;
     let index = node.table("t").indexes[0].id;
     let dropped = drop_it(&node, "k", 3600).await;
-    // A column change discards the retained index before it starts, even though the change then fails because
-    // the values do not fit.
+    // Changing the column's type discards the dropped index that was retained for an undo. The index stays
+    // discarded although the change then fails because the values do not fit.
     let narrower = modify(varchar("a", 1));
     assert_eq!(node.alter("t", vec![narrower]).await.unwrap_err().code(), 1406);
     assert!(node.table("t").kept_indexes.is_empty());

@@ -53,8 +53,8 @@ impl TaskKind for BackfillKind {
         }
         let mut boundaries = Vec::new();
         if step == INGEST_STEP {
-            // Copied rows (`COPIES`) need no region boundaries here, because their ingest is split by table
-            // and index prefix.
+            // Region boundaries are collected only for indexes. The ingest of whole copied rows (`COPIES`)
+            // does not need them, because it is split wherever the table or index prefix of the keys changes.
             for (partition, id) in meta.parts().into_iter().filter(|(_, id)| *id != COPIES) {
                 let prefix = index_prefix(partition.unwrap_or(meta.table.id), id);
                 let regions = self.engine.store().regions(&KeyRange::prefix(&prefix)).await;

@@ -62,8 +62,8 @@ fn conflict_of_rows(table: &TableInfo, handle: &Handle, row: &Bytes) -> Result<C
 const PRIMARY: &str = "PRIMARY";
 
 /// Builds the conflict reports for a sort of whole rows together with their index entries. Two rows with the
-/// same primary key can also produce identical entries in other indexes. Those secondary duplicates are
-/// reported only if the sample contains no other conflict.
+/// same primary key can also produce identical entries in other indexes. Such follow-on duplicates are
+/// reported only if the sort recorded no other duplicate.
 fn conflicts_of_rows(table: &TableInfo, duplicates: &Duplicates) -> Result<Vec<Conflict>> {
     let (mut conflicts, mut echoes) = (Vec::new(), Vec::new());
     for sample in &duplicates.samples {
@@ -114,7 +114,8 @@ pub(crate) fn duplicate_under(table: &TableInfo, key: &[u8], value: &Bytes) -> R
     Ok(error_of(table, &conflict))
 }
 
-/// Decodes the duplicate keys that the sort found and adds them to `failure`, up to the sample limit.
+/// Decodes the duplicate keys that the sort found and adds them to `failure`, up to the maximum number of
+/// conflicts that a failure reports.
 pub(super) fn add_duplicates(
     meta: &BuildMeta,
     index_id: i64,

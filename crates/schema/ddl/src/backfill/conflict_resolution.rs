@@ -40,8 +40,9 @@ use super::sizing::{BATCH_BYTES, merge_budget_bytes};
 pub(super) type InputRowPosition = [u8; PLACE_BYTES];
 const PLACE_BYTES: usize = 12;
 
-/// The tag bytes that follow a row position in a run key, in sort order. `ROW` is followed by the row's
-/// record key.
+/// The tag bytes used in sorted runs while an import resolves duplicate keys, in sort order. A key consists
+/// of a row's position in the input and a tag, which says whether the entry marks the row as winner or loser
+/// of a conflict, or holds the row itself. `ROW` is followed by the row's record key.
 const WON: u8 = 0;
 const LOST: u8 = 1;
 const ROW: u8 = 2;
@@ -53,7 +54,8 @@ pub(super) fn place(ordinal: u32, row: u64) -> InputRowPosition {
     place
 }
 
-/// Replaces the contents of `key` with the run key under which a row is saved.
+/// Replaces the contents of `key` with the sort key under which an imported row is saved in a sorted run. The
+/// key starts with the row's position in the input.
 pub(super) fn row_key(place: &InputRowPosition, record: &[u8], key: &mut Vec<u8>) {
     key.clear();
     key.extend(place.iter().chain(&[ROW]).chain(record));
@@ -67,8 +69,8 @@ fn damaged() -> TaskError {
     DdlError::bug("an entry in a sorted run has no valid row position").into()
 }
 
-/// Runs a collect-conflicts subtask over one range of the unique keys. The output lists the runs that hold
-/// the conflict marks.
+/// Runs a collect-conflicts subtask, which finds the imported rows that share a key in one range of the
+/// unique keys. The output lists the sorted runs that mark these rows as winners or losers.
 pub(super) async fn collect(
     engine: &Backfill,
     context: &SubtaskContext,
@@ -76,8 +78,9 @@ pub(super) async fn collect(
 ) -> Result<Value, TaskError> {
     let part: IngestMeta = parse(&context.subtask.meta)?;
     let storage = observed(engine.storage(meta).await?, context);
-    // The planner assumed that a whole slot's memory is available for merging the runs. The sorter for marks
-    // gets the memory that the merge does not need, but at least its minimum, even if that exceeds the slot.
+    // This subtask merges the runs of unique keys and also sorts the winner and loser marks that it produces.
+    // Planning assumed that the merge has the subtask's whole memory budget. The sorter therefore gets the
+    // memory that the merge does not need, but at least its own minimum, even if that exceeds the budget.
     let (budget, marks_bytes) = (engine.slot_budget_bytes(), RunSorter::min_budget_bytes(&storage));
     let merge_bytes = ilmenite_sort::least_merge_bytes(&part.runs).max(merge_budget_bytes(budget) / 2);
     let marks_bytes = marks_bytes.max(merge_budget_bytes(budget).saturating_sub(merge_bytes));
@@ -183,7 +186,8 @@ impl ConflictArbiter {
     }
 }
 
-/// Plans the read-index step with one subtask for each read-keys subtask.
+/// Plans the read-index step of an import that resolves duplicate keys. Each subtask reads back the rows that
+/// one subtask of the earlier read-keys step saved.
 pub(super) fn plan_reading(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     let reads: Vec<ReadOutput> = outputs(input.earlier.get(READ_STEP))?;
     let marks: Vec<Vec<RunMeta>> = outputs(input.earlier.get(INGEST_STEP))?;
@@ -216,19 +220,22 @@ pub(super) fn plan_reading(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     Ok(Plan { subtasks, reason })
 }
 
-/// A reader of the rows saved by one read-keys subtask that skips the rows that lost a conflict.
+/// A reader of the imported rows that one read-keys subtask saved. It skips the rows that lost a duplicate
+/// key conflict to another row.
 pub(super) struct SurvivingRowReader<'a> {
     meta: &'a BuildMeta,
     merge: Merge,
     batch: KvBatch,
-    /// The conflict marks seen so far for the next row.
+    /// Whether the next row has been marked as the winner (`has_won`) or the loser (`has_lost`) of a
+    /// duplicate key conflict.
     has_won: bool,
     has_lost: bool,
-    /// Whether all rows are kept regardless of their marks. This applies to the table's existing rows in
-    /// capture mode.
+    /// Whether rows are kept even if they are marked as losers of a duplicate key conflict. This applies to
+    /// the table's existing rows with `on_duplicate_key = 'capture'`.
     keeps_all: bool,
     capturing: Option<ConflictRowEncoder>,
-    /// The rows skipped in the last batch, encoded as rows of the conflicts table.
+    /// The rows of the last batch that were rejected as duplicates, encoded for the table that captures such
+    /// rows.
     pub captured: KvBatch,
     pub left_out: u64,
 }

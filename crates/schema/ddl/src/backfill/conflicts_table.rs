@@ -13,7 +13,8 @@ use ilmenite_store::KvBatch;
 use ilmenite_table::{RowExtender, handle_layout, row_column};
 use ilmenite_types::{Datum, FieldFlags};
 
-/// The column flags that impose or indicate a constraint. They are cleared in the conflicts table.
+/// The column flags that impose or indicate a constraint. They are cleared in the table that captures an
+/// import's duplicate rows.
 const RULES: u32 = FieldFlags::NOT_NULL
     | FieldFlags::NO_DEFAULT_VALUE
     | FieldFlags::PRI_KEY
@@ -22,11 +23,12 @@ const RULES: u32 = FieldFlags::NOT_NULL
     | FieldFlags::AUTO_INCREMENT
     | FieldFlags::ON_UPDATE_NOW;
 
-/// The number of low bits of a captured row's id that count the rows of one subtask. The higher bits hold the
-/// subtask's ordinal.
+/// The layout of row ids in the table that captures an import's duplicate rows. This many low bits number the
+/// rows within one subtask, and the higher bits hold the subtask's ordinal.
 const ROW_BITS: u32 = 40;
 
-/// Returns an upper bound on the row ids that this number of subtasks can assign to captured rows.
+/// Returns an upper bound on the row ids that `subtasks` subtasks can assign in the table that captures an
+/// import's duplicate rows.
 pub(crate) fn last_captured_id(subtasks: usize) -> u64 {
     (subtasks as u64) << ROW_BITS
 }

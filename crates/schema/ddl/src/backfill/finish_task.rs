@@ -1,5 +1,6 @@
-//! Implements the `finish` task, which reconciles unique indexes and then verifies the build. The job submits
-//! this task after waiting for the barrier that follows the last ingest.
+//! Implements the `finish` task, which repairs the unique index keys that DML wrote during the build
+//! (reconciliation) and then verifies the build. The job submits this task once all transactions that began
+//! before the last ingest have ended.
 
 use std::sync::Arc;
 
@@ -109,23 +110,27 @@ impl TaskKind for FinishKind {
                 step => Err(DdlError::bug(format!("the 'finish' task has no step {step}")).into()),
             }
         };
-        // Both steps wait only for the store, so all of their waiting time is attributed to it.
+        // The reconcile and verify steps wait only for the store, so the store is reported as the bottleneck
+        // for all of their waiting time.
         context.report.waiting_for(Bottleneck::Store, work).await
     }
 
-    /// Does nothing, because this task writes no objects and the notes are deleted when the job ends.
+    /// Does nothing, because this task writes nothing to object storage. Its input, the unique keys that DML
+    /// recorded during the build, is deleted when the job ends.
     async fn clean_up(&self, _: &Task) -> Result<(), TaskError> {
         Ok(())
     }
 }
 
 impl Backfill {
-    /// Splits the notes of each unique index into ranges, one per reconcile subtask. A split may fall between
-    /// two notes for the same key. That key is then reconciled twice, with the same result.
+    /// Splits the notes (the keys that DML recorded during the build) of each unique index into ranges, one
+    /// per reconcile subtask. A split may fall between two notes for the same key. That key is then
+    /// reconciled twice, with the same result.
     async fn reconcile_facts(&self, meta: &BuildMeta) -> Result<ReconcileFacts, TaskError> {
         let ts = self.store().timestamp().await.map_err(store_error)?;
         let mut parts = Vec::new();
-        // An index whose publication was postponed has no `building_job` and has already been reconciled.
+        // Skip indexes that have no `building_job`. They were already reconciled before the job paused to
+        // wait for `ADMIN COMPLETE DDL JOBS`.
         for index in meta.indexes().filter(|i| i.unique && i.building_job.is_some()) {
             let all = note_range(meta.table.id, index.id);
             let options = ScanOptions {
@@ -193,8 +198,9 @@ impl Backfill {
             for (index_id, all) in ranges {
                 if let Some(range) = self.occupied_range(&all, ts).await? {
                     let regions = self.store().regions(&range).await.map_err(store_error)?;
-                    // Verify the full range, not just the part between the first and last key. The build
-                    // found its bounds in the same way, so an error in them would otherwise go unnoticed.
+                    // Verify the whole key range of the table or index, not just the part between its first
+                    // and last key. The build limited its scan with the same search for the first and last
+                    // key, so a bug in that search would otherwise go unnoticed.
                     sides.push((
                         index_id,
                         all,

@@ -29,8 +29,8 @@ pub(crate) const INGEST_STEP: usize = 2;
 pub(crate) const RESOLVING_KIND: &str = "resolve-and-backfill";
 pub(crate) const RESOLVING_STEPS: [&str; 3] = ["read-keys", "merge-keys", "collect-conflicts"];
 
-/// The task kind that sorts entries in the nodes' memory and writes sorted runs only for lost ranges; see
-/// `shuffle`.
+/// The task kind that sends index entries to the nodes that sort them in memory. It writes sorted runs only
+/// to rebuild key ranges whose entries were lost; see `shuffle`.
 pub(crate) const SHUFFLING_KIND: &str = "shuffle-and-backfill";
 
 /// The task kind with the steps reconcile → verify.
@@ -42,8 +42,8 @@ pub(crate) const VERIFY_STEP: usize = 1;
 /// imports. Under this id full keys are sorted together, regardless of partition or index.
 pub(crate) const COPIES: IndexId = 0;
 
-/// A pseudo index id for imported rows in their input order. It is used alongside `COPIES` while an import
-/// searches for conflicts.
+/// A pseudo index id under which imported rows are saved in their input order. While an import searches for
+/// duplicate keys, it sorts the rows under this id and their unique keys under `COPIES`.
 pub(crate) const AS_READ: IndexId = -1;
 
 /// The description of a build, shared by all subtasks of a task. It does not change after the task is
@@ -60,8 +60,9 @@ pub(crate) struct BuildMeta {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub always_writes_runs: bool,
     pub verify: VerifyLevel,
-    /// The import that this task runs, if any. Unless the import is in place, `table` is a shadow table that
-    /// receives both the imported rows and the rows of the table that it replaces.
+    /// The import that this task runs, if any. Unless the import writes directly to the existing table,
+    /// `table` is a shadow table that receives both the imported rows and the rows of the table that it
+    /// replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub import: Option<Box<ImportInto>>,
     /// The estimated number of rows, or 0 if unknown.
@@ -71,7 +72,8 @@ pub(crate) struct BuildMeta {
     /// runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub layout: Option<ShuffleLayout>,
-    /// This is the scan after a build, which validates only the new foreign keys.
+    /// Whether the task validates only the new foreign keys. This applies to the scan that follows an index
+    /// build, because the build has already validated all other constraints.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_foreign_keys: bool,
     /// The partition that the current subtask processes. This field is not stored.
@@ -99,7 +101,8 @@ impl BuildMeta {
         self.layout.as_ref().ok_or_else(missing)
     }
 
-    /// Returns the number of steps that precede read-index in this build's task.
+    /// Returns the number of steps that precede read-index in this build's task. Only an import that resolves
+    /// duplicate keys has such steps.
     pub(crate) fn steps_before(&self) -> usize {
         match &self.import {
             Some(import) if import.resolves() => RESOLVING_STEPS.len(),
@@ -107,8 +110,8 @@ impl BuildMeta {
         }
     }
 
-    /// Returns this metadata adapted for the conflict resolution steps, in which only the rows' unique keys
-    /// are sorted under `COPIES`.
+    /// Returns this metadata adapted for the steps in which an import searches for duplicate keys. These
+    /// steps sort the rows' unique keys under `COPIES` and save the rows themselves under `AS_READ`.
     pub(crate) fn of_conflicts(self) -> BuildMeta {
         BuildMeta {
             index_ids: vec![COPIES, AS_READ],
@@ -121,8 +124,8 @@ impl BuildMeta {
         self.import.as_ref().is_some_and(|import| import.found.in_place)
     }
 
-    /// Returns the key prefixes that an import writes to: those of the rows (including the conflicts table)
-    /// and those of each index.
+    /// Returns the key prefixes that an import writes to: those of the rows, including any table that
+    /// captures duplicate rows, and those of each index.
     pub(crate) fn prefixes_filled(&self) -> Vec<Bytes> {
         let captured = self.import.as_ref().and_then(|import| import.found.conflicts_id);
         let of_rows = self.table.physical_ids().chain(captured);
@@ -159,7 +162,8 @@ impl BuildMeta {
     }
 
     /// Returns the units that are sorted separately, as (partition, index) pairs. A local index of a
-    /// partitioned table has one unit per partition. Every other index, and `COPIES`, has one unit.
+    /// partitioned table has one unit per partition. Every other index has one unit, and so do whole copied
+    /// rows (`COPIES`).
     pub(crate) fn parts(&self) -> Vec<(Option<TableId>, IndexId)> {
         let mut parts = Vec::new();
         if self.copies_rows() {
@@ -192,7 +196,7 @@ impl BuildMeta {
     }
 
     /// Returns whether the keys sorted under `id` come from the rows of all partitions, as for a global index
-    /// or `COPIES`.
+    /// or for whole copied rows (`COPIES`).
     pub(crate) fn is_of_all_rows(&self, id: IndexId) -> bool {
         id == COPIES || self.is_global(id)
     }
@@ -204,8 +208,9 @@ impl BuildMeta {
 
     pub(crate) fn duplicates(&self, id: IndexId) -> DuplicatePolicy {
         match self.is_unique(id) && !self.finds_conflicts() {
-            // Identical entries from a table come from reading one row twice, so they are collapsed.
-            // Identical rows in an import file are real duplicates.
+            // In an index build, two identical entries can only come from reading one row twice, so they are
+            // collapsed into one. In an import, they come from identical rows in the files and are real
+            // duplicates.
             true => DuplicatePolicy::Detect {
                 collapse_equal: self.import.is_none(),
             },
@@ -260,8 +265,8 @@ impl BuildMeta {
         indexes.map(encoder).collect()
     }
 
-    /// Returns the `RowExtender` that computes the extra columns needed to encode these indexes' entries. It
-    /// assumes that rows already contain all of their stored columns.
+    /// Returns the `RowExtender` that computes the virtual columns and expressions that these indexes
+    /// contain. It assumes that rows already contain all of their stored columns.
     pub(crate) fn extension(&self, ids: &[IndexId]) -> Result<RowExtender> {
         let indexes: Vec<IndexId> = ids.iter().copied().filter(|id| *id > COPIES).collect();
         Ok(RowExtender::for_indexes_of_complete_rows(&self.table, &indexes)?)
@@ -291,7 +296,7 @@ pub(crate) struct ReadOutput {
     /// The partial statistics collected from an import's rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gathered: Option<PartialStatisticsFile>,
-    /// The number of entries pushed to each range of a shuffle.
+    /// For an in-memory shuffle, the number of index entries that the subtask sent to each key range.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pushed: Vec<u64>,
 }
@@ -308,11 +313,11 @@ pub(crate) struct ReadIndexOutput {
     pub index_id: IndexId,
     /// The digest of all entries generated from the rows.
     pub entries: EntryDigest,
-    /// The digest of the entries that this subtask ingested directly, because the whole index fit in memory
-    /// or the rows arrived in key order.
+    /// The digest of the entries that this read-index subtask ingested itself, without writing sorted runs.
+    /// It does so if the whole index fits in memory or if imported rows arrive in key order.
     pub ingested: EntryDigest,
     pub runs: Vec<RunMeta>,
-    /// The distinct-value counts of the directly ingested entries.
+    /// The distinct-value counts of the entries that this read-index subtask ingested itself.
     #[serde(default)]
     pub distinct: DistinctCounts,
 }
@@ -343,7 +348,8 @@ pub(crate) struct MergeOutput {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct IngestOutput {
     pub index_id: IndexId,
-    /// The number of the subtask's shuffle range, if that range's entries were lost and must be rebuilt.
+    /// For an in-memory shuffle, the number of the subtask's key range if some of its entries were missing
+    /// from the node's memory. The range must then be rebuilt from the table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost: Option<usize>,
     pub ingested: EntryDigest,
@@ -357,8 +363,8 @@ pub(crate) struct FinishOutput {
     /// True if the digests were read from index entries, and false if they were computed from table rows.
     pub of_index: bool,
     pub digests: Vec<(IndexId, EntryDigest)>,
-    /// For an in-place import, whether other transactions have written some of the ingested keys. If so, the
-    /// subtask stopped early and its digest is incomplete.
+    /// For an import directly into a table in use, whether other transactions have written some of the
+    /// imported keys. If so, the subtask stopped early and its digest is incomplete.
     #[serde(default)]
     pub met_writers: bool,
 }
@@ -366,11 +372,11 @@ pub(crate) struct FinishOutput {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ReadMeta {
     pub range: KeyRange,
-    /// Whether the subtask reads the whole table or partition. If so, an index that fits in memory can be
-    /// ingested directly.
+    /// Whether the subtask reads the whole table or partition. If so, the subtask can ingest an index that
+    /// fits in memory itself, without writing sorted runs.
     pub whole: bool,
-    /// Whether the subtask reads all rows of all partitions. If so, global indexes and copied rows can also
-    /// be ingested directly.
+    /// Whether the subtask reads all rows of all partitions. If so, it can also ingest global indexes and
+    /// copied rows itself, without writing sorted runs.
     #[serde(default)]
     pub alone: bool,
     #[serde(default)]
@@ -378,8 +384,9 @@ pub(crate) struct ReadMeta {
     /// The estimated number of rows to read, or 0 if unknown.
     #[serde(default)]
     pub rows: u64,
-    /// The lost shuffle ranges to rebuild, in ascending order. Only the entries in these ranges are produced,
-    /// and they are written to sorted runs. If empty, all entries are produced.
+    /// The key ranges of an in-memory shuffle whose entries were lost, in ascending order. The subtask
+    /// produces only the entries in these ranges, and writes them to sorted runs. If the list is empty, it
+    /// produces all entries.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<usize>,
 }
@@ -393,13 +400,15 @@ pub(crate) enum BackfillRowSource {
     Table,
     /// Parts of the import files, as (file number, part number) pairs.
     Files(Vec<(usize, usize)>),
-    /// The rows saved by the read-keys subtask that has the same ordinal.
+    /// The imported rows that were saved during the search for duplicate keys, by the read-keys subtask with
+    /// the same ordinal.
     AsRead(SavedRows),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct SavedRows {
-    /// The sorted runs that hold the saved rows and their conflict marks.
+    /// The sorted runs that hold the saved rows, and the marks that say which rows won or lost a duplicate
+    /// key conflict.
     pub runs: Vec<RunMeta>,
     /// The total size of the saved rows, in bytes.
     pub bytes: u64,
@@ -442,14 +451,15 @@ pub(crate) struct IngestMeta {
     pub gathered: Vec<PartialStatisticsFile>,
 }
 
-/// The input of a reconcile subtask: a range of the notes for one unique index.
+/// The input of a reconcile subtask: a range of the keys that DML recorded for one unique index during its
+/// build.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ReconcilePart {
     pub index_id: IndexId,
-    /// The key range of the notes to process.
+    /// The range in the store that holds the recorded keys to reconcile.
     pub range: KeyRange,
-    /// The timestamp at which the notes are scanned. Later notes come from transactions whose uniqueness
-    /// checks were already reliable.
+    /// The timestamp at which the keys recorded by DML are scanned. Keys recorded later need no
+    /// reconciliation, because their transactions checked uniqueness after the index was fully ingested.
     pub ts: Timestamp,
 }
 

@@ -19,8 +19,8 @@ use parking_lot::Mutex;
 use super::meta::BuildMeta;
 use super::{Backfill, IngestWriter, LiveSettings};
 
-/// The minimum input size for direct ingestion. Less data does not justify a separate SST file in the storage
-/// engine.
+/// The minimum input size for ingesting presorted rows without sorting them. Less data does not justify a
+/// separate SST file in the storage engine.
 const LEAST_BYTES: u64 = 1 << 20;
 
 /// The key ranges that a job's subtasks have claimed for direct ingestion, as a map from first key to last
@@ -66,8 +66,8 @@ pub(super) struct OrderedIngest<'a> {
 }
 
 impl<'a> OrderedIngest<'a> {
-    /// Starts direct ingestion for a subtask that reads approximately `bytes` bytes. Returns `None` if all of
-    /// the subtask's rows must be sorted.
+    /// Starts ingesting presorted rows without a sort, for a subtask that reads approximately `bytes` bytes.
+    /// Returns `None` if all of the subtask's rows must be sorted.
     pub(super) async fn begin(
         engine: &'a Backfill,
         context: &'a SubtaskContext,

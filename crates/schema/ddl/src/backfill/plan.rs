@@ -31,7 +31,7 @@ pub(crate) struct IngestFacts {
     /// The start keys of the regions of each partition and index, in ascending order and without the index
     /// prefix.
     pub boundaries: Vec<(Option<TableId>, IndexId, Vec<Bytes>)>,
-    /// The memory budget of one slot, in bytes. It determines whether the runs need a merge-sort step.
+    /// The memory budget of one subtask, in bytes. It determines whether the runs need a merge-sort step.
     pub budget_bytes: u64,
     /// The minimum size of a planned ingest range, in bytes. A range is smaller only if there is no more
     /// data.
@@ -266,8 +266,8 @@ pub(crate) fn plan_ingest(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     })
 }
 
-/// Returns the subtask that merges and stores the table's statistics, or `None` unless every read subtask
-/// collected statistics.
+/// Returns the subtask that merges the partial table statistics of the read subtasks and stores the result.
+/// Returns `None` if any read subtask collected no statistics.
 fn statistics_of(reads: &[ReadOutput]) -> Option<IngestMeta> {
     let gathered: Option<Vec<PartialStatisticsFile>> =
         reads.iter().map(|read| read.gathered.clone()).collect();
@@ -340,8 +340,8 @@ mod tests {
         assert_eq!(cut, [range("b", "m"), range("m", "n"), range("n", "y")]);
     }
 
-    /// An incomplete or invalid set of ranges must fail as a bug. It must not be taken for the whole table or
-    /// be replanned forever.
+    /// Planned key ranges that have a gap or overlap must fail with an internal error. The build must neither
+    /// treat them as covering the whole table nor retry the planning forever.
     #[test]
     fn gap_or_overlap_in_planned_ranges_is_reported_as_a_bug() {
         let whole = range("b", "y");

@@ -113,8 +113,8 @@ pub(super) async fn run(
     }
     for (pass, ids) in meta.index_ids.chunks(at_once).enumerate() {
         let mut scan = ReadPass::new(&reading, pass, ids)?;
-        // Only the first scan validates and rewrites rows. Later scans see the rows as the first scan left
-        // them.
+        // Only the first scan of a range validates and rewrites its rows. Further scans, for more indexes or
+        // for lost shuffle ranges, read the rows as already rewritten.
         let look = match pass {
             0 if part.lost.is_empty() => {
                 RangeValidator::begin(engine, context, meta, part.range.clone()).await?
@@ -163,7 +163,8 @@ struct ReadPass<'a> {
     ids: &'a [i64],
     extension: RowExtender,
     encoders: Vec<IndexEncoder>,
-    /// One sorter per index. Empty if entries are pushed through `outbox` instead.
+    /// One sorter per index. Empty in an in-memory shuffle, where `outbox` sends the entries to the nodes
+    /// that sort them.
     sorters: Vec<RunSorter>,
     outbox: Option<Outbox<'a>>,
     /// The row copier, if this pass copies whole rows instead of generating index entries.
@@ -258,8 +259,8 @@ impl<'a> ReadPass<'a> {
         Ok(rows)
     }
 
-    /// Generates the entries for a batch of rows, keyed by record key, and passes them to the sorters or the
-    /// outbox.
+    /// Generates the index entries for a batch of rows, keyed by record key. The entries go to the local
+    /// sorters or, in an in-memory shuffle, to the nodes that sort them.
     async fn sort(&mut self, rows: &KvBatch) -> Result<(), TaskError> {
         if let Some(piece) = &mut self.statistics
             && statistics::or_none(self.of.meta, piece.add(rows)).is_none()
@@ -345,8 +346,9 @@ impl<'a> ReadPass<'a> {
         }
         let mut indexes = Vec::with_capacity(all.len());
         for (index_id, sorted) in all {
-            // Reading a row twice would be a bug in the scan. The digest includes collapsed duplicates, so
-            // such a bug shows up when the totals are compared.
+            // The digest counts every entry given to the sorter, including identical entries that the sorter
+            // collapsed. If a bug made the scan read a row twice, this digest would therefore differ from
+            // that of the ingested entries.
             let mut index = ReadIndexOutput::of(index_id, sorted.pushed);
             match sorted.run {
                 SortedRun::InMemory(entries) => {
@@ -356,8 +358,8 @@ impl<'a> ReadPass<'a> {
             }
             indexes.push(index);
         }
-        // Finish the direct ingest last, so that a failed attempt is unlikely to leave rows in the store
-        // before its retry.
+        // Commit the presorted rows that bypassed the sort last. An attempt that fails is then unlikely to
+        // leave rows in the store before it is retried.
         let in_order = self.copying.take().and_then(|copying| copying.in_order);
         if let (Some(in_order), [index]) = (in_order, &mut indexes[..]) {
             index.ingested = in_order.finish().await?;

@@ -1,5 +1,6 @@
-//! Reconciles a new unique index with concurrent DML. Each key for which DML recorded a note during the build
-//! is checked against the table's rows, and repaired if necessary, while the key is locked.
+//! Reconciles a new unique index with concurrent DML. During the build, DML records a *note* for each unique
+//! key that it writes or removes. Each noted key is locked, checked against the table's rows, and repaired if
+//! necessary.
 
 use std::time::Duration;
 
@@ -34,7 +35,8 @@ const KEY: RetryPolicy = RetryPolicy {
 /// The number of keys reconciled in one transaction, provided that no other transaction has locked any of
 /// them.
 const KEYS_AT_ONCE: usize = 128;
-/// The number of noted keys that are checked in one batch for having more than one candidate row.
+/// The batch size of the lock-free check that finds which of the keys written during the build have belonged
+/// to more than one row.
 const KEYS_LOOKED_AT: usize = 2048;
 /// The maximum number of duplicate values recorded for the user to inspect.
 const MAX_CONFLICTS: usize = 100;
@@ -78,11 +80,11 @@ impl<'a> Reconciler<'a> {
         })
     }
 
-    /// Returns the keys that more than one row has had since the snapshot. `keys` must be sorted and
-    /// distinct. Takes no locks.
+    /// Returns the unique keys that have belonged to more than one row since the build's snapshot. `keys`
+    /// must be sorted and distinct. Takes no locks.
     ///
-    /// The other keys are already correct: DML on their only row wrote or removed that row's entry on top of
-    /// any ingested version, and new transactions check against a correct entry.
+    /// The other keys need no repair. Each has belonged to a single row, so the entry that DML wrote or
+    /// removed for that row correctly supersedes any ingested entry.
     pub(crate) async fn contested(&self, keys: &[Bytes]) -> Result<Vec<Bytes>> {
         let candidates = self.candidates(keys, self.store.timestamp().await?).await?;
         let of_keys = candidates.chunk_by(|a, b| a.0 == b.0);
@@ -140,8 +142,9 @@ impl<'a> Reconciler<'a> {
     }
 
     /// Returns every row that may have one of the keys, paired with the key's position in `keys`. The
-    /// candidates are the row that the entry pointed to at the snapshot and the rows in the key's notes.
-    /// Every transaction that wrote a later version of the entry also wrote a note.
+    /// candidates are the row that the key's entry pointed to at the build's snapshot, and the rows that DML
+    /// has recorded for the key since. No row is missed, because every transaction that changed the entry
+    /// also recorded its row.
     async fn candidates(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<(usize, RowId)>> {
         let (Some(first), Some(last)) = (keys.first(), keys.last()) else {
             return Ok(Vec::new());
@@ -170,8 +173,8 @@ impl<'a> Reconciler<'a> {
         while scan.next_batch(&mut batch).await? {
             for (note, _) in batch.iter() {
                 let (key, row) = split_note(note, self.index).map_err(DdlError::from)?;
-                // Notes are sorted by index key. Notes for other keys in this range are skipped, because
-                // those keys need no reconciliation here.
+                // The records that DML left are sorted by index key, like `keys`. Records for keys that are
+                // not in `keys` are skipped.
                 while at < keys.len() && keys[at] < key {
                     at += 1;
                 }

@@ -3,11 +3,11 @@
 
 pub use ilmenite_table::part_bytes;
 
-/// The part of a slot's memory reserved for scan and ingest batches, in bytes.
+/// The part of a subtask's memory budget that is reserved for scan and ingest batches, in bytes.
 pub(crate) const SCAN_BYTES: u64 = 2 << 20;
 
-/// Returns how many indexes one scan can sort within a slot's memory, and the budget of each sorter in bytes.
-/// Every sorter gets at least `least_bytes`.
+/// Returns how many indexes one scan can sort within a subtask's memory budget (`slot_bytes`), and the budget
+/// of each sorter in bytes. Every sorter gets at least `least_bytes`.
 pub(crate) fn sorters(slot_bytes: u64, indexes: usize, least_bytes: u64) -> (usize, u64) {
     let bytes = slot_bytes.saturating_sub(SCAN_BYTES);
     let at_once = (bytes / least_bytes.max(1)).clamp(1, indexes.max(1) as u64);
@@ -20,8 +20,8 @@ pub(crate) const BATCH_BYTES: usize = 256 << 10;
 /// the store is processing.
 const BATCHES: u64 = 4;
 
-/// Returns the part of a slot's memory that write&ingest uses for reading runs. Planning and execution must
-/// use the same value.
+/// Returns the part of a subtask's memory budget that write&ingest uses for reading sorted runs. Planning and
+/// execution must use the same value.
 pub fn merge_budget_bytes(slot_bytes: u64) -> usize {
     slot_bytes.saturating_sub(BATCHES * BATCH_BYTES as u64) as usize
 }
@@ -40,12 +40,12 @@ pub fn ingest_target_bytes(total_bytes: u64, slots: u32, least_bytes: u64) -> u6
         .min(MAX_INGEST_BYTES)
 }
 
-/// The target total size of the batches that one shuffle reader fills, and the minimum and maximum size of
-/// one batch, in bytes.
+/// The target total size of the outgoing batches that one read-index subtask fills during a shuffle, and the
+/// minimum and maximum size of one batch, in bytes.
 const PARCELS_BYTES: usize = 8 << 20;
 const PARCEL_BYTES: (usize, usize) = (32 << 10, 512 << 10);
-/// Spare capacity in each shuffle batch, so that appending the label and the transport's overhead does not
-/// reallocate the buffer.
+/// Spare capacity in each shuffle batch, so that appending its routing metadata and the transport's overhead
+/// does not reallocate the buffer.
 pub(crate) const PARCEL_SPARE_BYTES: usize = 256;
 pub(crate) const PARCELS_IN_FLIGHT: usize = 2;
 
@@ -53,7 +53,8 @@ pub(crate) fn parcel_bytes(ranges: usize) -> usize {
     (PARCELS_BYTES / ranges.max(1)).clamp(PARCEL_BYTES.0, PARCEL_BYTES.1)
 }
 
-/// Returns the memory that one shuffle reader's batches need for the given number of ranges, in bytes.
+/// Returns the memory, in bytes, that one read-index subtask needs for its outgoing batches in a shuffle with
+/// `ranges` key ranges.
 pub(crate) fn outbox_bytes(ranges: usize) -> u64 {
     ((ranges + PARCELS_IN_FLIGHT) * (parcel_bytes(ranges) + PARCEL_SPARE_BYTES)) as u64
 }

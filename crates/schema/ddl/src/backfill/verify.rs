@@ -1,6 +1,6 @@
-//! Runs a verify subtask, which computes the digest of either the entries that a range of rows should have or
-//! the entries actually stored in a range of an index. It also compares each value that the job has rewritten
-//! with the conversion of its source value.
+//! Runs a verify subtask. It computes a digest, either of the index entries that a range of rows should have
+//! or of the entries actually stored in a range of an index. If the job changed a column's type, it also
+//! checks that each rewritten value equals the conversion of the old value.
 
 use ilmenite_alter::DdlError;
 use ilmenite_sort::{Duplicate, Duplicates, MAX_DUPLICATE_SAMPLES};
@@ -76,9 +76,9 @@ pub(super) async fn run(
     })?)
 }
 
-/// Reads back the data that an in-place import has ingested, and checks it for clashes with other writes.
-/// Fails with error 1062 if an existing row has one of the ingested keys and the import does not resolve
-/// conflicts.
+/// Reads back the unpublished rows that an import has ingested into a table in use, and checks whether other
+/// transactions have written the same keys. Fails with error 1062 if an existing row has one of the keys and
+/// the import does not resolve duplicates.
 async fn read_back(
     engine: &Backfill,
     context: &SubtaskContext,

@@ -20,7 +20,8 @@ const READ_BYTES: u64 = 4 << 20;
 /// The size of the chunks returned for an uncompressed file. It is small enough for a chunk's rows to stay in
 /// the CPU cache.
 const PIECE_BYTES: usize = 128 << 10;
-/// The part of a slot's memory used for reading files: the chunks in flight and the rows built from them.
+/// The part of a subtask's memory budget that is used for reading import files: the chunks in flight and the
+/// rows built from them.
 pub(crate) const READING_BYTES: u64 = 3 * READ_BYTES;
 
 /// A streaming reader of the decompressed contents of an import file, or of one part of it.

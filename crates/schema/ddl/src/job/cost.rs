@@ -25,8 +25,9 @@ pub struct BuildCost {
     /// Whether entries are sent directly to the nodes that sort them, instead of being written to sorted
     /// runs.
     pub is_shuffled: bool,
-    /// The modelled duration of each step on a reference machine, given the step's parallelism, `load` and
-    /// `share`. It makes builds of different kinds and sizes comparable. 0 means that the step has no work.
+    /// The duration of each step that the cost model predicts for a reference machine, given the step's
+    /// parallelism, the CPU load and the throttling. Measured durations are divided by it, which makes builds
+    /// of different kinds and sizes comparable. 0 means that the step has no work.
     pub supposed_seconds: [f64; BUILD_STEPS.len()],
     /// The CPU utilization of statements and their clients before the build started, from 0 to 1.
     pub load: f64,
@@ -43,8 +44,8 @@ pub struct BuildCost {
     /// means no limit.
     pub write_speed: u64,
     pub writing_nodes: u32,
-    /// The time during which subtasks of each step were running. An estimate excludes the fixed overhead of
-    /// every build. All zeros mean unknown.
+    /// For each step, the time during which its subtasks were running. In an estimate, these times exclude
+    /// the fixed overhead that every build has. If all are 0, the times are unknown.
     pub step_seconds: [f64; BUILD_STEPS.len()],
     /// The duration of the whole schema change, excluding time in the queue. 0 means unknown.
     pub seconds: f64,
@@ -59,7 +60,7 @@ impl BuildCost {
         }
     }
 
-    /// Returns `free_seconds` adjusted for the write speed limit with which the build started.
+    /// Returns the estimated duration of each step under the write speed limit with which the build started.
     pub(crate) fn planned_seconds(&self) -> [f64; BUILD_STEPS.len()] {
         let [reading, merging, writing, reconciling, verifying] = self.free_seconds;
         let writing = writing.max(self.least_writing_seconds(self.write_speed));

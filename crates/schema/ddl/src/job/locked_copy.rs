@@ -12,7 +12,8 @@ pub(crate) struct LockedCopy {
     pub targets: Vec<TableId>,
     /// Whether the copy is complete and verified, and the locks have been held since it began.
     pub is_complete: bool,
-    /// The job's new foreign keys are validated on the copy, and `locked` ends with their parent tables.
+    /// Whether the job's new foreign keys are validated on the copied rows. If so, their parent tables are
+    /// locked too, and are listed at the end of `locked`.
     #[serde(default)]
     pub validates_foreign_keys: bool,
 }

@@ -79,8 +79,8 @@ pub(crate) struct DroppedTable {
     /// The definition of the table's database, if the table was dropped by DROP DATABASE.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dropped_schema: Option<SchemaInfo>,
-    /// Whether another database named `schema` has been created since the drop. Privileges on that name then
-    /// do not apply to this table.
+    /// Whether another database with the same name (`schema`) has been created since the drop. Privileges on
+    /// that name then belong to the new database and give no access to this table.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub name_reused: bool,
     pub table: TableInfo,
@@ -201,8 +201,8 @@ impl JobStore {
         Ok(row.map(|row| row.value))
     }
 
-    /// Returns the ranges scheduled for deletion under `id`, which identifies a job or a dropped table that
-    /// is no longer retained.
+    /// Returns the key ranges scheduled for deletion under `id`. This is the id of a job, or of a dropped
+    /// table that can no longer be recovered.
     pub(crate) async fn delete_ranges_of(&self, id: JobId) -> Result<Vec<StoredMetadataRow<DeleteRange>>> {
         self.all(&key_of(DELETE_RANGE_PREFIX, id)).await
     }
@@ -246,8 +246,8 @@ impl JobStore {
         Ok(change.commit(&self.store, options).await? == ConditionalWriteOutcome::Written)
     }
 
-    /// Stores a sweep's schedule after a cleanup pass, or deletes it after the last pass. Losing a race with
-    /// another owner's update is harmless.
+    /// Stores the time of the next cleanup pass over a finished task's objects, or deletes the schedule after
+    /// the last pass. Losing a race with another owner's update is harmless.
     pub(crate) async fn swept(
         &self,
         old: &StoredMetadataRow<ObjectSweep>,

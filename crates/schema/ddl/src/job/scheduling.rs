@@ -12,9 +12,10 @@ use ilmenite_store::Timestamp;
 use super::{Job, JobStage, JobState};
 
 impl Job {
-    /// Adds the tables related by foreign keys to `involving`. They are changed together with the named
-    /// tables, so jobs on them must run serially. If a foreign key is added after this call, the steps of the
-    /// two jobs still see each other's changes in the store.
+    /// Adds the tables related by foreign keys to `involving`. The job may change them together with the
+    /// tables that its statement names, so jobs on them must run serially. A foreign key added after this
+    /// call is not covered, but each step reads the tables from the store and so still sees the other job's
+    /// changes.
     pub(crate) fn involve_relatives(&mut self, view: &SchemaView) {
         if !self.statement.changes_relatives() {
             return;
@@ -69,9 +70,9 @@ impl Job {
         }
     }
 
-    /// Returns the name of the read-only option that keeps a resumed job queued, if any. This happens when
-    /// the server became read-only while the job was paused or postponed. The job continues once the server
-    /// is writable.
+    /// Returns the name of the server's read-only option that keeps a resumed job in the queue, if any. This
+    /// happens when the server became read-only while the job was paused or waiting for
+    /// `ADMIN COMPLETE DDL JOBS`. The job continues once the server is writable.
     pub(crate) fn kept_still_by(&self, view: &SchemaView) -> Option<&'static str> {
         let is_resumed = self.state == JobState::Queueing && self.stage != JobStage::Begin;
         self.forbidden_by(view.read_only()).filter(|_| is_resumed)
@@ -86,21 +87,23 @@ impl Job {
             (false, true) => true,
             _ => other.id < self.id,
         };
-        // A job that is not running changes nothing, and before it continues it waits for any session that
-        // has locked its tables.
+        // A job that involves all tables, such as a global read lock, need not wait for a postponed, paused
+        // or queued job. Such a job changes nothing now, and before it continues it waits for any session
+        // that has locked its tables.
         let is_still = other.is_postponed()
             || other.state == JobState::Paused
             || (other.state == JobState::Queueing && !other.statement.is_about_locks());
-        // Read locks, such as a dump takes, do not wait for a job that only an operator's action can
-        // continue.
+        // A request for read locks, such as a dump makes, does not wait for a job that is postponed or held
+        // up by read-only mode, because only an operator can let that job continue.
         let is_passed =
             self.statement.locks_to_read() && (other.is_postponed() || other.kept_still_by(view).is_some());
         let sleeps = is_passed || (is_still && self.involving == [InvolvedObject::everything()]);
         is_first && !sleeps && self.conflicts_with(other) && !self.overtakes(other, view)
     }
 
-    /// Returns whether this job may run ahead of `other`. A session that holds table locks must not wait for
-    /// jobs that are blocked by table locks, because that could deadlock.
+    /// Returns whether this job may run ahead of `other`. It may if its session holds table locks and `other`
+    /// is blocked by table locks. `other` could be waiting for this very session, so waiting for `other`
+    /// could deadlock.
     fn overtakes(&self, other: &Job, view: &SchemaView) -> bool {
         let Some(session) = &self.session else {
             return false;

@@ -37,9 +37,9 @@ const UNIQUE: ModelCheckConfig = ModelCheckConfig {
     depth: 2,
 };
 
-/// Guards against races between DML and a unique index build, such as unchanged or deferred entries going
-/// wrong, one change overwriting another, DML removing another row's entry, or a tombstone hiding an entry
-/// from a uniqueness check.
+/// Guards against races between DML and a unique index build: wrong entries for keys that a statement leaves
+/// unchanged or whose write is deferred, one change overwriting another, DML removing another row's entry, or
+/// a tombstone hiding an entry from a uniqueness check.
 #[test]
 fn unique_index_is_consistent_in_every_interleaving() {
     for composite in [false, true] {

@@ -83,7 +83,8 @@ pub(super) fn comments(
             retry.next_try_ms.saturating_sub(now.millis()).div_ceil(1000)
         ));
     }
-    // The blockers were read before the job, which may have finished in between.
+    // The list of blockers was read before the job's record. If the job has finished since, the list is stale
+    // and is not shown.
     let waits = job.state != JobState::Synced;
     for row in blockers.iter().filter(|b| waits && b.job_id == job.id) {
         let b = &row.blocker;

@@ -44,8 +44,8 @@ impl Step<'_> {
         self.plan_numbering(&before, &preview).await?;
         let copy = self.job.locked_copy.as_ref();
         let are_validated_on_copy = copy.is_some_and(|copy| copy.validates_foreign_keys);
-        // With `foreign_key_checks` off, existing rows are not validated, and the publish step adds the
-        // foreign keys.
+        // Foreign keys are added here only so that the existing rows can be validated. With
+        // `foreign_key_checks` off there is no validation, and the publish step adds them.
         if adds_foreign_key && !self.job.loose_foreign_keys && !are_validated_on_copy {
             match adds_index {
                 true => self.job.foreign_keys_wait = true,
@@ -76,8 +76,9 @@ impl Step<'_> {
         published?;
         self.settle_built(&mut table)?;
         let writes_rows = |s: &SubJob| matches!(&s.action, AlterAction::AddColumn { column, .. } if column.generated.stored);
-        // Snapshots older than this step must not read the table, because their rows may lack the new stored
-        // values, or may be invalid or misread under the new definition.
+        // If the job changed a column's type or added a stored generated column, snapshots older than this
+        // step must not read the table. The row versions that they see may lack the new values, or may be
+        // invalid or misread under the new definition.
         let narrows = before.columns.iter().any(|column| column.changing_type.is_some());
         if narrows || self.job.subjobs.iter().any(writes_rows) {
             table.rows_since = self.txn.start_ts().0;
@@ -99,8 +100,8 @@ impl Step<'_> {
             ilmenite_stats::write_counters::begin_with(self.txn, table.id, self.job.row_count, Some(old.id))
                 .await?;
         }
-        // Updates the state kept outside the table definition: the auto-increment counter and the name
-        // mapping.
+        // Update the state that is stored outside the table definition: the AUTO_INCREMENT counter and the
+        // mapping from the table's name to its id.
         let subjobs = &self.job.subjobs;
         self.names
             .alter_auto_ids(self.txn, &schema, (&before, &mut table), subjobs)

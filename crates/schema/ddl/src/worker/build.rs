@@ -143,7 +143,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Stops the tasks, and abandons the unpublished ingestion, of the build's earlier rounds.
+    /// Stops the tasks of the build's earlier attempts, and discards any data that they ingested but did not
+    /// publish.
     pub(super) async fn stop_earlier_rounds(
         &self,
         job: &Job,
@@ -175,8 +176,8 @@ impl Worker {
     }
 
     /// Cancels the job's tasks and waits until none of their subtasks is running on any node. The tasks
-    /// record `why`, so that if the job's row cannot be updated, the job fails with the same error when it
-    /// next checks its tasks.
+    /// record the error `why`. If the job then fails to store that error in its own record, it finds the same
+    /// error when it next checks its tasks.
     pub(super) async fn stop_tasks(
         &self,
         job: &Job,
@@ -322,9 +323,9 @@ impl Worker {
                 "the node that held the build's sort files has left the cluster; restarting the build on \
                  another node"
             );
-            // The old snapshot's garbage collection hold is released only when the job ends, because the
-            // write that records this restart may still fail. For the same reason, the old task is stopped
-            // only before the next one starts.
+            // The old snapshot stays protected from garbage collection until the job ends, because the write
+            // that records this restart may still fail, in which case the snapshot is still in use. For the
+            // same reason, the old task is stopped only just before the next one starts.
             next.begin_anew();
             return Ok(StepAction::JobOnly);
         };
@@ -364,8 +365,8 @@ impl Worker {
         }
         self.keep_distinct(&meta, next.row_count, &reads, &ingests).await;
         next.reorg.ingested = ingested;
-        // The build of an empty table is useless for later estimates, so the client is not kept waiting for
-        // the measurement.
+        // The build's actual cost is not measured for an empty table, because it would be useless for later
+        // estimates and measuring it would delay the client.
         if meta.import.is_none() && !reads.is_empty() {
             next.taken = Some(self.taken_by_backfill(&meta, &task, &reads, &ingests).await?);
         }
@@ -374,8 +375,8 @@ impl Worker {
             next.stage = JobStage::Barrier;
             return Ok(StepAction::Touch(JobStage::Reconcile));
         }
-        // No unique entries were ingested concurrently with DML, so every uniqueness check was exact and no
-        // barrier is needed.
+        // The build ingested no unique index entries, so no concurrent uniqueness check can have missed one.
+        // The job need not wait for open transactions or reconcile keys.
         if meta.verify == VerifyLevel::Full {
             Ok(StepAction::StartFinish)
         } else {

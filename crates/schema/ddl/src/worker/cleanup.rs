@@ -16,10 +16,10 @@ use crate::job::{delete_range_job, hold_job};
 
 /// The interval between periodic scans for orphaned data.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(600);
-/// The interval at which the sweeper checks for due work.
+/// The interval at which the background sweeper checks whether any of its periodic cleanups is due.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
-/// After each scan for expired retained objects, the next scan is delayed by this multiple of the scan's
-/// duration.
+/// Limits the time spent scanning for dropped tables, indexes and columns whose undo window has expired.
+/// After each scan, the next is delayed by this multiple of the scan's duration.
 const KEPT_REST: u32 = 200;
 const HOLDS_INTERVAL: Duration = Duration::from_secs(30);
 /// The interval between full listings of the ranges to delete, which find ranges whose notification was
@@ -75,8 +75,9 @@ impl Worker {
         }
     }
 
-    /// Periodically removes the leftover objects of finished tasks, orphaned garbage collection holds and
-    /// expired retained objects, until the worker stops.
+    /// Runs periodic cleanups until the worker stops. It deletes the files that finished tasks left in object
+    /// storage, releases the snapshots that finished jobs still protect from garbage collection, and deletes
+    /// dropped objects whose undo window has expired.
     pub(crate) async fn run_sweeper(self: std::sync::Arc<Self>) {
         let mut holds_at: Option<tokio::time::Instant> = None;
         let mut short_since = None;
@@ -91,8 +92,8 @@ impl Worker {
                     if let Err(error) = self.release_retained(&mut short_since).await {
                         tracing::warn!(%error, "objects retained for an undo could not be released; retrying later");
                     }
-                    // The scan is rate-limited because it reads all retained tables, and thousands of tables
-                    // can be dropped in a day.
+                    // The scan is rate-limited because it reads every dropped table that is retained for
+                    // recovery, and thousands of tables can be dropped in a day.
                     kept_due = tokio::time::Instant::now() + began.elapsed() * KEPT_REST;
                 }
                 if holds_at.is_none_or(|at| at.elapsed() > HOLDS_INTERVAL) {
@@ -206,13 +207,13 @@ impl Worker {
         Ok(due.len() == ranges.len())
     }
 
-    /// Removes the sort files, statistics and reconciliation notes that belong to no active job or existing
-    /// table.
+    /// Removes the data that belongs to no active job or existing table: sort files, statistics, and the keys
+    /// that DML recorded during unique index builds.
     pub(crate) async fn scrub(&self) -> Result<()> {
         self.scrub_scratch().await?;
         pending_deletion::forget_old(&self.store).await?;
-        // An import's shadow table has statistics before it appears in the schema, and before this node loads
-        // that schema.
+        // The statistics of active jobs' tables must be kept too, because an import stores statistics for its
+        // shadow table before that table appears in this node's schema.
         let live = self.rows.jobs().await?;
         let successors = live.iter().filter_map(|job| job.value.successor.as_ref());
         let mut coming: Vec<i64> = successors.map(|successor| successor.id).collect();
@@ -245,8 +246,9 @@ impl Worker {
         Ok(())
     }
 
-    /// Releases the garbage collection holds of finished jobs, which a stalled former owner may have set. The
-    /// holds are listed before the jobs, so a new job's hold is never mistaken for an orphan.
+    /// Releases any hold with which a finished job still protects a snapshot from garbage collection. A
+    /// stalled former owner may have set such a hold late. The holds are listed before the jobs, so a new
+    /// job's hold is never mistaken for an orphan.
     async fn release_orphaned_holds(&self) -> Result<()> {
         let holds = self.store.gc_holds().await?;
         let of_jobs: Vec<_> = holds
@@ -288,8 +290,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Returns the table and index ids of all indexes that have reconciliation notes. It performs one short
-    /// scan per index.
+    /// Returns the table and index ids of all unique indexes for which the store has keys that DML recorded
+    /// during a build. It performs one short scan per index.
     async fn noted_indexes(&self) -> Result<Vec<(i64, i64)>> {
         let ts = self.store.timestamp().await?;
         let mut rest = all_notes();

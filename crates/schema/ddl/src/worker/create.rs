@@ -40,8 +40,8 @@ impl Step<'_> {
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
         if self.ties_others(&schema, &table).await? {
-            // The table is not public yet, because all nodes must first learn that its parent tables have a
-            // new child.
+            // The table has foreign keys, so it starts as write-only. Before it can have rows, every node
+            // must know that it references its parent tables.
             table.state = SchemaState::WriteOnly;
             self.tie_new(&schema, &mut table).await?;
             self.names.create_table(self.txn, &schema, &table).await?;
@@ -74,8 +74,8 @@ impl Step<'_> {
         self.job.schema_id = schema.id;
         self.delete_table(&schema, &old).await?;
         self.names.locks.table_gone(old.id, Some(new.id));
-        // Transactions that write to tables related by foreign keys also use this table, so the job has
-        // already waited for them.
+        // The foreign key links can be switched to the new table in this step. Transactions that write to a
+        // related table also use the truncated table, so the job has already waited for them.
         self.update_ties(&schema, &old, &mut new).await?;
         self.adopt(&schema, &mut new).await?;
         self.names.create_table(self.txn, &schema, &new).await?;

@@ -10,8 +10,8 @@ use super::Worker;
 use super::estimate::COUNTED_ON_REQUEST;
 use crate::job::Job;
 
-/// At most this many rows are counted for all tables of a statement together. Beyond that, estimates are
-/// used.
+/// The maximum number of rows that EXPLAIN counts to report data loss, over all tables of a statement. Beyond
+/// that, it uses estimates.
 const COUNTED: u64 = COUNTED_ON_REQUEST;
 
 /// Data that a schema change discards.
@@ -88,8 +88,8 @@ impl Worker {
                         of.definitions
                             .retain(|one| names.iter().any(|name| name.lower == one.name.lower));
                     }
-                    // Clearing the id avoids using the whole table's statistics for a subset of its
-                    // partitions.
+                    // Clear the table id, so that the rows of the selected partitions are not estimated from
+                    // the statistics of the whole table.
                     table.id = 0;
                     lost.push((what, table, None));
                 }

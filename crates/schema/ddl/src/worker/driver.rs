@@ -67,7 +67,8 @@ impl Worker {
                 Ok(DriverControl::Next) => failures = StepFailures::default(),
                 Ok(DriverControl::End) => return,
                 Err(StepError::Interrupted) => {}
-                // If this write fails, the next iteration waits for the transactions again.
+                // If recording the lock wait timeout in the job fails, the next iteration waits for the
+                // blocking transactions again.
                 Err(StepError::Outlasted) => drop(self.outlasted(&stored, &term).await),
                 // The row was changed concurrently or the owner's term is ending, so there is no need to
                 // retry immediately.
@@ -117,8 +118,8 @@ impl Worker {
                 self.cancel_unstarted(stored, term).await?;
                 return Ok(DriverControl::Next);
             }
-            // No data was written in the first schema state, so the rollback need not wait for any
-            // transaction.
+            // A job in its first schema state, such as delete-only, has caused no data to be written, so its
+            // rollback need not wait for any transaction.
             JobState::Cancelling if self.is_first_state(job) => {
                 self.cancel_at_once(stored, term, interrupt).await?;
                 return Ok(DriverControl::Next);
@@ -299,8 +300,8 @@ impl Worker {
             StepAction::JobOnly => {}
         }
         if needed.is_empty() {
-            // The required locks can depend on an auto-increment counter, which may have advanced since the
-            // dry run in `needed_locks`.
+            // The step needs a table lock that the dry run in `needed_locks` did not predict, so it is
+            // retried. This can happen if the AUTO_INCREMENT counter has advanced since the dry run.
             if may_lock(step.job, action) && step.names.locks.needs_more() {
                 return Err(StepError::Lost);
             }
@@ -310,8 +311,9 @@ impl Worker {
         if let Some((version, tables)) = version {
             job.last_schema_version = version;
             job.changed_tables = tables;
-            // A version that only releases locks is still waited for, because other sessions stay blocked
-            // until their nodes load it.
+            // The job need not wait for a schema version that restores the schema from before the job. It
+            // does wait if that version only releases locks, because other sessions stay blocked until their
+            // nodes load it.
             let is_as_before = match job.statement.imports() {
                 true => job.state == JobState::RollbackDone,
                 false => action == StepAction::RollBackAtOnce && gone == 0,
@@ -409,11 +411,12 @@ impl Worker {
             return Err(StepError::Outlasted);
         };
         match waited {
-            // These jobs do not wait for readers, so the tables cannot be recorded as synced.
+            // Lock statements and imports do not wait for read-only transactions, which may still use an
+            // older table version. The tables therefore cannot be recorded as up to date on all nodes.
             Ok(()) if job.statement.is_about_locks() || job.statement.imports() => Ok(()),
             Ok(()) => {
-                // Only this job can change these tables in the meantime, so the current view has the versions
-                // that were waited for.
+                // Record the table versions that all nodes now have. They can be taken from the current
+                // schema, because no other job can have changed these tables during the wait.
                 let view = self.catalog.view();
                 let mut synced = self.synced.lock();
                 for table in tables {
@@ -438,7 +441,8 @@ impl Worker {
         live: &RunningJob,
         interrupt: &CancellationToken,
     ) -> StepResult<StepAction> {
-        // An import that restarts passes through this stage a second time.
+        // An import that restarts returns to the first stage, so the tasks of its earlier attempt may still
+        // be running.
         self.stop_earlier_rounds(job, term, interrupt).await?;
         if job.stage != JobStage::Locked {
             self.wait_for_earlier(job, live, interrupt).await?;
@@ -447,9 +451,9 @@ impl Worker {
         Ok(StepAction::Begin)
     }
 
-    /// Waits until all nodes have the current version of the job's tables. A job that was cancelled in its
-    /// first schema state rolls back without waiting for its version (`skip_wait`). Another change on top of
-    /// that version could leave nodes two versions apart.
+    /// Waits until all nodes have the current version of the job's tables. They may not have it yet, because
+    /// an earlier job that was cancelled in its first schema state does not wait for its rollback version
+    /// (`skip_wait`). Another change on top of that version could leave nodes two versions apart.
     async fn wait_for_earlier(
         &self,
         job: &Job,
@@ -458,8 +462,8 @@ impl Worker {
     ) -> StepResult<()> {
         self.catalog.refresh().await?;
         if job.statement.begins_with_locks() {
-            // Taking locks changes no table, and the job waits for that schema version before it changes
-            // anything.
+            // No wait is needed if the job's first step only takes locks. That step changes no table, and the
+            // job waits for all nodes to load the resulting schema version before it changes anything.
             return Ok(());
         }
         let view = self.catalog.view();
@@ -584,8 +588,9 @@ impl Worker {
              when resumed"
                 .into();
         let given_up = self.write(stored, next, term, StepAction::JobOnly).await?;
-        // The cleanup must follow the write, because a concurrent resume makes the write fail and still needs
-        // the task and the snapshot. If the cleanup is interrupted, the build's next round completes it.
+        // Stop the tasks and release the snapshot only after the job's record is updated. If the job is
+        // resumed concurrently, that update fails, and the job still needs both. If this cleanup is
+        // interrupted, the restarted build completes it.
         self.stop_earlier_rounds(&given_up, term, &self.stop).await?;
         self.release_holds(&given_up, None).await
     }

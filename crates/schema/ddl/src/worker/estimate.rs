@@ -43,7 +43,8 @@ pub(super) const COUNTED_ON_REQUEST: u64 = 2_000_000;
 
 /// The minimum number of sampled rows needed to reject an import for its estimated size.
 const TELLING_ROWS: usize = 256;
-/// The fraction of an import's estimated size that is treated as a certain lower bound.
+/// The fraction of an import's estimated size that is treated as a certain lower bound when checking for free
+/// disk space.
 const SURE_SHARE: f64 = 0.5;
 
 /// The estimated size, duration and resource needs of a build.
@@ -101,7 +102,8 @@ struct TablePartSize {
     stored: u64,
     /// The number of read-index subtasks.
     subtasks: u64,
-    /// The size of the rows produced from an import's files, which form a separate part.
+    /// The size of the rows parsed from an import's files. The estimate treats these rows like an additional
+    /// partition.
     made_bytes: u64,
 }
 
@@ -221,8 +223,8 @@ impl Worker {
         ShuffleLayout::new(indexes, sorters, parts)
     }
 
-    /// Estimates an import whose files contain `times` times as many rows as the sample `first`, and are read
-    /// by `readers` subtasks.
+    /// Estimates the cost of an import from `first`, a sample of its first rows. The files contain `times`
+    /// times the sample's row count, and `readers` subtasks read them.
     pub(super) async fn estimate_import(
         &self,
         job: &Job,
@@ -394,8 +396,9 @@ impl Worker {
             estimate.cost.entries += index.entries;
             estimate.cost.bytes += index.bytes;
             let is_of_all_parts = indexes.get(at).is_none_or(|index| index.is_global());
-            // Each independently sorted unit has a fraction of the index's entries and a number of subtasks
-            // that scan it.
+            // A local index is sorted separately for each partition, and any other index as a whole. Each
+            // pair gives the fraction of the index's entries in one such sort, and the number of subtasks
+            // that scan its rows.
             let alone: Vec<(f64, u64)> = match is_of_all_parts || parts.len() == 1 {
                 true => vec![(1.0, subtasks)],
                 false => parts
@@ -487,8 +490,8 @@ impl Worker {
                 if !node.shuffles {
                     continue;
                 }
-                // A node's published budget dates from its last lease renewal, so this node's current budget
-                // is used as a cap.
+                // Another node's memory budget was published at its last lease renewal and may have been
+                // lowered since, so it is capped at this node's current budget.
                 let own_bytes = self.backfill.config.memory.status().limit_bytes;
                 let budget_bytes = match node.health.build_budget_bytes {
                     told @ 1.. if node.id != self.catalog.node_id() => told.min(own_bytes),

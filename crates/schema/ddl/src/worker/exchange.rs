@@ -35,14 +35,15 @@ impl Worker {
         let table = view.table(&table.schema.lower, &table.table.lower);
         let with = view.table(&with.schema.lower, &with.table.lower);
         let (Some(table), Some(with)) = (table, with) else {
-            // The step itself reports the missing table.
+            // A missing table is not reported here, because the step that performs the exchange reports it.
             return Ok(());
         };
         // A table whose definition cannot be decoded would appear to have no partitions.
         view.check_usable(table)?;
         view.check_usable(with)?;
         if !have_same_layout(table, with) {
-            // If the layouts differ, the rows are checked after they have been converted.
+            // If the two tables store their rows in different layouts, the job copies and converts the rows,
+            // and checks them then.
             return Ok(());
         }
         let of = table.partition.as_ref();

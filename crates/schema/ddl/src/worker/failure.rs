@@ -84,8 +84,9 @@ impl Worker {
             _ if is_reversible(&next) => {
                 next.state = JobState::Cancelling;
                 next.error = Some(DdlError::LockWaitTimeout);
-                // The rollback is immediate unless new indexes must be removed state by state. That has to
-                // wait for the blocking transactions, so the client gets its error early.
+                // If new indexes must be removed one schema state at a time, the rollback has to wait for the
+                // same blocking transactions. The client then gets its error now, before the rollback ends.
+                // In all other cases the rollback is immediate.
                 next.told = next.stage != JobStage::Begin && !self.is_first_state(&next);
             }
             _ => {

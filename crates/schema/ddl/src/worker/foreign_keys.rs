@@ -14,8 +14,9 @@ use super::step::Step;
 type RelatedTable = (SchemaInfo, TableInfo);
 
 impl Step<'_> {
-    /// Returns whether a table that is about to be created references other tables. Transactions that delete
-    /// from those parent tables must know about the new table before it can have rows.
+    /// Returns whether a table that is about to be created has foreign keys to other tables. If so,
+    /// transactions that delete from those parent tables must know about the new table before it can have
+    /// rows.
     pub(super) async fn ties_others(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<bool> {
         let relatives = self.retie(schema, &untied(table), &mut table.clone()).await?;
         Ok(!relatives.is_empty())
@@ -51,7 +52,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Updates the table's foreign key links with `retie`, and writes the related tables that changed.
+    /// Updates the foreign keys from and to the table for its new definition, and writes the related tables
+    /// that changed as a result.
     pub(super) async fn update_ties(
         &mut self,
         schema: &SchemaInfo,
@@ -109,7 +111,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Links the unresolved foreign keys that reference the table's name to the table.
+    /// Links the table to the foreign keys that reference its name but have had no parent table so far.
     pub(super) async fn adopt(&mut self, schema: &SchemaInfo, table: &mut TableInfo) -> Result<()> {
         for id in self.names.waiting_for(&schema.name, &table.name) {
             if id == table.id {

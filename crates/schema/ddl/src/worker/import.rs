@@ -72,9 +72,9 @@ fn numbers_may_meet(reads: &[ReadOutput]) -> bool {
     numbered.count() > 1 && given.zip(own).is_some_and(|(given, own)| given <= own)
 }
 
-/// Restarts an import with a full sort if verification failed and presorted rows had bypassed the sort. Such
-/// rows can explain the mismatch, through a duplicate key or by being numbered twice, and the sort detects
-/// the cause. Returns whether the import restarts.
+/// Restarts an import with a full sort if verification failed and presorted rows had bypassed the sort.
+/// Bypassing the sort can cause the mismatch, because duplicate keys go undetected and a retried subtask may
+/// ingest rows again under different row ids. Returns whether the import restarts.
 pub(super) fn begins_anew_with_a_sort(job: &mut Job) -> bool {
     let import = job.statement.import_mut();
     let trusted = import.is_some_and(|import| std::mem::take(&mut import.found.trusts_order));
@@ -154,8 +154,8 @@ impl Worker {
 }
 
 impl Step<'_> {
-    /// Performs an import's first step. From here on, writes to the table are blocked unless the import is in
-    /// place.
+    /// Performs an import's first step. From here on, writes to the table are blocked, unless the import adds
+    /// its rows directly to the existing table instead of filling a shadow table.
     pub(super) async fn begin_import(&mut self, import: &ImportInto) -> Result<()> {
         let (schema, table) = match &import.creates {
             Some(defined) => self.begin_table(&import.table, defined).await?,
@@ -165,8 +165,9 @@ impl Step<'_> {
             return Err(DdlError::unsupported("IMPORT INTO a temporary table"));
         }
         self.check_conflicts_name(&schema).await?;
-        // LOAD DATA uses a shadow table because it can be discarded cheaply on failure. Replacing rows needs
-        // one because the old rows' index entries must be deleted.
+        // Decide whether rows can be added directly to the existing table. LOAD DATA always uses a shadow
+        // table, which can be discarded cheaply on failure. Replacing rows needs a shadow table too, because
+        // the old rows' index entries must be deleted.
         let in_place = self.txn.store().pending_ingests().is_some()
             && import.load_into.is_none()
             && import.on_duplicate != OnDuplicate::Replace
@@ -281,14 +282,16 @@ impl Step<'_> {
         let with_rows = self.with_rows(&table).await?;
         if let Some(import) = self.job.statement.import_mut() {
             import.found.pending_ts = Some(self.job.snapshot);
-            // Only the keys of the existing rows are read, to determine which imported rows are duplicates.
+            // The existing rows stay where they are. They are read only if the import resolves duplicates, to
+            // find the imported rows that share a key with them.
             import.found.with_rows = if import.resolves() { with_rows } else { Vec::new() };
         }
         Ok(table)
     }
 
-    /// Creates the shadow table, with the same definition and new ids. It keeps the row id format even if the
-    /// table is empty, because imported rows are encoded according to the existing table.
+    /// Creates the import's shadow table, with the existing table's definition and new ids. The shadow table
+    /// keeps that table's row id format even if the table is empty, because imported rows are encoded for the
+    /// existing table.
     async fn begin_successor(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<TableInfo> {
         let last_auto_id = Meta::new(self.txn).auto_id(schema.id, table.id).await?;
         let created = self.job.statement.as_import()?.creates.as_deref();
@@ -313,8 +316,8 @@ impl Step<'_> {
         Ok(new)
     }
 
-    /// Discards the import's shadow table and its table of captured rows. The ids allocated to the shadow
-    /// table's rows become available again.
+    /// Discards the import's shadow table and the table that captures its duplicate rows. The AUTO_INCREMENT
+    /// values allocated to the shadow table's rows become available again.
     async fn give_up_filled(&mut self) -> Result<()> {
         let successor = self.job.successor.take();
         let mut ids: Vec<TableId> = successor.iter().flat_map(|table| table.ids_in_keys()).collect();
@@ -327,7 +330,8 @@ impl Step<'_> {
             return Ok(());
         }
         let (schema, table) = self.own_table().await?;
-        // The new table version makes nodes discard their cached blocks of ids.
+        // Writing a new version of the table makes nodes discard their cached blocks of AUTO_INCREMENT values
+        // and row ids.
         self.names.update_table(self.txn, &schema, &table).await?;
         self.number_on(&schema, &table).await
     }
@@ -344,14 +348,14 @@ impl Step<'_> {
     /// Publishes an import by replacing the original table with the filled shadow table.
     pub(super) async fn take_place(&mut self, mut new: TableInfo) -> Result<()> {
         let (schema, old) = self.own_table().await?;
-        // The name is checked again, because RECOVER TABLE BY JOB names no table and so does not queue behind
-        // a job that creates one.
+        // Check again that the table's name is free. A RECOVER TABLE BY JOB may have taken it meanwhile,
+        // because that statement names no table and so does not queue behind this job.
         let name = self.job.statement.as_import()?.table.clone();
         self.check_rename(&old, &name).await?;
         self.replace_table(&schema, &old, &mut new).await?;
         self.number_on(&schema, &new).await?;
         let captured = self.show_captured(&schema, &new).await?;
-        // Recording the row count triggers automatic ANALYZE in case the task produced no statistics.
+        // Recording the row count triggers an automatic ANALYZE, in case the import collected no statistics.
         let entries = self.job.statement.as_import()?.found.made.entries;
         let rows = entries.saturating_sub(captured) / (1 + new.maintained_indexes().count() as u64);
         ilmenite_stats::write_counters::begin_with(self.txn, new.id, rows, Some(old.id)).await?;

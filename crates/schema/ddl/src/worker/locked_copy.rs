@@ -33,9 +33,10 @@ use crate::job::{Job, JobStage, LockedCopy};
 const TRANSACTION_BYTES: usize = 1 << 20;
 
 impl Step<'_> {
-    /// Reserves a new id for each table in `locked`, and schedules the row copy that precedes the job's
-    /// publish step. Fails with error 1846 if the statement rules out a blocking copy. Only the job can check
-    /// this, because the need for a copy depends on the existing rows.
+    /// Reserves a new id for each table in `locked`, and schedules a copy of their rows that blocks writers
+    /// and precedes the job's publish step. Fails with error 1846 if the statement rules out a blocking copy,
+    /// for example with `LOCK=NONE`. This cannot be checked before the job runs, because the need for a copy
+    /// depends on the existing rows.
     pub(super) async fn plan_locked_copy(&mut self, locked: Vec<TableId>) -> Result<()> {
         if let Some(clause) = &self.job.online_clause {
             let reason = "Every row must be copied while writes are blocked";
@@ -242,7 +243,8 @@ impl CopyContext<'_> {
         Ok(rows)
     }
 
-    /// Commits the pairs and clears them. The check of the owner's term fences out a former owner.
+    /// Commits the key-value pairs and clears `pairs`. The commit fails if this node is no longer the DDL
+    /// owner, so a former owner cannot write to the copy.
     async fn write(&self, pairs: &mut KvBatch) -> Result<()> {
         self.check_not_interrupted()?;
         let mut txn = Transaction::begin(&self.worker.store, TxnMode::Optimistic).await?;

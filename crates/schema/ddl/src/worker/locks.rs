@@ -78,7 +78,8 @@ impl StepLocks {
     }
 
     pub(super) fn table_gone(&mut self, table: TableId, successor: Option<TableId>) {
-        // TRUNCATE reports a table as dropped before it reports the replacement, so the later call wins.
+        // Replace any earlier entry for the table, because TRUNCATE first reports it as dropped and then
+        // again with its replacement.
         self.gone.retain(|(known, _)| *known != table);
         self.gone.push((table, successor));
     }
@@ -87,8 +88,8 @@ impl StepLocks {
     /// access to these tables.
     pub(super) async fn take(&mut self, txn: &mut Transaction, tables: &[(TableId, LockMode)]) -> Result<()> {
         let job = self.job.clone();
-        // The job has relied on the locks from its earlier steps, so those locks must no longer yield to
-        // writers.
+        // The job's earlier steps assumed that the tables it had locked have no writers. Mark those locks so
+        // that they no longer admit a writer, not even to avoid a deadlock.
         self.change_each(txn, |lock| lock.writers_gone |= lock.holders.contains(&job))
             .await?;
         let mut meta = Meta::new(txn);

@@ -81,8 +81,8 @@ impl Step<'_> {
         let last_column = table.max_col_id.max(other.max_col_id);
         let keyed_row_ids = table.keyed_row_ids || other.keyed_row_ids;
         for (one, other) in table.columns.iter_mut().zip(&mut other.columns) {
-            // In the other table's rows, the value stored under the column's original id may belong to a
-            // dropped column.
+            // `first_id` is the id that a column had originally. If it differs between the tables, an
+            // exchanged row may hold a dropped column's value under that id, so both tables forget it.
             if one.first_id != other.first_id {
                 (one.first_id, other.first_id) = (None, None);
             }
@@ -98,7 +98,8 @@ impl Step<'_> {
         for table in [&table, &other] {
             greatest = greatest.max(greatest_auto_id(store, table, now).await?);
         }
-        // The counter is included because rows with larger values may have been deleted or exchanged earlier.
+        // Also consider the table's AUTO_INCREMENT counter. It can exceed the largest existing value, because
+        // rows with larger values may have been deleted or exchanged earlier.
         greatest = greatest.max(Meta::new(self.txn).auto_id(schema.id, table.id).await?);
         self.names.locks.need(table.id, LockMode::Write);
         let Some(of) = &mut table.partition else {
@@ -117,8 +118,9 @@ impl Step<'_> {
         self.names.locks.table_gone(other.id, Some(going));
         other.id = going;
         other.auto_inc_id = 0;
-        // Jobs identify tables by id, and this id may have belonged to another table, so earlier jobs must
-        // not be undone on it.
+        // The table takes over a new id, which may have belonged to a different table before an earlier
+        // exchange. An undo finds its table by id, so it could apply that table's job to this one. All
+        // earlier jobs are therefore marked as not undoable here.
         other.undone = NonUndoableJobs::all_before(self.job.id);
         // Older snapshots must not read either table, because each would show the other's rows.
         let now = now.0;
@@ -129,7 +131,7 @@ impl Step<'_> {
         other.update_ts = now;
         self.names.create_table(self.txn, &other_schema, &other).await?;
         self.names.update_table(self.txn, &schema, &table).await?;
-        // Both tables continue after the largest value that either has used.
+        // Both tables continue their AUTO_INCREMENT values after the largest value that either has used.
         let given_out = (greatest > 0).then_some(greatest);
         for (schema, table, id) in [(&schema, &table, coming), (&other_schema, &other, going)] {
             self.names.set_auto_id(self.txn, schema, table, given_out).await?;

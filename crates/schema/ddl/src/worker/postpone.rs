@@ -26,8 +26,9 @@ impl Worker {
 }
 
 impl Step<'_> {
-    /// Rejects postponing if the job adds a foreign key or replaces columns. A replacement switches to its
-    /// copies under a table lock, and must either complete immediately or roll back.
+    /// Rejects `ilmenite_ddl_postpone_publish` for a job that adds a foreign key or replaces columns. A job
+    /// that replaces columns switches to their rewritten copies under a table lock, and must either complete
+    /// immediately or roll back.
     pub(super) fn check_postponable(&self) -> Result<()> {
         if self.job.postpones && self.job.subjobs.iter().any(|s| s.added_foreign_key().is_some()) {
             let what = "ilmenite_ddl_postpone_publish = ON for a statement that adds a foreign key together with \
@@ -54,8 +55,9 @@ impl Step<'_> {
         self.names.update_table(self.txn, &schema, &table).await?;
         self.job.stage = JobStage::Postponed;
         self.job.snapshot = Timestamp::ZERO;
-        // The client stops waiting. The job is detached from its session, so that session's table locks block
-        // it like any others.
+        // The client is answered now, while the job waits for `ADMIN COMPLETE DDL JOBS`. The job no longer
+        // belongs to the client's session, so that session's table locks block it like those of any other
+        // session.
         self.job.told = true;
         self.job.session = None;
         let note = Error::ddl_postponed(self.job.id);

@@ -40,7 +40,7 @@ fn to_release(mut retained: Vec<RetainedObject>, shortfall: u64) -> Vec<Retained
         freed >= shortfall
     });
     retained.truncate(enough.map_or(0, |last| last + 1));
-    // An older object is spared if the others suffice without it.
+    // Keep an older object after all if releasing the other chosen objects frees enough space.
     for at in (0..retained.len()).rev() {
         if freed - retained[at].bytes >= shortfall {
             freed -= retained.remove(at).bytes;
@@ -103,8 +103,8 @@ impl Worker {
                 ..JobSettings::default()
             },
         };
-        // No job is submitted while another job involves the table, because that job may be the same release
-        // or would be blocked by it.
+        // Do not submit the job that releases the retained indexes and columns while another job involves the
+        // table. That job may be an earlier submission of the same release, or the release could block it.
         let probe = Job::new(
             0,
             request.statement.clone(),

@@ -28,8 +28,9 @@ impl Step<'_> {
         let handles = row_handles(self.txn.store(), table.id, self.txn.start_ts()).await?;
         let are_key_values = self.job.leaves_key || table.keyed_row_ids || table.has_common_row_ids();
         let fit = handles.is_none_or(|handles| check_numbers(column, &handles).is_ok());
-        // Writers cannot enforce a foreign key on a column that has no values yet, so they are locked out
-        // instead.
+        // Existing rows have no values in the new AUTO_INCREMENT column yet, so writers cannot enforce a new
+        // foreign key that uses it. In that case the rows are copied while the table and its parent tables
+        // are locked.
         let parents = parents_if_numbered(self.job, after);
         if are_key_values || !fit || first_number(&self.job.subjobs) > 1 || parents.is_some() {
             self.plan_locked_copy(vec![table.id]).await?;

@@ -188,7 +188,8 @@ impl Step<'_> {
         };
         let new = define_sequence(name, Some(&old), options)?;
         let taken = Meta::new(self.txn).end_sequence(old.counter).await?;
-        // Nodes reserve values in blocks, and the last block may reach past the last value.
+        // Nodes reserve sequence values in blocks, and the last block may extend past the end of the
+        // sequence, so the count of used values is capped.
         let taken = taken.min(old.count());
         let behind = |taken| old.value(taken).saturating_add(old.increment);
         let first = match (options.restart, taken) {

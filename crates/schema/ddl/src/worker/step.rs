@@ -317,7 +317,8 @@ impl<'a> Step<'a> {
         }
         let (schema, mut table) = self.own_table().await?;
         if table.state != SchemaState::Public {
-            // The job is creating this table.
+            // The table is not public, so this is a CREATE TABLE with foreign keys, and this step makes the
+            // table public.
             let before = table.clone();
             table.state = SchemaState::Public;
             self.update_ties(&schema, &before, &mut table).await?;
@@ -328,11 +329,12 @@ impl<'a> Step<'a> {
         self.publish_to(schema, table).await
     }
 
-    /// Sets the earliest snapshot at which each built index is readable, and schedules the reconciliation
-    /// notes of unique indexes for deletion.
+    /// Sets the earliest snapshot at which each built index is readable. For unique indexes, it also
+    /// schedules the deletion of the keys that DML recorded during the build.
     pub(super) fn settle_built(&mut self, table: &mut TableInfo) -> Result<()> {
         if self.job.snapshot == Timestamp::ZERO {
-            // Nothing was built, or this was already done when the job was postponed.
+            // The job has no snapshot, so either it built no index, or it already finalized its indexes when
+            // it began waiting for `ADMIN COMPLETE DDL JOBS`.
             return Ok(());
         }
         let built: Vec<i64> = self.job.subjobs.iter().filter_map(|s| s.added_index()).collect();

@@ -159,8 +159,8 @@ impl StepCatalog {
         left.filter(move |(of, _)| *of == schema).map(|(_, table)| table)
     }
 
-    /// Returns the tables that have a foreign key referencing the given table name. It is used when a table
-    /// takes a name that was unused.
+    /// Returns the tables that have a foreign key referencing the given table name. It is called when a table
+    /// is created or renamed, to link the foreign keys that had no parent table until then.
     pub(super) fn waiting_for(&self, schema: &Name, table: &Name) -> Vec<TableId> {
         let mut waiting: Vec<TableId> = self
             .view
@@ -225,8 +225,8 @@ impl StepCatalog {
     ) -> Result<()> {
         let mut table = table.clone();
         if table.view.is_none() {
-            // An older snapshot must not see this table as empty, because at that snapshot the name referred
-            // to another table or to none.
+            // Snapshots older than this step must not read the table. They would see it as empty, although at
+            // their timestamp the name referred to another table or to none.
             table.rows_since = txn.start_ts().0;
         }
         let table = &table;
@@ -323,8 +323,8 @@ impl StepCatalog {
         if is_moved || asked.is_some_and(|asked| asked < last) {
             self.locks.need(before.id, LockMode::Write);
         }
-        // Setting the counter also discards the blocks of ids that nodes have cached, which may be below the
-        // existing values of the new AUTO_INCREMENT column.
+        // Setting the counter also makes nodes discard their cached blocks of AUTO_INCREMENT values. Those
+        // blocks may overlap values that already exist in a column that has just become AUTO_INCREMENT.
         let given_out = asked.unwrap_or(if was.is_some() { last } else { 0 });
         self.set_auto_id(txn, schema, table, Some(given_out)).await
     }
@@ -371,10 +371,10 @@ impl StepCatalog {
         Ok(())
     }
 
-    /// Prepares to renumber rows if two of the partitions may contain the same row id, which can happen after
-    /// EXCHANGE PARTITION. It reserves a separate id range for each partition by raising the row id counter,
-    /// and returns the size of each range (the previous counter value). Returns `None` if row ids cannot
-    /// collide.
+    /// Prepares to renumber rows during a repartitioning if two of the partitions may contain the same row
+    /// id, which can happen after EXCHANGE PARTITION. It reserves a separate id range for each partition by
+    /// raising the row id counter, and returns the size of each range (the previous counter value). Returns
+    /// `None` if row ids cannot collide.
     pub(super) async fn part_row_ids(
         &mut self,
         txn: &mut Transaction,

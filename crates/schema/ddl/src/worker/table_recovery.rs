@@ -226,13 +226,14 @@ impl Worker {
             change.remove(&stored);
             for (n, range) in (0..).zip(whole_tables(stored.value.table.ids_in_keys())) {
                 let what = format!("table {id}");
-                // Table and job ids come from the same sequence, so this key cannot collide with a job's
-                // ranges.
+                // Ranges to delete are normally recorded under a job id, but here under the table id. The
+                // keys cannot collide, because table and job ids come from the same sequence.
                 change.put(delete_range_key(id, n), encode(&DeleteRange { what, range })?);
             }
             match change.commit(&self.store, CommitOptions::default()).await {
                 Ok(_) => self.reap_soon(id),
-                // Either the table was recovered concurrently, or the next pass retries.
+                // A transient error can be ignored. Either the table was recovered concurrently, or the next
+                // cleanup pass tries again.
                 Err(error) if error.class() == ErrorClass::Transient => {}
                 Err(error) => return Err(error.into()),
             }

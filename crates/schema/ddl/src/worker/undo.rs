@@ -53,15 +53,16 @@ impl Step<'_> {
         }
     }
 
-    /// Releases all retained indexes of the table. They cannot be restored afterwards, even if the job rolls
-    /// back.
+    /// Removes all of the table's dropped indexes that were retained for an undo. They cannot be restored
+    /// afterwards, even if the job rolls back.
     pub(super) fn forget_all_kept(&mut self, table: &mut TableInfo) -> Result<()> {
         let before = table.clone();
         table.kept_indexes.clear();
         self.delete_forgotten(&before, table)
     }
 
-    /// Schedules the data of the indexes that are retained in `before` but absent from `after` for deletion.
+    /// Schedules the deletion of the data of dropped indexes that `before` retains for an undo and `after` no
+    /// longer does.
     pub(super) fn delete_forgotten(&mut self, before: &TableInfo, after: &TableInfo) -> Result<()> {
         let kept = before.kept_indexes.iter().map(|kept| kept.index.id);
         let gone: Vec<IndexId> = kept.filter(|id| after.index_by_id(*id).is_none()).collect();

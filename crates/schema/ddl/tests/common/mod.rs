@@ -364,8 +364,8 @@ impl Node {
     }
 
     /// Waits until all jobs have been cleaned up, and panics after a timeout. No active job, task, schema
-    /// sync request, GC hold, index note, pending range deletion, stored object, lock, transaction or ingest
-    /// may remain.
+    /// sync request, garbage collection hold, key recorded for a unique index build, pending range deletion,
+    /// stored object, lock, transaction or ingest may remain.
     pub(crate) async fn assert_nothing_left(&self, directory: &Path) {
         let deadline = tokio::time::Instant::now() + Duration::from_secs(15);
         loop {

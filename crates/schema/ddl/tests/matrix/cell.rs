@@ -76,7 +76,7 @@ axis! {
         Pause = "pause",
         /// ADMIN CANCEL is issued for the job.
         Cancel = "cancel",
-        /// Three consecutive hits are delayed, so that concurrent work overtakes them.
+        /// Three consecutive hits of the failpoint are delayed, so that concurrent work runs first.
         Delay = "delay",
     }
 }
@@ -100,8 +100,8 @@ axis! {
         Unique = "unique",
         /// Adds a unique index on a column with a duplicate value, which fails with error 1062.
         Duplicate = "duplicate",
-        /// Adds a unique index and cancels the job during the build, in addition to the cell's own
-        /// disturbance.
+        /// Adds a unique index and cancels the job during the build, in addition to the action injected at
+        /// the failpoint.
         Cancelled = "cancelled",
         /// Narrows a column's type. All rows are validated, and all fit.
         Narrowed = "narrowed",
@@ -114,7 +114,7 @@ axis! {
         Unclustered = "unclustered",
         /// Adds a self-referencing foreign key, which every row satisfies by referencing itself.
         Referring = "referring",
-        /// Restores an index that was dropped but retained.
+        /// Undoes a DROP INDEX while the dropped index is still retained.
         Restored = "restored",
         /// Builds a unique index with postponed publication, and publishes it with ADMIN COMPLETE.
         Postponed = "postponed",

@@ -33,20 +33,20 @@ const SWEEPS: &[u8] = b"i/ddl/sweep/";
 /// The key prefix of the records of dropped tables that can be recovered.
 const DROPPED: &[u8] = b"i/ddl/dropped/";
 
-/// The number of rows in the table `r`.
+/// The number of rows in `r`, the table that test cases drop, truncate and recover.
 const KEPT_ROWS: usize = 20;
 
 pub(crate) struct MatrixFixture {
     pub dir: TempDir,
     pub size: Size,
     node: Option<Node>,
-    /// The id of the last job before the current cell.
+    /// The id of the last job before the current test case.
     pub last_job: JobId,
-    /// The id of the table `r` and the operation on it, if the current cell drops, truncates or restores that
-    /// table.
+    /// The id of the second test table, `r`, and the operation on it, if the current test case drops,
+    /// truncates or restores that table.
     whole: Option<(TableId, Kind)>,
-    /// Whether the current cell's job removes an index from `t`. The jobs of other cells add something to
-    /// `t`.
+    /// Whether the current test case's job removes an index from the main table `t`, instead of adding
+    /// something to it.
     withdraws: bool,
 }
 
@@ -89,7 +89,7 @@ impl MatrixFixture {
         newest_job(self.node()).await
     }
 
-    /// Creates the tables and runs the jobs that the cell's job depends on.
+    /// Creates the tables and runs the jobs that the test case's job depends on.
     pub(crate) async fn prepare(&mut self, kind: Kind) {
         let node = self.node.as_ref().expect("the node runs");
         if kind == Kind::Restored {
@@ -116,8 +116,8 @@ impl MatrixFixture {
         self.last_job = self.newest_job().await;
     }
 
-    /// Checks that, however the job ended, the table `r` either exists or can be recovered exactly once with
-    /// all of its rows. Then drops the table permanently.
+    /// Checks that, however the job ended, the test table `r` has not lost any rows: it either exists, or can
+    /// be recovered exactly once. Then drops the table permanently.
     async fn clear_whole(&self, id: TableId, kind: Kind) {
         let node = self.node();
         let is_there = self.is_there(id, kind);
@@ -198,7 +198,7 @@ impl MatrixFixture {
             .collect()
     }
 
-    /// Restores the fixture to its state before the cell.
+    /// Restores the fixture to its state before the test case.
     pub(crate) async fn clear(&mut self) {
         if let Some((id, kind)) = self.whole.take() {
             self.clear_whole(id, kind).await;
@@ -236,8 +236,8 @@ impl MatrixFixture {
         if !actions.is_empty() {
             node.alter("t", actions).await.unwrap();
         }
-        // Delete the sweep records. The sweeper would otherwise check a task's object locations for a day,
-        // and its requests would count as failpoint hits.
+        // Delete the records that schedule repeated cleanups of finished tasks. The background cleanup would
+        // otherwise keep checking object storage for a day, and its requests would count as failpoint hits.
         let mut txn = Transaction::begin(&node.store, TxnMode::Optimistic)
             .await
             .unwrap();
@@ -263,7 +263,7 @@ impl MatrixFixture {
         txn.commit(CommitOptions::default()).await.unwrap();
     }
 
-    /// Returns whether the cell's schema change has taken effect.
+    /// Returns whether the test case's schema change has taken effect.
     pub(crate) fn is_altered(&self) -> bool {
         if let Some((id, kind)) = self.whole {
             return self.is_there(id, kind) == kind.brings_table_back();
@@ -346,7 +346,8 @@ async fn newest_job(node: &Node) -> JobId {
     jobs.iter().map(|job| job.job_id).max().unwrap_or(0)
 }
 
-/// Returns the statements that drop, truncate or rename the table `r`, so that the cell's job can restore it.
+/// Returns the statements that drop, truncate or rename the table `r`, so that the job under test can restore
+/// it.
 fn way_there(kind: Kind) -> Vec<DdlStatement> {
     let aside = rename(name("r"), name("s"));
     match kind {
@@ -372,8 +373,8 @@ fn way_there(kind: Kind) -> Vec<DdlStatement> {
     }
 }
 
-/// Returns the statement that restores the table or undoes the prepared change. `prepared` is the id of the
-/// last job before the cell's job.
+/// Returns the statement that restores the table or undoes the change made during setup. `prepared` is the id
+/// of the last setup job.
 async fn way_back(node: &Node, kind: Kind, prepared: JobId) -> DdlStatement {
     let recover = |table: &str, to: Option<TableName>| DdlStatement::RecoverTable {
         table: Some(name(table)),
@@ -552,8 +553,8 @@ pub(crate) fn cancel_if_asked(node: &Node, id: JobId, scenario: Scenario) -> Joi
     })
 }
 
-/// Runs DML on a few rows for as long as the future is polled. Errors are ignored, because the cell's
-/// injected faults cause them.
+/// Runs DML on a few rows for as long as the future is polled. Errors are ignored, because the injected
+/// faults cause them.
 pub(crate) async fn write_meanwhile(node: &Node, size: Size) -> std::convert::Infallible {
     if size == Size::Empty {
         return std::future::pending().await;

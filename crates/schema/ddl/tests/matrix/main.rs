@@ -27,10 +27,10 @@ use futures::FutureExt;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-/// The regression cells, which have exposed a bug and are run every time.
+/// The test cases that have exposed a bug. They run every time, in addition to the random sample.
 const FOUND: [&str; 1] = [
-    // A permanently failing step cancels the job's task. The job must report the step's error, not "the job
-    // was cancelled".
+    // A step fails permanently and therefore cancels the job's task. The job must report the step's error,
+    // not "the job was cancelled".
     "ddl::step::after#2/for-good/small/plain",
 ];
 
@@ -235,7 +235,8 @@ impl Matrix {
                     let text = panic_text(&*panic);
                     println!("{cell}: FAILED after {:?}: {text}", cell_began.elapsed());
                     failed.push(format!("{cell}: {text}"));
-                    // Discard the fixture so that leftovers from the failed cell cannot affect the next one.
+                    // Discard the fixture so that leftovers from the failed test case cannot affect the next
+                    // one.
                     let at = self.worlds.iter().position(|w| w.size == size);
                     let world = self.worlds.remove(at.expect("the cell's"));
                     abandon(world).await;
@@ -262,7 +263,7 @@ impl Matrix {
     }
 }
 
-/// Stops the node of a failed cell, with a timeout because the node may hang.
+/// Stops the node of a failed test case, with a timeout because the node may hang.
 async fn abandon(mut world: MatrixFixture) {
     let closing = AssertUnwindSafe(world.close()).catch_unwind();
     if tokio::time::timeout(Duration::from_secs(30), closing)

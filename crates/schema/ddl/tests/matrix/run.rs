@@ -25,8 +25,9 @@ const PASSING: u64 = 2;
 const LASTING: u64 = 10_000;
 const FOR_GOOD: Duration = Duration::from_millis(1500);
 const DELAYS: u64 = 3;
-/// How long a failpoint blocks while its ADMIN command is issued. Some failpoints are hit while access to the
-/// store is blocked, and the command then takes effect right after the failpoint.
+/// How long a failpoint blocks while the test issues ADMIN PAUSE or ADMIN CANCEL. The wait is bounded because
+/// some failpoints are hit while access to the store is blocked. The command then takes effect right after
+/// the failpoint.
 const COMMAND_AT_POINT: Duration = Duration::from_millis(50);
 /// The time within which a job must stop writing after a pause or cancel.
 const STOPS: Duration = Duration::from_secs(5);
@@ -62,8 +63,8 @@ pub(crate) async fn run(world: &mut MatrixFixture, cell: &Cell) -> Report {
         _ => disturbed(world, cell).await,
     };
     if cell.action == Action::ErrorForGood && ended.happened && is_of_clean_up(cell.point) {
-        // Cleanup eventually gives up. Restart the node, so that its scrubber and the sweeper remove the
-        // remaining objects.
+        // The injected errors made the job give up deleting its objects. Restart the node, so that its
+        // background cleanup removes them.
         world.close().await;
         world.open().await;
         world.hurry_sweeps().await;
@@ -119,8 +120,9 @@ fn check(world: &MatrixFixture, cell: &Cell, ended: &ObservedJobResult) {
     }
 }
 
-/// Returns whether a persistent failure at this failpoint must fail the job. Only the build itself ingests
-/// and issues PUT and GET requests. Other requests are also issued or retried after the build.
+/// Returns whether a persistent failure at this failpoint must fail the job. This holds for ingests and for
+/// PUT and GET requests, which only the build itself issues. Other requests may belong to the cleanup after
+/// the build, or be retried then.
 fn is_fatal(point: &str) -> bool {
     let of_builds = [StorageOp::Put, StorageOp::Get];
     point.starts_with("embedded::ingest") || is_one_of(point, &of_builds)

@@ -59,8 +59,8 @@ impl ReadPass<'_> {
         Ok(())
     }
 
-    /// Starts direct ingestion of ordered rows if it is allowed and worthwhile for an input of approximately
-    /// `bytes` bytes.
+    /// Starts ingesting presorted rows without a sort, if that is allowed and worthwhile for an input of
+    /// approximately `bytes` bytes.
     async fn expect(&mut self, bytes: u64) -> Result<(), TaskError> {
         if let Some(copying) = &mut self.copying {
             copying.in_order =
@@ -92,7 +92,8 @@ impl ReadPass<'_> {
         let all_bytes = parts.iter().map(|(_, part)| part.end - part.start).sum();
         self.expect(all_bytes).await?;
         let maker = engine.row_maker()?;
-        // Start at the beginning of the table's record range, so that no row key sorts before the start.
+        // Imported rows come from no range of the table, so the validator gets an empty range at the start of
+        // the table's rows. It then counts no preceding rows when it numbers a row for an error message.
         let start = Bytes::from(record_range(meta.table.id).0);
         let mut importing = ImportRowSorter {
             look: RangeValidator::begin(engine, context, meta, KeyRange::new(start.clone(), start)).await?,

@@ -19,8 +19,8 @@ use tokio::sync::Notify;
 
 use crate::backfill::meta::INGEST_STEP;
 
-/// The interval between checks for inboxes that are obsolete or that block a request for memory. It is also
-/// the timeout for listing tasks in the store.
+/// The interval between checks for buffered shuffle entries that are no longer needed or whose memory a
+/// subtask is waiting for. It is also the timeout for listing tasks in the store.
 const LOOK: Duration = Duration::from_millis(500);
 
 /// The metadata sent with a shuffle batch, which identifies the batch's destination and sender.
@@ -32,7 +32,8 @@ pub(super) struct ShuffleBatchLabel {
     /// The ordinal and attempt number of the sending subtask.
     pub ordinal: u32,
     pub attempt: u32,
-    /// The sequence number: how many batches this attempt has already sent to the range.
+    /// The batch's sequence number: how many batches this attempt of the sending subtask has already sent to
+    /// the key range.
     pub number: usize,
 }
 
@@ -76,7 +77,7 @@ pub(super) enum InboxContents {
 enum Inbox {
     /// The inbox accepts batches, which are grouped by the ordinal of the sending subtask.
     Open(BTreeMap<u32, SenderBatches>),
-    /// The entries are already sorted. An ingest attempt that failed left them for the next attempt.
+    /// The entries are already sorted, because an ingest attempt failed and left them for the next attempt.
     Sorted(Box<SortedShuffleRange>),
     /// The entries were consumed or discarded, and the inbox rejects further batches.
     Closed,
@@ -141,8 +142,8 @@ impl Inboxes {
         if label.attempt > sent.attempt {
             (sent.attempt, sent.parcels) = (label.attempt, Vec::new());
         }
-        // Accept batches only in sequence. No entry can then be buffered twice, so an inbox is complete if
-        // its entry count equals the number pushed.
+        // Accept a sender's batches only in sequence, so that no entry is buffered twice. Comparing the
+        // number of entries buffered with the number sent then shows whether the range is complete.
         if (label.attempt, label.number) != (sent.attempt, sent.parcels.len()) {
             return Err("the shuffle batch is out of sequence or comes from an earlier attempt".into());
         }
@@ -150,8 +151,8 @@ impl Inboxes {
         Ok(())
     }
 
-    /// Takes a range's entries and closes its inbox. Returns `None` if the inbox does not hold exactly
-    /// `entries` entries.
+    /// Removes and returns the entries buffered for a shuffle range, and rejects further batches for it.
+    /// Returns `None` if the number of buffered entries is not exactly `entries`.
     pub(super) fn take(&self, task_id: TaskId, range: usize, entries: u64) -> Option<InboxContents> {
         let inbox = self.all.lock().insert((task_id, range), Inbox::Closed);
         self.filled.notify_one();
@@ -172,16 +173,17 @@ impl Inboxes {
         self.filled.notify_one();
     }
 
-    /// Runs the maintenance loop, which drops the inboxes of tasks that no longer need them and frees memory
-    /// for waiting subtasks. Never returns.
+    /// Runs the maintenance loop, which drops the buffered shuffle entries of tasks that no longer need them
+    /// and frees memory for waiting subtasks. Never returns.
     pub(crate) async fn keep(&self, tasks: &Tasks) {
         loop {
             if self.all.lock().is_empty() {
                 self.filled.notified().await;
             }
             tokio::time::sleep(LOOK).await;
-            // Collect the ids before listing tasks. These tasks were already stored, so any of them missing
-            // from the list has been deleted.
+            // Collect the ids of the tasks that have buffered entries before listing the tasks in the store.
+            // Each of these tasks existed before the listing, so if it is missing from the list, it has been
+            // deleted.
             let known: Vec<TaskId> = self.all.lock().keys().map(|(id, _)| *id).collect();
             let listed = tokio::time::timeout(LOOK, tasks.list()).await;
             let listed = listed.ok().and_then(Result::ok);
@@ -199,8 +201,9 @@ impl Inboxes {
         }
     }
 
-    /// Discards inboxes while a subtask is waiting for memory. Inboxes of paused tasks are discarded
-    /// immediately, and other inboxes only if inboxes hold all of the reserved memory.
+    /// Discards buffered shuffle entries while a subtask is waiting for memory. The entries of paused tasks
+    /// are discarded immediately. Other entries are discarded only if the buffers hold all of the reserved
+    /// memory, because then no running subtask will release any.
     fn give_way(&self, paused: &[TaskId]) {
         let mut all = self.all.lock();
         loop {

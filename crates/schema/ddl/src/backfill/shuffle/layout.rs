@@ -11,11 +11,11 @@ use crate::backfill::sizing::{SCAN_BYTES, outbox_bytes};
 /// The maximum memory of one range, in bytes. Sorting a range cannot be interrupted, and this size takes a
 /// few seconds.
 const MAX_RANGE_BYTES: u64 = 512 << 20;
-/// The maximum number of ranges. Each reader buffers one batch per range and stores one entry count per range
-/// in its output.
+/// The maximum number of key ranges in a shuffle. It is limited because each read-index subtask buffers one
+/// batch per range and stores one entry count per range in its output.
 const MAX_RANGES: usize = 1024;
-/// Inboxes are planned to use at most `1 / BUDGET_PARTS` of the budget that a node has left after its
-/// readers. The rest is headroom for other builds and for sampling error.
+/// A node's buffers for shuffled entries are planned to use at most `1 / BUDGET_PARTS` of the memory budget
+/// that its read-index subtasks leave. The rest is headroom for other builds and for sampling error.
 const BUDGET_PARTS: u64 = 2;
 
 /// A node that is available to sort shuffle ranges.
@@ -25,7 +25,7 @@ pub(crate) struct ShuffleNode {
     /// The number of subtasks that the node runs concurrently.
     pub threads: u32,
     pub budget_bytes: u64,
-    /// The part of `budget_bytes` that the node's inboxes already hold.
+    /// The part of `budget_bytes` that the node already uses to buffer the shuffled entries of other builds.
     pub held_bytes: u64,
 }
 
@@ -69,7 +69,8 @@ impl ShuffleLayout {
         sorters: &[ShuffleNode],
         parts: u64,
     ) -> Result<ShuffleLayout, String> {
-        // Interleave the nodes' threads, so that even a small number of ranges is spread over the nodes.
+        // Assign ranges to one thread of each node in turn, so that even a small number of ranges is spread
+        // over the nodes.
         let rounds = 0..sorters.iter().map(|sorter| sorter.threads).max().unwrap_or(0);
         let of_round = |round| (0..sorters.len()).filter(move |at| sorters[*at].threads > round);
         let threads: Vec<usize> = rounds.flat_map(of_round).collect();

@@ -67,9 +67,9 @@ impl<'a> Outbox<'a> {
         }
     }
 
-    /// Adds an entry of the index at position `at` in the outbox's index ids. Returns `Some(range)` if the
-    /// entry was counted but not buffered, in which case the caller must pass it to `send_and_push` with that
-    /// range.
+    /// Appends an index entry to the outgoing batch of its key range. `at` is the index's position among the
+    /// outbox's indexes. If that batch is full or not started yet, the entry is only counted and
+    /// `Some(range)` is returned. The caller must then pass the entry and the range to `send_and_push`.
     #[inline]
     pub(crate) fn push(&mut self, at: usize, key: &[u8], value: &[u8]) -> Option<usize> {
         let (of_index, digest) = &mut self.indexes[at];

@@ -1,5 +1,6 @@
-//! Implements the `shuffle-and-backfill` task. It has the three steps of `backfill`, of which merge-sort is
-//! always empty, followed by the same three steps for rebuilding lost ranges.
+//! Implements the `shuffle-and-backfill` task, which sorts index entries in the nodes' memory. It has the
+//! steps read-index, merge-sort (always empty) and write&ingest. The same three steps then run again to
+//! rebuild, through sorted runs, any key ranges whose entries were lost from memory.
 
 use async_trait::async_trait;
 use ilmenite_alter::DdlError;
@@ -25,7 +26,8 @@ const STEPS: [&str; 6] = {
 };
 pub(crate) const READ_LOST_STEP: usize = INGEST_STEP + 1;
 
-/// The shuffle task kind. It wraps the run-based task kind, to which it delegates the steps that both share.
+/// The task kind that sorts index entries in the nodes' memory. It wraps the task kind that uses sorted runs,
+/// and delegates to it the steps that both have in common.
 pub(crate) struct ShuffleKind(pub BackfillKind);
 
 /// The input of a write&ingest subtask of a shuffle.
@@ -121,8 +123,8 @@ fn plan_ranges(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     Ok(Plan { subtasks, reason })
 }
 
-/// Plans a second scan for the lost ranges, with the same table ranges as read-index. Plans no subtasks if
-/// nothing was lost.
+/// Plans a second table scan to rebuild the shuffle ranges whose entries were lost from memory. The scan
+/// splits the table in the same way as the first. Plans no subtasks if nothing was lost.
 fn plan_lost(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     let ingests: Vec<IngestOutput> = outputs(input.earlier.get(INGEST_STEP))?;
     let lost: Vec<usize> = ingests.iter().filter_map(|ingest| ingest.lost).collect();
@@ -141,8 +143,9 @@ fn plan_lost(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     Ok(Plan { subtasks, reason })
 }
 
-/// Sorts and ingests one shuffle range from its inbox. This reserves no further memory and uses only a few
-/// batches beyond the inbox. It must not wait for memory, because this step releases the inbox's memory.
+/// Sorts and ingests the entries that this node has buffered for one shuffle range. It needs only a few
+/// batches beyond those entries and reserves no further memory. Waiting for memory here could deadlock,
+/// because this step is the one that releases the buffered entries.
 async fn ingest_range(
     engine: &Backfill,
     context: &SubtaskContext,

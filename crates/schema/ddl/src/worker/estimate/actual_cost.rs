@@ -27,7 +27,8 @@ impl Worker {
         ingests: &[IngestOutput],
     ) -> StepResult<BuildCost> {
         let subtasks = self.tasks.subtasks(task.id).await.map_err(DdlError::from)?;
-        // In a shuffled build, only the ranges that were lost and scanned again have sorted runs.
+        // A build that sorts in the nodes' memory writes sorted runs only for key ranges that were lost from
+        // memory and rebuilt by a second scan.
         let (runs_from, again) = match meta.layout {
             Some(_) => (READ_LOST_STEP, self.outputs(task, READ_LOST_STEP).await?),
             None => (READ_STEP, Vec::new()),

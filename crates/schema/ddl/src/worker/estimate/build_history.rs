@@ -22,17 +22,20 @@ const WEIGHT_BY_AGE: f64 = 0.95;
 /// The cap on a job's recorded overhead outside its build steps. Longer times are caused by blocking
 /// transactions or pauses.
 const MAX_BESIDE_SECONDS: f64 = 0.5;
-/// The minimum overhead, since timings have millisecond resolution.
+/// The minimum overhead recorded for a build, in seconds. Timings have millisecond resolution, so a smaller
+/// value cannot be measured.
 const LEAST_BESIDE_SECONDS: f64 = 0.001;
-/// The overhead within a build step, as a fraction of the job's overhead outside its steps. Both come from
-/// the same disk and store. `WRITING_WAITS` is the fraction for the step that creates the index's files.
+/// The fixed overhead assumed within one build step, as a fraction of the time that the job spent outside its
+/// steps. That time is a good proxy because both consist of waits for the same disk and store.
+/// `WRITING_WAITS` is the fraction for the step that creates the index's files.
 const STEP_WAITS: f64 = 0.1;
 const WRITING_WAITS: f64 = 0.9;
 /// The minimum fraction of a step's duration that counts as work, however large the overhead was.
 const LEAST_WORKED_SHARE: f64 = 0.25;
-/// The minimum amount of work that can be distinguished from overhead.
+/// The shortest work time, in seconds, that can be distinguished from a build's fixed overhead.
 const TELLING_SECONDS: f64 = 0.05;
-/// The weight of a whole build's rate when it substitutes for the rate of a single step.
+/// If a past build has no usable timing for a step, the speed of that build as a whole is used instead, with
+/// this weight.
 const WEIGHT_OF_ALL: f64 = 0.1;
 /// The fraction of observations trimmed from each end before averaging. It removes outliers, such as builds
 /// that met a compaction or a long transaction.
@@ -41,13 +44,15 @@ const LEFT_OUT: f64 = 0.25;
 /// two builds. Both are log ratios. The weight is low because the cost model already accounts for entry
 /// length.
 const OTHER_LENGTH: f64 = 0.5;
-/// The difference in CPU load that makes two builds as dissimilar as a size ratio of e.
+/// The weight of CPU load in the similarity of two builds. A load difference of this amount counts as much as
+/// a factor of e (about 2.7) in size.
 const LOAD_STEP: f64 = 0.1;
-/// The dissimilarity of two builds with different sort strategies, in units of the natural logarithm of a
-/// size ratio.
+/// The weight of the sort strategy in the similarity of two builds. Different strategies count as much as a
+/// difference of this amount in the natural logarithm of the builds' sizes.
 const OTHER_WAY: f64 = 2.0;
-/// The size ratio above which a past build counts as much larger than the predicted one. Such builds also
-/// waited for their own writes, so only the smallest overhead among them is used.
+/// The size ratio above which a past build counts as much larger than the build being estimated. The overhead
+/// of such builds includes waiting for their own writes and is too high for a small build, so only the
+/// smallest overhead among them is used.
 const MUCH_LARGER: f64 = 4.0;
 
 pub(crate) type StepSeconds = [f64; BUILD_STEPS.len()];
@@ -61,12 +66,13 @@ pub(crate) struct BuildHistory {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct BuildRecord {
     through_storage: bool,
-    /// The total modelled work, which serves as the build's size.
+    /// The total work time that the cost model assigns to the build. It serves as the measure of the build's
+    /// size.
     work_seconds: f64,
     step_seconds: StepSeconds,
     beside_seconds: f64,
-    /// The build's initial estimate, with the modelled times scaled to the actual row count. Records that
-    /// store it under another field name used a different cost model and are ignored.
+    /// The build's initial estimate, with the modelled times scaled to the actual row count. Records written
+    /// with an earlier cost model use another field name, so they lack this field and are ignored.
     #[serde(default, rename = "supposed")]
     reckoned: BuildCost,
 }
@@ -92,8 +98,9 @@ fn middle(mut told: Vec<WeightedValue>) -> Option<f64> {
     (all > 0.0).then(|| (logs / (to - from)).exp())
 }
 
-/// Returns the ratio of measured to modelled work time. Work shorter than `TELLING_SECONDS` is padded with
-/// time that is assumed to match the model, and gets a lower weight.
+/// Returns the ratio of measured to modelled work time. Very short timings are mostly noise. If the modelled
+/// time is below `TELLING_SECONDS`, the difference is added to both times, which moves the ratio toward 1,
+/// and the result gets a lower weight.
 fn rate(worked_seconds: f64, supposed_seconds: f64) -> WeightedValue {
     let lacking = (TELLING_SECONDS - supposed_seconds).max(0.0);
     WeightedValue {
@@ -158,8 +165,8 @@ impl BuildHistory {
         self.of_kind(through_storage, has_runs(cost)).count()
     }
 
-    /// Returns the comparable builds, newest first. For builds that write no sorted runs, it does not matter
-    /// whether object storage is configured.
+    /// Returns the past builds that sorted in the same place (object storage or local disk) as the build
+    /// being estimated, newest first. The place is ignored if neither build writes sorted runs.
     fn of_kind(&self, through_storage: bool, with_runs: bool) -> impl Iterator<Item = &BuildRecord> + Clone {
         let builds = self.builds.iter().rev();
         let builds = builds.filter(|build| work_seconds(&build.reckoned) > 0.0);
@@ -207,7 +214,8 @@ impl BuildRecord {
     fn of(job: &Job) -> Option<BuildRecord> {
         let (mut reckoned, taken) = job.estimated.zip(job.taken)?;
         let seconds: f64 = taken.step_seconds.iter().sum();
-        // A build with a write speed limit measures only that limit, even if the limit was removed later.
+        // The duration of a build with a write speed limit reflects that limit and not the machine's speed.
+        // Such a build is not recorded, even if the limit was removed while it ran.
         let was_limited = reckoned.write_speed > 0 || job.reorg.max_write_speed > 0;
         let went_freely = job.state == JobState::Synced && !was_limited;
         if !went_freely || seconds <= 0.0 || work_seconds(&reckoned) <= 0.0 {
@@ -269,8 +277,8 @@ impl BuildRecord {
         })
     }
 
-    /// Returns the build's overhead, which is the time that its work rates do not explain, normalized to a
-    /// server without statement load.
+    /// Returns the build's fixed overhead, which is the part of its duration that does not grow with the
+    /// table. The result is normalized to a server without statement load.
     fn idle_waits_seconds(&self) -> f64 {
         let steps = self.rates().into_iter().zip(self.reckoned.supposed_seconds);
         let worked: f64 = steps.map(|(rate, supposed)| rate.value * supposed).sum();

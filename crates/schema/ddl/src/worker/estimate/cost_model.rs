@@ -27,7 +27,8 @@ const SHUFFLED_NANOS: (f64, f64) = (400.0, 2.5);
 /// The CPU time per byte to compress sorted runs for object storage.
 const PACKED_BYTE_NANOS: f64 = 2.5;
 const UNPACKED_BYTE_NANOS: f64 = 1.0;
-/// The fraction of a unique index's entries that need reconciliation when statements use all the CPU.
+/// The assumed fraction of a unique index's keys that concurrent DML writes during the build, and that must
+/// therefore be reconciled, when statements use all the CPU.
 const RECONCILED_SHARE: f64 = 0.1;
 /// The minimum fraction of the CPU that a build gets, regardless of the statement load.
 const LEAST_SHARE: f64 = 0.15;
@@ -161,8 +162,8 @@ impl AvailableWorkers {
         let slots = f64::from(self.slots);
         let threads = threads.min(slots);
         let kept_to = f64::from(cost.processors * self.nodes.max(1));
-        // The kernel treats a CPU that runs only idle-priority threads as idle, so it schedules statements
-        // there as on any other CPU.
+        // Restricting a build to some CPUs does not reserve them for it. The kernel treats a CPU that runs
+        // only idle-priority build threads as idle, so it schedules statements there as on any other CPU.
         let (usable, free) = match cost.processors {
             0 => (threads, 1.0 - cost.load.powf(slots / threads)),
             _ => (threads.min(kept_to), 1.0 - cost.load),

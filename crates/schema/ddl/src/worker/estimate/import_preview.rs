@@ -188,9 +188,9 @@ fn sample_of(table: &TableInfo, rows: &KvBatch) -> Result<KvBatch> {
     Ok(sample)
 }
 
-/// Returns the factor from the sample, which is the fraction `share` of the first file, to all comparable
-/// files, and the number of other files. A file is comparable if it and the first file are both compressed or
-/// both uncompressed.
+/// Returns the factor that scales the sample up to the whole import, and the number of files that this factor
+/// does not cover. The sample is the fraction `share` of the first file. A file is covered if it and the
+/// first file are both compressed or both uncompressed.
 fn times_as_much(import: &ImportInto, share: f64) -> (f64, usize) {
     let Some(first) = import.first_file() else {
         return (0.0, 0);

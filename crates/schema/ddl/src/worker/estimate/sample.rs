@@ -318,7 +318,8 @@ mod tests {
         let places = spread(&range, 4);
         assert_eq!(places[0], range.start);
         for (place, id) in places.iter().zip([1_000, 1_250, 1_500, 1_750]) {
-            // A position may be longer than a row key, in which case it sorts just after that key.
+            // A sampling position may have more bytes than a row key, in which case it sorts just after that
+            // key.
             assert!(
                 place[..] >= key(id)[..] && place[..] < key(id + 1)[..],
                 "{place:?} for {id}"
