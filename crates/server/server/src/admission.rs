@@ -9,9 +9,9 @@ use ilmenite_base::open_file_limit;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-/// The maximum number of concurrent handshakes. A handshake takes milliseconds, so beyond this number the
-/// oldest ones are assumed to be stalled. The limit must be high enough for all clients of a large
-/// application to reconnect simultaneously.
+/// The maximum number of concurrent handshakes. A handshake takes only milliseconds, so when this many are in
+/// progress, the oldest ones are assumed to be stalled. The limit must be high enough for all clients of a
+/// large application to reconnect simultaneously.
 const HALF_OPEN_MAX: usize = 4096;
 /// The number of extra connections reserved for an administrator when `max_connections` is reached. See
 /// `Session::max_connections`.
@@ -49,7 +49,7 @@ struct ConnectionSlots {
 pub(crate) struct ConnectionSlot {
     places: Arc<Mutex<ConnectionSlots>>,
     begin: u64,
-    /// Cancelled when this connection is evicted in favour of a newer one.
+    /// Cancelled when this unauthenticated connection is evicted to make room for a newer one.
     pub displaced: CancellationToken,
 }
 

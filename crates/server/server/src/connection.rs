@@ -62,7 +62,8 @@ struct PreparedStatementState {
 }
 
 impl PreparedStatementState {
-    /// Discards the long data and any related error. Long data applies to a single execution.
+    /// Discards the parameter values received with `COM_STMT_SEND_LONG_DATA`, and any error from receiving
+    /// them. Those values apply to a single execution.
     fn reset(&mut self) {
         self.long_data = AHashMap::new();
         self.long_data_error = None;
@@ -195,8 +196,8 @@ impl Connection {
                     return CommandLoopExit::Closed;
                 }
             };
-            // Return to the scheduling lane for short statements, because the next command may be short even
-            // if this one was long.
+            // Move this task back to the runtime for short statements, because the next command may be short
+            // even if this one was long.
             lanes::change_to(Lane::Short);
             if !self.answer().await {
                 return CommandLoopExit::Closed;
@@ -335,8 +336,9 @@ impl Connection {
                 self.conclude(result.map(drop));
                 return Ok(());
             };
-            // Map the offset in the decoded text back to the original bytes by counting semicolons. This is
-            // safe because no client character set uses the semicolon byte inside a multi-byte character.
+            // Find where the statements that have not run yet start in the client's original bytes. `rest_at`
+            // is an offset in the decoded text, so map it back by counting semicolons. This is safe because
+            // no client character set uses the semicolon byte inside a multi-byte character.
             let semicolons = text[..rest_at].iter().filter(|byte| **byte == b';').count();
             sent = sent
                 .splitn(semicolons + 1, |byte| *byte == b';')

@@ -205,8 +205,9 @@ fn parse_hello(payload: Bytes) -> Result<ClientHello, MalformedPacket> {
     if capabilities.contains(CapabilityFlags::CLIENT_CONNECT_ATTRS) && !r.is_empty() {
         attributes = parse_attributes(&mut r)?;
     }
-    // MariaDB's progress reporting is accepted without being advertised. The server cannot advertise it,
-    // because MySQL clients give the same bit a different meaning.
+    // Enable progress reports for a MariaDB client that requests them, although the server did not advertise
+    // that capability. The server cannot advertise it, because MySQL clients give the same capability bit a
+    // different meaning.
     if attributes
         .iter()
         .any(|(name, value)| name == "_client_name" && value == "libmariadb")

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep};
 
-/// Tracks how long a connection has been waiting for a command. To avoid resetting the timer on every
-/// command, a timer that would fire too early is left alone and is rescheduled when it fires.
+/// Tracks how long a connection has been waiting for a command. Resetting the timer on every command would be
+/// costly, so the timer keeps its earlier deadline. If it fires before the current wait has timed out, it is
+/// rescheduled.
 pub(crate) struct IdleTimer {
     began: Instant,
     limit: Duration,

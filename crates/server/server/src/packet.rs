@@ -18,8 +18,8 @@ use crate::stream::{Stream, take_read};
 pub(crate) const PAYLOAD_MAX: usize = (1 << 24) - 1;
 /// The size at which the write buffer is flushed.
 const WRITE_BUFFER_BYTES: usize = 64 << 10;
-/// The number of leading bytes retained from a discarded payload: enough for the command code and the
-/// statement ID.
+/// The number of leading bytes retained from a payload that is discarded for lack of memory: enough for the
+/// command code and the statement ID.
 const BEGIN_BYTES: usize = 16;
 
 /// The reason why a packet could not be read.
@@ -51,7 +51,8 @@ pub(crate) struct PacketIo {
     stream: Stream,
     read: BytesMut,
     write: Vec<u8>,
-    /// The number of bytes at the start of `write` that have been passed to the stream or the compressor.
+    /// The number of bytes at the start of the write buffer that have already been passed to the stream or
+    /// the compressor.
     written: usize,
     sequence: u8,
     pub max_allowed_packet: usize,
@@ -174,8 +175,8 @@ impl PacketIo {
         }
     }
 
-    /// Advances the sequence number. As in MySQL, on a compressed connection the response continues from the
-    /// frame sequence number.
+    /// Advances the packet sequence number. On a compressed connection, it is set to the sequence number of
+    /// the next compressed frame instead, as in MySQL.
     fn count_on(&mut self) {
         self.sequence = match &self.compression {
             None => self.sequence.wrapping_add(1),

@@ -1,4 +1,5 @@
-//! HTTP requests between nodes. A node wakes another node with a POST to that node's status port.
+//! HTTP requests between nodes. A node notifies another node that shared state may have changed (a wake-up)
+//! with a POST to that node's status port.
 
 use std::time::Duration;
 
@@ -13,8 +14,8 @@ const IDLE: Duration = Duration::from_secs(60);
 
 /// Builds an HTTP client that keeps up to `idle_connections` idle connections to each node.
 pub(crate) fn client(idle_connections: usize) -> Result<reqwest::Client, String> {
-    // reqwest needs a TLS provider even for plain HTTP. An error only means that a provider is already
-    // installed.
+    // reqwest needs a TLS provider even for plain HTTP. Installing one fails only if a provider is already
+    // installed, so the error is ignored.
     let _ = rustls::crypto::ring::default_provider().install_default();
     reqwest::Client::builder()
         // Nodes connect to each other directly, regardless of proxy environment variables.

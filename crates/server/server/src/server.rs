@@ -264,7 +264,8 @@ async fn serve(
         .admission
         .is_full(Session::max_connections(&shared.engine, None))
     {
-        // The error replaces the greeting, and the client reports it as the reason why the connection failed.
+        // Send the "too many connections" error instead of the greeting. The client reports it as the reason
+        // why the connection failed.
         let error = Error::too_many_connections();
         io.put(|out| put_error(out, &error, Default::default(), None));
         io.shutdown().await;
@@ -314,8 +315,9 @@ async fn serve(
                 connection.session.close().await;
                 let hello = handshake::parse_change_user(payload, connection.capabilities)?;
                 let nonce = handshake::nonce();
-                // The scramble in `COM_CHANGE_USER` was computed for the old nonce, so always force an
-                // authentication switch with a new nonce.
+                // The client computed the password scramble in `COM_CHANGE_USER` from the nonce of its
+                // earlier login. Always force an authentication switch, so that the client must answer a new
+                // nonce.
                 let hello = ClientHello {
                     plugin: "none".into(),
                     ..hello

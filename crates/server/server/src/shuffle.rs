@@ -26,7 +26,8 @@ use crate::peers::{client, is_of_a_node};
 
 pub(crate) const PATH: &str = "/shuffle";
 const SALT_BYTES: usize = 16;
-/// The maximum request body size. A shuffle batch is much smaller unless a single index entry is very large.
+/// The maximum request body size. A batch of shuffled index entries is much smaller unless a single entry is
+/// very large.
 const MAX_BODY_BYTES: usize = 4 << 20;
 /// The maximum number of request bodies that are read concurrently. This limit and `BODY_TIMEOUT` are needed
 /// because a body is not charged to a memory budget while it is read.
@@ -77,8 +78,9 @@ pub(crate) struct HttpShuffle {
 impl HttpShuffle {
     pub(crate) fn new(engine: &NodeServices) -> Result<HttpShuffle, String> {
         Ok(HttpShuffle {
-            // The client is not shared with wake-up requests, because a connection is driven by the threads
-            // that opened it, and index build threads may be throttled.
+            // Use a separate HTTP client from the one that sends wake-up notifications to other nodes. A
+            // pooled connection is driven by the threads that opened it, so a wake-up could otherwise be
+            // delayed by throttled index build threads.
             client: client(IDLE_CONNECTIONS)?,
             secret: engine.secret().to_owned(),
             seal: ShuffleCipher::new(engine.shuffle_secret()),

@@ -199,8 +199,8 @@ impl ResultSink for Sink<'_> {
             return;
         }
         self.io.put(|out| {
-            // The packet has one string. It always reports stage 1 of 1, because the percentage covers the
-            // whole job.
+            // The header bytes declare one string (the phase name) and stage 1 of 1. There is only one stage
+            // because the percentage covers the whole job.
             out.extend_from_slice(&[0xff, 0xff, 0xff, 1, 1, 1]);
             out.extend_from_slice(&((percent * 1000.0) as u32).to_le_bytes()[..3]);
             put_lenenc_int(out, phase.len() as u64);

@@ -36,8 +36,8 @@ const TLS_HANDSHAKE: u8 = 22;
 
 type AcceptedStatusConnection = Option<(StatusConnection, Peer)>;
 
-/// A status port connection. Its I/O fails after it is evicted by newer connections or after the `UNANSWERED`
-/// timeout.
+/// A status port connection. Its reads and writes fail once it is evicted by newer connections, or once no
+/// response bytes have been written to it for the duration `UNANSWERED`.
 pub(crate) struct StatusConnection {
     stream: Stream,
     _place: ConnectionSlot,

@@ -17,8 +17,8 @@ const READ_BUFFER_KEPT_BYTES: usize = 256 << 10;
 
 /// Removes and returns the first `length` bytes of the read buffer.
 pub(crate) fn take_read(buffer: &mut BytesMut, length: usize) -> BytesMut {
-    // Check before splitting. Afterwards `capacity` reports only the remaining space, although the buffer
-    // still pins the whole allocation.
+    // Check the buffer's capacity before splitting bytes off it. Afterwards `capacity` reports only the
+    // remaining space, although the buffer still keeps the whole allocation alive.
     let is_large = buffer.capacity() > READ_BUFFER_KEPT_BYTES;
     let taken = buffer.split_to(length);
     if is_large && buffer.is_empty() {

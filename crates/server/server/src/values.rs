@@ -33,7 +33,8 @@ fn is_text(ft: &FieldType) -> bool {
 }
 
 /// Returns the character set to which a column's values must be converted, or `None` if they can be sent as
-/// stored. `collation` is the session's result collation, or `None` if the session wants each column's own.
+/// stored. `collation` is the session's result collation, or `None` if each column is sent in its own
+/// collation.
 pub(crate) fn conversion(ft: &FieldType, collation: Option<Collation>) -> Option<&'static Charset> {
     let wanted = collation.filter(|collation| !collation.is_binary());
     let charset = wanted.unwrap_or(ft.collation).charset();
@@ -41,7 +42,8 @@ pub(crate) fn conversion(ft: &FieldType, collation: Option<Collation>) -> Option
     (is_text(ft) && !as_kept).then_some(charset)
 }
 
-/// Appends a column definition. `collation` has the same meaning as in [`conversion`].
+/// Appends a column definition. `collation` is the session's result collation, or `None` if each column is
+/// sent in its own collation.
 pub(crate) fn put_column(out: &mut Vec<u8>, column: &ResultColumn, collation: Option<Collation>) {
     let ft = &column.field_type;
     let names = collation.map(Collation::charset);
@@ -97,9 +99,9 @@ fn flags(column: &ResultColumn, is_text: bool) -> FieldFlags {
         _ if ft.is_blob() => flags.set(FieldFlags::BLOB, true),
         _ => numeric = ft.is_integer(),
     }
-    // As in MySQL, computed numbers have the BINARY flag and numeric table columns do not. Text never has the
-    // flag here. MySQL sets it for `_bin` collations, which makes some clients return bytes instead of
-    // strings, and a `_bin` collation is Ilmenite's default.
+    // As in MySQL, computed numbers have the BINARY flag and numeric table columns do not. Unlike in MySQL,
+    // text with a `_bin` collation does not have the flag. The flag makes some clients return bytes instead
+    // of strings, which would affect most text because Ilmenite's default collation is a `_bin` collation.
     let is_column = !column.original_name.is_empty();
     flags.set(FieldFlags::BINARY, !(is_text || numeric && is_column));
     flags

@@ -30,8 +30,8 @@ const RETRY: RetryPolicy = RetryPolicy {
     base_delay: Duration::from_millis(500),
     max_delay: Duration::from_secs(30),
 };
-/// The age in milliseconds after which an event is dropped without an attempt. This bounds the queue when the
-/// target is unreachable.
+/// The age in milliseconds after which a queued webhook event is dropped without a delivery attempt. This
+/// bounds the queue when the webhook is unreachable.
 const STALE_MS: u64 = 3_600_000;
 
 static EVENTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
@@ -44,8 +44,8 @@ static EVENTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
 
 /// Delivers events and detects delayed jobs until the server stops.
 pub(crate) async fn run(engine: Arc<NodeServices>, stop: CancellationToken) {
-    // The two loops run concurrently, so that a hanging target does not prevent delayed jobs from being
-    // detected.
+    // Event delivery and the check for delayed jobs run concurrently, so that a hanging webhook does not
+    // prevent delayed jobs from being detected.
     stop.run_until_cancelled(futures::future::join(
         look_for_delays(&engine),
         deliver_all(&engine),
@@ -132,9 +132,10 @@ async fn message(engine: &NodeServices, event: &JobEvent) -> Result<String> {
 async fn post(to: &WebhookTarget, body: &str) -> Result<()> {
     // The client is created lazily, because creating it loads the system's certificates.
     static CLIENT: LazyLock<reqwest::Result<reqwest::Client>> = LazyLock::new(|| {
-        // An error only means that a TLS provider is already installed.
+        // Installing the TLS provider fails only if one is already installed, so the error is ignored.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        // Redirects and proxies are disabled, because they would bypass the check of the target's address.
+        // Redirects and proxies are disabled, because they would bypass the check that the webhook's IP
+        // address is permitted.
         let direct = reqwest::Client::builder().redirect(Policy::none()).no_proxy();
         direct
             .dns_resolver(Arc::new(PermittedAddresses))

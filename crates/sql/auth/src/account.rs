@@ -197,7 +197,7 @@ impl Account {
         (self.user.clone(), self.host.clone())
     }
 
-    /// Returns the change that stores this account.
+    /// Converts this account into an `AccountChange` that writes it to the catalog.
     pub fn written(self) -> AccountChange {
         (self.user.clone(), self.host.clone(), Some(self))
     }
@@ -231,7 +231,8 @@ impl Account {
         format!("{}@{host}", user.replace('%', "%25").replace('@', "%40"))
     }
 
-    /// Returns the account's legacy, unescaped row key, if it differs from the current key.
+    /// Returns the key under which older versions stored the account's catalog row, without escaping the user
+    /// name. Returns `None` if that key equals the current key.
     fn key_of_old(user: &str, host: &str) -> Option<String> {
         user.contains(['%', '@']).then(|| format!("{user}@{host}"))
     }
@@ -265,8 +266,9 @@ impl Account {
             .collect())
     }
 
-    /// Atomically stores (`Some`) or deletes (`None`) accounts. Returns `false` and writes nothing if the
-    /// stored settings have changed since `mark`.
+    /// Atomically stores (`Some`) or deletes (`None`) accounts. `mark` is the version of the stored settings
+    /// that the caller read. Returns `false` and writes nothing if the settings have changed since that
+    /// version.
     pub async fn store(
         catalog: &Catalog,
         mark: Option<&SettingsMark>,

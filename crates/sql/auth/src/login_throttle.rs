@@ -16,16 +16,17 @@ use tokio::time::Instant;
 /// allowance for all users at one address.
 const FREE_OF_USER: u32 = 3;
 const FREE_OF_ADDRESS: u32 = 30;
-/// The initial delay. Each further failure doubles it up to `WAIT_MAX`, which fits within the handshake
-/// timeout.
+/// The initial delay of a throttled login. Each further failed login doubles the delay up to `WAIT_MAX`,
+/// which fits within the handshake timeout.
 const WAIT: Duration = Duration::from_millis(50);
 const WAIT_MAX: Duration = Duration::from_secs(4);
 /// The maximum time that a login waits behind other throttled logins.
 const PATIENCE: Duration = Duration::from_secs(8);
 const LOOK: Duration = Duration::from_millis(250);
-/// Failures are forgotten after this long without a new failure.
+/// Failed logins are forgotten after this long without a new failure.
 const MEMORY: Duration = Duration::from_secs(600);
-/// The maximum number of records in each of the two generations.
+/// The maximum number of failed login records in each of the two generations (young and old) of
+/// `LoginFailureRecords`.
 const GENERATION: usize = 4096;
 
 /// The key of a failure record: a client address and a user name. `None` stands for all users at that
@@ -67,7 +68,8 @@ impl LoginFailureRecords {
         self.young.insert(who, LoginFailureRecord { failures, last });
     }
 
-    /// Returns the records that throttle this login, each with its required interval between attempts.
+    /// Returns the failure records (of the user and of the address) that throttle this login, each with the
+    /// interval that it requires between attempts.
     fn brakes(&self, address: IpAddr, user: &str) -> Vec<(LoginThrottleKey, LoginFailureRecord, Duration)> {
         let own = (address, Some(user.to_string()));
         if self.get(&own).is_some_and(|record| record.failures == 0) {
@@ -81,8 +83,8 @@ impl LoginFailureRecords {
         both.into_iter().filter_map(brake).collect()
     }
 
-    /// Returns the time until the next attempt is permitted. If that time is zero, the attempt is claimed for
-    /// the caller.
+    /// Returns the time until the next login attempt is permitted. If that time is zero, the caller's attempt
+    /// is recorded, so that concurrent logins must wait for the next interval.
     fn take_turn(&mut self, address: IpAddr, user: &str) -> Duration {
         let wait = self.wait(address, user, Instant::now());
         if wait.is_zero() {
@@ -173,7 +175,8 @@ mod tests {
         let mut turns = futures::future::join_all([false; 4].map(login)).await;
         turns.sort_unstable();
         assert_eq!(turns, [None, None, Some(4), Some(8)]);
-        // This simulates a connection pool whose password has been corrected.
+        // Twenty concurrent logins with the right password simulate a connection pool whose password has been
+        // corrected. The first success must release all the others.
         assert_eq!(
             futures::future::join_all([true; 20].map(login)).await,
             [Some(12); 20]

@@ -16,8 +16,8 @@ pub(crate) fn covers(pattern: &str, other: &str) -> bool {
 
 fn stands_for(pattern: &[Part], text: &[Part]) -> bool {
     let (mut at, mut here) = (0, 0);
-    // The backtracking point: the position of the last `%` in the pattern, and how far into the text it has
-    // matched.
+    // The backtracking point: the position of the last `%` in the pattern, and the position in the text up to
+    // which that `%` has matched.
     let mut last = None;
     while here < text.len() {
         match pattern.get(at) {

@@ -46,8 +46,8 @@ async fn change(
     let now_ms = engine.store.timestamp().await?.millis();
     let mut attempts = CHANGE.begin();
     loop {
-        // Always reload first, because even a no-op or an error must reflect changes that another node has
-        // just made.
+        // Always reload the accounts first. Even a statement that fails or changes nothing must base that
+        // outcome on changes that another node has just made.
         engine.load_settings().await?;
         let mark = engine.accounts_mark();
         let (operation, changes) = compute(ctx, now_ms)?;
@@ -312,7 +312,7 @@ fn create(
         account.password.changed(now_ms);
         account.required = required.clone();
         apply(&mut account, options, now_ms)?;
-        // The default roles of a new user are also granted to that user.
+        // The roles in CREATE USER … DEFAULT ROLE are also granted to the new user.
         account.gain_roles(&roles, false);
         account.default_roles.clone_from(&roles);
         changes.push(account.written());

@@ -251,10 +251,11 @@ async fn wait_for(ctx: &SessionContext, ids: &[JobId]) -> Result<RowSet> {
     Ok(job_results(results))
 }
 
-/// Tells the given jobs to run to completion, waits for them, and returns the outcome of each.
+/// Requests completion of the given postponed jobs (ADMIN COMPLETE DDL JOBS), waits for them, and returns the
+/// outcome of each.
 async fn complete(ctx: &SessionContext, ids: &[JobId]) -> Result<RowSet> {
-    // With table locks held this would deadlock: the job would wait for the session's locks while the session
-    // waits for the job.
+    // Reject the statement if the session holds table locks, because it could deadlock: the job would wait
+    // for the session's locks while the session waits for the job.
     ctx.table_locks.check_none()?;
     let mut results = ctx.engine.ddl.complete(ids).await;
     for (id, result) in &mut results {

@@ -122,7 +122,8 @@ async fn gather(
         memory_bytes: memory.bytes(),
         cancel: ctx.statement.cancel.clone(),
     };
-    // Move to the lane for long statements, because this task merges the partial statistics from other nodes.
+    // Move this task to the runtime for long statements, because it merges the partial statistics from other
+    // nodes.
     lanes::change_to(Lane::Long);
     tokio::task::yield_now().await;
     let statement = ctx.statement.clone();
@@ -157,8 +158,8 @@ pub(crate) async fn analyze(
     }
     let detail = detail(ctx, options);
     let found = if matches!(options.only, Some(AnalyzeSelection::Indexes(_))) {
-        // The table is not marked as analyzed, because the statistics of its other columns remain as stale as
-        // before.
+        // Only indexed columns are analyzed here. The table is not marked as analyzed, because the statistics
+        // of its other columns remain as stale as before.
         let found = gather(ctx, table, only, detail).await?;
         keep_changed(ctx, table, &found).await?;
         found

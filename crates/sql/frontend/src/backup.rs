@@ -219,9 +219,9 @@ async fn back_up(
         .await
 }
 
-/// Chooses the earlier backup with which an incremental backup at `snapshot` shares data files, and returns
-/// its snapshot timestamp. That is the backup at `named` if given, otherwise the newest backup in the
-/// destination, if there is one.
+/// Chooses the base of an incremental backup taken at `snapshot`: the earlier backup whose data files it
+/// reuses. Returns the base's snapshot timestamp. The base is the backup at `named` if given, otherwise the
+/// newest backup in the destination, if there is one.
 async fn follows(
     storage: &ilmenite_objstore::ObjectStorage,
     named: Option<Timestamp>,
@@ -323,7 +323,8 @@ async fn restore(
     if task.is_ok()
         && let Err(error) = count_rows(ctx, &manifest, &ids).await
     {
-        // Only a warning: the tables have been restored regardless.
+        // A failure to schedule auto-analyze is only a warning, because the tables have already been
+        // restored.
         tracing::warn!(%error, "cannot schedule auto-analyze for the restored tables; they will be analyzed after they are \
              next modified");
     }
@@ -341,7 +342,8 @@ async fn restore(
     }
 }
 
-/// Restores the backup's settings. They replace settings of the same name and leave all others unchanged.
+/// Restores the settings (accounts, global variables and plan bindings) that the backup contains. They
+/// replace settings of the same name and leave all others unchanged.
 async fn put_settings(ctx: &SessionContext, manifest: &Manifest) -> Result<()> {
     for (of, values) in &manifest.settings {
         let values = values
@@ -397,7 +399,8 @@ fn choose(
 fn check_restorable(ctx: &SessionContext, manifest: &Manifest) -> Result<()> {
     let own = &ctx.privileges;
     for database in &manifest.databases {
-        // `mysql` is treated as an ordinary database, as in CREATE TABLE.
+        // Reject a restore into a virtual schema such as `information_schema`. The exception is `mysql`,
+        // which is treated as an ordinary database, as in CREATE TABLE.
         if virtual_schema(&database.info.name.lower).is_some_and(|name| name != "mysql") {
             return Err(Error::db_access_denied(&ctx.user, &ctx.host, &database.info.name));
         }
@@ -441,8 +444,9 @@ fn adopt(ctx: &mut SessionContext, manifest: &Manifest, ids: &TableIdMapping) ->
     for database in databases.clone() {
         for table in &database.tables {
             let (mut table, mut left_out) = renumbered(table, ids, &names, &database.info.name);
-            // Drop a foreign key whose parent table was missing at backup time but exists here. Such a key is
-            // only resolved when its parent is created, so it would stay unresolved forever.
+            // Drop a foreign key whose parent table was missing at backup time but already exists in this
+            // cluster. A foreign key is linked to a missing parent only when that parent is created, so this
+            // key would stay unlinked forever.
             let late = table.table.foreign_keys.own.extract_if(.., |key| {
                 key.parent.is_none() && view.table(&key.ref_schema.lower, &key.ref_table.lower).is_some()
             });
@@ -458,8 +462,8 @@ fn adopt(ctx: &mut SessionContext, manifest: &Manifest, ids: &TableIdMapping) ->
             tables.push(table);
         }
     }
-    // A foreign key that was still being added is absent from the backup, but its parent table may already
-    // list it. Remove those dangling references.
+    // A foreign key that was still being added at backup time is absent from the backup, but its parent table
+    // may already list it as a referencing key. Remove those dangling references.
     let own = tables
         .iter()
         .flat_map(|AdoptTable { table, .. }| table.foreign_keys.own.iter().map(|key| (table.id, key.id)));

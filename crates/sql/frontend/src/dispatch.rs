@@ -167,8 +167,8 @@ impl Session {
             );
             Err(Error::bug(format!("internal error: {text}")))
         });
-        // An interrupted expression does not know the cause, so substitute the error for the actual stop
-        // reason.
+        // An interrupted expression returns a generic error, because it does not know why it was interrupted.
+        // Replace that error with the one for the statement's actual stop reason.
         let result = match result {
             Err(e) if e.code == code::query_interrupted && statement.stop_reason().is_some() => {
                 Err(statement.stop_error())
@@ -214,8 +214,9 @@ impl Session {
             parsed.statement,
             Statement::Query(_) | Statement::QueryInto { .. }
         );
-        // Only application statements count towards the latency target. Otherwise a long DDL statement would
-        // throttle its own index build.
+        // Index builds are throttled to keep statement latency below a target, and only queries, DML and
+        // transaction statements count towards that latency. Otherwise a long DDL statement would throttle
+        // its own index build.
         if is_query || matches!(parsed.statement, Statement::Transaction(_)) {
             pacing::note_took(took);
         }

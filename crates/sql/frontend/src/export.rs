@@ -66,8 +66,9 @@ pub(crate) async fn run(
     let (snapshot, exported) = match &export.of {
         ExportSelection::Tables(of) => {
             let spec = write_definitions(ctx, export, of, layout, &storage).await;
-            // The lock can be released, because the definition files make the destination non-empty and so
-            // exclude other exports. The task may outlive the session.
+            // Release the export lock now instead of after the data is written, because the task that writes
+            // the data may outlive the session. The schema definition files already exclude other exports,
+            // which require an empty destination.
             release(&storage).await;
             let spec = spec?;
             (Some(spec.snapshot), tables(ctx, export, spec).await?)
@@ -182,7 +183,8 @@ async fn claim(ctx: &SessionContext, storage: &ObjectStorage) -> Result<()> {
     if !is_own.map_err(|error| export_failed(ctx, error))? {
         take_over(ctx, storage, own).await?;
     }
-    // Never delete existing files, because a stale lock does not prove that they belong to its export.
+    // Never delete files found in the destination, even after taking over a stale export lock, because the
+    // files may not belong to the export that left the lock.
     let taken = |name: &str| {
         Error::export_failed(format!(
             "the destination is not empty: it contains '{name}'; empty it or choose another destination"
@@ -315,8 +317,8 @@ async fn definitions(
         files.push((format!("{stem}-schema-create.sql"), format!("{create};\n")));
         for table in tables {
             ctx.check(Privilege::Select, name, &table.name.original)?;
-            // Privileges are granted by name, and at the snapshot this name belonged to a different table, so
-            // SELECT is not sufficient.
+            // If the table at the export's snapshot is not the table that has this name now, also require
+            // BACKUP_ADMIN. Privileges are granted by name, so SELECT covers only the current table.
             if view
                 .table(name, &table.name.lower)
                 .is_none_or(|now| now.id != table.id)

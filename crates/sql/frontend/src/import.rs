@@ -129,8 +129,8 @@ pub(crate) async fn explain_import(ctx: &SessionContext, import: &ImportInto) ->
     Ok(rows)
 }
 
-/// Samples the first rows and previews the import. An error in the sampled rows is added to the preview's
-/// `refusals` and does not fail the call.
+/// Samples the first rows of the files and previews the import. An error in the sampled rows does not fail
+/// the call. It is added to `refusals`, the preview's list of reasons why the import would fail.
 pub(crate) async fn look(ctx: &SessionContext, request: &JobRequest) -> Result<ImportPreview> {
     let (first, wrong) = match first_rows(ctx, request.statement.as_import()?, false).await {
         Ok(first) => (first, None),
@@ -176,7 +176,8 @@ pub(crate) async fn job_of(
         found: Default::default(),
     };
     if let Some(name) = job.conflicts_name() {
-        // Creating the conflict table requires the same privileges as CREATE TABLE … SELECT.
+        // Creating the table that captures rows with duplicate keys requires the same privileges as CREATE
+        // TABLE … SELECT.
         for privilege in [Privilege::Create, Privilege::Insert] {
             ctx.check(privilege, &name.schema.original, &name.table.original)?;
         }
@@ -208,8 +209,8 @@ pub(crate) async fn submit(
 async fn precheck(ctx: &SessionContext, request: &JobRequest) -> Result<()> {
     let job = request.statement.as_import()?;
     let first = first_rows(ctx, job, true).await?;
-    // Skip the preview for an import that runs on behalf of LOAD DATA. If that import is not possible, it is
-    // abandoned without an error to the user.
+    // Skip the preview for an import that runs on behalf of LOAD DATA. If that import fails, LOAD DATA falls
+    // back to an ordinary transaction, so there is no error to report early.
     if job.load_into.is_some() {
         return Ok(());
     }
@@ -273,7 +274,8 @@ fn check_uri(ctx: &SessionContext, uri: &str) -> Result<()> {
 /// Checks each matched local file. Even in an allowed directory, a file may belong to the server or be a
 /// symlink that points outside.
 fn check_found(ctx: &SessionContext, job: &Import) -> Result<()> {
-    // For object storage, the local path names the credentials file and not a source directory.
+    // Only a local source directory needs checking. For an object storage URI, `local_path` returns the
+    // credentials file instead, which is skipped here.
     let Some(directory) = local_path(&job.uri)?.filter(|path| path.is_dir()) else {
         return Ok(());
     };
@@ -295,7 +297,8 @@ fn check_target(ctx: &SessionContext, load: &mut LoadData) -> Result<TableName> 
         return Err(Error::unsupported_ddl("IMPORT INTO a temporary table"));
     }
     if ctx.table_locks.hold() {
-        // The job's workers write the rows, and they would block on this session's table locks.
+        // Reject the import while the session holds table locks, because the job's workers write the rows and
+        // would block on those locks.
         return Err(Error::lock_or_active_transaction());
     }
     if ctx

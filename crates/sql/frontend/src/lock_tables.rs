@@ -66,8 +66,8 @@ pub(crate) async fn lock_tables(ctx: &mut SessionContext, tables: &[(ParsedName,
     Ok(())
 }
 
-/// Returns the tables that foreign key cascades from write-locked tables can modify. They must be
-/// write-locked too, so that no other session relies on their being unchanged.
+/// Returns the tables that foreign key cascades from write-locked tables can modify. These tables must be
+/// write-locked too, because otherwise a cascade could change a table that another session has locked.
 fn cascaded(view: &SchemaView, tables: &[(TableName, LockMode)]) -> Vec<(TableName, LockMode)> {
     let written = tables.iter().filter(|(_, mode)| *mode == LockMode::Write);
     let mut open =
@@ -170,7 +170,8 @@ pub(crate) async fn abandon(ctx: &mut SessionContext) {
     let engine = &ctx.engine;
     let released = async {
         let job = release(engine, ctx.txn.session_id()).await?;
-        // Wait for the release, because a new session may take over the same connection and its ID.
+        // Wait until the table locks are released. They are held under the connection ID, which a new session
+        // on the same connection may reuse.
         let stop = CancellationToken::new();
         drop(tokio::time::timeout(RELEASE_TIME, engine.ddl.wait(job, &stop)).await);
         Ok::<_, Error>(())

@@ -27,8 +27,8 @@ pub struct PreparedInfo {
     pub columns: Arc<[ResultColumn]>,
 }
 
-/// The estimated base memory cost of a prepared statement. `PLAN_BYTES_A_BYTE` is added for each byte of SQL
-/// text up to `SMALL_TEXT_BYTES`; longer texts are accounted for separately.
+/// The estimated base memory cost of a prepared statement, in bytes. `PLAN_BYTES_A_BYTE` bytes are added for
+/// each byte of SQL text up to `SMALL_TEXT_BYTES`; the memory of longer texts is tracked separately.
 const PLAN_BYTES: u64 = 4 << 10;
 const PLAN_BYTES_A_BYTE: u64 = 50;
 const SMALL_TEXT_BYTES: usize = 4 << 10;
@@ -127,7 +127,8 @@ impl Session {
         self.ctx.renew_statement(Arc::default());
         let prepared = self.make(text).await?;
         let parsed = prepared.parsed();
-        // Describing the result columns also pins tables, so record which statement holds the pins.
+        // Describing the result columns takes metadata locks on the statement's tables. Record the SQL text,
+        // so that it can be shown if those locks block a schema change.
         self.ctx.txn.set_statement(parsed.text.clone());
         let columns = match &parsed.statement {
             Statement::Query(query) => describe(&mut self.ctx, query).await?,

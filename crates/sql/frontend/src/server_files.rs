@@ -46,7 +46,8 @@ fn real_path(path: &Path) -> Option<PathBuf> {
         if let Ok(real) = at.canonicalize() {
             return Some(missing.iter().rev().fold(real, |path, name| path.join(name)));
         }
-        // A `..` after a missing component has no file name, so such a path is rejected.
+        // `file_name` returns `None` for `..`, so a path with `..` after a component that does not exist is
+        // rejected.
         missing.push(at.file_name()?);
         at = at.parent()?;
     }

@@ -56,17 +56,18 @@ pub struct Session {
     /// The statement summary recorder. `None` for internal and monitoring sessions, whose statements do not
     /// count as application load.
     pub(crate) recorder: Option<Recorder>,
-    /// The accounts generation at which the session's privileges were loaded. `None` for an internal session,
-    /// which has no account.
+    /// The value of the node's account change counter when the session's privileges were loaded. `None` for
+    /// an internal session, which has no account.
     accounts_generation: Option<u64>,
-    /// If the session logged in with an expired password, the time when that password was set. Other
-    /// statements are rejected until the password changes.
+    /// If the session logged in with an expired password, the time when that password was set. Until the
+    /// password changes, the session may only run statements that change it.
     expired_password: Option<u64>,
     /// The ID of the account that the session logged in to.
     account_id: u64,
     /// Whether the session has released its connection ID, which another session may then be using.
     is_closed: bool,
-    /// The collation from the handshake. `COM_RESET_CONNECTION` applies it and `interactive` again.
+    /// The collation ID from the client's handshake. It is retained, like the `interactive` flag, so that
+    /// `COM_RESET_CONNECTION` can initialize the session variables again.
     collation: u16,
     interactive: bool,
 }
@@ -75,7 +76,8 @@ impl Session {
     /// Opens a session for an authenticated client. Fails with error 1049 if the requested database does not
     /// exist.
     pub async fn open(engine: &Arc<NodeServices>, info: ConnectionInfo) -> Result<Session> {
-        // Read the generation before the accounts, so that the first statement notices any later change.
+        // Read the account change counter before the accounts, so that the first statement notices any later
+        // change.
         let accounts_generation = Some(engine.accounts_generation());
         let accounts = engine.accounts();
         let account = &info.account.account;
@@ -439,8 +441,8 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<Option<usize>> {
         let (mode, vars) = (self.ctx.lex_mode(), &self.ctx.vars);
-        // Replacing literals with parameters is only safe if the character sets need no conversion, because
-        // literals are converted and parameters are not.
+        // The non-prepared plan cache replaces literals with parameters. That is safe only if the character
+        // sets need no conversion, because literals are converted and parameters are not.
         let may_keep =
             vars.keeps_text_plans && mode.charset.is_none() && vars.collation_connection.charset().is_kept();
         let Some(Template {
@@ -511,8 +513,9 @@ impl Session {
             if i > 0 {
                 let own = text.get(at..statement.next_at).unwrap_or(&text[at..]);
                 let mut now = self.ctx.lex_mode();
-                // Dumps switch the character set around every table. ASCII text is the same in all character
-                // sets, so it does not need to be parsed again.
+                // Ignore a change of client character set if the next statement is pure ASCII, which parses
+                // identically in all of them. This avoids repeated parsing of SQL dumps, which switch the
+                // character set around every table.
                 if own.is_ascii() {
                     now.charset = mode.charset;
                 }

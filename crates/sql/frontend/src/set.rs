@@ -189,7 +189,8 @@ async fn variable(
         SetExpr::Expr(expr) => SetValue::from_datum(&evaluate(ctx, expr, params).await?),
     };
     if value == SetValue::Default {
-        // The paired variable is reset too, because the two defaults are consistent with each other.
+        // Also reset the variable that is set together with this one, such as a character set's collation.
+        // The defaults of such a pair are consistent with each other.
         let paired = companion(&ctx.vars, def.name, def.default).and_then(|(other, _)| position(other));
         for at in paired.into_iter().chain([at]) {
             changes.push(match global {
@@ -228,8 +229,8 @@ async fn variable(
             VariableEffect::None => ctx.warnings.warn(&Error::variable_without_effect(def.name)),
         }
     }
-    // Any session may lower its quota. Raising it above the global value requires the privilege to change
-    // that global value.
+    // Any session may lower its memory quota. Raising it above the global value requires the privilege to
+    // change that global value.
     if def.name == "tidb_mem_quota_query" && quota(&text) > quota(&ctx.engine.globals.get(def.name)) {
         ctx.check(Privilege::SystemVariablesAdmin, "", "")?;
     }
@@ -437,7 +438,8 @@ async fn set_global(ctx: &mut SessionContext, at: usize, text: Option<&str>) -> 
         .catalog
         .put_settings(Settings::Variables, vec![(def.name.to_string(), stored)])
         .await?;
-    // Reload the settings on every node instead of setting the value directly. A reload also updates all
-    // dependent state, and cannot be overwritten by a reload that started earlier.
+    // Make every node, including this one, reload the stored settings instead of setting the value in memory.
+    // A reload also updates all dependent state, and its result cannot be overwritten by a reload that
+    // started earlier.
     ctx.spread_settings().await
 }

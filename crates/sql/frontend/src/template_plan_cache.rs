@@ -1,8 +1,9 @@
 //! The plan cache for non-prepared statements. Most drivers send each statement as text with different
 //! literals instead of preparing it.
 //!
-//! A statement's template is its text with the literals replaced by parameters. After a statement's plan has
-//! proved suitable for any values, later statements with the same template run as if they had been prepared.
+//! A statement's template is its text with the literals replaced by parameters. If a statement's plan is
+//! valid for any literal values, such as a lookup by unique key, later statements with the same template run
+//! as if they had been prepared.
 
 use std::sync::Arc;
 
@@ -25,17 +26,17 @@ pub(crate) struct CachedTemplate {
 
 #[derive(Default)]
 pub(crate) struct TemplatePlanCache {
-    /// The cached statements by template. `None` marks a template whose parameterized plan turned out not to
-    /// suit all values.
+    /// The cached statements, keyed by template (SQL text with literals replaced by parameters). `None` marks
+    /// a template that cannot be cached because its plan is not valid for all parameter values.
     kept: AHashMap<(LexMode, Vec<u8>), Option<Box<CachedTemplate>>>,
     bytes: u64,
-    /// Whether the running statement's plan suits any literal values. `Some` only while a statement that has
-    /// a template is running.
+    /// Whether the running statement's plan is valid for any literal values, so that it can be cached. `Some`
+    /// only while a statement whose literals can be replaced by parameters is running.
     pub suits: Option<bool>,
 }
 
 impl TemplatePlanCache {
-    /// Records whether the plan that has just run suits any literal values.
+    /// Records whether the plan that has just run is valid for any literal values, so that it can be cached.
     pub(crate) fn note(&mut self, plan: Option<&PlannedStatement>) {
         if let Some(suits) = &mut self.suits {
             *suits = plan.is_some_and(PlannedStatement::suits_any_values);

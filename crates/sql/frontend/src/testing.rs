@@ -155,8 +155,8 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
         true => ctx.warnings.keep(),
         false => ctx.warnings.clear(),
     }
-    // The statement context is reused so that a test can kill the statement from another task. The SQL text
-    // is not recorded while a test holds a reference to the context.
+    // The statement context is reused so that a test can kill the statement from another task. While a test
+    // holds a reference to the context, the context cannot be modified, so the SQL text is not recorded.
     if let Some(statement) = Arc::get_mut(&mut ctx.statement) {
         statement.text = parsed.text.clone();
     }

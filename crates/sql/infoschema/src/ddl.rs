@@ -149,7 +149,8 @@ fn sees(ctx: &SessionContext, database: &str, table: &str) -> bool {
 }
 
 /// Returns whether the job belongs to a dropped database whose name has been reused. Privileges on that name
-/// apply only to the new database. The ids are comparable because jobs and databases share one id counter.
+/// apply only to the new database. Jobs and databases share one id counter, so a database with a higher id
+/// than the job was created after it.
 fn is_of_earlier_database(ctx: &SessionContext, job: &JobRow) -> bool {
     let view = ctx.engine.catalog.view();
     view.schema(&job.db_name)
@@ -223,7 +224,8 @@ fn job_row(ctx: &SessionContext, job: JobRow, blocked_by: Option<String>) -> Row
         job.undone_by.map_or(Datum::Null, Datum::Int),
         maybe_text(job.offers),
     ]);
-    // Other users' names and the latency of their statements require PROCESS, as in the process list.
+    // Showing the name of another user who submitted the job, or the latency of other users' statements,
+    // requires PROCESS, as in the process list.
     let submitter = job.submitted_by.rsplit_once('@').map(|(user, _)| user);
     let sees_submitter = submitter.is_some_and(|user| ctx.only_of().is_none_or(|own| own == user));
     let baseline = job.baseline_p99_micros.filter(|_| ctx.only_of().is_none());
@@ -247,7 +249,8 @@ fn pauses_json(pauses: &[(u64, Option<u64>)]) -> Option<String> {
     Some(format!("[{pairs}]"))
 }
 
-/// Returns the four cost columns: index bytes, objects, object requests and seconds.
+/// Returns the four columns that show an index build's cost: index bytes, objects written to object storage,
+/// object storage requests and seconds.
 fn cost_columns(cost: Option<BuildCost>) -> [Datum; 4] {
     let Some(cost) = cost else {
         return [Datum::Null, Datum::Null, Datum::Null, Datum::Null];
@@ -256,7 +259,8 @@ fn cost_columns(cost: Option<BuildCost>) -> [Datum; 4] {
         Datum::UInt(cost.bytes),
         Datum::UInt(cost.objects),
         Datum::UInt(cost.requests),
-        // Zero means that the job is still running or the duration is unknown.
+        // A duration of zero means that the job is still running or that the duration is unknown, so show
+        // NULL.
         match cost.seconds {
             0.0 => Datum::Null,
             seconds => Datum::Double(seconds),
@@ -453,8 +457,8 @@ fn conflicts<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFutur
     .boxed()
 }
 
-/// Reads the current value of one of a conflict's rows, if the row still exists and the user may select it.
-/// Rows are read on demand so that the job history never retains a copy of a deleted row.
+/// Reads the current value of one of the rows in a duplicate key conflict, if the row still exists and the
+/// user may select it. Rows are read on demand so that the job history never retains a copy of a deleted row.
 async fn row_of(ctx: &SessionContext, conflict: &ConflictRow, nth: usize) -> Result<Option<String>> {
     let (store, view, id) = (&ctx.engine.store, ctx.engine.catalog.view(), conflict.table_id);
     let (Some(key), Some(schema), Some(table)) =
@@ -462,8 +466,9 @@ async fn row_of(ctx: &SessionContext, conflict: &ConflictRow, nth: usize) -> Res
     else {
         return Ok(None);
     };
-    // Check again, because the table may have been renamed or the row's partition exchanged into another
-    // table.
+    // Check SELECT again on the table's current name, and check that the row still belongs to the table.
+    // Since the conflict was recorded, the table may have been renamed or the row's partition exchanged into
+    // another table.
     let grants = &ctx.privileges.grants;
     let is_its = table.physical_ids().any(|own| Some(own) == decode_table_id(key));
     let may_select = grants.has(Privilege::Select, &schema.name.original, &table.name.original);

@@ -1,11 +1,11 @@
-//! Lists a table's indexes and constraints as users see them. Only public indexes are included, and the
-//! primary key is listed even if it is the row handle.
+//! Lists a table's indexes and constraints as users see them. Only public indexes are included. The primary
+//! key is listed even if it is the row key and has no separate index.
 
 use ilmenite_catalog::{CheckInfo, ColumnInfo, ForeignKey, IndexId, SchemaState, TableInfo};
 
 /// An index or primary key, as shown to users.
 pub(crate) struct Key<'a> {
-    /// The index id, or 0 for a primary key that is the row handle.
+    /// The index id, or 0 for a primary key that is the row key and has no separate index.
     pub id: IndexId,
     pub name: &'a str,
     pub unique: bool,

@@ -64,7 +64,8 @@ pub fn resolve(schema: &str, table: &str) -> Option<Arc<Table>> {
     REGISTRY.by_name.get(&(schema, table.to_lowercase())).cloned()
 }
 
-/// The virtual tables of this crate, in the form in which a node receives them at startup.
+/// The implementation of `VirtualTables` that gives sessions access to this crate's virtual tables. It is
+/// passed to a node at startup.
 pub struct SystemTables;
 
 #[async_trait]

@@ -112,7 +112,8 @@ struct TableSizeEstimate {
 impl TableSizeEstimate {
     async fn of(ctx: &SessionContext, table: &TableInfo) -> Result<TableSizeEstimate> {
         let mut size = TableSizeEstimate::default();
-        // For a partitioned table, the keys under the table's own id belong to global indexes.
+        // For a partitioned table, also measure the keys under the table's own id, which belong to its global
+        // indexes.
         let mut sizes = stream::iter(table.ids_in_keys())
             .map(|id| TableSizeEstimate::of_one(ctx, id))
             .buffer_unordered(MEASURED_AT_ONCE);

@@ -7,8 +7,8 @@
 //! - `i/analyze/<task>` holds the ID of the requesting node.
 //! - `i/analyze/<task><ordinal u32><chunk u32>` holds one chunk of a subtask's partial statistics.
 //!
-//! Partial statistics are written only while the first key exists. Cleanup therefore deletes that key first,
-//! and then the chunks together with the task. The requesting node normally cleans up, and
+//! Partial statistics are written only while `i/analyze/<task>` exists. Cleanup therefore deletes that key
+//! first, and then the chunks together with the task. The requesting node normally cleans up, and
 //! [`DistributedAnalyzer::sweep`] does so if that node fails to.
 
 use std::collections::BTreeSet;
@@ -50,7 +50,8 @@ struct AnalyzeRequest {
     detail: StatisticsDetail,
     /// The memory that the requesting node has reserved for merging the partial statistics.
     memory_bytes: u64,
-    /// The table's key ranges, split by the requesting node to match the slots of all participating nodes.
+    /// The table's key ranges. The requesting node splits them according to the number of subtasks that all
+    /// participating nodes can run concurrently.
     ranges: Vec<SizedKeyRange>,
 }
 
@@ -73,7 +74,8 @@ fn of_framework(error: ilmenite_task::Error) -> Error {
 }
 
 /// Converts an error to a task error that carries the SQL error code back to the requesting node. Resource
-/// errors become permanent, because a paused ANALYZE task would never be resumed.
+/// errors are reclassified as permanent, because they would otherwise pause the task, and a paused ANALYZE
+/// task would never be resumed.
 fn failed(error: Error) -> TaskError {
     let class = match error.class() {
         ErrorClass::Resource => ErrorClass::Permanent,
@@ -117,8 +119,9 @@ impl AnalyzeKind {
         let taken = self.memory.acquire(bytes, &context.cancel);
         let taken = context.report.waiting_for(Bottleneck::MemoryBudget, taken).await;
         let _memory = taken.map_err(|e| Error::other(e.class(), e.to_string()))?;
-        // An open transaction delays MVCC garbage collection while this subtask scans. Holding it per subtask
-        // avoids delaying GC for the whole table scan, or on behalf of a node that has failed.
+        // Open a transaction to delay MVCC garbage collection while this subtask scans. One transaction for
+        // the whole ANALYZE would delay garbage collection for the entire table scan, even after the
+        // requesting node had failed.
         let held = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
         let report = context.report.clone();
         let seen = move |rows: u64| {
@@ -280,8 +283,8 @@ impl DistributedAnalyzer {
         found.map(Some)
     }
 
-    /// Returns whether other kinds of task, such as index builds or backups, are active. ANALYZE should
-    /// neither queue behind them nor take their slots.
+    /// Returns whether other kinds of distributed task, such as index builds or backups, are active. ANALYZE
+    /// should neither queue behind them nor compete with them for the nodes' subtask slots.
     async fn are_slots_taken(&self) -> Result<bool> {
         let tasks = self.tasks.list().await.map_err(of_framework)?;
         let works = |task: &Task| !task.state.is_final() && task.state != TaskState::Paused;
@@ -345,7 +348,8 @@ impl DistributedAnalyzer {
             for (_, chunk) in chunks {
                 piece.extend_from_slice(&chunk);
             }
-            // Missing partial statistics also cause an error here, because empty input fails to decode.
+            // If a subtask's partial statistics are missing, `piece` is empty and fails to decode, so that
+            // case is reported as an error too.
             sum.merge_packed(&piece)?;
         }
         Ok(of.conclude(sum, survey).await?)
@@ -366,8 +370,9 @@ impl DistributedAnalyzer {
         while self.is_unchanged(table) && versions.changed().await.is_ok() {}
     }
 
-    /// Removes a task that is no longer awaited, with its partial statistics. Only the DDL owner can cancel a
-    /// task that is still running, and a later call then removes it.
+    /// Removes an ANALYZE task that no statement is waiting for, with its partial statistics. A task that is
+    /// still running must be cancelled first, which only the DDL owner can do, and is removed by a later
+    /// call.
     async fn clear(&self, id: TaskId) -> Result<()> {
         let store = self.catalog.store();
         let taken_back = run_txn(store, CommitOptions::default(), |txn| {

@@ -18,7 +18,8 @@ use crate::node_services::NodeServices;
 /// The interval at which modified row counts are flushed to the store and tables are checked for stale
 /// statistics.
 const POLL: Duration = Duration::from_secs(5);
-/// The minimum number of modified rows that triggers auto-analyze. Reading fewer rows is fast with any plan.
+/// The minimum number of modified rows that triggers auto-analyze. Statistics matter little for fewer rows,
+/// because reading them is fast with any plan.
 const LEAST_ROWS: u64 = 1_000;
 /// The smallest amount of memory to request for a sample when the process is short of memory.
 const LEAST_MEMORY_BYTES: u64 = 2 << 20;
@@ -85,9 +86,9 @@ pub fn minute_of_day(text: &str) -> Option<i64> {
     Some((minutes - sign * zone).rem_euclid(DAY_MINUTES))
 }
 
-/// Reserves memory for a sample, halving the request until it fits, because a smaller sample is better than
-/// no statistics. The memory does not come from the index build budget, because a build would then have to
-/// wait for the whole table scan.
+/// Reserves memory for ANALYZE's row sample, halving the request until it fits, because a smaller sample is
+/// better than no statistics. The memory does not come from the index build budget, because a build would
+/// then have to wait for ANALYZE's whole table scan.
 pub fn take_memory(of: &Arc<MemoryTracker>) -> Result<MemoryReservation> {
     let mut bytes = SAMPLE_BYTES;
     loop {
@@ -123,7 +124,8 @@ pub async fn analyze_next(engine: &Arc<NodeServices>, stop: &CancellationToken) 
     let Some((_, table)) = most else {
         return Ok(None);
     };
-    // The memory belongs to no connection, but it counts towards the total for all connections.
+    // Auto-analyze's memory is charged to no particular connection, but it counts towards the total for all
+    // connections.
     let memory = take_memory(&Arc::default())?;
     let gathering = StatisticsCollector {
         store: engine.store.clone(),
@@ -135,8 +137,8 @@ pub async fn analyze_next(engine: &Arc<NodeServices>, stop: &CancellationToken) 
     };
     let gathered = gather(engine, gathering, 1, |_| {});
     let kept = keep_gathered(engine, table.id, gathered).await;
-    // Record the failure to delay the next attempt. A concurrent schema change or a shutdown does not count
-    // as a failure, so the table remains due.
+    // Record the failure to delay the next auto-analyze of this table. A concurrent schema change or a
+    // shutdown does not count as a failure, so the table remains due for analysis.
     if kept.as_ref().is_err_and(|e| e.code != code::table_changed) && !stop.is_cancelled() {
         let failed = |written: &mut WriteCounters| written.failed_at = written.rows;
         write_counters::update(&engine.store, table.id, engine.catalog.commit_options()?, failed).await?;

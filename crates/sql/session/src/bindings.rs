@@ -15,8 +15,8 @@ pub struct Binding {
     /// The normalized text of the bound statement.
     pub original: String,
     pub hinted: String,
-    /// The hints parsed from `hinted`. `None` if this version cannot parse the text, in which case the
-    /// statement is planned without the binding.
+    /// The optimizer hints parsed from the binding's hinted statement (`hinted`). `None` if this version
+    /// cannot parse that text, in which case the statement is planned without the binding.
     #[serde(skip)]
     pub hints: Option<Hints>,
 }

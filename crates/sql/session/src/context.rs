@@ -32,7 +32,7 @@ pub struct SessionContext {
     pub host: String,
     pub database: Option<String>,
     pub vars: SessionVars,
-    /// The open transaction, if any, and the table versions that it has pinned.
+    /// The open transaction, if any, and the table definitions that it has pinned with metadata locks.
     pub txn: SessionTxn,
     pub warnings: Warnings,
     pub last_insert_id: u64,
@@ -255,8 +255,8 @@ impl SessionContext {
     /// Checks that the statement may write. Fails with error 1792 in a read-only transaction, or 1290 while
     /// the server is read-only.
     ///
-    /// Call this after pinning the target tables. Then either this check sees the read-only setting, or the
-    /// statement that enables it waits for this transaction.
+    /// Call this after taking the metadata locks on the target tables. Then either this check sees the
+    /// read-only setting, or the statement that enables the setting waits for this transaction.
     pub fn check_writable(&self) -> Result<()> {
         if self.txn.is_read_only() || (!self.txn.in_transaction() && self.vars.transaction_read_only) {
             return Err(Error::read_only_transaction());
@@ -339,8 +339,8 @@ pub struct Warnings {
     /// The value of `max_error_count`.
     max_kept: usize,
     count: u64,
-    /// The part of `count` that was carried over from the previous statement, because the current statement
-    /// reads the diagnostics.
+    /// The number of diagnostics in `count` that were carried over from the previous statement, because the
+    /// current statement (such as SHOW WARNINGS) reads them.
     earlier: u64,
     /// Whether notes are suppressed (`sql_notes = OFF`).
     without_notes: bool,

@@ -42,7 +42,8 @@ const FULL_PERCENT: u64 = 85;
 /// fill at this rate.
 const GROWTH_BYTES_PER_MS: u64 = 8 << 20;
 const LOOK_MS: std::ops::RangeInclusive<u64> = 5..=200;
-/// The time that a stopped session has to release memory before the largest consumer is chosen again.
+/// The time that a session stopped by the memory watchdog has to release memory before the largest consumer
+/// is chosen again.
 const PATIENCE: Duration = Duration::from_millis(500);
 /// If a stopped session still holds its memory after this long, the next largest consumer is stopped too.
 const LAST_PATIENCE: Duration = Duration::from_secs(2);
@@ -59,8 +60,9 @@ struct StoppingSession {
 }
 
 impl StoppingSession {
-    /// Returns whether this record is still relevant. It expires when the session has released half of its
-    /// memory, or has not been stopped again for a while because memory pressure has eased.
+    /// Returns whether the watchdog should keep tracking this stopped session. Tracking ends when the session
+    /// has released half of its memory, or when the watchdog has not had to stop it again for `IDLE_PATIENCE`
+    /// because memory pressure has eased.
     fn lasts(&self) -> bool {
         self.session.memory.used_bytes() > self.held_bytes / 2 && self.told_again.elapsed() < IDLE_PATIENCE
     }

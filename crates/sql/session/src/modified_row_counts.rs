@@ -23,8 +23,9 @@ pub struct ModifiedRowCounts {
 }
 
 impl ModifiedRowCounts {
-    /// Returns the number of rows that a transaction is about to write to each table. Its keys are sampled
-    /// before the commit, because a failed commit also makes a key range hot.
+    /// Returns the number of rows that a transaction is about to write to each table, and samples the row
+    /// keys for hot range detection. Sampling happens before the commit, because a failed commit also puts
+    /// load on a key range.
     pub(crate) fn before_commit(&self, txn: &Transaction) -> Vec<(TableId, u64)> {
         let mut tables: Vec<(TableId, u64)> = Vec::new();
         let of_rows = txn.buffered_writes().filter_map(|(key, _)| {

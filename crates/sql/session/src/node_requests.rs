@@ -20,16 +20,17 @@ use crate::registry::Process;
 
 /// The maximum total size of SQL text in one node's response.
 const STATEMENTS_BYTES: usize = 2 << 20;
-/// The time limit for a settings change to reach all nodes. A live node has polled the settings by then even
-/// without a wake-up. The limit is shorter than the response timeout `ANSWER`.
+/// The time limit for a settings change to reach all nodes. Within this time, a live node polls the settings
+/// even if it was not notified. The limit is shorter than the response timeout `ANSWER`.
 const SPREAD: std::time::Duration = std::time::Duration::from_secs(4);
-/// The maximum time that a request to flush modified row counts can delay other requests to this node.
+/// The maximum time that this node spends on another node's request to flush modified row counts before it
+/// responds. The limit exists because other requests to this node wait in the meantime.
 const TELLING: std::time::Duration = std::time::Duration::from_secs(2);
 /// The timeout for responses from other nodes. A node responds within milliseconds unless all of its CPUs are
 /// busy.
 const ANSWER: std::time::Duration = std::time::Duration::from_secs(10);
-/// The shorter timeout for a node that appears to be dead. It applies only to requests for which a missing
-/// response is harmless.
+/// The response timeout for a node that appears to be dead, which is shorter than the normal timeout. It
+/// applies only to requests for which a missing response is harmless.
 const ANSWER_OVERDUE: std::time::Duration = std::time::Duration::from_secs(3);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -105,7 +106,7 @@ impl NodeServices {
             NodeRequest::UsersOf(tables) => serde_json::to_string(&self.users_of(&tables)),
             NodeRequest::WrittenKeys => serde_json::to_string(&self.written_rows.keys.minutes()),
             NodeRequest::TellWrittenRows => {
-                // Run the flush as a separate task, so that it completes even after the timeout.
+                // Run the flush as a separate task, so that it completes even if this request times out.
                 let telling = tokio::spawn(async move { self.tell_written_rows().await });
                 let told = tokio::time::timeout(TELLING, telling).await;
                 serde_json::to_string(&matches!(told, Ok(Ok(Ok(())))))

@@ -43,7 +43,8 @@ use crate::user_locks::UserLockTable;
 /// The interval at which stored settings are reloaded, in case another node has changed them.
 const SETTINGS_POLL: Duration = Duration::from_secs(2);
 
-/// The number of settings polls between scans for abandoned temporary tables.
+/// The number of periodic settings reloads (see `SETTINGS_POLL`) between two scans for abandoned temporary
+/// tables.
 const ABANDONED_POLLS: u32 = 10;
 
 /// The minimum memory for index builds, which is also the lowest allowed value of
@@ -283,7 +284,8 @@ impl NodeServices {
         {
             let mut known = self.known.lock();
             if known.as_of > as_of {
-                // A load that started later has already finished, so this data is stale.
+                // Another load of the settings started later and has already finished, so discard the stale
+                // data of this load.
                 return Ok(());
             }
             self.globals
@@ -292,7 +294,8 @@ impl NodeServices {
                 self.bindings.store(Arc::new(bindings));
                 self.bindings_generation.fetch_add(1, Ordering::Release);
             }
-            // SET validates this value. If it still cannot be parsed, there are no mandatory roles.
+            // SET validates `mandatory_roles`. If the stored value nevertheless cannot be parsed, treat it as
+            // empty.
             let everyones = mandatory_roles(&self.globals.get("mandatory_roles")).unwrap_or_default();
             let accounts = Accounts::new(accounts, everyones);
             if *known.accounts != accounts {
@@ -359,7 +362,8 @@ impl NodeServices {
                 tracing::warn!(error = %e, "cannot reload global variables and accounts from the store; will retry");
             }
             match engine.user_locks.settle().await {
-                // As in MySQL, a connection finds out that it has lost a named lock by being closed.
+                // Close each connection that lost a named lock (GET_LOCK) while this node was considered
+                // dead. As in MySQL, a closed connection is the only way for a client to learn of the loss.
                 Ok(lost) => lost
                     .iter()
                     .filter_map(|id| engine.registry.get(*id))
@@ -448,7 +452,8 @@ impl NodeServices {
         &self.secret
     }
 
-    /// Returns the secret that encrypts shuffle traffic. See `ilmenite_node::shuffle_secret`.
+    /// Returns the secret that encrypts the index entries that nodes send to each other during an index
+    /// build. See `ilmenite_node::shuffle_secret`.
     pub fn shuffle_secret(&self) -> &str {
         &self.shuffle_secret
     }

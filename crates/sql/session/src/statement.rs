@@ -1,7 +1,8 @@
 //! Plans queries and DML, runs them in the session's transaction, and applies their side effects to the
 //! session.
 //!
-//! - `tables` resolves and pins the tables that a statement uses, and `lock_wait` waits for locks on them.
+//! - `tables` resolves the tables that a statement uses and pins their definitions with metadata locks.
+//!   `lock_wait` waits for table locks on them.
 //! - `eval_context` builds the context for evaluating expressions.
 //! - `plan` invokes the planner, and `prepared` caches plans.
 //! - `run` executes a plan and retries it on write conflicts.

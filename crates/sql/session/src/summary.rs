@@ -37,8 +37,8 @@ struct State {
     max_entries: usize,
     entries: BTreeMap<SummaryKey, Entry>,
     evicted: Counters,
-    /// The index usage of evicted entries. It is retained so that an index does not appear unused just
-    /// because the statement that needs it is rare.
+    /// The index usage counts of statements that were evicted from the summary. They are retained so that an
+    /// index does not appear unused just because the statement that needs it is rare.
     evicted_uses: BTreeMap<IndexName, IndexUse>,
 }
 
@@ -181,8 +181,9 @@ impl State {
             .plan
     }
 
-    /// Evicts the least recently run entries when the limit is exceeded. An extra tenth of the limit is
-    /// evicted each time, because finding the oldest entries requires a full scan.
+    /// Evicts the least recently run statements when the summary exceeds its maximum number of entries. An
+    /// extra tenth of that maximum is evicted each time, because finding the oldest entries requires a full
+    /// scan.
     fn keep_to_bound(&mut self, view: &SchemaView) {
         if self.entries.len() <= self.max_entries {
             return;

@@ -37,13 +37,14 @@ pub struct TemporaryTable {
     pub database: String,
     pub name: String,
     pub info: TableRef,
-    /// The node's incarnation number when the table's rows were last known to exist.
+    /// The node's lease incarnation when the table's rows were last known to exist. The incarnation changes
+    /// whenever other nodes may have considered this node dead and deleted its temporary tables.
     incarnation: Mutex<Option<u64>>,
     _in_use: PrivateTableGuard,
 }
 
-/// Tracks the private tables that this node's sessions hold (`used`), and those that had no session at the
-/// last cleanup pass (`abandoned`).
+/// Tracks the temporary and not yet published tables that this node's sessions hold (`used`), and those that
+/// had no session at the last cleanup pass (`abandoned`).
 #[derive(Debug, Default)]
 pub(crate) struct TablesInUse {
     used: BTreeSet<TableId>,
@@ -73,14 +74,16 @@ impl Drop for PrivateTableGuard {
     }
 }
 
-/// A guard that protects reserved table ids from the cleanup of abandoned tables until it is dropped.
+/// A guard for table ids that are reserved for tables being restored. Until it is dropped, the background
+/// cleanup does not delete those tables as abandoned.
 pub struct ClaimedTables {
     pub ids: Range<TableId>,
     _in_use: Vec<PrivateTableGuard>,
 }
 
 impl ClaimedTables {
-    /// Deletes the reserved tables and their data without publishing them.
+    /// Deletes the tables whose ids were reserved, and their data, without making them visible to other
+    /// sessions.
     pub async fn give_up(self, catalog: &Catalog) {
         for table in self.ids {
             if let Err(e) = catalog.delete_private_table(table).await {
@@ -111,13 +114,14 @@ impl TemporaryTables {
         (incarnation.is_none() || *table.incarnation.lock() != incarnation).then_some(table)
     }
 
-    /// Returns whether the table's rows are known to be intact, without querying the store.
+    /// Returns whether the temporary table's rows are known, without querying the store, not to have been
+    /// deleted while this node was considered dead.
     pub(crate) fn is_whole(&self, id: TableId, catalog: &Catalog) -> bool {
         self.doubtful(id, catalog.incarnation()).is_none()
     }
 
-    /// Fails if the table's rows were deleted while this node was considered dead. Such a table must not
-    /// appear to be merely empty.
+    /// Fails if other nodes deleted the temporary table's rows while they considered this node dead. Such a
+    /// table must not appear to be merely empty.
     pub async fn check_whole(&self, id: TableId, catalog: &Catalog) -> Result<()> {
         let incarnation = catalog.incarnation();
         let Some(table) = self.doubtful(id, incarnation) else {
@@ -154,8 +158,8 @@ impl SessionContext {
         Ok(info)
     }
 
-    /// Reserves consecutive ids for tables that will be published together with their rows. The tables are
-    /// private to this session until then.
+    /// Reserves consecutive ids for tables that are filled first and added to the schema afterwards, as in
+    /// RESTORE. The tables are private to this session until then.
     pub async fn claim_tables(&self, count: usize) -> Result<ClaimedTables> {
         let catalog = &self.engine.catalog;
         let first = catalog.new_private_tables(&self.txn.session_id(), count).await?;

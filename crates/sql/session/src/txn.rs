@@ -134,8 +134,9 @@ impl SessionTxn {
         self.pins.lock().set_statement(statement);
     }
 
-    /// Pins the definition of `table` in `view` until the transaction ends, for writing if `writes` is set.
-    /// Fails with error 8200 if the table is unreadable or uses a feature that this version does not support.
+    /// Pins the definition of `table` in `view` (takes a metadata lock) until the transaction ends, for
+    /// writing if `writes` is set. Fails with error 8200 if the table is unreadable or uses a feature that
+    /// this version does not support.
     pub(crate) fn pin(&self, view: &SchemaView, table: TableId, writes: bool) -> Result<PinOutcome> {
         if let Some(table) = view.table_by_id(table) {
             view.check_usable(table)?;
@@ -153,7 +154,7 @@ impl SessionTxn {
         self.pins.lock().session().clone()
     }
 
-    /// Returns whether the current transaction or autocommit statement has pinned any table.
+    /// Returns whether the current transaction or autocommit statement holds a metadata lock on any table.
     pub(crate) fn uses_tables(&self) -> bool {
         self.pins.lock().any()
     }
@@ -183,7 +184,7 @@ impl SessionTxn {
         self.pins.lock().clear();
     }
 
-    /// Unpins the statement's tables, unless a multi-statement transaction is open.
+    /// Releases the statement's metadata locks, unless a multi-statement transaction is open.
     pub fn statement_done(&mut self) {
         if self.open.is_none() {
             self.release_pins();
@@ -212,7 +213,8 @@ fn mode_of(vars: &TypedVars, pessimistic: Option<bool>) -> TxnMode {
 }
 
 impl OpenTxn {
-    /// Takes the store transaction out of its slot, starting it if necessary.
+    /// Takes the connection's store transaction out of its `TxnSlot` for use by a statement, and starts the
+    /// transaction if necessary.
     async fn take(&self, store: &StoreRef) -> Result<Transaction> {
         let kept = self.txn.lock().take();
         match kept {
@@ -234,8 +236,8 @@ impl OpenTxn {
         )
     }
 
-    /// Starts the store transaction as `take` does, and establishes its snapshot immediately. The transaction
-    /// must not have started yet.
+    /// Starts the store transaction and establishes its snapshot immediately instead of at the first read.
+    /// The transaction must not have started yet.
     async fn take_with_snapshot(&self, store: &StoreRef) -> Result<Transaction> {
         let mut txn = self.take(store).await?;
         if self.has_own_snapshot() {
@@ -407,8 +409,8 @@ impl SessionTxn {
         if open.reads_committed() {
             work.read_ts = store.timestamp().await?;
         }
-        // A transaction that has lost some of its buffered writes could not read them back, so the statement
-        // fails and the transaction is rolled back like a deadlock victim.
+        // Fail the statement if the transaction has lost some of its buffered writes, because the statement
+        // could not read them back. The transaction is then rolled back like a deadlock victim.
         whole?;
         Ok(work)
     }
@@ -456,8 +458,8 @@ impl SessionTxn {
         if error.code != code::duplicate_entry {
             return error;
         }
-        // A node that has rejoined the cluster has a valid lease, but not the lease under which the statement
-        // ran.
+        // Also check whether the schema lease was lost earlier. A node that has rejoined the cluster has a
+        // valid lease, but not the lease under which the statement ran.
         if self.catalog.confirm_lease().await.is_err() || self.pins.lock().lease_was_lost() {
             return Error::lease_lost();
         }
@@ -471,7 +473,8 @@ impl SessionTxn {
         let start = txn.start_ts();
         let written = self.written_rows.before_commit(&txn);
         let failed = |error| match error {
-            // An optimistic transaction saw the key as free, but another transaction has inserted it since.
+            // An optimistic transaction found that the key did not exist, but another transaction has
+            // inserted it since. Report this as a write conflict.
             ilmenite_store::Error::KeyExists { .. } => Error::write_conflict(start, "unknown"),
             error => error.into(),
         };

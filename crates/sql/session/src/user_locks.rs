@@ -61,8 +61,8 @@ impl UserLockTable {
         gone.iter().map(|held| u64::from(held.times)).sum()
     }
 
-    /// Releases all locks of a connection on this node only. Other nodes can acquire them after the next
-    /// `settle`.
+    /// Releases all named locks of a connection in this node's memory only. Other nodes can acquire them
+    /// after the next call of `settle` deletes their rows from the store.
     pub fn abandon_all(&self, connection: u64) {
         self.remove(|held| held.lock.session.connection_id == connection);
     }
@@ -186,8 +186,9 @@ impl UserLockTable {
         }
     }
 
-    /// Decrements the lock's re-entrancy count. Returns `None` if the connection does not hold the lock.
-    /// Otherwise the inner option contains the lock if it has become free.
+    /// Decrements the lock's re-entrancy count. Returns `None` if the connection does not hold the lock,
+    /// `Some(None)` if it still holds the lock afterwards, and `Some(Some(lock))` if the lock has become
+    /// free.
     fn let_go(&self, name: &str, connection: u64) -> Option<Option<HeldUserLock>> {
         let mut all = self.held.lock();
         let held = all

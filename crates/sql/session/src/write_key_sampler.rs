@@ -37,8 +37,8 @@ impl WrittenKeySampler {
     /// Samples the keys of written rows.
     pub(crate) fn note<'k>(&self, now_ms: u64, keys: impl IntoIterator<Item = &'k [u8]>) {
         let mut keys = keys.into_iter().peekable();
-        // Every write transaction passes through here. With batching, most take the lock only once, and a
-        // large transaction never holds it for long.
+        // Sample the keys in batches, because every write transaction needs this mutex. Most transactions
+        // then lock it only once, and a large transaction never holds it for long.
         while keys.peek().is_some() {
             let mut state = self.0.lock();
             keys.by_ref()

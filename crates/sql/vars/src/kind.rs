@@ -65,7 +65,8 @@ pub enum VariableKind {
 pub enum VariableEffect {
     /// The variable is implemented: the server reads its value.
     Done,
-    /// The server ignores the value, but its behaviour satisfies every possible value.
+    /// The server does not read the value, because its behaviour is already correct for every value that the
+    /// variable can have.
     Holds,
     /// Only the default value is accepted. Other values fail with error 1231.
     Fixed,

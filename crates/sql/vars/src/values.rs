@@ -58,7 +58,7 @@ pub fn find(name: &str) -> Result<(usize, &'static VarDef)> {
 }
 
 /// MySQL's isolation levels. READ UNCOMMITTED runs as READ COMMITTED, and SERIALIZABLE runs as REPEATABLE
-/// READ with locking reads.
+/// READ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Isolation {
     ReadUncommitted,
@@ -244,7 +244,8 @@ impl GlobalValues {
 /// values stored by SET GLOBAL.
 pub struct Globals {
     current: ArcSwap<GlobalValues>,
-    /// The defaults and fixed values, before stored values are applied.
+    /// The built-in defaults and the values fixed at process start, before the values stored by SET GLOBAL
+    /// are applied.
     base: Vec<Arc<str>>,
 }
 
@@ -329,7 +330,8 @@ impl Globals {
         });
     }
 
-    /// Like `set_local`, but by name. Intended for instance-scoped variables.
+    /// Sets a global value by name on this node only, without persisting it. Intended for variables that have
+    /// a separate value on each node.
     pub fn set_local_by_name(&self, name: &str, value: &str) {
         if let Some(at) = position(name) {
             self.set_local(at, value);

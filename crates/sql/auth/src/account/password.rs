@@ -30,8 +30,8 @@ pub struct PasswordRules {
     pub attempts: u16,
     /// The duration of the lock in days. -1 means until the account is unlocked, and 0 disables locking.
     pub lock_days: i16,
-    /// The time of the last change to the lockout policy or the last ACCOUNT UNLOCK. Earlier failures are not
-    /// counted.
+    /// The time of the last change to the lockout policy or the last ACCOUNT UNLOCK. Failed logins before
+    /// this time do not count towards locking the account.
     pub counts_since_ms: u64,
 }
 
@@ -69,7 +69,8 @@ impl PasswordRules {
 
     /// Returns whether the password has expired. `default_days` is the value of `default_password_lifetime`.
     pub async fn is_expired(&self, default_days: u64, store: &StoreRef) -> Result<bool> {
-        // Most passwords never expire, which avoids fetching a timestamp from the store.
+        // Avoid fetching the current time from the store if the password is already marked as expired or,
+        // like most passwords, never expires.
         if self.expired || !self.is_over(default_days, u64::MAX) {
             return Ok(self.expired);
         }
@@ -85,7 +86,8 @@ pub struct FailedLogins {
 }
 
 struct Failures {
-    /// The account's `counts_since_ms` at the time when these failures were counted.
+    /// The account's `counts_since_ms` (the time of its last unlock or lockout policy change) when these
+    /// failed logins were counted.
     since_ms: u64,
     count: u16,
     last: Instant,

@@ -122,7 +122,8 @@ pub(crate) fn grant(
         let missing = || Error::unknown_authorization(authorization(&user, &host));
         let account = accounts.find(&user, &host).ok_or_else(missing)?;
         check_may_grant(ctx, account)?;
-        // The cycle check includes this statement's grants to earlier users.
+        // The check for role cycles must also see the roles that this statement has granted to the users
+        // listed earlier.
         let accounts = accounts.after(&changes);
         for role in &roles {
             let reached = accounts.reach(std::slice::from_ref(role));

@@ -45,8 +45,8 @@ fn leave_database(ctx: &mut SessionContext, table: &mut TableInfo, from: &Name, 
         }
     }
     if let Some(view) = &mut table.view {
-        // Keep the entries under the old database name too, because the view's SQL text may still use that
-        // name.
+        // Record the view's known base table columns under the new database name. Keep the entries under the
+        // old name too, because the view's SQL text may still use that name.
         let known = view.known_columns.clone().into_iter();
         view.known_columns.extend(known.filter_map(|(name, columns)| {
             let table = name.strip_prefix(&from.lower)?.strip_prefix('.')?;

@@ -108,7 +108,8 @@ pub(super) fn alter_table(
     if online.algorithm.as_deref() == Some("INSTANT")
         && let Some(table) = ctx.table(&target)
     {
-        // Do a dry run on a copy of the table. Errors are ignored here because the job reports them.
+        // Apply the actions to a copy of the table definition, to find out whether they would read or rewrite
+        // rows, which ALGORITHM=INSTANT forbids. Errors are ignored here because the DDL job reports them.
         let mut table = TableInfo::clone(table);
         let begun = begin_alter(&mut table, 0, &actions, "UTC").map(|(subjobs, _)| subjobs);
         let checks_rows = |s: &SubJob| s.added_index().is_some() || s.added_foreign_key().is_some();
@@ -141,7 +142,8 @@ fn warn_of_ignored_clustering(
         }
         _ => None,
     });
-    // Errors of the dry run are ignored here because the job reports them.
+    // Apply the actions to a copy of the table definition to see whether the key ends up clustered. Errors
+    // are ignored here because the DDL job reports them.
     if let Some(clustered) = requested
         && let Ok((_, after)) = begin_alter(&mut table.clone(), 0, actions, "UTC")
         && after.has_clustered_key() != clustered
@@ -267,7 +269,8 @@ impl AlterTableTranslator<'_> {
             AlterAction::Nothing => return Ok(()),
             AlterAction::Partitions(_) => return Err(beside_others()),
             AlterAction::RebuildPartitions(names) => {
-                // Partitions never need rebuilding, so only validate the names.
+                // REBUILD PARTITION does nothing, because partitions never need rebuilding. Only validate the
+                // partition names.
                 let table = self.ctx.table(&self.target);
                 return table.map_or(Ok(()), |table| check_partitions_named(table, names, "REBUILD"));
             }

@@ -215,7 +215,8 @@ pub(super) fn default_of(
             let number: u64 = digits.parse().map_err(|_| invalid())?;
             number.to_be_bytes().to_vec()
         }
-        // The number 0 means the year 0000, but would parse as the string '0', which means 2000.
+        // For a YEAR column, the number 0 means the year 0000. It needs a special case because it would
+        // otherwise be parsed like the string '0', which means 2000.
         (Literal::Number(digits), TypeCode::Year) if digits.bytes().all(|digit| digit == b'0') => {
             b"0000".to_vec()
         }
@@ -355,8 +356,8 @@ fn literal(expr: &sql::Expr) -> Option<Option<Literal>> {
             }
         }
         sql::Expr::TypedString(typed) => return literal(&sql::Expr::Value(typed.value.clone())),
-        // After an introducer, a hexadecimal or bit literal is a string. A string that is not valid UTF-8
-        // also reaches this point in that form.
+        // After a character set introducer such as `_latin1`, a hexadecimal or bit literal is a string. A
+        // quoted string that is not valid UTF-8 also arrives here as such a literal.
         sql::Expr::Prefixed { prefix, value } => match literal(value)? {
             Some(Literal::Text(bytes) | Literal::Binary(bytes)) => {
                 Literal::Introduced(bytes, Charset::by_name(prefix.value.trim_start_matches('_'))?)

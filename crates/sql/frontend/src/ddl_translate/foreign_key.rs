@@ -7,8 +7,9 @@ use ilmenite_parser::{ForeignKeyDef, ReferenceAction, TableName};
 
 use super::TranslateContext;
 
-/// Translates a foreign key of the table `of`. `earlier` is the number of column-level indexes, which precede
-/// the table-level indexes that `def.keys_before` counts.
+/// Translates a foreign key of the table `of`. `earlier` is the number of indexes declared inside column
+/// definitions. It is added to `def.keys_before`, which counts only table-level indexes, to give the position
+/// of the foreign key's implicit index.
 pub(super) fn foreign_key(
     def: &ForeignKeyDef,
     earlier: usize,

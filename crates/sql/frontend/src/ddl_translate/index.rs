@@ -54,7 +54,8 @@ pub(super) fn check_primary_parts<'d>(
 /// connection's collation, and the index must record it to match the same expression in queries.
 fn with_collation(text: &str, collation: Collation) -> Result<String> {
     let is_cast = match parse_expression(text)? {
-        // In the normalized expression text, the cast always names a character set.
+        // In the normalized expression text, `CAST(… AS CHAR)` always names a character set, so only that
+        // form needs to be matched.
         Ast::Convert {
             data_type: Some(DataType::Char(_) | DataType::Character(_)),
             charset: Some(charset),

@@ -119,7 +119,7 @@ impl IntervalPartitioner<'_> {
     }
 
     /// Returns the partitions that FIRST PARTITION drops: all before the partition whose bound is `end`,
-    /// except the NULL partition.
+    /// except the partition reserved for NULL values.
     pub(super) fn before(&self, partition: &PartitionInfo, end: &str) -> Result<Vec<Name>> {
         let end = self.text(self.given(end, "FIRST PARTITION")?);
         let has_null = ends_at(&partition.definitions[0], &self.least());
@@ -204,8 +204,8 @@ impl IntervalPartitioner<'_> {
         definition(&format!("P_LT_{}", text.trim_matches('\'')), text)
     }
 
-    /// Returns the bound of the NULL partition. It is the type's minimum value, so the partition holds only
-    /// NULL.
+    /// Returns the upper bound of the partition reserved for NULL values. The bound is exclusive and is the
+    /// type's minimum value, so no other value falls into that partition.
     fn least(&self) -> String {
         match self.is_column {
             _ if self.ty.is_time() => {

@@ -99,8 +99,8 @@ pub(super) fn partition_change(
             validates,
         } => {
             let with = ctx.target(with)?;
-            // The job cannot see temporary tables, and would exchange with the permanent table of the same
-            // name.
+            // Reject EXCHANGE PARTITION with a temporary table. The DDL job cannot see temporary tables, and
+            // would use the permanent table of the same name instead.
             if ctx.own_table(&with).is_some() {
                 return Err(Error::exchange_with_temporary(&with.table));
             }
@@ -143,8 +143,8 @@ pub(super) fn partition_change(
             NewPartitions::Spread(0, new)
         }
         _ => match partition.definitions.iter().find(|one| one.takes_others()) {
-            // The catch-all partition may hold rows that belong in the new partitions, so it must be
-            // reorganized.
+            // The DEFAULT partition of a LIST-partitioned table may hold rows that belong in the new
+            // partitions, so it must be reorganized.
             Some(rest) => {
                 let anew = PartitionDefinition {
                     id: 0,

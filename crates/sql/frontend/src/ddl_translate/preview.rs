@@ -53,7 +53,8 @@ impl PreviewRow {
         }
     }
 
-    /// The row that marks a change as destructive. Scripts and the console look for that word.
+    /// Returns the EXPLAIN row that marks a change as losing data. Scripts and the console look for the word
+    /// `destructive` in this row.
     pub(crate) fn destructive(info: String) -> PreviewRow {
         PreviewRow::new("data loss", "destructive", info)
     }

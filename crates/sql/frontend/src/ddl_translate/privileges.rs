@@ -15,8 +15,9 @@ const TO_EXCHANGE: [Privilege; 4] = [
 
 /// Checks that the session has the privileges for a DDL statement.
 ///
-/// Changing a temporary table requires no privileges. That exemption applies only where `run_own` resolves
-/// the name to the temporary table. Everywhere else the name refers to the permanent table that it shadows.
+/// Changing a temporary table requires no privileges. That exemption applies only where `run_own`, which
+/// executes DDL on temporary tables, resolves the name to the temporary table. Everywhere else the name
+/// refers to the permanent table of the same name.
 pub(crate) fn check_rights(ctx: &SessionContext, ddl: &Ddl) -> Result<()> {
     let unless_own = |privilege: Privilege, table: &TableName| match is_own(ctx, table)? {
         true => Ok(()),
@@ -56,8 +57,8 @@ pub(crate) fn check_rights(ctx: &SessionContext, ddl: &Ddl) -> Result<()> {
         Ddl::Sequence(def) => on_table(ctx, Privilege::Create, &def.name),
         Ddl::Truncate(table) => unless_own(Privilege::Drop, table),
         Ddl::Recover(Recover::OfJob(_)) => ctx.check(Privilege::Super, "", ""),
-        // Require the privileges of a rename, because the table returns with its rows, possibly under a name
-        // that grants other users access.
+        // Recovering a dropped table requires the same privileges as renaming it. The table comes back with
+        // its rows, possibly under a new name on which other users have privileges.
         Ddl::Recover(Recover::Table { table, to, .. }) => {
             let mut target = table.clone();
             target.name = to.clone().unwrap_or(target.name);
@@ -75,7 +76,8 @@ pub(crate) fn check_rights(ctx: &SessionContext, ddl: &Ddl) -> Result<()> {
             .try_for_each(|(from, to)| check_rename(ctx, from, to)),
         Ddl::AlterTable { table, actions, .. } if is_own(ctx, table)? => {
             actions.iter().try_for_each(|action| match action {
-                // Require the privilege to create a temporary table in the target database.
+                // Renaming a temporary table requires the privilege to create a temporary table in the target
+                // database.
                 AlterAction::RenameTable(to) => {
                     let to = beside(table, to);
                     on_database(ctx, Privilege::CreateTemporaryTables, ctx.database_of(&to)?)

@@ -67,8 +67,8 @@ pub(crate) async fn run(
     let mut request = request(ctx, statement)?;
     request.settings.online_clause = online_clause(ddl);
     if goes_on_alone(&request.statement)
-        // A job runs under its session's table locks, so a session that holds locks must wait and not write
-        // concurrently.
+        // A session that holds table locks never runs a job asynchronously. The job relies on those locks to
+        // exclude writers, so the session must wait instead of writing concurrently.
         && !ctx.table_locks.hold()
         && &*ctx.variable("ilmenite_ddl_async", Scope::Any)? == "ON"
     {
@@ -164,7 +164,8 @@ pub(super) fn online_clause(ddl: &Ddl) -> Option<String> {
 /// Returns whether `ilmenite_ddl_async` applies to the statement.
 fn goes_on_alone(statement: &DdlStatement) -> bool {
     match statement {
-        // Clients rely on waiting for the validation of a foreign key.
+        // ADD FOREIGN KEY always runs synchronously, because clients expect the existing rows to have been
+        // validated when the statement returns.
         DdlStatement::AlterTable { actions, .. } => !actions
             .iter()
             .any(|action| matches!(action, Action::AddForeignKey(_))),
@@ -205,8 +206,8 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
             .map_err(|_| Error::bug(format!("{name} is '{text}'")))
     };
     let globals = &ctx.engine.globals;
-    // Global sort through object storage requires both distributed tasks and fast reorg (sorted ingest). If
-    // either is off, the sort is local.
+    // Global sort through object storage requires both distributed tasks (`tidb_enable_dist_task`) and fast
+    // reorg (ingestion of sorted index entries). If either is off, each index is sorted locally.
     let through_storage = globals.flag("tidb_enable_dist_task") && globals.flag("tidb_ddl_enable_fast_reorg");
     let cloud_storage_uri = if through_storage {
         globals.get("tidb_cloud_storage_uri").to_string()
@@ -274,7 +275,8 @@ pub(crate) async fn submit_and_wait(ctx: &mut SessionContext, statement: DdlStat
     Box::pin(run_request(ctx, request)).await
 }
 
-/// Implements `submit_and_wait` for a request whose settings the caller has built.
+/// Submits a schema change job and waits for it, like `submit_and_wait`, but uses the job settings that the
+/// caller put in `request`.
 async fn run_request(ctx: &mut SessionContext, request: JobRequest) -> Result<()> {
     ctx.statement.check()?;
     let locks = request.statement.is_about_locks();
@@ -304,8 +306,9 @@ pub(crate) async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: boo
         }
         other => other,
     };
-    // Reload the schema so that this session's next statement sees the change or its rollback. A reload
-    // failure must not replace the job's outcome. The node rejects statements until it has caught up.
+    // Reload the schema so that this session's next statement sees the change or its rollback. If the reload
+    // fails, still report the job's outcome. That is safe because the node rejects statements until it has
+    // loaded the current schema.
     if let Err(error) = ctx.engine.catalog.refresh().await {
         ctx.warnings.warn(&error.into());
     }

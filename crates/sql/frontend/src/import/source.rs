@@ -34,14 +34,15 @@ pub(super) async fn fetch(
             let scratch = StatementTempDir::new(&ctx.engine.spill_dir)?;
             let storage = ObjectStorage::local(scratch.path()).map_err(Error::import_cannot_read)?;
             let layout = ExportLayout {
-                // SQL is the format that preserves every value exactly.
+                // Stage the query's rows as an SQL dump, because that format preserves every value exactly.
                 format: FileFormat::Sql,
                 compression: None,
                 file_bytes: FILE_BYTES.min(max_file_bytes()),
             };
             let spill_dir = Some(ctx.engine.spill_dir.clone());
             write_query(ctx, text, &layout, &storage, false, spill_dir).await?;
-            // With autocommit off, the query has started a transaction that would block the job.
+            // With autocommit off, the source query has started a transaction. Commit it, because it would
+            // block the import job.
             ctx.txn.commit().await?;
             scratch
         }

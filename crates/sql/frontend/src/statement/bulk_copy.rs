@@ -94,8 +94,8 @@ pub(crate) async fn change_or_copy(
         {
             return Ok(outcome);
         }
-        // Discard the warnings of the attempt. The fallback derives the table definition again, because the
-        // source tables may have changed.
+        // Discard the warnings of the attempted bulk import. The ordinary CREATE TABLE … SELECT below derives
+        // the table definition again, because the source tables may have changed.
         ctx.warnings = warnings;
     }
     ddl_translate::run(ctx, ddl, sink).boxed().await
@@ -158,8 +158,8 @@ async fn plan_and_copy(
     let plan = DigestedPlan::new(planned);
     let copying = BulkCopy::of(ctx, &plan.planned).await?;
     if new.is_some() && copying.is_none() {
-        // Return before publishing the plan, because a statement can publish only one and the fallback has
-        // its own.
+        // Return before making the plan visible to other sessions (EXPLAIN FOR CONNECTION). A statement can
+        // show only one plan, and the caller's ordinary execution shows its own.
         return Ok(None);
     }
     let _shown = ctx.statement.show_plan(&plan, &[]);
@@ -241,8 +241,9 @@ fn is_kept(from: &FieldType, to: &FieldType) -> bool {
     }
 }
 
-/// Returns whether `value` matches its declared type, as [`is_kept`] assumes. Column values always do. An
-/// expression may pass its input through unchanged, such as an ENUM member or a time with more fractional
+/// Returns whether `value` matches its declared type, which [`is_kept`] assumes when it decides that the
+/// value can be dumped as an SQL literal. Column values always match. An expression's value may not, because
+/// the expression may pass its input through unchanged, such as an ENUM member or a time with more fractional
 /// digits than its literal shows.
 fn is_of_type(value: &Datum, ty: &FieldType) -> bool {
     let has_no_more = |micros: u32, shown: u8| {
@@ -326,11 +327,12 @@ impl<'p> BulkCopy<'p> {
             return Ok(None);
         }
         let dumped = self.dump(ctx, eval).await;
-        // The transaction was needed only to protect the versions being read from MVCC garbage collection.
+        // End the transaction. It was needed only to protect the row versions that the query read from MVCC
+        // garbage collection.
         drop(work);
         ctx.statement.check()?;
-        // On any error, fall back and let the ordinary transaction report it, because that path might hit a
-        // different error first.
+        // If dumping the rows failed, run the statement as an ordinary transaction instead of reporting the
+        // error, because that transaction might hit a different error first.
         let Ok(dump) = dumped else {
             return Ok(None);
         };
@@ -346,7 +348,7 @@ impl<'p> BulkCopy<'p> {
             },
         };
         let outcome = try_import(ctx, &self.load, &self.table, files).await?;
-        // These warnings come from the definition of the new table, if there is one.
+        // The only warnings at this point come from the table definition of a CREATE TABLE … SELECT.
         let warnings = ctx.warnings.count();
         Ok(outcome.map(|outcome| StatementOutcome {
             last_insert_id: dump.last_id.unwrap_or(outcome.last_insert_id),

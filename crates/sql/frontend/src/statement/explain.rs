@@ -19,7 +19,7 @@ use sqlparser::ast::Statement;
 use super::bulk_copy::{BulkCopy, creates_by_import, may_copy};
 use crate::ddl_translate::{PreviewRow, preview};
 
-/// The EXPLAIN note for statements that `copy` attempts as a bulk import.
+/// The EXPLAIN note for statements that the `bulk_copy` module attempts as a bulk import.
 const TRIED: &str = "tried as an import";
 
 /// Runs EXPLAIN for a query, a DML statement, a schema change or another connection.
@@ -292,7 +292,8 @@ fn measured(
     (profile, affected): &(Arc<Profile>, u64),
 ) -> (Option<String>, Option<String>) {
     let Some(node) = row.node else {
-        // If the first row is not an operator, it represents the statement itself.
+        // If the first EXPLAIN row is not an operator, it represents the DML statement itself and shows the
+        // number of affected rows.
         return ((at == 0).then(|| affected.to_string()), None);
     };
     let Some(OperatorStatistics {

@@ -12,8 +12,8 @@ use ilmenite_session::summary::Sample;
 use ilmenite_session::{NodeRequest, SessionContext};
 use ilmenite_store::Timestamp;
 
-/// The maximum number of a table's statements to plan again. The statements with the highest total execution
-/// time are chosen.
+/// The maximum number of a table's recorded statements to plan against a hypothetical table definition. The
+/// statements with the highest total execution time are chosen.
 const STATEMENTS_MAX: usize = 50;
 
 pub(crate) struct HypotheticalPlanner<'a> {
@@ -76,7 +76,7 @@ pub(crate) struct ChangedPlan {
 }
 
 /// Returns the statements whose plans would change if the table had the definition `supposed`. It considers
-/// the summarized statements that the user may see, from all nodes that respond.
+/// the statements in the statement summary that the user may see, from all nodes that respond.
 pub(crate) async fn changed_plans(ctx: &mut SessionContext, supposed: &TableRef) -> Result<Vec<ChangedPlan>> {
     let view = ctx.engine.catalog.view();
     let Some(schema) = view.schema_of(supposed.id) else {

@@ -48,9 +48,9 @@ const FIRST_PIECES: usize = 2;
 /// Specifies which rows of a file to convert, and where to send them.
 pub(crate) enum ImportRowRequest<'a> {
     All(&'a mut dyn ImportRowSink),
-    /// Converts only the first rows, as a preview. If they take values from a sequence, they are not
-    /// retained, because the import will get different values, and they are converted only if `may_use_up`
-    /// allows consuming those values.
+    /// Converts only the first rows, as a preview, and stores them in `kept`. Rows that take values from a
+    /// sequence are not stored, because the real import will get different values. Such rows are converted
+    /// only if `may_use_up` allows consuming sequence values.
     First {
         kept: &'a mut ImportRowSample,
         may_use_up: bool,
@@ -120,8 +120,8 @@ pub(crate) async fn prepare_import(
     let (tables, eval) = (target_of(ctx, import, load).await?, eval_context(ctx, true, &[]));
     let (plan, _) = plan(ctx, load, &tables, &eval, ctx.engine.store.timestamp().await?)?;
     let format = Format::for_plan(load, &plan)?;
-    // Files are not split if several lines are ignored, because those lines might extend into the second
-    // part.
+    // Files are not split if the statement skips more than one leading line, because those lines might extend
+    // into the file's second part.
     let part_bytes = part_bytes.filter(|_| reading.format != DataFormat::Sql && load.ignore_lines <= 1);
     let part_bytes = part_bytes.unwrap_or(u64::MAX);
     let divided = import.files.iter_mut();
@@ -129,7 +129,8 @@ pub(crate) async fn prepare_import(
         let (bytes, parts) = (file.bytes, file.bytes.div_ceil(part_bytes));
         let places = (1..parts).map(|part| bytes / parts * part);
         if reading.format == DataFormat::Parquet {
-            // Each part reads the row groups that start within its byte range.
+            // A Parquet file can be split at any byte offset, because each part reads the row groups that
+            // start within its byte range.
             file.divisions = places.collect();
             continue;
         }
@@ -199,8 +200,8 @@ pub(crate) async fn make_rows(
     for (name, value) in &reading.variables {
         ctx.vars.set_by_name(name, value);
     }
-    // Other privileges were checked when the job was submitted, but sequence privileges are checked only when
-    // a value is taken.
+    // Access sequences with the privileges of the user who submitted the import. Other privileges were
+    // checked at submission, but sequence privileges are checked only when a value is taken.
     let (user, host) = reading.users[1].rsplit_once('@').unwrap_or_default();
     let rights = definer_privileges(engine, user, host).unwrap_or_else(UserPrivileges::none);
     ctx.sequences.act_as(Arc::new(rights));
@@ -227,8 +228,9 @@ pub(crate) async fn make_rows(
     Ok(remarks)
 }
 
-/// Adapts the session and the statement to the file: the columns, time zone and zero handling that a dump's
-/// header declares, and whether this part starts the file.
+/// Applies the column list, time zone and handling of zero values that an SQL dump's header declares to the
+/// session and to `load`. Also disables the skipping of leading lines unless this part is the start of the
+/// file.
 fn heed(ctx: &mut SessionContext, load: &mut LoadData, records: &Records) -> Result<()> {
     if records.text.part().start > 0 {
         load.ignore_lines = 0;
@@ -273,8 +275,8 @@ async fn make(
     let (plan, _) = plan(ctx, &load, &tables, &eval, ctx.engine.store.timestamp().await?)?;
     let (format, env) = (Format::for_plan(&load, &plan)?, ctx.statement_env());
     let mut stored = StoredRows::new(&env, &format, &load, &plan, &eval, import.tolerated_errors)?;
-    // If a file supplies some AUTO_INCREMENT values and omits others, the generated values depend on how the
-    // file is read.
+    // Detect a file that supplies some AUTO_INCREMENT values and omits others, because the generated values
+    // then depend on the order in which its rows are read.
     let numbers = gives_numbers(&load, &plan.table.info);
     let (is_numbered, gives_numbers) = (numbers.is_some(), numbers == Some(true));
     if stored.may_wait()

@@ -143,8 +143,8 @@ async fn table_to_import_into(
         .then_some(table))
 }
 
-/// Plans the statement to validate it and the user's privileges, and returns the target table. `writes` pins
-/// the table for writing.
+/// Plans the statement to validate it and the user's privileges, and returns the target table. If `writes` is
+/// set, the table's metadata lock is taken for writing.
 async fn planned_table(ctx: &SessionContext, statement: &LoadData, writes: bool) -> Result<Arc<TableInfo>> {
     let (tables, eval) = (
         tables_of(ctx, statement, writes).await?,
@@ -161,7 +161,7 @@ async fn planned_table(ctx: &SessionContext, statement: &LoadData, writes: bool)
     Ok(plan.table.info.clone())
 }
 
-/// Resolves and pins the target table. `writes` pins it for writing.
+/// Resolves the target table and pins its definition (takes a metadata lock), for writing if `writes` is set.
 pub(crate) async fn tables_of(
     ctx: &SessionContext,
     statement: &LoadData,
@@ -212,8 +212,9 @@ async fn end(
     Err(ctx.txn.confirmed(error).await)
 }
 
-/// The maximum time that the import waits for transactions that use the table. The import needs brief
-/// exclusive access, but an ordinary LOAD DATA would not wait for those transactions, so the limit is short.
+/// The maximum time that a bulk import on behalf of LOAD DATA waits for transactions that use the table. The
+/// import needs brief exclusive access, but an ordinary LOAD DATA would not wait for those transactions, so
+/// the limit is short.
 const LOCK_WAIT_SECONDS: u64 = 1;
 
 /// Returns the minimum input size for a bulk import (`ilmenite_load_import_min_bytes`). 0 disables bulk
@@ -252,8 +253,9 @@ pub(crate) async fn why_no_import(
             .all(|field| matches!(field, LoadTarget::Column(_)))
         && ctx.vars.insert_id.is_none()
         && !table.columns.iter().any(is_own);
-    // The import replaces the table with a new one. That would lock foreign key parent tables, and would lose
-    // the dropped indexes that are retained for undo.
+    // A bulk import replaces the table with a new one, so it is ruled out in two more cases. With foreign
+    // keys to check, it would have to lock the parent tables. With dropped indexes that are retained for
+    // undo, it would lose those indexes.
     let is_replaceable = (is_new(table) || ctx.engine.catalog.view().table_by_id(table.id).is_some())
         && !table.ends_with_transaction
         && table.kept_indexes.is_empty()
@@ -292,7 +294,8 @@ pub(crate) async fn why_no_import(
             return Ok(Some("the table has rows"));
         }
     }
-    // An import would skip the AUTO_INCREMENT values that this node has already cached.
+    // Use a bulk import only if the table has not allocated AUTO_INCREMENT values yet. An import would skip
+    // the values that this node has cached, and so generate different IDs than ordinary inserts.
     let is_unused = gives_numbers(load, table).is_none()
         || ctx.engine.catalog.next_auto_id(table.id).await? <= (table.auto_inc_id as u64).max(1);
     if !is_unused {
@@ -316,8 +319,8 @@ pub(crate) fn numbers_rows(load: &LoadData, table: &TableInfo) -> bool {
     !table.has_clustered_key() || gives_numbers(load, table) == Some(false)
 }
 
-/// Returns whether no other job or task is active. The statement should not queue behind index builds while
-/// its table is locked.
+/// Returns whether no DDL job or distributed task is active. A statement runs as a bulk import only in that
+/// case, because the import could otherwise queue behind index builds while its table is locked.
 pub(crate) async fn slots_are_free(ctx: &SessionContext) -> Result<bool> {
     let tasks = ctx.engine.node.tasks.list().await.map_err(DdlError::from)?;
     Ok(ctx.engine.ddl.running().await? == 0 && tasks.iter().all(|task| task.state.is_final()))
@@ -340,7 +343,8 @@ fn uri_of(path: &Path, least_bytes: u64) -> Option<String> {
     (head != BYTE_ORDER_MARK && !uri.contains(['*', '['])).then_some(uri)
 }
 
-/// The input files of a bulk import that replaces a statement.
+/// The input files of a bulk import that runs on behalf of LOAD DATA, INSERT … SELECT or CREATE TABLE …
+/// SELECT.
 pub(crate) struct ImportInputFiles {
     pub uri: String,
     pub format: DataFormat,
@@ -380,7 +384,8 @@ async fn as_import(
     let of_changes = job_settings(ctx)?;
     let settings = JobSettings {
         lock_wait_seconds: Some(LOCK_WAIT_SECONDS),
-        // The session's throttling and scheduling settings for schema changes do not apply to this statement.
+        // The session's throttling and scheduling settings for schema changes do not apply to an import that
+        // runs on behalf of a DML statement.
         max_write_speed_bytes: 0,
         postpones: false,
         // Creating a table is still a schema change, so it is reported to the webhook even when an import
@@ -426,7 +431,7 @@ pub(crate) async fn try_import(
     if !slots_are_free(ctx).await? {
         return Ok(None);
     }
-    // Unpin the session's tables, because the job would otherwise wait for this session.
+    // Release the session's metadata locks, because the import job would otherwise wait for this session.
     ctx.txn.statement_done();
     let queued = async {
         let (import, job, settings) = as_import(ctx, statement, table, files).await?;
@@ -434,7 +439,8 @@ pub(crate) async fn try_import(
     };
     let id = match queued.await {
         Ok(id) => id,
-        // Fall back only on user errors. After any other error, the job may have been created.
+        // Fall back to a transaction only if submitting the import failed with a user error. After any other
+        // error, the import job may have been created and could load the rows too.
         Err(error) if error.class() == ErrorClass::User => {
             return ctx.statement.check().map(|()| None);
         }

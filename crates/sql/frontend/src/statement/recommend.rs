@@ -23,7 +23,8 @@ use super::hypothetical::{HypotheticalPlanner, rows_read};
 
 const TEXT_BYTES_MAX: usize = 16 << 10;
 const COLUMNS_MAX: usize = 3;
-/// A column is added to the index only if it reduces the estimated rows read to less than this fraction.
+/// A column is added to the recommended index only if it reduces the estimated rows read to less than this
+/// fraction of the previous estimate.
 const SHARE_LEFT: f64 = 0.5;
 /// The minimum number of rows that a statement must read for an index to be worth maintaining.
 const ROWS_LEAST: f64 = 100.0;

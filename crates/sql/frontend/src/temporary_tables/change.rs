@@ -16,8 +16,8 @@ use ilmenite_vars::Scope;
 use super::select::{copy_rows, create_like, create_with_rows};
 use crate::ddl_translate::{run, translated};
 
-/// The placeholder name of a table while it is being filled. It cannot collide with a real table, because
-/// table names cannot end with a space.
+/// The placeholder name of a session-private table while rows are copied into it by CREATE TABLE … SELECT or
+/// ALTER TABLE. It cannot collide with a real table, because table names cannot end with a space.
 pub(crate) const BEING_FILLED: &str = "#filled ";
 
 /// Runs a DDL statement that involves session-private tables. Returns `None` if the statement must run as an
@@ -73,7 +73,8 @@ pub(crate) fn own(ctx: &SessionContext, table: &TableName) -> Result<Option<(Str
     Ok(found.map(|info| (database, TableInfo::clone(info))))
 }
 
-/// Drops the private table named `before` and gives the newly filled table the database and name in `to`.
+/// Drops the temporary table named `before`, and renames the table that was filled under the placeholder name
+/// `BEING_FILLED` to the database and name in `to`.
 pub(crate) async fn take_place(ctx: &mut SessionContext, database: &str, before: &str, to: (&str, &str)) {
     ctx.drop_own(database, before).await;
     if let Some(at) = ctx.own_tables.position(database, BEING_FILLED) {
@@ -248,7 +249,8 @@ pub(crate) fn altered(
         ctx.warnings
             .push(WarningLevel::Note, note.code, note.message.clone());
     }
-    // Carry over the counter, so that the AUTO_INCREMENT values of deleted rows are not reused.
+    // Carry the AUTO_INCREMENT counter over to the rebuilt table, so that the values of deleted rows are not
+    // reused.
     let counts = |column: &ColumnInfo| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
     if old.columns.iter().any(counts) && new.columns.iter().any(counts) {
         let (given_out, _) = ctx.engine.catalog.private_counters(old.id);

@@ -166,7 +166,8 @@ pub(crate) fn table_like(
     }
 }
 
-/// Publishes the filled private table as a permanent table.
+/// Turns the session-private table that CREATE TABLE … SELECT has filled into a permanent table that all
+/// sessions can see.
 async fn publish(ctx: &mut SessionContext, database: &str) -> Result<()> {
     let catalog = ctx.engine.catalog.clone();
     let filled = ctx.own_tables.find(database, BEING_FILLED);
@@ -174,9 +175,9 @@ async fn publish(ctx: &mut SessionContext, database: &str) -> Result<()> {
         (**filled.ok_or_else(|| Error::bug("the newly filled table is missing from the session"))?).clone();
     let id = table.id;
     let (auto_id, row_ids) = catalog.private_counters(id);
-    // Discard the private id counters before publishing. Other sessions can write to the table before this
-    // session learns that the job has finished, and ids that they took from these counters would be allocated
-    // again by the store.
+    // Discard the table's in-memory row ID and AUTO_INCREMENT counters before the table becomes public. Other
+    // sessions can write to it before this session learns that the DDL job has finished. If they took IDs
+    // from these counters, the counters in the store would later allocate the same IDs again.
     catalog.forget_private_counters(id);
     let counts = |flags: FieldFlags| flags.has(FieldFlags::AUTO_INCREMENT);
     if table.columns.iter().any(|column| counts(column.field_type.flags)) {
@@ -239,7 +240,8 @@ fn insert_of(
     Ok(statement)
 }
 
-/// Like `fill`, but for an internally generated query given as SQL text.
+/// Inserts a query's rows into the table that is being filled, like `fill`, but for an internally generated
+/// query given as SQL text.
 pub(crate) async fn copy_rows(
     ctx: &mut SessionContext,
     database: &str,

@@ -87,7 +87,7 @@ async fn side_effects_are_not_repeated_when_evaluation_resumes_after_a_wait() {
         .await,
         ["1|NULL|1"]
     );
-    // A row's RAND() value stays the same when evaluation resumes after a wait.
+    // RAND() is not evaluated again when the row's evaluation resumes after SLEEP.
     let text = "SELECT COUNT(*) FROM (SELECT RAND() r, SLEEP(0.01) s) x WHERE r + SLEEP(0.01) = r";
     assert_eq!(rows(s, text).await, ["1"]);
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY, a INT)").await;

@@ -38,8 +38,8 @@ async fn rows_older_than_a_column_have_its_implicit_default() {
         };
         let select = format!("SELECT {shown} FROM t");
         assert_eq!(rows(s, &select).await, [zero], "{ty}, an older row");
-        // A new row that omits the column gets the same implicit default in non-strict mode. Strict mode
-        // rejects the row, except for an ENUM column.
+        // In non-strict mode, a new row that omits the NOT NULL column gets the same implicit default as the
+        // existing rows did. Strict mode rejects the new row, except for an ENUM column.
         if !ty.starts_with("ENUM") {
             assert_eq!(fails(s, "INSERT INTO t (id) VALUES (2)").await, 1364, "{ty}");
         }
@@ -122,7 +122,8 @@ async fn auto_increment_continues_after_the_largest_existing_id() {
         ok(s, "INSERT INTO t (u) VALUES (1)").await.outcome.last_insert_id,
         1
     );
-    // Repeat the check on a table without a clustered key, whose rows also have hidden row ids.
+    // Repeat the AUTO_INCREMENT check on a table without a clustered key, whose rows also have hidden row
+    // ids.
     ok(
         s,
         "CREATE TABLE n (id SMALLINT UNSIGNED AUTO_INCREMENT, KEY (id))",

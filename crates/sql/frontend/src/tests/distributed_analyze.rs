@@ -128,8 +128,8 @@ impl Store for GatedSharedStore {
     }
 }
 
-/// A test cluster whose first node is the DDL owner. Its table `t` has more partitions than the nodes have
-/// task slots in total.
+/// A test cluster whose first node is the DDL owner. Its table `t` has more partitions than all nodes
+/// together can run subtasks at a time.
 struct Cluster {
     nodes: Vec<Node>,
     store: StoreRef,
@@ -168,7 +168,7 @@ impl Cluster {
         }
     }
 
-    /// Closes the gate, so that full table scans block, and resets the gate's counters.
+    /// Makes the full table scans of all nodes block, and resets the counters of the `ScanGate`.
     fn shut(&self) {
         self.gate.send_replace(ScanGate {
             is_shut: true,
@@ -278,7 +278,8 @@ async fn abandoned_analyze_stops_and_cleans_up() {
     cluster.grow_to(NODES).await;
     let analyze = "ANALYZE TABLE t";
 
-    // The statement is killed on a node that is not the owner and therefore cannot cancel tasks itself.
+    // ANALYZE is killed on a node that is not the DDL owner and therefore cannot cancel the distributed task
+    // itself.
     cluster.shut();
     let s = &mut cluster.nodes[1].session();
     let statement = s.statement.clone();

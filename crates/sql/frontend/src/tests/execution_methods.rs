@@ -213,7 +213,8 @@ async fn index_join_uses_small_batches_when_wide_rows_exceed_the_quota() {
     let node = Node::open().await;
     let s = &mut with_long_rows(&node).await;
     ok(s, "SET tidb_mem_quota_query = 1048576").await;
-    // The first left rows have no match, and have already been returned when the later rows start to match.
+    // In this index join, the first 3,000 left rows have no match. They have already been returned when the
+    // later rows start to match wide right rows.
     let query = "SELECT /*+ INL_JOIN(r) */ LENGTH(r.note) FROM numbers LEFT JOIN notes r ON r.id = n - 3000 \
                  WHERE n < 4000";
     assert_eq!(
@@ -406,7 +407,8 @@ async fn rereading_rows_does_not_duplicate_warnings() {
     .await;
     let joined = "SELECT /*+ INL_JOIN(p) */ MAX(CONCAT(t.name, t.a, t.b, t.c, p.y)) FROM t \
                   LEFT JOIN pair p ON p.x = t.id";
-    // These groups exceed the memory quota in vectorized execution, which forces the input to be read again.
+    // These groups exceed the memory quota in vectorized execution, which forces the aggregation to read its
+    // input again.
     let groups = "GROUP BY CONCAT(REPEAT(t.name, 60), '-', t.id) HAVING COUNT(*) > 1";
     for condition in [
         "1 / (t.id - 1) IS NULL OR t.b >= 0",
@@ -423,8 +425,8 @@ async fn rereading_rows_does_not_duplicate_warnings() {
     node.stop().await;
 }
 
-/// Partial aggregates are stored in row slots after the tables' columns. A join that spills must save and
-/// restore these slots too.
+/// Partial aggregates computed below a join are stored in extra columns after the tables' columns. A join
+/// that spills to disk must save and restore these extra columns too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn partial_aggregates_survive_a_join_that_spills() {
     let node = Node::open().await;
@@ -455,7 +457,8 @@ async fn vectorized_grouping_by_short_keys_matches_row_execution() {
     numbers(s).await;
     for sql in [
         "CREATE TABLE flags (id INT PRIMARY KEY, ci VARCHAR(9) COLLATE utf8mb4_general_ci, raw VARBINARY(20), few INT, many INT)",
-        // A NULL and a long key appear only late in the scan.
+        // The grouping columns contain a NULL and a long value only late in the scan, after many groups
+        // already exist.
         "INSERT INTO flags SELECT n, ELT(n % 6 + 1, 'a', 'A', 'ä', 'a ', '', 'b'), \
          IF(n = 9000, REPEAT('x', 16), ELT(n % 5 + 1, '', x'00', 'a', x'6100', 'a ')), IF(n = 7000, NULL, n % 3 - 1), n % 999 FROM numbers",
     ] {

@@ -253,8 +253,8 @@ async fn postponed_index_is_published_by_admin_complete() {
     let offered = "SELECT JOB_ID FROM information_schema.ddl_jobs WHERE OFFERS = 'complete'";
     assert_eq!(rows(a, offered).await, [job]);
     assert_eq!(fails(a, "SELECT * FROM t USE INDEX (u_k)").await, 1176);
-    // Writes maintain and enforce the unpublished index as if it were public. Other schema changes on the
-    // table wait.
+    // Writes maintain and enforce the index whose publication is postponed as if it were public. Other schema
+    // changes on the table wait.
     assert_eq!(fails(a, "INSERT INTO t VALUES (3, 2)").await, 1062);
     ok(a, "UPDATE t SET k = 5 WHERE id = 2").await;
     ok(a, "INSERT INTO t VALUES (3, 2)").await;
@@ -282,7 +282,7 @@ async fn postponed_index_is_published_by_admin_complete() {
         8265
     );
 
-    // A postponed index can be cancelled instead of published.
+    // An index build that is waiting to be published (a postponed job) can be cancelled instead.
     ok(a, "CREATE INDEX i_k ON t (k)").await;
     let job = rows(a, "ADMIN SHOW DDL JOBS 1 WHERE state = 'running'").await;
     let job = job[0].split('|').next().unwrap();

@@ -131,8 +131,8 @@ async fn ignored_rows_are_counted_and_ambiguous_conflicts_are_rejected() {
     node.stop().await;
 }
 
-/// With `capture`, existing rows stay, and every imported row that conflicts with any other row goes to the
-/// conflicts table. This holds for every kind of primary key.
+/// With `on_duplicate_key = 'capture'`, existing rows stay, and every imported row that conflicts with any
+/// other row goes to a separate conflicts table. This holds for every kind of primary key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_rows_of_a_conflict_are_captured() {
     let node = Node::open().await;
@@ -262,8 +262,8 @@ async fn duplicates_are_detected_when_presorted_rows_bypass_the_sort() {
     let import = |name| format!("IMPORT INTO t FROM {}", uri(files.path(), name));
     let error = run(s, &import("in-order-*")).await.map(drop).unwrap_err();
     assert_eq!(error.message, "Duplicate entry '17' for key 't.PRIMARY'");
-    // The first of the two duplicates was in a presorted file and bypassed the sort, so the job had to
-    // restart once.
+    // The first of the two duplicate rows was in a file that was already in key order, so that row bypassed
+    // the sort. The import job therefore had to restart once.
     assert_eq!(rounds(&node, s).await, 1);
 
     ok(s, &import("in-order-[12]")).await;

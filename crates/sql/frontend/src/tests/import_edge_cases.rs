@@ -44,7 +44,8 @@ async fn imports_rows_of_32_mib_and_records_of_4000_fields() {
         ["0", "1", "33554432", "1"]
     );
 
-    // As in InnoDB, a table has at most 1017 columns, so the remaining fields are assigned to user variables.
+    // As in InnoDB, a table has at most 1017 columns, so the record's remaining fields are assigned to user
+    // variables.
     let numbers: Vec<String> = (0..4000).map(|n| n.to_string()).collect();
     write(files.path(), "wide.csv", &(numbers.join(",") + "\n").repeat(2));
     let create =

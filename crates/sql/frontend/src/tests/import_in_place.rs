@@ -75,8 +75,8 @@ async fn table_id(s: &mut SessionContext) -> String {
     ok(s, "ADMIN SHOW DDL JOBS 1").await.column("TABLE_ID").remove(0)
 }
 
-/// During an in-place import, concurrent inserts, updates and deletes succeed and do not break the import's
-/// checksum. Only writes to the imported keys block.
+/// During an in-place import, which adds rows directly to the live table, concurrent inserts, updates and
+/// deletes succeed and do not break the import's checksum. Only writes to the imported keys block.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_writes_block_only_on_imported_keys() {
     let (import, mut s) = ThrottledImport::held("").await;
@@ -148,7 +148,8 @@ async fn blocked_writer_proceeds_when_the_import_is_cancelled() {
     import.node.stop().await;
 }
 
-/// An in-place import must maintain a dropped index during its undo window, as any other write does.
+/// An import that adds rows directly to the live table must, like any other write, maintain an index that was
+/// dropped but is retained for undo.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn index_restored_by_undo_contains_the_imported_rows() {
     let node = Node::open().await;
@@ -170,8 +171,8 @@ async fn index_restored_by_undo_contains_the_imported_rows() {
     node.stop().await;
 }
 
-/// A file with ids beyond the AUTO_INCREMENT counter is not imported in place, so concurrent writers wait.
-/// Otherwise an INSERT could be allocated an id that the file also contains.
+/// If a file has ids beyond the AUTO_INCREMENT counter, the import blocks concurrent writers instead of
+/// adding rows to the live table. Otherwise an INSERT could be allocated an id that the file also contains.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ids_beyond_the_auto_increment_counter_disable_in_place_import() {
     let node = Node::open().await;

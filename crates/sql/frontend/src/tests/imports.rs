@@ -366,7 +366,8 @@ async fn import_collects_the_same_statistics_as_analyze() {
     ok(s, &replacing).await;
     assert_eq!(statistics(s).await, locked);
     assert_eq!(rows(s, "SHOW STATS_LOCKED").await.len(), 1);
-    // Rows that are imported in place count as modified rows, which lowers the health of the statistics.
+    // Rows that an import adds directly to the live table count as modified rows, which lowers the table's
+    // value in SHOW STATS_HEALTHY.
     ok(s, "UNLOCK STATS t").await;
     ok(s, "ANALYZE TABLE t").await;
     ok(

@@ -14,8 +14,8 @@ async fn finished(s: &mut SessionContext) -> usize {
     all.iter().filter(|found| *found == "finished").count()
 }
 
-/// Runs `insert` on a new table `t` with the import threshold `least_bytes`, and returns everything that a
-/// client can observe: the outcome, warnings, session state and rows.
+/// Runs `insert` on a new table `t`, with `least_bytes` as the minimum size for a bulk import. Returns
+/// everything that a client can observe: the outcome, warnings, session state and rows.
 async fn seen(s: &mut SessionContext, least_bytes: u64, columns: &str, insert: &str) -> Vec<String> {
     ok(s, &format!("SET ilmenite_load_import_min_bytes = {least_bytes}")).await;
     ok(s, "DROP TABLE IF EXISTS t").await;
@@ -168,11 +168,13 @@ async fn joins_and_expressions_match_the_transactional_path() {
         ("DECIMAL(9,2)", "SELECT id, v / 7 FROM s", false),
         ("INT", "SELECT id, 7 DIV v FROM s", false),
         ("INT", "SELECT id, k FROM s, o", false),
-        // These values would be stored differently if they were written as SQL literals.
+        // These statements cannot run as a bulk import, because their values would be stored differently
+        // after being dumped as SQL literals.
         ("INT", "SELECT id, v / 2e0 FROM s", false),
         ("DATETIME", "SELECT id, NOW(2) FROM s", false),
-        // These queries have side effects, are non-deterministic or read the target table, so running them
-        // twice would be observable.
+        // These queries cannot run as a bulk import, because a failed import would run them a second time.
+        // That would be observable, because they have side effects, are non-deterministic or read the target
+        // table.
         ("INT", "SELECT id, @n := @n + 1 FROM s", false),
         ("INT", "SELECT id, LAST_INSERT_ID(id) FROM s", false),
         (
@@ -222,8 +224,8 @@ async fn insert_select_neither_commits_implicitly_nor_loses_concurrent_writes() 
     node.stop().await;
 }
 
-/// Runs a CREATE TABLE … SELECT with the import threshold `least_bytes`, and returns everything that a client
-/// can observe of its result.
+/// Runs a CREATE TABLE … SELECT, with `least_bytes` as the minimum size for a bulk import. Returns everything
+/// that a client can observe of its result.
 async fn made(s: &mut SessionContext, least_bytes: u64, create: &str) -> Vec<String> {
     ok(s, &format!("SET ilmenite_load_import_min_bytes = {least_bytes}")).await;
     ok(s, "DROP TABLE IF EXISTS t").await;

@@ -129,8 +129,8 @@ async fn load_data_neither_commits_implicitly_nor_waits_for_readers() {
     node.stop().await;
 }
 
-/// LOAD DATA must not run as an import if the table has state that a replacement table would lack, or if the
-/// statement has effects besides writing rows.
+/// LOAD DATA must not run as a bulk import, which replaces the table with a new one, if the new table would
+/// lose some of the old table's state or if the statement has effects besides writing rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn load_data_uses_a_transaction_if_an_import_would_behave_differently() {
     let node = Node::open().await;

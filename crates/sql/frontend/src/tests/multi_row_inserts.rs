@@ -1,5 +1,5 @@
-//! Tests of multi-row INSERT statements. Rows of literals are stored in a compact form, and all rows are
-//! written in batches.
+//! Tests of multi-row INSERT statements. The parser stores rows of literals in a compact form, and all rows
+//! are written in batches.
 
 use std::time::Duration;
 
@@ -50,7 +50,8 @@ async fn compact_literal_rows_are_stored_like_expression_rows() {
             &format!("SET sql_mode = '', collation_connection = '{collation}'"),
         )
         .await;
-        // A single expression such as `+1` disables the compact form for the whole statement.
+        // Compare both ways of parsing the rows. A single non-literal expression such as `+1` disables the
+        // compact representation of literal rows for the whole statement.
         let mut results = Vec::new();
         for last in ["1", "+1"] {
             ok(

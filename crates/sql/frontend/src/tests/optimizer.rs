@@ -358,7 +358,8 @@ async fn assert_reads_few(ctx: &mut SessionContext, sql: &str) {
     let is_limited = |row: &[String]| row[6].contains("keep order:true");
     let reads_much =
         |row: &Vec<String>| large(&row[2]) || (row[0].contains("Scan") && large(&row[1]) && !is_limited(row));
-    // Skip the batched alternative plan of a subquery, which is used only after many per-row executions.
+    // Ignore the decorrelated alternative plan of a subquery. The executor switches to that plan only after
+    // running the subquery for many rows.
     let mut run = plan
         .iter()
         .take_while(|row| !row[6].contains("decorrelated, used after"));
@@ -508,8 +509,8 @@ async fn explain_candidates_lists_the_plans_that_were_considered() {
 async fn keyset_pagination_seeks_to_the_start_of_the_page() {
     let node = Node::open().await;
     let s = &mut with_tables(&node).await;
-    // Reading an index entry from before the page's start raises a division-by-zero warning, which lets the
-    // test detect the extra read.
+    // With keyset pagination, the scan must start at the last key of the previous page. Reading an earlier
+    // index entry raises a division-by-zero warning, which lets the test detect the extra read.
     for (after, is_found) in [
         ("(g, b) > (1, 990)", true),
         ("g > 1 OR (g = 1 AND b > 990)", true),

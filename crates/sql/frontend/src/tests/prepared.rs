@@ -217,9 +217,9 @@ async fn expensive_cached_plan_is_replanned_for_the_parameter_values() {
     assert_eq!(again(s, &statement, &mut kept, &values).await, ["1"]);
     assert_eq!(keys_read(s), ["b"], "a filter that is left out");
 
-    // The cached plan is reused if its ranges are known to be small without replanning. The size of an
-    // integer primary key range is exact, other ranges are estimated from statistics, and a LIMIT also bounds
-    // the size.
+    // The cached plan is reused if the key ranges that it reads are known to be small for the new parameters.
+    // The row count of an integer primary key range is bounded by its width, that of other ranges is
+    // estimated from statistics, and a LIMIT bounds both.
     for (text, is_kept_for_many) in [
         (
             "SELECT COUNT(a) FROM t WHERE a BETWEEN 0 AND ? OR a BETWEEN 0 AND ? OR a > 9990",

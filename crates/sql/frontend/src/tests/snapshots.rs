@@ -61,8 +61,8 @@ async fn statement_without_tables_does_not_begin_a_transaction() {
     node.stop().await;
 }
 
-/// Returns a random statement that changes row `id`. No row may have had the value `fresh` before, so that
-/// row versions never collide in the unique index.
+/// Returns a random statement that changes row `id`. `fresh` is the new value for the unique column. No row
+/// may have had that value before, so that row versions never collide in the unique index.
 fn change(random: &mut StdRng, id: u64, fresh: u64) -> String {
     let small = random.random_range(0..4);
     match random.random_range(0..7) {

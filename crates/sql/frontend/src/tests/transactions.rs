@@ -368,8 +368,8 @@ async fn repeatable_read_keeps_locks_on_missing_and_non_matching_rows() {
             ok(b, writes).await;
         }
     }
-    // A value read under a lock is cached. After a rollback to a savepoint, later statements must see that
-    // original value again.
+    // A row value read under a lock is cached in the transaction. After the row is changed and the change is
+    // rolled back to a savepoint, later statements must see the original value again.
     ok(a, "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ").await;
     ok(a, "BEGIN").await;
     assert_eq!(rows(a, "SELECT v FROM t WHERE id = 2 FOR UPDATE").await, ["2"]);

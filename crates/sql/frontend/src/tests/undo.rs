@@ -181,8 +181,8 @@ async fn rejected_undo_reports_the_reason() {
 
     ok(a, "ALTER TABLE t DROP INDEX i_k").await;
     let dropped = last_job(a).await;
-    // A dropped index does not block later changes. Changing its column removes the index for good, and undo
-    // then rebuilds it.
+    // An index that was dropped and retained for undo does not block later changes. Changing its column
+    // discards the retained entries, so undoing the drop then rebuilds the index.
     ok(a, "ALTER TABLE t MODIFY k BIGINT, ADD COLUMN d INT FIRST").await;
     ok(a, "INSERT INTO t (id, k) VALUES (5, 5000000000)").await;
     assert_eq!(undo_of(a, &dropped).await, "successful");
@@ -255,8 +255,8 @@ async fn flashback_database_restores_the_tables_dropped_with_it() {
     ok(a, "CREATE TABLE d.later (a INT)").await;
     assert_eq!(fails(a, "FLASHBACK DATABASE d").await, 1007);
     ok(a, "DROP DATABASE d").await;
-    // Privileges are checked on the database name, so the name must match the job. The job id alone is not
-    // enough.
+    // FLASHBACK DATABASE … BY JOB must name the database that the job dropped, because privileges are checked
+    // on the name and not on the job id.
     let other = format!("FLASHBACK DATABASE other BY JOB {first}");
     assert_eq!(fails(a, &other).await, 8292);
     ok(a, "FLASHBACK SCHEMA d").await;
@@ -467,8 +467,9 @@ async fn undo_follows_modified_or_renamed_columns_and_reverts_view_renames() {
     node.stop().await;
 }
 
-/// With a retained index, writers maintain 65 indexes. A partial index must not affect the index 64 positions
-/// after it.
+/// Writers maintain 65 indexes if a table has the maximum of 64 plus one that was dropped and retained for
+/// undo. A row that a partial index excludes must still be added to the index 64 positions after the partial
+/// one.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partial_index_leaves_the_other_indexes_complete_beyond_64() {
     let node = Node::open().await;

@@ -247,7 +247,8 @@ async fn rows_written_before_create_table_select_returns_are_kept() {
     let node = Node::open().await;
     let (s, other) = (&mut node.session(), &mut node.session());
     let mut making = Box::pin(maybe_done(ok(s, "CREATE TABLE c SELECT 1 AS a")));
-    // Poll the statement only until its table becomes visible, so that it has not yet returned.
+    // Poll the CREATE TABLE … SELECT only until its table becomes visible, so that another session can write
+    // to the table before the statement has returned.
     while node.engine.catalog.view().table("test", "c").is_none() {
         let _ = making.as_mut().now_or_never();
         tokio::time::sleep(Duration::from_millis(1)).await;

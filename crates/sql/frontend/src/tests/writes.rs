@@ -85,7 +85,7 @@ async fn null_on_duplicate_key_is_refused_also_outside_strict_mode() {
     for rows in ["VALUES (1, 1)", "SELECT 1, 1 UNION SELECT 2, 2"] {
         assert_eq!(fails(s, &format!("INSERT INTO t {rows} {null}")).await, 1048);
     }
-    // INSERT IGNORE and a multi-row INSERT store 0 instead of the NULL.
+    // With INSERT IGNORE or a multi-row INSERT, a NULL assigned to the NOT NULL column is stored as 0.
     assert_eq!(
         affected(s, &format!("INSERT IGNORE INTO t VALUES (1, 1) {null}")).await,
         2
@@ -283,8 +283,8 @@ async fn last_insert_id_is_reported_for_every_kind_of_write() {
             2,
             "2",
         ),
-        // Without that call, the client gets the existing row's id only if the row changed, and
-        // LAST_INSERT_ID() is unchanged.
+        // Without `LAST_INSERT_ID(id)` in the UPDATE clause, the client gets the existing row's id only if
+        // the row changed, and LAST_INSERT_ID() is unchanged.
         (
             "INSERT INTO t (u) VALUES (1) ON DUPLICATE KEY UPDATE v = 9",
             1,
@@ -342,7 +342,8 @@ async fn on_duplicate_key_update_can_read_source_columns_and_row_aliases() {
         rows(s, "SELECT * FROM t").await,
         ["1|15|one|1", "2|26|two|2", "3|0|NULL|NULL"]
     );
-    // The UPDATE clause can also read aliased tables of a join, here inside an explicit transaction.
+    // ON DUPLICATE KEY UPDATE can also read the aliased tables of a join in the SELECT, here inside an
+    // explicit transaction.
     ok(s, "BEGIN").await;
     ok(s, "UPDATE src SET c = 'new' WHERE k = 3").await;
     let join = "INSERT INTO t (id) SELECT x.k FROM src x JOIN src y ON x.k = y.k WHERE y.k > 2 \

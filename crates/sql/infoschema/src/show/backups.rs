@@ -32,7 +32,8 @@ pub(crate) async fn show_log(ctx: &SessionContext) -> Result<RowSet> {
         return Ok(shown);
     };
     let at = |ts: Timestamp| maybe_datetime(Some(ts).filter(|ts| *ts > Timestamp::ZERO), &ctx.vars.time_zone);
-    // Use the wall clock, because the store cannot issue timestamps after it loses its lease.
+    // Compute the log archiving lag from the wall clock. The status must also be available after the store
+    // has lost its lease, when it cannot issue timestamps.
     let lag_ms = log.lag_ms(Timestamp::from_millis(ilmenite_base::clock::wall_ms()));
     shown.rows.push(vec![
         Datum::text(&log.place),

@@ -26,7 +26,8 @@ pub async fn find_import_job(ctx: &SessionContext, id: JobId) -> Result<(JobRow,
     found.ok_or_else(|| Error::import_job_not_found(id))
 }
 
-/// Returns the job's import if the user may see it. Seeing another user's import requires SUPER.
+/// Returns the details of an import job, or `None` if the job is not an import or the user may not see it.
+/// Seeing another user's import requires SUPER.
 fn is_seen<'j>(ctx: &SessionContext, job: &'j Job) -> Option<&'j Import> {
     let import = job.statement.import()?;
     let seen = import.user == ctx.users.account || ctx.check(Privilege::Super, "", "").is_ok();
@@ -88,7 +89,8 @@ impl VisibleImport {
             .unwrap_or(self.row.create_time)
     }
 
-    /// Returns the number of conflicting rows that a finished import captured, and the table that holds them.
+    /// Returns the number of rows with duplicate keys that a finished import saved instead of importing, and
+    /// the table that holds them.
     fn captured(&self) -> Option<(u64, TableName)> {
         let rows = self.import.found.captured;
         let name = self.import.conflicts_name()?;

@@ -17,13 +17,13 @@ impl TableLockWait {
     pub(super) fn begin(ctx: &SessionContext) -> Self {
         let mut limit = ctx.vars.table_lock_wait_timeout;
         if ctx.txn.uses_tables() {
-            // The lock holder may itself be waiting for this transaction, so limit the wait to the row lock
-            // timeout.
+            // This transaction already uses tables, so the holder of the table lock may itself be waiting for
+            // it. Limit the wait to the row lock timeout, so that such a deadlock ends quickly.
             limit = limit.min(ctx.vars.lock_wait_timeout);
         }
         let mut changed = ctx.engine.catalog.changed();
-        // The lock may have been released before this subscription, so make the first wait return
-        // immediately.
+        // The table lock may have been released before this code subscribed to schema changes, so make the
+        // first wait return immediately.
         changed.mark_changed();
         TableLockWait {
             changed,

@@ -66,8 +66,8 @@ pub async fn plan(
             let mut hinted = statement.clone();
             hints.exchange(&mut hinted);
             match plan_of(&hinted) {
-                // If the binding names a dropped index, warn and plan without the binding, because the
-                // application never referred to that index.
+                // If the plan binding's hints name a dropped index, warn and plan without the binding. The
+                // statement must not fail, because its own text does not refer to that index.
                 Err(error) if error.code == code::key_does_not_exist => eval.warn(error),
                 planned => return planned,
             }

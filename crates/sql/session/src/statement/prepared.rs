@@ -32,8 +32,8 @@ pub struct PreparedPlan {
     made: Instant,
     /// The earliest snapshot timestamp at which the plan's tables and indexes are readable.
     readable_since: u64,
-    /// Whether the statement has parameters and may read enough data for some parameter values to deserve a
-    /// custom plan.
+    /// Whether the statement has parameters and may read so much data that planning it again for the actual
+    /// parameter values could pay off.
     may_read_much: bool,
 }
 
@@ -75,8 +75,8 @@ struct Settings {
     collation: Collation,
     utf8mb4_collation: Collation,
     param_collations: Vec<(usize, Collation)>,
-    /// The accounts generation. Any account change invalidates the plan, because views are read with their
-    /// definers' privileges.
+    /// The value of the node's account change counter. Any account change invalidates the plan, because views
+    /// are read with their definers' privileges.
     accounts: u64,
     user: Arc<ilmenite_auth::UserPrivileges>,
 }
@@ -204,7 +204,7 @@ async fn run_inner(
 
 impl PreparedPlan {
     /// Returns whether the plan is valid for these parameters, the session's settings and the current table
-    /// definitions. If it is, its tables are pinned.
+    /// definitions. If it is, this also takes the metadata locks on its tables.
     fn holds(&self, ctx: &SessionContext, eval: &EvalContext) -> Result<bool> {
         let params = eval.params().iter().map(ParamType::of);
         Ok(self.params.iter().copied().eq(params)
@@ -231,8 +231,9 @@ impl PreparedPlan {
     }
 }
 
-/// Returns the cached plan if it is valid (`tables` is `None`) and usable at `read_ts`. Otherwise builds and
-/// caches a new plan.
+/// Returns the cached plan if it is still valid and its tables and indexes are readable at `read_ts`.
+/// Otherwise builds and caches a new plan. The caller passes newly resolved `tables` if the cached plan is
+/// invalid, and `None` if it is valid.
 async fn plan_again(
     ctx: &SessionContext,
     statement: &Statement,

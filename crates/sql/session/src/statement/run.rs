@@ -141,8 +141,8 @@ async fn try_once(
     let optimistic = transaction.mode() == TxnMode::Optimistic;
     let locks_first = !matches!(isolation, Isolation::ReadCommitted | Isolation::ReadUncommitted);
     // An optimistic transaction reads at its start timestamp, and a pessimistic one reads the latest
-    // committed data. If rows are locked before they are read, a slightly stale timestamp is enough: either
-    // the rows have not changed since then, or the statement is retried.
+    // committed data. If rows are locked before they are read, a slightly stale timestamp is enough, because
+    // locking a row that has changed since that timestamp causes the statement to be retried.
     let as_of = if optimistic {
         transaction.start_ts()
     } else if number == 1 && isolation == Isolation::ReadCommitted {
@@ -153,11 +153,11 @@ async fn try_once(
         env.store.timestamp().await?
     };
     let newest = CurrentReadOptions { as_of, locks_first };
-    // A statement's own transaction needs no savepoint, because it is restarted as a whole.
+    // An autocommit statement needs no savepoint, because a retry restarts its whole transaction.
     let savepoint = (!own).then(|| transaction.savepoint());
     let attempted = {
-        // Pin the future in place before passing it on. Its large state would otherwise be copied and stored
-        // at each level.
+        // Pin the future in place before passing it on. Its large state would otherwise be copied into, and
+        // stored in, each enclosing future.
         let attempting = std::pin::pin!(attempt(&env, planned, rows, eval, transaction, newest));
         until_stopped(&env, attempting).await
     };

@@ -1,5 +1,5 @@
-//! Resolves the tables that a statement uses against a schema version, pins them for the transaction, and
-//! loads their statistics.
+//! Resolves the tables that a statement uses against a schema version, pins their definitions with metadata
+//! locks until the transaction ends, and loads their statistics.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -38,7 +38,8 @@ pub struct NamedTable {
     pub found: ResolvedTable,
 }
 
-/// The way in which a statement reaches and uses a table.
+/// How a statement uses a table: whether it writes to the table, and whether it reaches the table directly,
+/// through a view or through a foreign key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Access {
     /// Whether the statement may write to the table or lock its rows.
@@ -50,8 +51,8 @@ pub struct Access {
     pub tied: bool,
 }
 
-/// Returns how many of the statement's table names may be written or locked. These names come first in the
-/// syntax tree. With a join, any table may be a target.
+/// Returns how many of the statement's table names, counted from the first in the syntax tree, refer to
+/// tables that may be written or locked. Returns `usize::MAX` if any table may be a target, as with a join.
 fn written(statement: &Statement) -> usize {
     let alone = |list: &[TableWithJoins]| matches!(list, [only] if only.joins.is_empty());
     match statement {
@@ -106,8 +107,9 @@ fn values_of(insert: &Insert) -> Option<impl Iterator<Item = &Expr>> {
 const RESOLVE_ATTEMPTS: usize = 8;
 
 impl StatementTables {
-    /// Resolves every table that `statement` names and pins it for the session's transaction. Names that are
-    /// not tables, such as aliases and CTEs, are ignored; the binder reports missing tables later.
+    /// Resolves every table that `statement` names and pins its definition (takes a metadata lock) for the
+    /// session's transaction. Names that are not tables, such as aliases and CTEs, are ignored; the binder
+    /// reports missing tables later.
     pub async fn of(ctx: &SessionContext, statement: &Statement) -> Result<Self> {
         let current = ctx.database.as_deref();
         let names = if let Statement::Insert(insert) = statement
@@ -144,9 +146,9 @@ impl StatementTables {
         Ok(tables)
     }
 
-    /// Pins the named table if it exists, for writing if `writes` is set. A written table's foreign key
-    /// parents and children are pinned too, so that the definitions used for constraint checks stay fixed
-    /// until the transaction ends.
+    /// Pins the named table's definition (takes a metadata lock) if the table exists, for writing if `writes`
+    /// is set. A written table's foreign key parents and children are pinned too, so that the definitions
+    /// used for constraint checks stay fixed until the transaction ends.
     pub async fn add(
         &mut self,
         ctx: &SessionContext,
@@ -176,8 +178,9 @@ impl StatementTables {
         self.add_tied(ctx, first).await
     }
 
-    /// Pins the foreign key parents and children of each written table from index `first` onwards. Children
-    /// with cascading actions are pinned for writing.
+    /// Pins the definitions of the foreign key parents and children of each written table, starting at
+    /// position `first` in the list of resolved tables. Children with cascading actions are pinned for
+    /// writing.
     async fn add_tied(&mut self, ctx: &SessionContext, first: usize) -> Result<()> {
         let mut at = first;
         while let Some(named) = self.tables.get(at) {
@@ -291,9 +294,9 @@ impl StatementTables {
         Err(Error::schema_changed())
     }
 
-    /// Returns the earliest snapshot timestamp at which all tables read through the snapshot have their rows.
-    /// A pessimistic transaction reads written or locked tables at the latest version, so those tables are
-    /// excluded.
+    /// Returns the earliest snapshot timestamp at which the statement can read its tables: the latest time at
+    /// which any of them was created or had its rows rewritten. A pessimistic transaction reads written or
+    /// locked tables at the latest version instead of its snapshot, so those tables are excluded.
     pub(super) fn rows_since(&self, mode: TxnMode) -> u64 {
         let by_snapshot = |named: &&NamedTable| mode == TxnMode::Optimistic || !named.access.writes;
         let since = self
@@ -468,8 +471,9 @@ impl PlanContext for PlanView<'_> {
     }
 }
 
-/// Fails with error 1412 if a table linked to `pinned` by a foreign key has been replaced, for example by an
-/// import. Constraint checks would otherwise miss the rows of the replacement.
+/// Fails with error 1412 if a foreign key parent or child of `pinned`, the table definition that the
+/// transaction uses, has since been replaced by a new table, for example by an import. Constraint checks
+/// would otherwise miss the rows of the new table.
 fn check_ties_stand(view: &SchemaView, pinned: &TableInfo) -> Result<()> {
     fn tied(table: &TableInfo) -> impl Iterator<Item = TableId> {
         let parents = table

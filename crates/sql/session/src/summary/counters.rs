@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use serde::{Deserialize, Serialize};
 
-/// The key of a summary entry. It includes the user, so that one user is never shown a sample that contains
-/// another user's values.
+/// The key of a statement summary entry. It includes the user, so that one user is never shown sample SQL
+/// text that contains another user's values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SummaryKey {
     pub digest: u64,
@@ -45,7 +45,7 @@ pub struct Totals {
     pub nanos: u64,
     pub min_nanos: u64,
     pub max_nanos: u64,
-    /// The part of `nanos` spent planning. Nodes of older versions do not report it.
+    /// The part of the execution time (`nanos`) spent planning. Nodes of older versions do not report it.
     #[serde(default)]
     pub planning_nanos: u64,
     pub affected_rows: u64,
@@ -60,8 +60,8 @@ pub(super) struct Counters {
     errors: AtomicU64,
     warnings: AtomicU64,
     nanos: AtomicU64,
-    /// The bitwise complement of the minimum, so that it starts at 0 and only increases, like the other
-    /// counters.
+    /// The bitwise complement of the minimum execution time in nanoseconds. The complement is stored so that
+    /// the value starts at 0 and only increases, like the other counters.
     min_nanos: AtomicU64,
     max_nanos: AtomicU64,
     planning_nanos: AtomicU64,

@@ -55,8 +55,8 @@ impl Execution<'_> {
         }
     }
 
-    /// Builds the sample for this execution. Its SQL text has secrets masked by the parser and contains no
-    /// parameter values.
+    /// Builds the descriptive data (`Sample`) that the statement summary stores for this execution. Its SQL
+    /// text has secrets masked by the parser and contains no parameter values.
     pub(super) fn sample(&self, previous_plan: Option<u64>) -> Sample {
         let cut = |text: &str| text[..text.floor_char_boundary(Digest::TEXT_BYTES)].to_owned();
         let mut sample = Sample {

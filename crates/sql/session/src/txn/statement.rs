@@ -94,7 +94,7 @@ impl StatementTxn {
         Ok(())
     }
 
-    /// Returns the view of the data that plain reads use.
+    /// Returns the view of the data that non-locking reads use.
     pub(crate) fn view<'a>(&'a self, store: &'a StoreRef) -> ReadView<'a> {
         ReadView {
             store,

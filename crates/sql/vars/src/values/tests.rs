@@ -59,8 +59,8 @@ fn sources() -> String {
     text
 }
 
-/// A settable variable that no code reads must be marked as such. Otherwise it would mislead the user who
-/// sets it.
+/// A settable variable that no code reads must be marked as having no effect. Otherwise it would mislead the
+/// user who sets it.
 #[test]
 fn settable_variables_are_read_by_code_or_marked_as_ignored() {
     let sources = sources();
