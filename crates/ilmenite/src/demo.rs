@@ -40,8 +40,8 @@ const INDEXES: [&str; 3] = [
     "ALTER TABLE lineitem ADD INDEX i_comment (l_comment(12))",
 ];
 
-/// The index that `--open` invites the user to build after the demo. The next two constants are its
-/// approximate entry size and the intended duration of the build.
+/// The statement that `ilmenite demo --open` invites the user to run after the demo. The next two constants
+/// are the approximate size of an entry of its index and the intended duration of the build.
 const OWN_INDEX: &str = "ALTER TABLE lineitem ADD INDEX i_shipmode (l_shipmode)";
 const OWN_ENTRY_BYTES: u64 = 64;
 const OWN_SECONDS: u64 = 30;

@@ -35,8 +35,8 @@ pub(crate) fn close_to_others(data: &Path) {
         Ok(true) => {
             tracing::warn!(%directory, "the data directory was accessible to other users; restricted its permissions to the owner")
         }
-        // This happens on a volume owned by another user, for example. New files are still private because of
-        // the umask.
+        // Changing the permissions can fail, for example on a volume owned by another user. New files are
+        // still private because of the umask.
         Err(error) => {
             tracing::warn!(%directory, %error, "the data directory is accessible to other users, and its permissions could not be \
                  restricted")

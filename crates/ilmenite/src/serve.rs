@@ -32,7 +32,8 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), String> {
     let mut told_to_stop = std::pin::pin!(told_to_stop()?);
     let node = tokio::select! {
         node = Node::start(&args) => node?,
-        // A standby stays in startup until it takes over, so it must handle signals here too.
+        // A standby does not finish starting until it takes over as leader, so it must also handle stop
+        // signals during startup.
         () = &mut told_to_stop, if args.shipping.is_asked_for() => return Ok(()),
     };
     let ended = async {
@@ -89,8 +90,9 @@ struct StatementRuntimes(Vec<Runtime>);
 /// The stack size of statement threads. It is large because nested expressions are processed recursively.
 /// Unused stack pages consume no memory.
 const STATEMENT_STACK_BYTES: usize = 8 << 20;
-/// The niceness that long-statement threads add to the server's own. On a busy machine, a short statement
-/// then gets three times as much CPU time and, more importantly, is scheduled without delay.
+/// The increase in nice value for the threads that run long statements, relative to the rest of the server.
+/// On a busy machine, a short statement then gets three times as much CPU time and, more importantly, is
+/// scheduled without delay.
 const LONG_NICENESS: i32 = 5;
 
 impl StatementRuntimes {
@@ -240,8 +242,9 @@ async fn open(dir: PathBuf, args: &ServerArgs) -> Result<(InProcessStore, PathBu
     };
     if let Some(limit) = memory::limit() {
         options.cache_bytes = options.cache_bytes.min(limit / STORE_SHARE);
-        // A heavily written table can have four memtables waiting to be flushed plus an active one, and a
-        // memtable uses about twice the size of its keys and values.
+        // Derive the memtable size from the memory limit. A heavily written table can have four memtables
+        // waiting to be flushed plus an active one, and a memtable uses about twice the size of its keys and
+        // values.
         let memtable_bytes = (limit / STORE_SHARE / 8).max(16 << 20);
         options.memtable_bytes = options.memtable_bytes.min(memtable_bytes);
         options.max_lock_bytes = options.max_lock_bytes.min((limit / STORE_SHARE) as usize);
@@ -277,7 +280,8 @@ async fn connect(url: &str, args: &ServerArgs) -> Result<(StoreRef, PathBuf), St
     let (temp_dir, made) = match &args.temp_dir {
         Some(dir) => (dir.clone(), std::fs::create_dir_all(dir)),
         None => {
-            // The name is stable across restarts and unique among the nodes on this machine.
+            // Name the temporary directory after the port, which is stable across restarts and unique among
+            // the nodes on this machine. With port 0, use the process id instead.
             let name = match args.port() {
                 0 => format!("ilmenite-process-{}", std::process::id()),
                 port => format!("ilmenite-{port}"),

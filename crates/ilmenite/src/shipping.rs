@@ -236,7 +236,8 @@ fn moment(text: &str) -> Result<Timestamp, String> {
     let millis = u64::try_from(time.as_millisecond())
         .unwrap_or(0)
         .min(Timestamp::MAX.millis() - 1);
-    // Include every commit within that millisecond.
+    // Use the last timestamp of the given millisecond, so that every commit within that millisecond is
+    // restored.
     Ok(Timestamp::from_millis(millis + 1).prev())
 }
 

@@ -28,8 +28,9 @@ pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
         two_phase: true,
         ..Default::default()
     };
-    // Uncommitted writes are held in memory as locks, which use about three times their accounted size.
-    // Little else in this process needs memory.
+    // Limit lock memory to one eighth of the machine's memory. Uncommitted writes are held in memory as
+    // locks, which really use about three times the size that is counted against this limit. Little else in
+    // this process needs memory.
     if let Some(memory) = memory::machine_bytes() {
         options.max_lock_bytes = (memory / 8) as usize;
         options.max_transaction_lock_bytes = options.max_lock_bytes;

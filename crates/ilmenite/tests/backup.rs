@@ -113,8 +113,8 @@ async fn rounds(count: usize, seed: u64) {
         if !disturbed(&mut server, &backup, kill, &mut rng).await {
             cut_off += 1;
             let mut conn = server.connect().await;
-            // The backup either resumes automatically or had not started. In the end, it must be complete or
-            // absent.
+            // After a kill, the backup either resumes automatically or had not started. In the end, it must
+            // be complete or absent.
             wait_until(60, "the end of the backup", async || {
                 let shown = rows(&mut server.connect().await, "SHOW BACKUPS").await;
                 shown

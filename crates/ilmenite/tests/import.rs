@@ -200,7 +200,8 @@ async fn import_into_an_empty_table_hides_its_rows_and_blocks_writers_until_done
     run(&mut conn, "INSERT INTO i (id) VALUES (-1)").await;
     run(&mut conn, "DELETE FROM i").await;
 
-    // A write that waited for the import is applied to the table with the imported rows.
+    // An INSERT that had to wait for the import runs afterwards, on the table that contains the imported
+    // rows.
     run(&mut conn, &slow).await;
     let id = job::newest(&mut conn).await.id;
     wait_for_ingest(&server, id).await;

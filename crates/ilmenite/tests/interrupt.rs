@@ -1,6 +1,6 @@
 //! Tests ADMIN PAUSE and ADMIN CANCEL in every phase of an index build, on three nodes that share one store.
-//! Writes must stop within seconds, and a cancelled job must leave no index, temporary object, lock or
-//! garbage collection hold.
+//! The job must stop writing within seconds. A cancelled job must leave no index, temporary object or lock,
+//! and must no longer block MVCC garbage collection.
 //!
 //! The test keeps a job in each phase by realistic means: open transactions, a write speed limit, or slow
 //! store reads. The commands are issued on a node that is not the DDL owner.
@@ -87,7 +87,8 @@ struct InterruptFixture {
 
 impl InterruptFixture {
     async fn new() -> InterruptFixture {
-        // Make the slots so small that an index of a few megabytes needs several sorted runs and a merge.
+        // Divide the memory budget among many task slots, so that an index of a few megabytes needs several
+        // sorted runs and a merge.
         let cluster = Cluster::start(3, &["--testing"], &["--slots", "12"]).await;
         let mut conn = cluster.nodes[0].connect().await;
         run(&mut conn, "SET GLOBAL ilmenite_ddl_memory_budget = 67108864").await;
@@ -189,8 +190,9 @@ impl InterruptFixture {
                 self.wait_for(id, "delete only", |job, _| job.schema_state == "delete only")
                     .await;
                 if phase == WriteOnly {
-                    // A reported blocker shows that the node has loaded the new schema version, so the next
-                    // transaction starts on that version.
+                    // Wait until the job reports a blocking transaction. That shows that the transaction's
+                    // node has loaded the new schema version, so the next transaction there starts on that
+                    // version.
                     self.wait_for(id, "its blocker", |job, _| job.comments.contains("blocked by"))
                         .await;
                     self.hold("UPDATE w SET k = k + 1 WHERE id = 2").await;
@@ -210,9 +212,10 @@ impl InterruptFixture {
                 self.lift_the_limit(id).await;
                 self.wait_for(id, "reading", |_, running| running.contains(&"read-index".into()))
                     .await;
-                // Give the reconcile step work to block on. First, two rows use the same unique key in turn,
-                // so the key is recorded for reconciliation. A transaction on the old schema version then
-                // holds the job before that step, while a transaction on the new version locks the key.
+                // Make the job block in its reconcile step, which repairs the index keys that DML changed
+                // during the build. First, two rows use the same unique key in turn, so that the key needs
+                // repair. A transaction on the old schema version then holds the job before that step, while
+                // a transaction on the new version locks the key.
                 for (row, text) in [(8, "noted"), (8, "other"), (9, "noted")] {
                     let update = format!("UPDATE w SET u = 0, c = '', s = '{text}' WHERE id = {row}");
                     run(&mut self.conn, &update).await;
@@ -371,8 +374,8 @@ impl InterruptFixture {
         }
     }
 
-    /// Asserts that the cancelled job left no index, temporary object, lock or garbage collection hold, and
-    /// that the table is writable.
+    /// Asserts that the cancelled job left no index, temporary object or lock, that it no longer blocks MVCC
+    /// garbage collection, and that the table is writable.
     async fn assert_nothing_left(&mut self, id: i64, phase: Phase) {
         let job = job::by_id(&mut self.conn, id).await;
         assert!(

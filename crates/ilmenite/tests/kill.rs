@@ -121,7 +121,7 @@ async fn kill_at_random(rounds: usize, count: i64, seed: u64) {
         }
         admin_check(&mut conn, TABLE).await;
         load.verify(&mut conn).await;
-        // The object storage scrubber deletes partly written objects soon after the restart.
+        // The background cleanup of object storage deletes partly written objects soon after the restart.
         wait_until(15, &format!("round {round}: objects are left"), || {
             let left = server.objects().len();
             async move { left == 0 }

@@ -135,8 +135,9 @@ async fn add_indexes_under_load(count: i64, seed: u64) {
     admin_check(&mut conn, TABLE).await;
 }
 
-/// Guards against ON DUPLICATE KEY UPDATE comparing the wrong handles during the merge, and against REPLACE
-/// deleting an index entry that the build created for another row.
+/// Guards against two bugs in writes during an index build: ON DUPLICATE KEY UPDATE comparing the wrong row
+/// handles while concurrent changes are merged into the index, and REPLACE deleting an index entry that the
+/// build created for another row.
 #[tokio::test(flavor = "multi_thread")]
 async fn indexes_added_under_load_equal_their_table() {
     let seed = seed("online");

@@ -28,8 +28,8 @@ async fn equivalent_queries_return_the_same_results() {
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
-/// Compares transaction histories with a reference database: the MySQL server binary named by
-/// `ILMENITE_MYSQLD`, or else a second Ilmenite.
+/// Runs random sequences of schema changes and transactions, and compares the results with a reference
+/// database: the MySQL server binary named by `ILMENITE_MYSQLD`, or else a second Ilmenite.
 async fn check_histories(store: HistoryStore, seeds: std::ops::Range<u64>) {
     let settings = HistorySettings {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),

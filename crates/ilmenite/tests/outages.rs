@@ -116,7 +116,7 @@ impl OutageFixture {
         );
         for alter in alters {
             match alter.await.expect("the ALTER's task ends") {
-                // The client may get a transient error, but its job continues.
+                // While PD is down, the ALTER statement may return a transient error, but its job continues.
                 Err(e) if away == OutageTarget::Pd && passes(&e) => {}
                 ended => ended.expect("the ALTER goes through"),
             }
@@ -237,7 +237,7 @@ async fn jobs_resume_after_a_pd_outage() {
     within(400, "the round", trial).await;
 }
 
-/// A build backs off from busy stores, and its job row shows why it is slow.
+/// Checks that an index build backs off from busy stores, and that the job's status shows why it is slow.
 #[tokio::test(flavor = "multi_thread")]
 async fn index_build_reports_busy_stores() {
     if !stores_are_ours() {

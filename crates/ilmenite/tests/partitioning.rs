@@ -35,8 +35,8 @@ enum TwinPartitioning {
 struct Change {
     sql: String,
     then: TwinPartitioning,
-    /// A condition that matches the rows that the change removes. Writers are paused during such a change,
-    /// because the rows are deleted from the twin slightly later.
+    /// A condition that matches the rows that the partition change removes. Writers are paused during such a
+    /// change, because the same rows are deleted from the unpartitioned reference table slightly later.
     gone: Option<String>,
 }
 
@@ -105,8 +105,8 @@ impl PartitionChangeGenerator {
         if let TwinPartitioning::Ranges(parts) = &division
             && parts.last().is_some_and(|(_, end)| *end < LIMIT)
         {
-            // The top partition was dropped, so add partitions first. Otherwise `p` would reject rows that
-            // the twin accepts.
+            // The highest RANGE partition was dropped, so add partitions first. Otherwise the partitioned
+            // table `p` would reject rows that the unpartitioned reference table accepts.
             return self.change_ranges(parts.clone());
         }
         if self.rng.random_ratio(1, 6) {
@@ -150,7 +150,8 @@ impl PartitionChangeGenerator {
         if parts[last].1 < LIMIT {
             let (new, sql) = self.ranges(parts[last].1, LIMIT);
             parts.extend(new);
-            // Pause the writers, because a row that fits no partition would be inserted only into the twin.
+            // Setting `gone` pauses the writers. Until the partitions are added, a row that fits no partition
+            // would be inserted only into the unpartitioned reference table.
             let gone = Some("FALSE".to_owned());
             return Change {
                 gone,
@@ -256,8 +257,8 @@ async fn answer(conn: &mut Conn, sql: &str) -> Result<Result<(u64, Vec<Vec<Strin
 /// compares the results.
 async fn transaction(conn: &mut Conn, rng: &mut StdRng) -> Result<(), Error> {
     conn.query_drop("BEGIN").await?;
-    // Lock the `turn` row first, because a killed node's commit may still be in flight and could land between
-    // a statement and its twin.
+    // Serialize transactions by locking the row of the table `turn`. A killed node's commit may still be in
+    // flight, and could otherwise take effect between running a statement on one table and on the other.
     if answer(conn, "UPDATE turn SET n = n + 1").await?.is_err() {
         return conn.query_drop("ROLLBACK").await;
     }
@@ -362,8 +363,8 @@ impl TwinTableFixture<'_> {
         }
     }
 
-    /// Exchanges a partition with an empty table, checks that the table then holds the twin's rows of that
-    /// range, and exchanges it back.
+    /// Exchanges a partition with an empty table, checks that this table then holds the same rows as the
+    /// unpartitioned reference table has in that range, and exchanges the partition back.
     async fn exchange(&mut self, parts: &[(String, u32)]) {
         let at = self.rng.random_range(0..parts.len());
         let low = if at == 0 { 0 } else { parts[at - 1].1 };

@@ -275,7 +275,8 @@ async fn system_variables_identify_the_server() {
     let (mut server, other) = (Server::start().await, Server::start().await);
     let uuid = async |server: &Server| {
         let conn = &mut server.connect().await;
-        // SET GLOBAL reloads the stored variables, which must not reset the server's identity.
+        // SET GLOBAL reloads the stored variables, which must not reset server-specific ones such as `port`
+        // and `server_uuid`.
         run(conn, "SET GLOBAL max_connections = 77").await;
         let address = value(conn, "SELECT CONCAT(@@bind_address, ':', @@port)").await;
         assert_eq!(address, server.address().to_string());

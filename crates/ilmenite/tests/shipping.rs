@@ -115,8 +115,8 @@ async fn wait_for_checkpoint(server: &Server) {
     wait_until(90, "the log is shipped", has_passed).await;
 }
 
-/// The server discards the data that an import ingested before it was paused, but that data remains in the
-/// log. A restored store must still contain each row exactly once.
+/// When an import is paused, the server discards the data that it has ingested so far, but that data remains
+/// in the shipped log. A store restored from the log must still contain each row exactly once.
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_store_contains_the_rows_of_a_paused_and_resumed_import() {
     const ROWS: usize = 100_000;
@@ -219,8 +219,9 @@ async fn moments(count: u32, seed: u64) {
     assert_eq!(number, 8125, "{said}");
 }
 
-/// Also guards against a concurrent schema change that corrupts the backup, and against the encryption key
-/// appearing in the server log.
+/// Checks that a point-in-time restore yields a prefix of the acknowledged commits. Also guards against a
+/// concurrent schema change that corrupts the backup, and against the encryption key appearing in the server
+/// log.
 #[tokio::test(flavor = "multi_thread")]
 async fn point_in_time_restore_yields_a_prefix_of_the_acknowledged_commits() {
     within(7200, "the rounds", moments(rounds(), seed("moments"))).await;
@@ -297,7 +298,8 @@ async fn take_overs(count: u32, mode: &str, seed: u64) {
     assert!(prefix(&mut leader.connect().await, "test").await > 0);
 }
 
-/// Also guards against split brain, in which a frozen leader resumes and keeps serving after the failover.
+/// Checks that a failover with asynchronous log shipping loses no commit before the reported checkpoint. Also
+/// guards against split brain, in which a frozen leader resumes and keeps serving after the failover.
 #[tokio::test(flavor = "multi_thread")]
 async fn async_failover_loses_no_commit_before_the_reported_checkpoint() {
     within(

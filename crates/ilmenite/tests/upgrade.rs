@@ -1,7 +1,8 @@
 //! Tests that data directories, backups and shipped logs written by older versions still open, and that their
 //! unfinished jobs finish. `input/README.md` describes the fixtures.
 
-// The fixture's jobs find their files through `/proc/self/cwd`.
+// These tests need Linux, because the jobs stored in their archived data directory refer to files through
+// `/proc/self/cwd`.
 #[cfg(target_os = "linux")]
 #[path = "upgrade/released.rs"]
 mod released;
@@ -13,7 +14,8 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, OptsBuilder};
 use support::{Server, admin_check, job, rows, run, value};
 
-/// The archived data directory of version 0.1.0. See `input/README.md`.
+/// An archived data directory in format 1, the first data format. Despite the file's name, it predates
+/// release 0.1.0. See `input/README.md`.
 const OF_0_1_0: &str = "directory-of-0.1.0.tar.zst";
 /// The job id of the paused index build in the archive.
 const PAUSED: i64 = 11;
@@ -132,7 +134,7 @@ async fn data_directory_of_0_1_0_opens_and_its_paused_job_resumes() {
     let by_note = "SELECT COUNT(*) FROM orders FORCE INDEX (by_note) WHERE note LIKE 'gift%'";
     assert_eq!(number(&mut conn, by_note).await, 3_042);
 
-    // Existing columns keep the old version's collation weights, and new columns use the current weights.
+    // Columns created in format 1 keep their old collation weights, and new columns use the current weights.
     run(
         &mut conn,
         "INSERT INTO orders (customer, note, city) VALUES (1000000, 'a', 'мой'), (1000001, 'b', 'мои')",

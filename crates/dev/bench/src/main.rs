@@ -34,7 +34,8 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 
-/// The same allocator that the server uses, so that the `limit` baseline is not handicapped by a slower one.
+/// The same allocator that the server uses, so that a slower allocator does not handicap `bench limit`, the
+/// lower-bound index build that runs in this process.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -64,14 +64,15 @@ pub(crate) fn figure(value: f64) -> String {
 /// The systems used as baselines for ratios when they have results, each with its column title.
 const BASELINES: [(&str, &str); 4] = [
     ("mariadb", "× mariadb"),
-    // PostgreSQL has this name in workloads that have no variants, such as the bulk load.
+    // PostgreSQL is named plain `postgres` in workloads that do not distinguish blocking from concurrent
+    // index builds, such as the bulk load.
     ("postgres", "× pg"),
     (BLOCKING, "× pg"),
     (CONCURRENTLY, "× pg conc."),
 ];
 
-/// Returns the lower-bound baseline to compare a system with, depending on whether the system uses full
-/// verification.
+/// Returns the name of the lower-bound baseline (`bench limit`) to compare a system with: `limit-full` if the
+/// system verifies the finished index against its table, and otherwise `limit-sort`.
 fn limit_of(system: &str) -> Option<&'static str> {
     match system {
         _ if system.starts_with("limit") => None,

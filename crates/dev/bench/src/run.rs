@@ -27,7 +27,8 @@ pub(crate) use args::{RunArgs, find_binary};
 /// continues.
 pub(crate) const SETTLE: Duration = Duration::from_secs(60);
 
-/// A compared system: a server (an index into `Bench::peers`) and the name of one of its variants.
+/// A system under comparison: a server (an index into `Bench::peers`) and the name of one of its index build
+/// methods.
 struct System {
     peer: usize,
     name: String,
@@ -106,7 +107,8 @@ impl Bench<'_> {
                 None => say("postgres: skipped because it is not installed (Debian package postgresql)"),
             }
         }
-        // The `limit` baseline needs an Ilmenite server too, because it builds on a copy of Ilmenite's data.
+        // The lower-bound baseline (`bench limit`) needs an Ilmenite server too, because it builds on a copy
+        // of that server's data.
         if args.wants_any_of("ilmenite") || args.wants_any_of("limit") {
             let options = IlmeniteOptions {
                 binary: find_binary(args.binary.as_ref())?,
@@ -229,7 +231,8 @@ impl Bench<'_> {
     /// Runs one workload once on one system. Returns `false` if the workload does not apply to that system.
     async fn turn(&mut self, workload: Workload, at: usize) -> Result<bool, String> {
         let System { peer: number, name } = &self.systems[at];
-        // Variants differ only in how they build indexes, so other workloads run once per server.
+        // Several compared systems can share one server and differ only in how they build indexes. Other
+        // workloads therefore run only on each server's first system.
         let first = self.systems.iter().position(|s| s.peer == *number) == Some(at);
         let peer = &mut self.peers[*number];
         let samples = match workload {

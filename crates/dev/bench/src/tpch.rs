@@ -244,8 +244,8 @@ async fn work(
     Ok(participants)
 }
 
-/// Measures a query's speed as a percentage of the speed of `BARE_SCAN`, over `pairs` paired runs. Returns
-/// the formatted median and range, or an error message.
+/// Measures a query's speed as a percentage of the speed of a plain scan of `lineitem` (`BARE_SCAN`), by
+/// running both `pairs` times. Returns the formatted median and range, or an error message.
 async fn shares_of_scan(system: &mut dyn System, sql: &str, pairs: u32, limit: Duration) -> String {
     let mut shares = Vec::new();
     for _ in 0..pairs {

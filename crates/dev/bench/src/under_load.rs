@@ -183,8 +183,8 @@ const DELETE: usize = 7;
 const INSERT: usize = 8;
 const POINTS: u32 = 10;
 
-/// The number of clients created so far. It seeds each client's RNG, so that a new client does not repeat the
-/// accesses of earlier clients, whose rows would already be cached.
+/// The number of clients created so far. It seeds each client's RNG, so that a new client does not access the
+/// same rows as earlier clients, because those rows would already be cached.
 static CLIENTS: AtomicU64 = AtomicU64::new(0);
 
 struct Client {

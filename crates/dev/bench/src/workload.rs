@@ -110,8 +110,8 @@ impl Index {
             Index::C => &[BY_C],
             Index::Composite => &[BY_K_C20],
             Index::Unique => &[BY_UNIQUE_U],
-            // All three indexes have keys of about the same length as the index on `k`, so that the two
-            // workloads are comparable.
+            // All three indexes have keys of about the same length as the index on `k`, so that this workload
+            // is comparable with the one that builds only that index.
             Index::Three => &[BY_K, BY_U, BY_K_U],
         }
     }

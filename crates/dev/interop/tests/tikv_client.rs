@@ -128,8 +128,8 @@ async fn every_commit_protocol_succeeds() {
     .into_iter()
     .enumerate()
     {
-        // The store declines async commit for a transaction that spans several requests, and this client
-        // cannot handle that. The async commit cases therefore use keys in one region.
+        // Keep the keys of the async commit cases in one region. The store declines async commit for a
+        // transaction that spans several requests, and this client cannot handle the refusal.
         let many = if i % 3 == 2 {
             ["a", "b", "c"]
         } else {
@@ -168,8 +168,8 @@ async fn pessimistic_transactions() {
     let waiting = tokio::spawn({
         let client = connect(&served).await;
         async move {
-            // The first attempt waits for the lock and then gets a write conflict, because the value has
-            // changed.
+            // The second transaction's first attempt waits for the lock and then gets a write conflict,
+            // because the lock holder has changed the value.
             let mut other = client.begin_pessimistic().await.expect("begins");
             other.get_for_update(key("a")).await.expect_err("a conflict");
             other.rollback().await.expect("rolls back");

@@ -19,21 +19,25 @@ const NOT_UNDERSTOOD: &[u16] = &[1054, 1064, 1146, 1221, 1235, 1305, 1582, 1630]
 pub(crate) struct Arbiter {
     pub(crate) stand: CaseRunner,
     pub(crate) dialect: Dialect,
-    /// Whether this arbiter is the peer itself, queried in a form that its optimizer cannot rewrite.
+    /// Whether this arbiter is the main reference server itself, queried again in a form that its optimizer
+    /// cannot rewrite.
     is_peer: bool,
 }
 
-/// An arbiter's verdict on a difference. Later variants are stronger evidence that Ilmenite is right.
+/// The verdict of an additional reference server (an arbiter) on a result in which Ilmenite and the main
+/// reference server differ. Later variants are stronger evidence that Ilmenite is right.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ArbiterVerdict {
     /// The arbiter cannot run or judge the case.
     None,
-    /// The arbiter agrees with the peer.
+    /// The arbiter agrees with the main reference server, and not with Ilmenite.
     AsPeer,
-    /// The arbiter returns a third result, so there is no behaviour that applications can rely on.
+    /// The arbiter agrees with neither Ilmenite nor the main reference server, so there is no behaviour that
+    /// applications can rely on.
     Third,
     AsIlmenite,
-    /// The peer's result depends on its plan, and Ilmenite agrees with the peer's unoptimized result.
+    /// The main reference server's result depends on its query plan, and its unoptimized result agrees with
+    /// Ilmenite's.
     PeerAsIlmenite,
 }
 
@@ -65,9 +69,9 @@ impl Arbiter {
         format!("SET optimizer_switch = 'derived_merge=off,semijoin=off,materialization=off,{pushdown}=off'")
     }
 
-    /// Returns whether Ilmenite gave the same result on the arbiter's fresh tables as in the original run. If
-    /// not, the arbiter's verdict does not apply, because the original result may have depended on stale
-    /// state in a cache or in the store.
+    /// Returns whether Ilmenite repeats its original result on the tables that were freshly created for this
+    /// arbiter. If not, the arbiter's verdict does not apply, because the original result may have depended
+    /// on stale state in a cache or in the store.
     async fn answers_as_before(&mut self, case: &Case, found: &Difference) -> bool {
         let given = case.given.of_statement(&case.subject[0].sql(Style::Plain));
         let is_same = match (found.seen.first(), &self.stand.our_outcome) {
@@ -98,8 +102,9 @@ impl Arbiter {
                 false => ArbiterVerdict::AsIlmenite,
             };
         }
-        // A third result from the peer itself is no evidence for Ilmenite. Neither is a result from MariaDB
-        // that involves JSON, which MariaDB treats as text.
+        // The arbiter disagrees with Ilmenite. Ignore its result if it is the main reference server itself,
+        // or if it is MariaDB and the case involves JSON, which MariaDB treats as text. In those cases, yet
+        // another result would be no evidence in Ilmenite's favour.
         if self.is_peer || self.dialect == Dialect::MariaDb && case.mentions("JSON") {
             return ArbiterVerdict::None;
         }
@@ -112,8 +117,8 @@ impl Arbiter {
     }
 }
 
-/// Returns the arbiters' verdict that most favours Ilmenite. Outcomes that are bugs regardless of the peer's
-/// result are never excused.
+/// Consults the additional reference servers about a difference, and returns the verdict that most favours
+/// Ilmenite. An outcome that is a bug in itself, such as a lost connection, is never excused.
 pub(crate) async fn ask(arbiters: &mut [Arbiter], case: &Case, found: &Difference) -> ArbiterVerdict {
     let mut best = ArbiterVerdict::None;
     for arbiter in arbiters {

@@ -13,19 +13,20 @@ use crate::tree::{Style, Tree};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OracleKind {
-    /// Runs one statement on Ilmenite and on the peer. After a write, also compares the contents of all
-    /// tables.
+    /// Runs one statement on Ilmenite and on the reference server. After a write, also compares the contents
+    /// of all tables.
     Peer,
-    /// Runs a query with different indexes, with no index, with a forced join order, and under each SET
-    /// statement listed after it in the case.
+    /// Runs a query with different indexes, with no index, with a forced join order, and after each of the
+    /// test case's SET statements. All results must agree.
     Paths,
     /// Runs a query as SQL text and as a prepared statement whose parameters are the query's literals.
     Prepared,
     /// Ternary logic partitioning, given a select list, a FROM clause and a predicate. The rows for which the
     /// predicate is true, false and unknown must together equal all rows.
     Partition,
-    /// Non-optimizing reference check, with the same inputs as `Partition`. A predicate in WHERE must select
-    /// as many rows as it evaluates to true for in the select list.
+    /// SQLancer's non-optimizing reference check (NoREC), given a select list, a FROM clause and a predicate.
+    /// The number of rows that the predicate selects in WHERE must equal the number of rows for which it is
+    /// true in the select list.
     Counted,
     /// Checks that DELETE removes exactly the rows that SELECT returns for the same table and predicate.
     Deleted,
@@ -78,7 +79,7 @@ impl Difference {
     }
 }
 
-/// Runs test cases over connections to Ilmenite and to the peers.
+/// Runs test cases over connections to Ilmenite and to the reference servers.
 pub(crate) struct CaseRunner {
     pub(crate) ours: Client,
     /// The connections to a reference server, or to the nodes of one cluster. Test cases use them
@@ -88,14 +89,14 @@ pub(crate) struct CaseRunner {
     pub(crate) refused: BTreeMap<u16, usize>,
     /// Ilmenite's outcome for the last case's statement.
     pub(crate) our_outcome: Option<Outcome>,
-    /// The error code that the peer returned for the last case's statement, if any.
+    /// The error code that the reference server returned for the last test case's statement, if any.
     pub(crate) peers_error: Option<u16>,
-    /// Whether the peer failed to respond to the last case's statement.
+    /// Whether the reference server failed to respond to the last test case's statement.
     pub(crate) is_peer_gone: bool,
     /// Whether a setup statement failed on only one server, so that the tables differed before the test
     /// began.
     pub(crate) is_uneven: bool,
-    /// The style in which a case's statement is rendered for the peers.
+    /// The style in which a test case's statement is rendered as SQL for the reference servers.
     pub(crate) style: Style,
     database: String,
     /// The CREATE statements of the objects that exist in the database, or `None` if they are unknown.
@@ -105,8 +106,8 @@ pub(crate) struct CaseRunner {
 const NO_SUCH_KEY: u16 = 1176;
 const NOT_GROUPED: [u16; 2] = [1055, 1140];
 const OUT_OF_QUOTA: u16 = 8175;
-/// The label that replaces the SQL text of the peer's outcome. It refers to the preceding statement as run on
-/// the peer.
+/// The label shown in place of the SQL text above the reference server's outcome in a report. It means that
+/// the preceding statement was also run on that server.
 const OTHER: &str = "-- the other server";
 /// The query that lists the tables to compare. It excludes views, and the table `counted`, whose
 /// AUTO_INCREMENT values are unspecified.
@@ -176,7 +177,8 @@ impl CaseRunner {
         self.made = others.iter().all(|sql| changes_rows(sql)).then_some(wanted);
         self.is_uneven = false;
         for sql in begin.into_iter().chain(statements) {
-            // Render views in the peer's style too, because a view is part of the queries that read it.
+            // Render view definitions for the reference server in the same style as its queries, because a
+            // view is part of the queries that read it.
             let mut views = setup.iter().filter(|_| sql.starts_with("CREATE VIEW"));
             let view = views.find(|tree| tree.sql(Style::Plain) == sql);
             let theirs = view.map_or_else(|| sql.clone(), |tree| tree.sql(self.style));
@@ -333,8 +335,9 @@ impl RunningOracleCheck<'_> {
             return Some(kind);
         }
         if sql.starts_with("ALTER") && fails(&ours) != fails(&theirs) {
-            // Any error counts as a difference here, because an ALTER reads all rows and cannot be rolled
-            // back on the server where it succeeded.
+            // An ALTER that fails on only one server is a difference, regardless of the error. An ALTER reads
+            // all rows, so evaluation order cannot explain the error, and it cannot be rolled back on the
+            // server where it succeeded.
             return Some("only one alters the table".into());
         }
         if matches!(ours, Outcome::Rows(_)) {
@@ -375,7 +378,8 @@ impl RunningOracleCheck<'_> {
             self.seen.truncate(shown);
             match self.ask(sql).await {
                 Err(kind) => return Some(kind),
-                // The index was dropped by an ALTER or removed by the reducer.
+                // Skip this access path, because the hinted index was dropped by an ALTER or removed while
+                // the test case was being minimized.
                 Ok(Outcome::Error {
                     code: NO_SUCH_KEY, ..
                 }) => {}
@@ -425,8 +429,8 @@ impl RunningOracleCheck<'_> {
         match self.saw(format!("{sql} -- with {}", literals.join(", ")), outcome) {
             Err(kind) => Some(kind),
             Ok(outcome) => {
-                // Ignore trailing zeros, because a time function knows the fractional precision of a literal
-                // but not of a parameter.
+                // Ignore trailing zeros, because a temporal function derives its result's fractional digits
+                // from a literal argument, but cannot do so from a `?` parameter.
                 let given = ComparisonMode {
                     zeros: false,
                     ..self.given
@@ -462,7 +466,8 @@ impl RunningOracleCheck<'_> {
         }
         match (errors.first(), errors.len()) {
             (None, _) => {}
-            // All three queries failed, so the predicate itself is invalid.
+            // The queries for the true, false and unknown rows all failed, so the predicate itself is
+            // invalid.
             (_, 3) => return None,
             (Some(error), _) => return difference(&whole, error, self.given),
         }

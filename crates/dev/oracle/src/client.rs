@@ -111,8 +111,8 @@ impl Client {
         Ok(())
     }
 
-    /// Returns whether the last statement timed out here and was also slow on `other`. Such a statement is
-    /// expensive rather than hung.
+    /// Returns whether the last statement timed out on this connection and was also slow on the connection
+    /// `other`. Such a statement is expensive rather than hung.
     pub(crate) fn is_overworked_like(&self, other: &Client) -> bool {
         self.waited >= PATIENCE && other.waited >= PATIENCE / 4
     }

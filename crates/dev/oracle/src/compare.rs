@@ -25,15 +25,15 @@ impl ComparisonMode {
         zeros: true,
     };
 
-    /// The weakest comparison, which is valid for any query.
+    /// The most tolerant way to compare results, which is valid for any query.
     pub(crate) const LOOSE: ComparisonMode = ComparisonMode {
         order: false,
         strings: false,
         zeros: false,
     };
 
-    /// Adjusts the comparison for a possibly reduced statement. Row order is ignored if the statement has
-    /// lost its top-level ORDER BY.
+    /// Returns the comparison mode for `sql`, which test case minimization may have simplified. Row order is
+    /// ignored if the statement no longer has a top-level ORDER BY.
     pub(crate) fn of_statement(self, sql: &str) -> ComparisonMode {
         let last = sql.rsplit_once(" ORDER BY ");
         ComparisonMode {

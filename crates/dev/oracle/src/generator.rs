@@ -64,7 +64,8 @@ pub(crate) struct SqlGenerator {
     named: Vec<(String, Vec<Output>)>,
     /// The user variables that are set on all connections.
     variables: Vec<(String, SqlTypeClass)>,
-    /// The number of expressions generated so far whose type may differ from the requested type.
+    /// The number of expressions generated so far whose actual SQL type may differ from the type that the
+    /// generator asked for, such as a COALESCE of mixed arguments.
     mixes: usize,
     /// Whether a subquery is allowed at the current position.
     may_nest: bool,
@@ -75,7 +76,8 @@ pub(crate) struct SqlGenerator {
     pub(crate) has_large: bool,
     /// Whether the connections use a strict `sql_mode`.
     pub(crate) is_strict: bool,
-    /// Whether the current statement already reads the large table. Reading it twice would take too long.
+    /// Whether the statement being generated already reads the one table that has hundreds of rows. Reading
+    /// that table twice would take too long.
     reads_large: bool,
     /// The counter used to generate unique aliases.
     aliases: usize,
@@ -92,7 +94,7 @@ impl SqlGenerator {
         let mut classes: Vec<SqlTypeClass> = CLASSES.iter().copied().filter(is_on).collect();
         // MariaDB treats JSON as text.
         classes.retain(|class| dialect != Dialect::MariaDb || *class != SqlTypeClass::Json);
-        // Use few types per round, so that columns of the same type are often combined.
+        // Use only a few column types for each seed, so that columns of the same type are often combined.
         let types = chance.between(2, 5);
         while classes.len() > types {
             classes.swap_remove(chance.below(classes.len()));

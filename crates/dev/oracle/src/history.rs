@@ -20,8 +20,8 @@ use server_pair::{ComparedServers, HistoryStopReason};
 use statements::Generator;
 use steps::History;
 
-/// The number of histories after which the servers are replaced. Servers slow down with every table that has
-/// been created on them.
+/// The number of histories (random sequences of operations on a table) after which new servers are started.
+/// Servers slow down with every table that has been created on them.
 const HISTORIES_PER_SERVER: usize = 20;
 
 /// The statement timeout. A schema change on a development build of TiKV can take most of a minute on a busy
@@ -46,7 +46,8 @@ pub struct HistorySettings {
     /// Ilmenite on the embedded store. That setup finds bugs in stores, concurrency, dumps, backups and undo,
     /// but not in SQL semantics.
     pub mysqld: Option<PathBuf>,
-    /// The seeds to run. Each seed generates one history.
+    /// The seeds to run. Each seed generates one history, which is a random sequence of operations on a
+    /// table.
     pub seeds: Range<u64>,
 }
 
@@ -65,7 +66,8 @@ pub async fn histories(settings: HistorySettings) -> Result<Vec<String>, String>
         Some(mysqld) => Server::peer(Some(mysqld)).await?.0,
         None => Server::ilmenite(program).await?,
     };
-    // MySQL needs this setting for partitioned tables. A second Ilmenite may reject it, which is harmless.
+    // MySQL needs `innodb_file_per_table` for partitioned tables. If the reference server is a second
+    // Ilmenite, it may reject the setting, which is harmless.
     Client::new(reference.place.clone())
         .run("SET GLOBAL innodb_file_per_table = ON")
         .await;
@@ -73,7 +75,8 @@ pub async fn histories(settings: HistorySettings) -> Result<Vec<String>, String>
     let tally = RefCell::new(HistoryStats::default());
     for first in settings.seeds.clone().step_by(HISTORIES_PER_SERVER) {
         let servers = start(program, &settings.store).await?;
-        // With several nodes, the two connections go to different nodes.
+        // Pick the addresses for the two connections to the server under test. In a cluster, they belong to
+        // different nodes.
         let nodes = [servers.len().saturating_sub(2), servers.len() - 1].map(|at| servers[at].place.clone());
         let seeds = RefCell::new((first..settings.seeds.end).take(HISTORIES_PER_SERVER));
         let next_seed = || seeds.borrow_mut().next();

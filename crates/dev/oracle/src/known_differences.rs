@@ -6,8 +6,9 @@
 
 use regex::Regex;
 
-/// The expansion of `{answer}` in a pattern. A single cause can show up in a query's rows, in a write's
-/// affected row count, or in the table contents after a write.
+/// The regular expression that replaces `{answer}` in a pattern of `known.txt`. It matches several kinds of
+/// difference, because one cause can show up in a query's rows, in a write's affected row count, or in the
+/// table contents after a write.
 const ANSWER: &str = "(other values|more or fewer rows|affected rows|the table)";
 
 pub(crate) struct KnownDifferences {

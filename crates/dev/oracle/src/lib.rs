@@ -9,9 +9,9 @@
 //!   difference, and [`known_differences`] lists accepted differences that no server confirms.
 //! - [`history`] runs long sequences of schema changes on one table, and compares the table with MySQL's
 //!   after each step.
-//! - [`collation_order`](mod@letters) compares the order and equality of characters with MySQL or MariaDB,
-//!   for each collation.
-//! - [`type_pairs`](mod@pairs) compares every function on every pair of types with MySQL or MariaDB.
+//! - [`collation_order`] compares the order and equality of characters with MySQL or MariaDB, for each
+//!   collation.
+//! - [`type_pairs`] compares every function on every pair of types with MySQL or MariaDB.
 //! - [`reduce`] minimizes a failing case.
 //! - [`server`] starts the servers, [`client`] sends statements to them, and [`time_zones`] loads time zone
 //!   data into the reference servers.

@@ -100,8 +100,8 @@ impl<'a> Reducer<'a> {
         };
         match found {
             Some(found) if found.kind == self.found.kind => {
-                // Reject reductions that introduce an unrelated difference, by making GROUP BY
-                // nondeterministic or by changing the rows so that a setup ALTER fails on one server.
+                // Reject a smaller case whose difference may have an unrelated cause: its GROUP BY has become
+                // nondeterministic, or its changed rows make a setup ALTER fail on only one server.
                 if self.stand.is_uneven || self.stand.is_undetermined(&case).await {
                     return false;
                 }

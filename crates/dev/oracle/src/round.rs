@@ -13,8 +13,8 @@ use crate::tree::{Style, Tree};
 
 /// The number of test statements per round.
 const STATEMENTS: usize = 80;
-/// The number of statements at the end of a round with a large table that test partial aggregation. Random
-/// queries rarely trigger that optimization.
+/// The number of statements that test partial aggregation below a join. They run at the end of each round
+/// that has a table with hundreds of rows, because random queries rarely trigger that optimization.
 const REPORTS: usize = 6;
 
 /// The name that `--without` uses to disable rounds with an AUTO_INCREMENT table.
@@ -103,7 +103,8 @@ impl Round {
             }
             Dialect::MySql => {}
             Dialect::Ilmenite => {
-                // Match the reference server's default collation, which `CONVERT … USING` returns.
+                // Make Ilmenite use the reference server's default collation, because that is the collation
+                // of the result of `CONVERT … USING`.
                 let collation = match self.dialect {
                     Dialect::MariaDb => "utf8mb4_general_ci",
                     Dialect::MySql | Dialect::Ilmenite => "utf8mb4_0900_ai_ci",
@@ -312,7 +313,8 @@ pub(crate) fn script(greeting: &[String], case: &Case, found: &Difference) -> St
     let database = crate::check::DATABASE;
     let begin = format!("CREATE DATABASE IF NOT EXISTS {database}; USE {database};\n");
     text.push_str(&begin);
-    // Omit unused variables, because their values could match the patterns of unrelated known differences.
+    // Omit the SET statements of user variables that the case does not read, because their values could make
+    // the script match the pattern of an unrelated known difference.
     let is_unread = |sql: &str| {
         sql.starts_with("SET @") && sql.split(' ').nth(1).is_some_and(|name| !case.mentions(name))
     };

@@ -20,8 +20,8 @@ pub enum ComparisonTarget {
     BesideMysql,
     /// Compare equivalent forms of each query on one Ilmenite server.
     BesideItself,
-    /// Compare a single node, which is periodically killed and restarted, with a three-node cluster that
-    /// receives the statements round-robin.
+    /// Compare a single Ilmenite node, which is periodically killed and restarted, with a three-node cluster
+    /// that receives the statements round-robin.
     BesideNodes,
 }
 
@@ -34,16 +34,16 @@ pub struct Settings {
     pub peer: Option<PathBuf>,
     /// The binaries of additional servers to consult when the reference server disagrees with Ilmenite.
     pub arbiters: Vec<PathBuf>,
-    /// Whether to also report differences on which the other servers disagree with each other, unless one of
-    /// them agrees with Ilmenite.
+    /// Whether to also report differences on which the reference servers disagree with each other, unless one
+    /// of them agrees with Ilmenite.
     pub disputed: bool,
     /// The starting seeds. Each starts a range of `rounds` consecutive seeds.
     pub seeds: Vec<u64>,
     pub rounds: u64,
     /// The time limit, after which no new round starts.
     pub patience: Duration,
-    /// The theme for all rounds that compare with another server. If it is `None`, each seed selects its own
-    /// theme.
+    /// The kind of tables and statements for all rounds that compare with another server. If it is `None`,
+    /// each seed selects its own kind.
     pub theme: Option<Theme>,
     /// The functions and constructs to exclude from generated statements.
     pub without: Vec<String>,
@@ -88,8 +88,8 @@ struct Findings {
 /// Runs the configured rounds and returns reproduction scripts for the unexplained differences.
 pub async fn run(mut settings: Settings) -> Result<Vec<String>, String> {
     if settings.family == ComparisonTarget::BesideNodes {
-        // Disable AUTO_INCREMENT rounds, because `LAST_INSERT_ID()` is per connection and consecutive
-        // statements use different connections.
+        // Disable the AUTO_INCREMENT rounds, because `LAST_INSERT_ID()` is per connection and consecutive
+        // statements go to different nodes of the cluster.
         settings.without.push(COUNTER.to_owned());
     }
     let began = Instant::now();
@@ -241,15 +241,17 @@ impl Findings {
             if !is_up {
                 return Ok(());
             }
-            // Restore the error counts, so that the reducer's statements are not counted.
+            // Restore the counts of failed statements, so that they exclude the statements that ran while the
+            // difference was being minimized.
             stand.refused = refused;
             round.again(stand).await;
         }
         Ok(())
     }
 
-    /// Returns whether the arbiters explain the difference. Disagreement among the other servers counts only
-    /// for a minimized case, because in a larger case it may have an unrelated cause.
+    /// Returns whether a second opinion from the reference servers excuses the difference. It does if one of
+    /// them agrees with Ilmenite. Their disagreeing with each other counts only for a minimized case, because
+    /// in a larger case that may have an unrelated cause.
     async fn is_settled(&mut self, case: &Case, found: &Difference, is_smallest: bool) -> bool {
         let explanation = match arbiter::ask(&mut self.arbiters, case, found).await {
             ArbiterVerdict::PeerAsIlmenite => {
@@ -311,8 +313,8 @@ impl Findings {
                 smallest = Some((case, found));
             }
         }
-        // Use the original case if the difference did not reproduce. It then depends on timing or on earlier
-        // statements of the connection.
+        // Report the original, unminimized case if the difference did not reproduce on fresh tables. Such a
+        // difference depends on timing or on earlier statements of the connection.
         let (case, found) = smallest.unwrap_or((case, first));
         let subject = case.subject.iter().map(|tree| tree.sql(Style::Plain) + "; ");
         let shape = format!("{}: {}", found.kind, shape(&subject.collect::<String>()));

@@ -80,7 +80,8 @@ impl Server {
             "127.0.0.1:0",
             "--sync",
             "off",
-            // This flag makes the store emulate TiKV's Lock records.
+            // This flag makes the store emulate TiKV's Lock records, which a commit leaves for keys that were
+            // locked but not written.
             "--testing",
             "--path",
             &data,

@@ -13,7 +13,7 @@ pub(crate) enum Kind {
     Value,
     Query,
     From,
-    /// A node that the reducer never replaces.
+    /// A node that test case minimization never replaces with a descendant.
     Fixed,
 }
 
@@ -173,7 +173,8 @@ impl Tree {
                 _ => {}
             },
             Tree::Order if style == Style::Straight => text.push_str("STRAIGHT_JOIN "),
-            // Force sort-based grouping, because a temporary table changes the types of its values.
+            // Force sort-based grouping with `SQL_BIG_RESULT`, because grouping through an internal temporary
+            // table changes the types of the values stored in it.
             Tree::Order if style == Style::Opaque => text.push_str("SQL_BIG_RESULT "),
             Tree::Order => {}
         }
@@ -234,14 +235,15 @@ impl Tree {
         tree
     }
 
-    /// Returns the `nth` tree that is one reduction step smaller than this tree. Reductions of a node come
-    /// before those of its descendants, so larger reductions tend to come first.
+    /// Returns the `nth` of the trees that result from one simplification of this tree, such as removing list
+    /// items. Simplifications of a node come before those of its descendants, so larger ones tend to come
+    /// first.
     pub(crate) fn smaller(&self, nth: usize) -> Option<Tree> {
         self.cut(&mut { nth })
     }
 
     fn cut(&self, left: &mut usize) -> Option<Tree> {
-        // Build only the requested reduction, because lists can be long.
+        // Build only the `nth` shortened list instead of all of them, because lists can be long.
         if let Tree::List {
             items,
             between,
@@ -324,8 +326,8 @@ impl Tree {
 fn hiding(kind: Kind, before: &str) -> (&'static str, &'static str) {
     let follows = |words: &[&str]| words.iter().any(|word| before.ends_with(word));
     match kind {
-        // Add `AND TRUE` so that a JSON value has the same truth value as in WHERE. Directly inside IF, it
-        // would be converted to a number.
+        // Add `AND TRUE` to the wrapped predicate, so that a JSON value has the same truth value as it has in
+        // WHERE. As the direct argument of IF, the JSON value would be converted to a number.
         Kind::Value if follows(&[" WHERE ", " ON ", " HAVING "]) => ("IF((", ") AND TRUE, 1, 0)"),
         Kind::Query if follows(&[" IN (", " ANY (", " ALL (", "EXISTS ("]) && !follows(&["UNION ALL ("]) => {
             ("SELECT * FROM (", ") AS whole")

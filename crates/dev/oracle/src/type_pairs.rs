@@ -120,8 +120,8 @@ pub async fn pairs(program: &Path, peer: Option<&Path>, arbiters: &[PathBuf]) ->
 struct TypePairRunner {
     ours: Client,
     peer: Client,
-    /// The additional reference servers. A difference is reported only if all arbiters that support the
-    /// function agree with the peer.
+    /// The additional reference servers. A difference is reported only if all of them that support the
+    /// function agree with the main reference server.
     arbiters: Vec<(Client, Dialect)>,
     known: KnownDifferences,
     columns: usize,
@@ -198,7 +198,8 @@ impl TypePairRunner {
                 opinions.push(arbiter.run(&sql).await);
             }
         }
-        // Format the case like a minimized script, so that the patterns of known differences match it.
+        // Format the case like the reproduction script of a minimized random test, so that the patterns in
+        // `known.txt` match it.
         let case = |values: &str, ours: &str, theirs: &str| {
             format!(
                 "Peer: {kind}\nCREATE TABLE t (a {types}); {values}, ); SELECT {call}\n--   {ours}\n-- the other server\n--   {theirs}\n"
@@ -237,8 +238,8 @@ impl TypePairRunner {
     }
 }
 
-/// Builds the function call. The first argument is the column `one`, the remaining arguments are the column
-/// `other`, and literal arguments are 2.
+/// Builds a call from a function template. The first argument is the column `one`, and the remaining
+/// arguments are the column `other`. Arguments that must be integer literals get the value 2.
 fn filled((form, arguments, _): &Function, one: &str, other: &str) -> String {
     let mut columns = std::iter::once(one).chain(std::iter::repeat(other));
     let mut call = (*form).to_owned();

@@ -158,8 +158,8 @@ async fn ended(sim: &Sim, id: i64, within: Duration) -> Option<Job> {
     None
 }
 
-/// Builds a statement that adds an index to the first table. No other client changes that table at this
-/// point.
+/// Builds a statement that adds an index to the first table, for the final checks. The simulated clients no
+/// longer change that table by then.
 fn add_index(sim: &Sim, index: IndexSpec) -> Option<DdlStatement> {
     let (name, nodes) = (sim.table_name(0), sim.nodes());
     let table = nodes.iter().find_map(|node| table::find(&node.catalog, &name));
@@ -386,7 +386,8 @@ pub fn jobs_ended_rightly(sim: &Sim) {
         let explained = match error {
             DdlError::JobCancelled => sim.jobs.was_cancelled(job.id),
             DdlError::CannotDrop { .. } => !job.is_reorg(),
-            // Another client has already undone the same job, or has changed the object again.
+            // Another client has already undone the same job, or has since changed the table or index that
+            // the undo would restore.
             DdlError::CannotUndo { .. } | DdlError::DuplicateKeyName { .. } => !job.is_reorg(),
             // Another client has already dropped the constraint.
             other if other.code() == CHECK_MISSING => !job.is_reorg(),
@@ -394,7 +395,8 @@ pub fn jobs_ended_rightly(sim: &Sim) {
             other if OF_PARTITIONS.contains(&other.code()) => job.snapshot == Timestamp::ZERO,
             other if recover::came_too_late(&job, other) => true,
             DdlError::DuplicateEntry { entry, key } => duplicate_was_there(sim, &job, entry, key),
-            // The object store denied access, or the objects disappeared with the bucket.
+            // Any other error is acceptable only if it comes from an injected object store fault: denied
+            // access, or objects that disappeared with the bucket.
             other => {
                 let text = other.to_string();
                 let of_objects = text.contains("object storage") || text.contains("simulated: 404");
@@ -427,7 +429,8 @@ fn duplicate_was_there(sim: &Sim, job: &Job, entry: &str, key: &str) -> bool {
     };
     let versions = sim.world.core.lock().versions(job.table_id);
     let decoders = Decoder::of_versions(&versions);
-    // Include the copies made by repartitioning, which are updated together with their source rows.
+    // Include every partition that the table has ever had. This covers the row copies that repartitioning
+    // makes, which are updated together with their source rows.
     let places: BTreeSet<_> = versions.iter().flat_map(|table| table.physical_ids()).collect();
     let value = |id: i64, values: &Values| -> Option<String> {
         let mut parts = Vec::new();

@@ -72,8 +72,8 @@ struct Client<'a> {
     intent: &'a Mutex<ClientWriteSet>,
     mode: TxnMode,
     txn: Transaction,
-    /// The pins on table definitions. This field is declared after `txn` because the transaction must end
-    /// before the pins are dropped.
+    /// The metadata locks (pins) on the table definitions that the transaction uses. This field is declared
+    /// after `txn` because the transaction must end before the locks are released.
     pins: TransactionPins,
     /// The table definitions that the transaction uses.
     tables: Vec<TableRef>,
@@ -143,8 +143,8 @@ impl Client<'_> {
         let savepoint = self.txn.savepoint();
         let start_ts = self.txn.start_ts();
         if self.mode == TxnMode::Optimistic && table.rows_since > start_ts.0 {
-            // A real session returns error 1412 here, because the snapshot predates the table's current row
-            // layout.
+            // A real session returns error 1412 here, because the transaction's snapshot is older than the
+            // last rewrite of the table's rows.
             return false;
         }
         let outcome = match table::change(&node.store, &mut self.txn, &table, &change).await {
@@ -160,9 +160,10 @@ impl Client<'_> {
                 node.number
             )
         });
-        // Confirm the lease before trusting an outcome that may be stale. If the node was frozen, the rows
-        // under the old table definition may have been deleted, so a row appears missing or a key appears
-        // free. The snapshot may also contain a row whose partition has since been truncated.
+        // Some outcomes can be wrong on a node that has lost its lease, so confirm the lease before checking
+        // them. While the node was frozen, the rows stored under its old table definition may have been
+        // deleted, so that a row appears missing or a key appears free. The snapshot may also contain a row
+        // whose partition has since been truncated.
         let key = (number, change.id());
         let doubtful = match outcome {
             RowOutcome::Duplicate { .. } | RowOutcome::Missing => true,
@@ -174,12 +175,13 @@ impl Client<'_> {
             _ => false,
         };
         if doubtful && (node.catalog.confirm_lease().await.is_err() || self.pins.lease_was_lost()) {
-            // A real session returns error 8027 instead of this outcome.
+            // The node may have lost its lease, so a real session returns error 8027 instead of the
+            // statement's outcome.
             return false;
         }
         if self.pins.commit_options().is_err() {
-            // The transaction cannot commit, and the data that it read may have been deleted. A real session
-            // returns error 8027 here too.
+            // The transaction cannot commit under the node's lease, and the data that it read may have been
+            // deleted. A real session returns error 8027.
             return false;
         }
         if !self.judge_outcome(key, &table, &change, &outcome) {

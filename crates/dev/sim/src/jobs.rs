@@ -120,7 +120,8 @@ async fn statement(sim: &Arc<Sim>, node: &Node, me: usize, rng: &mut StdRng) {
         verify: sim.settings.verify.unwrap_or_default(),
         service_scope: String::new(),
         postpones: rng.random_bool(0.1),
-        // Derive this from the seed instead of the RNG, so that other seeds keep their behaviour.
+        // Derive this choice from the seed's value instead of drawing it from the RNG. An extra draw would
+        // shift all later random numbers and so change the behaviour of every seed.
         shuffles: sim.settings.seed % 4 == 2,
         undo_seconds: [0, 15][rng.random_range(0..2)],
         ..JobSettings::default()

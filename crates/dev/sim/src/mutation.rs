@@ -11,7 +11,8 @@ pub enum Mutation {
     NoFencing,
     /// The store accepts commits after the node's lease has expired.
     NoLeaseCheck,
-    /// Index keys that concurrent DML recorded for reconciliation are not reconciled.
+    /// An index build skips the reconcile step, which repairs the entries for the keys that concurrent DML
+    /// changed during the build.
     NoReconcile,
     /// An error while finding the table's key range is treated as an empty table.
     ErrorIsEmpty,
@@ -23,10 +24,11 @@ pub enum Mutation {
     GoesOnWriting,
     /// Entries of a dropped partition remain in global indexes.
     EntriesLeft,
-    /// A row's move to another partition is not recorded, so its index key is not reconciled.
+    /// An index build is not notified when a row moves to another partition, so the build never repairs that
+    /// row's index entry.
     MovesForgotten,
-    /// Keys that were locked but not written are committed as Lock records, which hide the entries ingested
-    /// below them.
+    /// Keys that a transaction locked but did not write are committed as TiKV Lock records, which hide index
+    /// entries that are later ingested at an older timestamp.
     LockRecordsLeft,
 }
 

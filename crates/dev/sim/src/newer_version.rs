@@ -25,8 +25,8 @@ use crate::jobs::live_jobs;
 use crate::sim::Sim;
 use crate::store_state::table_of;
 
-/// The maximum time to wait for the nodes to acknowledge a schema version. After this time, the planned
-/// change is skipped.
+/// The maximum time to wait for the nodes to acknowledge a schema version. After this time, the simulated
+/// newer Ilmenite version skips its planned change to the table.
 const PATIENCE: Duration = Duration::from_secs(40);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 /// A table state that the nodes do not recognize.
@@ -50,7 +50,7 @@ struct NewerVersionChange<'a> {
     key: Bytes,
     /// The serialized definition that is currently stored under `key`.
     row: Bytes,
-    /// The job ID used to request schema version acknowledgements from the nodes.
+    /// The job ID under which the simulated newer version asks the nodes to acknowledge a schema version.
     job_id: i64,
 }
 
@@ -83,8 +83,8 @@ impl<'a> NewerVersionChange<'a> {
             row,
             job_id,
         };
-        // Wait for the current version first, because nodes must never be two schema versions apart,
-        // regardless of which program makes the change.
+        // Wait until all nodes have loaded the current schema version before publishing the next one. Nodes
+        // must never be two schema versions apart, even if a newer Ilmenite version makes the change.
         if visit.is_everywhere(version).await? {
             visit.take_and_give_back(lasts, adds).await?;
         }
@@ -104,8 +104,8 @@ impl<'a> NewerVersionChange<'a> {
             format!("table {table_id} is unreadable on all nodes for {lasts:?}")
         });
         let all_know = self.is_everywhere(version).await?;
-        // Adding an index would conflict with a job that has already started. Queued jobs cannot start while
-        // the table is unreadable.
+        // Add the index only if no job has started on the table, because the two changes would conflict.
+        // Queued jobs are harmless, because they cannot start while the table is unreadable.
         let at_work = |job: &ilmenite_ddl::Job| job.table_id == table_id && job.stage != JobStage::Begin;
         let after = match adds && all_know && !live_jobs(self.sim).iter().any(at_work) {
             true => serde_json::to_vec(&self.with_index()?)?.into(),
@@ -158,8 +158,8 @@ impl<'a> NewerVersionChange<'a> {
         let (key, prefix) = (self.question_key(), format!("i/sync/{}/", self.job_id));
         let deadline = Instant::now() + PATIENCE;
         while Instant::now() < deadline {
-            // Rewrite the request if it is missing, because a new DDL owner deletes requests that it did not
-            // create.
+            // Write the request for schema version acknowledgements again if it is missing, because a new DDL
+            // owner deletes requests that it did not create.
             if self.sim.world.with_memory(|memory, _| memory.newest(&key)) != Some(question.clone()) {
                 self.write(vec![(key.clone(), Some(question.clone()))]).await?;
             }
@@ -189,7 +189,8 @@ impl<'a> NewerVersionChange<'a> {
     }
 
     async fn ask_no_more(&self) -> Result<()> {
-        // Delete the request first, so that nodes stop writing acknowledgements.
+        // Delete the request for schema version acknowledgements first, so that the nodes write no more of
+        // them.
         self.write(vec![(self.question_key(), None)]).await?;
         let answers = self
             .sim

@@ -18,7 +18,7 @@ pub type RowKey = (usize, i64);
 #[derive(Default)]
 pub struct Oracle {
     rows: Mutex<BTreeMap<RowKey, Vec<Option<Values>>>>,
-    /// The tables that the RECOVER TABLE client has populated.
+    /// The tables that have been populated by the simulated client that tests RECOVER TABLE.
     pub filled: Mutex<Vec<TableRef>>,
 }
 

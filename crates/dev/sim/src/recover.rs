@@ -134,7 +134,8 @@ fn is_own(job: &Job) -> bool {
     )
 }
 
-/// Returns whether the job belongs to this client and failed with an expected error.
+/// Returns whether the job belongs to the RECOVER TABLE client and failed with an error that is expected when
+/// another job ran first or the undo window expired.
 pub fn came_too_late(job: &Job, error: &DdlError) -> bool {
     is_own(job) && TOO_LATE.contains(&error.code())
 }

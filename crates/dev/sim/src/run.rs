@@ -138,7 +138,8 @@ async fn phases(sim: &Arc<Sim>) {
     for me in 0..sim.settings.ddl_clients {
         changers.spawn(jobs::client(sim.clone(), me, rng.random()));
     }
-    // Run the RECOVER TABLE client only for some seeds, because its jobs displace other jobs from the queue.
+    // Run the client that drops and recovers tables only for some seeds, because its jobs displace other jobs
+    // from the queue.
     if sim.settings.seed % 5 == 2 {
         let me = sim.settings.ddl_clients;
         changers.spawn(recover::client(sim.clone(), me, rng.random()));

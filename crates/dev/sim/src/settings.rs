@@ -172,13 +172,14 @@ impl Settings {
             troubles,
             mutation,
         };
-        // Draw new settings last, so that earlier draws do not change and seeds that exposed a bug keep their
-        // behaviour.
+        // Draw newly added settings from the RNG last. The earlier draws then stay the same, so seeds that
+        // exposed a bug keep their behaviour.
         settings.node.sizes = PlannerSizeOverrides {
             merge_budget_bytes: [None, Some(1 << 10)][rng.random_range(0..2)],
             range_bytes_min: [None, Some(200)][rng.random_range(0..2)],
         };
-        // Derive these from the seed instead of the RNG, so that other seeds keep their behaviour.
+        // Derive these faults from the seed's value instead of drawing them from the RNG, so that seeds
+        // without these faults keep their behaviour.
         settings.troubles.garbled_rows = !quiet && seed % 5 == 4;
         settings.troubles.newer_program = !quiet && seed % 7 == 2;
         settings

@@ -32,9 +32,11 @@ pub struct InjectedStoreBugs {
     pub shows_old_definitions: bool,
     /// Discards commits that only delete index entries, such as the cleanup after dropping a partition.
     pub keeps_entries: bool,
-    /// Discards the reconciliation notes for rows that move between partitions.
+    /// Discards the records that tell an index build which rows moved between partitions, so that the build
+    /// does not repair their entries.
     pub forgets_moves: bool,
-    /// Hides from transactions which of their keys would leave Lock records.
+    /// Does not tell a transaction which keys it has locked without writing them. The commit then leaves TiKV
+    /// Lock records on those keys, which can hide ingested entries.
     pub hides_lock_records: bool,
 }
 
@@ -82,7 +84,8 @@ pub struct SchemaChange {
 }
 
 impl SchemaChange {
-    /// Returns whether a node may still use the definition `held` after this change.
+    /// Returns whether a node may still use its cached table definition `held` after this change has
+    /// committed.
     pub fn allows(&self, held: Option<&TableInfo>) -> bool {
         let is = |version: &Option<TableInfo>| held.map(outline) == version.as_ref().map(outline);
         let was_before_job = held
@@ -92,11 +95,12 @@ impl SchemaChange {
     }
 }
 
-/// Returns whether `held` differs from `now` only by having additional retained indexes.
+/// Returns whether the table definition `held` differs from `now` only by having more indexes that were
+/// dropped but are retained for undo.
 ///
-/// A job that rolls back immediately restores the table, except for retained indexes that it has discarded. A
-/// node that still writes to those indexes is harmless, because their entries are deleted later and the final
-/// checks detect any leftovers.
+/// A job that rolls back immediately restores the table's definition, except for any retained indexes that
+/// the job has discarded. A node that still writes to those indexes is harmless, because their entries are
+/// deleted later and the final checks detect any leftovers.
 fn only_keeps_more(held: &TableInfo, now: &TableInfo) -> bool {
     let mut held = held.clone();
     held.kept_indexes
@@ -121,8 +125,8 @@ fn is_readable(row: &Bytes) -> bool {
     serde_json::from_slice::<TableInfo>(row).is_ok()
 }
 
-/// Summarizes the parts of a table definition that affect writers: index states, retained indexes and the
-/// repartitioning state.
+/// Summarizes the parts of a table definition that affect writers: index states, dropped indexes that are
+/// retained for undo, and the repartitioning state.
 pub fn outline(table: &TableInfo) -> String {
     let indexes = table.indexes.iter();
     let mut indexes: Vec<String> = indexes
@@ -153,8 +157,8 @@ pub struct SimCommitEffects {
 }
 
 impl SimStoreState {
-    /// Creates the store. With an odd seed, it emulates TiKV's Lock records. With an even seed, it writes no
-    /// Lock records, like the embedded store.
+    /// Creates the store. With an odd seed, it emulates TiKV, which commits a Lock record for each key that
+    /// was locked but not written. With an even seed, it writes no Lock records, like the embedded store.
     pub fn new(seed: u64) -> SimStoreState {
         let mut core = SimStoreState::default();
         core.memory.lock_records = (seed % 2 == 1).then(Default::default);
@@ -376,8 +380,9 @@ impl SimStoreState {
             .collect()
     }
 
-    /// Advances the GC safe point as far as open transactions, GC holds and `GC_LIFE` allow, and removes
-    /// obsolete versions.
+    /// Advances the GC safe point and removes obsolete MVCC versions. The safe point is limited by open
+    /// transactions, by the snapshots that jobs have protected (GC holds), and by the minimum retention
+    /// `GC_LIFE`.
     pub fn collect_garbage(&mut self, now_ms: u64) {
         let now = self.timestamp(now_ms);
         let ago = |d: Duration| Timestamp::from_millis(now.millis().saturating_sub(d.as_millis() as u64));
@@ -386,7 +391,8 @@ impl SimStoreState {
         let held = self.holds.values().map(|hold| hold.ts).min();
         let bounds = [Some(ago(GC_LIFE)), open, held];
         let safe_point = bounds.into_iter().flatten().min().unwrap_or_default();
-        // The safe point never moves backwards, even for a hold that was registered too late.
+        // The GC safe point never moves backwards, even if a job asked to protect a snapshot that the safe
+        // point had already passed.
         self.safe_point = self.safe_point.max(safe_point);
         self.memory.collect_garbage(self.safe_point);
     }

@@ -67,7 +67,8 @@ fn text(tp: TypeCode) -> FieldType {
 pub fn remake(table: &TableInfo, number: u64, rng: &mut StdRng) -> Option<Vec<AlterAction>> {
     let action = match rng.random_range(0..4) {
         0 if table.partition.is_none() => {
-            // The first time that this runs, the primary key is clustered, and the rows keep their keys.
+            // The first time that the primary key is replaced, the old primary key is clustered, and the rows
+            // keep their storage keys.
             let key = IndexSpec {
                 primary: true,
                 ..index("", &["id"], true)

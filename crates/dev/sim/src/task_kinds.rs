@@ -15,7 +15,8 @@ use crate::world::World;
 /// Overrides for the size parameters that task planners use.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct PlannerSizeOverrides {
-    /// The memory per slot assumed when planning merge-sort. A small value forces a merge-sort step.
+    /// The memory per task slot that the planner assumes for merging sorted runs. A small value forces a
+    /// merge-sort step.
     pub merge_budget_bytes: Option<u64>,
     /// The minimum size of an ingest subtask, in bytes.
     pub range_bytes_min: Option<u64>,
@@ -117,7 +118,8 @@ impl TaskKind for SimTaskKind {
             for path in &inputs {
                 self.world.objects.lock().objects.remove(path);
             }
-            // Delay the result, so that the inputs are missing for a while before the output is recorded.
+            // Delay the subtask's result, so that its deleted input files are missing for a while before its
+            // output is recorded.
             self.world.travel(1.0).await;
         }
         output

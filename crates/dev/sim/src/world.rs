@@ -223,8 +223,8 @@ impl World {
         });
     }
 
-    /// Records the table definitions that a transaction uses. At commit, each must be the newest or the
-    /// second newest version.
+    /// Records the table definitions that a transaction uses. When it commits, each of them must be its
+    /// table's newest or second newest definition.
     pub fn expect_versions(&self, start_ts: Timestamp, tables: &[TableRef]) {
         let mut core = self.core.lock();
         core.pinned.insert(start_ts, tables.to_vec());
@@ -260,9 +260,9 @@ impl World {
         }
     }
 
-    /// Marks the rows of dropped or truncated partitions as deleted in the oracle. No transaction uses the
-    /// table during such a change. Repartitioning is skipped because it copies the rows to the new
-    /// partitions.
+    /// Marks the rows of dropped or truncated partitions as deleted in the model of expected rows. No
+    /// transaction uses the table during such a change. Repartitioning is skipped because it copies the rows
+    /// to the new partitions.
     pub fn forget_rows(&self, change: &SchemaChange) {
         let (Some(before), Some(now)) = (&change.before, &change.now) else {
             return;

@@ -41,7 +41,8 @@ async fn rounds(sim: &Arc<Sim>, count: usize) -> u64 {
 
 async fn course(sim: Arc<Sim>) {
     run::setup(&sim, &mut StdRng::seed_from_u64(1)).await;
-    // This postponed job stays at the head of the queue throughout.
+    // This index build postpones its completion, so it stays at the head of the job queue throughout the
+    // test.
     let index = AlterAction::AddIndex(table::index("i", &["a"], false));
     let postponed = JobSettings {
         postpones: true,

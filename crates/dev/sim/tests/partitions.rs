@@ -33,8 +33,8 @@ async fn update(sim: &Sim, id: i64, a: i64) {
         .acknowledged(&BTreeMap::from([((0, id), Some(values))]));
 }
 
-/// Gives a row the value of a row in another partition, and then restores it, while a unique index is being
-/// built. The other row's index entry must be reconciled.
+/// While a unique index is being built, updates a row to the indexed value of a row in another partition, and
+/// then changes it back. The build must repair the other row's index entry, which has the same key.
 async fn visit(sim: Arc<Sim>) {
     run::setup(&sim, &mut StdRng::seed_from_u64(1)).await;
     let of = |id| {

@@ -94,15 +94,16 @@ fn owner(sim: &Sim) -> Arc<Node> {
         .expect("an owner")
 }
 
-/// Guards against a former owner's worker affecting a job during the new owner's term.
+/// Guards against a former DDL owner that thaws after a freeze and interferes with a job that the new owner
+/// is running.
 #[test]
 fn thawed_former_owner_does_not_stop_the_new_owners_build() {
     for clock_stands in [false, true] {
         course(Settings::still(3, 300), |sim| async move {
             let first = owner(&sim);
             let id = submit(&sim, &first, false, slow()).await;
-            // Freeze the owner while it waits for the other nodes, so that it resumes in that wait after it
-            // thaws.
+            // Freeze the DDL owner while it waits for the other nodes to load a schema version, so that it
+            // resumes in that wait after it thaws.
             at_stage(&sim, id, JobStage::DeleteOnly).await;
             first.link.freeze(clock_stands);
             until("another owner", || {
@@ -168,7 +169,8 @@ fn unacknowledged_subtask_claim_does_not_block_pause_or_cancel() {
             let node = owner(&sim);
             let id = submit(&sim, &node, false, slow()).await;
             at_stage(&sim, id, JobStage::Backfill).await;
-            // The subtask's row records the claim, but the node never learns that its claim succeeded.
+            // Lose the reply to the commit with which the node claims a subtask. The store records the claim,
+            // but the node never learns that it succeeded.
             sim.world.plan_mishap(b"i/task/s/", 2, SimCommitFault::ReplyLost);
             until("a claim", || {
                 let rows = sim.world.pairs(b"i/task/s/");
@@ -241,7 +243,7 @@ fn errors_during_cancel_are_retried_and_keep_the_cancel_reason() {
             for _ in 0..20_000 {
                 let Some(job) = live(&sim, id) else { break };
                 if let Some(retry) = job.retry.filter(|retry| retry.attempts >= 6) {
-                    // The backoffs before these attempts were at least 50, 100, 200, 400 and 800 ms.
+                    // The five backoffs before the sixth attempt last at least 50, 100, 200, 400 and 800 ms.
                     let took_ms = ilmenite_base::clock::wall_ms() - retry.since_ms;
                     assert!(took_ms > 1500, "{} attempts within {took_ms} ms", retry.attempts);
                 }
@@ -294,7 +296,8 @@ fn gc_hold_registered_after_its_job_ended_is_released() {
             id: "ddl/77/1".into(),
             ts: ilmenite_store::Timestamp(1),
         };
-        // Simulate a former owner that froze just before it registered the GC hold.
+        // Simulate a former DDL owner that froze just before it protected its job's snapshot from garbage
+        // collection, and that registers this GC hold after the job has ended.
         sim.truth.set_gc_hold(hold).await.expect("held");
     });
 }
@@ -324,16 +327,16 @@ fn node_works(sim: &Sim) -> bool {
         .any(|(_, row)| row.windows(9).any(|w| w == b"\"running\""))
 }
 
-/// Checks that a new owner cleans up its predecessor's metadata lock requests, even if the reply to its
-/// election was lost.
+/// Checks that a new DDL owner deletes the metadata lock requests that the previous owner left, even if the
+/// reply to the commit that elected the new owner was lost.
 #[test]
 fn owner_with_a_lost_election_reply_cleans_up_stale_mdl_requests() {
     course(Settings::still(3, 10), |sim| async move {
         let first = owner(&sim);
         sim.world.plan_mishap(b"i/owner", 1, SimCommitFault::ReplyLost);
         sim.kill(&first);
-        // Write the record that remains when an owner dies between a schema version wait and the end of its
-        // job.
+        // Write the metadata lock request that remains when a DDL owner dies after waiting for a schema
+        // version and before finishing its job.
         let mut txn = ilmenite_store::Transaction::begin(&sim.truth, ilmenite_store::TxnMode::Optimistic)
             .await
             .expect("begun");
@@ -418,8 +421,8 @@ fn a_job_that_is_paused_and_resumed_in_the_queue_keeps_its_place() {
         for _ in 0..30 {
             let paused = node.ddl.pause(&[second]).await;
             assert!(paused[0].1.is_ok(), "{paused:?}");
-            // Lose the reply, so that the worker does not know that it paused the job and processes the job
-            // again.
+            // Lose the reply to the next write of the job's record. The DDL worker then does not know that it
+            // has paused the job, and processes the job again.
             sim.world.plan_mishap(&row, 1, SimCommitFault::ReplyLost);
             while node.ddl.resume(&[second]).await[0].1.is_err() {}
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -460,7 +463,8 @@ fn schema_change_waits_for_a_delayed_commit() {
             matches!(committed, Err(ilmenite_store::Error::Undetermined(_))),
             "{committed:?}"
         );
-        // Make the subsequent rollback fail too.
+        // Make all store requests fail, so that the rollback after the commit with an unknown outcome fails
+        // too.
         sim.world.rates.lock().error = 1.0;
         pins.linger(&node.store, start_ts, options.max_commit_ts);
         pins.clear();

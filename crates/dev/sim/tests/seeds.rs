@@ -56,8 +56,9 @@ fn seed_with_an_unreadable_partitioned_table_passes() {
     run(710_639..710_640, Duration::from_secs(600));
 }
 
-/// Guards against running the final checks before the only node has reloaded its table definitions. In this
-/// seed, no job remains to wait for when the faults end.
+/// Guards against running the final checks before the only node has reloaded a table definition that it could
+/// not read. In this seed, no job is left to wait for when the faults end, so the checks could start
+/// immediately.
 #[test]
 fn seed_whose_faults_end_with_an_unreadable_table_passes() {
     run(869..870, Duration::from_secs(600));
@@ -101,7 +102,8 @@ fn deliberate_bugs_are_detected() {
             Mutation::GapInRanges | Mutation::LockRecordsLeft => 1,
             Mutation::GoesOnWriting => 4,
             Mutation::EntriesLeft => 19,
-            // This bug needs two rows to collide at a precise moment, so `partitions.rs` covers it instead.
+            // Random seeds rarely expose this bug, because two rows must have the same index key at a precise
+            // moment. A scripted scenario in `partitions.rs` covers it instead.
             Mutation::MovesForgotten => continue,
             Mutation::NoFencing | Mutation::InputsDeletedEarly => 0,
         };

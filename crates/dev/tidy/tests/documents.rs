@@ -131,8 +131,8 @@ fn crate_relative_paths_exist_and_contain_the_cited_names() {
     let mut wrong = Vec::new();
     let mut count = 0;
     for document in BY_CRATE {
-        // Skip the rows of the crate table. Their paths are relative to the row's crate, and `layers.rs`
-        // checks them.
+        // Skip the rows of the document's table of crates. Their paths are relative to each row's crate, and
+        // `layers.rs` checks them.
         let text = read(&root().join(document));
         let lines: Vec<&str> = text.lines().filter(|line| !line.starts_with("| [")).collect();
         let text = lines.join("\n");

@@ -184,8 +184,9 @@ impl DatabaseMigration {
         let import = format!("IMPORT INTO {} FROM LOCAL 'rows.sql'", name(table));
         let importing = async {
             let imported = self.here.query_drop(import).await;
-            // If the import failed before it requested the file, the unused handler would block the sender
-            // forever. Replacing the handler closes the channel.
+            // If the import failed before it requested the file, the unused LOCAL INFILE handler still holds
+            // the channel's receiver, and the task that sends the rows would block forever. Replacing the
+            // handler closes the channel.
             self.here
                 .set_infile_handler(async { Ok(futures::stream::empty().boxed()) });
             imported

@@ -13,7 +13,8 @@ use super::workload::DemoClientStats;
 use crate::client::grid::{cell, grid};
 
 const COLUMNS: usize = 100;
-/// The template of a progress bar, and the columns that it uses before the message.
+/// The template of a progress bar. `BAR_COLUMNS` is the number of terminal columns that it uses before the
+/// message.
 const BAR_TEMPLATE: &str = "    {bar:16.cyan/dim} {msg}";
 const BAR_COLUMNS: usize = 21;
 const PLAIN_EVERY: Duration = Duration::from_secs(2);

@@ -31,8 +31,8 @@ async fn clients_write_and_read_in_their_character_sets() {
         conn.exec_drop("INSERT INTO raw VALUES (3, ?), (4, ?)", params).await.expect("in gbk");
         let stored: Vec<String> = conn.query("SELECT HEX(b) FROM raw ORDER BY id").await.expect("rows");
         assert_eq!(stored, ["A15C", "BF27", "A3A0", "E48080"]);
-        // Such literals still behave as strings. Unlike `x'…'` literals, they are not treated as binary
-        // numbers.
+        // Literals that are not valid GBK still behave as strings. Unlike `x'…'` literals, they are not
+        // treated as binary numbers.
         let select = b"SELECT CONCAT_WS(' ', '12\xff' + 0, '\xff' = 255, '12\xff' | 0, HEX('a' '\xff' 'b'), _binary'1\xff' + 0)";
         let computed: Vec<String> = conn.query(&select[..]).await.expect("in gbk");
         assert_eq!(computed, ["12 0 12 61FF62 1"]);
@@ -57,7 +57,7 @@ async fn clients_write_and_read_in_their_character_sets() {
                 [b"\x00\xe9\x00\xe8", b"\x00\xe9\x00\xe8", b"\x80\xff"],
                 [b"\x66\x1e", b"\x00a", b"\xff"],
             ]),
-            // With NULL, each column is returned in its own character set.
+            // With `character_set_results = NULL`, each column is returned in its own character set.
             ("NULL", [
                 ["é".as_bytes(), b"\xe9", b"\xe9"],
                 ["€".as_bytes(), b"\x80", b"\xff\x00"],

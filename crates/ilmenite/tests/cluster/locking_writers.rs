@@ -1,6 +1,6 @@
-//! Schema changes under transactions that lock keys without writing them. On TiKV such a key is committed as
-//! a Lock record, which can hide the version that a job ingests below it. `scripts/real-tikv` runs these
-//! tests on a real TiKV.
+//! Tests schema changes under transactions that lock keys without writing them. TiKV commits such a key as a
+//! Lock record, which can hide a version that a job later ingests at an older timestamp. `scripts/real-tikv`
+//! runs these tests on a real TiKV.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,8 +13,9 @@ use support::{compaction, value};
 
 const ROWS: i64 = 24;
 const JOBS_AT_ONCE: usize = 4;
-/// The number of consecutive Lock records at which TiKV starts to follow a record's pointer to the older
-/// version.
+/// The number of consecutive Lock records (left by transactions that lock a key without writing it) at which
+/// a TiKV read stops stepping through them. It follows a record's pointer to the last written version
+/// instead.
 const LOCK_RECORDS: usize = 8;
 
 /// A kind of job to test. In its SQL, `{t}` stands for the table and `{d}` for a backup directory.
@@ -160,7 +161,8 @@ async fn check_values(conn: &mut Conn, table: &str, invariant: &str) {
     admin_check(conn, table).await;
 }
 
-/// Puts enough Lock records on every row and unique key that TiKV follows their pointers.
+/// Locks every row and unique key in several transactions without writing them. This leaves enough Lock
+/// records that TiKV reads follow a record's pointer to the last written version.
 async fn lock_everything(conn: &mut Conn, table: &str) {
     let lock = [
         "SAVEPOINT s".to_owned(),
@@ -172,8 +174,9 @@ async fn lock_everything(conn: &mut Conn, table: &str) {
     }
 }
 
-/// Runs `alter`, and commits `transactions` between the job's snapshot and its last ingest. The speed limit
-/// lets only the first batch through, so the job must write at least two batches.
+/// Runs `alter`, and commits `transactions` after the job has taken its snapshot and before its last ingest.
+/// A write speed limit holds the job after its first batch of entries, so the job must have at least two
+/// batches to write.
 async fn alter_around(conn: &mut Conn, alter: &str, transactions: &[Vec<String>]) {
     run(conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 1").await;
     run(conn, "SET ilmenite_ddl_async = ON").await;
@@ -186,7 +189,8 @@ async fn alter_around(conn: &mut Conn, alter: &str, transactions: &[Vec<String>]
     for transaction in transactions {
         commit_with_log(conn, transaction).await;
     }
-    // This fails if the job has ended already, in which case the test would prove nothing.
+    // Lift the job's speed limit. This fails if the job has already ended, in which case the test would prove
+    // nothing.
     run(conn, &format!("ADMIN ALTER DDL JOBS {id} MAX_WRITE_SPEED = 0")).await;
     let ended = job::wait_for_all(conn, 60).await;
     assert_eq!(ended[0].state, "synced", "{alter}: {}", ended[0].comments);
@@ -207,7 +211,8 @@ async fn keys_that_are_only_locked_during_a_backfill_keep_their_values() {
             "CREATE TABLE child (p INT, FOREIGN KEY (p) REFERENCES parent (id))",
         )
         .await;
-        // Row 23 gets enough Lock records during the job, and row 24 only after it.
+        // Parent row 23 is locked `LOCK_RECORDS` times during the job, which makes TiKV reads follow the
+        // pointers in its Lock records. Row 24 reaches that count only after the job.
         let mut children = vec![vec!["INSERT INTO child VALUES (23)".to_owned()]; LOCK_RECORDS];
         children.push(vec!["SELECT id FROM parent WHERE id = 24 FOR UPDATE".to_owned()]);
         alter_around(
@@ -303,8 +308,8 @@ async fn every_kind_of_job_keeps_all_values_under_locking_writers() {
         if stores_are_ours() {
             return;
         }
-        // A Lock record newer than the safe point survives the compaction, and the old version it points to
-        // does not.
+        // On a real TiKV, lock every row after the GC safe point and then compact. Each resulting Lock record
+        // survives the compaction, but the old version that it points to does not.
         run(&mut conn, "BEGIN").await;
         run(&mut conn, "INSERT INTO log VALUES (1)").await;
         let safe_point = value(&mut conn, "SELECT @@tidb_current_ts")

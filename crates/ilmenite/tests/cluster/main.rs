@@ -262,7 +262,7 @@ async fn rounds(
     for round in 0..count {
         let blow = blows[round % blows.len()];
         let owner = cluster.owner(&mut conn).await;
-        // In every third round, the victim is the DDL owner.
+        // In every third round, inject the failure into the DDL owner.
         let victim = if round % 3 == 0 {
             owner
         } else {
@@ -288,7 +288,8 @@ async fn rounds(
         let last_job = job::newest(&mut conn).await.id;
         let mut alters = Vec::new();
         for (at, ddl) in chosen.iter().map(|change| change.statement).enumerate() {
-            // Avoid the victim, because its clients lose their connections.
+            // Send the ALTER to a node other than the one that will fail, because that node's clients lose
+            // their connections.
             let mut alter = cluster.nodes[(victim + 1 + at % 2) % 3].connect().await;
             alters.push(tokio::spawn(async move { alter.query_drop(ddl).await }));
         }
@@ -327,8 +328,8 @@ async fn rounds(
         load.stop().await;
         for (at, bench) in benches.into_iter().enumerate() {
             let (status, said) = bench.await.expect("sysbench ends");
-            // On surviving nodes, sysbench may see only errors that it retries. A store outage affects all
-            // nodes, so it is exempt.
+            // On surviving nodes, sysbench may see only errors that it retries. Rounds that kill the store
+            // are exempt, because a store outage affects all nodes.
             if at != victim && blow != ProcessFailure::KillStore {
                 assert_eq!(status, Some(0), "round {round}: sysbench on node {at}:\n{said}");
                 transactions += figure(&said, "transactions:");
@@ -438,8 +439,9 @@ async fn index_builds_finish_while_a_store_is_down() {
         }
         elections.abort();
         bring_stores_back(&cluster.store.address()).await;
-        // Check the log, because the job row shows the message only temporarily and polling could miss it.
-        let named = format!("store {away} is unreachable");
+        // Look for the outage in the logs, because the job's status shows the message only temporarily and
+        // polling could miss it.
+        let named = format!("store {away} is away");
         assert!(cluster.nodes.iter().any(|node| node.log().contains(&named)));
         load.stop().await;
         load.settle(&mut conn).await;

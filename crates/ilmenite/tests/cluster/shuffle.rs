@@ -18,7 +18,8 @@ async fn small_builds_shuffle_in_memory_and_redo_the_ranges_of_a_killed_node() {
         }
         let unique = "ALTER TABLE t ADD UNIQUE INDEX u (b)";
         let deadline = Instant::now() + Duration::from_secs(90);
-        // Wait until the store has reported its region sizes.
+        // Wait until the store has reported its region sizes, from which the planner estimates that the index
+        // fits in memory.
         loop {
             let told = format!("{:?}", rows(&mut conn, &format!("EXPLAIN {unique}")).await);
             if told.contains("fit in the memory of 3 nodes") {

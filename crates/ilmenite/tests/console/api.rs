@@ -326,7 +326,8 @@ async fn dropped_table_can_be_recovered_from_its_job_page() {
     assert!(rows(&mut conn, "SHOW TABLES").await.is_empty());
     assert_eq!(root.post("/change", &fields("run")).await.status, 303);
     assert_eq!(value(&mut conn, "SELECT a FROM t").await, "7");
-    // The retained data now belongs to the second DROP, so the first job's page must not offer recovery.
+    // The data that is retained for undo now belongs to the second DROP TABLE, so the page of the first DROP
+    // TABLE job must not offer recovery.
     run(&mut conn, "DROP TABLE t").await;
     let page = root.get(&format!("/jobs/{id}")).await.body;
     assert!(
@@ -404,8 +405,8 @@ async fn truncate_job_page_recovers_the_rows_of_that_job_only() {
     assert!(page.contains(&format!("%60t%60+BY+JOB+{id}+TO+")), "{page}");
     run(&mut conn, &format!("FLASHBACK TABLE t BY JOB {id} TO t_before")).await;
     assert_eq!(value(&mut conn, "SELECT a FROM t_before").await, "7");
-    // Privileges are checked against the table name, so a job id with a different name must not find the
-    // table.
+    // FLASHBACK TABLE checks privileges against the table name in the statement. It must therefore fail if
+    // that name is not the name of the table that the given job dropped.
     let other = format!("FLASHBACK TABLE other BY JOB {later} TO u");
     assert_eq!(crate::support::error(&mut conn, &other).await.code, 8292);
 }

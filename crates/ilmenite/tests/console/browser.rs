@@ -79,7 +79,8 @@ async fn inspect(browser: &mut Browser, name: &str) {
         for scheme in ["dark", "light"] {
             let media = json!({ "features": [{ "name": "prefers-color-scheme", "value": scheme }] });
             browser.call("Emulation.setEmulatedMedia", media).await;
-            // axe-core is slow, so it checks only two of the six views.
+            // The accessibility checker axe-core is slow, so it runs on only two of the six combinations of
+            // screen width and colour scheme.
             if axe.is_some() && matches!((width, scheme), (360, "dark") | (1280, "light")) {
                 assert_eq!(
                     browser.evaluate(AXE).await,

@@ -43,8 +43,8 @@ async fn failing_build_pauses_when_manual_recovery_is_enabled() {
     .await;
     admin_check(&mut conn, "w").await;
 
-    // A duplicate key rolls the job back even with manual recovery, because it is in the job's snapshot and a
-    // retry cannot succeed.
+    // A duplicate key rolls the job back even if failed jobs are configured to wait for manual recovery. The
+    // duplicate is in the job's snapshot, so a retry cannot succeed.
     let id = value(&mut conn, "ALTER TABLE w ADD UNIQUE INDEX j (b) GLOBAL")
         .await
         .parse()

@@ -99,7 +99,7 @@ async fn job_page_has_labelled_charts_and_shows_each_quantity_once() {
         "{text}"
     );
 
-    // A pause is marked while it lasts, and stays marked after the job resumes.
+    // The job's page shows a pause while it lasts, and its charts still mark the pause after the job resumes.
     run(&mut conn, &format!("ADMIN PAUSE DDL JOBS {id}")).await;
     job::wait_for(&mut conn, id, 60, "paused", |job| job.state == "paused").await;
     page_with(&root, &path, "Paused for ").await;
@@ -184,7 +184,8 @@ async fn preview_shows_the_definition_before_and_after() {
         ]
     );
 
-    // Each diff must agree with the definition that the statement then produces.
+    // The schema diff that the console previews for each statement must agree with SHOW CREATE TABLE after
+    // the statement has run.
     let definition = async |conn: &mut Conn| {
         let text = rows(conn, "SHOW CREATE TABLE t").await.remove(0).remove(1);
         let lines = text.lines().map(|line| line.trim_matches([' ', ',']).to_owned());

@@ -60,7 +60,8 @@ async fn viewers_share_page_rendering_but_not_tokens_or_privileges() {
         pages.push(follow(&server, &roots[nth % 2], &path).await);
     }
     let mut hers = follow(&server, &ann, &path).await;
-    // Rendering the page separately for each viewer would take at least fifty seconds.
+    // The time limit checks that viewers share a rendering. Rendering the page separately for each of the 200
+    // viewers would take at least fifty seconds.
     within(45, "all pages", async {
         for (nth, page) in pages.iter_mut().enumerate() {
             let mut seen = Vec::new();
@@ -90,7 +91,8 @@ async fn live_page_honours_revoke_and_ends_when_the_account_is_locked() {
     within(90, "the pages", async {
         let mut seen = Vec::new();
         read_until(&mut page, &mut seen, "test.mine").await;
-        // Each schema change triggers an early refresh of the page.
+        // Each schema change makes the open page refresh early, so the test need not wait for the periodic
+        // refresh to see the effect of an account change.
         run(&mut conn, "REVOKE SELECT ON test.mine FROM ann").await;
         run(&mut conn, "ALTER TABLE mine ADD b INT").await;
         read_until(&mut page, &mut seen, "No jobs match").await;
@@ -115,7 +117,8 @@ async fn rendering_of_different_live_pages_is_rate_limited() {
         let mut seen = Vec::new();
         within(90, "the first rendering", read_until(page, &mut seen, "data:")).await;
     }
-    // Pages are rendered two at a time, with a pause of at least half a second before the next two.
+    // The console renders live pages two at a time, with a pause of at least half a second between pairs, so
+    // six pages take at least one second.
     assert!(began.elapsed() >= Duration::from_secs(1));
 }
 

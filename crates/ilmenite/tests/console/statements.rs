@@ -183,7 +183,7 @@ async fn the_summary_is_bounded_and_loses_no_count() {
             run(&mut conn, &format!("SELECT SLEEP(0.002) AS c{n}")).await;
         }
     }
-    // The count includes the SET statement that enabled the summary.
+    // The execution count includes the SET statement that enabled the statement summary.
     assert_eq!(rows(&mut conn, sums).await, [["5", "43"]]);
     assert_eq!(rows(&mut conn, uses).await, [["unused", "0"], ["used", "2"]]);
 }

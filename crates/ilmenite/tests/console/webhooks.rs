@@ -17,7 +17,8 @@ struct ReceivedWebhookCall {
 
 struct Receiver {
     calls: mpsc::UnboundedReceiver<ReceivedWebhookCall>,
-    /// The ids of events that got a final response and should not be retried.
+    /// The ids of events that this receiver has answered with a final response, and that the server should
+    /// therefore not deliver again.
     settled: Vec<Value>,
 }
 
@@ -65,8 +66,8 @@ impl Receiver {
                 format!("sha256={}", hex::encode(signature))
             );
             let message: Value = serde_json::from_str(&call.body).expect("JSON");
-            // On a busy machine a response may arrive too late and cause a redelivery, so skip settled
-            // events.
+            // On a busy machine a response may reach the server too late and cause a redelivery, so skip
+            // events that already got a final response.
             if !self.settled.contains(&message["id"]) {
                 assert_eq!(message["event"], event, "{message}");
                 return (message, call.answer);
@@ -133,8 +134,8 @@ async fn webhook_receives_job_lifecycle_events() {
     hook.reason("done").await;
 }
 
-/// Guards against deliveries that are lost in a restart, and against one hanging call that blocks all later
-/// events.
+/// Guards against webhook events that are lost in a server restart, and against one hanging webhook call that
+/// blocks all later events.
 #[tokio::test(flavor = "multi_thread")]
 async fn events_are_redelivered_after_a_receiver_hang_or_a_server_crash() {
     let mut server = Server::start().await;

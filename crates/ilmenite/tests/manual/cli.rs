@@ -27,7 +27,7 @@ async fn cli_page_matches_the_help() {
     page.block("## Overview");
     page.block(&format!("```text\n{overview}\n```"));
     for name in subcommands(&overview) {
-        // The short help has another layout, which must fit too.
+        // The short help (`-h`) has a different layout, which must also fit the maximum output width.
         help(&[name, "-h"]).await;
         page.block(&format!("## `ilmenite {name}`"));
         page.block(&format!("```text\n{}\n```", help(&[name, "--help"]).await));

@@ -5,7 +5,8 @@ use crate::{COLUMNS, assert_fits_terminal, ilmenite};
 #[tokio::test]
 async fn demo_succeeds_and_fits_the_terminal() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    // The demo prints this path, which is too long for one line.
+    // Use a directory path that is too long for one line, to check that the demo's output stays within its
+    // width when it prints the path.
     let dir = temporary.path().join("d".repeat(COLUMNS));
     let dir = dir.to_str().expect("a UTF-8 path");
     let (status, text) = ilmenite(&["demo", "--rows", "5000", "--dir", dir]).await;

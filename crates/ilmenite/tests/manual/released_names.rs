@@ -8,7 +8,8 @@ use crate::support::{Server, files_below, http, rows};
 use crate::system_tables::system_tables;
 use crate::{functions, ilmenite};
 
-/// Returns the released names of one kind, each with its owner, such as a flag with its subcommand.
+/// Returns the names of one kind from `released_names.txt`, each with the item that it belongs to, such as a
+/// flag with its subcommand.
 fn released(kind: &str) -> Vec<(&'static str, &'static str)> {
     let mut found = Vec::new();
     for line in include_str!("released_names.txt").lines() {
@@ -39,7 +40,7 @@ async fn subcommands_and_flags_are_still_accepted() {
         help(&[subcommand, "--help"]).await;
     }
     let is_known = async |subcommand: &str, flag: &str| {
-        // The command never runs, because the value is rejected or the help is printed.
+        // The subcommand never runs, because either the flag's value is rejected or `--help` prints the help.
         let (_, text) = ilmenite(&[subcommand, &format!("{flag}=1"), "--help"]).await;
         !text.contains("unexpected argument")
     };
@@ -65,8 +66,8 @@ async fn configuration_keys_are_still_accepted() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("ilmenite.toml");
     let is_known = async |subcommand: &str, key: &str| {
-        // No setting takes an array, so the process always exits with an error that tells the two cases
-        // apart.
+        // No setting accepts an array, so the process always exits with an error. The error's text shows
+        // whether the key is unknown or only has the wrong type.
         std::fs::write(&path, format!("{key} = []")).expect("the file is writable");
         let (status, text) = ilmenite(&[subcommand, "--config", &path.to_string_lossy()]).await;
         assert!(
@@ -122,7 +123,8 @@ async fn http_routes_still_exist() {
             "{method} {route} has disappeared: {response:?}"
         );
     }
-    // A route with a parameter would also answer for a removed route such as `/api/v1/statements/slow`.
+    // Check the API routes in the OpenAPI description too. A request cannot prove that a route such as
+    // `/api/v1/statements/slow` exists, because a route with a path parameter would also answer it.
     let api = server.get("/api/v1/openapi.json").await;
     let api: serde_json::Value = serde_json::from_str(&api).expect("JSON");
     assert_all_exist("routes", |method, route| match route.strip_prefix("/api/v1") {

@@ -68,7 +68,8 @@ async fn check_result(conn: &mut Conn, sql: &str, shown: &str) {
     let shown = shown_result(shown);
     let deadline = Instant::now() + Duration::from_secs(60);
     let mut actual = actual_result(conn, sql).await;
-    // A job changes its state in the background, so a query that watches one is repeated.
+    // Repeat a query on `information_schema.ddl_jobs` until it returns the documented result, because jobs
+    // change state in the background.
     while actual != shown && sql.contains("information_schema.ddl_jobs") && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(50)).await;
         actual = actual_result(conn, sql).await;
@@ -84,7 +85,8 @@ async fn follow(path: &str) {
     let mut checked = 0;
     for (at, (language, contents)) in blocks.iter().enumerate() {
         if *language == "sh" {
-            // The test's server uses free ports, so the page's command lines are only parsed.
+            // Only parse the documented command lines instead of running them, because the test's server
+            // listens on different ports from those in the documentation.
             for args in contents.lines().filter_map(|line| line.strip_prefix("ilmenite ")) {
                 help(&args.split(' ').chain(["--help"]).collect::<Vec<_>>()).await;
             }

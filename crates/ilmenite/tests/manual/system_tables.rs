@@ -11,7 +11,7 @@ use crate::support::{Server, rows};
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Descriptions {
-    /// The tables that MySQL has too, and those of them that never have rows.
+    /// The system tables that also exist in MySQL. `always_empty` lists those of them that never have rows.
     mysql: Vec<String>,
     always_empty: Vec<String>,
     table: Vec<TableDescription>,
@@ -22,7 +22,7 @@ struct Descriptions {
 struct TableDescription {
     name: String,
     about: String,
-    /// A description of every column, or of none.
+    /// The descriptions of the table's columns, by column name. If present, they must cover every column.
     columns: Option<BTreeMap<String, String>>,
 }
 

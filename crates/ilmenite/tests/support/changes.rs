@@ -139,6 +139,7 @@ pub(crate) const CHANGES: [Change; 18] = [
             "ALTER TABLE w MODIFY t DATETIME NOT NULL DEFAULT '2000-01-01'",
         ],
     ),
-    // The first time this runs, the table is clustered by its primary key, and the rows keep their row keys.
+    // The first time that the primary key is replaced, the old primary key is clustered, and the rows keep
+    // their storage keys.
     change(&[], "ALTER TABLE w DROP PRIMARY KEY, ADD PRIMARY KEY (id)", &[]),
 ];

@@ -208,8 +208,8 @@ impl RegionChaos {
                 let mut refused = String::new();
                 while !stop.load(Ordering::Relaxed) {
                     let tried = trouble(&address, table_id, away.load(Ordering::Relaxed), &mut rng).await;
-                    // Retry soon after a rejected operation, because a short test round may have time for
-                    // only one or two full pauses.
+                    // Retry soon after a rejected region operation. A short test round may last only one or
+                    // two normal pauses, and could otherwise end without any successful operation.
                     let pause_ms = match tried {
                         Ok(()) => {
                             done += 1;
@@ -279,7 +279,7 @@ pub(crate) async fn chaos(address: &str, action: Action) -> Result<ChaosResponse
 
 /// Makes one simulated store unavailable and moves all region leaders off it.
 pub(crate) async fn take_store_away(address: &str, store_id: u64) {
-    // Every injected fault needs a duration, so use six minutes.
+    // The fault injection API requires a duration, so make the store unavailable for six minutes.
     let away = Fault {
         kind: FaultKind::Unavailable.into(),
         store_id,

@@ -6,10 +6,10 @@ use ilmenite_proto::pdpb::{self, pd_client::PdClient};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 
-/// TiKV reads the safe point from PD every ten seconds.
+/// The time to wait for TiKV to learn a new GC safe point, which it reads from PD every ten seconds.
 const SAFE_POINT_DELAY: Duration = Duration::from_secs(12);
 
-/// The request of `debugpb.Debug/DebugCompactRequest`.
+/// The request message of TiKV's compaction RPC in the `debugpb.Debug` service.
 #[derive(Clone, PartialEq, prost::Message)]
 struct DebugCompactRequest {
     /// The database to compact; 1 is the key-value database.

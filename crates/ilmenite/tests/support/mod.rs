@@ -106,8 +106,9 @@ impl Server {
         Server::with_args(&[]).await
     }
 
-    /// Starts a server with a small memory budget per slot, so that builds of a few megabytes go through
-    /// object storage. With an even smaller budget, merging many runs would stall waiting for memory.
+    /// Starts a server with a small memory budget per task slot, so that index builds of a few megabytes go
+    /// through object storage. With an even smaller budget, merging many sorted runs would stall waiting for
+    /// memory.
     pub(crate) async fn with_small_slots() -> Server {
         let server = Server::with_args(&["--slots", "4"]).await;
         let mut conn = server.connect().await;

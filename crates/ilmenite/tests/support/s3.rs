@@ -58,7 +58,7 @@ impl S3Access for TestBucketPolicy {
     }
 }
 
-/// Corrupts half of the responses to range reads. Out of every four, one claims to be the whole object
+/// Corrupts half of the responses to range reads. Of every four responses, one claims to be the whole object
 /// (status 200) and one has a flipped bit.
 async fn spoil(answer: &mut HttpResponse, nth: u64) {
     match nth % 4 {

@@ -57,7 +57,7 @@ async fn a_chain_of_ctes_is_planned_and_run_once_each() {
     )
     .await;
     assert_eq!(number(&mut conn, "SELECT COUNT(*) FROM t WHERE r = 0").await, 6);
-    // The materialized CTE is larger than the statement's memory quota.
+    // A CTE whose materialized result exceeds the statement's memory quota must still work.
     run(&mut conn, "SET tidb_mem_quota_query = 4000000").await;
     let doubled = "WITH c AS (SELECT a.id x FROM t a, t b, t c, t d, t e, t f) \
                    SELECT COUNT(*) FROM (SELECT x FROM c UNION ALL SELECT x FROM c) u";
@@ -92,7 +92,8 @@ async fn sleeping_and_lock_waiting_statements_hold_no_thread() {
     }
     within(30, "ending after KILL", async {
         for (_, task) in waiting {
-            // Accept either result: an interrupted SLEEP returns a value, whereas GET_LOCK fails.
+            // Accept both success and failure: an interrupted SLEEP returns a value, whereas an interrupted
+            // GET_LOCK fails.
             drop(task.await.expect("no panic"));
         }
     })
@@ -104,7 +105,7 @@ async fn sleeping_and_lock_waiting_statements_hold_no_thread() {
 async fn functions_on_long_values_do_not_block_others_and_can_be_killed() {
     let server = Server::start().await;
     let mut root = server.connect().await;
-    // These must run in linear time. With a naive algorithm, each would take minutes.
+    // These statements must run in linear time. With a naive algorithm, each would take minutes.
     let quick = [
         "SELECT LOCATE(CONCAT(REPEAT('a', 200000), 'b'), REPEAT('a', 400000))",
         "SELECT LOCATE(CONCAT(REPEAT('a', 200000), 'b') COLLATE utf8mb4_general_ci, REPEAT('A', 400000))",
@@ -126,7 +127,7 @@ async fn functions_on_long_values_do_not_block_others_and_can_be_killed() {
         .await,
         3143
     );
-    // These are inherently slow, so they must not block other clients and must respond to KILL.
+    // These statements are inherently slow. They must not block other clients and must respond to KILL.
     let long = [
         "SELECT REPEAT('a', 4000000) LIKE CONCAT('%', REPEAT('a', 2000000), '_b%')",
         "SELECT JSON_CONTAINS(CONCAT('[', REPEAT('1,', 1000000), '3]'), CONCAT('[', REPEAT('3,', 1000000), '2]'))",

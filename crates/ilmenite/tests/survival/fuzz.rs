@@ -116,7 +116,8 @@ async fn commands_work_when_split_at_any_byte() {
                 packets.extend(answer(&mut torn, Fields).await);
                 packets.extend(answer(&mut torn, Fields).await);
             }
-            // Do not compare the process list, because it differs between connections.
+            // Do not compare the responses to COM_PROCESS_INFO, because the process list differs between
+            // connections.
             if command[0] != 0x0a {
                 assert_eq!(&packets, expected, "{command:?} cut at {cut}");
             }

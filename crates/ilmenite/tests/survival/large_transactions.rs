@@ -82,7 +82,7 @@ async fn killed_load_data_leaves_the_connection_usable() {
     })
     .await;
     run(&mut conn, &format!("KILL QUERY {id}")).await;
-    // The locks are released before the client has sent the rest of the file.
+    // The killed LOAD DATA releases its locks before the client has sent the rest of the file.
     wait_until(5, "its locks are gone", async || {
         let mut conn = server.connect().await;
         conn.query_drop("INSERT INTO big VALUES (0, '', '')")
@@ -217,7 +217,7 @@ async fn write_much(conn: &mut Conn) -> String {
         "CREATE TABLE big (id INT PRIMARY KEY, k INT, body LONGTEXT, KEY i_k (k))",
     )
     .await;
-    // Half the row size is enough here, because all the data is written five times.
+    // Half the usual row size is enough here, because the statements below write all the data five times.
     let bytes = BODY_BYTES / 2;
     let insert = format!("INSERT INTO big SELECT id, id % 7, REPEAT('b', {bytes}) FROM n");
     for (text, k, count) in [
@@ -261,8 +261,8 @@ async fn failed_large_statement_preserves_earlier_writes_and_locks() {
     run(&mut a, "INSERT INTO big VALUES (1, 0, '')").await;
     run(&mut b, "SET innodb_lock_wait_timeout = 1").await;
 
-    // The failed statement must not discard an earlier lock, or a write made after a savepoint that was
-    // released.
+    // A large statement that fails must preserve its transaction's earlier row lock, and a write that was
+    // made after a savepoint that has since been released.
     run(&mut a, "BEGIN").await;
     run(&mut a, "SELECT n FROM big WHERE id = 1 FOR UPDATE").await;
     for statement in [
@@ -280,7 +280,8 @@ async fn failed_large_statement_preserves_earlier_writes_and_locks() {
     run(&mut a, "COMMIT").await;
     assert_eq!(number(&mut a, "SELECT COUNT(*) FROM small").await, 1);
 
-    // If the earlier writes cannot be preserved, the whole transaction is rolled back.
+    // If an optimistic transaction's earlier writes conflict with another commit when a large statement runs,
+    // they cannot be preserved, and the whole transaction is rolled back.
     run(&mut a, "BEGIN OPTIMISTIC").await;
     run(&mut a, "UPDATE small SET n = n + 1").await;
     run(&mut b, "UPDATE small SET n = n + 100").await;
@@ -356,7 +357,8 @@ async fn transaction_that_blocks_an_import_cannot_make_conflicting_writes() {
     ] {
         run(&mut a, statement).await;
     }
-    // The import has built a shadow table and waits for the reading transaction before it swaps the tables.
+    // In each case, IMPORT INTO has built a shadow table and waits for the open transaction, which has read a
+    // table, before it swaps the tables. A conflicting write by that transaction must fail.
     for (imported, read, write, code) in [
         (2, "c", "INSERT INTO c VALUES (1)", 1213),
         (3, "c", "DELETE FROM p WHERE a = 3", 1213),
@@ -385,7 +387,8 @@ async fn transaction_that_blocks_an_import_cannot_make_conflicting_writes() {
         [["2"], ["3"], ["4"]]
     );
 
-    // Rows inserted after an import must not reuse the imported rows' ids and overwrite them.
+    // After the primary key is dropped, rows inserted after an import must not reuse the imported rows'
+    // hidden row ids and overwrite them.
     for statement in [
         "CREATE TABLE k (a VARCHAR(5) PRIMARY KEY)",
         "INSERT INTO k VALUES ('x')",
@@ -414,7 +417,8 @@ async fn load_data_batch_with_cascading_deletes_can_be_retried() {
     }
     a.set_infile_handler(async { Ok(futures::stream::iter([Ok(Bytes::from("\\N\n1\n2\n"))]).boxed()) });
     let commits = async {
-        // After one second, the load is waiting for the row lock.
+        // Sleep for one second, so that LOAD DATA is waiting for the row lock when the other transaction
+        // commits.
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         run(&mut b, "COMMIT").await;
     };

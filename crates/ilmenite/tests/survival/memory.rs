@@ -13,8 +13,8 @@ use super::{connect_as, number, refused};
 
 const MIB: u64 = 1 << 20;
 const LIMIT: u64 = 640 * MIB;
-/// The allowed excess over the limit. It covers about 100 MiB for the executable, and the growth of large
-/// packets and SQL text between two memory checks.
+/// The amount by which the server's memory use may exceed its memory limit. It covers about 100 MiB for the
+/// executable, and the growth of large packets and SQL text between two memory checks.
 const MARGIN: u64 = 384 * MIB;
 
 /// A query whose rows are one megabyte each.
@@ -30,7 +30,7 @@ fn bombs() -> Vec<String> {
     };
     let large = "REPEAT('a', 67108864)";
     let mut all: Vec<String> = [
-        // These build one huge value.
+        // These statements build one huge value.
         "SELECT REGEXP_REPLACE(REPEAT('a', 1000000), 'a', REPEAT('b', 1000000))",
         "SELECT REPLACE(REPEAT('a', 1000000), 'a', REPEAT('b', 1000000))",
         "SELECT LENGTH(LPAD('a', 4000000000, 'b'))",
@@ -49,7 +49,7 @@ fn bombs() -> Vec<String> {
     ]
     .map(str::to_string)
     .into();
-    // These build many large values in one row.
+    // These statements build many large values in one row.
     all.extend([
         format!("SELECT LENGTH({})", nested("HEX", 33, "'a'")),
         format!("SELECT LENGTH({})", nested("QUOTE", 60, "'\\''")),
@@ -61,7 +61,7 @@ fn bombs() -> Vec<String> {
         format!("SELECT JSON_LENGTH(JSON_ARRAY({}))", times(100, large)),
         format!("SELECT ELT(1, {}) = ''", times(100, "HEX(REPEAT('a', 30000000))")),
     ]);
-    // These process many large rows.
+    // These statements process many large rows.
     all.extend(
         [
             "SELECT COUNT(*) FROM ({} ORDER BY c, n) x",
@@ -85,7 +85,7 @@ fn bombs() -> Vec<String> {
         ]
         .map(|text| text.replace("{}", MANY)),
     );
-    // These have huge SQL text.
+    // These statements have huge SQL text.
     all.extend([
         format!("SELECT 1 IN ({}1)", "1,".repeat(5_000_000)),
         format!("DO {}1", "1;DO ".repeat(2_000_000)),
@@ -210,8 +210,8 @@ async fn import_into_a_table_with_64_indexes_stays_within_its_budget() {
     within(170, "the import", run(&mut conn, &import)).await;
     let added = server.peak_resident_bytes() - before;
     println!("the import took {} MiB more", added / MIB);
-    // In addition to the budget, allow for the block cache, the sampling of the first rows, and allocator
-    // overhead.
+    // In addition to the import's memory budget, allow for the block cache, the import's sampling of its
+    // first rows, and allocator overhead.
     assert!(added < 288 * MIB, "{} MiB", added / MIB);
     for index in ["k0", "k63"] {
         let count = format!("SELECT COUNT(*) FROM t FORCE INDEX ({index}) WHERE c > ''");

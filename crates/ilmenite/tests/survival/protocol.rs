@@ -218,8 +218,8 @@ async fn stalled_handshakes_do_not_block_other_logins() {
     let began = Instant::now();
     let mut conn = server.connect().await;
     assert!(began.elapsed() < Duration::from_secs(5));
-    // A burst of legitimate clients is not dropped either: even the oldest socket has received its greeting
-    // and is still open.
+    // Connections that have not logged in yet must not be dropped, because they could be a burst of
+    // legitimate clients. Even the oldest socket has received its greeting and is still open.
     let mut greeting = [0; 256];
     silent[0].readable().await.expect("a greeting");
     assert!(silent[0].try_read(&mut greeting).is_ok_and(|bytes| bytes > 0));

@@ -81,7 +81,8 @@ async fn roles_apply_only_while_active_and_granted() {
     assert_eq!(grants(&mut root, "SHOW GRANTS FOR u").await.len(), 1);
 }
 
-/// Also guards against a revoked role remaining a default role.
+/// Checks that a login activates the default and mandatory roles, and that a revoked role does not remain a
+/// default role.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_login_begins_with_default_and_mandatory_roles() {
     let server = Server::start().await;
@@ -168,14 +169,16 @@ async fn roles_allow_neither_cycles_nor_privilege_escalation() {
         "GRANT boss TO clerk",
         "GRANT root TO clerk",
         "CREATE USER x DEFAULT ROLE boss",
-        // The privileges that the target account holds through a role count too.
+        // A user must not alter a more privileged account, even if that account holds its privileges only
+        // through a role.
         "ALTER USER friend IDENTIFIED BY 'x'",
         "DROP ROLE boss",
     ] {
         assert_eq!(refused(&mut clerk, text).await, 1227, "{text}");
     }
     run(&mut clerk, "GRANT c TO clerk").await;
-    // A user with the `boss` role counts as an administrator, so root can be dropped.
+    // The last administrator cannot be dropped. A user with the all-powerful role `boss` counts as an
+    // administrator, so root can be dropped, but then that role cannot.
     run(&mut root, "DROP USER clerk").await;
     assert_eq!(refused(&mut root, "SET ROLE boss").await, 3530);
     let mut friend = connect_as(&server, "friend").await;

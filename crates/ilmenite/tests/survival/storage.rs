@@ -104,8 +104,8 @@ async fn lost_lease_is_reported_to_open_transactions() {
         let cluster = Cluster::start(2, &[], &[]).await;
         let mut other = cluster.nodes[0].connect().await;
         run(&mut other, "CREATE TABLE t (a INT PRIMARY KEY)").await;
-        // Freeze the node that is not the DDL owner, because the owner cannot have missed a schema change and
-        // may continue.
+        // Freeze the node that is not the DDL owner. The owner cannot miss a schema change while frozen, so
+        // it would be allowed to continue its transactions.
         let frozen = &cluster.nodes[1 - cluster.owner(&mut other).await];
         let mut conn = frozen.connect().await;
         run(&mut conn, "BEGIN").await;
@@ -116,8 +116,8 @@ async fn lost_lease_is_reported_to_open_transactions() {
         frozen.signal("STOP");
         tokio::time::sleep(STANDSTILL).await;
         frozen.signal("CONT");
-        // Even reads must fail, because an index in the transaction's schema may have been dropped and
-        // emptied, which would give a wrong empty result.
+        // After the lease is lost, even reads must fail. An index in the transaction's outdated schema may
+        // have been dropped and emptied, which would give a wrong empty result.
         for (conn, statement) in [(&mut reader, "SELECT COUNT(*) FROM t"), (&mut conn, "COMMIT")] {
             let (code, text) = code(conn, statement).await;
             assert_eq!(code, 8027, "{statement}: {text}");
@@ -194,8 +194,8 @@ async fn full_store_allows_reads_and_deletes() {
             run(&mut conn, &format!("INSERT INTO {table} VALUES (1, 1), (2, 2)")).await;
         }
         server.stop().await;
-        // Reserve one third more than the free space. The store then counts as full, but more than half of
-        // the reserve is still free, which deletes require.
+        // Set `--reserve-bytes` to 4/3 of the free disk space. The store then counts as full, but deletes are
+        // still allowed, because more than half of the reserve is free.
         let free = rustix::fs::statvfs(server.dir()).expect("the disk");
         let reserve = (free.f_bavail * free.f_frsize / 3 * 4).to_string();
         server.set_args(&["--reserve-bytes", &reserve]);
@@ -252,8 +252,8 @@ async fn reads_continue_and_the_server_recovers_after_a_failed_write() {
             assert!(done.is_err(), "written beyond the limit");
             failed += 1;
         }
-        // Reads must keep working even after the persisted timestamp upper bound has passed and can no longer
-        // be advanced.
+        // The store persists an upper bound for its timestamps, and cannot advance that bound while writes
+        // fail. Reads must keep working even after the clock has passed the bound.
         for _ in 0..30 {
             assert_eq!(
                 number(&mut conn, "SELECT LENGTH(b) FROM t WHERE a = 1").await,

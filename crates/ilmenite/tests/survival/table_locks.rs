@@ -145,7 +145,8 @@ async fn schema_changes_obey_lock_wait_timeout() {
         let (_, truncated) = waiting.await.expect("it has run");
         truncated.expect("nobody is in the way any more");
 
-        // A single-step change that is already visible succeeds with a warning instead of timing out.
+        // A single-step schema change that has already taken effect succeeds with a warning when its wait for
+        // open transactions times out.
         run(&mut holder, "BEGIN").await;
         run(&mut holder, "SELECT * FROM t").await;
         run(&mut changer, "ALTER TABLE t COMMENT 'new'").await;
@@ -243,7 +244,8 @@ async fn a_global_read_lock_stops_writes_on_all_nodes() {
             "CREATE TABLE u (a INT)",
             "DROP TABLE t",
         ];
-        // The lock waits for open write transactions. After it times out, it blocks no other session.
+        // FLUSH TABLES WITH READ LOCK waits for open write transactions. After it times out, it blocks no
+        // other session.
         run(&mut other, "BEGIN").await;
         run(&mut other, "INSERT INTO t VALUES (4, 4)").await;
         all_refused(&mut holder, 1205, &["FLUSH TABLES WITH READ LOCK"]).await;
@@ -256,7 +258,8 @@ async fn a_global_read_lock_stops_writes_on_all_nodes() {
         all_refused(&mut holder, 1223, &writes).await;
         run(&mut other, "SELECT * FROM ready").await;
         all_refused(&mut other, 1205, &writes).await;
-        // A consistent dump takes its snapshot under the lock and then continues without the lock.
+        // As in a consistent dump, take a snapshot under the global read lock, and keep reading that snapshot
+        // after the lock is released.
         run(&mut holder, "START TRANSACTION WITH CONSISTENT SNAPSHOT").await;
         all_refused(&mut other, 1205, &writes[..1]).await;
         run(&mut holder, "UNLOCK TABLES").await;

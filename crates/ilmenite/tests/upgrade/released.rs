@@ -1,6 +1,8 @@
-//! Opens the data directory, backup and log that `scripts/released-data` wrote with revision 522e1820.
+//! Tests opening a data directory, a backup and a shipped log that `scripts/released-data` wrote with
+//! revision 522e1820.
 //!
-//! The fixture ages, so no test may assume that a job is still paused or still has its snapshot.
+//! The jobs in this fixture have time limits that pass as it gets older, so no test may assume that a job is
+//! still paused or still has its snapshot.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -90,7 +92,8 @@ async fn assert_recorded_results(server: &Server, conn: &mut Conn, name: &str) {
     }
 }
 
-/// Removes the `AUTO_INCREMENT=n` table option, because a restart skips the values that were cached.
+/// Removes the `AUTO_INCREMENT=n` table option before a comparison, because a restart skips the cached
+/// AUTO_INCREMENT values and so changes `n`.
 fn without_counter(text: &str) -> String {
     let words = text.split_inclusive(' ');
     words
@@ -135,7 +138,7 @@ async fn check_shop(server: &Server, conn: &mut Conn) {
 /// Checks the accounts, global variables and bindings.
 async fn check_settings(server: &Server, conn: &mut Conn) {
     assert_recorded_results(server, conn, "settings").await;
-    // The binding forbids the index for the first query only.
+    // The stored SQL plan binding forbids the index `by_total` for the first query only.
     run(conn, "USE shop").await;
     for (columns, uses_index) in [("*", false), ("currency", true)] {
         let plan = texts(
@@ -197,8 +200,9 @@ async fn resume(conn: &mut Conn, table: &str) -> job::Job {
             return job;
         }
         assert!(Instant::now() < deadline, "the job does not finish: {job:?}");
-        // The job may not be paused yet: if its window has opened and closed since the fixture was written,
-        // it runs briefly after the start and then pauses again.
+        // Resume the job whenever it is paused, because it may not be paused at first. If its maintenance
+        // window has opened and closed since the fixture was written, it runs briefly after the server starts
+        // and then pauses again.
         if job.state == "paused" {
             run(conn, &format!("ADMIN RESUME DDL JOBS {id}")).await;
         }
@@ -221,7 +225,8 @@ async fn assert_imported(conn: &mut Conn, table: &str) {
 }
 
 async fn check_altered_tables(conn: &mut Conn) {
-    // Each version has deleted four of the 200 rows and inserted one.
+    // The old and the new Ilmenite version have each deleted four rows and inserted one, which leaves 194 of
+    // the original 200.
     let original = contents(conn, "original").await;
     assert_eq!(original.len(), 194);
     for (table, added) in ALTERED {
@@ -276,7 +281,8 @@ async fn data_directory_opens_and_its_jobs_finish() {
         assert_imported(&mut conn, table).await;
     }
 
-    // The new version has continued the old version's log, so the log alone restores the results.
+    // The current version has appended to the log that the old version shipped, so a restore from that log
+    // alone must contain the results of the finished jobs.
     drop(conn);
     server.stop().await;
     std::fs::remove_dir_all(server.data_dir()).expect("the data directory is removed");
@@ -321,7 +327,8 @@ async fn interrupted_backup_finishes_and_restores() {
 async fn drops_can_be_undone_until_they_expire() {
     let mut server = fixture(&[]);
     let mut conn = start(&mut server).await;
-    // A second job of this type removes the index when the undo window ends.
+    // Take the earliest `drop index` job, because a second job of that type removes the index's data when the
+    // undo window ends.
     let job =
         "FROM information_schema.ddl_jobs WHERE TABLE_NAME = 'dropped_index' AND JOB_TYPE = 'drop index'";
     let id = value(&mut conn, &format!("SELECT MIN(JOB_ID) {job}")).await;
@@ -332,7 +339,8 @@ async fn drops_can_be_undone_until_they_expire() {
         )
         .await;
 
-    // The server keeps a dropped index up to date, so the restored index must have this row.
+    // The server keeps maintaining a dropped index during the undo window, so the restored index must reflect
+    // this update.
     run(&mut conn, "UPDATE dropped_index SET v = 30 WHERE id = 2").await;
     for (statement, table, restored) in [
         (&*format!("ADMIN UNDO DDL JOBS {id}"), "dropped_index", "2|30"),
@@ -347,7 +355,8 @@ async fn drops_can_be_undone_until_they_expire() {
         let undone = conn.query_drop(statement).await;
         let query = format!("SELECT CONCAT(id, '|', v) FROM {table} FORCE INDEX (by_v) ORDER BY v");
         let found = conn.query::<String, _>(query).await;
-        // The undo window is at most one year. Afterwards the same stored deadline must prevent the undo.
+        // The fixture's drops can be undone for one year, which is the longest undo window. Once the fixture
+        // is older than that, the stored deadline must prevent the undo.
         if hours_left > 1 {
             undone.expect(statement);
             assert_eq!(found.expect(statement), ["1|10", restored], "{statement}");
@@ -399,7 +408,8 @@ async fn shipped_log_restores_the_store_and_its_jobs_finish() {
     check_settings(&server, &mut conn).await;
     check_shop(&server, &mut conn).await;
     finish_alters(&mut conn).await;
-    // An import reads local files only on the node that started it, and the restored store is another node.
+    // The unfinished imports must roll back. An import reads local files only on the node that started it,
+    // and a server on the restored store counts as a different node.
     for (table, rows_before) in IMPORTED {
         let job = resume(&mut conn, table).await;
         assert!(

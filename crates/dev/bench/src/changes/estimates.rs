@@ -37,7 +37,8 @@ const CASES: [Case; 8] = [
     (Index::Unique, "file", true),
 ];
 
-/// The compared quantities, each with its allowed relative error.
+/// The quantities for which EXPLAIN's estimate is compared with the actual index build, each with its allowed
+/// relative error.
 const FIGURES: [(&str, f64); 5] = [
     ("rows", 0.1),
     ("bytes", 0.1),
@@ -55,8 +56,8 @@ pub(super) async fn run(server: &Ilmenite, args: &EstimatesArgs) -> Result<Strin
     for part in [10, 1000, 100, 1] {
         tables.push(Table::load(server, args.rows / part).await?);
     }
-    // Run a warm-up build on each storage, because the server cannot estimate durations before its first
-    // build.
+    // Run a warm-up build with each kind of sort storage (local disk and `file://` object storage), because
+    // the server cannot estimate durations before its first build.
     for storage in ["none", "file"] {
         server.sort_through(storage).await?;
         tables[0].build(Index::Three).await?;

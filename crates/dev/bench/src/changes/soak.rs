@@ -54,7 +54,7 @@ pub(super) async fn run(server: &Ilmenite, args: &SoakArgs) -> Result<String, St
         for index in INDEXES.into_iter().cycle() {
             table.build(index).await?;
             built.set(built.get() + 1);
-            // Keep the last index so that `ADMIN CHECK TABLE` can verify it.
+            // Do not drop the index of the final build, so that `ADMIN CHECK TABLE` can verify it.
             if is_over.get() {
                 break;
             }

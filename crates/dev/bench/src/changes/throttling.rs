@@ -54,8 +54,8 @@ struct PacingRound {
     without: ClientPhaseStats,
     with: ClientPhaseStats,
     built: ObservedBuild,
-    /// The result of `beside_a_loop`. `None` if the clients saturate the machine and leave no CPU for the
-    /// loop.
+    /// The client measurements during a compute-only background loop, and the loop's share of one CPU (see
+    /// `beside_a_loop`). `None` if the clients saturate the machine and leave no CPU for the loop.
     limit: Option<(ClientPhaseStats, f64)>,
 }
 
@@ -139,7 +139,8 @@ async fn round(table: &Table<'_>, load: Load, target: f64) -> Result<PacingRound
     let built = table.build(Index::K).await?;
     let with = clients.stop().await?;
     table.drop_indexes(Index::K).await?;
-    // Wait for the index data to be deleted, so that the deletion does not distort the phase without a build.
+    // Wait until the server has deleted the dropped index's data, so that the deletion does not distort the
+    // next measurement, which runs without a build.
     table.settle().await;
     let limit = match load {
         Load::Half => Some(beside_a_loop(table, rate).await?),
@@ -178,8 +179,9 @@ async fn beside_a_loop(table: &Table<'_>, rate: Option<f64>) -> Result<(ClientPh
         let began = Instant::now();
         while stops.try_recv() == Err(TryRecvError::Empty) {
             (0..10_000_u64).for_each(|n| _ = std::hint::black_box(n));
-            // Simulate statement traffic for the background scheduler, which cannot see the server's
-            // statements from this process.
+            // Report a statement so that the scheduler of background threads behaves as it does under client
+            // load. The real statements run in the server process, where this process's scheduler cannot see
+            // them.
             background::note_statement();
             background::let_others_run();
         }
@@ -196,8 +198,8 @@ async fn beside_a_loop(table: &Table<'_>, rate: Option<f64>) -> Result<(ClientPh
     ))
 }
 
-/// Returns the p99 latency that an operator would base the target on. Samples the slowest node's p99 once per
-/// second and takes the median.
+/// Returns the p99 statement latency that an operator would base `ilmenite_ddl_target_p99_ms` on. Samples the
+/// slowest node's p99 once per second and takes the median.
 async fn p99_shown_ms(server: &Ilmenite) -> Result<f64, String> {
     let mut conn = server.address()?.connect(None).await?;
     let sql = "SELECT IFNULL(MAX(STATEMENT_P99_SECONDS), 0) * 1000 FROM information_schema.cluster_info";

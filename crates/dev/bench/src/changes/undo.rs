@@ -41,8 +41,8 @@ pub(super) async fn run(server: &Ilmenite, args: &UndoArgs) -> Result<String, St
             .await?;
     }
 
-    // Alternate between two nearly identical tables. One has a public index, and the other has an index that
-    // is waiting to be published.
+    // Alternate between two nearly identical tables. One has a public index. The other has an index that is
+    // fully built but not yet visible to queries, because its publication is postponed.
     let public = Table::load(server, args.rows / 10).await?;
     let postponed = Table::load(server, args.rows / 10 + 1).await?;
     public.build(Index::K).await?;

@@ -36,8 +36,8 @@ pub(super) struct ViewersArgs {
     runs: u32,
 }
 
-/// The size of the build that the viewers watch. At `WATCHED_BYTES_PER_S`, it runs longer than all rounds
-/// together.
+/// The number of rows in the index build whose console page the simulated viewers keep open. Throttled to
+/// `WATCHED_BYTES_PER_S`, that build runs longer than all rounds together.
 const WATCHED_ROWS: u64 = 200_000;
 const WATCHED_BYTES_PER_S: &str = "30000";
 /// The time to wait after opening or closing pages, so that only the cost of keeping them open is measured.
@@ -79,8 +79,9 @@ pub(super) async fn run(server: &Ilmenite, args: &ViewersArgs) -> Result<String,
         renewals.push(MEASURED.as_secs_f64() * f64::from(args.viewers) / pages as f64);
     }
 
-    // A build's job ID is known only after it starts, which is too late for all viewers to open its page. The
-    // viewers keep watching this paused job during the timed builds.
+    // Pause the watched job, and keep its page open during the timed builds. The viewers cannot watch a timed
+    // build itself, because its job ID is known only after it starts, which is too late for all of them to
+    // open its page.
     mysql::run(&mut conn, &format!("ADMIN PAUSE DDL JOBS {id}")).await?;
     let sql = format!("SELECT 1 FROM information_schema.ddl_jobs WHERE JOB_ID = {id} AND END_TIME IS NULL");
     let live: Option<i64> = conn.query_first(&sql).await.map_err(|e| format!("{sql}: {e}"))?;

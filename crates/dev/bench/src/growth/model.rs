@@ -1,5 +1,5 @@
-//! A cost model for index builds of any size. For sizing decisions it calls the real build planner's
-//! functions through a `Sample`.
+//! A cost model for index builds of any size. To decide subtask and file sizes, it calls the real build
+//! planner's functions with run metadata that is extrapolated from a measured `Sample`.
 
 use ilmenite_ddl::sizing::{MIN_INGEST_BYTES, ingest_target_bytes, part_bytes};
 use ilmenite_embedded::EmbeddedOptions;
@@ -48,8 +48,8 @@ pub(super) struct ModelledBuild {
     /// The number of run files that the read-index step writes. `object_bytes` is the size of each file.
     pub objects: u64,
     pub object_bytes: u64,
-    /// The number of runs that overlap at any key. `fan_in` is the maximum number of runs that can be read
-    /// concurrently.
+    /// The number of sorted runs whose key ranges overlap at any one key. The next field, `fan_in`, is the
+    /// maximum number of runs that can be read concurrently.
     pub overlap: u64,
     pub fan_in: u64,
     /// The number of merge-sort subtasks. Zero means that the step is skipped.
@@ -60,8 +60,9 @@ pub(super) struct ModelledBuild {
     pub ingests: u64,
     pub puts: u64,
     pub gets: u64,
-    /// The size of the transaction that stores the merge-sort step's plan. `ingest_plan_bytes` is the same
-    /// for the write&ingest step.
+    /// The size in bytes of the transaction that stores the subtasks of the merge-sort step.
+    /// `ingest_plan_bytes` is the same for the write&ingest step, which loads the sorted entries into the
+    /// store.
     pub merge_plan_bytes: u64,
     pub ingest_plan_bytes: u64,
 }
@@ -107,8 +108,8 @@ impl BuildCostModel {
 
         let fan_in = sample.fan_in(object_bytes.max(1), self.slot_bytes);
         let (mut merges, mut merged_objects, mut too_many) = (0, 0, false);
-        // A chain is a sequence of non-overlapping objects that spans the whole key range. The write&ingest
-        // step reads all chains concurrently.
+        // A chain is a sequence of non-overlapping run files that spans the whole key range. The write&ingest
+        // step, which loads the sorted entries into the store, reads all chains concurrently.
         let (mut chains, mut objects_in_chain) = (overlap, objects_each);
         if overlap > fan_in {
             let at_once = sample.merge_fan_in(object_bytes.max(1), self.slot_bytes).max(2);
@@ -127,8 +128,9 @@ impl BuildCostModel {
         let ingests = raw_bytes.div_ceil(target).max(1);
         let mut pieces = 0;
         if objects > 0 {
-            // Each chain is split into ingest ranges. Every object boundary and every range boundary adds one
-            // (object, range) pair to the plan.
+            // The stored plan of the write&ingest step lists each (run file, ingest range) pair that
+            // overlaps. Within one sequence of non-overlapping files, every file boundary and every range
+            // boundary adds one pair.
             pieces = chains * (objects_in_chain + ingests - 1);
             let range_bytes = stored_bytes / chains / ingests;
             gets += pieces + chains * ingests * range_bytes.div_ceil(GET_BYTES).max(1);
@@ -156,7 +158,7 @@ impl BuildCostModel {
         }
     }
 
-    /// Returns the limits that the build would exceed, without duplicates.
+    /// Returns the scaling limits that the modelled index build would exceed, without duplicates.
     pub(super) fn obstacles(&self, build: &ModelledBuild) -> Vec<ScalingLimit> {
         let most = EmbeddedOptions::default().max_transaction_bytes as u64;
         let mut found = Vec::new();
@@ -172,8 +174,8 @@ impl BuildCostModel {
         found
     }
 
-    /// Returns the largest entry count that stays within the limit `obstacle`, accurate to 2 %. Returns
-    /// `None` if the limit is not reached with `most` entries.
+    /// Returns the largest number of index entries that can be built without exceeding the scaling limit
+    /// `obstacle`, accurate to 2 %. Returns `None` if even `most` entries stay within that limit.
     pub(super) fn reach(&self, setup: &BuildScenario, obstacle: ScalingLimit, most: u64) -> Option<u64> {
         let meets = |entries: u64| {
             let build = self.build(&BuildScenario { entries, ..*setup });
@@ -229,8 +231,8 @@ impl ModelledBuild {
         self.puts as f64 * DOLLARS_PER_PUT + self.gets as f64 * DOLLARS_PER_GET
     }
 
-    /// Returns the storage cost in dollars. Input objects are retained until the output made from them is
-    /// recorded, so a build with a merge-sort step stores the data twice.
+    /// Returns the cost in dollars of storing the build's run files for `hours`. A merge-sort step doubles
+    /// the stored data, because its input files are retained until its output has been recorded.
     pub(super) fn storage_dollars(&self, hours: f64) -> f64 {
         let copies = if self.merges > 0 { 2.0 } else { 1.0 };
         copies * self.stored_bytes as f64 * hours * DOLLARS_PER_BYTE_HOUR
@@ -263,12 +265,13 @@ mod tests {
     async fn small_build_matches_manual_calculation() {
         let machinery = machinery().await;
         let build = machinery.build(&SETUP);
-        // 200 MB of rows on two slots with four subtasks each gives 25 MB per subtask. Each subtask writes
-        // one run as a single object.
+        // The 200 MB of rows are divided among two task slots with four subtasks each, which gives 25 MB per
+        // subtask. Each subtask writes one sorted run as a single object.
         assert_eq!(build.read_subtasks, 8);
         assert_eq!((build.overlap, build.objects), (8, 8));
         assert_eq!(build.raw_bytes, 19_000_000);
-        // 19 MB is below the minimum size of an ingest subtask, so one subtask is enough.
+        // The 19 MB of index entries are below the minimum size of an ingest subtask, so one subtask ingests
+        // them all.
         assert_eq!((build.merges, build.ingests), (0, 1));
         assert_eq!(build.puts, 8);
         let got = build.gets;

@@ -18,8 +18,9 @@ const BUDGET_BYTES: usize = 256 << 20;
 #[derive(Debug, Clone)]
 pub(super) struct Sample {
     pub run: RunMeta,
-    /// The size of a run's metadata as stored in the row of the subtask that wrote the run. `planned_bytes`
-    /// is its size in a step's plan, which omits the histogram.
+    /// The size in bytes of a sorted run's metadata, as stored in the record of the subtask that wrote the
+    /// run. `planned_bytes` is the size of the same metadata in the plan of a later step, which omits the
+    /// run's histogram.
     pub described_bytes: u64,
     pub planned_bytes: u64,
 }
@@ -96,14 +97,16 @@ impl Sample {
         run
     }
 
-    /// Returns how many runs of this size the planner allows one slot to read concurrently.
+    /// Returns how many sorted runs of `run_bytes` each the build planner allows a task slot with
+    /// `slot_bytes` of memory to read concurrently.
     pub(super) fn fan_in(&self, run_bytes: u64, slot_bytes: u64) -> u64 {
         let budget = sizing::merge_budget_bytes(slot_bytes);
         let run = self.run_of(run_bytes);
         most(|n| !ilmenite_sort::needs_merge(&vec![run.clone(); n], budget).merge)
     }
 
-    /// Returns how many runs of this size one merge-sort subtask accepts.
+    /// Returns how many sorted runs of `run_bytes` each one merge-sort subtask can merge with `slot_bytes` of
+    /// memory.
     pub(super) fn merge_fan_in(&self, run_bytes: u64, slot_bytes: u64) -> u64 {
         let run = self.run_of(run_bytes);
         most(|n| ilmenite_sort::merge_groups(&vec![run.clone(); n], slot_bytes as usize).len() <= 1)
@@ -126,8 +129,8 @@ impl Sample {
     }
 }
 
-/// Opens a storage that writes uncompressed runs, which is the worst case for size. Other storages compress
-/// blocks whenever the storage is slower than the sorter.
+/// Opens an object storage that writes sorted runs uncompressed, which is the worst case for size. With other
+/// kinds of storage, blocks are compressed whenever the storage is slower than the sorter.
 fn uncompressed(path: &Path) -> Result<ObjectStorage, String> {
     ObjectStorage::local(path).map_err(|e| e.to_string())
 }

@@ -290,7 +290,8 @@ fn bound_of(sorted: &[Entries], cut: &RunSlices) -> SliceKeyRange {
     let to = pieces().map(|(run, &(_, to))| run.key(to - 1)).max();
     SliceKeyRange {
         from: from.unwrap_or_default().to_vec(),
-        // The upper bound sorts after all versions of the last key.
+        // Append the largest MVCC version suffix, so that the exclusive upper bound sorts after all versions
+        // of the last key.
         to: to.map_or(Vec::new(), |key| [key, &[0xff; SUFFIX_BYTES]].concat()),
     }
 }

@@ -229,8 +229,8 @@ impl Ilmenite {
         }
     }
 
-    /// Selects the storage for sort runs. With an object storage, shuffling is disabled so that builds use
-    /// that storage even if the index fits in memory.
+    /// Selects the storage for the sorted runs of index builds. With object storage, it also disables the
+    /// in-memory shuffle between nodes, so that builds use that storage even if the index fits in memory.
     pub(crate) async fn sort_through(&self, storage: &str) -> Result<(), String> {
         let uri = self.uri(storage);
         self.set("ilmenite_ddl_shuffle", if uri.is_empty() { "ON" } else { "OFF" })

@@ -17,9 +17,9 @@ use crate::process::{self, Server};
 use crate::workload::Index;
 use crate::{data, machine};
 
-/// The server settings, which match the comparison that the project's performance targets are based on. They
-/// provide memory for a parallel build, keep full durability, and prevent WAL size from forcing a checkpoint
-/// during a build.
+/// The PostgreSQL settings, which are those of the comparison that Ilmenite's performance targets are based
+/// on. They provide memory for a parallel index build, keep full durability, and prevent WAL size from
+/// forcing a checkpoint during a build.
 const SETTINGS: [&str; 6] = [
     "shared_buffers=1GB",
     "maintenance_work_mem=1GB",
@@ -171,7 +171,8 @@ impl Postgres {
         });
         while let Some(piece) = receiver.recv().await {
             if stdin.write_all(&piece).await.is_err() {
-                // `psql` reports the cause in its output, which is checked below.
+                // Stop sending rows. `psql` reports the cause of the failed write in its output, which is
+                // checked below.
                 break;
             }
         }

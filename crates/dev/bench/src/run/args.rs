@@ -101,8 +101,8 @@ impl RunArgs {
         is_wanted(&self.systems, system)
     }
 
-    /// Returns whether `--systems` selects any variant of a server. The filter may be longer than the server
-    /// name: `ilmenite-none` selects the server `ilmenite`.
+    /// Returns whether `--systems` selects any of a server's index build methods. The filter may be longer
+    /// than the server name: `ilmenite-none` selects the server `ilmenite`.
     pub(crate) fn wants_any_of(&self, server: &str) -> bool {
         self.wants(server) || self.systems.iter().any(|s| is_wanted(&[server.into()], s))
     }

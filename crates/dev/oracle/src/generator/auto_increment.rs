@@ -5,8 +5,9 @@
 use super::{GeneratedQuery, SqlGenerator};
 use crate::tree::Tree;
 
-/// The statement templates. `$k` and `$l` are keys that may already exist, `$n` and `$m` are unused keys, and
-/// `$far` is larger than any gap in the ID sequence.
+/// The statement templates. `$k` and `$l` are values of the key column `k` that may already exist, and `$n`
+/// and `$m` are unused values. `$far` is an offset that is larger than any gap in the AUTO_INCREMENT
+/// sequence.
 const CHANGES: &[&str] = &[
     "INSERT INTO counted (k) VALUES ($n)",
     "INSERT INTO counted (id, k) VALUES (NULL, $n), (0, $m)",
@@ -51,7 +52,8 @@ impl SqlGenerator {
             ("$l", self.chance.below(KEYS)),
             ("$n", new),
             ("$m", new + 1),
-            // Use a different offset each time, so that different sums of offsets do not coincide.
+            // `$far` is added to the largest ID to form an explicit ID. It differs for each statement, so
+            // that different sums of these offsets do not produce the same ID.
             ("$far", new * new * 100),
         ];
         let form = self.chance.pick(CHANGES).to_string();

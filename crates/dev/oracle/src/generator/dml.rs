@@ -19,7 +19,8 @@ impl SqlGenerator {
         }
     }
 
-    /// Generates a table name and a predicate for the DELETE oracle.
+    /// Generates a table name and a predicate, for the check that DELETE removes exactly the rows that SELECT
+    /// returns.
     pub(crate) fn deletion(&mut self) -> Vec<Tree> {
         self.begin();
         let table = self.any_table();

@@ -26,7 +26,7 @@ fn fits(letter: TypeCodeLetter, class: SqlTypeClass) -> bool {
     }
 }
 
-/// Returns the type class for a result type code.
+/// Returns the class of SQL types that a function template's one-letter result type code stands for.
 fn class_of(letter: TypeCodeLetter) -> SqlTypeClass {
     match letter {
         'i' | 's' | 'b' => SqlTypeClass::Int,
@@ -57,7 +57,8 @@ impl SqlGenerator {
         (!fitting.is_empty()).then(|| *self.chance.pick(&fitting))
     }
 
-    /// Picks a visible column or expression that matches the type code, usually from the innermost query.
+    /// Picks a column or expression in scope that has the type given by the one-letter code `letter`, usually
+    /// from the innermost query.
     pub(super) fn seen(&mut self, letter: TypeCodeLetter, may_be_loose: bool) -> Option<VisibleExpression> {
         let last = self.scopes.len().checked_sub(1)?;
         let level = match self.chance.percent(80) {
@@ -111,7 +112,8 @@ impl SqlGenerator {
         literal(&mut self.chance, class)
     }
 
-    /// Generates an expression that matches the type code, or occasionally an expression of any type.
+    /// Generates an expression of the type given by the one-letter code `letter`, or occasionally an
+    /// expression of any type.
     pub(super) fn value(&mut self, letter: TypeCodeLetter, depth: usize) -> Tree {
         if letter == 'e' {
             return self.atom(letter, false);
@@ -210,8 +212,9 @@ impl SqlGenerator {
         let letter = *self.chance.pick(&['i', 'n', 't', 'd', 'h']);
         let mixes = self.mixes;
         let value = self.value(letter, depth);
-        // If types were mixed, treat the value as a string. It may be JSON or a string, for which distinct
-        // values can tie in the sort order.
+        // If the expression mixes types, classify it as a string, so that it is not relied on for a
+        // deterministic order. It may really be JSON or a string, for which distinct values can tie in the
+        // sort order.
         let letter = if self.mixes == mixes { letter } else { 't' };
         (value, class_of(letter))
     }

@@ -243,8 +243,9 @@ pub(super) const NOT_MARIADBS: &[Function] = &[
 /// All lists of scalar functions, which need neither a group nor a window.
 pub(crate) const FUNCTION_TABLES: &[&[Function]] = &[COMPARISONS, CONDITIONS, FUNCTIONS, NOT_MARIADBS];
 
-/// The window functions. The type code `o` is the window's ORDER BY expression. Rows that tie in this order
-/// get the same value, because their relative order is unspecified.
+/// The window function templates. The argument type code `o` stands for the window's ORDER BY expression.
+/// Each function returns the same value for rows that tie in that order, which is required because their
+/// relative order is unspecified.
 pub(super) const WINDOWS: &[Function] = &[
     ("RANK() OVER (ORDER BY {})", "o", 'i'),
     ("RANK() OVER (PARTITION BY {} ORDER BY {} DESC)", "ao", 'i'),
@@ -267,8 +268,8 @@ pub(super) const WINDOWS: &[Function] = &[
     ("LAST_VALUE({}) OVER (PARTITION BY {} ORDER BY {})", "oao", 'a'),
 ];
 
-/// The comparison templates for the type matrix and type pair tests. Random queries generate their
-/// comparisons separately.
+/// The comparison templates for the tests that systematically combine column types (`type_matrix.rs` and
+/// `type_pairs.rs`). Random queries generate their comparisons separately.
 pub(super) const COMPARISONS: &[Function] = &[
     ("({} = {})", "aa", 'b'),
     ("({} < {})", "aa", 'b'),
@@ -326,8 +327,8 @@ pub(super) const AGGREGATES: &[Function] = &[
     ("BIT_OR({})", "i", 'i'),
     ("BIT_XOR({})", "i", 'i'),
     ("GROUP_CONCAT(HEX({}) ORDER BY 1)", "t", 't'),
-    // Convert the argument to a number. With mixed types it may be a string, and either of 'a' and 'a ' could
-    // sort first or survive DISTINCT.
+    // Convert the argument to a number to keep the result deterministic. An argument of mixed types may be a
+    // string, and of two equal strings such as 'a' and 'a ', either could sort first or survive DISTINCT.
     (
         "GROUP_CONCAT(CAST({} AS DECIMAL(30, 4)) ORDER BY 1 DESC SEPARATOR ';')",
         "n",

@@ -84,8 +84,8 @@ impl SqlGenerator {
         GeneratedQuery::of(tree, true)
     }
 
-    /// Generates a query that aggregates the large table, grouped by a column of a small table. With
-    /// statistics available, the planner pushes the aggregation below the join.
+    /// Generates a query that aggregates the table with hundreds of rows, grouped by a column of a small
+    /// table. With statistics available, the planner pushes the aggregation below the join.
     pub(crate) fn report(&mut self) -> GeneratedQuery {
         let (many, few) = (&self.tables[0], &self.tables[self.tables.len() - 1]);
         let is_number =

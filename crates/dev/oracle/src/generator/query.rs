@@ -62,7 +62,8 @@ impl SqlGenerator {
         }
         let depth = *self.chance.pick(&[0, 1, 1, 2, 2, 3]);
         let mut names = Vec::new();
-        // Keep the large table out of CTEs, because a CTE may be read several times.
+        // Keep the table with hundreds of rows out of CTEs, because a CTE may be read several times, which
+        // would take too long.
         self.reads_large = self.has_large;
         let is_recursive = self.may("WITH RECURSIVE", 4);
         if is_recursive {
@@ -368,8 +369,8 @@ impl SqlGenerator {
             7..9 => {
                 let operator = *self.chance.pick(&["=", "<", ">=", "<>"]);
                 let word = *self.chance.pick(&["ANY", "ALL"]);
-                // Use a value of the subquery's type. MySQL rewrites the subquery to MIN or MAX, which
-                // changes the result if the types differ.
+                // Compare the subquery with a value of the same type. MySQL rewrites an ANY or ALL subquery
+                // to MIN or MAX, which changes the result if the types differ.
                 let class = query.outputs[0].class;
                 let value = self
                     .seen_of(class)

@@ -31,8 +31,9 @@ impl Column {
     fn definition(&self) -> Tree {
         // Write NULL explicitly, because a TIMESTAMP column would otherwise get an implicit default.
         let null = if self.may_be_null { "NULL" } else { "NOT NULL" };
-        // Let the reducer replace the type with INT. A type that is irrelevant to a difference would exclude
-        // arbiters that do not support it.
+        // Allow test case minimization to replace the column type with INT. Otherwise, a type that is
+        // irrelevant to a difference would prevent consulting reference servers that do not support that
+        // type.
         let ty = Tree::text(&self.ty.sql).or("INT");
         let default = self.default.iter().map(|value| format!(" DEFAULT {value}"));
         let default = Tree::optional(Tree::text(default.collect::<String>()));
@@ -168,8 +169,9 @@ impl SqlGenerator {
             self.tables[number].name.clone(),
             self.tables[number].columns[other].clone(),
         );
-        // Change types only in strict mode, because Ilmenite converts strictly in every mode. If the ALTER
-        // fails, values of the new type are still usable for the column.
+        // Change column types only under a strict `sql_mode`, because Ilmenite, unlike MySQL, converts values
+        // strictly in every mode. Even if the ALTER fails, later statements can use values of the new type
+        // for the column.
         if self.is_strict && !old.is_key && self.chance.percent(50) {
             let ty = Type::any(&mut self.chance, &[old.ty.class], self.dialect);
             let column = Column {
@@ -314,8 +316,9 @@ impl SqlGenerator {
         self.insert_of(table, count)
     }
 
-    /// Generates statements that give a new table misleading statistics. A small table is analyzed with many
-    /// rows, and the large table with one row.
+    /// Generates statements that give a new table misleading statistics, by inserting rows, analyzing and
+    /// deleting the rows. A table that will be small is analyzed with many rows, and a table that will be
+    /// large with one row.
     pub(crate) fn wrong_statistics(&mut self, table: &Table) -> [Tree; 3] {
         let count = if self.is_large(table.number) { 1 } else { 300 };
         [

@@ -21,7 +21,8 @@ impl SqlGenerator {
         self.table_of(0, types)
     }
 
-    /// Generates a query that evaluates one function on the wide table's columns, for each pair of rows.
+    /// Generates a query that self-joins the table with one column of each type class, and evaluates one
+    /// function on its columns for each pair of rows.
     pub(crate) fn call_of_columns(&mut self) -> GeneratedQuery {
         self.begin();
         let table = self.tables[0].clone();

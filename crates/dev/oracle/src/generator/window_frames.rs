@@ -83,8 +83,8 @@ impl SqlGenerator {
             ),
             0 => {
                 let offsets = self.offsets(&order);
-                // Restrict the value range. If a frame bound overflows its type, MySQL's frame does not even
-                // contain the current row.
+                // Filter out extreme values of the ORDER BY column. If a RANGE frame's bound overflows the
+                // column's type, MySQL's frame does not even contain the current row.
                 let within = match order.ty.class {
                     SqlTypeClass::Date | SqlTypeClass::Datetime => Some("'1000-01-01' AND '9000-01-01'"),
                     SqlTypeClass::Time => Some("TIME'-25:00:00' AND TIME'25:00:00'"),

@@ -5,8 +5,8 @@ use super::server_pair::succeeded;
 use super::table_definition::{Column, ParsedTableDefinition};
 use crate::client::Outcome;
 
-/// Explains a statement that Ilmenite rejects by design. The reference server skips the statement, and the
-/// table must be unchanged.
+/// Returns an explanation if the error `code` means that Ilmenite rejects the statement by design. The
+/// reference server then skips the statement, and the table must be unchanged.
 pub(super) fn our_refusal(code: u16) -> Option<&'static str> {
     match code {
         1235 | 8200 => Some("Ilmenite does not support the change"),
@@ -14,8 +14,9 @@ pub(super) fn our_refusal(code: u16) -> Option<&'static str> {
     }
 }
 
-/// Explains a statement that succeeds on only one server, which ends the history. `table` is Ilmenite's table
-/// definition after the statement.
+/// Returns an explanation if a known difference makes a statement succeed on only one server. The test
+/// sequence then ends, because the tables have diverged. `table` is Ilmenite's table definition after the
+/// statement.
 pub(super) fn different_outcome(
     sql: &str,
     table: &ParsedTableDefinition,

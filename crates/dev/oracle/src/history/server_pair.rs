@@ -5,7 +5,7 @@ use super::known_differences;
 use super::table_definition::ParsedTableDefinition;
 use crate::client::{Client, Outcome, Row};
 
-/// The reason that a history ends early.
+/// The reason that a history (a random sequence of operations on a table) ends early.
 pub(super) enum HistoryStopReason {
     Difference(String),
     /// The tables have diverged for a reason in [`known_differences`].

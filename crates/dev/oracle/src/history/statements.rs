@@ -285,8 +285,8 @@ impl Generator {
             13 if !shape.constraints.is_empty() => {
                 format!("DROP CONSTRAINT {}", self.one_of(&shape.constraints))
             }
-            // Skip tables that have an implicit index, because MySQL renames that index after each new
-            // foreign key on its columns and Ilmenite does not.
+            // Add no foreign key to a table that has an index created implicitly for an earlier foreign key.
+            // MySQL renames that index after each new foreign key on its columns, and Ilmenite does not.
             14 | 15
                 if is_number
                     && !shape.is_partitioned

@@ -1,4 +1,5 @@
-//! Runs the steps of one history. After each step, both servers must have the same table.
+//! Runs the steps of one history, which is a random sequence of operations on a table. After each step, the
+//! server under test and the reference server must have the same table.
 
 use std::path::Path;
 use std::time::Duration;
@@ -140,8 +141,8 @@ impl History<'_> {
         reload.push("SET sql_mode = DEFAULT".into());
         for sql in reload {
             self.pair.on_ours(&sql).await?;
-            // Reload the reference too, because a dump turns a foreign key's implicit index into an explicit
-            // index.
+            // Reload the table on the reference server too, because a dump turns a foreign key's implicit
+            // index into an explicit index.
             if shape.has_implicit_index() {
                 self.pair.reference.run(&sql).await;
             }

@@ -84,8 +84,8 @@ fn parse_golden(text: &str) -> Shapes {
         .collect()
 }
 
-/// Compares the current shapes with the pinned ones. Succeeds if they are equal, or if `update` is set and
-/// there are only additions.
+/// Compares the current serialised forms of the types with those pinned in `golden.txt`. Succeeds if they are
+/// equal, or if `update` is set and there are only additions.
 fn compare(pinned: &Shapes, current: &Shapes, update: bool) -> Result<(), String> {
     let mut removed = String::new();
     for (path, old) in pinned {

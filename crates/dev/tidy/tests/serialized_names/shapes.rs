@@ -11,9 +11,10 @@ use syn::{Attribute, Fields, GenericArgument, Item, Meta, PathArguments, Token, 
 /// The serialised form of one type, variant or field.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Shape {
-    /// Everything that determines the bytes. It must not change.
+    /// A description of everything that determines the serialised bytes. It must not change, because stored
+    /// data depends on it.
     pub encoding: String,
-    /// The properties that can be added without changing how old data is read, such as `default`.
+    /// The serde attributes that can be added without changing how old data is read, such as `default`.
     pub options: BTreeSet<String>,
 }
 
@@ -29,7 +30,8 @@ pub(crate) struct Source {
 
 /// The serde attributes that go into [`Shape::options`].
 const OPTIONS: [&str; 4] = ["default", "alias", "skip_serializing", "skip_serializing_if"];
-/// The serde attributes whose effect is already part of the path.
+/// The serde attributes that rename an item. They need no separate record, because each item is listed under
+/// its serialised name.
 const NAMING: [&str; 3] = ["rename", "rename_all", "rename_all_fields"];
 
 /// Returns the shapes of all serialised types in `sources`, and of the type aliases that they use.
@@ -51,7 +53,8 @@ pub(crate) fn shapes(sources: &[Source]) -> Shapes {
     let mut all = Shapes::new();
     for (source, collector) in &collected {
         for (name, members) in &collector.types {
-            // The module is left out where possible, so that moving a type within its crate changes nothing.
+            // Include the module in a type's path only if the type's name is ambiguous in its crate, so that
+            // moving a type between modules does not change `golden.txt`.
             let prefix = match counts[&(source.krate.as_str(), name.as_str())] {
                 1 => format!("{}::{name}", source.krate),
                 _ => format!("{}::{}::{name}", source.krate, source.module),
@@ -66,8 +69,9 @@ pub(crate) fn shapes(sources: &[Source]) -> Shapes {
     all
 }
 
-/// Adds the type aliases that `all` mentions. Imports are not resolved, so aliases are matched by name: a
-/// private alias within its file, and any other alias unless a serialised type has the same name.
+/// Adds to `all` the type aliases that its entries mention. Imports are not resolved, so aliases are matched
+/// by name. A private alias matches only within its own file. Any other alias matches everywhere, unless a
+/// serialised type has the same name.
 fn add_aliases(all: &mut Shapes, collected: &[(&Source, Collector)]) {
     let types = || collected.iter().flat_map(|(_, collector)| &collector.types);
     let mut aliases = Shapes::new();
@@ -169,7 +173,8 @@ fn serde_derives(attributes: &[Attribute]) -> Vec<String> {
         .collect()
 }
 
-/// A type's shapes, keyed by the part of the path after the type's name. The type itself has the empty key.
+/// The serialised forms of a type and of its fields and variants, each keyed by its path relative to the
+/// type. The type itself has the empty key.
 type Members = Vec<(String, Shape)>;
 
 /// Collects the serialised types of one file, including those inside functions.
@@ -242,7 +247,8 @@ impl Collector {
             .filter(|text| text.starts_with("[derive") || text.starts_with("[serde"))
             .map(|text| format!("#{text}"))
             .collect();
-        // The enum is named in the definition, or else before the braces of the invocation.
+        // Take the enum's name from the macro's definition, or else from the token before the braces in the
+        // macro's invocation.
         let named = definition.windows(2).find_map(|two| match two {
             [TokenTree::Ident(keyword), TokenTree::Ident(name)] if keyword == "enum" => {
                 Some(name.to_string())
@@ -288,7 +294,8 @@ fn enum_members(item: &syn::ItemEnum) -> Members {
     for (position, variant) in item.variants.iter().enumerate() {
         let attributes = Attributes::of(&variant.attrs);
         if container.converts() {
-            // The Rust name is pinned too, because nothing else shows that two numbers were swapped.
+            // A variant that is stored as a number is pinned together with its Rust name, because otherwise
+            // swapping the numbers of two variants would go unnoticed.
             let number = variant.discriminant.as_ref().map_or(next_number, |(_, number)| {
                 let text = number.to_token_stream().to_string();
                 text.parse::<u64>()
