@@ -37,7 +37,8 @@ pub(crate) async fn commit(core: &Core, request: CommitRequest) -> Result<Timest
         max_commit_ts,
         durability,
         at_once: _,
-        // `at_once` is ignored, because a commit in the embedded store never waits for another transaction.
+        // `at_once` and `lease` are ignored, because a commit in the embedded store never waits for another
+        // transaction.
         lease: _,
         publishes,
     } = request;
@@ -154,8 +155,8 @@ pub(crate) fn check(
     {
         return Err(conflict(holder));
     }
-    // A key that the transaction has read is often in the range cache. The cache does not contain the
-    // transaction's own staged writes, so it is used only if there are none.
+    // A key that the transaction has read is often in the range cache. The cache lacks the writes that this
+    // transaction has staged (stored before its commit), so it is used only if there are none.
     if !view.times.has_own()
         && let Some(value) = read::get_unchanged(&core.keyspaces, &m.key, start_ts)
     {

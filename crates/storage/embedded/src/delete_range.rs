@@ -56,10 +56,12 @@ pub(crate) fn resume(core: &Core) -> Result<()> {
     Ok(())
 }
 
-/// Deletes the range, logs the deletion, and removes the metadata row at `key` that recorded it.
+/// Deletes the range, appends the deletion to the replication log, and removes the metadata row at `key` that
+/// marked the deletion as in progress.
 ///
-/// The deletion is logged even if it fails partway. No caller depends on the remaining data, and a retry that
-/// looks for leftovers in this store would miss the extra data that a replica still has.
+/// The deletion is logged even if it fails partway, which is safe because no caller depends on the remaining
+/// data. Otherwise a replica would keep the data that was already deleted here, and a retry that looks for
+/// leftovers in this store would not find that data.
 fn complete(core: &Core, key: &[u8], range: &KeyRange) -> Result<()> {
     let removed = remove(core, range);
     if let Some(log) = &core.log {
@@ -120,8 +122,8 @@ fn delete_segment(keyspaces: &Keyspaces, segment: &Segment) -> Result<bool> {
             let Some((key, _)) = format::split(&entry) else {
                 return Err(segment.keyspace.damaged("an entry is not a valid MVCC version"));
             };
-            // The segment's bounds apply to keys without their timestamp suffix, not to whole entries. See
-            // `scan::cursor::Cursor`.
+            // Compare the range bounds with the key alone, because an entry's timestamp suffix can make it
+            // sort on the wrong side of a bound. See `scan::cursor::Cursor`.
             if key < &segment.start[..] {
                 continue;
             }

@@ -35,16 +35,16 @@ impl FjallEntryIter {
 }
 
 impl EntryIter {
-    /// Opens an iterator over the range in `reach`. The iterator may return entries after the end of the
-    /// range, so the caller must check the end bound.
+    /// Opens an iterator over the key range given by `reach`. The iterator may return entries after the end
+    /// of the range, so the caller must check the end bound.
     pub(crate) fn open(
         keyspaces: &Keyspaces,
         snapshot: &Snapshot,
         keyspace: &VersionedKeyspace,
         reach: ReadBounds<'_>,
     ) -> fjall::Result<EntryIter> {
-        // In a partition's keyspace, the entries of a key below the end bound can sort after that bound, so
-        // the bound cannot be passed to fjall. See `Cursor`.
+        // Pass the end bound to fjall only in the default keyspace. In the keyspace of a table or index, a
+        // key below the bound can sort after it once its timestamp suffix is appended. See `Cursor`.
         let last = || match reach.end {
             Some(end) if keyspace.is_default() && reach.from < end => Bound::Excluded(end.to_vec()),
             _ => Bound::Unbounded,

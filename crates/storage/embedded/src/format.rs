@@ -12,8 +12,8 @@ use ilmenite_store::{Error, Result, Timestamp};
 
 pub(crate) const KIND_PUT: u8 = 1;
 pub(crate) const KIND_DELETE: u8 = 0;
-/// The kind of a lock record: a transaction locked the key and committed without writing it. Readers skip the
-/// record, but writers conflict with it as with any other version.
+/// The kind byte of a lock record, which shows that a transaction locked the key and committed without
+/// writing it. Readers skip the record, but writers conflict with it as with any other version.
 const KIND_LOCK: u8 = 2;
 pub(crate) const SUFFIX_LEN: usize = 8;
 
@@ -23,13 +23,13 @@ pub(crate) const MAX_STORED_KEY_BYTES: usize = u16::MAX as usize;
 /// applies long before that.
 pub(crate) const MAX_VALUE_BYTES: usize = 256 << 20;
 
-/// Returns the eight bytes that follow the stored key of a version committed at `ts`.
+/// Returns the eight-byte suffix that is appended to a key to identify its version committed at `ts`.
 pub(crate) fn suffix(ts: Timestamp) -> [u8; SUFFIX_LEN] {
     (!ts.0).to_be_bytes()
 }
 
-/// Splits an entry's key into the stored key and the commit timestamp. Returns `None` if the key is too short
-/// to contain a timestamp.
+/// Splits a fjall key into the encoded user key and the commit timestamp. Returns `None` if the key is too
+/// short to contain a timestamp.
 pub(crate) fn split(entry: &[u8]) -> Option<(&[u8], Timestamp)> {
     let (key, suffix) = entry.split_last_chunk::<SUFFIX_LEN>()?;
     Some((key, Timestamp(!u64::from_be_bytes(*suffix))))
@@ -45,7 +45,8 @@ pub(crate) fn decode_value(value: &[u8]) -> Option<Option<&[u8]>> {
     }
 }
 
-/// Returns whether the value is a lock record, which readers must skip.
+/// Returns whether the value is a lock record, which shows that a transaction locked the key without writing
+/// it. Readers must skip such records.
 pub(crate) fn is_lock_record(value: &[u8]) -> bool {
     value == [KIND_LOCK]
 }
@@ -77,7 +78,7 @@ fn escape(key: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(rest);
 }
 
-/// Appends the stored form of a key in the default keyspace.
+/// Appends `key` in the encoding of the default keyspace: with zero bytes escaped, followed by a terminator.
 pub(crate) fn encode_default(key: &[u8], out: &mut Vec<u8>) {
     escape(key, out);
     out.extend_from_slice(&[0, 0]);

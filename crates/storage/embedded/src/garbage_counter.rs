@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ilmenite_store::Timestamp;
 
-/// A keyspace is swept when at least `1 / GARBAGE_RATIO` of its entries are garbage, provided that there are
-/// at least `GARBAGE_ENTRIES` of them.
+/// Garbage collection sweeps a keyspace when at least `1 / GARBAGE_RATIO` of its entries, and at least
+/// `GARBAGE_ENTRIES` entries, are obsolete versions.
 const GARBAGE_RATIO: u64 = 16;
 /// The minimum number of obsolete entries that triggers a sweep. A keyspace with less garbage is swept after
 /// `STALE_ROUNDS` garbage collection rounds.
@@ -16,8 +16,8 @@ const STALE_ROUNDS: u64 = 60;
 /// An estimate of how many versions in a keyspace are superseded by newer versions or are delete markers.
 pub(crate) struct GarbageCounter {
     entries: AtomicU64,
-    /// The timestamp of the oldest commit that created garbage. A sweep at an earlier safe point would find
-    /// nothing.
+    /// The timestamp of the oldest commit that made a version obsolete. Garbage collection would find nothing
+    /// to remove while the safe point is below this timestamp.
     since: AtomicU64,
     rounds: AtomicU64,
 }

@@ -19,7 +19,8 @@ use crate::sweep::sweep;
 use crate::transactions::Transactions;
 use ilmenite_store::{Error, Result, Timestamp};
 
-/// The in-memory and stored form of a GC hold: the fields of `GcHold` and an optional expiry time.
+/// A GC hold, which keeps the safe point from passing a timestamp, as it is kept in memory and on disk. It
+/// has the fields of `GcHold` and an optional expiry time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GcHoldRow {
     pub id: String,
@@ -38,7 +39,7 @@ impl GcHoldRow {
 
 #[derive(Default)]
 struct State {
-    /// The GC holds, by id.
+    /// The GC holds by id. Each hold keeps the safe point from passing its timestamp.
     holds: BTreeMap<String, GcHoldRow>,
     ingests: BTreeMap<u64, Timestamp>,
     next_ingest: u64,
@@ -49,7 +50,8 @@ pub(crate) struct Gc {
     max_transaction_age: Duration,
     state: Mutex<State>,
     safe_point: AtomicU64,
-    /// The target safe point that a client requested. Zero means that the safe point follows the clock.
+    /// The target GC safe point that a client requested. Zero means that there is no target, so the safe
+    /// point trails the current time by the GC life time.
     goal: AtomicU64,
     /// A mutex that serializes garbage collection rounds.
     round: Mutex<()>,
@@ -86,8 +88,8 @@ impl Gc {
         Ok(())
     }
 
-    /// Runs `check_readable` for a caller that has just pinned the safe point at `ts`. It first waits for any
-    /// concurrent advance of the safe point, which may have missed the pin.
+    /// Runs `check_readable` for a caller that has just registered `ts` as a limit for the GC safe point. It
+    /// first waits for any concurrent advance of the safe point, which may not have seen that limit.
     pub(crate) fn check_held(&self, ts: Timestamp) -> Result<()> {
         let _state = self.state.lock();
         self.check_readable(ts)
@@ -124,8 +126,8 @@ impl Gc {
         debug_assert!(ended.is_some(), "an ingest ends once");
     }
 
-    /// Activates the hold in memory, after which the caller must persist it. Returns the previous hold with
-    /// the same id.
+    /// Activates a GC hold in memory, so that the safe point cannot pass its timestamp. The caller must then
+    /// persist the hold. Returns the previous hold with the same id.
     pub(crate) fn set_hold(&self, hold: GcHoldRow) -> Result<Option<GcHoldRow>> {
         let mut state = self.state.lock();
         self.check_readable(hold.ts)?;

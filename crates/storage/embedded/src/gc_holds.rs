@@ -1,5 +1,5 @@
-//! Persists GC holds across restarts. Each hold is an ordinary versioned row, whose key is a prefix followed
-//! by the hold's id.
+//! Persists GC holds, which keep the garbage collection safe point from passing a timestamp, across restarts.
+//! Each hold is an ordinary versioned row, whose key is a prefix followed by the hold's id.
 
 use bytes::Bytes;
 

@@ -58,8 +58,8 @@ pub(crate) struct EmbeddedIngest {
     /// Whether the values are already in their stored encoding, with a kind byte.
     encoded: bool,
     purpose: WritePurpose,
-    /// A token that the writer thread holds until it exits, which shows that the ingest may still add
-    /// versions. See `StagedPiece::writing`.
+    /// A token that the writer thread holds until it exits. While the token is alive, garbage collection
+    /// assumes that the ingest may still add versions. See `StagedPiece::writing`.
     keeps: Option<Arc<()>>,
     /// Whether this is a pending ingest, whose versions stay invisible until they are published.
     is_pending: bool,
@@ -108,8 +108,8 @@ impl EmbeddedIngest {
         })
     }
 
-    /// Creates an ingest for a staged piece of a large transaction. Its values are already encoded and may
-    /// include delete markers.
+    /// Creates an ingest for a piece, which is a set of writes that a large transaction stores before it
+    /// commits. Its values are already encoded and may include delete markers.
     pub(crate) fn of_piece(
         core: Arc<Core>,
         range: KeyRange,
@@ -125,8 +125,8 @@ impl EmbeddedIngest {
         })
     }
 
-    /// Marks the ingest as pending if `writing` is `Some`. `writing` is the token that
-    /// `PendingIngestTable::join` returned.
+    /// Marks the ingest as pending (invisible until a commit publishes it) if `writing` is `Some`. `writing`
+    /// is the token from `PendingIngestTable::join`, which shows that versions may still be added.
     pub(crate) fn pending(self, writing: Option<Arc<()>>) -> Self {
         EmbeddedIngest {
             is_pending: writing.is_some(),
@@ -135,9 +135,9 @@ impl EmbeddedIngest {
         }
     }
 
-    /// Waits for a limited time while the keyspace has many runs in level 0. Each ingest flushes the
-    /// concurrent writes to the keyspace into another SST, and fjall stalls writers when too many SSTs
-    /// overlap.
+    /// Waits for a limited time while the keyspace has many sorted runs in level 0. Each ingest flushes the
+    /// keyspace's memtable, which adds an SST if there were concurrent writes, and fjall stalls writers when
+    /// too many SSTs overlap.
     async fn wait_for_merges(&self, prefix: &[u8]) {
         let keyspaces = &self.core.keyspaces;
         let is_behind = || {
@@ -163,9 +163,9 @@ impl EmbeddedIngest {
                     hex::encode(last)
                 )));
             }
-            // Any key between two keys of one partition shares their prefix, so only the first and last key
-            // need checking. Keys of the default keyspace surround the partitions, so each of them must be
-            // checked.
+            // The keys are sorted, so if the first and last key belong to one table or index, all keys do. In
+            // the default keyspace every key must be checked, because keys of a table or index can sort
+            // between two of its keys.
             let may_be_other = prefix.is_empty() || at == 0 || at + 1 == batch.len();
             if may_be_other && self.core.keyspaces.partition_of(key) != prefix {
                 return Err(Error::IngestOrder(format!(
@@ -273,8 +273,8 @@ impl Ingest for EmbeddedIngest {
         self.summary.bytes += batch.bytes() as u64;
         let mut copy = writer.pool.lock().pop().unwrap_or_default();
         copy.copy_from(batch);
-        // For background throttling, the time spent so far counts as work, but the wait for channel capacity
-        // does not.
+        // Background work is throttled according to the time that it spends working. Count the time up to
+        // here, but not the following wait for channel capacity.
         background::let_others_run();
         if writer.messages.send(Message::Batch(copy)).await.is_err() {
             return Err(writer.failure());

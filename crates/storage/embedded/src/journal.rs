@@ -109,7 +109,8 @@ fn parse_with(bytes: &[u8], mut keyspace: impl FnMut(u64)) -> Option<Batch> {
     })
 }
 
-/// Returns the mark of the first intact, marked batch at any offset in `bytes`.
+/// Searches `bytes` at every offset for the first intact batch that has a `BatchMark` (the row with the
+/// batch's number), and returns that mark.
 fn find_mark(bytes: &[u8]) -> Option<BatchMark> {
     let mut at = 0;
     while at < bytes.len() {
@@ -218,8 +219,8 @@ pub(crate) fn check(path: &Path, watermark: u64) -> Result<()> {
             }
         }
     }
-    // If the journals contain no batch mark, all batches were flushed to SSTs. The mark in the meta keyspace
-    // is checked after fjall has opened.
+    // If no batch in the journals has a batch number, all commit batches were flushed to SSTs. The newest
+    // batch number is then read from the meta keyspace and checked after fjall has opened.
     match (newest, journals.last()) {
         (Some(newest), Some(file)) if newest < watermark => Err(damaged(
             file,

@@ -17,23 +17,23 @@ pub(crate) struct KeyGapCache {
     /// The number of keys that remain to be checked.
     left: usize,
     known: Option<KeyGapBounds>,
-    /// The number of keys to skip before the next gap search (`wait`), and the backoff to use after that
-    /// search (`patience`).
+    /// The number of keys to look up individually before searching for an empty key range again (`wait`), and
+    /// the backoff to use after that search (`patience`).
     wait: usize,
     patience: usize,
 }
 
 struct KeyGapBounds {
     partition: Vec<u8>,
-    /// The bounds of the gap, in stored form. No entry exists from `from` (inclusive) to `to` (exclusive). If
-    /// `to` is `None`, the gap extends to the end of the partition.
+    /// The bounds of the empty key range, encoded as in fjall. No entry exists from `from` (inclusive) to
+    /// `to` (exclusive). If `to` is `None`, the range extends to the end of the table or index.
     from: Vec<u8>,
     to: Option<Vec<u8>>,
 }
 
 impl KeyGapCache {
-    /// Creates a gap cache for checking `count` keys. Ascending keys benefit most. In any other order, the
-    /// backoff limits the number of extra seeks.
+    /// Creates a cache of empty key ranges for checking `count` keys. Ascending keys benefit most. In any
+    /// other order, exponential backoff limits the number of extra seeks.
     pub(crate) fn for_keys(count: usize) -> KeyGapCache {
         KeyGapCache {
             left: count,
@@ -43,8 +43,8 @@ impl KeyGapCache {
         }
     }
 
-    /// Returns `true` if `key` is in a gap, which proves that the view has no entry for it. A `false` result
-    /// proves nothing.
+    /// Returns `true` if `key` is in an empty key range, which proves that the snapshot has no entry for it.
+    /// A `false` result proves nothing.
     pub(crate) fn has(&mut self, keyspaces: &Keyspaces, view: &View, key: &[u8]) -> Result<bool> {
         let partition = keyspaces.partition_of(key);
         if partition.is_empty() {
@@ -54,8 +54,8 @@ impl KeyGapCache {
         self.left = left.saturating_sub(1);
         let stored = &key[partition.len()..];
         match &self.known {
-            // Reset the backoff at a new partition, because misses in the previous partition do not predict
-            // misses in this one.
+            // Reset the backoff when the keys move to another table or index, because failing to find empty
+            // ranges in the previous one predicts nothing about this one.
             Some(known) if known.partition != partition => (self.wait, self.patience) = (0, 1),
             Some(known) if *stored >= known.from[..] && known.is_before_end(stored) => return Ok(true),
             _ => {}
@@ -81,8 +81,8 @@ impl KeyGapCache {
 }
 
 impl KeyGapBounds {
-    /// Returns whether every possible entry of the key, with any timestamp suffix, sorts before the end of
-    /// the gap.
+    /// Returns whether the key sorts before the end of the cached empty range, regardless of which timestamp
+    /// suffix is appended to it.
     fn is_before_end(&self, stored: &[u8]) -> bool {
         self.to.as_ref().is_none_or(|to| {
             let common = to.len().min(stored.len());

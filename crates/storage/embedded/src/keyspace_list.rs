@@ -55,8 +55,8 @@ pub(crate) fn sweep(store: &Path) {
 fn remove_former(folder: &Path) -> io::Result<()> {
     let version = u64::from_le_bytes(bytes(&mut fs::File::open(folder.join("current"))?)?);
     let live = tables_of(&folder.join(format!("v{version}")))?;
-    // Keep SSTs that are newer than all live SSTs, because they may belong to a tree version that fjall
-    // failed to complete.
+    // Keep SSTs whose ids are higher than those of all SSTs in the manifest, because they may belong to a new
+    // version of the LSM tree that fjall failed to finish writing.
     let newest = live.last().copied().unwrap_or_default();
     remove_numbered(&folder.join("tables"), "", |id| {
         id < newest && !live.contains(&id)

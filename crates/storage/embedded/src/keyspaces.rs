@@ -41,8 +41,8 @@ const META_NAME: &str = "meta";
 const LOCKS_NAME: &str = "locks";
 const STATUS_NAME: &str = "transactions";
 pub(crate) const MAX_PREFIX_BYTES: usize = 100;
-/// The number of pending memtable flushes at which `seal` waits before adding another. Each flush later
-/// queues one task for every fjall worker.
+/// The number of pending memtable flushes at which `seal` waits before requesting another. The limit protects
+/// fjall's bounded task queue, to which each flush adds one task per worker thread.
 pub(crate) const MAX_FLUSHES: usize = 16;
 const FLUSH_PAUSE: Duration = Duration::from_millis(10);
 
@@ -83,7 +83,8 @@ impl VersionedKeyspace {
         }
     }
 
-    /// Appends the stored form of `key`, which must belong to this keyspace.
+    /// Appends `key` as it is encoded in this keyspace, without a timestamp suffix. The key must belong to
+    /// this keyspace.
     pub(crate) fn encode_key(&self, key: &[u8], out: &mut Vec<u8>) {
         if self.is_default() {
             format::encode_default(key, out);
@@ -111,13 +112,15 @@ pub(crate) struct Keyspaces {
     pub default: Arc<VersionedKeyspace>,
     /// The keyspace for the store's unversioned metadata. See `meta`.
     pub meta: Keyspace,
-    /// The keyspaces for two-phase commit. They exist if the store has ever been opened with that option.
+    /// The keyspaces for two-phase commit. They exist if the store has ever been opened with
+    /// `EmbeddedOptions::two_phase`.
     pub two_phase: Option<TwoPhaseKeyspaces>,
     /// The scheduler that decides when fjall's compactions may run.
     pub compactions: Arc<CompactionScheduler>,
     /// The memory budget and read history that the range caches of all keyspaces share.
     pub range_cache: Arc<RangeCaches>,
-    /// The registry of writes that large transactions have staged before committing.
+    /// The registry of the uncommitted and recently committed writes that large transactions stored (staged)
+    /// ahead of their commits.
     pub staged: PieceRegistry,
     structure: RwLock<()>,
     creating: Mutex<()>,
@@ -293,8 +296,8 @@ impl Keyspaces {
         self.view_of(Timestamp::ZERO)
     }
 
-    /// Returns a snapshot like `view`, which also shows the staged writes of the transaction with start
-    /// timestamp `reader`.
+    /// Returns a snapshot like `view`, which also shows the uncommitted writes that the transaction with
+    /// start timestamp `reader` has already stored.
     pub(crate) fn view_of(&self, reader: Timestamp) -> View {
         self.staged.view(reader, || self.db.snapshot())
     }
@@ -439,15 +442,16 @@ impl Keyspaces {
 
     /// Seals the memtables of the given keyspaces for flushing, a few at a time.
     ///
-    /// The limit prevents a hang. A caller that finds fjall's task queue full blocks unconditionally, and the
-    /// queue may never drain, because a fjall worker exits when a write fails.
+    /// Sealing all of them at once could hang. Each seal adds a task to fjall's bounded queue and blocks
+    /// without a timeout if the queue is full. The queue may never drain, because a fjall worker exits when a
+    /// write fails.
     pub(crate) fn seal(&self, keyspaces: &[Keyspace], shutdown: &Shutdown) -> Result<()> {
         for keyspace in keyspaces {
             loop {
                 if shutdown.has_begun() {
                     return Ok(());
                 }
-                // This call only checks whether an earlier write has failed.
+                // `persist` is called only because it returns an error if an earlier write has failed.
                 self.db
                     .persist(PersistMode::Buffer)
                     .map_err(|e| self.map_error(e))?;

@@ -86,8 +86,8 @@ impl Holder {
 struct Lock {
     holder: Holder,
     waiters: VecDeque<Waiter>,
-    /// Channels that wake the requests waiting for a commit lock on this key to be released, so that they can
-    /// retry.
+    /// Channels that notify waiting requests when the commit that has locked this key releases it, so that
+    /// they can retry.
     watchers: Vec<oneshot::Sender<()>>,
 }
 
@@ -412,8 +412,8 @@ impl LockTable {
             granted,
         };
         match shares {
-            // An upgrade goes to the front of the queue, because no other writer can get the key while this
-            // transaction holds its shared lock.
+            // A request to upgrade a shared lock goes to the front of the queue, because no other writer can
+            // get the key while this transaction holds its shared lock.
             true => lock.waiters.push_front(waiter),
             false => lock.waiters.push_back(waiter),
         }
@@ -470,7 +470,7 @@ impl LockTable {
             _ => return,
         }
         for watcher in lock.watchers.drain(..) {
-            // A watcher that has stopped waiting needs no notification.
+            // Ignore send errors, because a request that has stopped waiting needs no notification.
             let _ = watcher.send(());
         }
         self.pass_on(shard, key);

@@ -46,7 +46,8 @@ const DIRECTORY: &str = "log";
 const RECORDS_BYTES: usize = 8 << 20;
 /// The maximum time that a commit waits for synchronous log shipping.
 const SHIP_TIMEOUT: Duration = Duration::from_secs(30);
-/// The pause after each ingest batch while the spool is more than half full.
+/// The pause after each ingest batch while the spool (the on-disk buffer of unshipped log records) is more
+/// than half full.
 const INGEST_REST: Duration = Duration::from_millis(100);
 
 impl LogPosition {
@@ -78,7 +79,8 @@ pub(crate) struct Log {
     /// A signal that shipping has made progress or that the timeline has changed.
     progressed: Notify,
     opened: Instant,
-    /// The end of the log lease, in milliseconds after `opened`. No standby can take over before then.
+    /// The time at which this store's lease on the replication log expires, in milliseconds after `opened`.
+    /// No standby can take over before then.
     lease_end_ms: AtomicU64,
 }
 
@@ -89,7 +91,8 @@ struct State {
     applied: u64,
     /// The log offset up to which records have been shipped.
     shipped: u64,
-    /// Whether this timeline has a base backup, so that the store can be restored from the shipped data.
+    /// Whether a base backup has been shipped for the current timeline (a stretch of the log without gaps),
+    /// so that the store can be restored from the shipped data.
     has_base: bool,
     shown: LogShippingStatus,
 }
@@ -183,7 +186,8 @@ impl Log {
         let _order = self.order.lock();
         let end = self.write(&record);
         batch.insert(&keyspaces.meta, meta::LOG_POSITION, end.encode());
-        // The batch may have been written despite the error, so the log must start a new timeline.
+        // The batch may have been written despite the error, so the log may no longer match the store. Start
+        // a new timeline, which needs its own base backup.
         apply(batch).inspect_err(|error| self.begin_anew(error))?;
         let mut state = self.state.lock();
         (state.end, state.applied) = (end, end.offset);
@@ -198,8 +202,9 @@ impl Log {
         self.state.lock().end = end;
     }
 
-    /// Writes the record to the spool and returns the new end of the log. If the spool is full or the write
-    /// fails, it starts a new timeline without the record. The caller must hold `order`.
+    /// Writes the record to the spool (the on-disk buffer of unshipped records) and returns the new end of
+    /// the log. If the spool is full or the write fails, the record is dropped and the log restarts on a new
+    /// timeline. The caller must hold the `order` mutex.
     fn write(&self, record: &[u8]) -> LogPosition {
         let (place, mut end, waiting_bytes) = {
             let mut state = self.state.lock();
@@ -222,7 +227,8 @@ impl Log {
         end
     }
 
-    /// Discards the spool and starts a new timeline. The caller must hold `order`.
+    /// Discards all unshipped records and restarts the log on a new timeline, which needs a new base backup.
+    /// The caller must hold the `order` mutex.
     fn begin_anew(&self, reason: &dyn std::fmt::Display) {
         tracing::error!(%reason, "the replication log has a gap; later commits cannot be restored from it until a new base \
              backup is shipped");
@@ -237,8 +243,9 @@ impl Log {
         self.progressed.notify_waiters();
     }
 
-    /// Registers a running ingest. No base backup can start until the returned guard is dropped, because the
-    /// backup would lack ingested entries that were logged before its position.
+    /// Registers a running ingest. No base backup can start until the returned guard is dropped. An ingest
+    /// logs its entries before they become visible, so they would be missing both from the backup's snapshot
+    /// and from the log that follows the backup.
     pub(crate) fn ingest(&self) -> LoggedIngest<'_> {
         *self.order.lock() += 1;
         LoggedIngest {
@@ -311,7 +318,7 @@ impl LoggedIngest<'_> {
     }
 
     /// Appends a record of ingested entries. If `may_rest` is set, which means that no commit is waiting for
-    /// the ingest, it pauses when the spool is more than half full.
+    /// the ingest, it pauses when the buffer of unshipped records is more than half full.
     pub(crate) fn append(&self, record: LogRecordBuilder, may_rest: bool) {
         self.log.append(record);
         let waiting_bytes = {

@@ -35,8 +35,9 @@ enum RangeReadEnd {
 }
 
 impl Lookup {
-    /// Opens a reader for keys from `first` onwards. Returns `None` if `first` is not in an existing
-    /// partition. See `ReadBounds` for `is_long`.
+    /// Opens a reader for keys from `first` onwards. Returns `None` if `first` is not in the keyspace of an
+    /// existing table or index. `is_long` marks a long read, which must not evict other blocks from the block
+    /// cache.
     pub(crate) fn open(core: &Core, first: &[u8], ts: Timestamp, is_long: bool) -> Result<Option<Lookup>> {
         let keyspaces = &core.keyspaces;
         let prefix = keyspaces.partition_of(first);
@@ -63,7 +64,7 @@ impl Lookup {
         }))
     }
 
-    /// Seeks to the newest version of the stored key `stored` whose timestamp is at most `newest`.
+    /// Seeks to the newest version of the encoded key `stored` whose timestamp is at most `newest`.
     fn go_to(&mut self, core: &Core, stored: &[u8], newest: Timestamp) -> Result<()> {
         self.place.clear();
         self.place.extend_from_slice(stored);
@@ -93,8 +94,8 @@ impl Lookup {
     }
 
     /// Reads the rows from `start` to `end` until the batch holds `batch_bytes` bytes, or only the first row
-    /// if `first_only` is set. Both bounds are stored keys. `end` is exclusive, and `None` means the end of
-    /// the partition.
+    /// if `first_only` is set. Both bounds are keys without their table or index prefix. `end` is exclusive,
+    /// and `None` means the end of the table or index.
     fn read(
         &mut self,
         core: &Core,
@@ -113,8 +114,8 @@ impl Lookup {
             if end.is_some_and(|end| key >= end) {
                 break;
             }
-            // A bound need not be a real key. The bound `key ‖ 00` sorts before the entries of `key`, so
-            // those entries must be skipped.
+            // The seek can land on a key below the start bound. For example, the bound `key ‖ 00` is greater
+            // than `key` but sorts before `key ‖ timestamp`. Skip such entries.
             let is_done = key < start || (decided && *key == *self.last);
             if is_done || !self.view.times.sees(ts, self.ts) {
                 passed += 1;
@@ -154,8 +155,8 @@ impl Lookup {
         Ok(RangeReadEnd::OfRange)
     }
 
-    /// Copies the rows that follow the current row in bulk, until `end` or the first entry that needs full
-    /// MVCC resolution.
+    /// Copies the rows that follow the current row in bulk. Stops at `end`, or at the first entry that is not
+    /// the newest visible version of a live row.
     fn copy_rows(&mut self, end: Option<&[u8]>, batch: &mut KvBatch, batch_bytes: usize) {
         let wanted = RowCopyOptions {
             prefix: &self.keyspace.prefix,

@@ -9,11 +9,13 @@ use crate::staged;
 use crate::twophase;
 use ilmenite_store::{Result, Timestamp};
 
-/// The interval at which the watermark file is updated while commits arrive.
+/// The interval at which the watermark file, which records the newest synced commit batch, is updated while
+/// commits arrive.
 const WATERMARK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Runs the maintenance thread. Every few seconds, it saves the watermark, ages the range caches and checks
-/// for write failures. It runs garbage collection every `gc_interval`.
+/// Runs the maintenance thread. Every few seconds, it saves the number of the newest synced commit batch,
+/// evicts idle ranges from the range caches and checks for write failures. It runs garbage collection every
+/// `gc_interval`.
 pub(crate) fn run(core: &Core) {
     let mut last_gc = Instant::now();
     let pause = WATERMARK_INTERVAL.min(core.options.gc_interval);

@@ -28,8 +28,8 @@ const LARGE_COMMIT_BYTES: usize = 256 << 10;
 /// The maximum number of unflushed sealed memtables that a keyspace may have before a large commit waits.
 const MAX_SEALED: usize = 1;
 const PAUSE: Duration = Duration::from_millis(10);
-/// The maximum number of pauses for one commit, across all its keyspaces. After these 30 seconds the commit
-/// proceeds, and fjall's own write stalls apply.
+/// The maximum number of times that one commit sleeps while waiting for memtable flushes, across all its
+/// keyspaces. The pauses total 30 seconds. The commit then proceeds, and fjall's own write stalls apply.
 const PAUSES: usize = 3000;
 
 /// The limit on the total size of all memtables, as a multiple of one full memtable. The same limit applies
@@ -37,15 +37,16 @@ const PAUSES: usize = 3000;
 const FULL_MEMTABLES: u64 = 4;
 /// The initial length of a journal file, which fjall sets when it creates the file.
 const JOURNAL_BYTES: u64 = 64 << 20;
-/// The interval between checks of all keyspaces under heavy writes (`BUSY_PAUSE`) and otherwise
-/// (`QUIET_PAUSE`).
+/// The interval between checks of the memtable sizes of all keyspaces: `BUSY_PAUSE` under heavy writes, and
+/// `QUIET_PAUSE` otherwise.
 const BUSY_PAUSE: Duration = Duration::from_millis(200);
 const QUIET_PAUSE: Duration = Duration::from_secs(2);
 /// A store is considered idle when its total memtable size has changed by less than `REST_BYTES` for the
 /// duration `REST`.
 const REST_BYTES: u64 = 1 << 20;
 const REST: Duration = Duration::from_secs(30);
-/// When an idle store is flushed, data of up to `1 / REST_SHARE` of a full memtable may stay in memory.
+/// When the memtables of an idle store are flushed, up to `1 / REST_SHARE` of the memtable size limit may
+/// stay unflushed.
 const REST_SHARE: u64 = 8;
 /// The number of closed snapshots after which fjall recomputes its oldest open snapshot. fjall has no API to
 /// trigger this directly.
@@ -100,8 +101,9 @@ struct MemtableMonitor<'s> {
     /// The time of the last significant change in memtable size. `None` means that the store has since become
     /// idle.
     changed: Option<Instant>,
-    /// The smallest total journal size since all memtables were last sealed. Journals are deleted only after
-    /// those memtables are flushed, so sealing more memtables earlier would not help.
+    /// The smallest total journal size since all memtables were last sealed, which is the baseline for
+    /// measuring journal growth. Journals are deleted only after those memtables are flushed, so sealing
+    /// again before then would not help.
     least_journal_bytes: u64,
     /// The total journal size when all memtables were sealed. It is cleared when the flushes have finished.
     journal_bytes_at_sealing: Option<u64>,
@@ -161,7 +163,7 @@ impl<'s> MemtableMonitor<'s> {
             return keyspaces.seal(&all, self.shutdown);
         }
         if in_memory > most_bytes {
-            // Flush the largest memtables until the budget has space for one more full memtable.
+            // Flush the largest memtables until the total size is at least one full memtable below the limit.
             keep_largest(&mut all, in_memory - most_bytes + keyspaces.memtable_bytes);
             if all.iter().map(active_bytes).sum::<u64>() > free_bytes {
                 return Ok(());
@@ -211,8 +213,8 @@ fn release_journals(keyspaces: &Keyspaces, shutdown: &Shutdown) -> Result<()> {
         .retain(|keyspace| keyspace.tree.l0_run_count() == 0 && keyspace.tree.active_memtable().is_empty());
     let mut batch = keyspaces.db.batch();
     for keyspace in &compacted {
-        // Derive the tombstone from an existing key, because region boundaries are estimated from the first
-        // and last keys of SSTs.
+        // Give the tombstone an existing key with an unused timestamp. An arbitrary key would distort region
+        // boundaries, which are estimated from the first and last keys of SSTs.
         let version = keyspace.tree.current_version();
         let table = version.iter_tables().next();
         let first = table.and_then(|table| format::split(table.metadata.key_range.min()));
@@ -238,8 +240,8 @@ fn free_written(keyspaces: &Keyspaces, all: &[Keyspace]) -> fjall::Result<SeqNo>
     let unseen_before = keyspaces.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
     for keyspace in with_old {
         let mut versions = keyspace.tree.get_version_history_lock();
-        // Keep a reference to the oldest version until the lock is released, because freeing a memtable is
-        // slow and readers need the lock.
+        // Keep a reference to the oldest version of the LSM tree until the lock is released, because dropping
+        // that version can free a memtable, which is slow, and readers need the lock.
         let oldest = versions.get_version_for_snapshot(0);
         versions.maintenance(keyspace.path(), unseen_before)?;
         drop(versions);

@@ -10,12 +10,13 @@ pub(crate) const GC_SAFE_POINT: &[u8] = b"gc_safe_point";
 pub(crate) const GC_GOAL: &[u8] = b"gc_goal";
 /// The prefix of the metadata rows that belong to the network server.
 pub(crate) const SERVER: &[u8] = b"server/";
-/// The `BatchMark` of the newest commit batch.
+/// The number of the newest commit batch, and of the newest batch that was synced when it was written. See
+/// `BatchMark`.
 pub(crate) const BATCH: &[u8] = b"batch";
 /// The prefix of the rows that register existing keyspaces. See `Keyspaces::open`.
 pub(crate) const REGISTERED: &[u8] = b"keyspace/";
-/// The prefix of the rows that describe the staged pieces of large transactions, keyed by piece timestamp.
-/// See `staged`.
+/// The prefix of the rows that describe pieces, which are sets of writes that a large transaction stores
+/// before it commits. Each key ends with the piece's timestamp. See `staged`.
 pub(crate) const STAGED: &[u8] = b"staged/piece/";
 /// The prefix of the commit rows of large transactions. Each row maps a start timestamp to a commit timestamp
 /// (8 bytes, big-endian).

@@ -64,8 +64,8 @@ fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
     }
 
     let bound = Timestamp(keyspaces.meta_u64(meta::TIMESTAMP_BOUND)?.unwrap_or(0));
-    // Network clients survive a crash of this machine, so the timestamp bound must be synced to ensure that
-    // their timestamps are never reissued.
+    // Network clients keep running when this machine crashes. The upper bound on allocated timestamps must
+    // then be synced, so that a restart never reissues a timestamp that a client holds.
     let outlived = options.two_phase && options.sync;
     let oracle = Oracle::new(bound, clock, persist_bound(keyspaces.clone(), &options, outlived));
     let safe_point = keyspaces.meta_u64(meta::GC_SAFE_POINT)?.unwrap_or(0);
@@ -135,7 +135,7 @@ fn open_engine(path: &Arc<Path>, options: &EmbeddedOptions) -> Result<Arc<Keyspa
     Ok(Arc::new(keyspaces))
 }
 
-/// The format version of a new directory, as of release 0.1.0. The first large transaction upgrades the
+/// The format version of a new directory, which is format 1. The first large transaction upgrades the
 /// directory to `FORMAT_WITH_PIECES`, which is the newest format.
 const FORMAT: u32 = 1;
 
@@ -160,7 +160,7 @@ fn check_format(path: &Path, keyspaces: &Keyspaces) -> Result<bool> {
 /// counters.
 fn check_batches(path: &Path, keyspaces: &Keyspaces, opened: &LockedDirectory) -> Result<BatchCounters> {
     if opened.is_new() {
-        // Write a first batch mark, so that a later startup that finds no mark can report data loss.
+        // Store an initial batch number, so that a later startup that finds none can report data loss.
         keyspaces
             .meta
             .insert(meta::BATCH, BatchMark { number: 1, synced: 0 }.encode())
@@ -193,8 +193,9 @@ fn persist_bound(keyspaces: Arc<Keyspaces>, options: &EmbeddedOptions, sync: boo
     };
     Box::new(move |bound| match store(bound) {
         Ok(()) => Ok(true),
-        // Without network clients, reads can continue with an unpersisted bound. No reader outlives the
-        // process, and the next commit persists the bound.
+        // Without network clients, reads can continue even if the upper bound on allocated timestamps cannot
+        // be persisted. No reader outlives the process to see a timestamp reissued, and the next commit
+        // persists the bound.
         Err(_) if !two_phase => Ok(false),
         Err(e) => Err(e),
     })
@@ -224,8 +225,8 @@ pub(crate) fn close(core: &Core) -> Result<()> {
     if !core.shutdown.join() {
         return Ok(());
     }
-    // Persist the last allocated timestamp, so that the next startup resumes from it and not from the higher
-    // reserved bound.
+    // Persist the last allocated timestamp, so that the next startup resumes from it and not from the stored
+    // upper bound, which is set ahead of the clock.
     let last = core.oracle.last();
     core.keyspaces
         .meta

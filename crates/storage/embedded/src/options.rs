@@ -44,7 +44,7 @@ pub struct EmbeddedOptions {
     /// The options of the replication log, which records all changes for a log shipper. `None` disables the
     /// log.
     pub log: Option<LogOptions>,
-    /// The thresholds at which reads switch strategy.
+    /// The thresholds at which reads switch between stepping, seeking, batched lookups and the range cache.
     pub read_thresholds: ReadThresholds,
 }
 
@@ -75,7 +75,7 @@ pub struct LogOptions {
     /// shipped.
     pub sync: bool,
     /// The maximum size of the unshipped log on disk, in bytes. If it is exceeded, the unshipped records are
-    /// discarded and a new timeline begins.
+    /// discarded and the log restarts on a new timeline, which needs a new base backup.
     pub spool_bytes: u64,
     /// The end of the log that has already been shipped. Opening fails with `Invalid` if the store is at an
     /// earlier position on the same timeline.
@@ -89,8 +89,8 @@ pub struct ReadThresholds {
     /// The number of versions of one key to skip individually before seeking past them. Skipping this many
     /// entries costs about as much as one seek.
     pub seek_after_entries: u32,
-    /// The number of skipped entries after which a scan switches to the range cache. Switching costs more
-    /// than skipping a few entries.
+    /// The number of old or invisible versions that a scan skips before it switches to the range cache.
+    /// Switching costs more than skipping a few versions.
     pub cache_after_entries: u32,
     /// The maximum number of rows loaded into one cached range. It is small because every commit to the range
     /// copies its rows. A range that grows to twice this size is evicted.

@@ -21,12 +21,13 @@ const GAP: u64 = 1024;
 /// The distance by which the persisted timestamp bound is set ahead of the current time. No timestamp above
 /// the bound is allocated.
 const BOUND_AHEAD: Duration = Duration::from_millis(1000);
-/// When the timestamp bound is less than this far ahead, the next commit batch persists a new bound, which
-/// avoids a separate write.
+/// When the persisted upper bound on timestamps is less than this far ahead of the clock, the next commit
+/// batch includes a new bound, which avoids a separate write.
 const BOUND_LOW: Duration = Duration::from_millis(600);
 
-/// A callback that persists the timestamp bound. It is called under the oracle's mutex, at most about once
-/// per second. It returns `false` if the bound cannot be persisted now and reads should continue anyway.
+/// A callback that persists the upper bound on allocated timestamps. It is called under the oracle's mutex,
+/// at most about once per second. It returns `false` if the bound cannot be persisted now and reads should
+/// continue anyway.
 pub(crate) type PersistBound = Box<dyn Fn(Timestamp) -> Result<bool> + Send + Sync>;
 pub(crate) type Clock = fn() -> u64;
 
@@ -42,7 +43,8 @@ struct State {
     last: u64,
     /// The persisted upper bound on allocated timestamps. `last` never exceeds it.
     bound: u64,
-    /// Whether persisting the current bound failed. If so, the next commit batch persists a bound.
+    /// Whether persisting the current upper bound on timestamps failed. If so, the next commit batch persists
+    /// a bound.
     is_owed: bool,
     flight: Option<InFlightBatch>,
     /// The highest clock reading in milliseconds, and the instant at which it was observed. While the system
@@ -52,7 +54,8 @@ struct State {
 }
 
 struct InFlightBatch {
-    /// The newest timestamp allocated from the gap below the batch's commit timestamps.
+    /// The newest timestamp given to a reader while the batch is being written. Such timestamps come from a
+    /// range that is reserved below the batch's commit timestamps.
     given: u64,
     end: u64,
 }
@@ -60,12 +63,14 @@ struct InFlightBatch {
 /// The commit timestamps reserved for a batch: `first`, `first + 1`, and so on.
 pub(crate) struct ReservedTimestamps {
     pub first: Timestamp,
-    /// A new timestamp bound that the batch must persist. Pass it to `end_flight` once the batch is written.
+    /// A new upper bound on allocated timestamps, which the batch must persist. Pass it to `end_flight` once
+    /// the batch is written.
     pub new_bound: Option<Timestamp>,
 }
 
 impl Oracle {
-    /// Creates an oracle. `stored` is the last persisted bound, or zero for a new store.
+    /// Creates an oracle. `stored` is the last persisted upper bound on allocated timestamps, or zero for a
+    /// new store.
     pub(crate) fn new(stored: Timestamp, clock: Clock, persist: PersistBound) -> Self {
         Oracle {
             state: Mutex::new(State {
@@ -118,9 +123,11 @@ impl Oracle {
         }
     }
 
-    /// Allocates a timestamp for a staged piece of a large transaction. It allocates two and returns the
-    /// first, because `timestamp` may return the latest timestamp again and an unrelated ingest could then
-    /// use it.
+    /// Allocates a timestamp for a piece, which is a set of writes that a large transaction stores before it
+    /// commits.
+    ///
+    /// It allocates two timestamps and returns the first. `timestamp` can return the latest allocated
+    /// timestamp again, and an unrelated ingest that used it would be mistaken for part of the piece.
     pub(crate) async fn piece_timestamp(&self) -> Result<Timestamp> {
         Ok(self.begin_many(2).await?.prev())
     }
@@ -181,8 +188,8 @@ impl Oracle {
         })
     }
 
-    /// Ends the flight of a batch that was applied or aborted. `stored_bound` is the flight's `new_bound` if
-    /// the batch persisted it.
+    /// Records that the commit batch in flight was applied or aborted, so that readers can get timestamps
+    /// above it. `stored_bound` is the batch's `new_bound` if the batch persisted it.
     pub(crate) fn end_flight(&self, stored_bound: Option<Timestamp>) {
         let mut state = self.state.lock();
         state.flight = None;
@@ -211,8 +218,8 @@ impl Oracle {
         self.physical(&mut state).max(Timestamp(state.last).millis())
     }
 
-    /// Advances `last` to the current time and then by `count`. Persists a new bound if `last` would exceed
-    /// the old bound.
+    /// Advances the last allocated timestamp to the current time and then by `count`. If the result would
+    /// exceed the persisted upper bound on timestamps, a new bound is persisted.
     fn advance(&self, state: &mut State, count: u64) -> Result<()> {
         let now = Timestamp::from_millis(self.physical(state)).0;
         self.advance_to(state, now, count)
@@ -349,7 +356,8 @@ mod tests {
             last = upto;
         }
         assert!(o.begin_many(0).await.is_err() && o.begin_many(1 << 18).await.is_err());
-        // While a commit batch is in flight, timestamps come from the gap below it if they fit.
+        // While a commit batch is being written, timestamps come from the range reserved below its commit
+        // timestamps, if enough of that range is left.
         let flight = o.begin_flight(1).unwrap();
         assert!(o.begin_many(100).await.unwrap() < flight.first);
         let o = Arc::new(o);

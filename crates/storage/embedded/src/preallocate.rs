@@ -13,10 +13,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::keyspaces::Keyspaces;
 
-/// The batch size from which preallocation is skipped. Such batches gain nothing, and their blocks would be
-/// written twice.
+/// The batch size in bytes at or above which journal preallocation is skipped. Such large batches gain
+/// nothing from it, and their blocks would be written twice.
 const LONG_BATCH_BYTES: usize = 32 << 10;
-/// The total bytes of small batches between two checks of the journal.
+/// The number of bytes that small batches write between two checks of whether the journal needs more
+/// preallocated blocks.
 const LOOK_BYTES: usize = 32 << 10;
 /// The journal length above which fjall starts a new journal at the next memtable flush. It is slightly less
 /// than the length of the sparse file.
@@ -41,7 +42,8 @@ impl Preallocation {
             tracing::debug!(%error, "cannot preallocate disk blocks for the journal");
             0
         });
-        // Flush the smallest memtable to make fjall start a new sparse journal.
+        // fjall starts a new sparse journal file only when it flushes a memtable, so flush the meta
+        // keyspace's memtable, which is the smallest.
         if written > FULL_BYTES
             && keyspaces.db.outstanding_flushes() == 0
             && let Err(error) = keyspaces.meta.rotate_memtable()
@@ -79,7 +81,8 @@ fn allocate(journal: &Path) -> std::io::Result<u64> {
     let len = file.metadata()?.len().saturating_sub(hole).min(AT_ONCE_BYTES);
     if len > 0 {
         let pages = MmapOptions::new().offset(hole).len(len as usize).map_raw(&file)?;
-        // Without this advice, the page cache uses large folios, and every sync has to scan a whole folio.
+        // Without `Advice::Random`, Linux caches the file in large folios (groups of pages), and every sync
+        // has to scan a whole folio.
         pages.advise(Advice::Random)?;
         pages.advise(Advice::PopulateWrite)?;
     }

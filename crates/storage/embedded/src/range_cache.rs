@@ -34,8 +34,8 @@ use ilmenite_store::{KvBatch, Timestamp};
 /// The maximum number of bytes loaded into one cached range. `ReadThresholds::cache_range_rows` limits the
 /// number of rows.
 const RANGE_BYTES: usize = 8 << 10;
-/// The number of states retained per cached range, for readers whose timestamps precede the range's latest
-/// commits.
+/// The number of successive states of its rows that each cached range retains, for readers whose timestamps
+/// precede the range's latest commits.
 const STATES: usize = 4;
 
 /// The number of `tick` calls after which an unread range is evicted.
@@ -94,7 +94,7 @@ impl RangeCaches {
 /// `since` onwards.
 pub(crate) struct CachedRows {
     since: Timestamp,
-    /// The rows, sorted by stored key.
+    /// The rows, sorted by their keys as encoded in fjall.
     pub pairs: KvBatch,
     /// The exclusive end of the range. `None` means the end of the keyspace.
     pub end: Option<Arc<[u8]>>,
@@ -179,8 +179,8 @@ struct CachedRange {
 }
 
 impl CachedRange {
-    /// Returns the state that is visible at `at`, if it is still retained. If `newest` is set, it returns a
-    /// state only if the range has not been written since `at`.
+    /// Returns the range's rows as of timestamp `at`, if that state is still retained. If `newest` is set, it
+    /// returns the rows only if the range has not been written since `at`.
     fn rows(&self, at: Timestamp, newest: bool) -> Option<Arc<CachedRows>> {
         let State::Filled(states) = &*self.state.lock() else {
             return None;
@@ -191,11 +191,11 @@ impl CachedRange {
         Some(rows)
     }
 
-    /// Ages the range by one tick and discards all but its newest state. Returns whether the range should be
-    /// evicted because it is stale or has not been read recently.
+    /// Counts down the cached range's idle timer and discards all but the newest state of its rows. Returns
+    /// whether the range should be evicted because it is stale or has not been read recently.
     fn is_idle(&self) -> bool {
-        // This update can overwrite the reset by a concurrent read. That is harmless, because it loses only
-        // one read.
+        // This decrement is not atomic, so it can overwrite a concurrent read's reset of the idle timer. That
+        // is harmless, because at worst the range is evicted early.
         let left = self.left.load(Ordering::Relaxed);
         self.left.store(left.saturating_sub(1), Ordering::Relaxed);
         match &mut *self.state.lock() {
@@ -239,7 +239,8 @@ impl CachedRange {
         }
         let rows = newest.with(stored_key, value, ts);
         if newest.since == ts {
-            // The newest state comes from the same transaction and is not yet visible, so replace it.
+            // The newest cached state has the same commit timestamp, so it comes from the same transaction
+            // and no reader can see it yet. Replace it.
             states.pop_front();
         }
         states.push_front(rows);
@@ -271,7 +272,7 @@ pub(crate) struct RangeCache {
     /// The cached ranges, by their first stored key. Ranges never overlap.
     ranges: RwLock<BTreeMap<RangeStartKey, Arc<CachedRange>>>,
     /// The number of cached ranges, which lets readers skip the lock when the cache is empty. Writers must
-    /// always take the lock (see `write`).
+    /// always take the lock, so that they cannot miss a range that is being registered (see `write`).
     len: AtomicUsize,
     caches: Arc<RangeCaches>,
 }
@@ -310,8 +311,8 @@ impl RangeCache {
 
     /// Updates the cached ranges with the writes of an applied commit batch, in their order.
     pub(crate) fn write<'w>(&self, writes: impl Iterator<Item = (&'w [u8], Timestamp, Option<&'w [u8]>)>) {
-        // The lock orders this update relative to `fill`: either the range is already registered, or the
-        // fill's snapshot contains the batch.
+        // Taking the lock ensures that a concurrent `fill` cannot miss this batch. Either its range is
+        // already registered and is found here, or its snapshot is taken later and contains the batch.
         let ranges = self.ranges.read();
         debug_assert_eq!(ranges.len(), self.len.load(Ordering::Relaxed), "readers go by it");
         if ranges.is_empty() {
@@ -372,7 +373,8 @@ impl RangeCache {
         }
     }
 
-    /// Creates a state for a cached range and charges it to the memory budget. See `CachedRows`.
+    /// Creates a copy of a range's rows that is valid from `since`, and charges it to the cache's memory
+    /// budget. See `CachedRows`.
     fn rows(&self, since: Timestamp, pairs: KvBatch, end: Option<Arc<[u8]>>) -> Arc<CachedRows> {
         CachedRows::new(since, pairs, end, self.caches.clone())
     }

@@ -14,9 +14,9 @@ use ilmenite_store::{Result, Timestamp};
 
 pub(crate) struct Version {
     /// The commit timestamp. It is zero for an uncommitted write that the reader's own transaction has
-    /// staged.
+    /// already stored.
     pub ts: Timestamp,
-    /// The value, or `None` for a delete marker or a lock record.
+    /// The value, or `None` if the key was deleted, or was locked without being written.
     pub value: Option<Bytes>,
     pub is_lock_record: bool,
 }
@@ -43,8 +43,8 @@ fn versions_between(
     while let Some((entry, raw)) = entries.next().map_err(map_error)?
         && *entry <= *bound
     {
-        // An entry of a different length belongs to another key with a common prefix. That happens only when
-        // the requested key was never stored.
+        // An entry of a different length belongs to another key that shares a prefix with the requested key.
+        // No stored key is a prefix of another, so this happens only if the requested key was never stored.
         if entry.len() != bound.len() {
             continue;
         }
@@ -121,8 +121,8 @@ pub(crate) fn get_unchanged(keyspaces: &Keyspaces, key: &[u8], at: Timestamp) ->
     Some(rows.get(stored_key).map(Bytes::copy_from_slice))
 }
 
-/// Returns the partition keyspace and the stored key for `key`, or `None` if the key is not in an existing
-/// partition.
+/// Returns the keyspace of the table or index that `key` belongs to, and the key without that keyspace's
+/// prefix. Returns `None` if there is no such keyspace.
 fn partition<'k>(keyspaces: &Keyspaces, key: &'k [u8]) -> Option<(Arc<VersionedKeyspace>, &'k [u8])> {
     let prefix = keyspaces.partition_of(key);
     if prefix.is_empty() {
@@ -131,8 +131,8 @@ fn partition<'k>(keyspaces: &Keyspaces, key: &'k [u8]) -> Option<(Arc<VersionedK
     Some((keyspaces.lookup(prefix)?, &key[prefix.len()..]))
 }
 
-/// Returns the start timestamp of the active transaction that has staged a write of `key`, unless it is the
-/// view's own transaction.
+/// Returns the start timestamp of the active transaction that has stored an uncommitted (staged) write of
+/// `key`, unless it is the transaction that reads through `view`.
 pub(crate) fn staged_by(keyspaces: &Keyspaces, view: &View, key: &[u8]) -> Result<Option<Timestamp>> {
     let Some(keyspace) = keyspaces.lookup(keyspaces.partition_of(key)) else {
         return Ok(None);
@@ -146,8 +146,8 @@ pub(crate) fn staged_by(keyspaces: &Keyspaces, view: &View, key: &[u8]) -> Resul
         let Some((_, place)) = format::split(&entry).filter(|_| entry.len() == entry_len) else {
             continue;
         };
-        // The newest version that is not rolled back decides, because no other transaction can write a key
-        // while it has a staged write.
+        // Only the newest version that is not rolled back needs checking, because no other transaction can
+        // write a key while the key has an uncommitted version.
         if !view.times.is_rolled_back(place) {
             return Ok(view.times.holder(place));
         }

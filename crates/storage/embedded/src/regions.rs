@@ -84,12 +84,14 @@ fn region_id(start: &[u8]) -> u64 {
     })
 }
 
-/// The estimated size and key distribution of a segment, derived from SST metadata.
+/// The estimated size and key distribution of the part of a key range that is in one keyspace, derived from
+/// SST metadata.
 struct SegmentEstimate {
     /// The common prefix of all entries. A key's position is the 16 bytes after this prefix, read as an
     /// integer.
     common: Vec<u8>,
-    /// The first position, last position and entry count of each SST, clipped to the segment.
+    /// The first key, last key and entry count of each SST, clipped to the range being estimated. Keys are
+    /// represented as 128-bit integers (see `common`).
     pieces: Vec<(u128, u128, f64)>,
     entries: f64,
     bytes: f64,
@@ -104,7 +106,8 @@ fn position(common: usize, key: &[u8]) -> u128 {
 }
 
 impl SegmentEstimate {
-    /// Estimates the segment's size and key distribution. Returns `None` if the segment is empty.
+    /// Estimates the size and key distribution of `segment`, which is the part of a key range in one
+    /// keyspace. Returns `None` if it is empty.
     fn of(keyspaces: &Keyspaces, snapshot: &Snapshot, segment: &Segment) -> Result<Option<SegmentEstimate>> {
         let keyspace = &segment.keyspace.inner;
         let end = match &segment.end {
@@ -151,16 +154,16 @@ impl SegmentEstimate {
             } else {
                 position(common, max)
             };
-            // An SST that extends beyond the segment is counted in proportion to the part of its key range
-            // that is inside the segment.
+            // An SST that extends beyond the range being estimated is counted in proportion to the part of
+            // its keys that is inside the range.
             let share = share_within(min, max, &first, &last);
             let count = meta.item_count as f64 * share;
             extent.pieces.push((from, to.max(from), count));
             extent.entries += count;
             extent.bytes += meta.file_size as f64 * share;
         }
-        // The remaining entries are in memtables. Assume that they are distributed uniformly over the
-        // keyspace, and count the segment's share.
+        // Entries that are not in SSTs are in memtables. Assume that they are distributed uniformly over the
+        // keyspace, and count the share that falls in the range being estimated.
         let in_memory = (keyspace.approximate_len() as f64 - in_tables).max(0.0);
         if in_memory > 0.0 {
             let mut all = snapshot.iter(keyspace);
@@ -216,13 +219,14 @@ impl SegmentEstimate {
         Ok(cuts)
     }
 
-    /// Returns the positions that split the entries into `parts` equal parts, in ascending order.
+    /// Returns the keys, represented as 128-bit integers, that split the entries into `parts` equal parts, in
+    /// ascending order.
     fn quantiles(&self, parts: usize) -> Vec<u128> {
         if parts < 2 {
             return Vec::new();
         }
-        // Use a sweep line: each SST adds its entry density at its first position and subtracts it at its
-        // last position.
+        // Use a sweep line over the keys: each SST adds its entry density at its first key and subtracts it
+        // at its last key.
         let mut events: Vec<(u128, f64)> = Vec::with_capacity(self.pieces.len() * 2);
         for &(from, to, count) in &self.pieces {
             let to = to.max(from + 1);

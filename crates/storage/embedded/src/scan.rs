@@ -40,7 +40,7 @@ fn make_room(batch: &mut KvBatch, row_bytes: usize, rows: usize, options: &ScanO
 pub(crate) struct EmbeddedScan {
     keyspaces: Arc<Keyspaces>,
     view: View,
-    /// The segments that remain to be scanned.
+    /// The parts of the key range that remain to be scanned, each within one keyspace.
     segments: VecDeque<Segment>,
     thresholds: ReadThresholds,
     cursor: Option<Cursor>,
@@ -126,7 +126,7 @@ impl EmbeddedScan {
         Ok(())
     }
 
-    /// Opens the next segment. Returns `false` if no segments remain.
+    /// Opens the part of the key range that is in the next keyspace. Returns `false` if no parts remain.
     fn advance(&mut self) -> Result<bool> {
         let next = if self.options.reverse {
             self.segments.pop_back()
@@ -152,8 +152,8 @@ impl EmbeddedScan {
         self.remaining == 0 || batch.bytes() >= self.options.batch_bytes.max(1)
     }
 
-    /// Copies rows from the current cached range until the range ends or the batch is full. Returns `false`
-    /// when the segment is exhausted.
+    /// Copies rows from the current cached range until that range ends or the batch is full. Returns `false`
+    /// when the scan has no more rows in the current keyspace.
     fn forward_cached(&mut self, batch: &mut KvBatch) -> Result<bool> {
         let Some(cursor) = &mut self.cursor else {
             return Ok(false);
@@ -265,7 +265,8 @@ impl EmbeddedScan {
                 self.remaining -= 1;
                 self.wasted = self.wasted.saturating_sub(1);
             } else {
-                // Deleted rows count as wasted work, like old versions.
+                // Deleted rows count towards the threshold for switching to the range cache, as old versions
+                // do.
                 self.wasted += 1;
             }
             let decided = self.decided.get_or_insert_default();
@@ -282,8 +283,8 @@ impl EmbeddedScan {
         Ok(())
     }
 
-    /// Copies the rows that follow the current partition row in bulk, until the first entry that needs full
-    /// MVCC resolution. Returns the number of rows copied.
+    /// Copies the rows that follow the current row of a table or index in bulk. Stops at the first entry that
+    /// is not the newest visible version of a live row. Returns the number of rows copied.
     fn copy_rows(&mut self, batch: &mut KvBatch) -> usize {
         let Some(Cursor {
             iter: Some(iter),
@@ -311,9 +312,9 @@ impl EmbeddedScan {
         copied
     }
 
-    /// Skips an entry that is either an older version of a resolved key (`decided`) or not visible at the
-    /// scan's timestamp. After many skipped entries, it switches to the range cache or seeks past the key's
-    /// irrelevant versions.
+    /// Skips an entry that is either an older version of a key whose visible version was already found
+    /// (`decided`), or not visible at the scan's timestamp. After many skipped entries, it switches to the
+    /// range cache or seeks past the key's irrelevant versions.
     fn pass(&mut self, decided: bool) -> Result<()> {
         let Some(cursor) = &mut self.cursor else {
             return Ok(());
@@ -349,8 +350,8 @@ impl EmbeddedScan {
             self.passed = 0;
             let suffix = match decided {
                 true => [0xff; SUFFIX_LEN],
-                // Always seek past the current entry, because an uncommitted staged version can have a
-                // timestamp below the reader's.
+                // Seek at least past the current entry. It may be an uncommitted version that is stored below
+                // the reader's timestamp, in which case seeking to the reader's timestamp would not advance.
                 false => format::suffix(self.ts.min(ts.prev())),
             };
             let to = [key, &suffix].concat();

@@ -10,9 +10,9 @@ use ilmenite_store::{KeyRange, Result, prefix_end};
 /// The part of a key range that is stored in one keyspace.
 pub(crate) struct Segment {
     pub keyspace: Arc<VersionedKeyspace>,
-    /// The inclusive start bound, as a stored key.
+    /// The inclusive start bound, encoded like the keys of the keyspace.
     pub start: Vec<u8>,
-    /// The exclusive end bound, as a stored key. `None` means the end of the keyspace.
+    /// The exclusive end bound, encoded like the keys of the keyspace. `None` means the end of the keyspace.
     pub end: Option<Vec<u8>>,
 }
 
@@ -51,7 +51,7 @@ impl Segment {
         key
     }
 
-    /// Converts a stored key to its user key, and writes the result to `out`.
+    /// Converts a key from its encoding in the keyspace to the user key, and writes the result to `out`.
     pub(crate) fn decode_key(&self, stored: &[u8], out: &mut Vec<u8>) -> Result<()> {
         if self.keyspace.is_default() {
             if !format::decode_default(stored, out) {

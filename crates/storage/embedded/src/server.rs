@@ -13,7 +13,8 @@ use crate::store::EmbeddedStore;
 use crate::twophase::TwoPhase;
 use ilmenite_store::{KeyRange, Region, Result, Timestamp};
 
-/// A GC hold that a client of the network server has registered.
+/// A client's request to the network server to keep the GC safe point from passing a timestamp, as with
+/// service safe points in TiKV's Placement Driver.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceSafePoint {
     pub id: String,
@@ -82,8 +83,8 @@ impl EmbeddedStore {
         self.core.oracle.last()
     }
 
-    /// Returns the target GC safe point that a client requested. Zero means that there is no target and the
-    /// safe point follows the clock.
+    /// Returns the target GC safe point that a client requested. Zero means that there is no target, so the
+    /// safe point trails the current time by the GC life time.
     pub fn gc_goal(&self) -> Timestamp {
         self.core.gc.goal()
     }

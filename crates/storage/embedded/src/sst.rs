@@ -32,7 +32,8 @@ type Run = Arc<dyn Deref<Target = [Table]> + Send + Sync>;
 pub(crate) struct ReadBounds<'k> {
     /// The inclusive lower bound on entry keys.
     pub from: &'k [u8],
-    /// An optional end hint. The iterator may omit the entries of this stored key and of all later keys.
+    /// An optional key, without a timestamp suffix, at which the read ends. It is only a hint: the iterator
+    /// may omit the entries of this key and of all later keys, but need not.
     pub end: Option<&'k [u8]>,
     /// Whether this is a long scan, whose blocks must not evict frequently read blocks from the block cache.
     pub is_long: bool,
@@ -87,15 +88,15 @@ pub(crate) fn seal_long_memtables<'k>(
 /// entry is a tombstone. Entries are borrowed from their sources.
 pub(crate) struct SstIter {
     sources: Vec<Source>,
-    /// The index of the source with the smallest key (`lead`), and the smallest key of all other sources
-    /// (`bound`).
+    /// The index of the merge input with the smallest current key (`lead`), and the smallest current key of
+    /// all other inputs (`bound`).
     lead: usize,
     bound: Option<Vec<u8>>,
-    /// Whether other sources have older entries for the lead source's key.
+    /// Whether other merge inputs have older entries for the smallest current key.
     tie: bool,
-    /// Whether `advance` has already returned the lead source's current entry.
+    /// Whether `advance` has already returned the entry with the smallest current key.
     given: bool,
-    /// The end hint of the read. See `ReadBounds`.
+    /// The key from which the iterator may omit entries. See `ReadBounds::end`.
     end: Option<UserKey>,
 }
 
@@ -154,7 +155,7 @@ impl SstIter {
         self.lead = lead;
     }
 
-    /// Advances all sources past the lead source's current key.
+    /// Advances all merge inputs past the smallest current key.
     fn leave(&mut self) -> lsm_tree::Result<()> {
         let left = cfg!(debug_assertions).then(|| self.sources[self.lead].key().to_vec());
         self.leave_lead()?;
@@ -169,7 +170,7 @@ impl SstIter {
 
     fn leave_lead(&mut self) -> lsm_tree::Result<()> {
         if self.tie {
-            // In a tie, `bound` equals the lead source's key.
+            // Several inputs are at the smallest key, so `bound` equals that key. Advance all of them.
             for source in &mut self.sources {
                 if Some(source.key()) == self.bound.as_deref() {
                     source.advance()?;

@@ -42,7 +42,7 @@ pub(crate) use rows::{FORMAT_WITH_PIECES, StagedCommit, forget, load};
 pub(crate) use wait::lock;
 pub(crate) use write::EmbeddedStage;
 
-/// The status of a transaction that has staged pieces.
+/// The status of a transaction that has stored some of its writes (its pieces) before committing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum PieceStatus {
     Open,
@@ -54,22 +54,24 @@ enum PieceStatus {
 
 #[derive(Debug, Clone)]
 struct StagedPiece {
-    /// The start timestamp of the transaction that owns the piece.
+    /// The start timestamp of the large transaction that wrote this piece (a set of writes stored before the
+    /// commit).
     txn: Timestamp,
     fate: PieceStatus,
-    /// The prefixes of the partitions that contain versions of the piece.
+    /// The key prefixes of the tables and indexes that this set of staged writes has versions in.
     partitions: Arc<[Bytes]>,
-    /// A token that is alive while a writer may still add versions to the piece.
+    /// A token that is alive while a writer thread may still add versions at this piece's timestamp.
     writing: Weak<()>,
 }
 
-/// Staged pieces, by the timestamp at which their versions are stored.
+/// The pieces (sets of writes stored before their transactions commit), by the timestamp at which their
+/// versions are stored.
 type Pieces = BTreeMap<Timestamp, StagedPiece>;
 
 #[derive(Default)]
 struct PieceRegistryState {
     pieces: Pieces,
-    /// The start timestamps of the active transactions that have pieces.
+    /// The start timestamps of the active transactions that have stored uncommitted writes.
     open: Vec<Timestamp>,
 }
 
@@ -92,10 +94,10 @@ impl StagedPiece {
 /// A mapping from the timestamps in stored keys to commit timestamps, as seen by one reader.
 #[derive(Clone)]
 pub(crate) struct CommitTimes {
-    /// The registered pieces. `None` means that there are no pieces, so every stored timestamp is a commit
-    /// timestamp.
+    /// The registry of writes that were stored before their transactions committed. `None` means that there
+    /// are no such writes, so every stored timestamp is a commit timestamp.
     known: Option<Arc<PieceRegistryState>>,
-    /// The start timestamp of the reading transaction, which sees its own uncommitted pieces.
+    /// The start timestamp of the reading transaction, which sees its own uncommitted writes.
     reader: Timestamp,
 }
 
@@ -128,14 +130,14 @@ impl CommitTimes {
         self.of(ts).is_some_and(|commit_ts| commit_ts <= at)
     }
 
-    /// Returns the highest stored timestamp that can be visible to a reader at `at`. If the reader has staged
-    /// pieces, there is no limit, because its own pieces can be newer than `at`.
+    /// Returns the highest stored timestamp that can be visible to a reader at `at`. There is no limit if the
+    /// reader has stored uncommitted writes, because those can have timestamps above `at`.
     pub(crate) fn newest_place(&self, at: Timestamp) -> Timestamp {
         if self.has_own() { Timestamp::MAX } else { at }
     }
 
-    /// Returns the active transaction that staged the piece at `ts`, unless it is the reader's own
-    /// transaction.
+    /// Returns the active transaction whose uncommitted writes are stored at `ts`, unless it is the reader's
+    /// own transaction.
     pub(crate) fn holder(&self, ts: Timestamp) -> Option<Timestamp> {
         let piece = self.known.as_ref()?.pieces.get(&ts)?;
         (piece.goes_on() && piece.txn != self.reader).then_some(piece.txn)
@@ -146,14 +148,14 @@ impl CommitTimes {
         piece.is_some_and(|piece| piece.fate == PieceStatus::RolledBack)
     }
 
-    /// Returns whether the reader's transaction has uncommitted staged pieces.
+    /// Returns whether the reader's transaction has stored any uncommitted writes.
     pub(crate) fn has_own(&self) -> bool {
         self.known
             .as_ref()
             .is_some_and(|known| known.open.contains(&self.reader))
     }
 
-    /// Returns whether any other active transaction has staged pieces.
+    /// Returns whether any other active transaction has stored uncommitted writes.
     pub(crate) fn others_go_on(&self) -> bool {
         self.known
             .as_ref()
@@ -175,18 +177,20 @@ impl Deref for View {
     }
 }
 
-/// The in-memory registry of staged pieces.
+/// The in-memory registry of pieces, which are sets of writes that large transactions store before they
+/// commit.
 #[derive(Default)]
 pub(crate) struct PieceRegistry {
-    /// A change counter for the registry. An even value means that there are no pieces, so readers can skip
+    /// A change counter for the registry. An even value means that the registry is empty, so readers can skip
     /// the mutex.
     state: AtomicU64,
     known: Mutex<Arc<PieceRegistryState>>,
 }
 
 impl PieceRegistry {
-    /// Takes a fjall snapshot through `snapshot` and pairs it with a consistent state of the registry.
-    /// `reader` is the start timestamp of the reading transaction, or zero if there is none.
+    /// Takes a fjall snapshot by calling `snapshot`, and pairs it with the commit status that all staged
+    /// writes had at the same moment. `reader` is the start timestamp of the reading transaction, or zero if
+    /// there is none.
     pub(crate) fn view(&self, reader: Timestamp, snapshot: impl Fn() -> Snapshot) -> View {
         loop {
             let (state, known) = self.current();
@@ -221,9 +225,9 @@ impl PieceRegistry {
         outcome
     }
 
-    /// Changes the status of the transaction's pieces from `from` to `to`, and returns whether any piece had
-    /// the status `from`. `meanwhile` receives the partitions of those pieces, and no view can be taken until
-    /// it returns.
+    /// Changes the status of the transaction's pieces (sets of staged writes) from `from` to `to`, and
+    /// returns whether any piece had the status `from`. The callback `meanwhile` receives the table and index
+    /// prefixes of those pieces, and no reader can take a snapshot until it returns.
     fn decide(
         &self,
         txn: Timestamp,
@@ -247,17 +251,18 @@ impl PieceRegistry {
         })
     }
 
-    /// Returns whether the transaction is active and has staged pieces.
+    /// Returns whether the transaction is active and has stored uncommitted writes.
     fn has_any(&self, txn: Timestamp) -> bool {
         self.current().1.is_some_and(|known| known.open.contains(&txn))
     }
 
-    /// Rolls back the transaction's pieces, unless the transaction has already ended or is committing.
+    /// Rolls back the writes that the transaction has staged, unless the transaction has already ended or is
+    /// committing.
     pub(crate) fn roll_back(&self, txn: Timestamp) {
         self.decide(txn, PieceStatus::Open, PieceStatus::RolledBack, |_| ());
     }
 
-    /// Rolls back the given pieces of a transaction that remains active.
+    /// Rolls back the writes staged at the given timestamps. Their transaction remains active.
     fn undo(&self, undone: Vec<Timestamp>) {
         if !undone.is_empty() {
             self.change(|pieces| {
@@ -270,8 +275,8 @@ impl PieceRegistry {
         }
     }
 
-    /// Returns the highest allowed safe point up to `wanted`. The safe point must not pass the start
-    /// timestamp of an active transaction that has staged pieces.
+    /// Returns the highest allowed GC safe point up to `wanted`. The safe point must not pass the start
+    /// timestamp of an active transaction that has stored uncommitted writes.
     pub(crate) fn safe_point(&self, wanted: Timestamp) -> Timestamp {
         let Some(known) = self.current().1 else {
             return wanted;
@@ -279,14 +284,16 @@ impl PieceRegistry {
         let needed = known.pieces.values().filter(|piece| match piece.fate {
             PieceStatus::Open | PieceStatus::Committing => true,
             PieceStatus::Committed(_) => false,
-            // A rolled-back piece blocks the safe point while it is still being written. Sweeps do not yet
-            // treat it as garbage, and would mistake its versions for committed ones.
+            // Rolled-back writes also block the safe point while their writer thread is still running.
+            // Garbage collection does not yet treat them as garbage, and would mistake them for committed
+            // versions.
             PieceStatus::RolledBack => piece.writing.strong_count() > 0,
         });
         needed.map(|piece| piece.txn).fold(wanted, Timestamp::min)
     }
 
-    /// Returns the timestamps of the partition's rolled-back pieces that are no longer being written.
+    /// Returns the timestamps at which this table or index has rolled-back staged writes that are no longer
+    /// being written, so that garbage collection can remove them.
     pub(crate) fn garbage(&self, partition: &[u8]) -> Vec<Timestamp> {
         let Some(known) = self.current().1 else {
             return Vec::new();
@@ -299,7 +306,8 @@ impl PieceRegistry {
         garbage.map(|(ts, _)| *ts).collect()
     }
 
-    /// Records that all versions of the given pieces have been removed from the partition.
+    /// Records that all rolled-back versions at the timestamps in `garbage` have been removed from this table
+    /// or index.
     pub(crate) fn removed(&self, partition: &[u8], garbage: &[Timestamp]) {
         if garbage.is_empty() {
             return;

@@ -41,7 +41,7 @@ pub struct EmbeddedStore {
 
 impl EmbeddedStore {
     /// Opens the store at `path`, creating it if the directory is missing or empty. Possible errors include
-    /// `SimLockOutcome`, `Damaged`, `DiskFull` and `Io`.
+    /// `Locked`, `Damaged`, `DiskFull` and `Io`.
     pub fn open(path: impl Into<PathBuf>, options: EmbeddedOptions) -> Result<Self> {
         let core = open::open(path.into(), options, ilmenite_base::clock::wall_ms)?;
         Ok(EmbeddedStore { core })

@@ -65,8 +65,8 @@ pub(crate) fn sweep(
         let dropped = keyspaces
             .lookup(&keyspace.prefix)
             .is_none_or(|current| !Arc::ptr_eq(&current, keyspace));
-        // If the keyspace was dropped, do not report the rolled-back pieces as removed. They may be in a new
-        // keyspace of the same partition.
+        // If the keyspace was dropped, stop without reporting the rolled-back writes as removed. They may be
+        // in a new keyspace that was created for the same table or index.
         if dropped {
             break;
         }
@@ -185,15 +185,16 @@ impl Sweep<'_> {
             self.key.clear();
             self.key.extend_from_slice(key);
         }
-        // Use the commit timestamp, not the stored timestamp, because the safe point can be between a staged
-        // piece's timestamp and its commit.
+        // Use the commit timestamp, not the stored timestamp. A large transaction stores its versions before
+        // it commits, and the safe point can be between the two timestamps.
         if !times.sees(ts, self.safe_point) {
             if !first || value.is_none() {
                 self.leave(times.of(ts).unwrap_or(ts));
             }
         } else if self.covered || lock_record {
-            // A lock record at or below the safe point is garbage, because it can conflict only with older
-            // transactions.
+            // This is a superseded version or a lock record (left by a transaction that locked the key
+            // without writing it). A lock record at or below the safe point is garbage, because only
+            // transactions older than the safe point could conflict with it.
             bytes += entry.len();
             batch.remove(&self.keyspace.inner, entry.clone());
         } else {

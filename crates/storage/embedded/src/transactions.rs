@@ -19,8 +19,9 @@ pub(crate) struct Transactions {
     pub locks: Arc<LockTable>,
     /// The details of the locks of two-phase transactions, by key.
     pub index: LockIndex,
-    /// One latch per two-phase transaction. Transactions cannot share latches, because a transaction that
-    /// holds its latch may wait for a key of another transaction that is about to take its own latch.
+    /// One latch per two-phase transaction, which serializes that transaction's requests. Sharing latches
+    /// between transactions could deadlock: a transaction that holds the latch may wait for a key whose
+    /// holder needs the same latch to release it.
     latches: Mutex<AHashMap<Timestamp, Arc<tokio::sync::Mutex<()>>>>,
     /// The start timestamps of the transactions that began in this process and have not ended.
     active: Mutex<BTreeSet<Timestamp>>,

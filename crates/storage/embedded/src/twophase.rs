@@ -76,7 +76,8 @@ struct Guard {
 }
 
 impl TwoPhase {
-    /// Returns the two-phase commit API, or `None` if the store was opened without that option.
+    /// Returns the two-phase commit API, or `None` if the store was opened without
+    /// `EmbeddedOptions::two_phase`.
     pub(crate) fn of(core: &Arc<Core>) -> Option<TwoPhase> {
         core.options.two_phase.then(|| TwoPhase { core: core.clone() })
     }
@@ -138,8 +139,9 @@ impl TwoPhase {
             for key in keys {
                 match self.lock_table().try_lock(start_ts, key)? {
                     TryLock::New => holds.add(key.clone()),
-                    // The key is usable only if it has a lock in the index. Otherwise another request of this
-                    // transaction is about to release it.
+                    // The transaction already holds the key in the lock table. That counts only if the key
+                    // also has a prewrite or pessimistic lock in `LockIndex`. Otherwise another request of
+                    // this transaction holds the key temporarily and is about to release it.
                     TryLock::Own if self.index().own(key, start_ts).is_some() => {}
                     TryLock::Busy(other) => match self.index().own(key, other) {
                         Some(lock) => locked.push(LockInfo {

@@ -31,7 +31,8 @@ use ilmenite_store::{Error, Result};
 
 const FILE: &str = "WATERMARK";
 const TEMPORARY: &str = "WATERMARK.new";
-/// The watermark file that is not synced. It may be missing, torn or outdated, in which case it is ignored.
+/// The name of the unsynced file that records the number of the newest synced commit batch. The file may be
+/// missing, torn or outdated, in which case it is ignored.
 const LATEST: &str = "WATERMARK.latest";
 const MAGIC: &str = "ilmenite-watermark-1";
 const LOCK_FILE: &str = "store.lock";
@@ -95,7 +96,8 @@ impl BatchCounters {
             .fetch_max(self.applied.load(Ordering::SeqCst), Ordering::SeqCst);
     }
 
-    /// Writes and syncs the watermark file if the watermark has advanced.
+    /// Writes and syncs the watermark file, which records the newest synced commit batch, if that batch has
+    /// changed.
     pub(crate) fn save(&self, path: &Path) -> Result<()> {
         let mut saved = self.saved.lock();
         let synced = self.synced.load(Ordering::SeqCst);
@@ -172,7 +174,8 @@ fn parse(text: &[u8]) -> Option<u64> {
 const LOCK_TRIES: u32 = 50;
 const LOCK_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
 
-/// The directory lock and the watermarks that `before_open` obtained.
+/// The directory lock, and the numbers of synced commit batches that `before_open` read from the watermark
+/// files.
 pub(crate) struct LockedDirectory {
     /// The highest batch number that is known to be synced. It is zero for a newly created store.
     watermark: u64,
@@ -341,8 +344,8 @@ fn has_trailer(file: &Path) -> bool {
     })
 }
 
-/// Compares `newest`, the number of the newest recovered batch, with the watermark. Returns `Damaged` if
-/// synced batches are missing.
+/// Compares `newest`, the number of the newest recovered commit batch, with the highest batch number that is
+/// known to be synced. Returns `Damaged` if synced batches are missing.
 pub(crate) fn after_open(
     path: &Path,
     opened: &LockedDirectory,
@@ -382,8 +385,8 @@ impl LockedDirectory {
     }
 }
 
-/// Resets the watermark to simulate a machine crash. A value of zero simulates an interrupted creation of the
-/// store.
+/// Overwrites the recorded number of the newest synced batch, to simulate a machine crash. A value of zero
+/// simulates an interrupted creation of the store.
 #[cfg(test)]
 pub(crate) fn set_watermark(path: &Path, number: u64) {
     write_file(path, number).unwrap();

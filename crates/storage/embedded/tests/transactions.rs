@@ -277,8 +277,8 @@ async fn queue_scan_starts_after_the_deleted_head_rows() {
     txn.delete("q/2", Check::Unchanged).unwrap();
     txn.commit(CommitOptions::default()).await.unwrap();
     assert_eq!(there().await, [3]);
-    // Insert a key before the queue's head, which violates its rule of ascending keys. The row is not
-    // returned, which shows where the scan starts.
+    // Insert a key below the position that earlier scans reached, which violates the queue's rule of
+    // ascending keys. The row is not returned, which proves that the scan resumes from that position.
     put(&s, &[("q/2", "2"), ("q/4", "4")]).await;
     assert_eq!(there().await, [3, 4]);
 }

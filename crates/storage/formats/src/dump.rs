@@ -312,8 +312,8 @@ impl<'t> DumpLexer<'t> {
                     self.take_while(|byte| byte != b'\n')?;
                 }
                 b'*' if self.comes(b"*/")? => self.at += 2,
-                // Version 999999 is treated as a plain comment. MariaDB dumps start with a client directive
-                // under that version, which no server has.
+                // Treat `/*!999999 ... */` as a plain comment, because no server has that version. MariaDB
+                // dumps start with such a comment, which holds a directive for the client.
                 b'/' if self.comes(b"/*!")? && !self.comes(b"/*!999999")? => {
                     self.at += 3;
                     self.take_while(|byte| byte.is_ascii_digit())?;
@@ -390,7 +390,8 @@ impl<'t> DumpLexer<'t> {
                     vec![byte]
                 }
             };
-            // Limit memory use. No relevant setting appears this late in a statement.
+            // Keep only the first 256 tokens, to limit memory use. No relevant setting appears later in a
+            // statement.
             if tokens.len() < 256 {
                 tokens.push(String::from_utf8_lossy(&token).into_owned());
             }

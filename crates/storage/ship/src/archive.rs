@@ -48,7 +48,8 @@ pub(crate) struct Segment {
     pub epoch: u64,
     /// The id of the data directory that wrote the segment.
     pub writer: String,
-    /// The log position at which the segment's records start. It equals `to` if the segment is empty.
+    /// The log position at which the segment's records start. It equals the end position `to` if the segment
+    /// is empty.
     pub from: LogPosition,
     pub to: LogPosition,
     /// All commits up to this timestamp are in this segment or an earlier one.
@@ -201,12 +202,12 @@ impl Archive {
         encode(&segment_path(segment.number), segment, records)
     }
 
-    /// Writes segment `number` unless a different object has that number. Returns whether this object is now
-    /// part of the log.
+    /// Writes log segment `number` unless a different object has that number. Returns whether this object is
+    /// now part of the log.
     ///
-    /// `is_sure` means that the previous segment is known to have existed very recently. Otherwise the
-    /// previous segment is checked, because the number may be free only because a newer leader has advanced
-    /// so far that the segment was deleted.
+    /// The number can also be free because a newer leader wrote that segment and has since deleted it as
+    /// expired. To detect this, the function checks that the previous segment still exists. `is_sure` skips
+    /// the check, and means that the previous segment is known to have existed very recently.
     pub(crate) async fn append(&self, number: u64, object: Bytes, is_sure: bool) -> Result<bool> {
         let created = self
             .storage
@@ -293,7 +294,8 @@ impl Archive {
         Ok(self.storage.list_directories("base", &self.never).await?)
     }
 
-    /// Returns the complete base backups in the history of `timeline`, oldest first.
+    /// Returns the complete base backups in the history of `timeline`, oldest first. A timeline is a stretch
+    /// of the log without gaps.
     ///
     /// Base backups of abandoned timelines are excluded. An old leader may have started another timeline
     /// before a standby continued this one, and may have written a base backup for it even after the
@@ -312,7 +314,8 @@ impl Archive {
         Ok(bases)
     }
 
-    /// Returns the last segment and the base backups in its history.
+    /// Returns the base backups that belong to the history of the last log segment, and that segment's
+    /// header.
     pub(crate) async fn extent(&self) -> Result<(Vec<Manifest>, Option<Segment>)> {
         let Some(last) = self.last_segment().await? else {
             return Ok((Vec::new(), None));
@@ -331,7 +334,8 @@ impl Archive {
             .await?)
     }
 
-    /// Returns all pins with their names.
+    /// Returns all pins with their names. A pin is an object that protects the data of a running restore from
+    /// deletion.
     pub(crate) async fn pins(&self) -> Result<Vec<(String, Pin)>> {
         let mut pins = Vec::new();
         for object in self.storage.list("pins", &self.never).await? {

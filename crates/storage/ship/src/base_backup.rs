@@ -124,7 +124,8 @@ impl BaseBackupManager {
                 self.archive.delete_base(&name).await?;
             }
         }
-        // Keep one more segment, because a writer checks for the previous segment when it appends.
+        // Also keep the segment before the first needed one, because `Archive::append` checks that the
+        // previous segment exists.
         let needed = bases[0].first_segment.saturating_sub(1);
         self.archive.delete_segments_before(needed).await
     }
@@ -160,8 +161,9 @@ impl BaseBackupManager {
                 .await?;
             manifest.parts += 1;
         }
-        // Publish the base backup only after the segments have reached its position. A standby that takes
-        // over continues from the segments, and could otherwise diverge from the base backup.
+        // Write the manifest, which makes the base backup usable, only after the log has been shipped up to
+        // the backup's position. Otherwise a standby that takes over could continue the log from an earlier
+        // position and diverge from the base backup.
         while is_of_use() && !self.log.shipped_to().has_reached(manifest.position) {
             tokio::time::sleep(LOOK).await;
         }

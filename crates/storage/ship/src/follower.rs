@@ -21,8 +21,8 @@ use crate::{ShipOptions, blocking};
 /// The number of base backup parts that are fetched concurrently. `SEGMENTS_AHEAD` is the same for segments.
 const PARTS_AHEAD: usize = 4;
 const SEGMENTS_AHEAD: usize = 16;
-/// The interval at which a standby logs its progress and checks whether the log continues after a missing
-/// segment.
+/// The interval at which a standby logs its progress and checks whether the archive has later segments
+/// although the next one is missing.
 const REVIEW: Duration = Duration::from_secs(30);
 
 struct Follower {
@@ -343,8 +343,8 @@ impl Standby {
                 return Ok(Some(self.ship.interval.min(left.unwrap_or(Duration::MAX))));
             }
             if !reviews {
-                // Run `review` before taking over, because the last segment may belong to a new timeline with
-                // its own base backup.
+                // Check the archive's base backups (`review`) before taking over, because the leader may have
+                // restarted the log after a gap, in which case a new base backup must be loaded first.
                 watch.reviewed = None;
                 return Ok(Some(Duration::ZERO));
             }
@@ -355,7 +355,8 @@ impl Standby {
                 from: at,
                 to: at,
                 until: follower.until,
-                // Extend the lease so that other standbys give this node time to open its store.
+                // Announce a longer lease in the segment that claims the log, so that other standbys give
+                // this node time to open its store.
                 lease_ms: lease.map(|lease| (lease + OPENING).as_millis() as u64),
             };
             let object = Archive::encode_segment(&claim, &[])?;
@@ -392,7 +393,8 @@ async fn review(follower: &mut Follower) -> Result<()> {
         return Ok(());
     };
     let at = follower.position;
-    // The newest base backup that the replica already covers gives the segment number to resume from.
+    // Find the newest base backup whose log position the replica has already reached. Its manifest gives the
+    // segment number to resume from.
     let passed = bases
         .iter()
         .rfind(|base| at.is_some_and(|at| at.has_reached(base.position)));

@@ -23,8 +23,8 @@ pub(crate) const AGAIN: RetryPolicy =
     RetryPolicy::endless(Duration::from_millis(100), Duration::from_secs(2));
 /// The minimum number of segments written per lease period. Each segment renews the lease.
 const RENEWALS: u32 = 4;
-/// Without a lease, an idle leader writes an empty segment at this interval to show that it has no new
-/// commits.
+/// Without a lease, an idle leader writes an empty segment at this interval, so that the archive shows that
+/// there were no commits up to that time.
 const IDLE: Duration = Duration::from_secs(60);
 /// A segment is never deleted within this time after it was written.
 const RECENT: Duration = Duration::from_secs(10);
@@ -49,8 +49,8 @@ pub struct Leader {
     _shipping: AbortOnDropHandle<()>,
 }
 
-/// The name of the file that stores the data directory's writer id. The `EPOCH` file stores the last epoch
-/// that the directory started.
+/// The name of the file that stores the id with which this data directory signs its log segments. The `EPOCH`
+/// file stores the directory's last leader epoch, a counter that increases with every restart and failover.
 const WRITER: &str = "writer";
 const EPOCH: &str = "epoch";
 
@@ -65,8 +65,8 @@ pub(crate) fn writer(path: &Path) -> Result<String> {
     known_writer(path).map_or_else(|| note(path, WRITER, rng::hex_id()), Ok)
 }
 
-/// Returns whether this data directory wrote the segment. A copy made before the writer's last restart has
-/// the same writer id but an older epoch, and does not count.
+/// Returns whether this data directory wrote the segment. An outdated copy of the directory does not count:
+/// it has the same writer id, but an older epoch if the original has restarted since the copy was made.
 fn has_written(path: &Path, segment: &Segment) -> bool {
     let epoch = noted(path, EPOCH).and_then(|epoch| epoch.parse::<u64>().ok());
     known_writer(path).as_ref() == Some(&segment.writer) && epoch.is_none_or(|epoch| epoch >= segment.epoch)
@@ -205,7 +205,8 @@ impl Shipper {
         loop {
             let since = self.began.map_or(idle, |began| began.elapsed());
             let pause = self.options.interval.min(idle.saturating_sub(since));
-            // Check for new records both on a shipping request and on timeout.
+            // The timeout is not an error. Check for new records both when immediate shipping is requested
+            // and when the pause ends.
             let _ = tokio::time::timeout(pause, self.log.wanted()).await;
             let is_due = self.began.is_none_or(|began| began.elapsed() >= idle);
             let mut more = is_due || self.log.shipped_to() != self.log.end();

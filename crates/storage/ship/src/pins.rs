@@ -14,10 +14,11 @@ use crate::archive::{Archive, Pin};
 use crate::error::Result;
 
 const RENEWAL: Duration = Duration::from_secs(300);
-/// A pin is valid while its renewal time is within this duration of the wall clock. An abandoned pin
-/// therefore expires, and clock skew of almost this duration is tolerated.
+/// A restore pin protects data from deletion while its last renewal is within this duration of the wall
+/// clock. An abandoned pin therefore expires, and clock skew of almost this duration is tolerated.
 const LIFE: Duration = Duration::from_secs(3600);
-/// The timeout for deleting a pin. It is short because the restore may have been killed.
+/// The timeout for deleting a restore's pin when the restore ends. It is short so that a restore that is
+/// being killed is not delayed.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// Runs `restore` while pinning the backup or base backup taken at `since`, and all later data. The restore

@@ -217,8 +217,9 @@ async fn every_point_in_time_restores_and_standby_has_latest_state() {
     for step in 0..120 {
         change(&leader.store, rng).await;
         if step % 8 == 0 {
-            // Log records other than commits have no timestamp and are restored up to the next commit.
-            // Enclose the recorded state in two commits to make it well defined.
+            // Log records other than commits have no timestamp, so a restore applies all of them up to the
+            // first commit after its target. Commit immediately before and after recording the state, so that
+            // the restore reproduces exactly this state.
             let ts = put(&leader.store, "s", &step.to_string()).await.unwrap();
             history.push((ts, rows(&leader.store).await));
             put(&leader.store, "s", "later").await.unwrap();
@@ -258,8 +259,8 @@ async fn every_point_in_time_restores_and_standby_has_latest_state() {
     }
 }
 
-/// An object store outage does not block commits. If the spool overflows, a new base backup is written and a
-/// restore into the gap is refused.
+/// An object store outage does not block commits. If the local buffer of unshipped records overflows, a new
+/// base backup is written, and a restore to a time in the resulting log gap is refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn commits_continue_during_an_object_store_outage() {
     let mut world = ShippingFixture::new();
@@ -414,8 +415,8 @@ async fn retention_deletes_old_data_and_keeps_recent_points_restorable() {
     {
         assert_eq!(world.restored(Some(*ts)).await.unwrap()[&b"t1a"[..]], value);
     }
-    // A stalled writer finds its next segment number free because that segment has expired. Its append must
-    // still fail.
+    // Simulate a leader that stalled for so long that its next segment was written by another leader and then
+    // deleted as expired. Its append must fail although the number is free.
     let archive = crate::archive::Archive::new(&world.ship.storage);
     assert!(!archive.append(2, "late".into(), false).await.unwrap());
 }

@@ -249,11 +249,11 @@ pub struct CommitRequest {
     pub lease: Option<LeaseEnd>,
     pub durability: Durability,
     /// Whether the client was already waiting for this commit when the transaction began, as in autocommit.
-    /// Everything acknowledged to that client then precedes `start_ts`, so the engine needs no fresh
-    /// timestamp as a lower bound for the commit.
+    /// Every commit that the client has seen then precedes `start_ts`, so the engine need not fetch a fresh
+    /// timestamp as a lower bound for the commit timestamp.
     pub at_once: bool,
-    /// A pending ingest timestamp whose data is committed atomically with this transaction (see
-    /// [`PendingIngests`]). If the commit fails, the data stays pending.
+    /// The timestamp of a pending ingest, whose invisible data is committed atomically with this transaction
+    /// (see [`PendingIngests`]). If the commit fails, the data stays pending.
     pub publishes: Option<Timestamp>,
 }
 
@@ -334,8 +334,8 @@ pub struct IngestSummary {
     pub bytes: u64,
 }
 
-/// Prevents garbage collection of the versions visible at `ts`. The hold is persisted in the store and
-/// survives restarts.
+/// A GC hold, which prevents garbage collection of the versions visible at `ts`. The hold is persisted in the
+/// store and survives restarts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GcHold {
     /// The holder's name, for example `ddl/42`. Setting a hold with the same id replaces the previous one.
@@ -364,7 +364,8 @@ pub struct LogShippingStatus {
     /// means that nothing is restorable yet.
     pub since: Timestamp,
     pub until: Timestamp,
-    /// Whether the current log has a base backup. Without one, `until` does not advance.
+    /// Whether the archive has a base backup from which the current log can be replayed. Without one, the
+    /// latest restorable timestamp `until` does not advance.
     pub has_base: bool,
     pub waiting_bytes: u64,
     /// The error that is currently blocking log shipping, if any.
@@ -441,8 +442,8 @@ pub trait Store: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Returns all versions of `key` committed at or after `since`, newest first, for reconciliation. A
-    /// `None` value is a delete marker.
+    /// Returns all versions of `key` committed at or after `since`, newest first. A `None` value means that
+    /// the key was deleted.
     async fn versions(&self, key: &[u8], since: Timestamp) -> Result<Vec<(Timestamp, Option<Bytes>)>>;
 
     /// Locks all `keys` or none of them (except with `keep_on_conflict`), and returns their latest values in
@@ -464,9 +465,11 @@ pub trait Store: Send + Sync + 'static {
     async fn commit(&self, request: CommitRequest) -> Result<Timestamp>;
 
     /// Returns the keys that the transaction has locked, if this engine commits a locked but unwritten key as
-    /// a Lock record. Such a record hides a version that is ingested below it later (see
-    /// [`crate::lock_records`]), so a transaction must write these keys if a job may be ingesting them. Other
-    /// engines return nothing.
+    /// a Lock record, as TiKV does. Other engines return nothing.
+    ///
+    /// A Lock record can make readers skip a version that is later ingested at an earlier timestamp (see
+    /// [`crate::lock_records`]). A transaction must therefore write these keys if a job may be ingesting
+    /// them.
     fn keys_leaving_lock_records(&self, _start_ts: Timestamp) -> Vec<Bytes> {
         Vec::new()
     }
@@ -493,9 +496,12 @@ pub trait Store: Send + Sync + 'static {
     /// Opens a bulk write to `range` with the commit timestamp `ts`, which must come from `ingest_timestamp`.
     ///
     /// Readers at `ts` or later see the pairs appear at `finish`, so either the range must not be readable
-    /// yet or `ts` must be a pending timestamp. Versions newer than `ts` still take precedence. Ingesting the
-    /// same pairs at the same `ts` is idempotent. No Lock record may be committed above `ts` for a lock taken
-    /// before `finish`: see `keys_leaving_lock_records`.
+    /// yet or `ts` must belong to a pending ingest, which stays invisible until it is published. Versions
+    /// newer than `ts` still take precedence. Ingesting the same pairs at the same `ts` is idempotent.
+    ///
+    /// A transaction that locks a key of the range before `finish` must not commit after `ts` without writing
+    /// that key, because the resulting Lock record could hide the ingested version. See
+    /// `keys_leaving_lock_records`.
     async fn ingest(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn Ingest>>;
 
     /// Returns the pending ingest interface, or `None` if the engine cannot hide ingested data from readers.

@@ -98,13 +98,14 @@ impl Error {
             | Error::LockNotAvailable { .. }
             | Error::LocksLost(_)
             | Error::Unavailable(_)
-            // This is transient because the node acquires a new lease.
+            // `CommitTooLate` is transient, because the node acquires a new lease and can then retry the
+            // commit.
             | Error::CommitTooLate { .. }
             // A reader that stalled after taking its timestamp can retry with a newer one. Long-running reads
             // at a fixed timestamp use a GC hold.
             | Error::SnapshotTooOld { .. }
-            // Retrying resolves a conditional or idempotent write. For a client's COMMIT, the error is
-            // reported to the client.
+            // After an undetermined commit, a conditional or idempotent write can safely be retried. A
+            // client's COMMIT is not retried, and the error is reported to the client.
             | Error::Undetermined(_) => ErrorClass::Transient,
             Error::KeyExists { .. } | Error::TooLarge { .. } | Error::Invalid(_) => ErrorClass::User,
             Error::DiskFull(_) | Error::OutOfMemory(_) => ErrorClass::Resource,

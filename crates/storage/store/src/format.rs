@@ -11,7 +11,8 @@ use crate::{Error, Result};
 /// The version of this program, as recorded in format rows.
 pub const PROGRAM: &str = env!("CARGO_PKG_VERSION");
 
-/// The contents of a format row, stored as the text `<version> <program>`. Release 0.1.0 stored only `1`.
+/// The contents of the row that records a format version, stored as the text `<version> <program>`. The
+/// oldest rows of format 1 contain only `1`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Format {
     pub version: u32,

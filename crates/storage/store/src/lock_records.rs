@@ -15,8 +15,8 @@ use bytes::Bytes;
 
 use crate::{KeyRange, Timestamp};
 
-/// The number of records at which TiKV follows the last change pointer instead of stepping through the
-/// records.
+/// The number of Lock records above the newest Put at which a TiKV read jumps directly to that Put instead of
+/// stepping through the records.
 const SEEK_BOUND: u64 = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,18 +33,21 @@ pub struct NewestChange {
     pub has_value: bool,
 }
 
-/// The last change pointers of held locks and of committed Lock records.
+/// The state for imitating TiKV's Lock records. Each held lock and each committed Lock record has a last
+/// change pointer, which identifies the key's newest Put at the time of locking, or shows that the key had no
+/// value.
 #[derive(Debug, Clone, Default)]
 pub struct LockRecords {
-    /// For each locked key, the holder's start timestamp and the lock's last change pointer.
+    /// For each locked key, the holder's start timestamp and a pointer to the key's last change before it was
+    /// locked.
     held: BTreeMap<Bytes, (Timestamp, LastChange)>,
     /// Each key's Lock records by commit timestamp, oldest first.
     committed: BTreeMap<Bytes, Vec<(Timestamp, LastChange)>>,
 }
 
 impl LockRecords {
-    /// Computes the last change pointer for a new lock. A transaction that already holds the key keeps its
-    /// pointer.
+    /// Records a new lock, together with a pointer to the key's last change. A transaction that already holds
+    /// the key keeps its existing pointer.
     pub fn lock(&mut self, key: &Bytes, start_ts: Timestamp, newest: NewestChange) {
         if self.held.get(key).is_some_and(|(holder, _)| *holder == start_ts) {
             return;

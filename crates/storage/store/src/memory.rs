@@ -22,7 +22,8 @@ pub struct MemoryStoreModel {
     pub data: BTreeMap<Bytes, Versions>,
     /// The start timestamp of the transaction that holds each locked key.
     pub locks: BTreeMap<Bytes, Timestamp>,
-    /// Set to imitate TiKV, where a locked but unwritten key hides versions that are ingested below it.
+    /// The state for imitating TiKV, if enabled. In TiKV, committing a locked but unwritten key can hide
+    /// versions that are later ingested at an earlier timestamp.
     pub lock_records: Option<LockRecords>,
 }
 

@@ -39,8 +39,8 @@ pub async fn read_first_ranges<S: Store + ?Sized>(
         batch.extend_from(&pairs, 0..pairs.len());
         ranges.pop_front();
         if let Some(rest) = rest {
-            // Discard the results of the later ranges to preserve key order. They are read again in the next
-            // call.
+            // This range was read only in part. Discard the results of the later ranges to preserve key
+            // order. They are read again in the next call.
             ranges.push_front(rest);
             break;
         }

@@ -50,6 +50,6 @@ pub struct IngestConflict {
     pub key: Bytes,
     pub ingested: Bytes,
     /// The key's committed value. `None` means that the key has no value, but was written after the pending
-    /// timestamp or is held by another transaction.
+    /// ingest's timestamp or is locked by another transaction.
     pub committed: Option<Bytes>,
 }

@@ -120,8 +120,8 @@ pub struct MetadataRowQueue {
     known: Arc<Mutex<QueueScanCursor>>,
 }
 
-/// The keys where queue rows can exist at any time after the last scan: the `earlier` keys and the `rest`
-/// range.
+/// The keys that the next read of the queue must cover: the `earlier` keys, whose rows still existed at the
+/// last scan, and the `rest` range, in which new rows appear.
 #[derive(Debug, Clone)]
 struct QueueScanCursor {
     earlier: Vec<Bytes>,
@@ -144,8 +144,8 @@ impl MetadataRowQueue {
         &self,
         store: &StoreRef,
     ) -> Result<Vec<StoredMetadataRow<T>>, RowError> {
-        // Read the cursor before taking the snapshot, because the cursor is valid only for snapshots later
-        // than the scan that produced it.
+        // Read the cursor before taking the snapshot. A concurrent scan could otherwise advance the cursor
+        // past rows that it saw deleted but that still exist in this older snapshot.
         let QueueScanCursor { earlier, rest } = self.known.lock().clone();
         let ts = store.timestamp().await?;
         let mut pairs: Vec<(Bytes, Bytes)> = Vec::new();
@@ -197,7 +197,7 @@ pub enum ConditionalWriteOutcome {
     Written,
     /// A row has changed since it was read, because a concurrent writer committed first.
     Changed,
-    /// The fencing guard no longer holds, because the owner's term has ended.
+    /// The fencing precondition no longer holds, because the writer is no longer the owner.
     Fenced,
 }
 
@@ -206,7 +206,8 @@ pub enum ConditionalWriteOutcome {
 pub struct ConditionalWrite {
     mutations: Vec<Mutation>,
     preconditions: Vec<Precondition>,
-    /// The key of the fencing guard, if any.
+    /// The key of the fencing precondition, if any. That precondition checks that the writer is still the
+    /// owner.
     guard: Option<Bytes>,
 }
 

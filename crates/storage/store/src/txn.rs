@@ -198,7 +198,8 @@ impl Transaction {
         }
     }
 
-    /// Looks up a key in the write buffer and the snapshot corrections, without reading the store.
+    /// Looks up a key without reading the store. It checks the write buffer, and the index entries that are
+    /// shown or hidden to keep snapshot reads consistent (see `snapshot_corrections`).
     fn own(&self, key: &[u8], ts: Timestamp) -> Option<Option<Bytes>> {
         match self.buffered(key) {
             Some(value) => Some(value.cloned()),
@@ -261,7 +262,8 @@ impl Transaction {
             return scan(options);
         }
         if !options.reverse {
-            // The merged scan pops the next write from the end of the vector.
+            // Reverse the buffered writes, because `MergedScan` pops the next write from the end of the
+            // vector.
             own.reverse();
         }
         let below = ScanOptions {
@@ -439,7 +441,8 @@ impl Transaction {
                 snapshot.note(&key);
             }
             let noted = match &before {
-                // The restored write is already counted in the buffer size.
+                // The earlier write that is being restored is still counted in the buffer size, so the size
+                // needs no adjustment for it.
                 Some(_) => 0,
                 None => write_bytes(&key, None),
             };

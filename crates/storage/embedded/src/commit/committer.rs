@@ -23,7 +23,8 @@ use crate::metrics::{METRICS, count_conflict};
 use crate::read;
 use ilmenite_store::{Error, Result, Timestamp};
 
-/// The approximate size of a batch in the journal, excluding its requests.
+/// The approximate number of bytes that a commit batch adds to the journal in addition to the writes of its
+/// requests.
 const MARK_BYTES: usize = 80;
 
 /// Runs the committer thread until the queue is closed and empty.
@@ -37,8 +38,8 @@ pub(crate) fn run(core: &Core) {
     }
 }
 
-/// Writes the requests as one batch. The caller must be the queue's current writer, and this function gives
-/// up that role through `Queue::written`.
+/// Writes the requests as one batch. Only one thread at a time may write batches, and the commit queue must
+/// have granted that role to the caller. This function releases the role by calling `Queue::written`.
 pub(crate) fn write(core: &Core, requests: Vec<QueuedRequest>) {
     // A panic must not block all later commits forever. The requests of this batch fail as undetermined, and
     // later batches proceed.
@@ -65,7 +66,8 @@ fn process(core: &Core, requests: Vec<QueuedRequest>) {
     group.write();
 }
 
-/// Rejects the requests for which there is too little free disk space (see `space`), and returns the others.
+/// Rejects the requests for which there is too little free disk space (see `disk_space`), and returns the
+/// others.
 fn refuse_without_space(core: &Core, requests: Vec<QueuedRequest>) -> Vec<QueuedRequest> {
     if core.check_space(WritePurpose::Data).is_ok() {
         return requests;
@@ -85,8 +87,8 @@ struct GroupCommitBatch<'c> {
     core: &'c Core,
     /// A guard that prevents keyspaces from being dropped until the batch is applied.
     pin: RwLockReadGuard<'c, ()>,
-    /// The next commit timestamp to assign, and the oracle's new timestamp bound if this batch must persist
-    /// one.
+    /// The next commit timestamp to assign and, if this batch must persist one, the new upper bound on the
+    /// timestamps that the oracle may allocate.
     next_ts: Timestamp,
     new_bound: Option<Timestamp>,
     batch: OwnedWriteBatch,
@@ -119,7 +121,8 @@ impl<'c> GroupCommitBatch<'c> {
         };
         let has_preconditions = |queued: &QueuedRequest| !queued.request.preconditions.is_empty();
         let entries = requests.iter().map(|queued| queued.request.entries());
-        // Three extra entries hold the batch mark, the timestamp bound and the log position.
+        // Each batch has up to three metadata entries: its batch number, the upper bound on allocated
+        // timestamps, and its position in the replication log.
         let capacity = entries.sum::<usize>() + 3;
         Ok(GroupCommitBatch {
             core,
@@ -205,8 +208,8 @@ impl<'c> GroupCommitBatch<'c> {
                 written.insert(w.key.clone());
             }
         }
-        // Write the unversioned rows after the versions, because a reader that finds a lock removed expects
-        // the committed version to be present.
+        // Write the unversioned rows, which include removals of prewrite locks, after the MVCC versions. A
+        // reader that finds a lock removed expects the committed version to be present.
         for row in std::mem::take(&mut request.rows) {
             self.put(&row.keyspace, row.key.into(), row.value.map(Into::into));
         }
@@ -269,7 +272,8 @@ impl<'c> GroupCommitBatch<'c> {
             core.oracle.end_flight(None);
             return reject_all(self.accepted.into_iter().map(|a| a.queued).collect(), &e);
         }
-        // Update the staged transactions and the range caches before the commit timestamps become visible.
+        // Mark the writes that large transactions staged earlier as committed, and update the range caches,
+        // before readers can use the commit timestamps.
         for accepted in &mut self.accepted {
             if let Some(staged) = accepted.queued.request.staged.take() {
                 staged.applied(accepted.commit_ts);
@@ -326,7 +330,8 @@ fn apply(core: &Core, batch: OwnedWriteBatch) -> Result<()> {
         Error::Io("injected before the batch was written".into())
     )));
     batch.commit().map_err(|e| match e {
-        // fjall detects poisoning before it writes anything, so the commit has definitely failed.
+        // If an earlier write failed, fjall rejects this batch as `Poisoned` before writing any of it, so the
+        // commit has definitely failed.
         fjall::Error::Poisoned => core.keyspaces.map_error(e),
         e => {
             let e = core.keyspaces.map_error(e);
@@ -340,8 +345,8 @@ fn apply(core: &Core, batch: OwnedWriteBatch) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the commit timestamp does not exceed the request's limit (its lease), and validates the
-/// preconditions against the applied data.
+/// Checks that the commit timestamp does not exceed the request's `max_commit_ts` (the end of the node's
+/// lease), and validates the request's preconditions against the latest committed values.
 fn check(core: &Core, request: &WriteRequest, commit_ts: Timestamp) -> Result<()> {
     if let CommitAt::Next(Some(max_commit_ts)) = request.at
         && commit_ts > max_commit_ts

@@ -123,8 +123,8 @@ impl Queue {
         Ok(PushOutcome::Queued(outcome))
     }
 
-    /// Reports that the current writer has written or rejected its requests, so that the next batch can
-    /// start.
+    /// Reports that the thread writing the current batch has written or rejected all its requests, so that
+    /// the next batch can start.
     pub(crate) fn written(&self) {
         let mut state = self.state.lock();
         state.writing = false;

@@ -17,7 +17,7 @@ pub(crate) const WRITE_OVERHEAD_BYTES: usize = 64;
 /// A write of an MVCC version or a lock record.
 pub(crate) struct VersionWrite {
     pub key: Bytes,
-    /// The stored key, followed by a placeholder for the commit timestamp.
+    /// The key as encoded in fjall, followed by a placeholder for the commit timestamp.
     stored: Vec<u8>,
     raw: Vec<u8>,
     /// Whether the write creates garbage: it may supersede an older version, or it is a delete marker or lock
@@ -45,8 +45,8 @@ impl VersionWrite {
         }
     }
 
-    /// Moves out the stored key, with `ts` as its commit timestamp, and the stored value. It can be called
-    /// only once.
+    /// Takes the encoded key and value out of this write, after filling in `ts` as the key's commit
+    /// timestamp. It can be called only once.
     pub(crate) fn take(&mut self, ts: Timestamp) -> (UserKey, UserValue) {
         let mut stored = std::mem::take(&mut self.stored);
         debug_assert!(stored.len() > SUFFIX_LEN, "a write is taken once");
@@ -72,8 +72,8 @@ pub(crate) struct PlainWrite {
 }
 
 impl PlainWrite {
-    /// Returns whether the row is a prewrite lock for a put. An unversioned row whose key belongs to a table
-    /// is always a lock, for either a put or a delete.
+    /// Returns whether the row is the prewrite lock of a put, as opposed to a delete. The only unversioned
+    /// rows that have table keys are prewrite locks.
     fn has_value(&self) -> bool {
         let lock = self.value.as_deref().and_then(LockRecord::decode);
         lock.is_some_and(|(lock, _)| lock.kind == LockKind::Put)
@@ -89,8 +89,8 @@ impl PlainWrite {
 pub(crate) enum CommitAt {
     /// The oracle's next timestamp. The commit fails if that timestamp exceeds the optional limit.
     Next(Option<Timestamp>),
-    /// A timestamp that a two-phase commit client obtained earlier, or a placeholder if the request has no
-    /// versions.
+    /// A commit timestamp that a two-phase commit client obtained earlier, or an unused placeholder if the
+    /// request writes no MVCC versions.
     Given(Timestamp),
 }
 
@@ -103,7 +103,8 @@ pub(crate) struct WriteRequest {
     pub rows: Vec<PlainWrite>,
     pub preconditions: Vec<Precondition>,
     pub at: CommitAt,
-    /// The staged writes of a large transaction, which are committed together with this request.
+    /// The writes that a large transaction stored (staged) before its commit. They are committed together
+    /// with this request.
     pub staged: Option<StagedCommit>,
     /// The start timestamp of a two-phase transaction to record as committed, for later status checks.
     pub status_of: Option<Timestamp>,

@@ -20,14 +20,15 @@ use ilmenite_base::{background, disk};
 const AT_ONCE_BYTES: usize = 8 << 20;
 /// The bytes of keys and values after which asynchronous writeback is started.
 const STARTED_BYTES: usize = 4 << 20;
-/// The number of most recent SSTs for which writeback is started. They include the ingest's current SST,
-/// unless many other SSTs are written concurrently.
+/// The number of most recently created SSTs for which asynchronous writeback is started. fjall does not
+/// expose which SST the ingest is writing, but it is one of these unless many other SSTs are written
+/// concurrently.
 const NEWEST_TABLES: u64 = 8;
-/// The minimum size worth syncing or flushing before the ingest finishes. Less data is left to fjall, because
-/// writing it takes no longer than a sync.
+/// The minimum number of bytes worth syncing or flushing ahead of the end of an ingest. fjall writes smaller
+/// amounts itself when the ingest finishes, which takes no longer than an extra sync.
 const LEAST_BYTES: usize = 512 << 10;
-/// The number of level 0 runs at which an ingest stops adding runs by flushing the memtable early. fjall
-/// stalls writers at 20 runs.
+/// The number of sorted runs in level 0 at which an ingest no longer flushes the memtable early, because each
+/// flush adds a run and fjall stalls writers at 20 runs.
 pub(super) const MANY_RUNS: usize = 8;
 /// The polling interval and the maximum number of polls while waiting for fjall's workers to flush memtables.
 const PAUSE: Duration = Duration::from_millis(2);
@@ -68,8 +69,8 @@ impl<'a> IncrementalSstSync<'a> {
         if background::statements() != self.statements {
             return self.sync_from(AT_ONCE_BYTES);
         }
-        // Several syncs take longer than one. While no statements are running, only start asynchronous
-        // writeback, so that I/O overlaps with CPU work.
+        // No SQL statement has run since the last sync, so incremental syncs would only slow the ingest down.
+        // Start asynchronous writeback instead, so that I/O overlaps with CPU work.
         if self.unstarted_bytes >= STARTED_BYTES {
             self.unstarted_bytes = 0;
             let next = self.keyspace.tree.next_table_id();

@@ -29,8 +29,8 @@ impl Drop for AcquiredLocks<'_> {
     }
 }
 
-/// A guard for a key that is reserved for a transaction but not yet locked. Dropping the armed guard cancels
-/// the lock request.
+/// A guard for a key that is recorded in a transaction's list of locks but is not locked yet. Unless the
+/// guard has been disarmed, dropping it cancels the lock request.
 pub(crate) struct LockReservation<'t> {
     pub(crate) table: &'t LockTable,
     pub(crate) start_ts: Timestamp,
@@ -61,7 +61,8 @@ impl Drop for LockReservation<'_> {
             Some(i) => {
                 debug_assert!(waited, "whoever is in a queue is in the graph");
                 lock.waiters.remove(i);
-                // Later waiters may have been blocked only by this waiter.
+                // Try to grant the lock, because later waiters may have been blocked only by the request that
+                // was just removed from the queue.
                 self.table.pass_on(&mut shard, &self.key);
             }
             // The request is no longer queued, so the lock was granted just as the request was cancelled.
@@ -108,8 +109,9 @@ impl HeldKeys {
     /// Releases the guarded locks immediately.
     pub(crate) fn release(&self) {
         for key in std::mem::take(&mut *self.keys.lock()) {
-            // Another request may have ended the transaction and cleared its key list. Release the lock
-            // directly, because `unlock` would skip it.
+            // Release the lock directly and not through `unlock`. `unlock` releases only keys in the
+            // transaction's list of locks, which a concurrent request may have cleared by ending the
+            // transaction.
             self.table.unreserve(self.start_ts, &key);
             self.table.release(Holder::Txn(self.start_ts), &key);
         }

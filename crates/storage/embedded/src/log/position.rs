@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 /// A position between two records of the replication log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPosition {
-    /// The id of the timeline, which is chosen randomly when the timeline begins.
+    /// The id of the timeline, which is a stretch of the log without gaps. The id is chosen randomly when the
+    /// timeline begins.
     pub timeline: u64,
     /// The number of record bytes that precede this position in the timeline.
     pub offset: u64,

@@ -17,16 +17,16 @@ use crate::options::EmbeddedOptions;
 use crate::{meta, open, staged, twophase};
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
-/// The minimum size at which a stream's entries are ingested as an SST. Smaller amounts are written as a
-/// normal batch.
+/// The minimum size, in bytes, at which the replica writes the entries of an ingest or base backup directly
+/// as an SST. Smaller amounts are written as a normal batch.
 const TABLE_BYTES: usize = 1 << 20;
 
 /// A directory that applies a primary store's replication log. Dropping the replica closes the directory.
 pub struct Replica {
     core: Arc<Core>,
     position: Option<LogPosition>,
-    /// The primary's latest GC safe point and oldest needed transaction status, if the replica has not yet
-    /// collected garbage up to them.
+    /// The primary's latest GC safe point, and the start timestamp of the oldest transaction whose status the
+    /// primary still needs. `None` means that the replica has already collected garbage up to them.
     garbage: Option<(Timestamp, Timestamp)>,
 }
 
@@ -152,7 +152,8 @@ impl Replica {
             shutdown,
             ..
         } = &*self.core;
-        // No transaction that began before the safe point can still be active on the primary.
+        // No transaction that began before the safe point can still be active on the primary, so the
+        // uncommitted writes of such transactions count as rolled back.
         staged::load(keyspaces, safe_point)?;
         gc.follow(keyspaces, safe_point, shutdown)?;
         staged::forget(&self.core)?;

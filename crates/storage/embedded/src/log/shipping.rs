@@ -98,8 +98,8 @@ impl StoreLog {
                         more,
                     });
                 }
-                // Start a new timeline. Its spool is empty, so the next iteration cannot fail in the same
-                // way.
+                // Discard the unreadable spool files and restart the log on a new timeline. The spool is then
+                // empty, so the next iteration cannot fail in the same way.
                 Err(error) => {
                     let _order = self.log.order.lock();
                     self.log
@@ -147,8 +147,8 @@ impl StoreLog {
         (*ingests == 0).then(|| BaseBackupReader::of(&self.core, self.end()))
     }
 
-    /// Records the timeline for which a base backup has been shipped. `None` means that there is no base
-    /// backup.
+    /// Records the timeline (a stretch of the log without gaps) for which a base backup has been shipped.
+    /// `None` means that there is no base backup.
     pub fn based(&self, timeline: Option<u64>) {
         let mut state = self.log.state.lock();
         state.has_base = timeline == Some(state.end.timeline);

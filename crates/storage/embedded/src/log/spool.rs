@@ -60,8 +60,9 @@ impl Spool {
         if place.file.metadata()?.len() < place.at {
             return Ok(None);
         }
-        // Keep non-batch records, because their changes were made before they were logged and they may have
-        // been shipped. Truncate at the first batch record, because that batch was never applied.
+        // Examine the records after the last applied batch. Keep records other than write batches, because
+        // their changes were made before they were logged and they may have been shipped. Truncate the file
+        // at the first write batch, because that batch was never applied.
         while let Some(place) = spool.place(end) {
             match place.read(1, place.file.metadata()?.len() - place.at) {
                 Ok(bytes) if !matches!(Record::take(&mut &bytes[..]), None | Some(Record::Batch(..))) => {
@@ -135,8 +136,8 @@ impl SpoolLocation {
         self.file.write_all_at(record, self.at)
     }
 
-    /// Reads as many whole records as fit in `wanted_bytes`, but at least one, from the next `there` bytes.
-    /// Checksums are not verified.
+    /// Reads as many whole records as fit in `wanted_bytes`, but at least one. `there` is the number of bytes
+    /// available at this location. Checksums are not verified.
     pub(super) fn read(&self, wanted_bytes: usize, there: u64) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; there.min(wanted_bytes.max(HEAD_BYTES) as u64) as usize];
         self.file.read_exact_at(&mut bytes, self.at)?;

@@ -24,8 +24,8 @@ pub(super) struct ObsoleteSsts {
 struct KeyspaceSstRefs {
     version: Option<u64>,
     current: Vec<Table>,
-    /// The replaced SSTs, each with a sequence number at which it was no longer part of the current tree
-    /// version.
+    /// The SSTs that compactions have replaced, each with a sequence number from which snapshots no longer
+    /// use it.
     retired: Vec<(SeqNo, Table)>,
 }
 

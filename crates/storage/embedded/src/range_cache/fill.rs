@@ -49,9 +49,9 @@ pub(super) fn read(
 ) -> Result<Option<Arc<CachedRows>>> {
     let thresholds = &keyspaces.thresholds;
     let mut pairs = KvBatch::with_capacity(thresholds.cache_range_rows, 2 * RANGE_BYTES);
-    // The cached rows are not valid below the safe point. A scan can continue in its snapshot after the safe
-    // point has passed its timestamp, and garbage collection may have removed every trace of a row that the
-    // scan still sees.
+    // Mark the cached rows as valid only from the GC safe point onwards. An older scan that is still running
+    // on its own snapshot must not use them, because garbage collection may have removed every trace of a row
+    // that the scan should see.
     let mut since = Timestamp(keyspaces.meta_u64(meta::GC_SAFE_POINT)?.unwrap_or(0));
     let mut end: Option<Arc<[u8]>> = limit.map(Arc::from);
     let mut decided: Option<Vec<u8>> = None;

@@ -155,8 +155,8 @@ async fn out_of_order_commit_invalidates_the_cached_range() {
     assert!(keyspace.cache.lookup(&stored, now).is_none());
 }
 
-/// A transaction that locks a key may read the row from the range cache as soon as no large transaction owns
-/// the key. A stale cached row would cause the large transaction's update to be lost.
+/// When a large transaction commits, another transaction can immediately lock one of its keys and read the
+/// row from the range cache. A stale cached row would cause the large transaction's update to be lost.
 #[tokio::test]
 async fn cache_is_cleared_before_a_large_transaction_appears_committed() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! The cursor that a scan uses to iterate over one segment.
+//! The cursor that a scan uses to iterate over one segment, which is the part of its key range in one
+//! keyspace.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -61,7 +62,8 @@ impl Cursor {
         Ok(cursor)
     }
 
-    /// Opens a forward iterator over the segment's entries, starting at `from`.
+    /// Opens a forward iterator over the entries of `segment` (the part of a key range in one keyspace),
+    /// starting at `from`.
     pub(super) fn entries(
         &self,
         keyspaces: &Keyspaces,
@@ -132,9 +134,9 @@ fn backward(keyspaces: &Keyspaces, snapshot: &Snapshot, segment: &Segment) -> Re
     Ok((!is_empty).then(|| snapshot.range(&segment.keyspace.inner, range)))
 }
 
-/// Finds a key that is a proper prefix of `end`, and returns the greatest entry that the key could have. Such
-/// a key is below `end`, but its entries can sort after `end`. Because keys are prefix-free, only the first
-/// entry at or after `end` needs checking.
+/// Finds an existing key that is a proper prefix of the bound `end`, and returns that key with the greatest
+/// possible timestamp suffix. Such a key is below `end`, but its versions can sort after `end`. No key is a
+/// prefix of another key, so only the first entry at or after `end` needs checking.
 fn key_below(
     keyspaces: &Keyspaces,
     snapshot: &Snapshot,

@@ -255,7 +255,8 @@ impl BlockEntryIter {
         let interval = self.restarts.interval;
         let mut place = BlockPosition {
             at,
-            // This is zero if the entry is a restart point.
+            // `left` counts the entries before the next restart point, so it is zero if the entry at `at` is
+            // itself a restart point.
             left: (self.place.left + 1) % interval,
             ..self.place
         };

@@ -10,7 +10,7 @@ use ilmenite_store::{KvBatch, Timestamp};
 pub(crate) struct RowCopyOptions<'r> {
     /// The partition prefix, which is prepended to each key.
     pub prefix: &'r [u8],
-    /// The exclusive end bound, as a stored key.
+    /// The exclusive end bound, without the table or index prefix.
     pub end: Option<&'r [u8]>,
     pub key_only: bool,
     /// The maximum number of rows to add, and the batch size in bytes at which copying stops.
@@ -44,8 +44,8 @@ impl SstIter {
             }
             None => wanted.prefix,
         };
-        // Comparing whole entries is safe, because an entry before the end bound has a key before that bound
-        // too.
+        // The limit can be compared with whole entry keys, because if a key with its timestamp suffix is
+        // below the limit, the key alone is too.
         let limit = self.bound.as_deref().into_iter().chain(wanted.end).min();
         let (most_rows, most_bytes) = (before.saturating_add(wanted.rows), wanted.batch_bytes);
         let key_only = wanted.key_only;
@@ -56,8 +56,8 @@ impl SstIter {
         let mut seen: Option<Timestamp> = None;
         lead.pass_while(limit, |data, item| {
             let shared = &data[item.prefix.0..item.prefix.1];
-            // An entry that shares its whole stored key with an earlier entry is an older version of that
-            // key.
+            // If only the timestamp suffix differs from the prefix shared with an earlier entry, this entry
+            // is an older version of the same key, so stop copying.
             let rest = format::split(&data[item.rest.0..item.rest.1]).filter(|(rest, _)| !rest.is_empty());
             let value = format::decode_value(&data[item.value.0..item.value.1]).flatten();
             let (Some((rest, ts)), Some(value)) = (rest, value) else {

@@ -41,7 +41,7 @@ impl SourceIter {
         }
     }
 
-    /// Returns the buffer that the offsets of the last returned item refer to.
+    /// Returns the buffer that holds the key and value of the last returned item, which stores only offsets.
     #[inline]
     fn data(&self) -> &[u8] {
         match self {
@@ -52,8 +52,8 @@ impl SourceIter {
 }
 
 impl Source {
-    /// Creates a source for the part of a sorted run that is within `reach`. Returns `None` if that part is
-    /// empty.
+    /// Creates a merge input for the part of a sorted run that is within the bounds `reach`. Returns `None`
+    /// if that part is empty.
     pub(super) fn of_tables(
         run: Run,
         tree: &AnyTree,
@@ -84,8 +84,8 @@ impl Source {
         Source::new(SourceIter::Blocks(Box::new(blocks)), seqno)
     }
 
-    /// Creates a source for the part of a memtable that is within `reach`. Returns `None` if that part is
-    /// empty.
+    /// Creates a merge input for the part of a memtable that is within the bounds `reach`. Returns `None` if
+    /// that part is empty.
     pub(super) fn of_memtable(
         memtable: Arc<Memtable>,
         reach: ReadBounds<'_>,
@@ -216,8 +216,8 @@ pub(super) fn is_joined(key: &[u8], prefix: &[u8], rest: &[u8]) -> bool {
 
 /// The maximum number of memtable entries copied in one chunk during a sequential read.
 const MAX_AHEAD: usize = 64;
-/// The growth factor between consecutive chunks. Each chunk starts with a skip list search, which costs more
-/// than copying a dozen entries.
+/// The factor by which each chunk of entries copied from a memtable is larger than the previous chunk. Each
+/// chunk starts with a skip list search, which costs more than copying a dozen entries.
 const AHEAD_GROWTH: usize = 8;
 
 /// An iterator over a memtable. It copies entries in chunks, because the memtable changes concurrently.
@@ -226,8 +226,8 @@ struct MemtableIter {
     /// The position after which the next chunk starts: the last copied entry, or a position just before the
     /// seek target.
     behind: (Vec<u8>, SeqNo),
-    /// The end hint of the read (see `ReadBounds`). It avoids scanning the millions of invisible entries that
-    /// a concurrent bulk load may have added after the range.
+    /// The key at which copying can stop (see `ReadBounds::end`). It avoids scanning the millions of
+    /// invisible entries that a concurrent bulk load may have added after the range.
     end: Option<UserKey>,
     ahead: usize,
     /// Whether the last chunk reached the end. Entries that were added there since then are newer than the
@@ -304,7 +304,8 @@ impl MemtableIter {
 struct Blocks {
     tree: TreeId,
     files: Files,
-    /// The block cache admission state of a long scan. It is `None` for other reads.
+    /// The state that lets a long scan cache its blocks only while the block cache has free space. It is
+    /// `None` for other reads.
     long: Option<CacheAdmission>,
     run: Run,
     /// The indexes of the run's SSTs that remain to be read.
@@ -391,8 +392,8 @@ impl Blocks {
                 let mut entries = BlockEntryIter::new(block, open.file.table.global_seqno());
                 match self.in_a_row {
                     0 => entries.seek(&self.from),
-                    // Do not prefetch the second block, because a short range may extend only slightly into
-                    // it.
+                    // Prefetch whole blocks into the CPU cache only from the third consecutive block on,
+                    // because a short range may extend only slightly into the second.
                     1 => {}
                     _ => entries.fetch_all(),
                 }

@@ -21,7 +21,8 @@ use super::{PieceStatus, StagedPiece, rows};
 use crate::core::Core;
 use ilmenite_store::{Error, KeyRange, PendingIngestScan, PendingIngests, Result, Timestamp};
 
-/// Activates a pending ingest. From then on, conflicting writers wait for it to end, and ingests can join it.
+/// Activates a pending ingest, whose data stays invisible until a commit publishes it. From then on,
+/// conflicting writers wait for it to end, and `Store::ingest` can add data at its timestamp.
 fn go_on(core: &Core, ts: Timestamp, open: OpenPendingIngest) -> Result<()> {
     core.transactions.locks.try_lock(ts, &end_key(ts))?;
     core.keyspaces.staged.change(|pieces| {
@@ -33,7 +34,8 @@ fn go_on(core: &Core, ts: Timestamp, open: OpenPendingIngest) -> Result<()> {
     Ok(())
 }
 
-/// Reactivates the pending ingests whose pieces were loaded when the store was opened.
+/// Reactivates the pending (unpublished) ingests that were still open when the store was last closed or
+/// crashed.
 pub(crate) fn resume(core: &Core) -> Result<()> {
     let known = core.keyspaces.staged.current().1.unwrap_or_default();
     for ts in &known.open {
@@ -46,15 +48,16 @@ pub(crate) fn resume(core: &Core) -> Result<()> {
     Ok(())
 }
 
-/// Returns the piece of the pending ingest at `ts`, or `Aborted` if the ingest is no longer open.
+/// Returns the registry entry of the pending ingest at `ts`, or `Aborted` if the ingest has been published or
+/// abandoned.
 fn open_piece(core: &Core, ts: Timestamp) -> Result<StagedPiece> {
     let piece = core.keyspaces.staged.piece(ts);
     let piece = piece.filter(|piece| piece.txn == ts && piece.fate == PieceStatus::Open);
     piece.ok_or_else(|| ended(ts))
 }
 
-/// Returns an error unless the pending ingest at `ts` was opened for this partition. Only the declared
-/// partitions are tracked and cleaned up.
+/// Returns an error unless the pending ingest at `ts` declared this table or index prefix when it was opened.
+/// Only data under the declared prefixes is tracked and cleaned up.
 pub(crate) fn check_partition(core: &Core, ts: Timestamp, partition: &[u8]) -> Result<()> {
     let partitions = open_piece(core, ts)?.partitions;
     match partitions.binary_search_by(|known| known[..].cmp(partition)) {
@@ -123,11 +126,12 @@ impl PendingIngests for Core {
             return Err(Error::Unavailable(said));
         }
         self.transactions.end(ts);
-        // Rewrite the piece's row only once, before a sweep can shrink its partition list. A replica sweeps
-        // the partitions named in the row, regardless of which are already swept here.
+        // Rewrite the ingest's metadata row only on the first call. Garbage collection later removes cleaned
+        // tables and indexes from the in-memory list, but the row must keep the full list, because a replica
+        // uses it for its own cleanup.
         if let Some(piece) = piece.filter(|piece| piece.txn == ts && piece.fate == PieceStatus::RolledBack) {
-            // Assign the piece to a timestamp at which no transaction begins (see `Oracle::piece_timestamp`),
-            // so that it can never be committed.
+            // Reassign the ingested data to a start timestamp that no transaction has (see
+            // `Oracle::piece_timestamp`), so that it can never be committed.
             let nobody = ts.next();
             rows::write(self, ts, nobody, &piece.partitions).await?;
             self.keyspaces.staged.change(|pieces| {

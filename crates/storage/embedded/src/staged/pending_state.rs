@@ -1,4 +1,5 @@
-//! The in-memory state of open pending ingests. See `pending`.
+//! The in-memory state of open pending ingests, whose data stays invisible until a commit publishes it. See
+//! `pending`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +10,8 @@ use parking_lot::Mutex;
 use super::{PieceRegistry, PieceStatus};
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
-/// The process's state for open pending ingests, in addition to their entries in the piece registry.
+/// The in-memory state of the pending ingests, whose data stays invisible until a commit publishes it. Their
+/// commit status is tracked separately, in `PieceRegistry`.
 #[derive(Default)]
 pub(crate) struct PendingIngestTable {
     /// A mutex that is held while the metadata row of a pending ingest is written.
@@ -19,7 +21,8 @@ pub(crate) struct PendingIngestTable {
 }
 
 pub(super) struct OpenPendingIngest {
-    /// The token that shows that versions may still be added. See `StagedPiece::writing`.
+    /// A token that the ingest's writer threads share. While it is alive, garbage collection assumes that
+    /// versions may still be added. See `StagedPiece::writing`.
     pub writing: Arc<()>,
     /// The key range ingested so far in each partition. `None` means that the ranges are unknown, because the
     /// ingest was opened before this process started.
@@ -27,8 +30,9 @@ pub(super) struct OpenPendingIngest {
 }
 
 impl PendingIngestTable {
-    /// Returns the token that an ingest at `ts` must hold while it writes, or `None` if `ts` is not a pending
-    /// timestamp. Returns `Aborted` if the pending ingest has ended.
+    /// Returns the token that a writer must hold while it adds data to the pending ingest at `ts`, or `None`
+    /// if there is no pending ingest at `ts`. Returns `Aborted` if that ingest has been published or
+    /// abandoned.
     pub(crate) fn join(&self, staged: &PieceRegistry, ts: Timestamp) -> Result<Option<Arc<()>>> {
         let open = self.open.lock().get(&ts).map(|open| open.writing.clone());
         match staged.piece(ts).map(|piece| piece.fate) {

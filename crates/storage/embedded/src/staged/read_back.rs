@@ -34,11 +34,12 @@ pub(super) struct EmbeddedReadBack {
     keyspaces: Arc<Keyspaces>,
     ts: Timestamp,
     view: View,
-    /// The remaining segments. The first segment is being read.
+    /// The parts of the key range that remain to be read, each within one keyspace. The first part is being
+    /// read.
     segments: VecDeque<Segment>,
-    /// The iterator over the first segment, positioned at an entry that has not been processed yet.
+    /// The iterator over the first of `segments`, positioned at an entry that has not been processed yet.
     entries: Option<EntryIter>,
-    /// The ingested keys that other transactions still had locked when the wait ended.
+    /// The ingested keys that other transactions still had locked after the wait for their locks timed out.
     held: BTreeSet<Bytes>,
     _compactions_wait: IngestPriorityGuard,
 }
@@ -46,12 +47,13 @@ pub(super) struct EmbeddedReadBack {
 /// The state accumulated while scanning the versions of one key, newest first.
 #[derive(Default)]
 struct KeyVersionState {
-    /// The stored key. It is empty until a version at or after the pending timestamp is found.
+    /// The key as encoded in fjall. It is empty until a version at or after the pending ingest's timestamp is
+    /// found.
     key: Vec<u8>,
     /// Whether the pending ingest wrote this key. If so, the key's pair is the last pair in the batch.
     is_ingested: bool,
-    /// Whether the key was written after the pending timestamp, or has a staged write from another active
-    /// transaction.
+    /// Whether the key was written after the pending ingest's timestamp, or has an uncommitted write from
+    /// another active transaction.
     is_contested: bool,
     /// Whether the newest committed version has been found, and its value unless it is a delete marker.
     is_decided: bool,
@@ -59,7 +61,8 @@ struct KeyVersionState {
 }
 
 impl KeyVersionState {
-    /// Finishes the current key: reports a conflict if the ingested key is not free, and resets the state.
+    /// Finishes the current key and resets the state. Reports a conflict if the key was ingested and also has
+    /// a committed value, a competing write, or a lock of another transaction.
     #[inline]
     fn end(&mut self, batch: &KvBatch, held: &BTreeSet<Bytes>, clashes: &mut Vec<IngestConflict>) {
         let committed = self.committed.take();
@@ -94,7 +97,8 @@ impl EmbeddedReadBack {
         })
     }
 
-    /// Reads all versions of the next keys in the first segment. Returns whether the segment has more keys.
+    /// Reads all versions of the next keys in the current keyspace. Returns whether the range has more keys
+    /// in that keyspace.
     fn read(&mut self, batch: &mut KvBatch, clashes: &mut Vec<IngestConflict>) -> Result<bool> {
         let (keyspaces, segment, times) = (&self.keyspaces, &self.segments[0], &self.view.times);
         let map_error = |e| keyspaces.map_error(e);
@@ -132,8 +136,9 @@ impl EmbeddedReadBack {
                 if batch.bytes() >= BATCH_BYTES || passed > BATCH_ENTRIES {
                     return Ok(true);
                 }
-                // Skip keys with no version at or after the pending timestamp, which is true of most existing
-                // keys. Also check the start bound, because it need not be a real key (see `Cursor`).
+                // Skip keys with no version at or after the pending ingest's timestamp, which is true of most
+                // existing keys. Also skip keys below the start bound, because their timestamp suffix can
+                // make them sort after it (see `Cursor`).
                 if place >= self.ts && *key >= *segment.start {
                     of_key.key.extend_from_slice(key);
                 }

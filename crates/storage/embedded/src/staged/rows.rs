@@ -1,5 +1,6 @@
-//! Persists staged pieces across restarts. Each piece has a metadata row that is written before its versions,
-//! and each committed transaction has a commit row.
+//! Persists pieces (sets of writes that a large transaction stores before it commits) across restarts. Each
+//! piece has a metadata row that is written before its versions, and each committed transaction has a commit
+//! row.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -16,12 +17,13 @@ use crate::meta;
 use ilmenite_store::format::Format;
 use ilmenite_store::{Error, Result, Timestamp};
 
-/// The format version of a directory that has had staged pieces. Older releases must not open such a
-/// directory, because they would treat staged versions as committed.
+/// The format version of a directory in which a transaction has ever stored writes before committing.
+/// Programs that support only format 1 must not open such a directory, because they would treat uncommitted
+/// versions as committed.
 pub(crate) const FORMAT_WITH_PIECES: u32 = 2;
 
-/// Encodes a piece's metadata row: the start timestamp `txn`, followed by each partition prefix with a
-/// one-byte length before it.
+/// Encodes the metadata row of a piece (a set of staged writes): the transaction's start timestamp `txn`,
+/// followed by each table or index prefix with a one-byte length before it.
 fn piece_row(txn: Timestamp, partitions: &[Bytes]) -> Vec<u8> {
     let mut row = txn.0.to_be_bytes().to_vec();
     for prefix in partitions {
@@ -51,14 +53,14 @@ fn commit_key(txn: Timestamp) -> Vec<u8> {
     [meta::STAGED_COMMIT, &txn.0.to_be_bytes()].concat()
 }
 
-/// Decodes the timestamp that follows `prefix` in the key of a piece row or commit row.
+/// Decodes the timestamp that follows `prefix` in the key of a metadata row of a large transaction.
 fn timestamp_of(key: &[u8], prefix: &[u8]) -> Option<Timestamp> {
     let bytes: [u8; 8] = key.strip_prefix(prefix)?.try_into().ok()?;
     Some(Timestamp(u64::from_be_bytes(bytes)))
 }
 
-/// Registers a piece in memory and on disk. Versions may be written at the piece's timestamp only after this
-/// returns.
+/// Registers a piece (a set of writes stored before the commit) in memory and on disk. Versions may be
+/// written at the piece's timestamp only after this returns.
 pub(super) async fn add(
     core: &Core,
     ts: Timestamp,
@@ -73,13 +75,14 @@ pub(super) async fn add(
         writing: Arc::downgrade(writing),
     };
     core.keyspaces.staged.change(|pieces| pieces.insert(ts, piece));
-    // Reject a transaction that began before the safe point, because replicas and `forget` assume that such a
-    // transaction has ended.
+    // Reject a transaction that began before the GC safe point, because replicas and the cleanup in `forget`
+    // assume that such a transaction has ended.
     core.gc.check_held(txn)?;
     write(core, ts, txn, partitions).await
 }
 
-/// Durably writes the piece's metadata row and upgrades the directory's format version.
+/// Durably writes the metadata row of the piece (set of staged writes) at `ts`, and upgrades the directory's
+/// format version.
 pub(super) async fn write(core: &Core, ts: Timestamp, txn: Timestamp, partitions: &[Bytes]) -> Result<()> {
     let row = piece_row(txn, partitions);
     let format = Format::of_this_program(FORMAT_WITH_PIECES).encode().to_vec();
@@ -89,24 +92,25 @@ pub(super) async fn write(core: &Core, ts: Timestamp, txn: Timestamp, partitions
         key,
         value: Some(value),
     });
-    // Sync the row first, because the SSTs with the piece's versions become durable independently of the
-    // journal.
+    // Sync the metadata row before any staged version is written. SSTs become durable independently of the
+    // journal, and after a crash, versions without this row would look committed.
     let request = WriteRequest::of_rows(rows.into(), true, Box::new(|_, _| ()));
     commit::submit(core, request).await?;
     Ok(())
 }
 
-/// A guard for the in-progress commit of a transaction with staged pieces.
+/// A guard for the in-progress commit of a transaction that stored some of its writes in advance.
 pub(crate) struct StagedCommit {
     keyspaces: Arc<Keyspaces>,
     txn: Timestamp,
-    /// The status that the pieces get if the commit is rejected.
+    /// The status that the transaction's staged writes get if the commit is rejected.
     refused: PieceStatus,
     applied: bool,
 }
 
 impl StagedCommit {
-    /// Marks the transaction's pieces as committing. Returns `None` if the transaction has no open pieces.
+    /// Marks the transaction's staged writes as committing. Returns `None` if the transaction has no
+    /// uncommitted staged writes.
     pub(crate) fn begin(keyspaces: &Arc<Keyspaces>, txn: Timestamp) -> Option<StagedCommit> {
         let has_pieces = keyspaces
             .staged
@@ -127,13 +131,13 @@ impl StagedCommit {
         Ok(commit)
     }
 
-    /// Returns the metadata rows that commit the pieces. They are written atomically with the transaction's
-    /// remaining writes.
+    /// Returns the metadata rows that mark the transaction's staged writes as committed. They are written
+    /// atomically with the transaction's remaining writes.
     pub(crate) fn rows(&self, commit_ts: Timestamp) -> Vec<(Vec<u8>, Vec<u8>)> {
         let mut rows = vec![(commit_key(self.txn), commit_ts.0.to_be_bytes().to_vec())];
         let known = self.keyspaces.staged.current().1.unwrap_or_default();
-        // Detach the pieces of failed statements from the transaction, so that the commit row does not apply
-        // to them.
+        // The commit row commits every set of staged writes that names this transaction as its owner. Clear
+        // the owner of the sets that failed statements wrote, so that they stay rolled back.
         let undone = known
             .pieces
             .iter()
@@ -144,16 +148,17 @@ impl StagedCommit {
         rows
     }
 
-    /// Marks the pieces as committed. It must be called after the commit row is written and before
-    /// `commit_ts` becomes visible to readers.
+    /// Marks the transaction's staged writes as committed in memory. It must be called after the commit row
+    /// is written and before `commit_ts` becomes visible to readers.
     pub(crate) fn applied(mut self, commit_ts: Timestamp) {
         self.end(PieceStatus::Committed(commit_ts));
     }
 
     fn end(&mut self, fate: PieceStatus) {
         self.applied = true;
-        // Clear the range caches atomically with the status change. A transaction that finds a key free to
-        // lock must not read a stale cached row, and later cache fills will see the new status.
+        // Clear the range caches atomically with marking the staged writes as committed. Other transactions
+        // can lock these keys from then on, and must not read stale cached rows. Rows that are cached later
+        // include the committed writes.
         let drop_copies = |partitions: &[Bytes]| {
             let written = partitions
                 .iter()
@@ -176,7 +181,7 @@ impl Drop for StagedCommit {
         match self.keyspaces.meta_u64(&commit_key(self.txn)) {
             Ok(None) => self.end(self.refused),
             Ok(Some(commit_ts)) => self.end(PieceStatus::Committed(Timestamp(commit_ts))),
-            // The pieces stay invisible until the store is reopened.
+            // The outcome is unknown, so the staged writes stay invisible until the store is reopened.
             Err(e) => {
                 tracing::error!(error = %e, txn = %self.txn, "cannot determine whether a large transaction committed; its writes stay invisible until \
                  the store is reopened")
@@ -185,8 +190,9 @@ impl Drop for StagedCommit {
     }
 }
 
-/// Loads the stored pieces. An uncommitted piece is treated as rolled back, unless it is a pending ingest or
-/// its transaction began at or after `open_from`.
+/// Loads the metadata of all pieces (sets of writes stored before their transactions committed). An
+/// uncommitted piece is treated as rolled back, unless it is a pending ingest or its transaction began at or
+/// after `open_from`.
 ///
 /// When a store is opened, only pending ingests remain active. On a replica, recent transactions may still be
 /// active on the primary.
@@ -225,8 +231,9 @@ pub(crate) fn load(keyspaces: &Keyspaces, open_from: Timestamp) -> Result<()> {
     Ok(())
 }
 
-/// Unregisters pieces that no reader needs: pieces committed at or before the safe point, and rolled-back
-/// pieces that have no versions left and whose transaction began before the safe point.
+/// Removes the metadata of pieces (sets of staged writes) that no reader needs: pieces committed at or before
+/// the GC safe point, and rolled-back pieces that have no versions left and whose transaction began before
+/// the safe point.
 pub(crate) fn forget(core: &Core) -> Result<()> {
     let keyspaces = &core.keyspaces;
     let Some(known) = keyspaces.staged.current().1 else {
@@ -238,8 +245,9 @@ pub(crate) fn forget(core: &Core) -> Result<()> {
         PieceStatus::Committed(commit_ts) => commit_ts <= safe_point,
         PieceStatus::RolledBack => {
             let is_there = |prefix: &Bytes| keyspaces.lookup(prefix).is_some();
-            // Keep the piece while its transaction can still commit, because the commit must tell replicas to
-            // exclude the piece.
+            // Keep the metadata of rolled-back writes while their transaction can still commit. Replicas may
+            // still have these writes, and the commit must list them so that replicas do not treat them as
+            // committed.
             piece.txn < safe_point
                 && piece.writing.strong_count() == 0
                 && !piece.partitions.iter().any(is_there)
@@ -253,9 +261,9 @@ pub(crate) fn forget(core: &Core) -> Result<()> {
     let mut batch = keyspaces.db.batch();
     for (ts, piece) in &done {
         batch.remove(&keyspaces.meta, piece_key(**ts));
-        // All committed pieces of a transaction are removed together, so the commit row can go too. A
-        // rolled-back piece must not remove the commit row, because its transaction may be committing right
-        // now.
+        // The metadata of all committed writes of a transaction is removed together, so its commit row can be
+        // removed too. Do not remove the commit row for rolled-back writes, because they may come from a
+        // failed statement of a transaction that is committing right now.
         if let PieceStatus::Committed(_) = piece.fate {
             batch.remove(&keyspaces.meta, commit_key(piece.txn));
         }

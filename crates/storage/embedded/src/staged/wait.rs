@@ -11,7 +11,7 @@ use crate::locks::AcquiredLocks;
 use crate::read;
 use ilmenite_store::{Error, Result, Timestamp};
 
-/// Returns the internal key that a large transaction locks from its first piece until it ends. Other
+/// Returns the internal key that a large transaction locks from its first staged write until it ends. Other
 /// transactions wait for its end by locking this key, which cannot collide with a user key.
 pub(super) fn end_key(txn: Timestamp) -> Bytes {
     [b"\0transaction/", &txn.0.to_be_bytes()[..]].concat().into()

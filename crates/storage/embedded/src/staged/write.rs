@@ -1,5 +1,5 @@
-//! Writes the staged pieces of a large transaction. Each piece is checked for conflicts like a commit,
-//! registered, and then ingested at a timestamp below all later writes.
+//! Writes the pieces of a large transaction, which are sets of writes stored before the commit. Each piece is
+//! checked for conflicts like a commit, registered, and then ingested at a timestamp below all later writes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,15 +24,17 @@ use ilmenite_store::{
 
 /// The approximate size of each batch passed to the ingest.
 const BATCH_BYTES: usize = 1 << 20;
-/// The number of level 0 SSTs in a keyspace at which the next piece waits for compaction, for a limited time.
-/// fjall stalls all writers at 20.
+/// The number of level 0 SSTs in a keyspace at which a large transaction waits for compaction, for a limited
+/// time, before it stages more writes. fjall stalls all writers at 20.
 const MAX_SMALL_TABLES: usize = 10;
 
-/// The writer of a large transaction's staged pieces, as returned by `Store::stage`.
+/// The handle through which a large transaction stores writes before it commits, as returned by
+/// `Store::stage`.
 pub(crate) struct EmbeddedStage {
     core: Arc<Core>,
     start_ts: Timestamp,
-    /// The timestamp of each piece, or `None` for a `write` call that staged no versions.
+    /// For each `write` call, the timestamp at which its versions are stored, or `None` if it stored no
+    /// versions.
     pieces: Vec<Option<Timestamp>>,
     kept_locks: ahash::AHashSet<Bytes>,
 }
@@ -47,7 +49,8 @@ impl EmbeddedStage {
         }
     }
 
-    /// Registers a new piece and returns its timestamp. The transaction must already own the piece's keys.
+    /// Registers a new piece (a set of staged writes) and returns its timestamp. The transaction must already
+    /// have locked the piece's keys.
     async fn begin_piece(&mut self, partitions: &[Bytes], writing: &Arc<()>) -> Result<Timestamp> {
         let end = [end_key(self.start_ts)];
         let locks = &self.core.transactions.locks;
@@ -61,7 +64,7 @@ impl EmbeddedStage {
         Ok(ts)
     }
 
-    /// Ingests a piece's mutations for one partition.
+    /// Ingests the mutations that a large transaction stages for one table or index.
     async fn ingest(
         &self,
         ts: Timestamp,
@@ -120,15 +123,15 @@ impl StagedWrites for EmbeddedStage {
         core.check_space(purpose)?;
         let keyspaces = &core.keyspaces;
         let is_small = |m: &Mutation| keyspaces.partition_of(&m.key).is_empty();
-        // Keys outside any partition are few. They are not staged, but returned to the caller to stay in
-        // memory.
+        // Keys that belong to no table or index are few. They are returned to the caller, which keeps them in
+        // memory until the commit.
         let (small, mutations): (Vec<_>, Vec<_>) = mutations.into_iter().partition(is_small);
         if mutations.is_empty() {
             self.pieces.push(None);
             return Ok(small);
         }
-        // Mutations without a check need no commit lock, because the transaction has already locked their
-        // keys or the rows that they belong to.
+        // Lock only the keys that need a conflict check. For the other mutations, the transaction has already
+        // locked their keys or the rows that they belong to.
         let checked = mutations.iter().filter(|m| m.check != Check::None);
         let locks = &core.transactions.locks;
         let held = locks
@@ -143,8 +146,8 @@ impl StagedWrites for EmbeddedStage {
 
         let of_one =
             |a: &Mutation, b: &Mutation| keyspaces.partition_of(&a.key) == keyspaces.partition_of(&b.key);
-        // Copy the prefixes. A piece stays registered long after its commit, and a slice of a key would keep
-        // the key's whole shared buffer alive.
+        // Copy the prefixes. They stay in the registry of staged writes long after the commit, and a slice of
+        // a key would keep the key's whole shared buffer alive.
         let partitions: Vec<Bytes> = mutations
             .chunk_by(of_one)
             .map(|of| Bytes::copy_from_slice(keyspaces.partition_of(&of[0].key)))
@@ -154,7 +157,8 @@ impl StagedWrites for EmbeddedStage {
         for (prefix, of) in partitions.iter().zip(mutations.chunk_by(of_one)) {
             self.ingest(ts, prefix, of, purpose, &writing).await?;
         }
-        // The locks can be released, because competing writers now find the staged versions.
+        // The locks can be released, because a competing writer now finds the uncommitted versions and waits
+        // for this transaction to end.
         drop(held);
         let keys = mutations.into_iter().map(|m| m.key);
         let keys: Vec<Bytes> = keys.filter(|key| !self.kept_locks.contains(key)).collect();

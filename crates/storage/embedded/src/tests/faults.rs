@@ -265,8 +265,8 @@ async fn interrupted_store_creation_is_restarted() {
     assert_eq!(s.get(b"a", ts).await.unwrap(), Some(b("1")));
 }
 
-/// For commits made after the last watermark update, the batch marks in the journal show which batches were
-/// synced.
+/// The watermark file does not cover the most recent commits. For those, the batch numbers in the journal
+/// show which batches were synced.
 #[tokio::test]
 async fn journal_corruption_is_distinguished_from_a_torn_last_write() {
     let dir = tempfile::tempdir().unwrap();
@@ -354,8 +354,9 @@ async fn full_disk_is_reported_before_anything_is_written() {
     assert_eq!(s.get(b"a", now).await.unwrap(), Some(b("1")), "reads go on");
     drop(s);
 
-    // Deletes may use half of the reserve. System rows may use more, because they are needed to report the
-    // problem.
+    // Make the free space three quarters of the disk reserve, so that table writes are rejected. Deletes and
+    // writes of system rows, which are needed to report the problem, may use part of the reserve and still
+    // succeed.
     let fs = rustix::fs::statvfs(&path).unwrap();
     let nearly_full = EmbeddedOptions {
         reserve_disk_bytes: fs.f_bavail * fs.f_frsize / 3 * 4,

@@ -42,9 +42,9 @@ enum Op {
         keys: Vec<u8>,
         back: usize,
     },
-    /// A large transaction that is staged in pieces, with reads by other transactions after each piece. The
-    /// last piece is undone if `undone` is set. The transaction commits if `commits` is set, and otherwise
-    /// rolls back.
+    /// A large transaction that stores its writes in several sets (pieces) before it ends, with reads by
+    /// other transactions after each piece. The last piece is undone if `undone` is set. The transaction
+    /// commits if `commits` is set, and otherwise rolls back.
     Large {
         pieces: Vec<Vec<(u8, Option<u8>)>>,
         undone: bool,
@@ -135,7 +135,8 @@ async fn step(dir: &tempfile::TempDir, store: &mut Option<EmbeddedStore>, model:
                 ts,
             };
             s.set_gc_hold(hold).await.unwrap();
-            // Let the clock pass the hold's millisecond, so that the hold determines the safe point.
+            // The safe point has millisecond granularity. Let the clock pass the GC hold's timestamp, so that
+            // the hold and not the clock limits the safe point.
             tokio::time::sleep(Duration::from_millis(2)).await;
             s.run_gc().unwrap();
             model.safe_point = s.gc_safe_point().await.unwrap();
@@ -201,7 +202,8 @@ async fn write_large(
 ) {
     let start_ts = s.begin_timestamp().await.unwrap();
     let mut stage = s.stage(start_ts, false).unwrap();
-    // For each piece, the writes that were staged and the mutations that stay in memory until the commit.
+    // For each `StagedWrites::write` call, the writes that were stored and the mutations that stay in memory
+    // until the commit.
     let mut written: Vec<(Writes, Vec<Mutation>)> = Vec::new();
     for pairs in pieces {
         let mut unique: Writes = pairs
@@ -297,8 +299,9 @@ async fn ingest_keys(s: &EmbeddedStore, model: &mut Model, partition: u8, keys: 
         .iter()
         .any(|(began, commit_ts)| (*began..*commit_ts).contains(&ts))
     {
-        // Skip this case, because an index is never ingested while large transactions write to it. See
-        // `Transaction::keep_in_memory`.
+        // Skip an ingest whose timestamp is between a large transaction's start and commit. This cannot
+        // happen in production, because a transaction that writes to an index being built keeps its writes in
+        // memory. See `Transaction::keep_in_memory`.
         return;
     }
     if ts < model.safe_point {

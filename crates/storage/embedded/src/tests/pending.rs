@@ -144,8 +144,8 @@ async fn abandoned_ingest_cannot_be_reopened_and_is_garbage_collected() {
     assert_eq!(s.run_gc().unwrap(), 2);
     assert!(keys_now(&s).await.is_empty());
 
-    // Abandoning again after a sweep must not change the piece's row, because a replica that has not swept
-    // yet needs its partition list.
+    // Abandoning the ingest again after garbage collection must not change its metadata row, because a
+    // replica that has not collected garbage yet needs the row's list of tables and indexes.
     let ts = begin(&s).await;
     add(&s, ts, &["pA1"]).await;
     pending(&s).abandon(ts).await.unwrap();

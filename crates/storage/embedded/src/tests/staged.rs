@@ -47,8 +47,8 @@ pub(super) async fn lock(
     s.lock(request).await
 }
 
-/// Waits until a rolled-back piece can be swept. Its writer thread must have exited, which can happen shortly
-/// after the write returns.
+/// Waits until garbage collection can remove the rolled-back staged writes. Their writer thread must have
+/// exited, which can happen shortly after the write returns.
 pub(super) async fn until_garbage(s: &EmbeddedStore) {
     let began = std::time::Instant::now();
     while s.core.keyspaces.staged.garbage(b"pA").is_empty() {
@@ -172,8 +172,8 @@ async fn sweep_of_a_dropped_keyspace_does_not_affect_its_replacement() {
     assert_eq!(s.get(b"pA1", s.timestamp().await.unwrap()).await.unwrap(), None);
 }
 
-/// The commit must detach an undone piece even if it was already swept, because a replica may still have the
-/// piece's versions and relies on the metadata rows.
+/// A commit must record which staged writes were undone, even if garbage collection has already removed them.
+/// A replica may still have those versions and would otherwise treat them as committed.
 #[tokio::test]
 async fn commit_detaches_an_undone_piece_that_was_already_swept() {
     let dir = tempfile::tempdir().unwrap();

@@ -86,8 +86,8 @@ impl TwoPhase {
                     reason: ConflictReason::PessimisticRetry,
                 }
             };
-            // If the transaction already holds a lock on the key, no version can be newer than that lock's
-            // `for_update_ts`.
+            // If the transaction already holds a lock on the key, versions up to that lock's `for_update_ts`
+            // are not conflicts, so use the later of the two timestamps.
             let since = own.as_ref().map_or(request.for_update_ts, |own| {
                 own.for_update_ts.max(request.for_update_ts)
             });
@@ -135,8 +135,8 @@ impl TwoPhase {
         Ok(results)
     }
 
-    /// Acquires all the keys in the lock table. While it waits for one key, it releases the keys that have no
-    /// lock in the index yet.
+    /// Acquires all the keys in the lock table. While it waits for one key, it releases the keys that this
+    /// request has acquired but not yet recorded as pessimistic locks.
     async fn wait_for_all(&self, request: &PessimisticLock, holds: &HeldKeys) -> TxnResult<()> {
         let start_ts = request.start_ts;
         let began = Instant::now();
@@ -173,8 +173,8 @@ impl TwoPhase {
                     return Err(TxnError::Locked(lock.into()));
                 }
                 if holder == start_ts || request.wait.is_zero() {
-                    // Another request holds the key briefly. It will soon either add a lock to the index or
-                    // release the key, so retry.
+                    // Another request holds the key briefly. It will soon either record a prewrite or
+                    // pessimistic lock for the key or release the key, so retry.
                     tokio::time::sleep(BUSY_PAUSE).await;
                     self.check_busy(began, request.wait)?;
                     continue 'again;
@@ -195,8 +195,8 @@ impl TwoPhase {
                     }
                     Err(Error::LockTimeout { holder, .. }) => {
                         let Some(lock) = self.index().get(key) else {
-                            // The lock was just released, or its new holder has not yet added it to the
-                            // index, so retry.
+                            // The lock was just released, or its new holder has not yet recorded it in
+                            // `LockIndex`, so retry.
                             tokio::time::sleep(BUSY_PAUSE).await;
                             self.check_busy(began, request.wait)?;
                             continue 'again;

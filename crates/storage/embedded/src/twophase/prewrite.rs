@@ -71,8 +71,9 @@ pub struct Prewrite {
     pub check_assertions: bool,
     /// Whether the request is a retry, which may already have been executed.
     pub is_retry: bool,
-    /// The generation of a pipelined flush, or zero for a normal prewrite. A flush may overwrite the
-    /// transaction's locks from lower generations.
+    /// The sequence number of a flush by a pipelined transaction (one that prewrites its keys in several
+    /// flushes before committing), or zero for a normal prewrite. A flush may overwrite the transaction's
+    /// locks from lower generations.
     pub generation: u64,
 }
 
@@ -132,9 +133,9 @@ impl TwoPhase {
         let latch = self.latch(start_ts).await;
         self.check_age(start_ts)?;
         match self.final_status(start_ts)? {
-            // When a TiKV node is unreachable, the client's ingest falls back to writing separate
-            // transactions that share one start timestamp and have disjoint keys. An earlier commit at this
-            // timestamp must therefore not end the request.
+            // Continue although a transaction with this start timestamp has committed. When a TiKV node is
+            // unreachable, the client's ingest falls back to several transactions that share one start
+            // timestamp and have disjoint keys, so this request's keys may still be unwritten.
             Some(FinalStatus::Committed(_)) if request.skip_checks => {}
             Some(FinalStatus::Committed(ts)) => return Ok(Ok(PrewriteResult::Committed(ts))),
             Some(FinalStatus::RolledBack) => {
@@ -176,7 +177,8 @@ impl TwoPhase {
                     lock,
                 }),
                 Ok(Outcome::Nothing) => {}
-                // An earlier attempt already fell back to two-phase commit.
+                // An earlier attempt of this request already prewrote the key, so it fell back to two-phase
+                // commit and this attempt must too.
                 Ok(Outcome::Done) => one_phase = false,
                 Err(e @ TxnError::AssertionFailed { .. }) => {
                     failed_assertion.get_or_insert(e);
@@ -279,8 +281,8 @@ impl TwoPhase {
                     return Err(TxnError::AlreadyExists { key: m.key.clone() });
                 }
                 lock.outlast(&own);
-                // Skip the assertion, because it refers to the key's state before the transaction's first
-                // write to it.
+                // Skip the mutation's assertion about whether the key exists, because it refers to the state
+                // before the transaction's first write to the key.
                 asserts = false;
             }
             Some(_) if !pessimistic => {

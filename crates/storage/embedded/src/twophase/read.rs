@@ -157,8 +157,8 @@ impl TwoPhase {
         if let Some(through) = through {
             return match self.locked_value(snapshot, through)? {
                 Some(value) => Ok(value),
-                // The lock has been resolved, but the range cache may still be stale, so read from the
-                // snapshot. See `locked_value`.
+                // The lock has just been committed or rolled back, and the range cache may not have the
+                // outcome yet, so read from the snapshot. See `locked_value`.
                 None => Ok(read::get(&self.core.keyspaces, snapshot, key, ts)?),
             };
         }
@@ -245,8 +245,9 @@ impl TwoPhase {
         };
         let snapshot = self.core.keyspaces.view();
         self.core.gc.check_readable(options.ts)?;
-        // Overlay the locks on the scan results. If a read-through lock is already resolved, the snapshot has
-        // the correct version, but the range cache may not.
+        // Collect the locks that replace scan results: a blocking lock yields an error, and a lock of a
+        // transaction known to be committed yields its value. If such a committed lock is already resolved,
+        // bypass the range cache, which may not have the new version yet.
         let mut overlay = Vec::with_capacity(locks.len());
         let mut bypass_cache = options.bypass_cache;
         for info in locks {
@@ -262,7 +263,7 @@ impl TwoPhase {
         let scan_options = ScanOptions {
             reverse,
             key_only: answer.key_only,
-            // Read extra pairs, because a lock in the overlay can hide the stored pair of its key.
+            // Read one extra pair per lock, because a lock can hide the stored pair of its key.
             limit: (limit - answer.pairs).saturating_add(overlay.len()),
             batch_bytes: BATCH_BYTES,
             bypass_cache,
@@ -331,8 +332,8 @@ impl ScanOutput<'_> {
         self.pairs >= self.limit
     }
 
-    /// Merges the scanned rows with the lock overlay and emits the results. An overlay entry replaces the
-    /// stored row with the same key.
+    /// Merges the scanned rows with `overlay`, which holds the values and errors that come from locks, and
+    /// emits the results. An overlay entry replaces the stored row with the same key.
     fn take(&mut self, mut scan: EmbeddedScan, overlay: Overlay) -> TxnResult<()> {
         let mut overlay = overlay.into_iter().peekable();
         let mut batch = KvBatch::new();

@@ -8,7 +8,8 @@ use ilmenite_store::{Error, Result, Timestamp};
 pub enum LockKind {
     Put,
     Delete,
-    /// A lock that writes no value. Committing it writes a lock record.
+    /// A lock that writes no value. Committing it leaves a record that readers skip and concurrent writers
+    /// conflict with.
     Lock,
     /// A lock taken before the transaction knows which value it will write. Readers ignore it, and it exists
     /// only in memory.
@@ -29,8 +30,9 @@ pub struct LockRecord {
     pub min_commit_ts: Timestamp,
     /// Whether the key may have an older version, which the commit turns into garbage.
     pub hides: bool,
-    /// The generation of the pipelined flush that wrote the lock, which a later generation can overwrite.
-    /// Zero means a normal prewrite, which is final.
+    /// The sequence number of the flush that wrote the lock, in a pipelined transaction (one that prewrites
+    /// in several flushes). A later flush can overwrite the lock. Zero means a normal prewrite, which is
+    /// final.
     pub generation: u64,
 }
 
@@ -44,8 +46,8 @@ pub struct LockInfo {
 /// The format byte of a stored lock. It is followed by the lock kind, the `hides` flag, five big-endian `u64`
 /// fields, the length-prefixed primary key and the value.
 const FORMAT: u8 = 1;
-/// The format byte of a lock written by a pipelined flush. This format adds the generation as a sixth `u64`
-/// field.
+/// The format byte of a lock written by a pipelined transaction, which prewrites in several flushes. This
+/// format adds the flush's sequence number (`generation`) as a sixth `u64` field.
 const FORMAT_FLUSHED: u8 = 2;
 
 impl LockRecord {

@@ -29,8 +29,8 @@ pub(crate) fn load(core: &Core) -> Result<()> {
     if !core.options.two_phase {
         return settle(core);
     }
-    // Readers may have pushed a lock's `min_commit_ts` before the restart, and such pushes are not persisted.
-    // Push it above every timestamp that was allocated before the restart.
+    // Readers may have raised a lock's `min_commit_ts` above their read timestamps before the restart, and
+    // those changes are not persisted. Raise it above every timestamp that was allocated before the restart.
     let first_ts = core.oracle.last().next();
     let mut count = 0;
     for row in keyspaces.locks.iter() {
@@ -91,8 +91,8 @@ fn settle(core: &Core) -> Result<()> {
         if batch.is_empty() {
             break;
         }
-        // These changes are not in the replication log, so invalidate the log position and the replica
-        // marker.
+        // Resolving these locks is not recorded in the replication log, so the directory no longer matches
+        // that log. Remove its log position and its marker as a replica.
         batch.remove(&core.keyspaces.meta, crate::meta::LOG_POSITION);
         batch.remove(&core.keyspaces.meta, crate::meta::REPLICA);
         batch

@@ -14,7 +14,8 @@ use ilmenite_store::Timestamp;
 pub struct CheckStatusRequest {
     pub primary: Bytes,
     pub start_ts: Timestamp,
-    /// The reader's timestamp. If possible, the transaction is pushed to commit after it.
+    /// The reader's timestamp. If possible, the lock's `min_commit_ts` is raised so that the transaction
+    /// commits after this timestamp.
     pub caller_start_ts: Timestamp,
     /// The current time, which determines whether the primary lock has expired.
     pub now: Timestamp,
@@ -68,8 +69,8 @@ impl TwoPhase {
                 if request.resolving_pessimistic || lock.is_prewrite() {
                     return Err(TxnError::PrimaryMismatch(info(primary, lock).into()));
                 }
-                // The primary key in a prewrite lock is final, so this pessimistic lock is a stale leftover
-                // that names an earlier primary.
+                // The caller found a prewrite lock that names this key as the primary, which is final. The
+                // pessimistic lock here names a different, earlier primary, so it is stale and is removed.
                 self.drop_pessimistic(primary, start_ts);
             }
             (None, Some(lock)) if lock.expired(now) => {
@@ -98,9 +99,9 @@ impl TwoPhase {
         Ok(TxnStatus::NotFoundRolledBack)
     }
 
-    /// Pushes an active transaction's `min_commit_ts` above the caller's timestamp, if the transaction tracks
-    /// `min_commit_ts`. The push is not persisted, because recovery pushes primary locks above all timestamps
-    /// allocated before the restart.
+    /// Raises an active transaction's `min_commit_ts` above the caller's timestamp, if the transaction tracks
+    /// `min_commit_ts`. The change is not persisted, because recovery raises the `min_commit_ts` of primary
+    /// locks above all timestamps allocated before the restart.
     fn push(&self, request: &CheckStatusRequest, lock: &Arc<LockRecord>) -> TxnStatus {
         let caller = request.caller_start_ts;
         let mut lock = LockRecord::clone(lock);

@@ -104,8 +104,8 @@ impl ParquetValueDecoder {
         let find = |key: &str| file.key_value_metadata()?.iter().find(|pair| pair.key == key);
         let spark = find("org.apache.spark.version").and_then(|pair| pair.value.as_deref());
         let spark = spark.and_then(|version| version.split('.').next()?.parse::<u32>().ok());
-        // parquet-mr is the writer in Hive, and in Spark releases that did not yet record their version in
-        // the footer.
+        // Hive writes with parquet-mr, as do old Spark releases that did not record their version in the
+        // footer. Such files use the legacy calendar unless they are marked as proleptic.
         let is_of_java = file.created_by().is_some_and(|by| by.starts_with("parquet-mr"));
         let is_proleptic =
             find("writer.date.proleptic").is_some_and(|pair| pair.value.as_deref() == Some("true"));

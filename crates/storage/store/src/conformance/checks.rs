@@ -247,7 +247,8 @@ pub async fn conditional_write_applies_only_if_rows_are_unchanged(s: &StoreRef) 
         change.commit(s, options).await.unwrap(),
         ConditionalWriteOutcome::Changed
     );
-    // The guard's term has ended, so the change is fenced even though the row is unchanged.
+    // The fencing precondition names an outdated owner term, so the change is rejected even though the row is
+    // unchanged.
     let one: StoredMetadataRow<u64> = rows::read(s, b("rows/1")).await.unwrap().unwrap();
     let mut change = ConditionalWrite::guarded(guard("6"));
     change.remove(&one);

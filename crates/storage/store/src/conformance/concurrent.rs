@@ -52,8 +52,8 @@ async fn transfer(store: &StoreRef, mode: TxnMode) -> Result<()> {
 
 async fn total(store: &dyn Store, ts: Timestamp) -> i64 {
     let mut rows = scan_all(store, KeyRange::default(), ts, ScanOptions::default()).await;
-    // Ignore internal rows. On a slow machine, clients may already have recorded their oldest active
-    // snapshots there.
+    // Ignore internal rows under `i/`. On a slow machine, store clients may already have written rows there
+    // to report their oldest active snapshots.
     rows.retain(|(key, _)| !key.starts_with("i/"));
     assert_eq!(rows.len(), ACCOUNTS);
     rows.iter().map(|(_, v)| v.parse::<i64>().unwrap()).sum()

@@ -303,8 +303,9 @@ async fn commit_without_writing_locked_keys(s: &StoreRef, start_ts: Timestamp) {
     s.commit(request).await.unwrap();
 }
 
-/// The expected values were observed on TiKV 8.5.8. An engine without Lock records always reads the ingested
-/// value.
+/// Checks whether Lock records (left by transactions that lock a key without writing it) hide an ingested
+/// version. The expected values were observed on TiKV 8.5.8. An engine without Lock records always reads the
+/// ingested value.
 pub async fn lock_records_hide_ingests_only_if_the_engine_reports_them(s: &StoreRef) {
     // Each case has the initial value; the numbers of Lock records committed before the snapshot, between the
     // snapshot and the ingest, and after the ingest; and the value that TiKV then reads.

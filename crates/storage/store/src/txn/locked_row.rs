@@ -32,8 +32,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// Returns the locked keys that match `wanted` and that a commit would turn into Lock records, with their
-    /// values.
+    /// Returns the keys that match `wanted` and that the transaction has locked but not written, with their
+    /// values. The result is empty unless the engine commits such keys as Lock records, as TiKV does.
     pub async fn unwritten_locks(
         &self,
         wanted: impl Fn(&[u8]) -> bool,

@@ -42,13 +42,15 @@ impl SnapshotCorrections {
         }
     }
 
-    /// Marks all corrected rows for recomputation. Used after a rollback when the undone keys are unknown.
+    /// Marks every row that has corrections (index entries shown or hidden for snapshot reads) as needing
+    /// them recomputed. Used after a rollback when the undone keys are unknown.
     pub(super) fn note_corrected(&mut self) {
         self.noted.extend(self.by_row.keys().cloned());
     }
 
-    /// Removes the correction for a key whose write is being spilled. Buffered writes take precedence over
-    /// corrections, but staged writes do not, so the correction would hide the write.
+    /// Stops showing or hiding `key` for snapshot reads, because the transaction's write of it is being
+    /// spilled to the store. Such a correction takes precedence over spilled writes, unlike buffered ones, so
+    /// it would hide the write.
     pub(super) fn give_way(&mut self, key: &[u8]) {
         self.shown.remove(key);
         self.hidden.remove(key);
@@ -61,8 +63,8 @@ impl SnapshotCorrections {
         }
     }
 
-    /// Merges the corrections within `bounds` with `own`, the transaction's writes in that range, which take
-    /// precedence. The result is in key order.
+    /// Merges the corrections (index entries to show or hide) within `bounds` with `own`, the transaction's
+    /// writes in that range, which take precedence. The result is in key order.
     pub(super) fn under(
         &self,
         own: Vec<Correction>,
@@ -117,7 +119,7 @@ impl Transaction {
     }
 
     /// Returns the sorted keys of the rows that were written or rolled back since the last call to `correct`,
-    /// and discards their old corrections.
+    /// and discards their old corrections (index entries shown or hidden for snapshot reads).
     pub fn uncorrected_rows(&mut self) -> Vec<Bytes> {
         let Some(snapshot) = &mut self.snapshot else {
             return Vec::new();
@@ -129,8 +131,9 @@ impl Transaction {
         rows
     }
 
-    /// Installs corrections for those `uncorrected_rows` that need them, and marks all rows as corrected.
-    /// Snapshot reads see a correction unless the transaction has written the key itself.
+    /// Installs corrections, which are index entries to show or hide in snapshot reads, for those
+    /// `uncorrected_rows` that need them. Marks all rows as corrected. A correction does not apply to a key
+    /// that the transaction has written itself.
     pub fn correct(&mut self, rows: Vec<(Bytes, Vec<Correction>)>) {
         let Some(snapshot) = &mut self.snapshot else {
             return;
@@ -147,7 +150,8 @@ impl Transaction {
         }
     }
 
-    /// Returns the corrections for reads at `ts`, or `None` if such reads need none.
+    /// Returns the index entries that reads at `ts` must show or hide to stay consistent with the
+    /// transaction's writes, or `None` if such reads need no corrections.
     pub(super) fn corrections(&self, ts: Timestamp) -> Option<&SnapshotCorrections> {
         let snapshot = self.snapshot.as_deref()?;
         (snapshot.ts == ts && !snapshot.by_row.is_empty()).then_some(snapshot)

@@ -55,7 +55,8 @@ pub(super) struct StagingState {
     /// Whether the user has set savepoints. They prevent spilling, because their undo records must stay in
     /// memory.
     has_savepoints: bool,
-    /// Whether the statement is in a batch that it may need to roll back separately.
+    /// Whether the current statement is processing a batch of rows that it may need to roll back separately,
+    /// which prevents spilling.
     in_batch: bool,
     /// The locked keys in locking order, up to `REMEMBERED_LOCKS`. `locked_before` is how many of them were
     /// locked before the current statement.
@@ -122,8 +123,9 @@ impl Transaction {
     }
 
     /// Disables spilling for the rest of the transaction. This is required when it writes to an index that is
-    /// being built. The build ingests its entries below concurrent writes, but a write staged before the
-    /// build's snapshot would end up below the ingested entries.
+    /// being built. Concurrent writes must have later timestamps than the entries that the build ingests, in
+    /// order to override them. A write spilled before the build's snapshot would be stored at an earlier
+    /// timestamp.
     pub fn keep_in_memory(&mut self) {
         self.large.in_memory = true;
     }
@@ -216,8 +218,8 @@ impl Transaction {
         self.bytes = 0;
         self.large.times = savepoint.times;
         let before = self.large.before_statement.take();
-        // If the list of remembered locks is full, undoing the staged writes may release locks of earlier
-        // statements.
+        // If `REMEMBERED_LOCKS` was reached, some locks of earlier statements were not recorded, and undoing
+        // the spilled writes may release them.
         let loses_locks = self.large.locked_before == REMEMBERED_LOCKS;
         self.large.broken = self.large.kept || before.is_none() || loses_locks;
         if let (Some(stage), Some(before)) = (&mut self.large.stage, before) {
@@ -246,8 +248,8 @@ impl Transaction {
             None if !self.large.of_one_statement => self.split_off_statement(),
             _ => std::mem::take(&mut self.writes),
         };
-        // These are the writes of earlier statements. There are none if the current statement has already
-        // spilled.
+        // The writes left in the buffer belong to earlier statements. There are none if the current statement
+        // has already spilled.
         let earlier = std::mem::take(&mut self.writes);
         self.undo = Vec::new();
         self.notes_undo = false;
@@ -282,7 +284,7 @@ impl Transaction {
                 continue;
             };
             let check = match written_before {
-                // An earlier write of this transaction has already checked the key.
+                // An earlier write of this transaction already carries the conflict check for this key.
                 true => Check::None,
                 false => write.check,
             };
