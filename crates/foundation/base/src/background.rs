@@ -47,11 +47,12 @@ const PATIENCE: i64 = 4;
 /// The maximum ratio of yielding to working for storage engine threads. It is lower because commits
 /// eventually wait for their work.
 const ENGINE_PATIENCE: i64 = 1;
-/// The bounds of a thread's yield budget, in microseconds: the maximum credit and the maximum debt.
+/// The maximum credit and the maximum debt, in microseconds, of a background thread's yield budget. The
+/// thread earns budget by working and spends it by yielding the CPU.
 const MAX_PATIENCE_MICROS: i64 = 100_000;
 const MAX_OWED_MICROS: i64 = 1_000_000;
-/// The maximum time that one time slice counts towards the yield budget. A longer slice was probably blocked
-/// rather than working.
+/// The maximum time for which one time slice earns a thread yield budget (time that it may spend yielding the
+/// CPU). In a longer slice, the thread was probably blocked rather than working.
 const MAX_TURN: Duration = Duration::from_millis(10);
 
 /// Throttling limits: the maximum part of a long time slice that counts as work, and the maximum length of
@@ -62,10 +63,10 @@ const MAX_HELD: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy)]
 struct TimeSlice {
     since: Instant,
-    /// The microseconds of yield budget earned per microsecond of work.
+    /// The microseconds that the thread may spend yielding the CPU for each microsecond of work.
     patience: i64,
     patience_micros: i64,
-    /// The value of the statement counter when the time slice began.
+    /// The number of statements that the process had received when this time slice began.
     statements: u64,
 }
 
@@ -312,7 +313,7 @@ mod tests {
             began.elapsed() >= REST
         };
         assert!((0..10).all(|_| rested()));
-        // A thread with no yield budget keeps working.
+        // A thread that has used up its budget of time for yielding the CPU keeps working.
         let turn = TimeSlice {
             patience_micros: -MAX_OWED_MICROS,
             ..TimeSlice::begin(PATIENCE)
@@ -352,7 +353,8 @@ mod tests {
             end_turn(turn(before), Duration::from_millis(worked_ms));
             TURNS.take().unwrap().patience_micros
         };
-        // A thread with no yield budget does not yield, so the budget grows by exactly the amount earned.
+        // A thread that has used up its budget of time for yielding does not yield, so the budget grows by
+        // exactly the amount that its work earned.
         assert_eq!(after(-MAX_OWED_MICROS, 2), -MAX_OWED_MICROS + PATIENCE * 2000);
         assert_eq!(
             after(-MAX_OWED_MICROS, 60_000),

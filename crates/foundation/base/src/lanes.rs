@@ -12,18 +12,19 @@ use tokio::runtime::Handle;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
-    /// The lane for tasks that mostly wait. Every task starts here.
+    /// The runtime with normal-priority threads, for tasks that mostly wait. Every task starts here.
     Short,
     Long,
 }
 
 thread_local! {
-    /// The lane that the task running on this thread has requested during its current poll.
+    /// The lane (the runtime for short or for long tasks) to which the task running on this thread has asked
+    /// to move during its current poll.
     static WANTED: Cell<Option<Lane>> = const { Cell::new(None) };
 }
 
-/// Moves the calling task to `lane` when it next yields. This has no effect unless the task runs under
-/// [`Lanes::run`].
+/// Moves the calling task to `lane`, the runtime for short or for long tasks, when the task next yields. This
+/// has no effect unless the task runs under [`Lanes::run`].
 pub fn change_to(lane: Lane) {
     WANTED.set(Some(lane));
 }
@@ -36,7 +37,8 @@ pub struct Lanes {
 }
 
 impl Lanes {
-    /// Runs `work`, and moves it between lanes as it requests. Spawn the returned future on `short`.
+    /// Runs `work`, and moves it between the runtimes for short and long tasks as it requests. Spawn the
+    /// returned future on the `short` runtime.
     pub async fn run<T: Send + 'static>(self, work: impl Future<Output = T> + Send + 'static) -> T {
         let mut work: Work<T> = Box::pin(work);
         loop {
@@ -48,7 +50,8 @@ impl Lanes {
                 Ok(LanePollResult::Done(value)) => return value,
                 Ok(LanePollResult::Leaves(work)) => work,
                 Err(e) if e.is_panic() => resume_unwind(e.into_panic()),
-                // The runtime is shutting down, which also drops this waiting task.
+                // The runtime for long tasks is shutting down. The shutdown also drops this task, so waiting
+                // forever is safe.
                 Err(_) => std::future::pending().await,
             };
         }
@@ -59,11 +62,13 @@ type Work<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 enum LanePollResult<T> {
     Done(T),
-    /// The future has yielded and must continue in the other lane.
+    /// The future has yielded and asked to continue on the other of the two runtimes for short and long
+    /// tasks.
     Leaves(Work<T>),
 }
 
-/// A future that polls the work until it completes or asks to leave the given lane.
+/// A future that polls the work until it completes or asks to move from the given lane (the runtime for short
+/// or for long tasks) to the other lane.
 struct LaneFuture<T>(Option<Work<T>>, Lane);
 
 impl<T> Future for LaneFuture<T> {
@@ -78,8 +83,8 @@ impl<T> Future for LaneFuture<T> {
         match work.as_mut().poll(cx) {
             Poll::Ready(value) => Poll::Ready(LanePollResult::Done(value)),
             Poll::Pending if WANTED.take().is_some_and(|wanted| wanted != lane) => {
-                // The waker that the future registered becomes stale. That is safe, because the other lane
-                // polls the future immediately.
+                // Moving the future to the other runtime makes the waker that it registered stale. That is
+                // safe, because the other runtime polls the future immediately.
                 self.0
                     .take()
                     .map_or(Poll::Pending, |work| Poll::Ready(LanePollResult::Leaves(work)))
@@ -119,7 +124,7 @@ mod tests {
             places.push(here());
             yield_now().await;
             places.push(here());
-            // The task stays in its lane across a wait and a wakeup from another thread.
+            // The task stays on the same runtime when it waits and is then woken by another thread.
             said.recv().await.unwrap();
             places.push(here());
             change_to(Lane::Short);

@@ -19,16 +19,17 @@ static GIVE_BACK: OnceLock<fn()> = OnceLock::new();
 
 /// The length from which a value counts as large and carries its own memory reservation.
 pub const LARGE_VALUE_BYTES: usize = 64 << 10;
-/// A tracker checks the process's memory use once per this many reserved bytes, because the check is a system
-/// call. The value must be a power of two.
+/// A memory tracker checks the process's memory use once per this many reserved bytes, because the check is a
+/// system call. The value must be a power of two.
 const LOOK_BYTES: u64 = 4 << 20;
 /// A client that holds less than this may continue even when the process is at its memory limit, because
 /// aborting it would free almost nothing.
 pub const SMALL_HOLDER_BYTES: u64 = 16 << 20;
-/// Operators that can spill to disk leave `1 / LEFT_SHARE` of the quota for operators that cannot.
+/// Operators that can spill to disk leave `1 / LEFT_SHARE` of the client's memory quota for operators that
+/// cannot.
 const LEFT_SHARE: u64 = 4;
-/// The resident size, as a percentage of the limit, at which operators start to spill. This is well before
-/// any statement has to be aborted.
+/// The process's resident size, as a percentage of its memory limit, at which operators start to spill. This
+/// is well before any statement has to be aborted.
 const CROWDED_PERCENT: u64 = 70;
 /// One client may hold at most `1 / CLIENT_SHARE` of the process limit.
 const CLIENT_SHARE: u64 = 2;
@@ -41,7 +42,8 @@ static HELD_LOOKS: AtomicU64 = AtomicU64::new(0);
 /// OS.
 pub fn set_limit(bytes: u64, give_back: fn()) {
     LIMIT_BYTES.store(bytes, Ordering::Relaxed);
-    // Setting fails only if another engine in this process has already registered the same function.
+    // Registering `give_back` fails only if another engine in this process has already registered the same
+    // function, so the error is ignored.
     let _first = GIVE_BACK.set(give_back);
 }
 
@@ -82,7 +84,8 @@ fn group_limit(root: &Path, groups: &str) -> Option<u64> {
             }
             _ => return None,
         };
-        // Inside a container the path may be the host's path, and only the root of the hierarchy is visible.
+        // Also read the limits of the cgroup's ancestors. Inside a container, the cgroup path may be the
+        // host's path, and only the root of the hierarchy is visible.
         let own = root.join(path.trim_start_matches('/'));
         let around = own.ancestors().take_while(|dir| dir.starts_with(&root));
         around
@@ -265,8 +268,9 @@ impl MemoryReservation {
     pub fn try_grow(&mut self, bytes: u64) -> bool {
         let (quota, before) = (self.tracker.quota_bytes(), self.tracker.used_bytes());
         let used = before.saturating_add(bytes);
-        // Start checking at half of `SMALL_HOLDER_BYTES`, so that the client's total stays below that
-        // threshold. The client is then not aborted when the store has used up the process's memory.
+        // Start checking for memory pressure at half of `SMALL_HOLDER_BYTES`, so that the client spills
+        // before it reaches that size. Clients below that size are not aborted, even if the storage engine
+        // has used up the process's memory.
         let looks = used > SMALL_HOLDER_BYTES / 2 && used / LOOK_BYTES > before / LOOK_BYTES;
         quota.saturating_sub(used) >= quota / LEFT_SHARE
             && !(looks && is_crowded(used))

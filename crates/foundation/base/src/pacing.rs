@@ -13,38 +13,42 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-/// The unthrottled share: all of the time, in thousandths.
+/// The share of time for unthrottled background work: all of the time, in thousandths.
 pub const ALL: u32 = 1000;
 const LEAST: f64 = 0.03;
 const CAREFUL: f64 = 0.25;
-/// The setpoint, as a fraction of the latency target. It is below 1 because half of the intervals exceed the
-/// setpoint.
+/// The p99 latency that the throttle controller aims for (its setpoint), as a fraction of the latency target.
+/// It is below 1 because the latency exceeds the setpoint in half of the measurement intervals.
 const AIM: f64 = 0.95;
-/// The minimum and maximum factors by which the share changes from one interval to the next.
+/// The minimum and maximum factors by which background work's share of time changes from one measurement
+/// interval to the next.
 const FALL: f64 = 0.5;
 const RISE: f64 = 1.25;
-/// The minimum gain, which is the fraction of a full adjustment step that is applied.
+/// The throttle controller's minimum gain, which is the fraction of a full adjustment step that it applies.
 const LEAST_GAIN: f64 = 0.1;
-/// The factors applied to the gain after an interval. The three cases are: on the same side of the setpoint
-/// as the previous interval, on the same side and far above the setpoint, and on the other side.
+/// The factors by which the throttle controller multiplies its gain after a measurement interval. They apply
+/// if the latency is on the same side of the setpoint as in the previous interval (`SAME_SIDE`), is again
+/// above the setpoint and by a wide margin (`FAR_ABOVE`), or has crossed the setpoint (`OTHER_SIDE`).
 const SAME_SIDE: f64 = 1.2;
 const FAR_ABOVE: f64 = 2.0;
 const OTHER_SIDE: f64 = 0.5;
 
-/// The number of intervals without background work for which the learned share is retained. Such gaps occur
-/// while work waits for the disk, for its next step, or in a long sleep.
+/// The number of measurement intervals without background work for which the controller remembers the share
+/// of time that it last allowed that work. Such gaps occur while the work waits for the disk, for its next
+/// step, or in a long sleep.
 const REMEMBERED_WHILES: u32 = 8;
 
-/// The share at or below which background work is assumed not to affect statement latency.
+/// The share of time at or below which background work is assumed not to affect statement latency.
 const HARMLESS: f64 = 2.0 * LEAST;
-/// The minimum and maximum number of recent intervals without interference from which the baseline latency is
-/// estimated.
+/// The minimum and maximum number of recent measurement intervals used to estimate the baseline latency. Only
+/// intervals in which background work did not affect statements count.
 const LEAST_UNHINDERED: usize = 5;
 const MOST_UNHINDERED: usize = 9;
-/// The number of intervals with interference after which the baseline latency is measured again, because its
-/// cause may have gone away.
+/// The number of measurement intervals with background work after which the baseline latency (the latency
+/// without that work) is measured again, because the cause of a high baseline may have gone away.
 const TRUSTED_WHILES: u32 = 120;
-/// The tolerated slowdown factor for statements whose baseline latency already misses the target.
+/// The factor by which background work may slow down statements that would miss the latency target even
+/// without that work.
 const TOLERATED: f64 = 1.2;
 
 /// The number of histogram buckets per doubling of the latency in microseconds, which gives a resolution of
@@ -120,8 +124,8 @@ pub enum StatementLoad {
 /// The background work that ran concurrently with statements during one interval.
 #[derive(Debug, Clone, Copy)]
 pub struct BackgroundActivity {
-    /// Whether this node did any background work. If it did none, the interval does not show which share
-    /// statements tolerate.
+    /// Whether this node did any background work in the measurement interval. If it did none, the measured
+    /// latency does not show how much background work statements tolerate.
     pub is_here: bool,
     /// Whether another node did enough background work to affect statement latency.
     pub hinders_elsewhere: bool,
@@ -130,7 +134,8 @@ pub struct BackgroundActivity {
 /// Estimates the baseline p99 latency, which statements have when no background work interferes.
 #[derive(Debug, Clone, Default)]
 struct BaselineLatency {
-    /// The p99 latencies of recent intervals without interference, newest first.
+    /// The p99 latencies of recent measurement intervals in which background work did not affect statements,
+    /// newest first.
     p99s: VecDeque<Duration>,
     whiles_ago: u32,
 }
@@ -161,16 +166,20 @@ impl BaselineLatency {
 #[derive(Debug, Clone)]
 pub struct ThrottleController {
     share: f64,
-    /// The fraction of a full adjustment step that is applied.
+    /// The controller's gain: the fraction of a full adjustment that it applies to background work's share of
+    /// time.
     gain: f64,
-    /// Whether the latency was below the setpoint in the last interval with background work.
+    /// Whether the p99 latency was below the controller's setpoint in the last measurement interval that had
+    /// background work.
     had_room: Option<bool>,
-    /// The number of further intervals without background work for which the share is retained.
+    /// The number of further measurement intervals without background work before the controller resets that
+    /// work's share of time.
     remembered: u32,
     unhindered: BaselineLatency,
-    /// The baseline p99 latency, if it exceeds the target.
+    /// The p99 latency that statements have without background work, if it exceeds the latency target.
     anyway: Option<Duration>,
-    /// The share that was in effect when the baseline latency last exceeded the target.
+    /// Background work's share of time when statements were last known to miss the latency target even
+    /// without that work.
     borne_anyway: f64,
 }
 
@@ -189,7 +198,7 @@ impl Default for ThrottleController {
 }
 
 impl ThrottleController {
-    /// Updates the share from one interval's measurements.
+    /// Updates the share of time that background work may use, from the measurements of one interval.
     pub fn judge(&mut self, load: StatementLoad, target: Duration, work: BackgroundActivity) {
         match load {
             StatementLoad::Idle => {
@@ -234,7 +243,7 @@ impl ThrottleController {
         (self.share, self.gain, self.had_room) = (share, 1.0, None);
     }
 
-    /// Returns whether the current share is high enough to affect statement latency.
+    /// Returns whether background work's current share of time is high enough to affect statement latency.
     pub fn hinders(&self) -> bool {
         self.share > HARMLESS
     }
@@ -245,7 +254,8 @@ impl ThrottleController {
         self.anyway
     }
 
-    /// Adjusts the share. `room` is the setpoint divided by the measured latency.
+    /// Adjusts background work's share of time. `room` is the desired p99 latency divided by the measured
+    /// one.
     fn steer(&mut self, room: f64) {
         let has_room = room > 1.0;
         let change = match self.had_room.replace(has_room) == Some(!has_room) {
@@ -254,8 +264,8 @@ impl ThrottleController {
             false => SAME_SIDE,
         };
         self.gain = (self.gain * change).clamp(LEAST_GAIN, 1.0);
-        // Until the gain reaches 1, the share falls no faster than it can rise. Otherwise noise alone would
-        // drive it down.
+        // Until the controller's gain reaches 1, background work's share of time falls no faster than it can
+        // rise. Otherwise noise in the measured latency would be enough to drive the share down.
         let fall = if self.gain < 1.0 { 1.0 / RISE } else { FALL };
         self.share = (self.share * room.clamp(fall, RISE).powf(self.gain)).clamp(LEAST, 1.0);
     }
@@ -344,7 +354,7 @@ mod tests {
                 missed += u32::from(takes(share) > target);
             }
         }
-        // A share of 150 would meet the target exactly.
+        // Giving background work 150 thousandths of the time would meet the latency target exactly.
         assert!((110..=150).contains(&(shares / 180)), "{}", shares / 180);
         assert_eq!(missed, 0);
 
@@ -366,7 +376,8 @@ mod tests {
         assert!(share >= 30, "it gets on, whatever there is");
     }
 
-    /// Simulates a workload with noisy latency that reaches the setpoint at a share of 40 %.
+    /// Simulates statements whose noisy latency reaches the controller's setpoint when background work gets
+    /// 40 % of the time.
     #[test]
     fn the_share_ignores_noise_but_reacts_to_sustained_high_latency() {
         let target = Duration::from_millis(5);
@@ -385,8 +396,8 @@ mod tests {
         assert!(harmed.contains(&30), "{harmed:?}");
     }
 
-    /// Returns the mean share over `whiles` intervals with a target of 1 ms. `ms` maps a share to the
-    /// statement latency in milliseconds.
+    /// Returns background work's mean share of time over `whiles` measurement intervals, with a latency
+    /// target of 1 ms. `ms` maps a share to the statement latency in milliseconds.
     fn mean_share(
         governor: &mut ThrottleController,
         whiles: u32,
@@ -409,11 +420,12 @@ mod tests {
         let mut governor = ThrottleController::default();
         let of_others = mean_share(&mut governor, 1000, here(true), |_| 3.0);
         assert!(of_others > 600, "{of_others}");
-        // The latency that background work adds is still bounded: it reaches the tolerated fifth at a share
-        // of 20 %.
+        // Background work may still slow down statements by only 20 %. In this workload, that limit is
+        // reached when the work gets 20 % of the time.
         let of_both = mean_share(&mut governor, 1000, here(true), |share| 3.0 + 3.0 * share);
         assert!((150..400).contains(&of_both), "{of_both}");
-        // The external load has ended, so the target can be met again at a share of 10 %.
+        // The external load has ended, so the latency target can be met again by giving background work 10 %
+        // of the time.
         let own = |share| 0.75 + 2.0 * share;
         mean_share(&mut governor, 2 * TRUSTED_WHILES, here(true), own);
         let of_its_own = mean_share(&mut governor, 500, here(true), own);
@@ -421,8 +433,9 @@ mod tests {
         assert_eq!(governor.p99_anyway(), None);
     }
 
-    /// Otherwise each node would treat the other's work as the baseline, and both would keep raising their
-    /// shares.
+    /// Latency caused by another node's background work must not count as the baseline (the latency without
+    /// background work). Otherwise both nodes would tolerate that latency and keep raising their own share of
+    /// background work.
     #[test]
     fn work_on_another_node_does_not_count_as_baseline_latency() {
         let mut governor = ThrottleController::default();

@@ -27,8 +27,8 @@ pub fn redact_uri(uri: &str) -> String {
         None => (uri, None),
     };
     let mut out = without_user(base).unwrap_or_else(|| base.to_string());
-    // A secret parameter outside the query means that the `?` was mistyped. The separators are then unknown,
-    // so redact everything after the first `=`.
+    // A secret parameter before the URI's query string means that the `?` was mistyped. It is then unclear
+    // where the secret ends, so redact everything after the first `=`.
     if names_secret(&out) {
         return format!("{}={REDACTED}", out.split('=').next().unwrap_or_default());
     }

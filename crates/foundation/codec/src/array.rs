@@ -1,4 +1,4 @@
-//! Encodes an array as a single row cell, for multi-valued indexes.
+//! Encodes an array as a single cell (the encoded value of one column), for multi-valued indexes.
 //!
 //! Each element is a 4-byte little-endian length followed by the element's encoded value. Array cells are
 //! never stored in a row. They exist only in memory, as input to the index encoder.

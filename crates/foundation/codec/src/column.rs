@@ -123,7 +123,7 @@ impl ColumnCodec {
     pub fn has_cells_of(&self, other: &ColumnCodec) -> bool {
         let is_text = |codec: &ColumnCodec| codec.collation != Collation::BINARY;
         match (self.shape, other.shape) {
-            // A decimal cell stores its own precision, so only the scales must match.
+            // A decimal in a row stores its own precision, so only the scales must match.
             (ValueEncoding::Decimal { scale, .. }, ValueEncoding::Decimal { scale: others, .. }) => {
                 scale == others
             }
@@ -251,8 +251,8 @@ impl ColumnCodec {
                     out.push(DECIMAL_FLAG);
                     out.extend_from_slice(bytes);
                 }
-                // The cell was written with another precision or scale. Re-encode it with the index column's,
-                // so that all keys are comparable.
+                // The row's decimal was written with a different precision or scale. Re-encode it with those
+                // of the index column, so that all keys are comparable.
                 _ => {
                     let (value, ..) = Decimal::decode(cell)?;
                     out.push(DECIMAL_FLAG);

@@ -55,8 +55,8 @@ const COMMON_HANDLE_FLAG: u8 = 127;
 const PARTITION_FLAG: u8 = 126;
 const VERSION_FLAG: u8 = 125;
 const RESTORED_FLAG: u8 = 128;
-/// The maximum length of an index value in the plain layout, which holds an integer handle or a placeholder
-/// byte.
+/// The maximum length of an index entry's value in the plain layout, in which the value is only an integer
+/// row handle or a placeholder byte.
 const MAX_PLAIN_LEN: usize = 9;
 
 /// The description of an index column that the index encoder and decoder need.
@@ -95,7 +95,7 @@ pub struct IndexLayout {
     pub unique: bool,
     pub columns: Vec<IndexColumn>,
     pub handle: HandleLayout,
-    /// The version of the value layout: 0 or 1.
+    /// The version of TiDB's format for the values of index entries: 0 or 1.
     pub version: u16,
     pub partition: PartitionIdLocation,
 }

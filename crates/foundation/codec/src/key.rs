@@ -54,8 +54,8 @@ impl Handle {
     /// Creates the handle for a new row in a table whose clustered key was dropped, and whose older rows
     /// still have common handles.
     pub fn common_row_id(id: i64) -> Handle {
-        // No encoded column value starts with this flag, so the handle cannot collide with an older row's
-        // handle.
+        // No encoded column value starts with `MAX_FLAG`, so the new handle cannot collide with the handle of
+        // an older row, which consists of primary key values.
         let mut bytes = vec![MAX_FLAG];
         bytes.extend_from_slice(&i64_bytes(id));
         Handle::Common(bytes.into())
@@ -141,8 +141,8 @@ pub fn record_key_beside(other: &[u8], handle: HandleRef<'_>) -> Vec<u8> {
     key
 }
 
-/// Converts the key of a distinct index entry, in place, to the key of the row whose clustered key has the
-/// same values.
+/// Converts the key of a unique index entry without NULLs, in place, to the key of the row whose clustered
+/// key has the same values.
 ///
 /// `whole` means that the values cover all clustered key columns. Otherwise the result is the key prefix of
 /// all matching rows.
@@ -155,12 +155,13 @@ pub fn entry_to_record_key(key: &mut Vec<u8>, whole: bool) {
     }
 }
 
-/// Converts the key of a distinct index entry, in place, to a row key. The entry's only value must be the
-/// row's integer handle.
+/// Converts the key of a unique index entry, in place, to a row key. The entry's only indexed value must be
+/// the row's integer handle.
 pub fn entry_to_int_record_key(key: &mut Vec<u8>) {
     entry_to_record_key(key, false);
     if key.remove(RECORD_PREFIX_LEN) == UINT_FLAG {
-        // Flip the sign bit, because integer handles are always encoded as signed.
+        // The index key holds an unsigned integer. Flip its sign bit, because row keys always encode integer
+        // handles as signed.
         key[RECORD_PREFIX_LEN] ^= 0x80;
     }
 }

@@ -29,8 +29,8 @@ impl<T> ReloadableTls<T> {
         let mut current = self.current.lock();
         let written = written(&self.files);
         if written != current.1 {
-            // Record the file state even if loading fails. If only some files have been replaced so far, a
-            // later connection sees the rest change and reloads.
+            // Record the files' modification times and lengths even if loading fails. If only some files have
+            // been replaced so far, a later connection sees the rest change and reloads.
             current.1 = written;
             match (self.make)(&self.files) {
                 Ok(made) => {

@@ -23,8 +23,8 @@
 //! longer string that starts with it, as in TiDB. In MySQL, strings that continue with a tab or a newline
 //! sort first.
 //!
-//! Weights must never change, because sort keys are stored. `legacy_weights.rs` holds the weights of release
-//! 0.1.0, which columns created by that release still use.
+//! Weights must never change, because sort keys are stored. `legacy_weights.rs` holds the weights of data
+//! format 1, which columns created in that format still use.
 
 mod chars;
 mod charset;
@@ -125,8 +125,8 @@ impl Collation {
         ALL.iter().map(Collation)
     }
 
-    /// Returns the variant of this collation that uses the legacy weights of release 0.1.0, or the collation
-    /// itself if its weights have not changed.
+    /// Returns the variant of this collation that uses the legacy weights of data format 1, or the collation
+    /// itself if its weights have not changed since that format.
     pub fn with_first_weights(self) -> Collation {
         FIRST.iter().find(|i| i.id == self.0.id).map_or(self, Collation)
     }

@@ -424,7 +424,7 @@ fn gathered_texts(pieces: &[&Column], places: &[ChunkRowIndex]) -> StringVector 
     if let [only] = pieces
         && let Values::Text(texts) = &only.values
     {
-        // With a single source chunk, the result can share its buffer.
+        // If all strings come from one chunk of the column, the result can share that chunk's buffer.
         let place = |place: &ChunkRowIndex| match *place {
             NO_ROW => (0, 0),
             (_, at) => texts.places[at as usize],

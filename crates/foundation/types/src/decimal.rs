@@ -191,8 +191,8 @@ impl Ord for Decimal {
             .checked_mul(pow10(u32::from(other.scale - self.scale)))
         {
             Some(aligned) => aligned.cmp(&other.unscaled),
-            // Rescaling overflowed, so this number's magnitude exceeds that of any number at the other's
-            // scale.
+            // Converting `self` to the scale of `other` overflowed, so `self` has the larger magnitude and
+            // its sign decides the order.
             None if self.is_negative() => Ordering::Less,
             None => Ordering::Greater,
         }

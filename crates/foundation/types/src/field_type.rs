@@ -137,8 +137,7 @@ struct StoredFieldType {
     binary_elems: Option<Vec<bool>>,
     #[serde(rename = "Array", default, skip_serializing_if = "std::ops::Not::not")]
     array: bool,
-    /// An Ilmenite extension: whether the column's index keys use the legacy collation weights of release
-    /// 0.1.0.
+    /// An Ilmenite extension: whether the column's index keys use the legacy collation weights of data format 1.
     #[serde(
         rename = "IlmeniteFirstWeights",
         default,
@@ -343,8 +342,8 @@ impl FieldType {
             }
             (true, _) => bytes(self) >= bytes(other),
             (false, true) => false,
-            // BINARY(n) pads values to its length and CHAR(n) strips trailing spaces, so a longer length
-            // alone is not sufficient.
+            // BINARY(n) pads values to its length and CHAR(n) strips trailing spaces. Values therefore stay
+            // unchanged only if the source type is also fixed-length and, for BINARY, has the same length.
             (false, false) if self.tp == TypeCode::String => {
                 other.tp == self.tp
                     && (self.flen == other.flen || !self.is_binary_string() && self.flen > other.flen)

@@ -87,8 +87,9 @@ impl Json {
         let Some((kind, data)) = bytes.split_first() else {
             return Err(corrupt("the document is empty"));
         };
-        // Limit the number of values visited. In a well-formed document, each value takes at least one byte
-        // and is visited once.
+        // Limit the number of values that validation visits, because a corrupt document can refer to the same
+        // bytes many times. In a well-formed document, each value takes at least one byte and is visited
+        // once.
         let mut budget = bytes.len() + 1;
         let len = check(*kind, data, 0, &mut budget)?;
         if len != data.len() {
@@ -165,8 +166,8 @@ impl<'a> JsonRef<'a> {
             OPAQUE => {
                 let (code, rest) = self.data.split_first().unwrap_or((&0, &[]));
                 let bytes = prefixed(rest).unwrap_or(&[]);
-                // TiDB does not store decimals in JSON, so bytes that are not the text of a number are left
-                // opaque.
+                // Ilmenite stores a JSON decimal as an opaque DECIMAL value that holds the number's text.
+                // TiDB does not store decimals in JSON, so any other content is left opaque.
                 match (*code == TypeCode::NewDecimal as u8).then(|| Decimal::parse_prefix(bytes)) {
                     Some(read) if read.complete => JsonKind::Decimal(read.value),
                     _ => JsonKind::Opaque(*code, bytes),

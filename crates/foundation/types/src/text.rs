@@ -88,8 +88,9 @@ fn fitted(value: f64, most_digits: usize, width: usize) -> (String, bool) {
     let fixed = fixed(&all);
     let is_fixed = match fixed.len() <= width {
         true => point > -FIXED_DIGITS && (point <= FIXED_DIGITS || all.0.len() > leading),
-        // With only one or two zeros after the decimal point, scientific notation saves no space. It is then
-        // used only if no significant digit would fit.
+        // The number does not fit in fixed notation. With at most two zeros after the decimal point,
+        // scientific notation saves no space, so it is used for such a number only if fixed notation would
+        // show no significant digit.
         false => leading <= width && point >= -2 && (point > 0 || width > 2 + zeros),
     };
     // If not all digits fit, round to fewer digits. Rounding may move the decimal point.

@@ -78,7 +78,8 @@ pub trait Backend: Send + Sync + fmt::Debug + 'static {
     /// Deletes at most [`MAX_DELETES`] objects. A missing object is not an error.
     async fn delete(&self, paths: &[String]) -> BackendResult<()>;
 
-    /// Returns the smallest size of a run part that justifies a separate request.
+    /// Returns the smallest object size that justifies a separate request when a sorted run is uploaded in
+    /// parts.
     fn min_part_bytes(&self) -> usize;
 }
 
@@ -162,7 +163,8 @@ impl CloudBackend {
 
 fn s3_builder(uri: &StorageUri, request_timeout: Duration) -> Result<AmazonS3Builder> {
     let mut builder = match (uri.get("access-key"), uri.get("secret-access-key")) {
-        // Ignore the environment, because its session token must not be combined with the URI's access keys.
+        // The URI has access keys, so ignore the AWS environment variables. A session token from the
+        // environment must not be combined with those keys.
         (Some(id), Some(secret)) => AmazonS3Builder::new()
             .with_access_key_id(id)
             .with_secret_access_key(secret),
@@ -378,7 +380,7 @@ fn classify(error: &object_store::Error, text: &str) -> StorageErrorKind {
         E::NotFound { .. } => StorageErrorKind::NotFound,
         E::PermissionDenied { .. } | E::Unauthenticated { .. } => StorageErrorKind::Permission,
         // For an unconditional request, HTTP 409 means that another request on the same object is in
-        // progress.
+        // progress, so a retry may succeed.
         E::AlreadyExists { .. } => StorageErrorKind::Transient,
         E::Generic { .. } => classify_generic(error, text),
         E::InvalidPath { .. }

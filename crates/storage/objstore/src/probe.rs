@@ -24,7 +24,8 @@ impl ObjectStorage {
                 ..INTERACTIVE
             };
             let cleaning = self.with_retry(one_try, INTERACTIVE_TIMEOUT);
-            // Delete by name first, because listing may be the operation that fails.
+            // Delete the test object by name before deleting its prefix, because listing may be the operation
+            // that fails.
             drop(cleaning.delete(&[path], cancel).await);
             drop(cleaning.delete_prefix(&directory, cancel).await);
         }

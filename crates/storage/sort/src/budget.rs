@@ -64,7 +64,7 @@ impl MemoryBudget {
         }
     }
 
-    /// Returns each slot's share of the budget when `slots` units of work run concurrently.
+    /// Returns an equal share of the memory limit for each of `slots` concurrent units of work.
     pub fn share(&self, slots: usize) -> u64 {
         self.inner.state.lock().limit / slots.max(1) as u64
     }

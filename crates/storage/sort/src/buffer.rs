@@ -15,14 +15,14 @@ pub(crate) const RECORD_HEADER: usize = 8;
 /// An entry's position in the arena, with eight cached bytes of its key.
 #[derive(Debug, Clone, Copy, Default)]
 struct Slot {
-    /// The abbreviated key: the key bytes that the current sort pass compares. Equal keys always have equal
-    /// words.
+    /// The abbreviated key: the eight key bytes that the current sort pass compares, as an integer. Equal
+    /// keys always have equal abbreviated keys.
     word: u64,
     chunk: u32,
     offset: u32,
 }
 
-/// The initial capacity of the slot array.
+/// The initial capacity of the sort buffer's slot array, which has one slot per entry.
 const FIRST_SLOTS: usize = 64;
 
 pub(crate) const SLOT_BYTES: usize = size_of::<Slot>();
@@ -31,13 +31,14 @@ pub(crate) const SLOT_BYTES: usize = size_of::<Slot>();
 /// sorted by comparing whole keys.
 const MAX_WORDS: usize = 64;
 
-/// The number of 8-byte words after the keys' common prefix from which the first abbreviated key is drawn.
+/// The number of 8-byte words, after the keys' common prefix, in which the first sort pass looks for eight
+/// byte positions at which the keys differ.
 const WINDOW_WORDS: usize = 3;
 
-/// A group of tied entries up to this size is sorted by comparing whole keys.
+/// Up to this many entries whose abbreviated (8-byte) keys are equal are sorted by comparing whole keys.
 const SMALL_GROUP: usize = 12;
 
-/// The number of slots to sort or partition before yielding the CPU. This takes about 0.2 ms.
+/// The number of entries to sort or partition before yielding the CPU. This takes about 0.2 ms.
 const PIECE: usize = 8 << 10;
 /// The number of keys to read before yielding the CPU.
 const PIECE_KEYS: usize = 1 << 10;
@@ -49,11 +50,11 @@ const CACHE_LINE_BYTES: usize = 64;
 
 pub(crate) struct SortBuffer {
     chunks: Vec<Vec<u8>>,
-    /// The index of the chunk being filled. All earlier chunks are full.
+    /// The index of the arena chunk being filled. All earlier chunks are full.
     filling: usize,
     chunk_bytes: usize,
     slots: Vec<Slot>,
-    /// The total capacity of the chunks.
+    /// The total capacity of the arena's chunks, in bytes.
     arena_bytes: usize,
     /// The average size of an entry in the arena at the time of the last sort.
     typical_bytes: usize,
@@ -218,8 +219,8 @@ impl SortBuffer {
         Ok(true)
     }
 
-    /// Ensures capacity for one more slot. While the array grows, the old and the new array must fit within
-    /// the limit together.
+    /// Ensures that the slot array has capacity for one more entry. While the array grows, the old and the
+    /// new array must fit within the buffer's memory limit together.
     fn reserve_slot(&mut self) -> bool {
         let capacity = self.slots.capacity();
         if self.slots.len() < capacity {
@@ -228,8 +229,8 @@ impl SortBuffer {
         let held = self.arena_bytes + capacity * SLOT_BYTES;
         for wanted in more_slots(capacity) {
             if capacity == 0 || held + wanted * SLOT_BYTES <= self.limit_bytes {
-                // Copy in pieces and yield in between, because this writes megabytes to fresh pages, which
-                // causes page faults.
+                // Copy the slot array in pieces and yield the CPU in between, because writing megabytes to
+                // fresh pages causes many page faults.
                 let mut grown = Vec::with_capacity(wanted);
                 for piece in self.slots.chunks(PIECE) {
                     background::let_others_run();
@@ -242,8 +243,8 @@ impl SortBuffer {
         false
     }
 
-    /// Ensures that `chunks[filling]` has space for `len` more bytes. Returns `false` if that would exceed
-    /// the limit.
+    /// Ensures that the arena chunk being filled has space for `len` more bytes. Returns `false` if that
+    /// would exceed the buffer's memory limit.
     fn reserve_bytes(&mut self, len: usize) -> bool {
         while let Some(chunk) = self.chunks.get(self.filling) {
             if chunk.capacity() - chunk.len() >= len {
@@ -259,7 +260,8 @@ impl SortBuffer {
             if !self.is_empty() {
                 return false;
             }
-            // The entry is larger than the retained empty chunks, so free them to make space for it.
+            // The entry is larger than the empty arena chunks that were kept for reuse, so free those chunks
+            // to make space for it.
             self.chunks = Vec::new();
             self.arena_bytes = 0;
             self.slots = Vec::with_capacity(FIRST_SLOTS);
@@ -306,7 +308,8 @@ impl SortBuffer {
         for slot in slots {
             let record = &self.chunks[slot.chunk as usize][slot.offset as usize..];
             let record = record.get(..bytes).unwrap_or(record);
-            // Records are not aligned, so even a short record often ends in the next cache line.
+            // Also prefetch the record's last byte. Records are not aligned, so even a short record often
+            // ends in the next cache line.
             sum ^= record.last().unwrap_or(&0);
             for line in record.iter().step_by(CACHE_LINE_BYTES) {
                 sum ^= line;
@@ -332,8 +335,8 @@ impl SortBuffer {
         std::mem::replace(&mut self.order.ascending, true)
     }
 
-    /// Compares the cached key words of two entries. `false` proves that the keys differ, without reading
-    /// them from the arena.
+    /// Compares the abbreviated (8-byte) keys cached for two entries. `false` proves that the keys differ,
+    /// without reading them from the arena.
     #[inline]
     pub(crate) fn may_be_equal(&self, a: usize, b: usize) -> bool {
         self.slots[a].word == self.slots[b].word
@@ -364,15 +367,17 @@ impl SortBuffer {
         let differing = differing.map(u64::to_be_bytes);
         let differing = differing.as_flattened().iter().zip(common..);
         let mut places = differing.filter(|(bits, _)| **bits != 0).map(|(_, at)| at);
-        // If fewer than eight positions differ, pad with the last position of the window. Any position that
-        // is not earlier would preserve the order.
+        // If the keys differ at fewer than eight byte positions, fill the abbreviated key with the last
+        // position that was examined. Any position at or after the last differing one would preserve the
+        // order.
         let places: [usize; 8] =
             std::array::from_fn(|_| places.next().unwrap_or(common + 8 * WINDOW_WORDS - 1));
         let word = |key: &[u8]| u64::from_be_bytes(places.map(|at| key.get(at).copied().unwrap_or(0)));
         self.sort_by(slots, word, places[7] + 1, 0);
     }
 
-    /// Sorts entries whose keys are equal up to offset `at`, using the key words from that offset on.
+    /// Sorts entries whose keys are equal up to offset `at`, by comparing the remaining key bytes eight at a
+    /// time.
     fn sort_from(&self, slots: &mut [Slot], at: usize, depth: usize) {
         if slots.len() <= SMALL_GROUP || depth == MAX_WORDS {
             slots.sort_unstable_by(|a, b| self.entry(a).cmp(&self.entry(b)));
@@ -400,8 +405,8 @@ impl SortBuffer {
         shared.len()
     }
 
-    /// Sorts by `word`, which must order keys like their bytes before offset `end`, and then breaks ties by
-    /// the remaining bytes.
+    /// Sorts by the abbreviated key that `word` computes, and then breaks ties by the key bytes from offset
+    /// `end` on. The abbreviated keys must sort like the key bytes before `end`.
     fn sort_by(&self, slots: &mut [Slot], word: impl Fn(&[u8]) -> u64, end: usize, depth: usize) {
         for piece in slots.chunks_mut(PIECE_KEYS) {
             background::let_others_run();
@@ -423,8 +428,9 @@ impl SortBuffer {
                 continue;
             }
             if group.iter().all(|slot| self.key(slot).len() <= end) {
-                // No key bytes remain. Keys of the same length are equal, and a shorter key tied only because
-                // of zero padding, so sort by length and then value.
+                // These tied keys have no bytes left to compare. Keys of the same length are equal, and a
+                // shorter key tied only because its abbreviated key was zero-padded, so sort by key length
+                // and then value.
                 group.sort_unstable_by(|a, b| self.tail(a).cmp(&self.tail(b)));
             } else {
                 self.sort_from(group, end, depth + 1);
@@ -467,8 +473,8 @@ impl SortBuffer {
         for chunk in &mut self.chunks {
             chunk.clear();
         }
-        // Free oversized chunks. They would be wasted on small entries, and could leave no space for a later
-        // large entry.
+        // Free the arena chunks that were allocated for oversized entries. They would be wasted on small
+        // entries, and could leave no space for a later large entry.
         let chunk_bytes = self.chunk_bytes;
         self.chunks.retain(|chunk| chunk.capacity() <= 2 * chunk_bytes);
         self.arena_bytes = self.chunks.iter().map(Vec::capacity).sum();
@@ -510,7 +516,8 @@ fn sort_by_word(mut slots: &mut [Slot]) {
     slots.sort_unstable_by_key(|slot| slot.word);
 }
 
-/// Returns the median key word of an evenly spaced sample of the slots.
+/// Returns the median abbreviated key of an evenly spaced sample of the slots, for use as the quicksort
+/// pivot.
 fn median_word(slots: &[Slot]) -> u64 {
     let mut words = [0; 63];
     let step = slots.len() / words.len();
@@ -521,7 +528,7 @@ fn median_word(slots: &[Slot]) -> u64 {
     words[words.len() / 2]
 }
 
-/// Moves the slots whose word satisfies `left` to the front, and returns their number.
+/// Moves the slots whose abbreviated key satisfies `left` to the front, and returns their number.
 fn partition(slots: &mut [Slot], left: impl Fn(u64) -> bool) -> usize {
     let mut at = 0;
     for index in 0..slots.len() {
@@ -545,7 +552,8 @@ fn length(record: &[u8], at: usize) -> usize {
 mod tests {
     use super::*;
 
-    /// Covers patterns that produce bad pivots, with enough slots to need several pieces.
+    /// Tests input patterns that produce bad quicksort pivots, with enough entries to need several rounds of
+    /// partitioning.
     #[test]
     fn sort_by_word_handles_adversarial_patterns() {
         let n = 5 * PIECE as u64 + 7;

@@ -76,13 +76,14 @@ impl EstimatedRuns {
             number,
             files,
             file_bytes,
-            // Objects end at block boundaries.
+            // Round the size of each uploaded object up to whole blocks, because a run file is split into
+            // objects only at block boundaries.
             part_bytes: writer.part_bytes.next_multiple_of(BLOCK_RAW_BYTES) as u64,
             needs: ReaderMemoryFactors {
                 max_block_bytes: BLOCK_RAW_BYTES + key_bytes as usize,
                 footer_bytes: footer as usize,
-                // This is an upper bound, because blocks are compressed only while the storage is slower than
-                // the writer.
+                // The uncompressed size is an upper bound on the stored size. Compression cannot be assumed,
+                // because blocks are compressed only while uploads are slower than the writer.
                 stored_bytes: file_bytes as usize,
             },
         }
@@ -103,7 +104,8 @@ impl EstimatedRuns {
         );
         // Add one request for the footer.
         let of_file = parts * self.part_bytes.div_ceil(request) + rest.div_ceil(request) + 1;
-        // At each range boundary, one footer and one object are requested again.
+        // At each boundary between key ranges, one footer and one object of each run are requested a second
+        // time.
         self.number * (self.files * of_file + 2 * (ranges - 1))
     }
 }

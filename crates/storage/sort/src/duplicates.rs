@@ -39,11 +39,12 @@ pub struct Duplicate {
 /// The entries removed from a sorted stream. The invariant is: input = output + `conflicting` + `collapsed`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Duplicates {
-    /// The first conflicts found.
+    /// A sample of the duplicate key conflicts: the first ones found.
     pub samples: Vec<Duplicate>,
-    /// The digest of all entries reported as conflicts.
+    /// The digest (count, size and checksum) of all entries reported as duplicate key conflicts.
     pub conflicting: EntryDigest,
-    /// The digest of the entries that were removed because an identical entry preceded them.
+    /// The digest (count, size and checksum) of the entries that were removed because an identical entry
+    /// preceded them.
     pub collapsed: EntryDigest,
 }
 

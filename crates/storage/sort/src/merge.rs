@@ -48,9 +48,10 @@ pub struct Merge {
     opening: Option<OpenRunTask>,
     /// The run readers, one per leaf of the loser tree.
     readers: Vec<Option<RunReader>>,
-    /// For each reader, the 16 bytes of its current key after the common prefix, or `u128::MAX` if the reader
-    /// is exhausted. They are stored separately because they decide most comparisons. Eight bytes would tie
-    /// too often when the runs hold entries of several indexes.
+    /// For each run reader, the 16 bytes of its current key after the prefix that all keys share, or
+    /// `u128::MAX` if the reader is exhausted. These abbreviated keys have their own array because they
+    /// decide most comparisons. Eight bytes would tie too often when the runs hold entries of several
+    /// indexes.
     words: Vec<u128>,
     open: usize,
     max_open: usize,
@@ -228,7 +229,8 @@ impl Merge {
         Ok(())
     }
 
-    /// Opens every waiting run that may contain a key less than or equal to the current winner's key.
+    /// Opens every unopened run that may contain a key less than or equal to the smallest current key of the
+    /// open runs.
     async fn open_due(&mut self) -> Result<()> {
         while self.is_due() {
             self.open_next().await?;
@@ -390,8 +392,8 @@ pub(crate) fn fan_in_for(budget_bytes: usize, needs: ReaderMemoryFactors) -> usi
 
 /// Returns the part of `budget_bytes` that remains for reading when the merge also writes output runs.
 pub(crate) fn merge_read_budget(budget_bytes: usize) -> usize {
-    // The planner does not know the object store, so assume the largest part size that a writer could choose
-    // for this budget.
+    // The merge planner does not know which object store will be used, so assume the largest upload part size
+    // that a run writer could choose for this budget.
     let part_bytes = (budget_bytes / 12).clamp(5 << 20, MAX_PART_BYTES);
     let writer = WriterOptions {
         part_bytes,

@@ -151,7 +151,8 @@ pub fn plan_ranges(runs: &[RunMeta], target_bytes: u64, region_boundaries: &[Byt
             boundary |= point.3;
             index += 1;
         }
-        // If a region boundary is still ahead, let the range grow further so that it can end there.
+        // If a region boundary lies ahead, let the key range grow to 1.5 times the target size so that it can
+        // end there.
         let boundary_ahead = last_boundary.is_some_and(|last| last >= index);
         let patience = if boundary_ahead {
             target + target / 2

@@ -109,7 +109,7 @@ impl ReadOptions {
     /// larger than `request_bytes`), one decoded block, and the sparse index.
     pub(crate) fn memory_bytes(&self, needs: ReaderMemoryFactors) -> usize {
         let request = self.request_bytes + needs.max_block_bytes;
-        // The responses never take more memory than the whole run.
+        // The buffered responses to range requests never take more memory than the whole stored run.
         let requests = ((self.ahead + 1) * request).min(needs.stored_bytes);
         requests + needs.max_block_bytes + 3 * needs.footer_bytes
     }
@@ -127,8 +127,8 @@ impl ReadOptions {
         }
         let mut best = Self::LEAST;
         loop {
-            // Increase the request size, up to whole objects, before the read-ahead depth. When memory is
-            // tight there are many readers, which already provide concurrency.
+            // Spend spare memory on larger requests, up to whole objects, before spending it on more
+            // read-ahead. When memory is tight there are many run readers, which already provide concurrency.
             let better = if best.request_bytes < MAX_PART_BYTES {
                 ReadOptions {
                     request_bytes: best.request_bytes * 2,
@@ -211,10 +211,12 @@ pub(crate) struct RunReader {
     /// The index of the first block that has not been requested yet.
     next_request: usize,
     fetches: VecDeque<BlockFetch>,
-    /// The unconsumed part of the current response. `fetched_blocks` holds the indexes of its blocks.
+    /// The unconsumed part of the current range request's response. `fetched_blocks` holds the indexes of its
+    /// blocks.
     fetched: Bytes,
     fetched_blocks: Range<usize>,
-    /// The full size of the current response, which stays allocated until the reader waits for the next one.
+    /// The full size of the current range request's response, which stays allocated until the reader waits
+    /// for the next one.
     #[cfg(test)]
     answer_bytes: usize,
     block: Vec<u8>,
@@ -301,8 +303,8 @@ impl RunReader {
     /// Returns whether the current key is at or after the end of the range, and if so finishes the reader.
     #[inline]
     fn past_end(&mut self) -> bool {
-        // Only the last block needs the check, because every selected block starts before the end of the
-        // range.
+        // Only keys in the last block can be past the end of the key range, because every block that is read
+        // starts before that end.
         let is_in_last_block = self.fetched_blocks.start == self.blocks.len();
         if !is_in_last_block || self.end.is_empty() || self.key() < &self.end[..] {
             return false;

@@ -83,7 +83,8 @@ pub fn sort_parcels(parcels: Vec<ShuffleBatch>, policy: DuplicatePolicy) -> (Sor
 /// Returns ascending split keys that divide a sorted sample into at most `ranges` ranges of about equal size.
 pub fn split_points(sample: &[&[u8]], ranges: usize) -> Vec<Bytes> {
     let keys = (1..ranges).filter_map(|nth| sample.get(nth * sample.len() / ranges));
-    // Move each split to the first occurrence of its key, so that equal keys stay in one range.
+    // Move each split point to the first occurrence of its key in the sample, so that equal keys stay in one
+    // range.
     let firsts = keys.map(|key| sample.partition_point(|other| other < key));
     let mut points: Vec<Bytes> = firsts
         .filter(|at| *at > 0)

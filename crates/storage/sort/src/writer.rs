@@ -16,7 +16,8 @@ use crate::run::{HistogramBuilder, RunMeta, part_path, separator};
 /// reads it.
 pub const TARGET_RUN_BYTES: u64 = 256 << 20;
 
-/// The part size to use if memory allows. Above this size, the per-request overhead is already negligible.
+/// The size of each uploaded part of a run file, if memory allows. Above this size, the per-request overhead
+/// is already negligible.
 pub(crate) const MAX_PART_BYTES: usize = 8 << 20;
 
 /// The fastest standard zstd level, because compression should only use time that would be spent waiting for
@@ -27,7 +28,7 @@ const COMPRESSOR_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WriterOptions {
-    /// The uncompressed size of each part. A part is stored as one object.
+    /// The uncompressed size of each part of a run file. Each part is uploaded as one object.
     pub part_bytes: usize,
     /// The maximum number of concurrent part uploads.
     pub max_in_flight: usize,
@@ -61,8 +62,8 @@ impl WriterOptions {
             + COMPRESSOR_BYTES
     }
 
-    /// Returns the sparse index size at which a file is closed early. The limit is needed because keys can be
-    /// as long as values.
+    /// Returns the size of the sparse index (the first key of every block) at which a run file is closed
+    /// early. The limit is needed because keys can be as long as values.
     fn max_index_bytes(&self) -> usize {
         self.part_bytes / 2
     }
@@ -81,12 +82,12 @@ pub(crate) struct RunEncoder {
     /// Whether to compress the following blocks, provided that there is a compressor.
     pub compressing: bool,
     scratch: Vec<u8>,
-    /// The encoded blocks that have not been taken as a part yet. `pending_raw_bytes` is their uncompressed
-    /// size.
+    /// The encoded blocks that have not been handed over for upload yet. `pending_raw_bytes` is their
+    /// uncompressed size.
     pending: Vec<u8>,
     pending_raw_bytes: usize,
     part_bytes: usize,
-    /// The number of parts taken so far.
+    /// The number of parts of the run file that have been handed over for upload so far.
     parts: u32,
     offset: u64,
     blocks: Vec<BlockInfo>,
@@ -184,8 +185,8 @@ impl RunEncoder {
         };
         let needed = self.pending.len() + stored.len();
         if needed > self.pending.capacity() {
-            // Reserve a whole part now. Reallocating megabytes later would occupy the CPU for milliseconds
-            // without yielding.
+            // Reserve memory for a whole upload part now. Reallocating megabytes later would occupy the CPU
+            // for milliseconds without yielding.
             let capacity = needed.max(self.part_bytes + BLOCK_RAW_BYTES);
             self.pending.reserve_exact(capacity - self.pending.len());
         }
@@ -460,7 +461,8 @@ impl RunSetWriter {
     /// Finishes the current file in the background. The next entry starts a new file.
     async fn start_finish(&mut self) -> Result<()> {
         if let Some(mut writer) = self.current.take() {
-            // The rest of the file needs an upload slot too.
+            // The last part of the file counts toward the limit on concurrent uploads too, so wait until it
+            // can start.
             writer.wait_for(self.options.max_in_flight - 1).await?;
             self.finishing = Some(FinishRunTask(tokio::spawn(writer.finish())));
         }

@@ -106,8 +106,8 @@ pub(crate) fn key_error(e: TxnError) -> RegionResult<Box<KeyError>> {
         } => KeyError {
             conflict: Some(kvrpcpb::WriteConflict {
                 start_ts: start_ts.0,
-                // The engine does not store a version's start timestamp, so report its commit timestamp
-                // instead.
+                // The engine does not store a version's start timestamp, so report the conflicting version's
+                // commit timestamp instead.
                 conflict_ts: conflict_ts.0,
                 key,
                 primary,

@@ -124,7 +124,8 @@ impl ImportService {
     }
 }
 
-/// Splits a stream of pairs into engine ingests, one for each storage partition.
+/// Splits a stream of pairs into ingests of the embedded engine, one for each storage partition (the rows of
+/// one table, or one index).
 struct Writer<'c> {
     cluster: &'c Cluster,
     range: KeyRange,
@@ -262,7 +263,8 @@ impl ImportSst for ImportService {
         ))
     }
 
-    /// Does nothing. Clients split regions explicitly, and this server has no temporary partition ranges.
+    /// Does nothing, because this server does not implement TiKV's temporary partitioning of a key range
+    /// during an import. Clients split regions explicitly.
     async fn add_force_partition_range(
         &self,
         _: Request<AddPartitionRangeRequest>,

@@ -40,8 +40,8 @@ impl PendingFiles {
     }
 }
 
-/// The result of one `Write` call: an unfinished engine ingest for each storage partition that the call
-/// touched.
+/// The result of one `Write` call: an unfinished ingest of the embedded engine for each storage partition
+/// (the rows of one table, or one index) that the call touched.
 pub(crate) struct PendingFile {
     pub ingests: Vec<Box<dyn Ingest>>,
     written: Instant,

@@ -1,4 +1,5 @@
-//! Simulates how TiKV's Lock records hide ingested versions (see [`ilmenite_store::lock_records`]).
+//! Simulates how TiKV hides ingested versions behind Lock records, which it commits for keys that a
+//! transaction locked but did not write (see [`ilmenite_store::lock_records`]).
 //!
 //! The simulation loses data on purpose and keeps its state in memory, so it is active only with `--testing`.
 //! It lets tests on this server detect a client that would lose data on TiKV.
@@ -42,7 +43,8 @@ impl LockRecordModel {
         });
     }
 
-    /// Records a prewrite. Keys that the transaction writes leave no Lock record.
+    /// Records a prewrite in the simulation of TiKV's Lock records. Only keys that are locked but not written
+    /// leave such a record.
     pub(crate) fn prewritten(&self, request: &PrewriteRequest) {
         self.update(|records| {
             for written in request.mutations.iter().filter(|m| m.op() != Op::Lock) {
@@ -55,8 +57,8 @@ impl LockRecordModel {
         self.update(|records| records.commit(Timestamp(start_ts), commit_ts));
     }
 
-    /// Returns the value that TiKV would read at `ts` instead of the key's true value, or `None` if TiKV
-    /// would read the true value.
+    /// Returns the stale value that TiKV would read at `ts` because a Lock record hides an ingested version,
+    /// or `None` if TiKV would read the key's true value.
     pub(crate) fn misread(
         &self,
         txns: &TwoPhase,
@@ -66,8 +68,8 @@ impl LockRecordModel {
         let Some(records) = &self.0 else {
             return Ok(None);
         };
-        // The first call only determines whether the versions are needed, so that the mutex is not held while
-        // they are read.
+        // Call `read_ts` twice, so that the mutex is not held while the key's versions are read. The first
+        // call only determines whether those versions are needed.
         let mut has_pointer = false;
         records.lock().read_ts(key, ts, || {
             has_pointer = true;

@@ -417,8 +417,9 @@ impl Pd for PdService {
             let reached = store.gc_safe_point().await.map_err(status)?;
             if point.ts >= self.least().ts && point.ts >= reached {
                 match store.set_service_safe_point(point).await {
-                    // The GC safe point has just advanced past the requested value. The response shows the
-                    // client that the update was rejected.
+                    // The GC safe point has just advanced past the requested service safe point. No error is
+                    // needed, because the minimum safe point in the response shows the client that the update
+                    // was rejected.
                     Err(ilmenite_store::Error::SnapshotTooOld { .. }) => {}
                     set => set.map_err(status)?,
                 }

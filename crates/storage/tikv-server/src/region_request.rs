@@ -35,8 +35,9 @@ pub(crate) trait Command {
     }
 
     /// Returns whether the request comes from a SQL statement, that is, whether it is a foreground request
-    /// for a table key. Leases, jobs and tasks are stored outside tables. They cause hundreds of requests per
-    /// second during an index build, and those must not throttle the build.
+    /// for a table key. Background work is throttled in favour of such requests. Requests for leases, jobs
+    /// and tasks, which are stored outside tables, must not count: an index build causes hundreds of them per
+    /// second and would throttle itself.
     fn is_of_statement(&self) -> bool {
         !background::entered() && self.key().is_some_and(|key| decode_table_id(key).is_some())
     }

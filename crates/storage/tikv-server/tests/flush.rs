@@ -124,14 +124,15 @@ async fn flushes_get_the_same_checks_as_prewrites() {
     let exists = |errors: &[KeyError]| errors[0].already_exist.as_ref().map(|e| e.key.clone());
     let insert = |key| vec![mutation(Op::Insert, key, "x")];
     assert_eq!(exists(&c.flush(start_ts, 1, insert("b")).await), Some(b("b")));
-    // A key that the transaction itself has flushed also counts as existing.
+    // An insert also fails as a duplicate if the transaction itself has already flushed the key.
     assert_eq!(c.flush(start_ts, 1, insert("a")).await, []);
     assert_eq!(exists(&c.flush(start_ts, 2, insert("a")).await), Some(b("a")));
     // Like TiKV, the insert check uses the committed version even though the transaction has deleted the key.
     assert_eq!(c.flush(start_ts, 3, vec![mutation(Op::Del, "b", "")]).await, []);
     assert_eq!(exists(&c.flush(start_ts, 4, insert("b")).await), Some(b("b")));
     assert_eq!(c.flush(start_ts, 4, vec![mutation(Op::Put, "b", "x")]).await, []);
-    // An assertion applies to the key's state before the transaction first wrote it.
+    // A mutation's assertion that a key exists or does not exist applies to the key's state before the
+    // transaction first wrote it.
     let mut again = mutation(Op::Put, "a", "y");
     again.set_assertion(Assertion::Exist);
     assert_eq!(c.flush(start_ts, 5, vec![again.clone()]).await, []);
@@ -176,7 +177,7 @@ async fn flushes_get_the_same_checks_as_prewrites() {
     assert!(answer.error.expect("refused").abort.contains("LockTypeNotMatch"));
 }
 
-/// A scan applies the lock of every key that it passes, regardless of the number of locks.
+/// A scan takes every flushed lock in its range into account, however many locks there are.
 #[tokio::test(flavor = "multi_thread")]
 async fn scans_handle_many_flushed_locks() {
     const KEYS: usize = 3000;

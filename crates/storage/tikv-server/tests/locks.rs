@@ -153,7 +153,8 @@ fn status(primary: &str, start_ts: u64, now: u64) -> CheckTxnStatusRequest {
 async fn status_check_handles_live_committed_expired_and_unknown_txns() {
     let served = TestStoreServer::new().await;
     let c = served.client().await;
-    // A live transaction is pushed past the reader's timestamp, and the reader then ignores its locks.
+    // A status check pushes a live transaction's minimum commit timestamp past the reader's timestamp, and
+    // the reader then ignores that transaction's locks.
     let start_ts = c.ts().await;
     c.prewrite(prewrite(start_ts, &[("a", Some("1")), ("b", Some("1"))]))
         .await;
@@ -186,7 +187,8 @@ async fn status_check_handles_live_committed_expired_and_unknown_txns() {
     let commit_ts = c.ts().await;
     assert_eq!(c.commit(&["a"], start_ts, commit_ts).await.error, None);
 
-    // After the primary commits, a reader of the secondary key can read through its lock or resolve it.
+    // After the primary key commits, a reader of a secondary key can either read the value from that key's
+    // lock or resolve the lock.
     let answer = c.check_status(status("a", start_ts, c.ts().await)).await;
     assert_eq!(
         (answer.commit_version, answer.action()),
@@ -287,8 +289,8 @@ async fn status_check_handles_live_committed_expired_and_unknown_txns() {
     c.kv.clone().kv_resolve_lock(request).await.expect("resolves");
     assert_eq!(c.value("d", c.ts().await).await, None);
 
-    // For an unknown transaction, the check either fails or records a permanent rollback, depending on the
-    // request.
+    // For an unknown transaction, a status check either fails or records a permanent rollback, depending on
+    // the request's flags.
     let start_ts = c.ts().await;
     let request = CheckTxnStatusRequest {
         rollback_if_not_exist: false,
@@ -547,7 +549,8 @@ async fn opening_in_embedded_mode_resolves_leftover_locks() {
     );
     assert_eq!(store.get(b"c", now).await.expect("reads"), None);
     drop(store);
-    // After reopening as a server, the rolled-back transaction is still rolled back.
+    // After the store is reopened behind a server, the transaction that was left uncommitted is still rolled
+    // back.
     let served = TestStoreServer::open(&dir, server_options()).await;
     let c = served.client().await;
     assert!(c.commit(&["c"], open, c.ts().await).await.error.is_some());

@@ -413,8 +413,8 @@ async fn large_regions_are_split() {
     assert_eq!(count, rows.len());
 }
 
-/// Data in the memtable must be attributed to regions proportionally. If each region counted all of it, every
-/// region would look too large and splitting would never end.
+/// Each region's size must include only its own share of the memtable. If each region counted the whole
+/// memtable, every region would look too large and splitting would never end.
 #[tokio::test(flavor = "multi_thread")]
 async fn memtable_rows_do_not_cause_endless_splits() {
     let temp = tempfile::tempdir().expect("a directory");

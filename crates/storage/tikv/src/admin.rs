@@ -61,8 +61,8 @@ impl Cluster {
         let regions = found.iter().zip(sizes).map(|(region, size)| {
             let start = region.start.clone().max(range.start.clone());
             let end = key::least_end(&region.end, &range.end);
-            // If the store reported no size, assume that a single region is empty, but that each of several
-            // regions has the default size.
+            // If the store reported no size, assume that the region is empty if it is the only one in the
+            // range, and otherwise that it has the default region size.
             let bytes = size.bytes.unwrap_or(if lone { 0 } else { REGION_BYTES });
             Region {
                 id: region.id,
@@ -158,8 +158,8 @@ impl Cluster {
         }
     }
 
-    /// Implements `Store::delete_ranges`. First resolves locks outside the ranges whose primary key is about
-    /// to be deleted.
+    /// Implements `Store::delete_ranges`. First resolves the locks outside the ranges whose transaction has
+    /// its primary key inside them, because deleting that key would lose the transaction's outcome.
     pub(crate) async fn delete_ranges(&self, mut ranges: Vec<KeyRange>) -> Result<()> {
         ranges.retain(|range| !range.is_empty());
         if ranges.is_empty() {
@@ -261,15 +261,16 @@ fn versions(info: MvccInfo, since: Timestamp) -> Result<Vec<(Timestamp, Option<B
     let commits: HashSet<u64> = info.writes.iter().map(|w| w.commit_ts).collect();
     let mut versions = Vec::new();
     for write in info.writes {
-        // A version with a GC fence is valid only while the version at the fence's timestamp still exists.
+        // TiKV can mark a write record with a GC fence, which is the commit timestamp of the next version.
+        // The record is valid only while that next version still exists.
         let fenced_off = write.gc_fence > 0 && !commits.contains(&write.gc_fence);
         if write.commit_ts < since.0 || fenced_off {
             continue;
         }
         let value = match write.r#type() {
             Op::Put if !write.short_value.is_empty() => Some(write.short_value),
-            // An empty value is stored as a short value, which is indistinguishable from a missing short
-            // value.
+            // The value is not inlined in the write record, so look it up among the long values. If it is not
+            // there either, it was empty: an inlined empty value looks the same as no inlined value.
             Op::Put => Some(long.get(&write.start_ts).cloned().unwrap_or_default()),
             Op::Del => None,
             _ => continue,

@@ -88,7 +88,7 @@ impl Backoff {
         self.wait_at_least(pause, Duration::ZERO, reason, last).await
     }
 
-    /// Like `wait`, but adds `least`, the delay that the store requested.
+    /// Like `wait`, but extends the backoff by `least`, the delay that the store requested.
     pub(crate) async fn wait_at_least(
         &mut self,
         pause: BackoffReason,

@@ -28,8 +28,8 @@ const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// The maximum HTTP/2 frame size. Each frame costs a system call at both ends, and the default of 16 KiB
 /// holds only an eighth of a batch.
 const FRAME_BYTES: u32 = 256 << 10;
-/// The number of CPUs per background connection thread. Transferring rows takes much less CPU than processing
-/// them.
+/// The number of CPUs for each thread that serves the gRPC connections of background work. Transferring rows
+/// takes much less CPU than processing them.
 const PROCESSORS_A_THREAD: usize = 4;
 /// The timeout for the TCP connection. It applies a second time to the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -88,9 +88,10 @@ impl Engine {
     }
 
     async fn commit_in_turn(self: &Arc<Self>, txn: &Arc<Txn>, request: CommitRequest) -> Result<Timestamp> {
-        // With `at_once`, the start timestamp is later than every commit acknowledged before this commit was
-        // requested, so it can serve as `now`. A transaction with locks needs a fresh timestamp, because
-        // `now` must not be older than any write to its unlocked keys since the start.
+        // `now` must be later than every commit acknowledged before this commit was requested. With `at_once`
+        // (as in autocommit), the start timestamp already meets that condition. A transaction that holds
+        // locks still needs a fresh timestamp, because `now` must not be older than any write to its unlocked
+        // keys since it started.
         let now = match request.at_once && txn.locks.lock().keys.is_empty() {
             true => txn.start_ts,
             false => self.cluster.timestamp().await?,
@@ -109,8 +110,8 @@ impl Engine {
         };
         if plan.writes.is_empty() {
             check_required(&self.cluster, &plan.required, now, txn.start_ts).await?;
-            // A transaction that only took locks must also fail if its locks were lost, because they then
-            // excluded no other writer.
+            // A transaction that took locks but wrote nothing must still fail if its locks were lost, because
+            // other transactions may then have written the locked keys. The heartbeat checks this.
             if !txn.locks.lock().keys.is_empty() {
                 self.heartbeat(txn).await?;
             }

@@ -46,7 +46,7 @@ pub(crate) fn primary_of(start_ts: Timestamp) -> Bytes {
 /// The flush state of a pipelined transaction.
 #[derive(Default)]
 pub(crate) struct FlushState {
-    /// The generation number of the last flush.
+    /// The generation number of the last flush. TiKV uses it to order flushes of the same key.
     generation: u64,
     /// The key ranges of the regions that were flushed to, as a map from start key to end key. The bounds
     /// date from the time of each flush, so ranges may overlap.
@@ -93,8 +93,8 @@ impl StagedWrites for TikvStage {
     async fn write(&mut self, mutations: Vec<Mutation>) -> Result<Vec<Mutation>> {
         self.engine.cluster.check_open()?;
         self.written += 1;
-        // Empty values are not flushed, because TiKV would report them as deleted keys when they are read
-        // back. They are returned to the caller instead.
+        // Mutations with empty values are not flushed, because TiKV would report them as deleted keys when
+        // they are read back. They are returned to the caller, which keeps them in memory.
         let is_empty = |m: &Mutation| m.value.as_ref().is_some_and(Bytes::is_empty);
         let (empty, mutations): (Vec<_>, Vec<_>) = mutations.into_iter().partition(is_empty);
         let _turn = self.txn.turn.lock().await;
@@ -110,8 +110,9 @@ impl StagedWrites for TikvStage {
         self.written
     }
 
-    /// Marks the transaction as failed, because flushed writes cannot be partially undone. This should never
-    /// be called, since `Store::stage` returns this stage only to transactions that promise not to call it.
+    /// Marks the transaction as failed, because writes flushed to TiKV cannot be partially undone. This
+    /// method should never be called, because `Store::stage` lets a transaction flush only if it promises not
+    /// to roll back partially.
     fn undo_to(&mut self, _written: usize) {
         self.txn.locks.lock().lost =
             Some("writes that were already flushed to TiKV cannot be partially rolled back".into());

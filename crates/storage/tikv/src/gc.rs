@@ -39,13 +39,15 @@ use crate::lock::Engine;
 use crate::metrics::METRICS;
 use crate::scan::TikvScan;
 
-/// The key prefix of GC hold rows. It differs from the embedded engine's prefix, because an `ilmenite store`
-/// server uses the embedded engine's rows to record service safe points.
+/// The key prefix of the rows that record GC holds, which keep old versions from being collected. It differs
+/// from the embedded engine's prefix for holds, because an `ilmenite store` server records PD service safe
+/// points under that prefix.
 const HOLD_PREFIX: &[u8] = b"i/gc/cluster/hold/";
 const ROUND_KEY: &[u8] = b"i/gc/cluster/round";
 const HOLD_SERVICE: &str = "ilmenite/hold/";
 const NODE_SERVICE: &str = "ilmenite/node/";
-/// The service name under which the GC safe point is advanced. PD expects this service never to expire.
+/// The service name that a node uses in PD when it advances the GC safe point. PD expects this service's safe
+/// point never to expire.
 const WORKER_SERVICE: &str = "gc_worker";
 const NODE_TTL_SECONDS: i64 = 120;
 
@@ -70,7 +72,8 @@ pub(crate) struct Gc {
 struct State {
     /// The latest GC safe point reported by PD.
     safe_point: Timestamp,
-    /// The ID of the hold that was the minimum service safe point in the last round but had no row.
+    /// The ID of a GC hold that may be orphaned: in the last GC round, it was the minimum service safe point
+    /// in PD, but no stored row recorded it.
     orphan: Option<String>,
 }
 
@@ -106,9 +109,9 @@ impl Gc {
         &self.engine.cluster
     }
 
-    /// Periodically renews this node's service safe point and runs GC rounds, until the store closes. The
-    /// first iteration can wait for one interval, because transactions that start before then are younger
-    /// than `gc_life_time`.
+    /// Periodically renews this node's service safe point in PD and runs GC rounds, until the store closes.
+    /// It is safe to wait one interval before the first renewal, because transactions that start until then
+    /// are younger than `gc_life_time` and so cannot lose their versions.
     pub(crate) async fn run(self: Arc<Self>) {
         let interval = self.cluster().options.gc_interval;
         let stop = self.cluster().stop.clone();
@@ -197,8 +200,8 @@ impl Gc {
         if least.safe_point > hold.ts {
             return Err(too_old(least.safe_point));
         }
-        // Check again, because a GC round that read the service safe points before this hold was set may have
-        // advanced the safe point since.
+        // Check the GC safe point again. A concurrent GC round may have read the service safe points before
+        // this one was set, and may since have advanced past it.
         let safe_point = self.refresh().await?;
         if hold.ts < safe_point {
             return Err(too_old(safe_point));
@@ -289,7 +292,8 @@ impl Gc {
             began,
             safe_point: last.map_or(Timestamp::ZERO, |l| l.safe_point).max(before),
         };
-        // The first node to commit the round record runs the round.
+        // Claim this GC round by updating the shared record of the last round. Only the first node to commit
+        // the update runs the round.
         let claimed = self
             .write_at(
                 began,
@@ -306,10 +310,12 @@ impl Gc {
         let Some(target) = self.target(began, before).await? else {
             return Ok(None);
         };
-        // Exclude the target itself, because a transaction that started at the target may be alive, such as
-        // an ingest through the Raft log at a held timestamp.
+        // Resolve only the locks older than the new safe point. A transaction that started exactly at the
+        // safe point may still be alive, such as an ingest that writes through the Raft log at a timestamp
+        // protected from GC.
         cluster.resolve_left(target.prev(), |_| true).await?;
-        // Record the target first, so that the next round does not attribute this advance to another client.
+        // Store the new safe point in the GC round record before sending it to PD, so that the next round
+        // does not conclude that another client advanced the safe point.
         round.safe_point = round.safe_point.max(target);
         self.write(Bytes::from_static(ROUND_KEY), Some(encode(&round)?), Check::None)
             .await?;
@@ -341,8 +347,8 @@ impl Gc {
         Ok(Some(target.min(least.safe_point)).filter(|target| *target > before))
     }
 
-    /// Removes an orphaned hold: one that is the minimum service safe point and has no row in two consecutive
-    /// rounds.
+    /// Removes the service safe point of an orphaned GC hold from PD. A hold is orphaned if, in two
+    /// consecutive GC rounds, it is the minimum service safe point but no stored row records it.
     async fn look_for_orphan(&self, service_id: &str, holds: &[GcHold]) -> Result<()> {
         let orphan = service_id
             .strip_prefix(HOLD_SERVICE)

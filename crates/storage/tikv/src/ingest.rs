@@ -27,8 +27,8 @@ use crate::metrics::METRICS;
 use crate::registry::Registry;
 use job::{IngestPlacement, PairChunk};
 
-/// The maximum size of a piece, which is the buffer of pairs sent as one message to each store of a region. A
-/// larger pair gets a piece of its own.
+/// The maximum size of the key-value pairs sent as one message to each store of a region. A larger pair is
+/// sent in a message of its own.
 const PIECE_BYTES: usize = 128 << 10;
 /// The maximum protobuf overhead per pair: three tags and three lengths.
 const FRAMING_BYTES: usize = 18;
@@ -56,7 +56,7 @@ pub(crate) struct TikvIngest {
     /// empty.
     last_key: Vec<u8>,
     summary: IngestSummary,
-    /// The ingest job that is currently running.
+    /// The background task that is currently ingesting the previously buffered pairs.
     running: Option<AbortOnDropHandle<Result<IngestPlacement>>>,
     placed: IngestPlacement,
     told: Option<StallCallback>,
@@ -144,7 +144,8 @@ impl TikvIngest {
         }
     }
 
-    /// Waits for the previous job to finish, then starts a job with the buffered pairs.
+    /// Waits until the previously buffered pairs have been ingested, then starts a background task that
+    /// ingests the current buffer.
     async fn send(&mut self) -> Result<()> {
         self.end_piece();
         self.settle().await?;
@@ -185,7 +186,8 @@ impl Ingest for TikvIngest {
                 "an earlier write to this ingest failed or was cancelled".into(),
             ));
         }
-        // Set the flag first, so that it stays set if this future is dropped midway.
+        // Mark the ingest as broken during the write, so that it stays marked if this future is dropped
+        // midway.
         self.broken = true;
         self.add(batch).await?;
         self.broken = false;

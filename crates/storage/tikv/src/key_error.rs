@@ -10,8 +10,8 @@ use crate::metrics::METRICS;
 /// limit.
 const KEPT_IN_MEMORY: [&str; 2] = ["a transaction's locks", "the lock table"];
 
-/// Converts a key error. `seen_at` is the timestamp to report as the transaction's side of a write conflict.
-/// Callers should resolve lock errors first.
+/// Converts a TiKV key error to a `Store` error. `seen_at` is the requesting transaction's timestamp, for use
+/// in a write conflict error. If the error reports a lock, the caller should try to resolve the lock first.
 pub(crate) fn to_error(e: KeyError, seen_at: Timestamp) -> Error {
     let count = |kind: &str| METRICS.conflicts.with_label_values(&[kind]).inc();
     if let Some(lock) = e.locked {
@@ -82,7 +82,8 @@ pub(crate) fn to_error(e: KeyError, seen_at: Timestamp) -> Error {
         count("locks_lost");
         return Error::LocksLost(text);
     }
-    // This message comes from `ilmenite store`, which collects garbage as soon as the safe point advances.
+    // This "snapshot too old" message comes from an `ilmenite store` server, which collects garbage as soon
+    // as the safe point advances.
     if let Some(rest) = text.strip_prefix("the snapshot at ") {
         let number = |word: Option<&str>| Timestamp(word.and_then(|w| w.parse().ok()).unwrap_or_default());
         return Error::SnapshotTooOld {
@@ -90,7 +91,8 @@ pub(crate) fn to_error(e: KeyError, seen_at: Timestamp) -> Error {
             safe_point: number(rest.rsplit(' ').next()),
         };
     }
-    // These messages also come from `ilmenite store`, which keeps locks in memory and limits their size.
+    // These "too large" messages come from an `ilmenite store` server, which keeps locks in memory and limits
+    // their size.
     if let Some(what) = KEPT_IN_MEMORY.into_iter().find(|what| text.starts_with(what)) {
         let mut numbers = text.split(' ').filter_map(|word| word.parse().ok());
         if let (Some(size), Some(limit)) = (numbers.next(), numbers.next()) {

@@ -115,8 +115,9 @@ impl Cluster {
     /// Resolves the locks of finished transactions. If `after` is set, live transactions may continue, but
     /// must commit after that timestamp. If it is `None`, they are rolled back.
     async fn resolve_owners(&self, locks: Vec<LockInfo>, after: Option<Timestamp>) -> Result<()> {
-        // Group by primary key and lock kind too, because a pessimistic lock may name a former primary key,
-        // whose status does not apply to the transaction's other locks.
+        // Group a transaction's locks by primary key and lock kind. A pessimistic lock may point to a key
+        // that is no longer the transaction's primary, and that key's status does not apply to the other
+        // locks.
         let mut alike: BTreeMap<_, Vec<LockInfo>> = BTreeMap::new();
         for lock in locks {
             let owner = (

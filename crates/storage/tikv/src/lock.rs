@@ -54,8 +54,8 @@ enum LockResponseKind {
     Locked(Vec<Option<Bytes>>),
     /// Other transactions hold these locks.
     Held(Vec<LockInfo>),
-    /// The lock holder rolled back while the request waited. TiKV never hands a lock to a waiter, so the
-    /// request must be retried.
+    /// The lock holder rolled back while the request waited. TiKV does not pass a released lock to a waiter,
+    /// so the request must be retried.
     Released(Bytes, Timestamp),
 }
 
@@ -110,8 +110,8 @@ impl Engine {
             keep_on_conflict,
         } = request;
         let txn = self.registry.begin(start_ts);
-        // A transaction runs one request at a time. A request's wait for its turn counts toward its lock
-        // time.
+        // A transaction runs one lock, unlock or commit request at a time. The wait for an earlier request is
+        // included in the lock wait metric.
         let _turn = txn.turn.lock().await;
         let (held, new): (Vec<Bytes>, Vec<Bytes>) = {
             let locks = txn.locks.lock();
@@ -272,7 +272,8 @@ impl Engine {
         }
     }
 
-    /// Like `give_back`, but skips the keys that a later request has locked in the meantime.
+    /// Releases the store's pessimistic locks on `keys`, like `give_back`, but skips the keys that a later
+    /// request of the transaction has locked in the meantime.
     async fn give_back_unheld(&self, txn: &Txn, for_update_ts: Timestamp, keys: &[Bytes]) {
         let _turn = txn.turn.lock().await;
         let unheld: Vec<Bytes> = {
@@ -290,8 +291,8 @@ impl Engine {
     /// Implements `Store::unlock`.
     pub(crate) async fn unlock(&self, start_ts: Timestamp, keys: Option<&[Bytes]>) -> Result<()> {
         self.give_locks_back(start_ts, keys).await?;
-        // A one-phase commit needs no lock, so only a rollback record at its primary key can stop a delayed
-        // request from committing.
+        // If a commit's outcome is unknown, settle it now. A one-phase commit needs no lock, so only a
+        // rollback record at its primary key can stop a delayed request from committing after the unlock.
         if let (None, Some(primary)) = (keys, self.registry.undecided(start_ts)) {
             self.cluster.decide(&primary, start_ts).await?;
             self.registry.decided(start_ts);
@@ -306,7 +307,8 @@ impl Engine {
         if txn.locks.lock().flushed.is_some() {
             return match keys {
                 None => self.give_up_flushed(&txn).await,
-                // The first flush already released the transaction's pessimistic locks.
+                // There is nothing to unlock, because a pipelined transaction's first flush already released
+                // its pessimistic locks.
                 Some(_) => Ok(()),
             };
         }
@@ -360,7 +362,8 @@ impl Engine {
                 .pessimistic_rollback(start_ts.0, for_update_ts.0, given.clone(), &mut backoff)
                 .await
         };
-        // Forget the locks even if the rollback failed. Heartbeats no longer need to keep them alive.
+        // Stop tracking the locks even if releasing them failed, because they are no longer needed and can be
+        // left to expire.
         match keys {
             None => self.registry.end(start_ts),
             Some(_) => self.registry.release(&txn, &given),
@@ -399,7 +402,7 @@ impl Engine {
             match self.heartbeat(txn).await {
                 Ok(()) => {}
                 Err(Error::LocksLost(_)) => return,
-                // Keep trying, because the store may recover before the lock expires.
+                // Keep sending heartbeats, because the store may recover before the primary lock expires.
                 Err(e) => {
                     tracing::debug!(error = %e, start_ts = %txn.start_ts, "a transaction heartbeat failed")
                 }
@@ -440,8 +443,8 @@ struct LockAcquisition<'e> {
     /// timestamp.
     for_update_ts: &'e mut Timestamp,
     keep_on_conflict: bool,
-    /// The first write conflict encountered. With `keep_on_conflict`, the locks are still acquired and the
-    /// conflict is reported afterwards.
+    /// The first write conflict encountered. If the request sets `keep_on_conflict`, the locks are still
+    /// acquired and the conflict is reported afterwards.
     conflict: Option<Error>,
     no_wait: bool,
     /// The lock wait deadline, or `None` if it is too far in the future to represent.

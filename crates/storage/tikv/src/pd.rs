@@ -142,7 +142,7 @@ impl Pd {
     /// Asks PD to spread newly split regions across the stores. This is only an optimization.
     pub(crate) async fn scatter(&self, region_ids: Vec<u64>) -> Result<()> {
         let request = pdpb::ScatterRegionRequest {
-            // Older PD versions ignore `regions_id` and read only this field.
+            // Older PD versions ignore the list in `regions_id` and read only `region_id`.
             region_id: region_ids.first().copied().unwrap_or_default(),
             regions_id: region_ids,
             skip_store_limit: true,

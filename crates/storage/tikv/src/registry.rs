@@ -29,8 +29,8 @@ pub(crate) struct HeldLock {
     pub for_update_ts: Timestamp,
     /// Whether the key had a value when it was locked. This cannot change while the lock is held.
     pub exists: bool,
-    /// Set if the transaction released the lock, but the lock stays in the store because it is the primary
-    /// for other locks.
+    /// Set if the transaction has released this lock, but the lock stays in the store because the
+    /// transaction's other locks point to it as their primary.
     pub ghost: bool,
 }
 
@@ -153,8 +153,8 @@ impl Registry {
         self.txns.lock().get(&start_ts).cloned()
     }
 
-    /// Returns the transaction, registering it first if necessary. This also works for a transaction that
-    /// started elsewhere.
+    /// Returns the transaction with this start timestamp, registering it first if necessary. The start
+    /// timestamp need not have been obtained through this node.
     pub(crate) fn begin(&self, start_ts: Timestamp) -> Arc<Txn> {
         let mut txns = self.txns.lock();
         let txn = txns.entry(start_ts).or_insert_with(|| {
@@ -180,8 +180,8 @@ impl Registry {
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Records that the outcome of the transaction's commit could not be determined. The record outlives
-    /// `end`.
+    /// Records that the outcome of the transaction's commit could not be determined. The record remains after
+    /// `end` removes the transaction.
     pub(crate) fn leave_undecided(&self, start_ts: Timestamp, primary: Bytes) {
         self.undecided.lock().insert(start_ts, (primary, Instant::now()));
     }

@@ -33,7 +33,8 @@ pub(crate) enum LockOwnerStatus {
     Ended(Outcome),
     Alive {
         left: Duration,
-        /// Whether the transaction can no longer commit at or before the reader's timestamp.
+        /// Whether the lock's owner has been forced to commit, if at all, after the reader's timestamp. The
+        /// reader may then ignore the lock.
         pushed: bool,
     },
 }
@@ -86,8 +87,8 @@ fn ended(answer: &CheckTxnStatusResponse) -> (Outcome, bool) {
     if answer.commit_version > 0 {
         return (Outcome::Committed(Timestamp(answer.commit_version)), true);
     }
-    // Removing a pessimistic lock leaves no rollback record, so its transaction may lock again. That outcome
-    // is not final and must not be cached.
+    // Removing a pessimistic lock leaves no rollback record, so its transaction may lock the key again and
+    // still commit. Such a rollback is not final and must not be cached.
     let for_good = matches!(
         answer.action(),
         Action::NoAction | Action::LockNotExistRollback | Action::TtlExpireRollback
@@ -135,8 +136,10 @@ impl Cluster {
                         request.rollback_if_not_exist = true;
                         continue;
                     }
-                    // Either the primary key's prewrite is still in flight or blocked by the caller, or the
-                    // owner has released its primary pessimistic lock but not yet this lock.
+                    // The primary key has no lock or commit record, but this lock has not expired, so treat
+                    // its owner as alive. Either the primary key's prewrite is still in flight or blocked by
+                    // the caller, or the owner has released its primary pessimistic lock but not yet this
+                    // lock.
                     return Ok(LockOwnerStatus::Alive { left, pushed: false });
                 }
                 Some(e) if e.primary_mismatch.is_some() && pessimistic => {
@@ -359,8 +362,9 @@ impl Cluster {
             let again = view.knows(start_ts);
             match status {
                 LockOwnerStatus::Ended(outcome) => {
-                    // An ingest's locks may be older than committed versions of the same keys, so they cannot
-                    // be read through. See `ingest::raft_log`.
+                    // A transaction that committed at `start_ts + 1` may be an ingest (see
+                    // `ingest::raft_log`). Its locks may be older than committed versions of the same keys,
+                    // so the reader must not take the values in those locks as the newest.
                     let may_be_ingest = outcome == Outcome::Committed(Timestamp(start_ts).next());
                     if !again && !may_be_ingest {
                         match outcome {

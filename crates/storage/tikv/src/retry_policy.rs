@@ -115,7 +115,8 @@ pub(crate) enum RegionCacheUpdate {
     Keep,
     /// Evict the region, so that the next request fetches it from PD.
     Forget,
-    /// Use the leader that the store reported. `Current` likewise uses the regions that the store reported.
+    /// Cache the leader that the store reported in its region error. `Current` likewise caches the regions
+    /// that the store reported.
     Leader(Peer),
     Current(Vec<metapb::Region>),
 }
@@ -174,7 +175,8 @@ pub(crate) fn plan(failure: &RequestFailure, store_id: u64) -> FailureAction {
         ),
         RequestFailure::Peer { store_id, failure } => plan(failure, *store_id),
         RequestFailure::Call(_) | RequestFailure::NotSent(_) => FailureAction {
-            // The leader may have moved, and the store may come back at a different address.
+            // The store is unreachable. Evict both the region and the store's address from the caches,
+            // because the leader may have moved and the store may come back at a different address.
             forget_store: true,
             ..retry("unreachable", RegionCacheUpdate::Forget, BackoffReason::Network)
         },
@@ -228,7 +230,7 @@ fn plan_region(e: &errorpb::Error) -> FailureAction {
         );
     }
     if e.store_not_match.is_some() {
-        // A different store is listening at that address.
+        // A different store is listening at the cached address, so the address must be fetched from PD again.
         return FailureAction {
             forget_store: true,
             ..retry(

@@ -84,8 +84,9 @@ impl TikvScan {
             answers: 0,
             answer: Pairs::default(),
             given_bytes: 0,
-            // Only cache-bypassing scans split a response into batches. Other callers may stop after one
-            // batch and would then have to fetch the rest of the response again.
+            // Only scans that bypass the block cache (index builds and consistency checks) return a response
+            // in several batches. Other callers may stop after one batch and would then have to fetch the
+            // rest of the response again.
             batch_bytes: match options.bypass_cache {
                 true => options.batch_bytes.max(1),
                 false => usize::MAX,
@@ -204,8 +205,8 @@ impl Cursor {
             let limit = self.wanted_pairs();
             let seen = self.view.context();
             let context = match self.options.bypass_cache {
-                // Only index builds and consistency checks bypass the cache, so mark the request as
-                // background work.
+                // Only index builds and consistency checks bypass the store's block cache, so mark such a
+                // scan as background work.
                 true => kvrpcpb::Context {
                     not_fill_cache: true,
                     resolved_locks: seen.resolved_locks,

@@ -160,7 +160,8 @@ impl Store for TikvStore {
         txn.map_or_else(Vec::new, |txn| txn.locks.lock().keys.keys().cloned().collect())
     }
 
-    /// Returns a stage only if `whole` is set, because TiKV cannot undo part of a pipelined transaction.
+    /// Returns a staging area that flushes writes to TiKV before the commit, but only if the caller promises
+    /// with `whole` never to roll back partially. TiKV cannot undo part of a pipelined transaction.
     fn stage(&self, start_ts: Timestamp, whole: bool) -> Option<Box<dyn StagedWrites>> {
         let stage = || TikvStage::new(self.engine.clone(), self.gc.clone(), start_ts);
         whole.then(|| Box::new(stage()) as Box<dyn StagedWrites>)

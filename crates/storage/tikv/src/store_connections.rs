@@ -60,9 +60,9 @@ impl StoreConnection {
         self.channels[i].clone()
     }
 
-    /// Returns a client for the store. Uses the background connection if `is_of_build` is set and the caller
-    /// is a background thread, since no statement then waits for the response. Lock and commit requests never
-    /// set `is_of_build`.
+    /// Returns a gRPC client for the store. The client uses the separate connection for background work if
+    /// the request belongs to an index build (`is_of_build`) and the caller is a background thread, because
+    /// no statement then waits for the response. Lock and commit requests never set `is_of_build`.
     pub(crate) fn tikv(&self, is_of_build: bool) -> TikvClient<Channel> {
         let channel = match is_of_build && background::entered() {
             true => self.background.clone(),
@@ -152,7 +152,8 @@ impl StoreConnections {
     }
 
     /// Returns one of `stores` that is considered down because it has been failing for at least
-    /// `store_patience`. A store is omitted once its last failure is that old, so that it gets probed again.
+    /// `store_patience`. A store no longer counts as down once its latest failure is older than
+    /// `store_patience`, so that it is tried again.
     pub(crate) fn absent(&self, stores: impl Iterator<Item = u64>) -> Option<u64> {
         let missing = self.missing.lock();
         let patience = self.options.store_patience;

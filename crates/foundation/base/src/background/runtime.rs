@@ -88,7 +88,7 @@ mod tests {
             let inside = background.start(async {
                 let spawned = tokio::spawn(async { niceness() }).await.unwrap();
                 let blocking = tokio::task::spawn_blocking(niceness).await.unwrap();
-                // The store's ingest spawns a plain OS thread like this one.
+                // Also check a plain OS thread, because the store's bulk ingest spawns one.
                 let thread = std::thread::spawn(niceness).join().unwrap();
                 [niceness(), spawned, blocking, thread]
             });

@@ -19,18 +19,20 @@ use std::time::{Duration, Instant};
 use super::statements;
 use super::thread::{Thread, processors};
 
-/// The watchdog's polling intervals: `LOOK` while background threads are working, and `REST` while it only
-/// counts statements.
+/// The polling intervals of the watchdog that schedules background threads: `LOOK` while those threads are
+/// working, and `REST` while they are idle and the watchdog only measures the statement rate.
 const LOOK: Duration = Duration::from_millis(25);
 const REST: Duration = Duration::from_secs(1);
-/// The minimum window for measuring the statement rate, and the lowest rate that justifies reserving a CPU.
+/// The minimum window for measuring the statement rate, and the lowest statement rate at which background
+/// threads are kept off one CPU.
 const COUNTED: Duration = Duration::from_millis(200);
 const MANY_PER_SECOND: f64 = 250.0;
 /// The starvation threshold, as a fraction of one CPU. Background threads are starving if together they get
 /// less than this while one of them is runnable.
 const LEAST_SHARE: f64 = 0.15;
-/// The number of polls for which starved threads stay in the normal scheduling class. It doubles, up to
-/// `LONGEST_RESPITE`, each time they starve again within `FIRST_RESPITE` polls.
+/// The number of watchdog polls for which starved background threads are moved from the idle scheduling class
+/// to the normal class. The number doubles, up to `LONGEST_RESPITE`, whenever they starve again within
+/// `FIRST_RESPITE` polls of returning to the idle class.
 const FIRST_RESPITE: u32 = 4;
 const LONGEST_RESPITE: u32 = 256;
 
@@ -41,8 +43,8 @@ struct WatchdogHandle {
     steward: std::thread::Thread,
 }
 
-/// The watchdog's handle. It is `None` if the watchdog thread failed to start, in which case thread placement
-/// is left to the OS.
+/// The handle of the watchdog that schedules background threads. It is `None` if the watchdog thread failed
+/// to start, in which case their scheduling is left to the OS.
 static DOOR: OnceLock<Option<WatchdogHandle>> = OnceLock::new();
 static HAS_WORKED: AtomicBool = AtomicBool::new(false);
 static IS_RESTING: AtomicBool = AtomicBool::new(true);
@@ -54,8 +56,9 @@ thread_local! {
     static ENROLLED: OnceCell<Arc<Thread>> = const { OnceCell::new() };
 }
 
-/// Starts the watchdog thread. Call this function once, from a normal-priority thread, in a process that
-/// serves statements. Without the watchdog, the placement of background threads is left to the OS.
+/// Starts the watchdog thread, which manages the CPU affinity and scheduling class of background threads.
+/// Call this function once, from a normal-priority thread, in a process that serves statements. Without the
+/// watchdog, the scheduling of background threads is left to the OS.
 pub fn start_steward() {
     DOOR.get_or_init(|| {
         // Cache the CPU count before any thread's affinity is restricted.
@@ -81,7 +84,7 @@ pub fn start_steward() {
 fn tell(news: Option<Weak<Thread>>) {
     if let Some(Some(door)) = DOOR.get() {
         if let Some(thread) = news {
-            // If the watchdog has exited, the thread's placement is left to the OS.
+            // Sending fails only if the watchdog has exited. The thread's scheduling is then left to the OS.
             let _ = door.enrolled.send(thread);
         }
         door.steward.unpark();
@@ -104,7 +107,7 @@ pub(super) fn enrol() {
     });
 }
 
-/// Records that a registered thread has completed a time slice. Returns whether background threads are
+/// Records that a background thread has completed a time slice. Returns whether background threads are
 /// currently in the idle scheduling class.
 pub(super) fn at_work() -> bool {
     HAS_WORKED.store(true, Ordering::Relaxed);
@@ -122,10 +125,11 @@ struct ThreadPlacement {
 
 struct WatchedThread {
     thread: Weak<Thread>,
-    /// The placement last applied, or `None` if the thread still has the placement inherited from its parent.
+    /// The CPU affinity and scheduling class last applied to the thread, or `None` if it still has those
+    /// inherited from its parent.
     place: Option<ThreadPlacement>,
     processor_time: Duration,
-    /// Whether the thread had run, or was runnable, at the last poll.
+    /// Whether the thread had run, or was runnable, when the watchdog last polled it.
     is_awake: bool,
 }
 
@@ -152,7 +156,8 @@ struct StarvationWatchdog {
     wards: Vec<WatchedThread>,
     may_use_idle_class: bool,
     hunger: StarvationTracker,
-    /// The start of the current measurement window, and the statement count at that time.
+    /// The start of the current window for measuring the statement rate, and the statement count at that
+    /// time.
     counted: (Instant, u64),
     are_many: bool,
     looked: Instant,
@@ -180,8 +185,8 @@ impl StarvationWatchdog {
     }
 
     fn run(mut self, heard: &Receiver<Weak<Thread>>) {
-        // Keep the watchdog itself off the reserved CPU. A failure only means that it occasionally delays a
-        // statement.
+        // Keep the watchdog itself off the CPU that is reserved for statements. If that fails, the watchdog
+        // merely delays a statement occasionally.
         let _ = processors(true).and_then(|others| Thread::current().run_on(&others));
         let mut place = ThreadPlacement::default();
         loop {
@@ -196,8 +201,8 @@ impl StarvationWatchdog {
         }
     }
 
-    /// Samples the statement rate and checks for starvation. Returns the new placement for background
-    /// threads.
+    /// Samples the statement rate and checks whether background threads are starving. Returns the CPU
+    /// affinity and scheduling class that they should now have.
     fn look(&mut self, so_far: ThreadPlacement) -> ThreadPlacement {
         let now = Instant::now();
         let passed = now - std::mem::replace(&mut self.looked, now);
@@ -214,7 +219,8 @@ impl StarvationWatchdog {
         IS_RESTING.store(self.worked.is_none(), Ordering::Relaxed);
         let is_wanting = so_far.is_of_idle_class && self.is_wanting(passed);
         let are_fed = self.hunger.look(is_wanting);
-        // No thread may stay in the idle class while the watchdog polls at its slow rate.
+        // When background work stops, the watchdog polls too rarely to detect starvation, so no thread may
+        // stay in the idle scheduling class.
         let step_aside = self.are_many && self.worked.is_some();
         ThreadPlacement {
             leaves_a_processor: step_aside,
@@ -280,8 +286,9 @@ fn may_use_idle_class() -> bool {
 #[derive(Debug, Default)]
 struct StarvationTracker {
     was_wanting: bool,
-    /// The remaining polls of the current period in the normal scheduling class. `respite` is that period's
-    /// full length, and `fed` counts the polls since it ended.
+    /// The number of watchdog polls until starved threads return from the normal scheduling class to the idle
+    /// class. `respite` is the full length of their stay in the normal class, and `fed` counts the polls
+    /// since that stay ended.
     respite_left: u32,
     respite: u32,
     fed: u32,
@@ -356,8 +363,8 @@ mod tests {
         .unwrap();
     }
 
-    /// This test passes trivially if the process may not use the idle class. The previous test covers that
-    /// case.
+    /// This test passes trivially if the process lacks the privilege to use the idle scheduling class. The
+    /// previous test covers that case.
     #[test]
     fn a_starving_thread_returns_to_the_normal_class() {
         let all = processors(false).unwrap();

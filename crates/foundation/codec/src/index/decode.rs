@@ -25,7 +25,7 @@ enum EntryColumnSource {
     /// The n-th column of the index.
     Key(usize),
     IntHandle,
-    /// The n-th column of the common handle.
+    /// The n-th column of the common handle (the encoded clustered primary key).
     Handle(usize),
 }
 
@@ -34,10 +34,11 @@ enum EntryColumnSource {
 enum StringRestoration {
     /// The key contains the original value.
     No,
-    /// The restored data in the entry's value contains the original string.
+    /// The original string is stored in the entry's value, in the part that TiDB calls restored data.
     Cell,
-    /// The key contains the string without trailing spaces, and the restored data contains the number of
-    /// spaces. If `plain` is set, an entry without restored data is valid and means zero spaces.
+    /// The key contains the string without trailing spaces, and the restored data (extra data in the entry's
+    /// value) contains the number of spaces. If `plain` is set, an entry without restored data is valid and
+    /// means zero spaces.
     Spaces { plain: bool },
 }
 
@@ -216,7 +217,8 @@ impl IndexDecoder {
         Ok(Cow::Owned(key))
     }
 
-    /// Returns the byte offsets of the column boundaries in the key, and whether the entry is distinct.
+    /// Returns the byte offsets of the column boundaries in an index key, and whether the entry is distinct
+    /// (the index is unique and the key contains no NULL).
     fn split_key(&self, key: &[u8]) -> Result<([usize; MAX_INDEX_COLUMNS + 1], bool)> {
         if !self.has(key) {
             return Err(corrupt("the key belongs to a different index"));
@@ -240,7 +242,8 @@ impl IndexDecoder {
         parts: &ValueParts<'a>,
     ) -> Result<HandleRef<'a>> {
         let tail = match &key[columns_end..] {
-            // Skip the partition id in the key, because the value also contains it.
+            // Skip the partition id in a global index entry's key, because the entry's value also contains
+            // it.
             [PARTITION_FLAG, rest @ ..] if self.global => rest.get(8..).unwrap_or_default(),
             tail => tail,
         };
@@ -299,8 +302,9 @@ impl RequestedIndexColumn {
         let index_column = in_index.map(|at| &layout.columns[at]);
         let (source, field_type) = match (in_index, index_column, in_handle, handle_column) {
             (Some(at), Some(index), Some(handle_at), Some(handle)) => {
-                // The column is in both the index and the handle, so read the copy with the longer prefix.
-                // The exception is version 0, whose restored data is truncated to the index's prefix.
+                // The column is in both the index and the clustered primary key, so read the copy with the
+                // longer prefix. The exception is a string that version 0 of the index format restores from
+                // the entry's value, because that copy is truncated to the index's prefix.
                 let longest = longer(handle.prefix_len, Some(index.prefix_len));
                 let cut_in_value =
                     ColumnCodec::new(&index.field_type)?.needs_restoring && !layout.is_version_1();
@@ -420,7 +424,7 @@ fn split_handle(handle: &[u8]) -> Result<[usize; MAX_INDEX_COLUMNS + 1]> {
 
 /// The parsed segments of an index entry's value.
 struct ValueParts<'a> {
-    /// The row's handle. Present only in distinct entries.
+    /// The row's handle. It is present only in entries of a unique index whose key contains no NULL.
     handle: Option<HandleRef<'a>>,
     /// The partition id. Present only in entries of a global index.
     partition: Option<i64>,

@@ -18,7 +18,8 @@ use ilmenite_types::{Datum, Error, Result};
 enum IndexColumnSource {
     Row,
     IntHandle,
-    /// The row or, if the row omits the column, the n-th column of the common handle.
+    /// The value is in the row or, if the row omits the column, in the n-th column of the row's clustered
+    /// primary key.
     RowOrHandle(usize),
 }
 
@@ -38,8 +39,8 @@ pub(super) struct Column {
     codec: ColumnCodec,
     source: IndexColumnSource,
     descending: bool,
-    /// The value for rows that do not store the column, pre-encoded as a key part and as a row cell. The cell
-    /// is `None` for NULL.
+    /// The value for rows that do not store the column, pre-encoded in both the key encoding and the row
+    /// encoding. The row encoding is `None` for NULL.
     missing_part: Vec<u8>,
     missing_cell: Option<Vec<u8>>,
 }
@@ -70,7 +71,8 @@ pub struct IndexEncoder {
     prefix: [u8; INDEX_PREFIX_LEN],
     unique: bool,
     columns: Vec<Column>,
-    /// The columns of the restored data, sorted by id. Empty if all strings can be recovered from the key.
+    /// The columns stored in an entry's value so that original strings can be recovered (TiDB's "restored
+    /// data"), sorted by id. Empty if all strings can be recovered from the key.
     restored: Vec<RestoredDataColumn>,
     version_1: bool,
     int_handle: bool,
@@ -81,7 +83,7 @@ pub struct IndexEncoder {
     writer: RowWriter,
     /// The position of the array column, if this is a multi-valued index.
     array: Option<usize>,
-    /// The byte offset, within the array cell, of the element that is being encoded.
+    /// The byte offset, within the encoded array, of the element whose index entry is being encoded.
     element: usize,
 }
 
@@ -95,8 +97,8 @@ pub struct RowEntries<'a> {
 }
 
 impl RowEntries<'_> {
-    /// Overwrites `key` and `value` with the next entry. Returns whether the entry is distinct, like
-    /// [`IndexEncoder::encode_row`], or `None` after the last entry.
+    /// Overwrites `key` and `value` with the row's next index entry. Returns whether the entry's key must be
+    /// unique, like [`IndexEncoder::encode_row`], or `None` after the last entry.
     #[inline]
     pub fn next(&mut self, key: &mut Vec<u8>, value: &mut Vec<u8>) -> Result<Option<bool>> {
         let Some(at) = self.next.take() else {
@@ -193,7 +195,8 @@ impl IndexEncoder {
         Ok(distinct)
     }
 
-    /// Appends only the key of a row's index entry, and returns whether the entry is distinct.
+    /// Appends only the key of a row's index entry. Returns whether that key must be unique, which is the
+    /// case if the index is unique and no value is NULL.
     pub fn encode_row_key(&mut self, row: &[u8], handle: HandleRef<'_>, key: &mut Vec<u8>) -> Result<bool> {
         self.encode_key(&RowView::new(row)?, handle, key)
     }
@@ -236,7 +239,7 @@ impl IndexEncoder {
     }
 
     /// Appends the index prefix and the encoded `values`, which may cover all columns or only the leading
-    /// ones. The result is the key of a distinct entry, or the prefix of a key range.
+    /// ones. The result is the whole key of a unique index entry without NULLs, or the prefix of a key range.
     ///
     /// Returns whether any value is NULL. A TIMESTAMP is interpreted in `zone`, or in UTC if `zone` is
     /// `None`.
@@ -273,8 +276,8 @@ impl IndexEncoder {
         value: &mut Vec<u8>,
     ) -> Result<()> {
         let start = value.len();
-        // With a common handle, restored data is written even if it only records zero trailing spaces, as in
-        // TiDB.
+        // With a common (non-integer) handle, the data for restoring original strings is written even if it
+        // only records zero trailing spaces, as in TiDB.
         let restores = !self.restored.is_empty() && (self.gather_restored(row, handle)? || !self.int_handle);
         let of_partition = self.partition_in != PartitionIdLocation::Prefix;
         if !restores && !of_partition && (self.int_handle || !self.version_1) {
@@ -313,16 +316,16 @@ impl IndexEncoder {
         match handle {
             HandleRef::Int(id) if distinct => value.extend_from_slice(&id.to_be_bytes()),
             _ if self.version_1 => {}
-            // Pad the value beyond the maximum plain length, because the decoder distinguishes the layouts by
-            // length.
+            // Pad the entry's value until it is longer than any value in the plain layout (a bare handle or
+            // placeholder byte), because the decoder distinguishes the layouts by length.
             _ => value.resize(end.max(start + MAX_PLAIN_LEN + 1), 0),
         }
         value[start] = (value.len() - end) as u8;
         Ok(())
     }
 
-    /// Fills the row writer with the restored data for the row's strings. Returns whether the key alone is
-    /// insufficient to recover them.
+    /// Fills the row writer with the data from which a decoder restores the original indexed strings. Returns
+    /// whether that data is needed, because the key alone is insufficient to recover the strings.
     fn gather_restored(&mut self, row: &RowView<'_>, handle: HandleRef<'_>) -> Result<bool> {
         self.writer.clear();
         let mut lost = false;
@@ -388,7 +391,8 @@ fn trailing_spaces(text: &[u8]) -> u64 {
     text.iter().rev().take_while(|b| **b == b' ').count() as u64
 }
 
-/// Returns the columns that must be written to an entry's restored data, sorted by column id.
+/// Returns the columns that an index entry's value must store so that original strings can be recovered
+/// (TiDB's "restored data"), sorted by column id.
 fn restored_columns(layout: &IndexLayout) -> Result<Vec<RestoredDataColumn>> {
     let mut restored = Vec::new();
     let is_handle = |id: ColumnId| match &layout.handle {
@@ -427,7 +431,8 @@ fn restored_columns(layout: &IndexLayout) -> Result<Vec<RestoredDataColumn>> {
         for c in &layout.columns {
             codecs.push(ColumnCodec::with_prefix(&c.field_type, c.prefix_len)?);
         }
-        // Version 0 stores all index columns if any of them needs restored data.
+        // Version 0 of the index format stores all index columns in the entry's value if any of them cannot
+        // be recovered from the key.
         if codecs.iter().any(|c| c.needs_restoring) {
             for (c, codec) in layout.columns.iter().zip(codecs) {
                 add(c.id, codec, &c.missing, false)?;

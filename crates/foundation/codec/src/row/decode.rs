@@ -23,7 +23,8 @@ pub(super) enum RowColumnSource {
     Row,
     /// The column's value is the row's integer handle.
     Handle,
-    /// The row or, if the row omits the column, the n-th column of the common handle.
+    /// The value is in the row or, if the row omits the column, in the n-th column of the row's clustered
+    /// primary key.
     RowOrHandle(usize),
 }
 

@@ -15,7 +15,7 @@ use ilmenite_types::column::{StringVector, Values};
 use ilmenite_types::decimal::{Decimal64Decoder, Decimal128Decoder};
 use ilmenite_types::{Column, Result, Time, TimeKind};
 
-/// The maximum number of cells that one call of the inner loop decodes.
+/// The maximum number of rows from which one call of `alike_cells` decodes a column.
 const AT_ONCE: usize = 32;
 
 /// A batch of encoded rows from a scan, stored contiguously in one buffer.
@@ -53,8 +53,8 @@ impl StoredRows {
         named.len() - left.len()
     }
 
-    /// Decodes the column from up to `AT_ONCE` leading rows that have the same header. Returns the number of
-    /// rows decoded.
+    /// Decodes one column from the first requested rows, up to `AT_ONCE` of them, as long as they have the
+    /// same row header. Returns the number of rows decoded.
     // Not inlined, so that each loop gets its own leaf function and can keep its state in registers.
     #[inline(never)]
     fn alike_cells<T>(
@@ -171,7 +171,7 @@ impl RowDecoder {
         let mut near = at;
         let mut left = named;
         // Most rows store the column at the same position as the previous row, so a specialized loop decodes
-        // them. Any other row takes the general path below.
+        // them. Any other row is decoded individually by the general code below.
         loop {
             let read = column.push_alike(rows, left, near, decimals.as_ref(), &mut values.values);
             values.count_values();
@@ -203,8 +203,9 @@ impl RowDecoder {
 }
 
 impl DecoderColumn {
-    /// Decodes leading rows on the fast path and returns their number. The fast path applies while the value
-    /// is valid and is either in the handle or at position `near` among the row's values.
+    /// Decodes this column from the rows in `named` for as long as the fast path applies, and returns the
+    /// number of rows decoded. The fast path applies while the value is valid and is either in the row's
+    /// handle or at position `near` among the row's values.
     fn push_alike(
         &self,
         rows: &StoredRows,

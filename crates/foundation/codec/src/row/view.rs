@@ -160,15 +160,15 @@ pub(super) struct SmallRowCellLocator {
     id_at: u32,
     told_at: u32,
     data_at: u32,
-    /// The mask applied to the previous value's end offset. It is zero for the first value, which starts at
-    /// offset 0.
+    /// The mask that turns the preceding entry of the row's offset array into the start offset of this
+    /// column's value. It is zero for a row's first value, which starts at offset 0.
     start_mask: u32,
 }
 
 /// Returns a row's header in the high bytes of a `u64`.
 #[inline(always)]
 fn header_of(row: &[u8]) -> Option<u64> {
-    // Any row that contains a value is longer than eight bytes.
+    // Reading eight bytes is possible because any row that contains a value is longer than that.
     Some(u64::from_le_bytes(*row.first_chunk::<8>()?) << (64 - 8 * HEADER_LEN))
 }
 
@@ -189,8 +189,8 @@ impl SmallRowCellLocator {
             data_at: ends + 2 * values,
             start_mask: if nth == 0 { 0 } else { 0xffff },
         };
-        // These conditions follow from the others. Checking them here lets the compiler drop the per-row
-        // bounds checks.
+        // The checks in `is_within` are implied by the other conditions on the row header. Stating them here
+        // lets the compiler drop the per-row bounds checks.
         let is_within = cells.id_at < cells.told_at && cells.told_at >= 8;
         (version == VERSION && flags & FLAG_LARGE == 0 && nth < values && is_within).then_some(cells)
     }
@@ -204,7 +204,8 @@ impl SmallRowCellLocator {
         if header_of(head)? != self.header || *head.get(self.id_at as usize)? != self.id {
             return None;
         }
-        // Load the end offsets of this value and the previous value together.
+        // Load the end offsets of the previous value and of this value with one read, because they are this
+        // value's start and end.
         let both = u32::from_le_bytes(*head.last_chunk::<4>()?);
         let from = start + self.data_at as usize;
         let cell = from + (both & self.start_mask) as usize..from + (both >> 16) as usize;

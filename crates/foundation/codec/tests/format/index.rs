@@ -124,7 +124,8 @@ fn restored_strings_with_integer_handles_golden() {
     let unique = layout(true, one.clone(), HandleLayout::HIDDEN);
     let e = entry(&unique, &stored, HandleRef::Int(1));
     assert_eq!(key_hex(&e), "010041004200430000fd");
-    // The value contains the tail length (8), restored data with column 2 = "Abc", and the handle.
+    // The entry's value contains the tail length (8), the original string "Abc" of column 2, and the row
+    // handle as the tail.
     assert_eq!(
         hex::encode(&e.value),
         "088000010000000203004162630000000000000001"
@@ -142,8 +143,8 @@ fn restored_strings_with_integer_handles_golden() {
         (vec![Datum::text("Abc")], Handle::Int(1))
     );
 
-    // If one string needs restored data, all index columns are stored. A value shorter than ten bytes would
-    // be padded.
+    // If one string cannot be recovered from the key, the entry's value stores all index columns. A value
+    // shorter than ten bytes would be padded.
     let both = layout(
         false,
         vec![index_column(3, int), index_column(2, text)],
@@ -173,7 +174,7 @@ fn varchar_bin_keeps_trailing_spaces() {
             hex::encode(&e.value)
         })
     };
-    // Version 0 stores the whole string in the value.
+    // Version 0 of the index format stores the whole original string in the entry's value.
     assert_eq!(
         values(false, 0),
         ["00800001000000020300612020", "0080000100000002010061"]
@@ -185,7 +186,7 @@ fn varchar_bin_keeps_trailing_spaces() {
             "08800001000000020100610000000000000001"
         ]
     );
-    // Version 1 stores the number of trailing spaces, and only if there are any.
+    // Version 1 of the index format stores only the number of trailing spaces, and only if there are any.
     assert_eq!(values(false, 1), ["007d0180000100000002010002", "30"]);
     assert_eq!(
         values(true, 1),
@@ -209,8 +210,8 @@ fn version_1_with_integer_handles_stores_only_data_lost_in_keys() {
         (4, int, Datum::Int(7)),
     ]);
     let e = entry(&l, &stored, HandleRef::Int(1));
-    // The restored data has a space count of 0 for the `_bin` string, the full case-insensitive string, and
-    // no entry for the integer.
+    // The entry's value stores a trailing space count of 0 for the `_bin` string, the whole case-insensitive
+    // string, and nothing for the integer.
     assert_eq!(hex::encode(&e.value), "007d01800002000000020301000300004162");
     let values = vec![Datum::text("a"), Datum::text("Ab"), Datum::Int(7)];
     assert_eq!(decode(&l, &[2, 3, 4], &e), (values, Handle::Int(1)));
@@ -243,7 +244,8 @@ fn clustered_key_golden() {
     let plain = layout(false, vec![index_column(3, int.clone())], clustered(key.clone()));
     let e = entry(&plain, &stored, handle.as_ref());
     assert_eq!(key_hex(&e), "038000000000000005016b00000000000000f8");
-    // The value is in version 1, and its restored data records one trailing space for clustered key column 1.
+    // The entry's value uses version 1 of the index format, and records one trailing space for clustered key
+    // column 1.
     assert_eq!(hex::encode(&e.value), "007d0180000100000001010001");
     assert_eq!(
         decode(&plain, &[1, 3], &e),
@@ -262,7 +264,8 @@ fn clustered_key_golden() {
         (vec![Datum::text("k "), Datum::Int(5)], handle.clone())
     );
 
-    // A column that is in both the clustered key and the index appears only once in the restored data.
+    // A string column that is in both the clustered key and the index is recorded only once in the entry's
+    // value.
     let both = IndexLayout {
         columns: vec![index_column(1, text)],
         ..plain
@@ -270,7 +273,7 @@ fn clustered_key_golden() {
     let e = entry(&both, &stored, handle.as_ref());
     assert_eq!(hex::encode(&e.value), "007d0180000100000001010001");
 
-    // Without restored data, the value is three bytes long.
+    // If all columns can be recovered from the key, the entry's value is three bytes long.
     let key = vec![HandleColumn {
         id: 1,
         field_type: decimal(2, 0),

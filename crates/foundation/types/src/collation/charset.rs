@@ -64,10 +64,11 @@ static ALL: [&Charset; 8] = [
 /// The highest result of `extent`, for character sets that cover all of Unicode.
 const ALL_OF_UNICODE: u8 = 4;
 
-/// The lead byte of the two-byte escape for a statement byte that is not part of a valid character.
+/// The lead byte of a two-byte escape sequence. When a client's SQL text is converted to UTF-8, the sequence
+/// stands for a byte that is not part of a valid character.
 ///
-/// The escape is this value plus the byte's two high bits, followed by 0x80 plus its other six bits. The lead
-/// byte never occurs in UTF-8, so the escaped byte cannot form a character with its neighbours.
+/// The sequence is this value plus the byte's two high bits, followed by 0x80 plus its other six bits. The
+/// lead byte never occurs in UTF-8, so the escaped byte cannot form a character with its neighbours.
 const STRAY: u8 = 0xf8;
 
 pub(super) const fn charset(
@@ -121,9 +122,10 @@ impl Charset {
         }
     }
 
-    /// Returns the collation to use when only this character set is specified. `utf8mb4` is the configured
-    /// default collation for `utf8mb4`. If that is not a `_bin` collation, the other character sets get
-    /// MySQL's defaults too.
+    /// Returns the collation to use when a character set is specified without a collation. The argument
+    /// `utf8mb4` is the configured default collation of the `utf8mb4` character set. Other character sets
+    /// follow that setting: they get their own default collation if it is a `_bin` collation, and otherwise
+    /// MySQL's default, where that is supported.
     pub fn collation_beside(&self, utf8mb4: Collation) -> Collation {
         if self == utf8mb4.charset() {
             return utf8mb4;
@@ -191,7 +193,8 @@ impl Charset {
     /// split a stream into chunks.
     pub fn whole_len(&self, text: &[u8]) -> usize {
         match self.form {
-            // Bytes below `0` (0x30) never occur inside a multi-byte character.
+            // In these multi-byte character sets, bytes below 0x30 (the digit `0`) never occur inside a
+            // character, so such a byte marks a boundary.
             CharsetEncoding::Table(_) if self.max_len > 1 => {
                 text.iter().rposition(|b| *b < b'0').map_or(0, |at| at + 1)
             }

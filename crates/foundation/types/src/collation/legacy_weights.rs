@@ -1,7 +1,7 @@
-//! Provides the legacy collation weights of release 0.1.0, which are case-folded base letters derived from
+//! Provides the legacy collation weights of data format 1, which are case-folded base letters derived from
 //! Unicode data.
 //!
-//! Columns created by that release keep these weights, because their stored index keys were built from them.
+//! Columns created in format 1 keep these weights, because their stored index keys were built from them.
 
 use std::iter::FusedIterator;
 
@@ -77,7 +77,7 @@ pub(super) fn unicode_weights(text: &[u8]) -> impl Iterator<Item = u32> + '_ {
 
 struct UnicodeWeights<'a> {
     chars: Chars<'a>,
-    /// The second weight of an expanded letter, or 0 if none is pending.
+    /// The second weight of a letter that sorts as two letters, such as `ß`, or 0 if none is pending.
     pending: u32,
 }
 

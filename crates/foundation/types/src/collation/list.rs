@@ -20,9 +20,10 @@ pub(super) enum CollationOrder {
     /// Compares the bytes of the string in the collation's character set.
     Encoded,
     Weights(Levels),
-    /// Compares the legacy `general_ci` weights of release 0.1.0, with one weight per character.
+    /// Compares the legacy `general_ci` weights of data format 1, with one weight per character.
     FirstGeneral,
-    /// Compares the legacy Unicode weights of release 0.1.0: base letters, with expansions.
+    /// Compares the legacy Unicode weights of data format 1: base letters, where a letter such as `ß` expands
+    /// to two.
     FirstUnicode,
     /// The collation is named in a stored schema but is not implemented.
     Unknown,
@@ -212,7 +213,7 @@ pub(super) static ALL: [CollationInfo; 72] = [
     unicode(247, "utf8mb4_vietnamese_ci", &UTF8MB4, VIETNAMESE),
 ];
 
-/// The legacy variants of the collations whose weights were different in release 0.1.0.
+/// The legacy variants of the collations whose weights were different in data format 1.
 pub(super) static FIRST: [CollationInfo; 6] = [
     info(8, "latin1_swedish_ci", &LATIN1, false, FirstGeneral, true, 1),
     info(33, "utf8mb3_general_ci", &UTF8MB3, false, FirstGeneral, true, 1),

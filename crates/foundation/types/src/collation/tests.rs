@@ -188,7 +188,7 @@ proptest! {
 }
 
 /// The expected hash of each collation's sort keys. Lines may be added but must never change. The last six
-/// cover the legacy weights of release 0.1.0.
+/// cover the legacy weights of data format 1.
 const FROZEN: &str = "
 ascii_general_ci 7a267d03b432cd2e
 gb18030_bin 8bc342e03f8d2306

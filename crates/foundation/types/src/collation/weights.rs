@@ -9,7 +9,8 @@ use std::sync::LazyLock;
 use super::chars::Chars;
 use crate::uvarint::read_uvarint;
 
-/// The number of characters per page of the lookup table. Cells are allocated a page at a time.
+/// The number of characters per page of the weight lookup table. The table's entries are allocated a page at
+/// a time.
 const PAGE: usize = 256;
 const UNLISTED: u32 = u32::MAX;
 
@@ -85,10 +86,11 @@ impl WeightTable {
         }
     }
 
-    /// Applies a language's tailoring rules to the table.
+    /// Applies a language's tailoring rules, which reorder letters, to the weight table.
     ///
-    /// If `room` is given, each moved letter gets a second weight above `room`, which orders it between two
-    /// existing letters. Otherwise moved letters take the unused values between existing weights.
+    /// If `room` is given, a reordered letter gets the weight of the letter that it follows, plus a second
+    /// weight greater than `room`. It then sorts between two existing letters. Otherwise reordered letters
+    /// take the unused values between existing weights.
     fn tailor(&mut self, rules: &[TailoringRule], room: Option<u16>) {
         for rule in rules {
             let (letters, from) = match rule {
@@ -115,7 +117,7 @@ impl WeightTable {
                 self.weights.extend_from_slice(&weights);
                 for c in group.chars() {
                     *self.cell(c as usize) = cell;
-                    // Skip the upper case if it consists of several characters.
+                    // Also reorder the letter's upper case, unless that consists of several characters.
                     if let (Some(upper), None) = (c.to_uppercase().next(), c.to_uppercase().nth(1)) {
                         *self.cell(upper as usize) = cell;
                     }
@@ -250,7 +252,8 @@ pub(super) fn unicode_9_0_0_cyrillic_first() -> WeightTable {
 }
 
 impl Level {
-    /// Creates a level from a tailored UCA 4.0.0 table, which `table` builds with `unicode_but`.
+    /// Creates a collation's comparison level from language-specific weights of Unicode Collation Algorithm
+    /// 4.0.0. `table` builds the weights with `unicode_but`.
     pub(super) const fn tailored(table: fn() -> WeightTable) -> Level {
         Level {
             table: LazyLock::new(table),
@@ -258,7 +261,8 @@ impl Level {
         }
     }
 
-    /// Creates a level from a tailored UCA 9.0.0 table, which `table` builds with `unicode_9_0_0_but`.
+    /// Creates a collation's comparison level from language-specific weights of Unicode Collation Algorithm
+    /// 9.0.0. `table` builds the weights with `unicode_9_0_0_but`.
     pub(super) const fn tailored_9_0_0(table: fn() -> WeightTable) -> Level {
         Level {
             table: LazyLock::new(table),
@@ -298,7 +302,8 @@ fn itself(c: char) -> ImplicitWeights {
     ImplicitWeights::new(&[u16::try_from(u32::from(c)).unwrap_or(0xfffd)])
 }
 
-/// Returns a character's two implicit weights: one for its group, and one for its position in the group.
+/// Returns the two weights that the Unicode Collation Algorithm computes for an unlisted character: one for
+/// its block of code points, and one for its position in the block.
 fn grouped(group: u32, c: u32) -> ImplicitWeights {
     ImplicitWeights::new(&[(group + (c >> 15)) as u16, (c & 0x7fff | 0x8000) as u16])
 }
@@ -440,8 +445,8 @@ pub(super) fn least_key(
 ) {
     let space = levels[0].table.ascii[usize::from(b' ')];
     let begin = out.len();
-    // Every non-ignorable character has at least one weight, so any matching prefix contains the first `len`
-    // weights.
+    // Every non-ignorable character has at least one weight, so the key of an indexed prefix of `len`
+    // characters includes at least the first `len` weights of the string.
     for weight in levels[0].weights(text).take(len) {
         if padded && or_after && weight < space {
             break;

@@ -143,7 +143,8 @@ impl Decimal {
         if frac >= scale {
             return *self;
         }
-        // Clamp the position, because rounding this far to the left turns any number into zero.
+        // Clamp `frac`, because rounding to more than 65 places left of the decimal point turns any number
+        // into zero.
         let frac = frac.max(-i32::from(super::MAX_PRECISION) - 1);
         let cut = divide(self.unscaled, (scale - frac) as u32);
         if frac >= 0 {

@@ -188,26 +188,27 @@ impl Decimal128Decoder {
 /// It shifts bytes by multiplying, because a shift by a variable amount takes three times as long on x86-64.
 #[derive(Debug, Clone, Copy)]
 pub struct Decimal64Decoder {
-    /// The precision and scale bytes that each cell starts with.
+    /// The precision and scale bytes that each encoded decimal starts with.
     head: u64,
-    /// The end offsets of the first and of the last digit group, measured from [`BYTES_BEFORE`] bytes before
-    /// the cell.
+    /// The end offsets of an encoded decimal's first and last digit group, measured from [`BYTES_BEFORE`]
+    /// bytes before the start of the decimal.
     first_end: u8,
     end: u8,
-    /// Multipliers that shift bytes to the top of a word: `first_up` for the bytes up to `first_end`, and
-    /// `rest_up` for the remaining bytes.
+    /// Multipliers that shift an encoded decimal's bytes to the top of a 64-bit word: `first_up` for the
+    /// bytes up to `first_end`, and `rest_up` for the remaining bytes.
     first_up: u64,
     rest_up: u64,
     groups: [DigitGroup; 3],
 }
 
-/// The number of bytes that are loaded before a cell, so that even the shortest cell fills a 64-bit word.
+/// The number of bytes that are loaded before an encoded decimal, so that even the shortest decimal fills a
+/// 64-bit word.
 const BYTES_BEFORE: usize = 5;
 
 #[derive(Debug, Clone, Copy)]
 struct DigitGroup {
-    /// `span` is 256 to the power of the group's byte count, and `base` is 10 to the power of its digit
-    /// count.
+    /// For one digit group of an encoded decimal, `span` is 256 to the power of its byte count, and `base` is
+    /// 10 to the power of its digit count.
     span: u64,
     base: u64,
 }
@@ -227,8 +228,8 @@ impl Decimal64Decoder {
     /// Works like [`Decimal128Decoder::read`], for a cell that is preceded by at least five bytes in `row`.
     #[inline(always)]
     pub fn read(&self, row: &[u8], cell: Range<usize>) -> Option<i128> {
-        // The slice has the same length for every cell, so the bounds checks inside it need not be repeated
-        // per cell.
+        // This slice has the same length for every decimal in the column, so the compiler need not repeat the
+        // bounds checks inside it for each row.
         let bytes = row
             .get(cell.start.checked_sub(BYTES_BEFORE)?..)?
             .get(..usize::from(self.end))?;

@@ -235,8 +235,8 @@ fn assemble(int_part: &[u8], frac_part: &[u8], exponent: i64, negative: bool) ->
     if significant <= 18 {
         unscaled = U256::from(small);
     }
-    // Each ignored digit multiplies the value by ten. The fractional digits and the exponent then determine
-    // the scale.
+    // Compute the scale from the number of fractional digits and the exponent. Each trailing digit that was
+    // not read into `unscaled` lowers the scale by one.
     let mut scale = frac_part.len() as i64 - exponent - (total - taken) as i64;
     if unscaled == U256::ZERO {
         let shown = (frac_part.len() as i64 - exponent).clamp(0, i64::from(MAX_SCALE));

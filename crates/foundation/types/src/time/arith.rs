@@ -158,7 +158,7 @@ impl Time {
         }
         let base = self.with_micros(0).with_fsp(fsp);
         if base.day_micros() + 1_000_000 < MICROS_PER_DAY {
-            // The carry does not reach the date, so the date need not be valid.
+            // Rounding up by a second does not pass midnight, so the date is unchanged and need not be valid.
             return Ok(base.with_day_micros(base.day_micros() + 1_000_000));
         }
         base.add_micros(1_000_000)
@@ -203,7 +203,7 @@ impl Time {
         Ok(self.day_number() * MICROS_PER_DAY + self.day_micros())
     }
 
-    #[allow(clippy::wrong_self_convention)] // `self` supplies the fractional precision.
+    #[allow(clippy::wrong_self_convention)] // This constructor takes `self` because the result inherits its fractional seconds precision.
     fn from_linear(&self, micros: i128) -> Result<Time> {
         let day = micros.div_euclid(i128::from(MICROS_PER_DAY));
         let rest = micros.rem_euclid(i128::from(MICROS_PER_DAY)) as i64;
@@ -228,7 +228,8 @@ impl Time {
     }
 }
 
-/// Returns the precision of a result after adding an interval: 6 if it has fractional seconds, otherwise 0.
+/// Returns the fractional seconds precision needed to represent `micros`: 6 if it is not a whole number of
+/// seconds, otherwise 0.
 fn needed_fsp(micros: i64) -> u8 {
     if micros % 1_000_000 == 0 { 0 } else { MAX_FSP }
 }

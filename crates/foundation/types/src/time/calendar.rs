@@ -41,7 +41,7 @@ pub fn date_of_day_number(number: i64) -> Option<(u16, u8, u8)> {
     if number <= 365 {
         return month_of(0, number);
     }
-    // Estimate the year from the mean year length. The loops correct it by at most two steps.
+    // Estimate the year from the mean year length. The loops below correct the estimate by at most two years.
     let mut year = (number * 400 / 146_097).min(9999) as u16;
     while day_number(year, 1, 1) > number {
         year -= 1;

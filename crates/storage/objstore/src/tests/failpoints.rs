@@ -8,7 +8,8 @@ async fn each_operation_has_failpoints_before_and_after_the_request() {
     let scenario = fail::FailScenario::setup();
     for op in Op::ALL {
         for point in [op.failpoint_before(), op.failpoint_after()] {
-            // A permanent failure may leave the probe's object behind, so use a separate directory.
+            // A permanent failure may leave the access check's test object behind, so use a new directory for
+            // each failpoint.
             let (_dir, storage) = directory();
             fail::cfg(point, "return(permission)").unwrap();
             let error = storage.probe(&token()).await.unwrap_err();

@@ -104,8 +104,8 @@ async fn runs_are_compressed_except_in_the_scratch_directory() {
         .collect();
     let raw: usize = entries.iter().map(|(k, v)| k.len() + v.len()).sum();
     for (storage, compressed) in [(near, false), (far, true)] {
-        // The run fits in one part, so the writer cannot yet know the storage's speed and compresses by
-        // default.
+        // The run fits in one uploaded object, so the writer cannot yet measure the storage's speed and
+        // compresses by default.
         let options = options(32 * MIB, DuplicatePolicy::Allow, false);
         let output = sort_all(&storage, options, entries.clone()).await.unwrap();
         let SortedRun::Stored(runs) = output.run else {
@@ -193,7 +193,7 @@ fn the_buffer_stays_within_its_limit() {
             buffer.clear();
         }
         assert!(best > limit / 2, "only {best} bytes of entries in {limit}");
-        // An entry larger than the retained chunks still fits.
+        // An entry still fits if it is larger than the arena chunks that the buffer kept for reuse.
         assert!(buffer.push(b"k", &vec![0; limit * 8 / 10]).unwrap());
         assert!(buffer.memory_bytes() <= limit);
         assert!(!buffer.push(b"k", &vec![0; limit]).unwrap());
@@ -548,7 +548,7 @@ async fn blocks_are_compressed_while_the_storage_is_slower_than_the_writer() {
         let mut writer = RunSetWriter::new(&faults.wrap(&storage), "1/1/1".into(), 0, writing, &token());
         for (key, value) in &entries {
             if writer.push(key, value).unwrap() {
-                // Simulate the CPU time needed to produce a part.
+                // Simulate the CPU time needed to encode the data for one upload.
                 tokio::time::sleep(Duration::from_millis(10)).await;
                 writer.flush().await.unwrap();
             }

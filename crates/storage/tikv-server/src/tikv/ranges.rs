@@ -109,7 +109,7 @@ pub(super) async fn split(
     let split = tokio::task::spawn_blocking(move || cluster.regions.split(&cuts)).await;
     let split = split.unwrap_or_else(|e| Err(ilmenite_store::Error::Bug(e.to_string())));
     if let Err(e) = split {
-        // The response has no error field other than the region error.
+        // Report the failure as a region error, because a split response has no other error field.
         let error = key_error(TxnError::Store(e))?;
         return Err(Box::new(ilmenite_proto::errorpb::Error {
             message: error.abort,

@@ -13,8 +13,8 @@ use crate::regions::RegionInfo;
 
 /// The maximum size of a value inlined in its write record. Longer values are reported separately.
 const SHORT_VALUE_BYTES: usize = 255;
-/// The number of pairs after which a scan is expected to reach its limit. The response buffer is then
-/// preallocated, up to `MAX_RESERVED_BYTES`, to avoid repeated copying as it grows.
+/// The number of pairs after which a scan is assumed to continue to its requested limit. The response buffer
+/// is then preallocated, up to `MAX_RESERVED_BYTES`, to avoid repeated copying as it grows.
 const TELLING_PAIRS: usize = 256;
 const MAX_RESERVED_BYTES: usize = 2 << 20;
 
@@ -43,7 +43,8 @@ pub(super) async fn get(
     })
 }
 
-/// Returns `value`, unless a Lock record would hide it on TiKV.
+/// Returns the value that TiKV would read for `key`. This is `value`, unless the testing mode simulates a
+/// TiKV Lock record that hides an ingested version.
 fn as_tikv_reads(
     s: &TikvService,
     key: &[u8],
@@ -134,7 +135,8 @@ pub(super) async fn scan(
     let range = if request.reverse {
         KeyRange::new(request.end_key.clone(), request.start_key.clone())
     } else {
-        // The lower bound must be in the region. The upper bound may be anywhere.
+        // The scan's lower bound must be in the region. Its upper bound may be anywhere, because the range is
+        // clipped to the region.
         if !request.start_key.is_empty() {
             region.check_key(&request.start_key)?;
         }
@@ -154,7 +156,8 @@ pub(super) async fn scan(
                     .saturating_mul(limit);
                 answer.pairs.reserve(bytes.min(MAX_RESERVED_BYTES));
             }
-            // In TiKV, reverse scans do not follow the version pointers of Lock records.
+            // Simulate versions hidden by Lock records only in forward scans. TiKV's reverse scans do not
+            // follow a Lock record's pointer to the last change, so they skip no ingested version.
             let misread = match request.reverse {
                 true => Ok(None),
                 false => s.0.lock_records.misread(&s.0.txns, key, options.ts),
@@ -255,7 +258,7 @@ pub(super) async fn versions(
             start_ts: lock.start_ts.0,
             value,
         }));
-        // TiKV also omits the TTL and `for_update_ts` here.
+        // Like TiKV, omit the lock's TTL and `for_update_ts` from the MVCC information.
         info.lock = Some(MvccLock {
             r#type: convert::lock_kind(lock.kind).into(),
             start_ts: lock.start_ts.0,

@@ -16,7 +16,7 @@ const LONGEST: Duration = Duration::from_millis(1500);
 
 pub(crate) struct LockConflictWaiter {
     start_ts: Timestamp,
-    /// Extra time added to the lock wait limit.
+    /// Extra time added to the limit on waiting for other transactions' locks.
     patience: Duration,
     waited: Duration,
 }
@@ -50,7 +50,8 @@ impl LockConflictWaiter {
             else {
                 continue;
             };
-            // The younger transaction has the shorter limit, so it aborts first.
+            // If two transactions block each other, the younger one has the shorter wait limit, so it aborts
+            // first.
             let longest = match start_ts < self.start_ts {
                 true => LONGEST / 5,
                 false => LONGEST,

@@ -68,8 +68,8 @@ impl CommitPhases {
         }
     }
 
-    /// Returns whether a failed attempt left no trace in the store, so that the transaction may retry with a
-    /// different plan.
+    /// Returns whether a failed commit attempt left no trace in the store, so that the commit may be retried
+    /// with a different plan.
     pub(super) fn nothing_touched(&self) -> bool {
         !self.unknown && !self.rolled_back
     }
@@ -167,8 +167,9 @@ impl CommitPhases {
         }
     }
 
-    /// Starts the heartbeat, because two phases may take long. The primary must be locked already: a
-    /// heartbeat that finds no lock marks the transaction as lost.
+    /// Starts the heartbeats that extend the primary lock's TTL, because a two-phase commit may take long.
+    /// The primary key must be locked already: a heartbeat that finds no lock marks the transaction's locks
+    /// as lost.
     fn live(&self) {
         let primary = || self.plan.primary_key().clone();
         self.txn.locks.lock().primary.get_or_insert_with(primary);
@@ -193,8 +194,8 @@ impl CommitPhases {
         loop {
             if queue.len() > 1 && one_phase {
                 if self.unknown {
-                    // The single one-phase request may have committed. Its outcome must be determined before
-                    // the writes are split into several requests.
+                    // An earlier one-phase commit request lost its response and may have committed. Its
+                    // outcome must be determined before the writes are retried as several requests.
                     return Err(Error::Unavailable(
                         "the response to a one-phase commit was lost and the region has since split".into(),
                     ));
@@ -236,7 +237,8 @@ impl CommitPhases {
                         .await?;
                 }
                 Err(failure) => {
-                    // Even a rejected request may have been applied, for example after `stale_command`.
+                    // Mark the following requests as retries, because even a rejected request may have been
+                    // applied, for example after a `stale_command` error.
                     retry = true;
                     self.unknown |= one_phase && failure.outcome_unknown();
                     if failure.too_large().is_some() && writes.len() > 1 {
@@ -272,8 +274,8 @@ impl CommitPhases {
         Ok(locks)
     }
 
-    /// Runs the second phase once all keys are locked: gets a commit timestamp, checks the lease and the
-    /// preconditions at that timestamp, and commits.
+    /// Runs the second phase once all keys are locked: gets a commit timestamp, checks that it is within the
+    /// commit's lease deadline and that the preconditions hold at it, and commits.
     pub(super) async fn second_phase(&mut self) -> Result<Timestamp> {
         for _ in 0..COMMIT_TIMESTAMPS {
             let commit_ts = self.cluster().timestamp().await?;
@@ -324,7 +326,8 @@ impl CommitPhases {
                 Ok(answer) => match answer.error {
                     None => return Ok(PrimaryCommitResult::Committed(keys)),
                     Some(e) if e.commit_ts_expired.is_some() => return Ok(PrimaryCommitResult::Pushed),
-                    // The lock is gone and was not committed, so another transaction rolled it back.
+                    // The primary lock is gone and was not committed, so another transaction rolled this
+                    // transaction back.
                     Some(e) => return Err(to_error(*e, self.txn.start_ts)),
                 },
                 Err(failure) => {

@@ -42,7 +42,7 @@ pub(super) struct CommitPlan {
     /// The index of the primary key in `writes`.
     pub primary: usize,
     pub required: Vec<RequiredValue>,
-    /// The `for_update_ts` of the prewrite, or zero for an optimistic transaction.
+    /// The `for_update_ts` sent with the prewrite, or zero for an optimistic transaction.
     pub for_update_ts: Timestamp,
     pub min_commit_ts: Timestamp,
     max_commit_ts: Option<Timestamp>,
@@ -180,9 +180,10 @@ impl CommitPlan {
         })
     }
 
-    /// Returns an equivalent plan that uses prewrite conflict checks instead of preconditions and can
-    /// therefore commit in one phase. Returns `None` unless the transaction writes every required key. The
-    /// caller must verify that `required` held at some timestamp after the transaction's start.
+    /// Returns an equivalent commit plan that replaces the preconditions (keys that must have given values)
+    /// with prewrite conflict checks, and can therefore commit in one phase. Returns `None` unless the
+    /// transaction writes every precondition key. The caller must verify that the preconditions held at some
+    /// timestamp after the transaction's start.
     pub(super) fn with_required_as_checks(&self) -> Option<CommitPlan> {
         if self.required.is_empty() {
             return None;
@@ -205,8 +206,8 @@ impl CommitPlan {
         })
     }
 
-    /// Returns the current end of the lease, because a commit can wait for locks for longer than one lease
-    /// period.
+    /// Returns the latest permitted commit timestamp, taking lease renewals into account, because a commit
+    /// can wait for locks for longer than one lease period.
     pub(super) fn max_commit_ts(&self) -> Option<Timestamp> {
         LeaseEnd::extend(self.lease.as_ref(), self.max_commit_ts)
     }
@@ -276,8 +277,8 @@ mod tests {
         assert_eq!(ops["b"].0, Op::Del);
         assert_eq!(ops["c"].0, Op::Insert);
 
-        // A single unchecked key makes the transaction pessimistic, because only then can TiKV skip the
-        // conflict check.
+        // One key that skips the write conflict check makes the whole transaction pessimistic, because TiKV
+        // can skip that check only for pessimistic transactions.
         let mutations = [("a", Some("1"), Check::Unchanged), ("n", Some("1"), Check::None)];
         let plan = CommitPlan::new(request(&mutations), &locks(&[]), Timestamp(100)).unwrap();
         assert_eq!(plan.for_update_ts, Timestamp(100));

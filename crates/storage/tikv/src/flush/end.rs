@@ -29,7 +29,8 @@ impl Engine {
         let decided = self.cluster.decide(&primary_of(txn.start_ts), txn.start_ts).await;
         match decided {
             Ok(outcome) => self.end_flushed(txn, outcome).await,
-            // The primary lock will expire through its TTL.
+            // The rollback failed, so stop tracking the transaction. Its primary lock will expire through its
+            // TTL.
             Err(_) => self.registry.end(txn.start_ts),
         }
         decided.map(drop)

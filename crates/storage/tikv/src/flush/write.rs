@@ -19,8 +19,8 @@ use crate::registry::Txn;
 /// The maximum size of one flush request.
 const FLUSH_BYTES: usize = 256 << 10;
 
-/// Converts a mutation for a flush. A mutation that skips the conflict check because its key was locked is
-/// checked like any other, since the first flush releases the locks.
+/// Converts a mutation to TiKV's form for a pipelined flush. Every key is checked for write conflicts, even a
+/// key that the transaction had locked, because the first flush releases all pessimistic locks.
 fn operation(m: Mutation) -> kvrpcpb::Mutation {
     let op = match (&m.value, m.check) {
         (Some(_), Check::MustNotExist) => Op::Insert,
@@ -42,8 +42,8 @@ fn size(m: &kvrpcpb::Mutation) -> usize {
 }
 
 impl Engine {
-    /// Flushes the mutations, overwriting the transaction's earlier flushes of the same keys. The caller must
-    /// hold `txn.turn`.
+    /// Flushes the mutations to TiKV, overwriting the transaction's earlier flushes of the same keys. The
+    /// caller must hold `txn.turn`, the mutex that serializes the transaction's requests.
     pub(crate) async fn flush(self: &Arc<Self>, txn: &Arc<Txn>, mutations: Vec<Mutation>) -> Result<()> {
         let mut bytes = 0;
         for m in &mutations {
@@ -107,8 +107,8 @@ impl Engine {
             generation: self.begin_generation(txn, &left, backoff).await?,
             ..FlushRequest::default()
         };
-        // Wait a full lock TTL longer, because aborting a large transaction is too costly when the blocking
-        // lock may belong to a dead node.
+        // Extend the lock wait by a full lock TTL, so that a lock left by a dead node can expire. Aborting a
+        // large transaction because of such a lock would be too costly.
         let mut standoff = LockConflictWaiter::new(txn.start_ts, cluster.options.lock_ttl);
         while !left.is_empty() {
             let (mut again, mut locks, mut exists) = (Vec::new(), Vec::new(), None);

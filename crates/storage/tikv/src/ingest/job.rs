@@ -29,7 +29,8 @@ use crate::retry_policy::RequestFailure;
 /// The timeout for writing one SST file. A store that exceeds it is treated as unreachable.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 const INGEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// The retry time limit of a job. It is long because stores can have write stalls.
+/// The time limit for retrying the ingest of one buffer of pairs. It is long because stores can have write
+/// stalls.
 pub(super) const JOB_TIME: Duration = Duration::from_secs(180);
 /// The maximum number of ingest attempts with the same SST files before the files are written again.
 const MAX_INGEST_ATTEMPTS: u32 = 20;
@@ -44,7 +45,8 @@ pub(crate) struct IngestPlacement {
 /// The pairs of one write message. There is at least one pair, and every pair has only a key and a value.
 pub(super) type PairChunk = Pairs<Pair>;
 
-/// The position of a pair in a job, as (piece index, byte offset).
+/// The position of a pair in an ingest job, as the index of its write message and its byte offset within that
+/// message.
 pub(super) type PairPosition = (usize, usize);
 
 pub(super) struct IngestJob {
@@ -121,8 +123,9 @@ impl IngestJob {
                     return Ok(Ok(()));
                 };
                 self.tell(Some(&failure.error(leader, region.id)));
-                // Fall back to the Raft log in this attempt, because after a long backoff the next attempt
-                // would probe the unreachable store again.
+                // If a follower's store has been unreachable for long enough, write through the Raft log now
+                // instead of in the next attempt. After a long backoff, the next attempt would try the
+                // unreachable store again.
                 match failure.unreachable_follower(leader) {
                     Some(store) if links.missed(store) => store,
                     _ => return Ok(Err(failure)),
@@ -372,7 +375,8 @@ impl IngestJob {
                 .wait_at_least(BackoffReason::Busy, least, "server_is_busy", last)
                 .await;
             if waited.is_err() {
-                // The caller shares this backoff, so it will also find the retry budget exhausted.
+                // The retry budget is exhausted. The caller uses the same budget, so it will not retry this
+                // failure either.
                 return Err(failure);
             }
         }

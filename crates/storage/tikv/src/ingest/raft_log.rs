@@ -29,8 +29,8 @@ const KEYS_BYTES: usize = 64 << 10;
 /// The number of Raft log entries written concurrently. Further entries would only queue in the region while
 /// holding locks.
 const ENTRIES_AT_ONCE: usize = 4;
-/// The lock TTL, counted from the current time. The start timestamp is old, so without this extension the
-/// locks would look expired immediately.
+/// The TTL of an ingest's locks, counted from the current time. TiKV counts a TTL from the transaction's
+/// start timestamp, which is old for an ingest, so the locks would otherwise look expired immediately.
 const LOCKS_LAST: Duration = Duration::from_secs(60);
 
 impl IngestJob {
@@ -91,7 +91,8 @@ impl IngestJob {
             start_version: self.ts.prev().0,
             lock_ttl,
             txn_size: some.len() as u64,
-            // Newer versions are not a conflict. They keep precedence over the ingested version.
+            // Skip the write conflict check, because newer versions of a key are expected. They keep
+            // precedence over the ingested version.
             skip_constraint_check: true,
             ..PrewriteRequest::default()
         };

@@ -33,9 +33,10 @@ impl PendingLocks {
         let undone = cluster.background.spawn(async move {
             engine.give_back(&txn, for_update_ts, keys).await;
         });
-        // The task fails only if the runtime is shutting down.
+        // The task that releases the locks fails only if the runtime is shutting down.
         let _ = undone.await;
-        // With a single key, the only request has already been answered, so no lock can be granted later.
+        // With several keys, other requests may still be waiting in the store and acquire locks later, so
+        // schedule a second release. With a single key, the only request has already been answered.
         if self.keys.len() > 1 {
             cluster.background.spawn(self.later());
         }

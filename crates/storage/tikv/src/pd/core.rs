@@ -79,8 +79,8 @@ async fn ask_member(
     let Some(leader) = answer.leader else {
         return Err("this PD member reports no leader".into());
     };
-    // A single member is always the leader. Keep the address that reached it, because its advertised address
-    // may be unreachable behind a NAT.
+    // If PD has a single member, that member is the leader. Keep using the address that reached it, because
+    // its advertised address may be unreachable behind a NAT.
     let is_itself = answer.members.len() <= 1 || leader.client_urls.iter().any(|u| bare(u) == bare(address));
     let (url, channel) = match leader.client_urls.first() {
         _ if is_itself => (address, channel),

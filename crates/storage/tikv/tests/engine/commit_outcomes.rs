@@ -16,8 +16,8 @@ use crate::fake::mvcc::{Lock, Write};
 use crate::fake::{FakeCluster, FakeFault, options};
 use crate::ingest::until_called;
 
-/// The delay of a request during which a test acts. It is long enough for a busy machine, but shorter than
-/// `call_timeout`.
+/// The delay injected into a request so that a test can act while the request is in flight. It is long enough
+/// for a busy machine, but shorter than `call_timeout`.
 const HELD: Duration = Duration::from_millis(1500);
 
 async fn cut() -> FakeCluster {
@@ -106,7 +106,7 @@ async fn one_phase_commit_is_atomic_after_a_lost_response_and_a_split() {
         let rows = all(&s).await;
         match committed {
             Ok(_) => assert_eq!(rows, pairs(&[("a", "1"), ("z", "2")])),
-            // This error guarantees that the transaction was rolled back.
+            // An `Unavailable` error guarantees that the transaction was rolled back.
             Err(Error::Unavailable(_)) => assert_eq!(rows, pairs(&[("a", "0")])),
             Err(e) => panic!("{e}"),
         }
@@ -176,7 +176,7 @@ async fn lease_is_checked_before_the_primary_is_committed() {
     let fake = cut().await;
     let s = fake.connect().await;
     let start_ts = s.begin_timestamp().await.unwrap();
-    // The lease expires while the prewrite is in flight.
+    // The lease that limits the commit timestamp expires while the prewrite is in flight.
     fake.plan("KvPrewrite", 1, FakeFault::Delay(Duration::from_millis(150)));
     let late = s
         .commit(CommitRequest {
@@ -194,7 +194,8 @@ async fn lease_is_checked_before_the_primary_is_committed() {
     assert_eq!(fake.calls("KvCommit"), 0);
     assert!(all(&s).await.is_empty());
 
-    // In a one-phase commit, the store checks the deadline and falls back to ordinary locks.
+    // In a one-phase commit, the store checks `max_commit_ts` itself. If that deadline has passed, it writes
+    // ordinary locks instead of committing.
     let start_ts = s.begin_timestamp().await.unwrap();
     let max_commit_ts = start_ts.plus(Duration::from_millis(400));
     fake.world.lock().mvcc.max_ts = start_ts.plus(Duration::from_secs(1)).0;
@@ -299,8 +300,8 @@ async fn readers_and_writers_resolve_locks_of_crashed_clients() {
                 }
             }
             if !committed && reading == "get" {
-                // A read only pushes the commit timestamp of an unexpired lock, so wait for the lock to
-                // expire and then write.
+                // A read does not remove an unexpired lock; it only pushes the owner's commit timestamp
+                // forward. So wait for the lock to expire, and then write.
                 tokio::time::sleep(ttl).await;
                 commit(&s, &[("a", "mine"), ("z", "mine")]).await.unwrap();
             }
@@ -337,7 +338,8 @@ async fn readers_push_the_commit_timestamp_instead_of_waiting() {
     assert_eq!(s.get(b"a", commit_ts).await.unwrap(), Some(b("new")));
 }
 
-/// A precondition's key changes between the prewrite and the commit.
+/// A commit must fail if a key that it requires to have a given value changes between the prewrite and the
+/// commit.
 #[tokio::test(flavor = "multi_thread")]
 async fn precondition_change_during_commit_is_detected() {
     let fake = cut().await;

@@ -41,7 +41,7 @@ async fn gc_hold_sets_a_service_safe_point_and_a_row() {
     let service = |fake: &FakeCluster| fake.world.lock().services.get("ilmenite/hold/ddl/42").copied();
     assert_eq!(service(&fake), Some((ts.0, i64::MAX)));
     assert_eq!(s.gc_holds().await.unwrap(), vec![hold("ddl/42", ts)]);
-    // Setting the hold again moves it to the new timestamp.
+    // Setting the same GC hold again moves it to the new timestamp.
     let later = s.timestamp().await.unwrap();
     s.set_gc_hold(hold("ddl/42", later)).await.unwrap();
     assert_eq!(s.gc_holds().await.unwrap(), vec![hold("ddl/42", later)]);
@@ -59,7 +59,7 @@ async fn gc_hold_sets_a_service_safe_point_and_a_row() {
     assert!(s.gc_holds().await.unwrap().is_empty());
 }
 
-/// The hold's row alone limits garbage collection if PD has lost the service safe point.
+/// The stored row of a GC hold still limits garbage collection if PD has lost the hold's service safe point.
 #[tokio::test(flavor = "multi_thread")]
 async fn hold_row_limits_gc_without_its_service_safe_point() {
     let fake = FakeCluster::start(1).await;
@@ -71,8 +71,8 @@ async fn hold_row_limits_gc_without_its_service_safe_point() {
     assert_eq!(s.run_gc().await.unwrap(), Some(ts));
 }
 
-/// A crash can leave a hold's service safe point without its row. The orphan is honoured for one round and
-/// then removed.
+/// A crash can leave a GC hold's service safe point in PD without the stored row that records the hold. That
+/// safe point is honoured for one GC round and then removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn orphaned_service_safe_point_is_removed() {
     let fake = FakeCluster::start(1).await;
@@ -193,7 +193,8 @@ async fn nodes_share_gc_rounds_and_tolerate_an_external_gc_worker() {
     let rounds = fake.calls("UpdateGCSafePoint");
     let at_most = began.elapsed().div_duration_f64(quick.gc_interval) as usize + 1;
     assert!(rounds <= at_most, "{rounds} rounds of four nodes, not {at_most}");
-    // Repeat the move, because a round that is already in progress mistakes it for its own.
+    // Advance the safe point several times as another client would, because a GC round that is already in
+    // progress can mistake one advance for its own.
     for _ in 0..3 {
         let moved = nodes[0].timestamp().await.unwrap().0 + 1;
         fake.world.lock().safe_point = moved;
@@ -239,7 +240,8 @@ async fn gc_rounds_continue_after_a_failed_round() {
     let s = fake.connect_with(quick.clone()).await;
     s.run_gc().await.unwrap().unwrap();
     settle().await;
-    // The write that claims the round succeeds, but all later writes of the round record fail.
+    // The write by which the node claims the GC round succeeds, but all later writes to the round's record
+    // fail.
     fake.plan("KvPrewrite", 1, FakeFault::Delay(Duration::ZERO));
     fake.plan("KvPrewrite", usize::MAX, FakeFault::Fail);
     s.run_gc().await.unwrap_err();

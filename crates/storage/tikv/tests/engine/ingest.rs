@@ -115,7 +115,8 @@ async fn ingest_survives_failed_calls_and_lost_responses() {
 /// A region must not ingest an SST file that one of its peers did not receive.
 #[tokio::test(flavor = "multi_thread")]
 async fn ingest_uses_the_raft_log_while_a_store_is_down() {
-    // The 1 ms case covers a backoff between attempts that is longer than `store_patience`.
+    // With 1 ms, the backoff between attempts is longer than `store_patience`, the time after which an
+    // unresponsive store counts as down.
     for patience_ms in [300, 1] {
         past_a_store_that_is_away(Duration::from_millis(patience_ms)).await;
     }

@@ -7,8 +7,8 @@ use ilmenite_store::{Check, CommitRequest, Error, Store};
 
 use crate::fake::{FakeCluster, FakeFault, options};
 
-/// A node blocks schema changes until `unlock` succeeds, so no commit may take effect after that. A row
-/// committed later would be missing from a new index.
+/// No commit may take effect after `unlock` has succeeded, because the node then stops blocking schema
+/// changes. A row committed later would be missing from a new index.
 #[tokio::test(flavor = "multi_thread")]
 async fn undetermined_commit_cannot_take_effect_after_unlock() {
     let fake = FakeCluster::start(1).await;

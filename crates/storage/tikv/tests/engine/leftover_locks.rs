@@ -37,7 +37,8 @@ async fn half_committed(fake: &FakeCluster, s: &TikvStore) -> Timestamp {
     let start_ts = s.timestamp().await.unwrap();
     leave(fake, Op::Put, start_ts, "d", "d");
     leave(fake, Op::Put, start_ts, "z", "d");
-    // Skip a timestamp, because a commit at `start_ts + 1` would look like an ingest.
+    // Skip a timestamp, because readers treat a commit at exactly `start_ts + 1` as an ingest written through
+    // the Raft log.
     s.timestamp().await.unwrap();
     let commit_ts = s.timestamp().await.unwrap();
     let primary = |key: &[u8]| key == b"d";
@@ -70,8 +71,8 @@ async fn commit_survives_range_deletion_of_its_primary_key() {
     assert!(is_left_alone, "it has nothing to do with the range");
 }
 
-/// A failed statement left a pessimistic lock that names a former primary key. That key must not determine
-/// the outcome of the transaction's other locks.
+/// A failed statement left a pessimistic lock that points to a key that is no longer the transaction's
+/// primary. That key's status must not determine the outcome of the transaction's other locks.
 #[tokio::test(flavor = "multi_thread")]
 async fn former_primary_key_does_not_determine_the_outcome() {
     let fake = FakeCluster::start(1).await;
@@ -97,8 +98,8 @@ async fn failing_lock_scan_ends_the_gc_round_in_time() {
     assert_eq!(fake.world.lock().safe_point, 0);
 }
 
-/// A reader that reads through a committed lock treats it as the key's newest version. Such locks must be
-/// resolved before an ingest, or index verification would miss the ingested entry.
+/// A reader that finds a lock of a committed transaction takes the lock's value as the key's newest version.
+/// Such locks must be resolved before an ingest, or index verification would miss the ingested entry.
 #[tokio::test(flavor = "multi_thread")]
 async fn older_committed_locks_are_resolved_before_an_ingest() {
     for op in [Op::Del, Op::Put] {
@@ -111,7 +112,8 @@ async fn older_committed_locks_are_resolved_before_an_ingest() {
         if let Some(lock) = &mut fake.world.lock().mvcc.keys.entry(b("y")).or_default().lock {
             (lock.ttl_ms, lock.min_commit_ts) = (600_000, living.0 + 1);
         }
-        // Delay lock resolution. A reader does not wait for it, so the ingest must have resolved the lock.
+        // Delay lock resolution. A reader resolves locks only in the background, so the test passes only if
+        // the ingest itself resolved the lock.
         fake.plan(
             "KvResolveLock",
             usize::MAX,

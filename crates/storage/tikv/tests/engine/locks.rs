@@ -63,7 +63,8 @@ async fn keep_on_conflict_retains_locks_after_a_write_conflict() {
             }
             s.unlock(other, None).await.unwrap();
         }
-        // The retry already holds the locks and sees the current values.
+        // The retried lock request finds that the transaction already holds the locks, and returns the
+        // current values.
         let again = LockRequest {
             for_update_ts: now,
             ..request

@@ -144,8 +144,8 @@ async fn calls_on_a_closed_store_fail() {
     assert!(s.get(b"a", ilmenite_store::Timestamp(1)).await.is_err());
 }
 
-/// An ingest reserves two timestamps, because a commit or rollback record at the same timestamp would replace
-/// an ingested entry.
+/// An ingest reserves both its commit timestamp and the preceding one, because another transaction's commit
+/// or rollback record at the same timestamp would replace an ingested entry.
 #[tokio::test(flavor = "multi_thread")]
 async fn ingest_reserves_its_start_and_commit_timestamps() {
     let fake = FakeCluster::start(1).await;

@@ -219,7 +219,8 @@ async fn prewrite_too_large_for_a_raft_entry_is_split() {
     let ts = write(&*s, &rows).await;
     assert!(fake.calls("KvPrewrite") >= prewrites + 3);
     assert_eq!(s.get(b"k7", ts).await.unwrap(), Some(b("7")));
-    // A single row cannot be split into smaller requests.
+    // A single row that is too large for a Raft log entry cannot be split into smaller requests, so the write
+    // fails.
     fake.refuse("KvPrewrite", 1, |e| {
         e.raft_entry_too_large = Some(Default::default())
     });

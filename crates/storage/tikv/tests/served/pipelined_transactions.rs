@@ -182,7 +182,8 @@ async fn flushed_locks_block_writers_but_not_readers() {
     assert!(!waiting.is_finished());
     let committed = commit(&*s, large).await.unwrap();
     let found = waiting.await.unwrap();
-    // The waiter started before the commit, so it must retry with a newer timestamp.
+    // The waiting transaction started before the lock holder committed, so it gets a write conflict and must
+    // retry with a newer timestamp.
     assert!(matches!(found, Err(Error::WriteConflict { .. })), "{found:?}");
     let other = served.connect().await;
     assert_eq!(other.get(b"pA1", committed).await.unwrap(), Some(b("new")));

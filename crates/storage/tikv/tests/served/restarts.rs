@@ -37,7 +37,8 @@ async fn increments_survive_restarts() {
                     .await;
                 match committed {
                     Ok(_) => expected += 1,
-                    // These errors guarantee that nothing was committed, which the next read verifies.
+                    // These errors guarantee that the increment was not committed, which the next read
+                    // verifies.
                     Err(Error::Unavailable(_) | Error::LocksLost(_) | Error::WriteConflict { .. }) => {}
                     Err(e) => panic!("worker {w}: {e}"),
                 }
