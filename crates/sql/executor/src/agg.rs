@@ -100,8 +100,8 @@ impl<'p> AggregateExecutor<'p> {
     ) -> Result<()> {
         let eval = &rt.eval;
         if !self.needs.nothing() {
-            // Functions that must wait run here, asynchronously. The synchronous evaluation below reuses
-            // their results.
+            // Run subqueries and blocking function calls (such as fetching a sequence value) here,
+            // asynchronously. The synchronous evaluation below reuses their results.
             let exprs = || evaluated(self.node).filter(|_| self.needs.waits);
             let waited = || exprs().try_for_each(|expr| expr.eval(&row, eval).map(drop));
             rt.evaluate(&self.needs, &row, waited).await?;

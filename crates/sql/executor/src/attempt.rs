@@ -29,7 +29,7 @@ use crate::table_cache::WritableTable;
 use crate::update::{UpdateCounts, delete_rows, meets_rows_once, update_rows, with_new_values};
 use crate::write::{WriteContext, check_row, derived};
 
-/// The result of a successful attempt.
+/// The result of one successful attempt to execute a DML statement or a locking read.
 pub enum AttemptResult {
     Insert(InsertSummary),
     Update {
@@ -81,7 +81,8 @@ pub async fn attempt(
     };
     for (id, subquery) in planned.subqueries().iter().enumerate() {
         if subquery.plan.lock.is_some() {
-            // The future is boxed because few statements have locking subqueries.
+            // Box the future so that it does not enlarge the future of every statement. Few statements have
+            // locking subqueries.
             Box::pin(work.lock_within(id, &subquery.plan, transaction)).await?;
         }
     }
@@ -100,7 +101,7 @@ pub async fn attempt(
     }
 }
 
-/// The context of an attempt, apart from its transaction.
+/// The context of one attempt to execute a DML statement or a locking read, excluding the transaction.
 pub(crate) struct AttemptContext<'a> {
     runner: &'a SubqueryRunner<'a>,
     pub write: WriteContext<'a>,
@@ -122,9 +123,9 @@ impl AttemptContext<'_> {
         }
     }
 
-    /// Returns a runtime for operators whose rows are written while they are still being read. It reads the
-    /// snapshot from before the statement, so the statement never sees its own writes (the Halloween
-    /// problem). This is valid only if the transaction had written nothing before.
+    /// Returns a runtime for a statement that writes rows while it is still reading its input. The runtime
+    /// reads only committed data, so the statement never sees its own writes (the Halloween problem). It also
+    /// misses the transaction's earlier writes, so it is valid only if there are none.
     fn reading_before(&self) -> Runtime<'_> {
         Runtime {
             env: self.write.env,
@@ -252,8 +253,8 @@ impl AttemptContext<'_> {
                 let values = literals.map_or(&[][..], |literals| &literals.values);
                 inserted.to_come = (rows.len() + values.len() / width) as u64;
                 inserted.several = inserted.to_come > 1;
-                // A subquery must see the rows inserted before its own row, so such rows are written one at a
-                // time.
+                // If the VALUES list has subqueries, write its rows one at a time, because each subquery must
+                // see the rows that the statement has already inserted.
                 let at_once = if plan.subqueries.is_empty() { WRITE_ROWS } else { 1 };
                 let (mut rows, mut values) = (rows.chunks(at_once), values.chunks(at_once * width));
                 loop {

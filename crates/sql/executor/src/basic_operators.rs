@@ -211,8 +211,9 @@ impl Executor for JsonRows<'_> {
 
 pub(crate) struct Filter<'p> {
     input: Box<dyn Executor + 'p>,
-    /// Groups of conditions that are evaluated together, with their requirements. If any condition has a side
-    /// effect, each is its own group, so it runs only after the earlier ones are true.
+    /// The filter's conditions in groups that are evaluated together, each with the subqueries and other
+    /// prerequisites for evaluating it. If any condition has a side effect, each condition is its own group,
+    /// so it runs only if the earlier conditions are true.
     parts: Vec<(&'p [Expr], EvalRequirements)>,
     /// Whether to return one row per call, so that no side effect occurs before the previous row has been
     /// consumed.
@@ -268,11 +269,12 @@ pub(crate) struct Project<'p> {
     input: Box<dyn Executor + 'p>,
     exprs: &'p [Expr],
     needs: EvalRequirements,
-    /// The requirements of each expression, if they must be evaluated in order because a subquery may depend
-    /// on an earlier volatile expression.
+    /// The subqueries and other prerequisites of each projected expression. Set only if the expressions must
+    /// be evaluated one at a time, because a subquery may depend on an earlier volatile expression.
     each_needs: Option<Vec<EvalRequirements>>,
-    /// The number of input rows that may still be reused in place, when the projection only selects columns.
-    /// It is limited because their spare capacity is not counted as memory usage.
+    /// The number of input rows that may still be truncated in place and reused as output rows, when the
+    /// projection only selects columns. The number is limited because the unused capacity of a truncated row
+    /// is not counted as memory usage.
     to_reuse: usize,
     batch: Vec<Row>,
     /// The index of the next unprocessed row in `batch`.
@@ -335,8 +337,8 @@ impl Executor for Project<'_> {
     }
 }
 
-/// Returns the slot that holds the expression's value, if it is a plain column. Decimals are excluded because
-/// they must be rescaled to their type.
+/// Returns the expression's slot (its position in the row), if it is a plain column. Decimals are excluded
+/// because they must be rescaled to their type.
 fn slot_of(expr: &Expr) -> Option<usize> {
     match expr.op {
         Op::Column { slot, .. } if expr.field_type().tp != TypeCode::NewDecimal => Some(slot),
@@ -363,7 +365,8 @@ pub(crate) struct RollupExpandExecutor<'p> {
     input: Box<dyn Executor + 'p>,
     keys: usize,
     batch: VecDeque<Row>,
-    /// The number of grouping keys that the next copy of the current row retains. The other keys become NULL.
+    /// The number of leading grouping keys that keep their values in the next ROLLUP copy of the current row.
+    /// The other keys become NULL.
     level: usize,
 }
 

@@ -117,8 +117,8 @@ impl WriteContext<'_> {
         Ok(outcomes)
     }
 
-    /// Waits for the lock on a child row that references `old`, because an open transaction may have deleted
-    /// that child row. If that transaction commits, the statement is retried.
+    /// Waits for the lock on a child row that references the parent row `old`, because an uncommitted
+    /// transaction may have deleted that child row. If that transaction commits, the statement is retried.
     async fn wait_for_follower(
         &self,
         table: &WritableTable,
@@ -231,8 +231,9 @@ impl WriteContext<'_> {
         for ((change, stored), outcome) in changes.iter().zip(&olds).zip(&mut outcomes) {
             let Some(stored) = stored else { continue };
             let is_kept = change.new.is_none() && matches!(outcome, RowOutcome::Referenced { .. });
-            // Skip this if the cascade leads back to this table, because it would reach the same row again,
-            // which has not been deleted yet.
+            // A row that is still referenced may become deletable if its foreign keys are cascaded one at a
+            // time. Do not try that if the cascade leads back to this table, because the cascade would reach
+            // the same row again, which has not been deleted yet.
             if is_kept && turns.len() > 1 && !self.comes_back(table)? {
                 self.follow(table, txn, &turns, &std::mem::take(&mut written), way)
                     .await?;
@@ -246,8 +247,8 @@ impl WriteContext<'_> {
         Ok(outcomes)
     }
 
-    /// Returns the indexes into `referred_by` in processing order: foreign keys that reference the primary
-    /// key first, then by name.
+    /// Returns the order in which to process the foreign keys that reference the table, as indexes into
+    /// `referred_by`. Foreign keys that reference the primary key come first, and ties are ordered by name.
     fn turns(&self, table: &WritableTable) -> Vec<usize> {
         let info = table.info();
         let referrals = &info.foreign_keys.referred_by;
@@ -303,14 +304,15 @@ impl WriteContext<'_> {
         }
         let outcome = self.apply_alone(table, txn, &[*change], options).await?.pop();
         if outcome == Some(RowOutcome::Written) {
-            // Cascade again, because new child rows could be added until the parent row was deleted and
-            // locked.
+            // Run the cascade again, because other transactions could have added child rows before the
+            // deletion locked the parent row.
             self.follow(table, txn, turns, &[(change, stored)], way).await?;
         }
         outcome.ok_or_else(|| Error::bug("the table writer returned no outcome for a row change"))
     }
 
-    /// Applies the actions of the foreign keys in `turns` to the child rows of the `changed` rows.
+    /// Applies the referential actions (CASCADE or SET NULL) of the foreign keys listed in `turns` to the
+    /// child rows of the `changed` parent rows.
     async fn follow(
         &self,
         table: &WritableTable,
@@ -556,8 +558,8 @@ impl CascadeChildRows<'_> {
         })
     }
 
-    /// Returns whether the referencing columns can store these values. If they cannot, the parent's update is
-    /// rejected, as in InnoDB.
+    /// Returns whether the child table's foreign key columns can store the parent's new key values. If they
+    /// cannot, the parent's update is rejected, as in InnoDB.
     fn take(&self, values: &[Datum]) -> bool {
         let columns = self
             .columns

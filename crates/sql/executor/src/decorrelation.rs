@@ -20,7 +20,7 @@ use crate::result::Row;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, append_group_key};
 
-/// The execution state of one subquery that is correlated by key.
+/// The execution state of one subquery that is correlated with its outer query by equality predicates.
 #[derive(Default)]
 pub(crate) struct DecorrelatedSubquery {
     runs: AtomicU64,
@@ -37,7 +37,8 @@ struct KeyedRows {
 /// The result of looking up an outer row in the materialized subquery.
 pub(crate) enum SubqueryLookup {
     Rows(Vec<Row>),
-    /// The result is that of the aggregates over an empty input, which is the same for every outer row.
+    /// No subquery row matches the outer row, so the result is that of the subquery's aggregates over an
+    /// empty input. That result is the same for all such outer rows.
     OfNothing,
     Unknown,
 }
@@ -54,8 +55,8 @@ impl DecorrelatedSubquery {
             return Ok(SubqueryLookup::Unknown);
         }
         let rows = self.rows.get_or_init(|| async {
-            // Give up on materializing if memory runs out or any row raises an error or a warning. The query
-            // may never access that row, and must then see neither.
+            // Abandon materialization if memory runs out or any subquery row raises an error or a warning.
+            // That row may match no outer row, in which case the client must not see its error or warning.
             let warnings = &rt.eval.warnings;
             let before = warnings.mark();
             let rows = KeyedRows::of(&plan.plan.root, &plan.keys, rt).await.ok();
@@ -72,19 +73,22 @@ impl DecorrelatedSubquery {
     }
 }
 
-/// The state of a lazily evaluated IN subquery (see `Wanted::OnDemand`). The filter is evaluated at most once
-/// per row, so this never costs much more than evaluating the whole subquery.
+/// The state of a lazily evaluated IN subquery (see `SubqueryResultMode::OnDemand`), whose final filter runs
+/// only on rows that equal a probed value. The filter is evaluated at most once per row, so this never costs
+/// much more than evaluating the whole subquery.
 #[derive(Default)]
 pub(crate) struct LazyInSubquery {
     /// The unfiltered rows and cached results, or `None` inside the cell if materialization failed.
     kept: OnceCell<Option<(KeyedRows, MembershipCache)>>,
 }
 
-/// The cached membership result of each value, stored at the index of the first row with that value.
+/// Whether each probed value is in the subquery's result, cached at the index of the first subquery row with
+/// that value.
 type MembershipCache = Vec<OnceLock<bool>>;
 
 impl LazyInSubquery {
-    /// Returns the single-value row `outer` if that value is in the subquery `whole`, and no rows otherwise.
+    /// Tests whether the single value in `outer` is in the result of the subquery with ID `whole`. Returns
+    /// `outer` as the only row if it is, and no rows otherwise.
     pub(crate) async fn rows(
         &self,
         whole: usize,
@@ -107,8 +111,9 @@ impl LazyInSubquery {
             })
         });
         let Some((kept, known)) = kept.await else {
-            // Fall back to the filtered value set, which needs less memory. Any other error will be raised
-            // again there.
+            // Materializing the unfiltered rows failed, so evaluate the whole subquery with its filter, which
+            // needs less memory. If the failure was not caused by lack of memory, this evaluation raises the
+            // error again.
             let members = rt.subqueries.members(rt, whole).await?;
             return Ok(answer(members.has(outer, &rt.eval)? == Some(true)));
         };

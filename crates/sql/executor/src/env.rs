@@ -74,7 +74,8 @@ pub struct VirtualFilter {
     /// The columns that the query does not read, spelled as in the table definition. The table may return any
     /// value for them.
     pub unread: Vec<String>,
-    /// Whether a SHOW statement is the reader, in which case the session's temporary tables are included.
+    /// Whether a SHOW statement is reading the virtual table, in which case the result includes the session's
+    /// temporary tables.
     pub of_session: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Index intersection. Collects the record keys that other indexes contain in their ranges, so that a scan
-//! fetches only those rows.
+//! Index intersection. Collects the record keys that match the ranges of additional indexes, so that an index
+//! scan fetches only the rows that every index matches.
 
 use ahash::AHashSet;
 use ilmenite_error::Result;
@@ -33,14 +33,15 @@ impl IntersectedRowKeys {
         Ok(all)
     }
 
-    /// Returns the keys in the index's ranges that are also in `before`. Returns `None` if there are too many
-    /// keys or the bounds cannot be evaluated.
+    /// Returns the record keys that the index has in its ranges, restricted to `before`, the intersection so
+    /// far. Returns `None` if there are too many keys or the range bounds cannot be evaluated.
     async fn within(
         index: &TableScan,
         before: Option<&IntersectedRowKeys>,
         rt: &Runtime<'_>,
     ) -> Result<Option<IntersectedRowKeys>> {
-        // Discard errors and warnings here. The scan's filter reports them if a row reaches it.
+        // Discard errors and warnings from evaluating the range bounds. The scan's filter contains the same
+        // expressions, and reports them if it is evaluated on any row.
         let warnings = rt.eval.warnings.mark();
         let ranges = TableAccess::new(index).ranges(&[], &rt.eval);
         rt.eval.warnings.back_to(&warnings);

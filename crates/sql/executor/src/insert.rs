@@ -97,7 +97,8 @@ pub(crate) enum DuplicateKeyAction<'p> {
 #[derive(Clone, Copy)]
 pub(crate) struct OnDuplicate<'p> {
     pub plan: &'p OnDuplicatePlan,
-    /// The statement's execution context, which runs any subqueries in the assignments.
+    /// The statement's execution context, which runs any subqueries in the ON DUPLICATE KEY UPDATE
+    /// assignments.
     pub work: &'p AttemptContext<'p>,
     /// For each row of INSERT … SELECT, the extra query columns that the assignments reference. It is empty
     /// if they reference none.
@@ -119,7 +120,8 @@ pub(crate) async fn value_rows(
         let number = first + at as u64 + 1;
         rt.eval.row_number.store(number, Ordering::Relaxed);
         let mut row = defaults(plan, table, &rt.eval, waits).await?;
-        // An expression that references a column not yet assigned sees that column's default.
+        // A VALUES expression may reference a column that has not been assigned yet, and then sees that
+        // column's default.
         if exprs.iter().flatten().any(|expr| expr.const_value().is_none()) {
             for column in &plan.columns {
                 let ty = &table.info().columns[*column].field_type;
@@ -418,7 +420,8 @@ async fn insert_or_update(
     working.extend(beyond.iter().cloned());
     working.resize(plan.width.max(working.len()), Datum::Null);
     let mut assigning = RowAssigner::new(table, &plan.assignments, &plan.checks, 0);
-    // MySQL tolerates NULL for a NOT NULL column here only with multi-row VALUES, not with INSERT … SELECT.
+    // In ON DUPLICATE KEY UPDATE, non-strict MySQL tolerates assigning NULL to a NOT NULL column only with
+    // multi-row VALUES, not with a single row or INSERT … SELECT.
     assigning.refuses_null = !inserted.several || inserted.are_of_query;
     let (new, failed) = assigning.apply(&working, &old, &work.reading(txn)).await?;
     if let Some(error) = failed {

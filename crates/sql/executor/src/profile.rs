@@ -109,7 +109,8 @@ impl OperatorCounters {
             .fetch_add(began.elapsed().as_nanos() as u64, Ordering::Relaxed);
     }
 
-    /// Marks the operator as vectorized, which means that its pipeline's workers update the counters.
+    /// Marks the operator as vectorized. Its counters are then updated by the worker tasks that run its
+    /// pipeline.
     pub(crate) fn in_columns(self: Arc<Self>) -> Arc<Self> {
         self.in_columns.store(true, Ordering::Relaxed);
         self

@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 pub struct Progress {
     rows: AtomicU64,
     bytes_read: AtomicU64,
-    /// The phase and completion percentage of the background build that the statement is waiting for.
+    /// The phase and completion percentage of the background job, such as an index build, that the statement
+    /// is waiting for.
     pub build: Mutex<Option<(&'static str, f64)>>,
 }
 
@@ -19,7 +20,8 @@ impl Progress {
         self.rows.store(rows, Ordering::Relaxed);
     }
 
-    /// Resets the byte count and build phase before an already received file is read again.
+    /// Resets the progress (bytes read and background job phase) before the statement reads its input a
+    /// second time.
     pub fn read_anew(&self) {
         self.bytes_read.store(0, Ordering::Relaxed);
         *self.build.lock() = None;

@@ -8,7 +8,8 @@ use ilmenite_store::TxnMode;
 
 use crate::statement::StatementContext;
 
-/// The number of retries without backoff. The conflicting transaction has usually finished by then.
+/// The number of initial retries that run without a backoff delay, because the conflicting transaction has
+/// usually finished already.
 const AT_ONCE: u32 = 2;
 
 const POLICY: RetryPolicy = RetryPolicy {
@@ -50,8 +51,9 @@ impl Retries {
         statement: &StatementContext,
     ) -> bool {
         let optimistic = mode == TxnMode::Optimistic;
-        // A duplicate key in an optimistic attempt may come from a concurrent write, so a retry with locks
-        // decides. A deadlock victim can be retried if its transaction has done no other work.
+        // A duplicate key error in an optimistic attempt may be caused by a concurrent write, so retry with
+        // locks to find out whether the duplicate is real. A deadlock victim can be retried only if its
+        // transaction consists of this statement alone.
         let conflict = error.code == code::write_conflict
             || (optimistic && own && error.code == code::duplicate_entry)
             || (own && error.code == code::deadlock);

@@ -81,8 +81,9 @@ pub(crate) struct Runtime<'a> {
 }
 
 impl Runtime<'_> {
-    /// Evaluates expressions on a row, first running the subqueries in `needs`. If a function has to wait,
-    /// `eval` is run again afterwards, so it must be repeatable.
+    /// Evaluates expressions on a row by calling `eval`, after running the subqueries in `needs`. If the
+    /// expressions call a blocking function, `eval` is run again after the wait, so it must be safe to
+    /// repeat.
     pub(crate) async fn evaluate<T>(
         &self,
         needs: &EvalRequirements,
@@ -145,17 +146,20 @@ impl Runtime<'_> {
                 };
                 at
             };
-            // The repeated evaluation raises these warnings again.
+            // Discard the warnings of the interrupted evaluation, because the restarted evaluation raises
+            // them again.
             self.eval.warnings.back_to(&warned);
-            // Save the recorded results of waiting functions, because the subquery records its own.
+            // Set aside the results of the blocking function calls made so far, which the restarted
+            // evaluation reuses. The subquery records the results of its own calls in the same place.
             calls = self.eval.take_calls();
             let id = not_run.swap_remove(at);
             runner.prepare(self, &[id], row).await?;
         }
     }
 
-    /// Evaluates outside the async runtime if the row has large values. An empty row (a query without tables)
-    /// is treated the same way, because the size of its computed values is unknown.
+    /// Evaluates expressions outside the async runtime if the row has large values, so that slow evaluation
+    /// does not block other statements. An empty row (a query without tables) is treated the same way,
+    /// because the size of its computed values is unknown.
     async fn evaluate_long<T>(&self, row: &[Datum], eval: impl Fn() -> Result<T>) -> Result<T> {
         let long = |datum: &Datum| match datum {
             Datum::Bytes(bytes) => bytes.len() > LONG_BYTES,
@@ -171,8 +175,8 @@ impl Runtime<'_> {
 }
 
 impl Runtime<'_> {
-    /// Returns the session memory usage at which the current batch should end, so that large values are
-    /// passed on before too many accumulate.
+    /// Returns the level of session memory usage at which an operator should end its current batch, so that a
+    /// batch does not accumulate too many large values.
     pub(crate) fn batch_end(&self) -> u64 {
         let memory = &self.env.statement.memory;
         memory.used_bytes() + BATCH_BYTES.min(memory.quota_bytes() / 8).max(1)
@@ -275,9 +279,9 @@ impl<'a> SubqueryRunner<'a> {
             .ok_or_else(|| Error::bug("the subquery of a semi-join has no value set"))
     }
 
-    /// Returns the value set of an IN subquery, or `None` if it does not fit in memory. In that case the
-    /// rows, possibly with duplicates, are spilled and can be read through [`kept`](Self::kept) like those of
-    /// a CTE.
+    /// Returns the hash set of an IN subquery's rows, or `None` if the set does not fit in memory. In that
+    /// case the rows, possibly with duplicates, are spilled and can be read through [`kept`](Self::kept) like
+    /// those of a CTE.
     pub(crate) async fn members_that_fit(
         &self,
         rt: &Runtime<'_>,
@@ -287,8 +291,8 @@ impl<'a> SubqueryRunner<'a> {
         if self.kept[id].initialized() {
             return Ok(None);
         }
-        // A multi-column NOT IN cannot be partitioned, because a row that is partly NULL may match rows in
-        // any partition.
+        // A multi-column NOT IN cannot be spilled to hash partitions, because a row that is partly NULL may
+        // match rows in any partition.
         let may_be_parted = !plan.volatile && (!join.negated || join.left.len() == 1);
         let has_run = self.caches.lock()[id].runs.values().any(|run| run.rows.is_ok());
         if let (SubqueryResultMode::Members(comparers), true) = (&plan.wanted, may_be_parted && !has_run) {
@@ -329,7 +333,8 @@ impl<'a> SubqueryRunner<'a> {
             .await
     }
 
-    /// Stores the rows of a subquery that was run in advance.
+    /// Stores the rows of a subquery for later readers. It is used for a locking subquery, which runs before
+    /// the rest of the statement, and for an IN subquery whose rows were spilled.
     pub(crate) fn keep(&self, id: usize, rows: MaterializedRows) -> Result<()> {
         self.kept[id]
             .set(rows)
@@ -370,8 +375,8 @@ impl<'a> SubqueryRunner<'a> {
         }
         let mut key = Vec::new();
         for (value, expr) in outer.iter().zip(&plan.outer) {
-            // The cache key uses exact values, because the subquery may distinguish values that compare
-            // equal.
+            // Build the subquery cache key from the exact outer values, because the subquery may return
+            // different results for values that compare equal.
             append_exact(value, &mut key);
             debug_assert!(!matches!(expr.op, ilmenite_expr::Op::Aggregate { .. }));
         }
@@ -467,8 +472,8 @@ impl<'a> SubqueryRunner<'a> {
     }
 }
 
-/// Runs `node` to completion and builds its value set. With `may_spill`, rows that are not yet in the set go
-/// to the returned spill file after memory runs out.
+/// Runs `node` to completion and collects its distinct rows in a hash set. If `may_spill` is set and memory
+/// runs out, later rows that are not in the set go to the returned spill file.
 async fn gather_members(
     node: &Node,
     comparers: &[Comparer],
@@ -487,7 +492,8 @@ async fn gather_members(
                 }
             } else if let Some(kept) = members.add(row, &rt.eval)? {
                 detach(kept);
-                // The encoded key takes about as much memory as the row.
+                // Count the row twice, because the set also stores its encoded key, which is about the same
+                // size.
                 let bytes = 2 * row_bytes(kept);
                 if !may_spill {
                     memory.grow(bytes)?;

@@ -28,8 +28,8 @@ const SEEN_KEY_BYTES: usize = 48;
 /// The batch size in bytes for a scan that is expected to return few rows.
 const SMALL_BATCH_BYTES: usize = 16 << 10;
 
-/// Reads and decodes the rows of a table, without holding a scan position. Table scans and index joins both
-/// use it.
+/// Reads and decodes the rows of a table. It has no cursor of its own, so both table scans and index joins
+/// can use it.
 pub(crate) struct TableAccess<'p> {
     pub scan: &'p TableScan,
     /// A reusable buffer for decoded columns before they are moved to their slots.
@@ -69,7 +69,8 @@ impl<'p> TableAccess<'p> {
         let (scan, decoder) = (self.scan, &self.scan.readers.rows);
         let writes = scan.key_slot.is_some() || scan.raw_slot.is_some();
         if decoder.is_empty() && !writes {
-            // No columns are needed, only the row's existence.
+            // Skip decoding, because the query uses none of the row's columns and needs to know only that the
+            // row exists.
             return Ok(row_over(left, scan.width));
         }
         let handle = key::decode_record_handle(key)?;
@@ -213,7 +214,8 @@ impl<'p> TableAccess<'p> {
         if !self.covering()
             && let Some(entries) = self.entries()
         {
-            // These are point lookups on a unique index, so follow the entries to the table rows.
+            // The values just read are entries of a non-covering unique index, so fetch the table rows that
+            // they point to.
             let mut row_keys = Vec::with_capacity(keys.len());
             let mut whose = Vec::with_capacity(keys.len());
             for (at, value) in found.iter().enumerate() {
@@ -326,7 +328,8 @@ impl<'p> TableAccess<'p> {
             let new = pending.split_off(named).into_iter();
             pending.extend(new.filter(|key| candidates.has(key)));
         }
-        // If few rows passed, copy them so that they do not keep the whole batch's buffer alive.
+        // If few rows passed the filter, copy their values so that they do not keep the whole batch's buffer
+        // alive.
         let kept = out.len() - before;
         if kept * 8 < count {
             out[before..].iter_mut().for_each(|row| detach(row));
@@ -387,8 +390,8 @@ pub(crate) struct TableScanCursor {
     /// The record keys already fetched, if the index can return a row more than once.
     seen: Option<FetchedRowKeys>,
     fetch: usize,
-    /// The number of key-value pairs that remain of the scan's limit. A scan has a limit only if no filter
-    /// discards rows.
+    /// The number of key-value pairs that the scan may still read under a pushed-down LIMIT. A LIMIT is
+    /// pushed down only if no filter discards rows.
     remaining: u64,
     left: Option<Row>,
     options: ScanOptions,

@@ -18,7 +18,8 @@ const TOP_ROWS: u64 = 100_000;
 const MERGE_RUNS: usize = 64;
 /// The memory budget in bytes for a merge, which holds one row of each run.
 const MERGE_BYTES: usize = 64 << 20;
-/// The number of runs at which they are merged before the input ends, because each run holds an open file.
+/// The number of sorted runs that triggers a merge before the input ends. It is limited because each run
+/// holds an open file.
 const OPEN_RUNS: usize = 512;
 
 pub(crate) struct SortExecutor<'p> {

@@ -17,8 +17,8 @@ use crate::result::Row;
 use ilmenite_error::{Error, Result};
 
 pub(crate) const BUFFER_BYTES: usize = 256 << 10;
-/// The disk space kept free in addition to the store's reserve. It covers the store's writes until a rejected
-/// statement has deleted its files.
+/// The disk space that spill files must leave free, in addition to the space reserved for the store. The
+/// store can write into this margin while a statement that ran out of disk space deletes its spill files.
 const MARGIN_BYTES: u64 = 64 << 20;
 
 tokio::task_local! {
@@ -44,7 +44,8 @@ pub struct SpillDir {
 }
 
 impl SpillDir {
-    /// Creates the directory handle. `reserve_bytes` is the free space that a store on the same disk needs.
+    /// Creates the handle for a spill directory. `reserve_bytes` is the disk space to leave free for the
+    /// store, if the store is on the same disk.
     pub fn new(path: PathBuf, quota_bytes: Option<u64>, reserve_bytes: Option<u64>) -> Arc<Self> {
         Arc::new(SpillDir {
             path,
@@ -58,7 +59,8 @@ impl SpillDir {
         &self.path
     }
 
-    /// Fails if writing `bytes` more would leave too little disk space for commits.
+    /// Fails if writing `bytes` more to spill files would leave the store too little disk space to commit
+    /// transactions.
     pub fn check_disk(&self, bytes: u64) -> Result<()> {
         let free = disk::free_bytes(&self.path).map_err(io_error)?;
         if free >= self.keep_free_bytes.saturating_add(bytes) {

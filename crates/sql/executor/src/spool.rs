@@ -12,8 +12,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 use super::spill::{BUFFER_BYTES, SpillDir, SpillReader, SpillWriter};
 
-/// Results larger than this go to a file. A cursor can stay open indefinitely, and the session's other
-/// statements need the same memory quota.
+/// A cursor's result goes to a file if it exceeds this many bytes. The limit is low because a cursor can stay
+/// open indefinitely, and shares its memory quota with the session's other statements.
 const MEMORY_BYTES: u64 = 1 << 20;
 /// The maximum number of cursor files per connection and per process. Each uses a file descriptor, and the
 /// store must not run out of them.
@@ -22,7 +22,7 @@ const FILES_OF_PROCESS: usize = 1024;
 
 static FILES: Semaphore = Semaphore::const_new(FILES_OF_PROCESS);
 
-/// Limits the number of cursor files of one connection.
+/// Limits the number of temporary files that the server-side cursors of one connection hold open.
 #[derive(Clone)]
 pub struct SpoolFiles(Arc<Semaphore>);
 

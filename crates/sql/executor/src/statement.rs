@@ -49,32 +49,37 @@ pub struct StatementContext {
     turn_began_us: AtomicU64,
     /// The number of time slices used.
     turns: AtomicU32,
-    /// The time of the last call to `turn`, in microseconds since `began`.
+    /// The time of the last check for cancellation and time slice expiry (`turn`), in microseconds since
+    /// `began`.
     looked_us: AtomicU64,
-    /// Controls how often `turn_at` checks the clock: only for row numbers that have none of these bits set.
+    /// A bit mask that controls how often a loop over rows checks whether its time slice has expired.
+    /// `turn_at` reads the clock only for row numbers that have none of these bits set.
     look_mask: AtomicUsize,
 }
 
 /// The time slice in microseconds, after which a statement yields its thread. It is short enough that logins
-/// and KILL stay responsive even when they wait for many statements' slices.
+/// and KILL stay responsive even when they are queued behind many running statements.
 const TURN_US: u64 = 2_000;
-/// The number of time slices after which a statement moves to the threads for long statements.
+/// The number of time slices after which a statement counts as long-running and moves to the threads that are
+/// set aside for such statements.
 const LONG_TURNS: u32 = 3;
-/// The maximum number of rows between clock checks, because a check costs as much as processing a small row.
-/// If rows are slow, every row checks. It must be a power of two.
+/// The maximum number of rows between checks for time slice expiry. Reading the clock costs as much as
+/// processing a small row, so it is read for every row only if rows are slow to process. The value must be a
+/// power of two.
 const ROWS_PER_LOOK: usize = 16;
-/// If more microseconds than this pass between two clock checks, the rows count as slow and every row checks.
+/// If more than this many microseconds pass between two checks for time slice expiry, rows are slow to
+/// process, and the check then runs for every row.
 const LOOK_US: u64 = 500;
 
-/// SQL text and values larger than this take milliseconds to parse or process, so that work goes through
-/// [`compute_aside`].
+/// SQL text and values larger than this many bytes take milliseconds to parse or process, so that work runs
+/// outside the async runtime, through [`compute_aside`].
 pub const LONG_BYTES: usize = 128 << 10;
 
-/// Limits the number of concurrent computations outside the async runtime. More would only compete for CPU
-/// with each other and with short statements.
+/// Limits the number of CPU-heavy computations that run concurrently outside the async runtime. Additional
+/// computations would only compete for CPU with each other and with short statements.
 static ASIDE: Semaphore = Semaphore::const_new(4);
-/// The maximum wait for a permit, after which a computation runs without one. The permit holders may run for
-/// a long time, and must not block short work.
+/// The maximum time that a CPU-heavy computation waits for a permit from the `ASIDE` semaphore before it runs
+/// without one. Permit holders may run for a long time, and must not block shorter computations.
 const ASIDE_PATIENCE: Duration = Duration::from_millis(500);
 
 async fn one_of_few() -> Option<SemaphorePermit<'static>> {
@@ -95,8 +100,8 @@ pub async fn compute_aside<T>(work: impl FnOnce() -> T) -> T {
     off_the_runtime(work)
 }
 
-/// Works like `compute_aside` for a closure that owns its data. If the caller stops waiting, the work
-/// finishes in the background.
+/// Runs CPU-heavy work outside the async runtime like `compute_aside`, for a closure that owns its data. If
+/// the caller stops waiting, the work finishes in the background.
 pub async fn compute_detached<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let place = one_of_few().await;
     let computing = tokio::task::spawn_blocking(move || {
@@ -176,7 +181,8 @@ impl StatementContext {
 
     /// Asks the statement to stop. If this is called several times, the first reason is reported.
     pub fn stop(&self, reason: StopReason) {
-        // Failure means that another reason was recorded first, and that reason is kept.
+        // The update fails if another stop reason was recorded first. The first reason is the one to report,
+        // so ignore the failure.
         let _first = self
             .stop_reason
             .compare_exchange(0, reason as u8, Ordering::AcqRel, Ordering::Acquire);
@@ -200,7 +206,8 @@ impl StatementContext {
         let mask = if now - self.looked_us.load(Ordering::Relaxed) > LOOK_US {
             0
         } else {
-            // Lengthen the interval between checks gradually, because the first rows may be unusually fast.
+            // Increase the number of rows between clock checks gradually, because the first rows may be
+            // unusually fast to process.
             (self.look_mask.load(Ordering::Relaxed) << 1 | 1) & (ROWS_PER_LOOK - 1)
         };
         self.look_mask.store(mask, Ordering::Relaxed);
@@ -219,7 +226,8 @@ impl StatementContext {
         Ok(())
     }
 
-    /// Calls `turn` for a sample of the rows in a loop. `row` is the row's number.
+    /// Checks for cancellation and time slice expiry (`turn`) once every few rows of a loop. `row` is the
+    /// current row's number.
     #[inline]
     pub(crate) async fn turn_at(&self, row: usize) -> Result<()> {
         if row & self.look_mask.load(Ordering::Relaxed) == 0 {

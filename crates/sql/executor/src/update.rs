@@ -1,5 +1,5 @@
-//! Computes and writes the row changes of UPDATE and DELETE. The caller reads the rows in a way that never
-//! sees the statement's own changes.
+//! Computes and writes the row changes of UPDATE and DELETE. The caller must supply input rows that do not
+//! reflect the statement's own changes.
 
 use jiff::tz::TimeZone;
 use std::sync::atomic::Ordering;
@@ -236,8 +236,8 @@ pub(crate) async fn update_rows(
             ..*write
         };
         let id = target.table.info.id;
-        // An earlier target may already have changed this table's rows, through another alias or a foreign
-        // key cascade.
+        // In a multi-table UPDATE, writing an earlier target table may already have changed this table's
+        // rows, through another alias of the table or a foreign key cascade.
         let is_again = plan.targets[..at].iter().any(|before| before.table.info.id == id)
             || (at > 0 && !table.info().foreign_keys.own.is_empty());
         let mut assigned = plan.assignments.iter().filter(|a| a.target == at);
@@ -306,8 +306,9 @@ pub(crate) async fn update_rows(
     Ok(())
 }
 
-/// Handles a row that earlier targets of the same UPDATE may have changed. Returns its current stored state,
-/// its current values, and those values with the assignments of target `at` applied.
+/// Rereads a row that a multi-table UPDATE may already have changed while writing an earlier target table.
+/// Returns the row's current stored form, its current values, and those values with the assignments of target
+/// `at` applied.
 async fn changed_before(
     plan: &UpdatePlan,
     at: usize,
@@ -346,7 +347,8 @@ async fn changed_before(
     Ok((found, old, now))
 }
 
-/// Returns whether each target row is guaranteed to appear at most once in the input.
+/// Returns whether each row that an UPDATE or DELETE modifies is guaranteed to appear at most once in the
+/// statement's input. A join can repeat a row.
 pub(crate) fn meets_rows_once(targets: &[TargetTable], rows: &Node) -> bool {
     fn joins(node: &Node) -> bool {
         match &node.kind {
@@ -400,7 +402,8 @@ pub(crate) async fn with_new_values(
                 }
                 (_, Some(error)) if plan.ignore => {
                     rt.eval.warn(error);
-                    // The row counts as matched but is not changed.
+                    // IGNORE turns the CHECK OPTION violation into a warning. The row counts as matched but
+                    // is not changed.
                     (old, false)
                 }
                 (_, Some(error)) => return Err(error),
@@ -411,8 +414,8 @@ pub(crate) async fn with_new_values(
     Ok(rows)
 }
 
-/// Deletes the target rows and returns their number. Rows are deduplicated unless the caller passes a true
-/// result from `meets_rows_once`.
+/// Deletes the rows of the target tables and returns the number deleted. Repeated rows are skipped, unless
+/// `once` guarantees that the input has none (see `meets_rows_once`).
 pub(crate) async fn delete_rows(
     plan: &DeletePlan,
     tables: &[std::sync::Arc<WritableTable>],
@@ -425,7 +428,8 @@ pub(crate) async fn delete_rows(
     // The record keys already deleted, under any alias of their table.
     let mut done: AHashSet<Bytes> = AHashSet::new();
     for (target, table) in plan.targets.iter().zip(tables) {
-        // Cascades from the other targets may have changed this table's rows since they were read.
+        // In a multi-table DELETE, foreign key cascades from the other target tables may have changed this
+        // table's rows since they were read.
         let may_follow = plan.targets.len() > 1 && !table.info().foreign_keys.own.is_empty();
         for chunk in rows.chunks(WRITE_ROWS) {
             write.env.statement.turn().await?;

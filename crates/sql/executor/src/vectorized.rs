@@ -73,8 +73,9 @@ async fn start(node: &Node, rt: &Runtime<'_>) -> Result<(Stream, Batch)> {
 }
 
 impl VectorizedExecutor<'_> {
-    /// Returns whether to use row-based execution instead. Vectorized execution has the fixed cost of moving
-    /// to the threads for long statements, and it cannot see the transaction's own writes.
+    /// Returns whether to run the plan fragment row by row instead of vectorized. That is the case if it
+    /// reads too few rows to justify switching to the threads for long-running statements, or if the
+    /// transaction has uncommitted writes, which vectorized execution cannot see.
     fn is_better_by_row(&self, rt: &Runtime<'_>) -> bool {
         let has_written = rt.view.txn.is_some_and(|txn| !txn.is_read_only());
         let are_few = |rows: f64| rows < rt.env.settings.columns_min_rows as f64;
@@ -112,7 +113,7 @@ impl Executor for VectorizedExecutor<'_> {
             State::Running(stream, batch, gone) => {
                 if *gone == batch.rows {
                     *gone = 0;
-                    // At the end of the stream the batch is empty, also on repeated calls.
+                    // After the stream has ended, this yields an empty batch on every call.
                     *batch = stream.next_batch(rt).await?.unwrap_or_default();
                 }
                 let end = batch.rows.min(*gone + BATCH_ROWS);

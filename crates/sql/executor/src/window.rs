@@ -354,14 +354,16 @@ async fn first_not(
     };
     let limit = limit.eval(rows.row(at)?, &rt.eval)?;
     let is_current_null = value.eval(rows.row(at)?, &rt.eval)? == Datum::Null;
-    // The bound overflowed the date range, so all values are on the same side of it.
+    // Computing the frame bound gave NULL for a non-NULL row, so it overflowed the date range. All values are
+    // then on the same side of the bound.
     let is_beyond = limit == Datum::Null && !is_current_null;
     let directed = |order: Ordering| if *descending { order.reverse() } else { order };
     let mut found = from;
     while found < rows.len() {
         let value = value.eval(rows.row(found)?, &rt.eval)?;
         let order = if (value == Datum::Null) != is_current_null {
-            // NULLs can sort at either end, so the positions decide between a NULL and a value.
+            // Exactly one of this row and the current row is NULL. NULLs can sort first or last, so compare
+            // the rows' positions in the sorted partition instead of their values.
             found.cmp(&at)
         } else if is_beyond {
             directed(if *is_below {
@@ -443,8 +445,8 @@ impl FrameAggregate {
         Ok(())
     }
 
-    /// Removes the frame's oldest row from the state. Returns `false` if the aggregate cannot undo it
-    /// exactly.
+    /// Removes the frame's oldest row from the aggregate state. Returns `false` if the aggregate cannot
+    /// subtract that row exactly, in which case it must be recomputed.
     fn take_back(
         &mut self,
         call: &AggregateCall,

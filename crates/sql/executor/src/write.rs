@@ -63,8 +63,9 @@ impl WriteContext<'_> {
             RowOutcome::Misplaced(error) => Some(error.clone()),
             RowOutcome::Duplicate { index, .. } => {
                 let error = table.writer.duplicate_error(*index, datums).into();
-                // An index that is being added or dropped may never become public, so a conflict on it always
-                // fails the statement. It must not cause a row to be replaced or skipped.
+                // An index that is being added or dropped may never become public, so a duplicate key in it
+                // always fails the statement. REPLACE must not delete a row, and IGNORE must not skip one,
+                // because of such an index.
                 let index = index.and_then(|id| table.info().index_by_id(id));
                 if index.is_some_and(|index| index.state != SchemaState::Public) {
                     return Err(error);
@@ -360,7 +361,8 @@ fn is_no_id(value: &Datum, eval: &EvalContext) -> bool {
     }
 }
 
-/// Replaces [`number_rows`] in a dry run. No counter advances, and every missing AUTO_INCREMENT value becomes 1.
+/// Assigns placeholder IDs in a dry run, where [`number_rows`] would allocate real ones. No counter advances,
+/// and every missing AUTO_INCREMENT value becomes 1.
 pub(crate) fn number_on_trial(
     table: &WritableTable,
     rows: &mut [Row],
@@ -386,8 +388,9 @@ pub(crate) fn number_on_trial(
     Ok(all)
 }
 
-/// Reserves AUTO_INCREMENT values for `count` rows, and for `more` later rows if the column's range allows.
-/// The later rows are optional because they may have explicit values.
+/// Reserves AUTO_INCREMENT values for `count` rows. Also reserves values for `more` later rows of the
+/// statement if the column's range allows. Lack of range for those is not an error, because they may have
+/// explicit values.
 async fn reserve_ids(
     table: &WritableTable,
     count: u64,
@@ -435,8 +438,8 @@ pub(crate) async fn changed_handle(
     if !moves {
         return Ok(old.clone());
     }
-    // Allocate a new row ID, because the target partition may already use the old one. Partitions that were
-    // exchanged with tables had their own counters.
+    // The row moves to another partition, so allocate a new row ID. The old ID may already be in use there,
+    // because EXCHANGE PARTITION brings in rows that were numbered by another table's counter.
     let id = write.env.catalog.alloc_row_ids(table.info().id, 1).await?;
     table.handle(new, Some(id), None)
 }

@@ -36,7 +36,8 @@ pub(crate) struct CteDef {
     pub name: String,
     pub columns: Vec<String>,
     pub query: Arc<sqlparser::ast::Query>,
-    /// The number of CTEs that were in scope where this CTE was defined.
+    /// The number of CTEs that were in scope where this CTE was defined. Its query can reference only those
+    /// CTEs.
     pub visible: usize,
     /// The block that encloses the query that defines the CTE.
     pub parent: Option<usize>,
@@ -52,7 +53,8 @@ pub(crate) struct CteDef {
     pub plan: Option<SubqueryId>,
 }
 
-/// The definition of a merged view's column, in terms of the block that reads the view.
+/// The definition of a column of a merged view, in terms of the query block into which the view's tables were
+/// merged.
 #[derive(Debug, Clone)]
 pub(crate) enum ViewColumn {
     /// A plain column, given as source index and column index.
@@ -73,13 +75,15 @@ pub(crate) struct OpenView {
 /// The state of a correlated subquery that is being bound in decorrelated form, so that it runs once for all
 /// outer rows.
 pub(crate) struct DecorrelationState {
-    /// The carrier block between the subquery and its outer query. See `QueryBlock::carrier`.
+    /// The level of the carrier block: the query block without tables that wraps the subquery and holds its
+    /// outer references. See `QueryBlock::carrier`.
     pub carrier: usize,
     pub found: Option<CorrelationPredicates>,
 }
 
 pub(crate) struct CorrelationPredicates {
-    /// The number of columns in the subquery's own select list, excluding the appended key columns.
+    /// The number of columns in the subquery's own select list, excluding the correlation key columns that
+    /// decorrelation appends.
     pub width: usize,
     pub keys: Vec<CorrelationKey>,
     pub conditions: Vec<Expr>,
@@ -98,7 +102,7 @@ pub(crate) struct FlattenableQuery {
     pub is_distinct: bool,
     /// The subquery's tables, each with its alias, database and index hints.
     pub tables: Vec<(String, Option<String>, ResolvedTable, IndexHints)>,
-    /// The source index and column index of each slot.
+    /// For each slot (row position), the index of the FROM entry and the index of the column that fill it.
     pub owners: Vec<(usize, usize)>,
 }
 
@@ -117,7 +121,8 @@ pub(crate) struct Binder<'a> {
     /// The number of volatile expressions bound so far. A volatile expression may return a different value on
     /// every call.
     pub volatile_calls: usize,
-    /// The number of `volatile_calls` that are inside a derived table that is evaluated only once.
+    /// The number of `volatile_calls` that are inside a derived table that is materialized only once, such as
+    /// a random sample. These calls do not make the enclosing subquery volatile.
     pub sampled_calls: usize,
     /// The number of expressions with side effects bound so far.
     pub effects: usize,
@@ -133,13 +138,13 @@ pub(crate) struct Binder<'a> {
     pub last_joinable: Option<FlattenableQuery>,
     /// The IDs of the subqueries that a `NO_SEMIJOIN` hint excludes from semi-join conversion.
     pub as_written: BTreeSet<usize>,
-    /// The information needed to replan expensive uncorrelated subqueries, by subquery ID. See
-    /// `rewrite::join_predicate_pushdown`.
+    /// The syntax tree and scope of each expensive uncorrelated subquery, by subquery ID, so that it can be
+    /// replanned to run once for each outer row. See `rewrite::join_predicate_pushdown`.
     pub origins: BTreeMap<usize, ReplannableQuery>,
     /// The number of times that a query has been replanned in this statement.
     pub planned_again: usize,
-    /// The level of the outermost block that has made an outer reference since this field was last reset to
-    /// `usize::MAX`.
+    /// The nesting level of the outermost query block that has referenced an enclosing query since this field
+    /// was last reset to `usize::MAX`. It is used to detect whether a locking subquery is correlated.
     pub outermost_read: usize,
 }
 
@@ -272,17 +277,18 @@ pub(crate) struct QueryBlock {
     pub parent: Option<usize>,
     pub sources: Vec<Source>,
     pub width: usize,
-    /// The index of the source that fills each slot, indexed by slot.
+    /// For each slot (row position), the index of the FROM entry that fills it.
     pub owners: Vec<usize>,
     /// The columns visible to `*` and to unqualified names. Set only if they differ from the sources'
     /// columns, for example because a USING or NATURAL join merged columns.
     pub visible: Option<Vec<VisibleColumn>>,
-    /// While an ON clause is bound, the index of the first source in that join. Names cannot refer to earlier
-    /// sources.
+    /// While an ON clause is being bound, the index of the first FROM entry that belongs to that join. The ON
+    /// clause cannot reference earlier entries.
     pub first_operand: usize,
     /// Whether the block is a SELECT, and can therefore compute aggregates.
     pub groups: bool,
-    /// The clause that is being bound. Any open subquery of this block appears in this clause.
+    /// The clause that is being bound. If a subquery of this block is being bound, this is the clause that
+    /// contains the subquery.
     pub clause: Clause,
     /// Whether the arguments of an aggregate are being bound.
     pub in_aggregate: bool,
@@ -301,14 +307,14 @@ pub(crate) struct QueryBlock {
     /// Whether this is a carrier block, which has no tables and only forwards name lookups to its parent. A
     /// carrier wraps the SELECTs of a subquery so that they share one set of outer references.
     pub carrier: bool,
-    /// Whether scans must not stop at the LIMIT. That is the case if rows may be discarded after they are
-    /// read (SKIP LOCKED), or if a cached plan may run again with a larger LIMIT.
+    /// Whether the LIMIT must not be pushed down into scans. That is the case if rows may be discarded after
+    /// they are read (for example by SKIP LOCKED), or if a cached plan may run again with a larger LIMIT.
     pub may_lose_rows: bool,
     /// Distinct value counts by slot, inferred from join predicates for columns that have no statistics.
     pub values: Vec<(Slot, f64)>,
     /// Whether the FROM clause contains an outer join.
     pub outer_joins: bool,
-    /// A bit set of the sources on the nullable side of an outer join.
+    /// A bit set of the FROM entries that are on the nullable side of an outer join.
     pub optional: u64,
     /// The WHERE predicates of merged views, held here until they are added to a join condition or to the
     /// block's own WHERE.
@@ -322,7 +328,7 @@ pub(crate) struct QueryBlock {
     /// is written to.
     pub view_checks: Vec<(String, Expr)>,
     pub hints: JoinHints,
-    /// The source that provides all ORDER BY columns, if they all come from one table.
+    /// The index of the FROM entry that provides all ORDER BY columns, if they all come from one table.
     pub ordered_by: Option<usize>,
     /// Whether the session time zone is UTC. Index expressions and partial index predicates evaluate
     /// TIMESTAMP values in UTC.
@@ -427,8 +433,8 @@ pub(crate) struct Source {
     pub readable: PrivilegeExtent,
     /// The view definition, if this source is a view.
     pub view: Option<ResolvedTable>,
-    /// If this source is an underlying table of a merged view, the source index of that view. Names in the
-    /// query cannot refer to such a source.
+    /// If this table was added to the query by merging a view, the index of that view among the block's FROM
+    /// entries. The query cannot refer to such a table by name.
     pub read_for: Option<usize>,
 }
 
@@ -511,7 +517,7 @@ impl Source {
         self.read_for.is_none() && same_name(&self.alias, table) && database.is_none_or(same_database)
     }
 
-    /// Returns the table or view that the statement names for this source.
+    /// Returns the table or view that this FROM entry refers to, as written in the statement.
     pub(crate) fn named_table(&self) -> Option<&ResolvedTable> {
         self.view.as_ref().or_else(|| self.table())
     }

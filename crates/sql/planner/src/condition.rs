@@ -41,8 +41,8 @@ pub(crate) fn split_where(block: &QueryBlock, expr: Expr, into: &mut Vec<Expr>) 
     Ok(())
 }
 
-/// Returns the source of `d` if the predicate is `d IS NULL` and `d` is a NOT NULL DATE or DATETIME column of
-/// a base table. View columns do not qualify.
+/// Returns the FROM entry that contains column `d`, if the predicate is `d IS NULL` and `d` is a NOT NULL
+/// DATE or DATETIME column of a base table. View columns do not qualify.
 fn source_of_missing_date(block: &QueryBlock, condition: &Expr) -> Option<usize> {
     let (Op::IsNull { negated: false }, [date]) = (&condition.op, &condition.args[..]) else {
         return None;
@@ -154,7 +154,8 @@ pub(crate) fn same_call(a: &AggregateCall, b: &AggregateCall) -> bool {
     a == b && !a.args.iter().any(is_volatile)
 }
 
-/// The requirements for evaluating a set of expressions, other than the input row.
+/// The prerequisites for evaluating a set of expressions: the subqueries that must run first, and whether
+/// evaluation may block or take long.
 #[derive(Debug, Default)]
 pub struct EvalRequirements {
     /// The subqueries that must run before the expressions are evaluated.
@@ -320,8 +321,8 @@ impl Binder<'_> {
         sources.filter_map(of_source).collect()
     }
 
-    /// Returns a bit set of the sources in block `level` that an expression references, including references
-    /// from its subqueries.
+    /// Returns a bit set of the FROM entries of block `level` that an expression references, including
+    /// references from its subqueries.
     pub(crate) fn sources_of(&self, level: usize, expr: &Expr) -> u64 {
         let block = &self.blocks[level];
         let mut set = slots_to_sources(block, expr);

@@ -17,9 +17,9 @@ use crate::{AccessPath, BytesRange, PlannedStatement, TableScan};
 const WORTH_PLANNING_ROWS: f64 = 2_000.0;
 
 impl PlannedStatement {
-    /// Returns whether the plan is expected to read enough rows to justify a custom plan. `eval` supplies the
-    /// parameter values. Without `eval`, the answer is for arbitrary values, and `false` then holds for every
-    /// execution.
+    /// Returns whether the cached plan is expected to read enough rows to justify replanning for the actual
+    /// parameter values, which `eval` supplies. Without `eval`, the estimate is for arbitrary values, and
+    /// `false` means that no execution needs replanning.
     pub fn is_worth_planning_again(&self, eval: Option<&EvalContext>) -> bool {
         let (mut rows, mut tables) = (0.0, 0.0);
         self.outline(&mut |step| {
@@ -51,8 +51,8 @@ impl TableScan {
         }
         let bounds = self.path.bounds();
         if self.table.pk_is_handle && matches!(self.path, AccessPath::Table { .. }) {
-            // Discard warnings and errors here, because the executor evaluates the values again and reports
-            // them.
+            // Discard warnings and errors from evaluating the range bounds, because the executor evaluates
+            // the bounds again and reports them.
             let warnings = eval.warnings.mark();
             let ranges = self.readers.keys.ranges(bounds, &[], eval);
             eval.warnings.back_to(&warnings);

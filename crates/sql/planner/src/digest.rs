@@ -91,8 +91,8 @@ fn step(node: &Node) -> Option<PlanStep<'_>> {
         NodeKind::Aggregate(_) | NodeKind::Distinct { .. } => "Aggregate",
         NodeKind::Sort { limit: None, .. } => "Sort",
         NodeKind::Sort { .. } => "TopN",
-        // The other operators are omitted, because they follow from the SQL text and involve no choice by the
-        // planner.
+        // Other operators are omitted from the plan digest, because they follow from the SQL text and involve
+        // no choice by the planner.
         _ => return None,
     };
     Some(PlanStep {

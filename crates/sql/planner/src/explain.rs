@@ -190,7 +190,8 @@ impl ExplainWriter<'_> {
         self.meet(node.exprs());
         let first = self.rows.len();
         self.operator(node, place);
-        // If the node has no row of its own, the row of its input represents the node's output.
+        // Link the plan node to the first EXPLAIN row just written. If the node has no EXPLAIN row of its
+        // own, that is the row of its input.
         if let Some(row) = self.rows.get_mut(first) {
             row.node = Some(node.id());
             row.candidates.extend_from_slice(&node.candidates);

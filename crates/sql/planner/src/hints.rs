@@ -9,7 +9,8 @@ use crate::binder::{Binder, IndexHints, same_name};
 use crate::context::ResolvedTable;
 use crate::optimizer_switch::Optimization;
 
-/// The join hints of one SELECT, UPDATE or DELETE. Each set of tables is a bit set of source indexes.
+/// The join hints of one SELECT, UPDATE or DELETE. Each set of tables is a bit set of indexes into the query
+/// block's FROM entries.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct JoinHints {
     /// The tables to join with an index join.
@@ -28,7 +29,7 @@ pub(crate) struct JoinHints {
 }
 
 impl JoinHints {
-    /// Returns whether the join order hint allows joining `left` with `right`, in that order.
+    /// Returns whether the join order hint allows joining the table sets `left` and `right`, in that order.
     pub(crate) fn allow(&self, left: u64, right: u64) -> bool {
         let named = self.first.iter().fold(0, |all, source| all | source);
         if (left | right) & named == 0 {
@@ -76,9 +77,9 @@ impl Binder<'_> {
         match &name[..] {
             "NO_MERGE_JOIN" if is_of_all => self.blocks[level].hints.not_by_merge = u64::MAX,
             "NO_INDEX_MERGE" if is_of_all => self.blocks[level].hints.by_one_key = u64::MAX,
-            // The outer query handles this hint, through `forbids_semi_join`. The form with arguments is
-            // ignored with a warning, because it names MySQL's semi-join strategies, which Ilmenite does not
-            // use.
+            // `NO_SEMIJOIN()` without arguments needs no action here, because the outer query reads it
+            // through `forbids_semi_join`. The form with arguments is ignored with a warning, because it
+            // names MySQL's semi-join strategies, which Ilmenite does not use.
             "NO_SEMIJOIN" if is_of_all => {}
             "NO_SEMIJOIN" => self.warn_of(&hint),
             _ if name.contains("INDEX") && !name.ends_with("JOIN") => {

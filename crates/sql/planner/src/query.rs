@@ -104,10 +104,10 @@ impl Binder<'_> {
         Ok(plan)
     }
 
-    /// Returns the execution depth of the plan, including the subqueries with IDs from `first_within` and the
-    /// subqueries in its outer references. Returns error 1436 (stack overrun) if the depth exceeds
-    /// `MAX_LEVELS`. This check is needed because the separate limits on joins, windows and query nesting
-    /// would otherwise multiply.
+    /// Returns the depth of the operator stack needed to execute the plan. It includes the nested subqueries,
+    /// whose IDs start at `first_within`, and the subqueries in the plan's outer references. Returns error
+    /// 1436 (stack overrun) if the depth exceeds `MAX_LEVELS`. The separate limits on joins, windows and
+    /// query nesting are not enough, because a query that approaches all of them is as deep as their product.
     pub(crate) fn levels(&self, plan: &QueryPlan, first_within: usize, outer: &[Expr]) -> Result<usize> {
         let of = |id: usize| self.levels_of_subqueries.get(&id).copied().unwrap_or(0);
         let within = first_within..self.subqueries.len();
@@ -119,8 +119,9 @@ impl Binder<'_> {
                 }
             });
         }
-        // `below` covers only the materialized CTEs that this plan was the first to reference. The first term
-        // accounts for CTEs that were planned earlier.
+        // Take the larger of two depths. The first includes every materialized CTE that the plan scans, even
+        // one planned earlier. The second adds `below`, which covers the subqueries and only those CTEs that
+        // this plan was the first to reference.
         Some(levels(&plan.root, of).max(levels(&plan.root, |_| 0) + below))
             .filter(|levels| *levels <= MAX_LEVELS)
             .ok_or_else(Error::stack_overrun)
@@ -396,8 +397,8 @@ pub(crate) fn ordinal(ast: &Ast, columns: usize) -> Result<Option<usize>> {
     }
 }
 
-/// Prepares a nested query by adding its deferred `calc_limit` to the operator tree. SQL_CALC_FOUND_ROWS has
-/// no effect on a nested query.
+/// Prepares a plan for use as a nested query. A LIMIT that was left for the consumer of the rows to apply
+/// (`calc_limit`) is moved into the operator tree. SQL_CALC_FOUND_ROWS has no effect on a nested query.
 pub(crate) fn settled(mut plan: QueryPlan) -> QueryPlan {
     if let Some(limit) = plan.calc_limit.take() {
         plan.root = limited(plan.root, limit);

@@ -97,8 +97,9 @@ impl Binder<'_> {
             if plan.columns.len() != columns.len() {
                 return Err(Error::different_column_counts());
             }
-            // Convert to DECIMAL instead of casting to unsigned, because the cast would wrap a negative value
-            // to a huge number. See `RecursiveCtePlan::unsigned`.
+            // If a recursive member produces signed values for an unsigned column, convert them to DECIMAL,
+            // because a cast to unsigned would wrap a negative value to a huge number. Their range is checked
+            // during execution (see `RecursiveCtePlan::unsigned`).
             let mut wanted = columns.to_vec();
             for (wanted, given) in wanted.iter_mut().zip(plan.columns.iter()) {
                 if is_unsigned(wanted) && !is_unsigned(given) {

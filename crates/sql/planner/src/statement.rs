@@ -64,7 +64,9 @@ impl PlannedStatement {
         }
     }
 
-    /// Returns whether the statement reads only keys that it also locks.
+    /// Returns whether the statement locks every key that it reads. That holds for INSERT … VALUES, and for
+    /// an UPDATE, DELETE or locking read of one row by primary key. The statement must have no subqueries,
+    /// and a written table must have no foreign keys.
     pub fn reads_what_it_locks(&self) -> bool {
         let (one_row, targets) = match &self.kind {
             PlannedStatementKind::Query { plan, .. } => {
@@ -81,8 +83,8 @@ impl PlannedStatement {
         one_row && self.subqueries().is_empty() && tables.all(|table| table.foreign_keys.is_empty())
     }
 
-    /// Returns whether the plan is valid for any values that the statement compares with `=`, assigns or
-    /// inserts, and treats parameters exactly like literals. That holds for INSERT … VALUES and for
+    /// Returns whether the plan stays valid when the literals that the statement compares with `=`, assigns
+    /// or inserts are replaced by parameters with arbitrary values. That holds for INSERT … VALUES and for
     /// statements that read at most one row by a unique key.
     pub fn suits_any_values(&self) -> bool {
         let rows = match &self.kind {
@@ -143,8 +145,9 @@ pub fn plan(env: PlanEnv<'_>, statement: &Statement) -> Result<PlannedStatement>
     let mut kind = bind(&env, statement)?;
     let mut assigned = env.assigned.take();
     if !assigned.is_empty() {
-        // Bind the statement again. In the first pass, a user variable that is read before its assignment was
-        // wrongly treated as a constant.
+        // The statement assigns user variables, so bind it again. The first pass did not yet know about an
+        // assignment when it bound an earlier read of the variable, and wrongly treated that read as a
+        // constant.
         assigned.iter_mut().for_each(|(_, ty)| *ty = None);
         env.assigned.replace(assigned);
         kind = bind(&env, statement)?;

@@ -14,8 +14,8 @@ use crate::result::Row;
 use crate::runtime::Runtime;
 use crate::statement::{LONG_BYTES, compute_aside};
 
-/// Returns whether the call's distinct values can be spilled, which requires that the rest of its state is
-/// small.
+/// Returns whether the DISTINCT values of an aggregate call can be spilled to disk. That requires the rest of
+/// the aggregate's state, which stays in memory, to be small.
 pub(super) fn may_spill(call: &AggregateCall) -> bool {
     call.distinct
         && matches!(
@@ -72,8 +72,8 @@ impl SpilledDistinctValues {
         row: &[Datum],
         rt: &Runtime<'_>,
     ) -> Result<()> {
-        // The state of a new group would deduplicate values itself, so turn that off. Its value set is still
-        // empty.
+        // The aggregate state of a new group starts with its own set of DISTINCT values. Remove that set,
+        // which is still empty, because the shared deduplicator removes the duplicates instead.
         state.take_distinct();
         let args = call.args.iter().map(|arg| arg.eval(row, &rt.eval));
         self.add(state, call, place, args.collect::<Result<Row>>()?, rt)
@@ -96,7 +96,8 @@ impl SpilledDistinctValues {
             append_group_key(value, &Comparer::for_type(arg.field_type()), &rt.eval, &mut key)?;
         }
         if call.kind == AggregateKind::Count {
-            // COUNT needs only the key, not the values.
+            // COUNT(DISTINCT) needs only the encoded deduplication key, so the argument values are not
+            // stored.
             args.clear();
         }
         args.push(Datum::UInt(place as u64));

@@ -15,7 +15,8 @@ use crate::result::Row;
 use crate::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, row_bytes};
 use crate::spill_partitions::PartitionMerger;
 
-/// One side's join key expressions. They are encoded so that rows with equal keys produce the same bytes.
+/// The join key expressions of one side of a hash join. Their values are encoded so that rows with equal keys
+/// produce the same bytes.
 struct JoinKeyEncoder<'p> {
     exprs: Vec<(&'p Expr, &'p Comparer)>,
     needs: EvalRequirements,

@@ -24,8 +24,8 @@ pub(super) struct IndexJoin<'p> {
     /// The tables of the right side. Each is looked up with the rows of the previous table.
     steps: Vec<Step<'p>>,
     matching: JoinMatcher<'p>,
-    /// The pending left rows. `at_once` is the size of the next lookup batch, which starts small if the query
-    /// may need only a few rows.
+    /// The left rows that have not been looked up yet. `at_once` is how many of them the next batch takes. It
+    /// starts small if a LIMIT may end the query after a few rows.
     rows: std::vec::IntoIter<Row>,
     at_once: usize,
     /// The left rows of the current batch, which are looked up one at a time. `current` is the row in
@@ -40,10 +40,11 @@ pub(super) struct IndexJoin<'p> {
 struct Step<'p> {
     /// The table's access paths. An index merge has one for each branch of an OR.
     ways: Vec<TableAccess<'p>>,
-    /// The profiling counters, updated here because the table has no executor of its own.
+    /// The EXPLAIN ANALYZE counters of this table's scan. The join updates them, because the scan has no
+    /// executor of its own.
     counted: Option<Arc<OperatorCounters>>,
-    /// The outer rows that remain to be looked up. `next_way` is the next access path to use for the last of
-    /// them.
+    /// The outer rows that remain to be looked up in this table. The last row is processed first, and
+    /// `next_way` is the index of the next access path to use for it.
     inputs: Vec<Row>,
     next_way: usize,
     reading: Option<(usize, TableScanCursor)>,
@@ -186,8 +187,8 @@ impl<'p> IndexJoin<'p> {
         Ok(())
     }
 
-    /// Processes one more batch for the current left row, whose matches may exceed the available memory or
-    /// the query's LIMIT.
+    /// Reads one more batch of matches for the current left row. Matches are read incrementally, because all
+    /// of them together may exceed the available memory or the query's LIMIT.
     async fn go_on(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<()> {
         let Some(step) = self.steps.iter().rposition(Step::has_work) else {
             let ended = self.current.take();

@@ -9,8 +9,8 @@ use ilmenite_types::Datum;
 /// The maximum size of a record. A longer record almost certainly means that the separators are wrong.
 const MAX_RECORD_BYTES: usize = 64 << 20;
 
-/// Limits on the search for a point at which to split a file: the number of candidate lines, and the number
-/// of records parsed after each.
+/// Limits on the search for a record boundary at which to split a file: the number of lines tried as the
+/// boundary, and the number of records parsed after each line to test it.
 const LINES_TRIED: usize = 256;
 const RECORDS_TRIED: usize = 32;
 
@@ -143,8 +143,8 @@ pub(crate) struct RecordReader<'f> {
     pub hit_end: bool,
     /// Whether the input ended inside a quoted field.
     pub in_quotes: bool,
-    /// The number of unread bytes required before parsing is retried, so that a long record is not parsed
-    /// again for every chunk.
+    /// The number of bytes that must be buffered before parsing of an incomplete record is retried, so that a
+    /// long record is not parsed again for every chunk.
     enough: usize,
 }
 
@@ -322,9 +322,9 @@ impl Format {
         Some(Some(Record { fields, cut }))
     }
 
-    /// The fast path for a field that needs no unescaping. Appends the field to `fields` and returns whether
-    /// it ends the record. Returns `None` if the slow path or more input is needed. The value is pushed here
-    /// because returning it costs more than parsing it.
+    /// Parses a field that needs no unescaping (the fast path). Appends the field to `fields` and returns
+    /// whether it ends the record. Returns `None` if the slow path or more input is needed. The value is
+    /// appended rather than returned, because moving it to the caller would cost more than parsing it.
     #[inline]
     fn plain_field(&self, text: &mut RecordCursor<'_>, fields: &mut Vec<Datum>) -> Option<bool> {
         let quote = self.quote.filter(|quote| text.bytes.get(text.at) == Some(quote));
@@ -388,8 +388,8 @@ impl Format {
                 byte = self.escape.unwrap_or(byte);
             }
             if quote == Some(byte) {
-                // A doubled quote is a literal quote. A single quote closes the field only if a field or line
-                // terminator follows.
+                // A doubled quote character is a literal quote. An undoubled quote closes the field only if a
+                // field or line terminator follows.
                 if text.takes(&[byte])? {
                     value.push(byte);
                     continue;

@@ -30,10 +30,12 @@ impl Format {
         Format::of(load, || field_widths(plan))
     }
 
-    /// Returns an offset in `window`, a chunk from the middle of a file, at which the file can probably be
-    /// split. The caller must verify the preceding part with [`StoredRows::ends_with_line`].
+    /// Returns the offset of a probable record boundary in `window`, a chunk from the middle of a file. The
+    /// caller must confirm the boundary by parsing the text before it and calling
+    /// [`StoredRows::ends_with_line`].
     pub fn divide(&self, plan: &LoadPlan, window: &Bytes) -> Option<usize> {
-        // In a character set that needs conversion, part of a multi-byte character may look like a separator.
+        // Do not split a file whose character set must be converted to UTF-8, because part of a multi-byte
+        // character may look like a separator.
         let is_kept = plan.charset.is_kept();
         self.likely_start(window, plan.items.len()).filter(|_| is_kept)
     }
@@ -195,9 +197,9 @@ pub struct StoredRows<'a> {
     /// Whether this is a dry run. Its rows consume no AUTO_INCREMENT values or row IDs, and get placeholder
     /// values instead.
     pub is_trial: bool,
-    /// The table's next AUTO_INCREMENT value, if explicit values that reach it must be detected. `is_ahead`
-    /// is set when a row has such a value. From then on, only placeholder values are generated and the
-    /// counter is not advanced.
+    /// The next value of the table's AUTO_INCREMENT counter, set if the caller must know whether the input
+    /// has an explicit value at or above it. Such a value sets `is_ahead`. From then on, only placeholder
+    /// values are generated and the counter is not advanced.
     pub next_auto_id: Option<u64>,
     pub is_ahead: bool,
     numbered: InsertSummary,
@@ -223,7 +225,7 @@ impl<'a> StoredRows<'a> {
             write: WriteContext {
                 env,
                 eval,
-                // The timestamp is unused, because no existing rows are read.
+                // This timestamp is a placeholder, because a bulk load reads no existing rows.
                 for_update_ts: Timestamp::ZERO,
                 locks_first: false,
                 partitions: None,

@@ -6,7 +6,8 @@ use ilmenite_base::memory::MemoryReservation;
 
 use crate::statement::StatementContext;
 
-/// Each operator may reserve 1/32 of the quota through `MemoryGuard::take`, even under memory pressure.
+/// Each operator may reserve 1/32 of the statement's memory quota through `MemoryGuard::take`, even when
+/// other operators hold nearly all of the quota.
 const FIRST_SHARE: u64 = 32;
 
 /// An operator's memory reservation. It counts against the session's quota and is released on drop.

@@ -17,7 +17,8 @@ use crate::value_set::SubqueryValueSet;
 /// them, because running them is asynchronous and expression evaluation is not.
 pub struct SubqueryRows {
     current: Mutex<Vec<Option<SubqueryResult>>>,
-    /// The last subquery whose result was requested before it had run.
+    /// The last subquery whose result an expression requested before the subquery had run. The evaluator runs
+    /// that subquery and restarts the expression.
     missed: Mutex<Option<SubqueryId>>,
 }
 
@@ -29,7 +30,8 @@ pub(super) struct SubqueryResult {
     pub members: Option<Arc<SubqueryValueSet>>,
     /// The memory reservation for the rows, held as long as the result can be used.
     pub memory: Option<Arc<MemoryGuard>>,
-    /// The deferred warnings. Like an error, they are reported only if the result is used.
+    /// The warnings that the subquery raised. They are reported only if an expression uses the subquery's
+    /// result, as is any error.
     pub warnings: Option<Arc<DeferredWarnings>>,
 }
 

@@ -22,15 +22,18 @@ use super::scan::{TableSource, all};
 use super::stream::{Pipeline, Source, Step};
 use crate::runtime::{MemoryGuard, Runtime};
 
-/// The range of estimated left row counts for which the left side is materialized first.
+/// The join strategy is chosen at run time, by materializing the left side first, only if the estimated
+/// number of left rows is in this range.
 const KEPT_ROWS: std::ops::Range<f64> = 2.0..1_000_000.0;
-/// One side may materialize at most `KEPT_BYTES`, and at most `1 / KEPT_SHARE` of the memory quota. The
-/// limits are low because the alternative, lookups, needs almost no memory.
+/// An adaptive join may materialize at most `KEPT_BYTES` of one input, and at most `1 / KEPT_SHARE` of the
+/// memory quota. The limits are low because the alternative, index lookups, needs almost no memory.
 const KEPT_BYTES: u64 = 64 << 20;
 const KEPT_SHARE: u64 = 8;
-/// The number of morsels to spread a small left input over, because each left row may produce much work.
+/// The number of morsels (units of parallel work) to split a small left input into, because each left row may
+/// produce much work.
 const SPREAD: usize = 8;
-/// Below this many left rows, the lookups take no longer than starting a scan.
+/// With fewer left rows than this, the join always uses index lookups, because they take no longer than
+/// starting a scan of the right table.
 const FEW_LOOKUPS: usize = 64;
 /// For wide rows, scanning this many bytes costs about as much as scanning one row.
 const ROW_BYTES: u64 = 256;
@@ -40,7 +43,7 @@ fn kept_bytes(rt: &Runtime<'_>) -> u64 {
 }
 
 /// Appends the join to the `left` pipeline, as either index lookups or a hash join. The join produces only
-/// the needed columns, which later operators read. `filters` apply to the right side.
+/// the columns that later operators read. `filters` are the runtime filters for the right side.
 pub(super) async fn joined(
     join: &Join,
     scan: &Arc<TableScan>,
@@ -130,7 +133,7 @@ async fn by_scan(
     let Some(keys) = scan.equalities() else {
         return Ok(None);
     };
-    // The table may have grown since the plan was made.
+    // Check the table's current size in the store, because the table may have grown since the plan was made.
     let (start, end) = ilmenite_codec::record_range(scan.table.id);
     let regions = rt.view.store.regions(&KeyRange::new(start, end)).await?;
     let stored: u64 = regions.iter().map(|region| region.approximate_keys).sum();
@@ -140,7 +143,8 @@ async fn by_scan(
     }
     let whole = Arc::new(scan.whole(planned.max(stored as f64))?);
     let mut memory = MemoryGuard::new(rt);
-    // A filter on the first key column alone rejects most rows earlier.
+    // Filter on the first join key column alone before filtering on the whole key, because that rejects most
+    // non-matching rows before their other key columns are decoded.
     let mut bounding = vec![asked_for(&keys[..1], lefts, &mut memory, rt).await?];
     if keys.len() > 1 {
         bounding.push(asked_for(&keys, lefts, &mut memory, rt).await?);

@@ -4,7 +4,7 @@ use ahash::AHashSet;
 use ilmenite_expr::Expr;
 use ilmenite_planner::Slot;
 
-/// The slots that operators higher in the plan read. `None` means all slots.
+/// The slots (row positions) that operators higher in the plan read. `None` means all slots.
 #[derive(Clone)]
 pub(super) struct NeededSlots(Option<AHashSet<Slot>>);
 
@@ -25,7 +25,8 @@ impl NeededSlots {
         NeededSlots(Some(slots.collect()))
     }
 
-    /// Returns the explicitly listed slots in ascending order. The result is empty for the set of all slots.
+    /// Returns the needed slots in ascending order. If all slots are needed, there is no explicit list, and
+    /// the result is empty.
     pub(super) fn into_slots(self) -> Vec<Slot> {
         let mut slots: Vec<Slot> = self.0.into_iter().flatten().collect();
         slots.sort_unstable();

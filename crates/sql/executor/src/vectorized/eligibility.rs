@@ -3,10 +3,11 @@
 use ilmenite_expr::Expr;
 use ilmenite_planner::{AccessPath, JoinMethod, Node, NodeKind, TableScan};
 
-/// The approximate cost of one key lookup, in sequentially scanned rows.
+/// The approximate cost of one key lookup, expressed as the number of rows that a sequential scan reads in
+/// the same time.
 const LOOKUP_ROWS: f64 = 10.0;
-/// A join whose left input cannot be vectorized is still eligible if that input has fewer estimated rows than
-/// this.
+/// A join whose left input cannot be vectorized can still be vectorized itself if that input has fewer
+/// estimated rows than this.
 const FEW_ROWS: f64 = 50_000.0;
 
 /// Returns the largest estimated number of rows that the fragment reads from any one table. Returns `None` if
@@ -52,7 +53,8 @@ fn rows_of(node: &Node) -> Option<f64> {
         }
         NodeKind::SemiJoin(join) => rows_of(&join.input),
         NodeKind::Join(join) => {
-            // A small row-based input is converted to columns.
+            // A left input that cannot be vectorized is acceptable if it is small. It runs row by row, and
+            // its rows are converted to columnar batches.
             let left = rows_of(&join.left).or((join.left.rows < FEW_ROWS).then_some(join.left.rows))?;
             match (&join.method, &join.right.kind) {
                 (JoinMethod::Hash { keys }, _) => {
@@ -71,7 +73,8 @@ fn rows_of(node: &Node) -> Option<f64> {
     }
 }
 
-/// Returns the cost of reading `rows` through the scan's access path, in sequentially scanned rows.
+/// Returns the cost of reading `rows` rows through the scan's access path, in units of one sequentially
+/// scanned row.
 pub(super) fn cost_rows(scan: &TableScan, rows: f64) -> f64 {
     match scan.path {
         AccessPath::Index { covering: false, .. } => LOOKUP_ROWS * rows,
@@ -85,8 +88,9 @@ fn is_plain(scan: &TableScan) -> bool {
     !point && is_read_plainly(scan)
 }
 
-/// Returns whether the scan needs only stored columns, in forward order, with one entry per row and no
-/// skipping or limit.
+/// Returns whether vectorized execution supports the way the scan reads rows. The scan must run forward, must
+/// not output the raw record key or value, and must not use a multi-valued index, a loose index scan or a
+/// limit.
 fn is_read_plainly(scan: &TableScan) -> bool {
     let has_one_entry_a_row = match &scan.path {
         AccessPath::Table { .. } => true,

@@ -18,7 +18,8 @@ pub(super) struct Grouping(Arc<GroupingExprs>);
 struct GroupingExprs {
     keys: Vec<Expr>,
     calls: Vec<AggregateCall>,
-    /// The expressions that are evaluated on the first row of each group.
+    /// The expressions that are neither grouped nor aggregated. Each takes its value from the first row of
+    /// the group.
     firsts: Vec<Expr>,
 }
 
@@ -41,7 +42,8 @@ pub(super) struct Groups {
     ascends: bool,
     last: Option<i64>,
     count: usize,
-    /// The key columns and first-row values of the groups, in chunks of consecutive groups.
+    /// The groups' key columns and non-aggregated values (taken from each group's first row), in chunks of
+    /// consecutive groups.
     pieces: Vec<Vec<Arc<Column>>>,
     pieces_bytes: usize,
     states: Vec<GroupedStates>,
@@ -85,8 +87,8 @@ impl Groups {
         Ok((groups, first))
     }
 
-    /// Returns the group number of each row without hashing, as long as the keys ascend. Otherwise moves the
-    /// existing keys into the hash table and returns `None`.
+    /// Returns the group number of each row without hashing, provided that the grouping keys still arrive in
+    /// ascending order. Otherwise moves the existing keys into the hash table and returns `None`.
     fn in_order(&mut self, key: &Column, eval: &EvalContext) -> Result<Option<Vec<u32>>> {
         if !self.ascends {
             return Ok(None);
@@ -172,7 +174,8 @@ impl Groups {
         self.table.memory_bytes() + self.pieces_bytes + states
     }
 
-    /// Returns one row per group: its keys, its aggregate results, and its first-row values.
+    /// Returns one row per group: its keys, its aggregate results, and the non-aggregated values from its
+    /// first input row.
     pub(super) fn finish(self, grouping: &Grouping, eval: &EvalContext) -> Result<Batch> {
         let GroupingExprs { keys, calls, firsts } = &*grouping.0;
         // Without GROUP BY, an empty input still produces one group.

@@ -37,20 +37,21 @@ impl JoinOutputSpec {
     }
 }
 
-/// Right rows, grouped by a number that identifies either a join key or the left row that they may match.
+/// The right rows of a join, in numbered groups. A hash join has one group for each distinct join key, and an
+/// index join has one for each left row.
 #[derive(Default)]
 pub(super) struct JoinMatches {
-    /// The offset in `rows` at which each number's rows begin, followed by the total length.
+    /// The offset in `rows` at which each group of right rows begins, followed by the total number of rows.
     starts: Vec<u32>,
     rows: Vec<ChunkRowIndex>,
     pieces: Vec<Batch>,
 }
 
 impl JoinMatches {
-    /// Groups the `numbered` rows by their numbers, which must be below `count`. Rows with the same number
-    /// keep their order.
+    /// Groups the right rows in `numbered` by their group numbers, which must be below `count`. Rows in the
+    /// same group keep their order.
     pub(super) fn new(count: usize, numbered: &[(u32, ChunkRowIndex)], pieces: Vec<Batch>) -> JoinMatches {
-        // Counting sort.
+        // Order the rows by group number with a counting sort.
         let mut starts = vec![0; count + 1];
         numbered
             .iter()
@@ -103,7 +104,8 @@ pub(super) fn key_table(keys: &[(Expr, Expr, Comparer)]) -> KeyTable {
     KeyTable::new(comparers, keys.iter().all(ints))
 }
 
-/// Adds the join keys of a batch to `table`, and returns the key number of each row.
+/// Adds the join keys of a batch to `table`, which numbers the distinct keys. Returns the number of each
+/// row's key.
 pub(super) fn add_keys<'e>(
     table: &mut KeyTable,
     keys: impl Iterator<Item = &'e Expr>,
@@ -196,15 +198,16 @@ pub(super) struct Probe<'s> {
     matches: &'s JoinMatches,
     batch: Batch,
     numbers: Vec<u32>,
-    /// The current left row. `nth` counts its candidates tried so far, and `matched` is whether any of them
-    /// satisfied the conditions.
+    /// The index of the current left row. `nth` counts the right rows tried for it so far, and `matched` is
+    /// whether any of them satisfied the join conditions.
     row: usize,
     nth: usize,
     matched: bool,
 }
 
 impl<'s> Probe<'s> {
-    /// Starts joining `batch`. `numbers` gives each left row's group number in `matches`.
+    /// Starts joining a batch of left rows. For each left row, `numbers` identifies the group of candidate
+    /// right rows in `matches`.
     pub(super) fn new(
         joining: &'s JoinOutputSpec,
         matches: &'s JoinMatches,

@@ -52,7 +52,8 @@ pub(super) struct LookupMatches {
 }
 
 impl LookupStep {
-    /// Creates the step. It produces only the needed columns of the joined rows, which later operators read.
+    /// Creates the pipeline step for an index join. The step produces only the columns that later operators
+    /// read.
     pub(super) fn new(
         join: &Join,
         scan: &Arc<TableScan>,
@@ -134,8 +135,8 @@ impl LookupStep {
         let mut rows = LookupRowReader::new(self, lefts, reading, statement);
         let mut left: Vec<u32> = (0..ranges.len() as u32).collect();
         while !left.is_empty() {
-            // Each iteration reads disjoint ranges, so a single iteration is enough unless some ranges
-            // overlap.
+            // One read requires disjoint ranges, so ranges that overlap an earlier range are postponed to the
+            // next iteration. Without overlaps, one iteration is enough.
             let mut last: Option<&KeyRange> = None;
             let (now, later) = left.iter().partition(|at| {
                 let range = ranges[**at as usize];
@@ -173,7 +174,8 @@ impl LookupStep {
 }
 
 impl LookupMatches {
-    /// Returns the size of the next batch of left rows, based on the fan-out of this batch of `lefts` rows.
+    /// Returns how many left rows to look up in the next batch, based on the number of right rows that this
+    /// batch of `lefts` left rows matched.
     pub(super) fn next_lefts(&self, lefts: usize) -> usize {
         let each = self.matches.len().max(self.ranges) / lefts.max(1);
         (MATCHES / (each + 1)).clamp(*LEFTS.start(), *LEFTS.end())
@@ -189,7 +191,8 @@ struct LookupRowReader<'s> {
     /// The position of each row read, with the index of its key range.
     found: Vec<(u32, ChunkRowIndex)>,
     memory: MemoryGuard,
-    /// Whether the lookup is for a single left row, so that the batch cannot be made smaller.
+    /// Whether the lookup is for a single left row, in which case it cannot be retried with fewer left rows
+    /// if memory runs out.
     are_of_one: bool,
 }
 
@@ -235,7 +238,8 @@ impl<'s> LookupRowReader<'s> {
             self.statement.turn().await?;
             let mut whose = Vec::with_capacity(stored.len());
             for (key, _) in stored.iter() {
-                // The key belongs to the first range that does not end before it.
+                // The keys and the ranges both ascend, so this key belongs to the first remaining range whose
+                // end is greater than the key.
                 let ends_before = |at: &u32| {
                     let end = &ranges[*at as usize].end[..];
                     !end.is_empty() && end <= key

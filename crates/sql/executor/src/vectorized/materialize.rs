@@ -7,8 +7,9 @@ use ilmenite_expr::vectorized::Batch;
 use super::stream::{Pipeline, Stream, is_too_large};
 use crate::runtime::{MemoryGuard, Runtime};
 
-/// Reserves `bytes`, or fails at the point where a row-based operator would spill. The caller then falls back
-/// to row-based execution, so no statement has to be cancelled to free memory.
+/// Reserves `bytes` of memory, or returns an out-of-memory error if a row-based operator would have to spill
+/// to get them. The caller then falls back to row-based execution, which can spill, so no statement has to be
+/// cancelled to free memory.
 pub(super) fn keep(memory: &mut MemoryGuard, bytes: u64, rt: &Runtime<'_>) -> Result<()> {
     match bytes == 0 || memory.take(bytes) {
         true => Ok(()),
@@ -16,7 +17,8 @@ pub(super) fn keep(memory: &mut MemoryGuard, bytes: u64, rt: &Runtime<'_>) -> Re
     }
 }
 
-/// Converts an out-of-memory error (see [`is_too_large`]) into `None`, so that the caller can fall back.
+/// Converts a recoverable out-of-memory error (see [`is_too_large`]) into `None`, so that the caller can fall
+/// back to a strategy that needs less memory.
 pub(super) fn unless_too_large<T>(made: Result<T>, rt: &Runtime<'_>) -> Result<Option<T>> {
     match made {
         Err(e) if is_too_large(&e, rt.env.statement) => Ok(None),
@@ -24,8 +26,9 @@ pub(super) fn unless_too_large<T>(made: Result<T>, rt: &Runtime<'_>) -> Result<O
     }
 }
 
-/// Discards the warnings raised since `mark`, because the abandoned work will be repeated. Does nothing if
-/// the statement has subqueries, whose cached results would not raise their warnings again.
+/// Discards the warnings raised since `mark`, because the fallback strategy repeats the abandoned work and
+/// raises them again. Does nothing if the statement has subqueries, whose cached results would not raise
+/// their warnings again.
 pub(super) fn take_back_warnings(mark: &(usize, u64), rt: &Runtime<'_>) {
     if rt.subqueries.is_empty() {
         rt.eval.warnings.back_to(mark);

@@ -1,6 +1,7 @@
-//! The queue that carries a morsel's output from its worker to the statement.
+//! The queue that carries the output of one morsel (a unit of parallel work) from its worker to the
+//! statement.
 //!
-//! The statement consumes morsels in order, so the output of every other morsel waits in its queue. The queue
+//! The statement consumes morsels in order, so the output of all later morsels waits in their queues. A queue
 //! is bounded by bytes, not by item count. A selective filter leaves a few rows from each of a morsel's
 //! roughly fifty batches, and a count limit would block the worker before it had done any significant work.
 
@@ -46,8 +47,9 @@ impl MorselSender {
     pub(super) async fn give(&self, part: Result<MorselOutput>) -> Result<()> {
         let bytes = match &part {
             Ok(MorselOutput::Batch(batch)) => (batch.memory_bytes() + PART_BYTES).min(WAITING_BYTES),
-            // These items occur once per morsel. They take no capacity, so the worker can start its next
-            // morsel.
+            // Items other than row batches (partial aggregates, errors and the end marker) occur at most once
+            // per morsel. They use no queue capacity, so the worker can start its next morsel without
+            // waiting.
             _ => 0,
         };
         let room = self.room.clone().acquire_many_owned(bytes as u32).await;

@@ -24,8 +24,8 @@ use crate::runtime::{MemoryGuard, Runtime};
 
 /// Builds and starts the pipeline for a plan fragment, and returns the stream of its rows.
 pub(super) async fn stream(node: &Node, rt: &Runtime<'_>) -> Result<Stream> {
-    // Workers start in the scheduling lane of the task that spawns them, so move to the lane for long
-    // statements first.
+    // Workers inherit the scheduling lane (short or long-running statements) of the task that spawns them, so
+    // move this task to the lane for long-running statements first.
     lanes::change_to(Lane::Long);
     tokio::task::yield_now().await;
     Stream::start(pipeline(node, NeededSlots::all(), &[], rt).await?, None, rt).await

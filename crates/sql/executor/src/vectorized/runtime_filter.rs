@@ -10,8 +10,8 @@ use ilmenite_expr::{Comparer, EvalContext, Expr, Op};
 use ilmenite_planner::{Join, Slot};
 use ilmenite_types::Column;
 
-/// The number of rows sampled from each batch. If most of them pass, the filter is skipped, because it would
-/// save the join little work.
+/// The number of rows of each batch on which a runtime filter is tested first. If most of them pass, the
+/// batch is left unfiltered, because filtering would save the join little work.
 const SAMPLE_ROWS: usize = 64;
 
 #[derive(Clone)]
@@ -21,8 +21,8 @@ pub(super) struct RuntimeFilter {
 }
 
 impl RuntimeFilter {
-    /// Creates the filter for a join. Returns `None` if the join emits unmatched left rows, or if a left key
-    /// is not a plain column compared by its own type.
+    /// Creates the runtime filter for a hash join. Returns `None` if the join emits unmatched left rows, or
+    /// if a left key is not a plain column or is converted to another type for the comparison.
     pub(super) fn new(
         join: &Join,
         keys: &[(Expr, Expr, Comparer)],
@@ -58,7 +58,8 @@ impl RuntimeFilter {
         };
         let passing = |columns: &[&Column], rows: usize| -> Result<Vec<u32>> {
             let mut numbers = self.table.find(columns, rows, eval)?;
-            // Overwrite the key numbers in place with the indexes of the passing rows, without branching.
+            // Collect the indexes of the passing rows by overwriting the hash table's lookup results in
+            // place, without branching.
             let mut kept = 0;
             for row in 0..rows {
                 let passes = numbers[row] != NO_KEY;

@@ -23,8 +23,8 @@ use crate::runtime::{ReadView, Runtime};
 use crate::scan::TableAccess;
 use crate::statement::StatementContext;
 
-/// The target number of keys in a morsel. Smaller tables get smaller morsels so that several workers can
-/// share them, but not so small that splitting costs more than reading.
+/// The target number of keys in a morsel (a unit of parallel work). Smaller tables get smaller morsels so
+/// that several workers can share the scan, but not so small that splitting costs more than reading.
 const MORSEL_KEYS: u64 = 64 << 10;
 const FEWEST_MORSEL_KEYS: u64 = 4 << 10;
 const MORSELS: u64 = 4;
@@ -41,12 +41,12 @@ pub(super) struct TableSource {
     /// and `filter` on complete rows.
     index_filter: Vec<Expr>,
     filter: Vec<Expr>,
-    /// The slots that are read after the filter.
+    /// The slots (row positions) that operators above the scan read after its filter has been applied.
     needed: NeededSlots,
     /// The result of an index intersection. If it is set, only these rows are fetched.
     candidates: Option<IntersectedRowKeys>,
-    /// Runtime filters that replace the key bounds of an index join. Like key bounds, they apply before
-    /// `filter`.
+    /// Runtime filters that select the rows matching the join keys, when an index join scans the whole table
+    /// instead of looking up those keys. They apply before `filter`, as the key ranges of the lookups would.
     bounding: Vec<RuntimeFilter>,
     runtime_filters: Vec<RuntimeFilter>,
     /// The profiling counters that record the rows dropped by runtime filters.
@@ -89,14 +89,15 @@ impl TableSource {
         }
     }
 
-    /// Attaches the runtime filters that replace key bounds when a full scan is used instead of lookups.
+    /// Attaches the runtime filters that select the rows matching the join keys, for an index join that scans
+    /// the whole table instead of looking up those keys.
     pub(super) fn bounded_by(self, bounding: Vec<RuntimeFilter>) -> TableSource {
         TableSource { bounding, ..self }
     }
 
     /// Creates the source for the right table of a join. Also returns the scan's conditions that reference
-    /// other tables, which must be evaluated on the joined rows. The callback receives these conditions and
-    /// must include their columns in its result.
+    /// other tables, which must be evaluated on the joined rows. The `needed` callback receives these
+    /// conditions and returns the slots to decode, which must include the slots that the conditions read.
     pub(super) fn joined(
         scan: &Arc<TableScan>,
         slots: &[Slot],
@@ -416,8 +417,8 @@ fn earlier(a: Bytes, b: Bytes) -> Bytes {
     }
 }
 
-/// Splits a region into `count` morsels of equal key width between its first and last existing keys,
-/// regardless of the actual key distribution.
+/// Splits a storage region into `count` morsels (units of parallel work). Each covers an equal part of the
+/// key space between the region's first and last existing keys, regardless of how the keys are distributed.
 async fn cut(view: ReadView<'_>, region: KeyRange, count: u64, morsels: &mut Vec<KeyRange>) -> Result<()> {
     let mut ends = Vec::new();
     if count > 1 {
@@ -473,8 +474,8 @@ mod tests {
     #[test]
     fn split_keys_are_evenly_spaced_and_ordered() {
         let key = |n: u64| [b"t1_r".as_slice(), &n.to_be_bytes()].concat();
-        // A split key has trailing bytes, so it sorts between two record keys. Compare only the record key
-        // prefix.
+        // An interpolated split key is longer than a record key, so it sorts between two record keys. Compare
+        // only as many leading bytes as a record key has.
         let cuts = cuts(&key(0), &key(1000), 4);
         let keys: Vec<&[u8]> = cuts.iter().map(|cut| &cut[..12]).collect();
         assert_eq!(keys, [key(250), key(500), key(750)]);

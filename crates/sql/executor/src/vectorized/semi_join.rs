@@ -22,8 +22,8 @@ pub(super) struct SemiStep {
 impl SemiStep {
     pub(super) async fn new(join: &SemiJoin, rt: &Runtime<'_>) -> Result<SemiStep> {
         let members = rt.subqueries.members_that_fit(rt, join).await?;
-        // This error triggers the fallback to the row-based operator, which reads the subquery's spilled rows
-        // from disk.
+        // If the subquery's rows do not fit in memory, an out-of-memory error makes execution fall back to
+        // the row-based semi-join, which reads the spilled rows from disk.
         let too_many = || Error::query_memory_exceeded(rt.env.settings.connection_id);
         Ok(SemiStep {
             left: join.left.clone(),

@@ -1,5 +1,5 @@
-//! Runs vectorized pipelines. Workers take morsels from a shared queue, and the output is delivered in morsel
-//! order.
+//! Runs vectorized pipelines. The input is split into morsels (units of parallel work), which workers take
+//! from a shared queue. The output is delivered in morsel order.
 
 use std::collections::VecDeque;
 use std::panic::resume_unwind;
@@ -102,7 +102,8 @@ enum Morsel {
 /// The maximum number of morsels per worker that are running or waiting to be consumed.
 const MORSELS_AHEAD: usize = 4;
 
-/// Process-wide permits for additional workers. A pipeline's first worker needs no permit.
+/// A process-wide semaphore that limits the parallel workers of all pipelines to the number of cores minus
+/// one. Each pipeline's first worker needs no permit and is not counted.
 static CORES: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
     let cores = ilmenite_base::cpu::count();
     Arc::new(Semaphore::new(cores - 1))
@@ -413,7 +414,8 @@ impl SharedPipelineState {
             let lefts = batch.take(now);
             let found = match lookup.find(&lefts, &self.reading, out.statement).await {
                 Ok(found) => found,
-                // The size of the right rows is not known in advance, so retry with fewer left rows.
+                // The right rows did not fit in memory, which could not be known in advance. Retry the lookup
+                // with fewer left rows.
                 Err(e) if now.len() > 1 && !out.may_give_up && is_too_large(&e, out.statement) => {
                     most = now.len().div_ceil(4);
                     continue;

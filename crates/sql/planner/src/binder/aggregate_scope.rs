@@ -23,8 +23,8 @@ impl Binder<'_> {
         if args(&call).any(|arg| contains(arg, |op| matches!(op, Op::Aggregate { .. }))) {
             return Err(Error::invalid_group_func());
         }
-        // Collect the form of the call in each enclosing query, from this block outwards to the block whose
-        // columns the call references.
+        // Collect the queries that could compute the aggregate, each with the call rewritten in that query's
+        // terms. They range from this query outwards to the query whose columns the call references.
         let mut places = vec![(level, call)];
         while let Some((at, call)) = places.last()
             && let Some(next) = self.seen_from_around(*at, call)
@@ -47,8 +47,8 @@ impl Binder<'_> {
             return Err(Error::invalid_group_func());
         }
         let mut expr = self.result_of(owner, call);
-        // Remove the outer references that only the aggregate's arguments needed from the intermediate
-        // blocks.
+        // An outer query computes the aggregate, so the query blocks in between no longer need to pass its
+        // arguments inwards. Remove the outer references that binding the arguments added to those blocks.
         let between = read_before.iter().enumerate().take(level).skip(owner + 1);
         for (at, before) in between {
             self.blocks[at].outer.truncate(*before);
@@ -59,9 +59,9 @@ impl Binder<'_> {
         Ok(expr)
     }
 
-    /// Rewrites the call in terms of the query that encloses block `level`, and returns that query's level
-    /// with the call. Returns `None` if there is no enclosing query or the call references the block's own
-    /// rows.
+    /// Rewrites an aggregate call in terms of the query that encloses block `level`, and returns that query's
+    /// level with the call. Returns `None` if there is no enclosing query or the call references the block's
+    /// own rows.
     fn seen_from_around(&self, level: usize, call: &AggregateCall) -> Option<(usize, AggregateCall)> {
         let own = |op: &Op| is_column(op) || matches!(op, Op::Subquery { .. });
         if args(call).any(|arg| contains(arg, own)) {

@@ -21,8 +21,9 @@ pub(crate) struct BlockScope<'s, 'a> {
     pub level: usize,
     /// Whether the expression being bound is a bare column name.
     pub alone: bool,
-    /// For each aggregate being bound, innermost last, the number of outer references that each block had
-    /// before the aggregate's arguments were bound.
+    /// For each aggregate being bound, innermost last, the number of outer references that each query block
+    /// had before the aggregate's arguments were bound. References added since then are removed if an outer
+    /// query computes the aggregate.
     pub read_before: Vec<Vec<usize>>,
     /// The clause that contains the window function being bound.
     pub around_window: Clause,
@@ -41,8 +42,9 @@ impl Binder<'_> {
             .ok_or_else(|| Error::wrong_arguments("EXECUTE"))?;
         let mut ty = type_of_value(value);
         let collation = self.env.options.collation;
-        // Assume the connection's collation only if its character set is stored without conversion. Otherwise
-        // binary data would be converted as if it were text.
+        // Give a string parameter of unknown collation the connection's collation, but only if that character
+        // set is stored without conversion. Otherwise a parameter that holds binary data would be converted
+        // as if it were text.
         let supposed = Some(collation).filter(|collation| collation.charset().is_kept());
         if let Datum::Bytes(_) = value
             && let Some(collation) = self.env.context.parameter_collation(index).or(supposed)
@@ -266,8 +268,8 @@ impl Scope for BlockScope<'_, '_> {
             Some((_, Some(ty))) if ty.tp != TypeCode::Null => Some(ty.clone()),
             _ => env.context.user_variable(name).map(type_of_variable),
         };
-        // An unset variable is NULL at first, and is treated as a string if it is assigned during the
-        // statement.
+        // A user variable that has no value yet has no known type. Treat it as a string, because the
+        // statement may assign a value to it.
         let ty = ty.unwrap_or_else(|| FieldType::new(TypeCode::LongBlob));
         (ty, assigned.is_some())
     }

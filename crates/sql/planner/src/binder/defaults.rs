@@ -18,7 +18,8 @@ pub(crate) fn default_expr(env: &PlanEnv<'_>, column: &ColumnInfo) -> Result<Exp
 fn column_default(env: &PlanEnv<'_>, column: &ColumnInfo) -> Result<Option<Expr>> {
     let ty = &column.field_type;
     if column.is_generated() {
-        // NULL is a placeholder until the other columns have values and the generated column can be computed.
+        // Use NULL as a placeholder for a generated column, which is computed after the other columns have
+        // their values.
         return Ok(Some(Expr::constant(Datum::Null, ty.clone())));
     }
     let Some(text) = &column.default else {

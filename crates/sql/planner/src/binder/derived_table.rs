@@ -56,14 +56,14 @@ impl Binder<'_> {
             .last_joinable
             .take()
             .filter(|joinable| is_one_select(query) && query.order_by.is_none() && !joinable.is_distinct);
-        // A query with volatile calls or locks is not replanned, because its side effects must apply to all
-        // of its rows.
+        // Do not replan a query that has volatile calls or takes locks. Replanning pushes predicates into the
+        // query, but its side effects must apply to all of its rows.
         let is_pure = self.volatile_calls == volatile_before
             && query.locks.is_empty()
             && !self.locks_within(first_within);
         let origin = self.origin(query, around).filter(|_| is_pure);
-        // Materialize a random sample (`ORDER BY RAND() LIMIT n`), or rows numbered with a user variable,
-        // only once, however often the enclosing subquery runs.
+        // If a derived table inside a subquery draws a random sample (`ORDER BY RAND() LIMIT n`) or numbers
+        // its rows with a user variable, materialize it only once, however often the subquery runs.
         let is_in_subquery = self.blocks.iter().any(|block| block.carrier);
         if self.volatile_calls > volatile_before
             && is_in_subquery
@@ -122,10 +122,10 @@ impl Binder<'_> {
         })
     }
 
-    /// Decides whether a CTE with several references is inlined at this reference instead of being
-    /// materialized, and counts that toward the replanning limit. A CTE is inlined if it consists only of
-    /// tables and predicates. It must have no nested query, because a nested query could reference other CTEs
-    /// repeatedly.
+    /// Returns whether to inline a CTE that has several references at this reference, instead of
+    /// materializing it. Inlining counts toward the statement's replanning limit. Only a CTE that consists of
+    /// tables and predicates is inlined. It must have no nested query, which could reference further CTEs and
+    /// multiply the planning work.
     pub(crate) fn binds_again(&mut self, cte: &ReplannableQuery) -> bool {
         let is_plain = |joinable: &FlattenableQuery| EvalRequirements::of(&joinable.selected).nothing();
         let binds = cte.joinable.as_ref().is_some_and(is_plain)
@@ -250,7 +250,7 @@ impl Binder<'_> {
             return Ok(None);
         };
         let plan = self.plan_again(&mut taken, &conditions);
-        // Restore the saved query, because join planning may replan the derived table again with join
+        // Put the derived table's saved syntax tree back, because join planning may replan it again with join
         // predicates.
         if let SourceKind::Derived { origin, .. } = &mut self.blocks[level].sources[at].kind {
             *origin = Some(taken);

@@ -224,7 +224,8 @@ impl Binder<'_> {
             } => {
                 let (tree, visible) = self.named_source(level, name, alias.as_ref(), index_hints)?;
                 let source = self.blocks[level].sources.last();
-                // Use an explicit list of visible columns if `hide_later_columns` has hidden any.
+                // A view does not see columns that were added to its table after the view was created. If any
+                // such columns are hidden, the block needs an explicit list of its visible columns.
                 *merged |= source.is_some_and(|source| visible.len() < source.column_count());
                 if !partitions.is_empty() {
                     let names = partitions.iter().map(|name| name.value.as_str());
@@ -300,8 +301,9 @@ impl Binder<'_> {
         Ok((FromTree::Source(at), visible))
     }
 
-    /// Returns the block through which a derived table inside a subquery can reference the subquery's outer
-    /// row. Returns `None` outside a subquery, and while a subquery is being bound in decorrelated form.
+    /// Returns the query block that holds the enclosing subquery's outer references, so that a derived table
+    /// inside the subquery can use them too. Returns `None` outside a subquery, and while a subquery is being
+    /// bound in decorrelated form.
     fn around(&self, level: usize) -> Option<usize> {
         let parent = self.blocks[level].parent;
         parent.filter(|&parent| self.blocks[parent].carrier && self.keying.is_none())

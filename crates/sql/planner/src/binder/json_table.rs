@@ -41,8 +41,8 @@ impl Binder<'_> {
                 ResultColumn::computed(name, ty)
             })
             .collect();
-        // Bind the document like a subquery, so that its references to preceding tables become outer
-        // references.
+        // Bind the JSON_TABLE document expression like a subquery, so that its references to preceding tables
+        // become outer references.
         let around = self.open_block(Some(level));
         self.blocks[around].carrier = true;
         let own = self.open_block(Some(around));

@@ -28,7 +28,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BoundSubquery, ColumnName, Expr, ExprBuilder, Op, SubqueryId};
 use ilmenite_types::FieldType;
 
-/// The estimated number of processed rows above which a subquery's syntax tree is saved for replanning.
+/// If an uncorrelated subquery is estimated to process more rows than this, its syntax tree is saved so that
+/// it can be replanned to run for each outer row.
 const MUCH_WORK: f64 = 500.0;
 
 /// Returns whether the expression is a bare column name, possibly in parentheses.
@@ -267,14 +268,15 @@ impl Binder<'_> {
         self.levels_of_subqueries.insert(id, levels);
         let calls = self.volatile_calls - volatile_before;
         let volatile = calls > self.sampled_calls - sampled_before;
-        // A subquery with volatile calls gets no decorrelated plan, because a second plan would draw a random
-        // sample a second time.
+        // Do not build the alternative decorrelated plan for a subquery with volatile calls. The two plans
+        // would evaluate those calls separately, and could for example draw different random samples.
         let keyed = match calls {
             0 => self.keyed(level, query, &plan, &carrier.outer, all_digits),
             _ => None,
         };
         let fixed = !volatile && carrier.outer.is_empty();
-        // Clear stale entries, because subquery IDs are reused after a failed decorrelation attempt.
+        // Remove any information recorded earlier under this subquery ID, because IDs are reused after a
+        // failed decorrelation attempt.
         self.origins.remove(&id);
         self.as_written.remove(&id);
         self.as_written.extend(forbids_semi_join(query).then_some(id));

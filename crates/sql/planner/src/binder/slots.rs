@@ -53,7 +53,8 @@ impl QueryBlock {
     pub(crate) fn column_expr(&mut self, source: usize, column: usize) -> Expr {
         if let SourceKind::View { columns } = &self.sources[source].kind {
             let stands_for = columns[column].0.clone();
-            // A view column has no slot of its own. Store a placeholder to mark the column as used.
+            // A column of a merged view has no slot of its own, because it is read from the view's tables.
+            // Store a placeholder slot to mark the column as used.
             self.sources[source].slots[column] = Some(usize::MAX);
             return match stands_for {
                 ViewColumn::Column(source, column) => self.column_expr(source, column),
@@ -104,8 +105,8 @@ impl QueryBlock {
         }
     }
 
-    /// Returns whether `source` is `other`, or is an underlying source of the merged view `other` at any
-    /// depth.
+    /// Returns whether the FROM entry `source` is `other`, or was added by merging the view `other`, directly
+    /// or through nested views.
     pub(crate) fn belongs_to(&self, source: usize, other: usize) -> bool {
         source == other
             || self.sources[source]
@@ -141,7 +142,7 @@ impl QueryBlock {
         }
     }
 
-    /// Returns all slots that a source fills.
+    /// Returns all slots (row positions) that a FROM entry fills.
     pub(crate) fn slots_of(&self, source: usize) -> Vec<Slot> {
         (0..self.width)
             .filter(|slot| self.owners[*slot] == source)

@@ -217,13 +217,14 @@ impl Binder<'_> {
         let env = self.env;
         let block = &mut self.blocks[level];
         (block.parent, block.visible, block.first_operand, block.selected) = around;
-        // The view itself will be the next source. Sources that already belong to a nested view keep that
-        // owner.
+        // Mark the tables just added as belonging to this view, which will be the block's next FROM entry.
+        // Tables that belong to a nested view stay assigned to that view.
         let view = block.sources.len();
         let own = block.sources[first..].iter_mut();
         for source in own.filter(|source| source.read_for.is_none()) {
-            // Check column privileges now, in the view's security context. The outer query's privilege check
-            // must not apply to these columns.
+            // Check the privileges on the columns that the view reads now, in the view's security context.
+            // Then mark the table as fully readable, so that the outer query does not check those columns
+            // against its own user.
             if let (PrivilegeExtent::Columns, Some(table)) = (source.readable, source.named_table()) {
                 env.check_columns(Privilege::Select, table, source.columns_used())?;
             }
@@ -273,8 +274,8 @@ impl Binder<'_> {
         Ok(keys)
     }
 
-    /// Binds one column of a merged view. A plain column reference gets no slot until the outer query uses
-    /// it.
+    /// Binds one column of a merged view. If it is a plain reference to a table column, no slot is allocated
+    /// until the outer query uses it, so that unused columns are not read.
     fn view_column(&mut self, level: usize, ast: &Ast) -> Result<(ViewColumn, FieldType)> {
         if let Some(name) = named_column(ast)
             && let Some((source, column)) = self.find_in_block(level, &name, Clause::Fields)?

@@ -193,9 +193,10 @@ impl InsertColumns<'_> {
                 }
                 let types = plan.columns[self.columns.len()..].iter();
                 read.types = types.map(|column| column.field_type.clone()).collect();
-                // Skip the extra precision if the target is a DECIMAL column with exactly the displayed
-                // scale. The stored value is the same either way, and rounding on assignment would raise a
-                // note for every row.
+                // Quotients and averages are normally inserted with more digits than they display. Do not
+                // keep those digits if the target is a DECIMAL column with exactly the displayed scale. The
+                // stored value is the same either way, and rounding on assignment would raise a note for
+                // every row.
                 let takes_other_digits = |at: &usize| {
                     let to = &self.table.info.columns[self.columns[*at]].field_type;
                     to.tp != TypeCode::NewDecimal || to.decimal != plan.columns[*at].field_type.decimal
@@ -283,7 +284,8 @@ fn literal_rows<'t>(packed: impl Iterator<Item = Literal<'t>>, collation: Collat
 /// column.
 fn new_row_names(insert: &Insert, row: &InsertColumns<'_>) -> Result<(String, Option<Vec<String>>)> {
     let Some(aliases) = &insert.insert_alias else {
-        // Use an empty alias, which no identifier matches, so that only VALUES() can access the new row.
+        // The INSERT has no row alias. Use an empty alias, which no identifier matches, so that only VALUES()
+        // can access the new row.
         return Ok((String::new(), None));
     };
     let (_, row_alias) = split_name(&aliases.row_alias)?;

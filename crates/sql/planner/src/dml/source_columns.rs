@@ -23,9 +23,9 @@ pub(super) struct SourceColumns {
 }
 
 impl SourceColumns {
-    /// Returns a copy of `query` that also selects the source columns referenced in `updates`, or `None` if
-    /// there are no such columns. `own` lists the qualifiers that refer to the target table or to the row
-    /// that would have been inserted.
+    /// Returns a copy of the INSERT's source `query` that also selects the columns of its tables that the ON
+    /// DUPLICATE KEY UPDATE assignments in `updates` reference. Returns `None` if there are no such columns.
+    /// `own` lists the qualifiers that refer to the target table or to the row that would have been inserted.
     pub(super) fn add_to(
         &mut self,
         query: &Query,
@@ -76,7 +76,8 @@ impl SourceColumns {
         Some(query)
     }
 
-    /// Appends each referenced column to the block as a separate single-column source.
+    /// Makes the referenced columns of the INSERT's source query resolvable by name, by adding each to the
+    /// query block as a separate single-column FROM entry.
     pub(super) fn add_sources(
         &self,
         binder: &mut Binder<'_>,
@@ -121,7 +122,8 @@ struct SourceColumnCollector<'n> {
     /// The current subquery depth. Names inside a subquery are not collected, because they resolve to the
     /// subquery's tables first.
     depth: usize,
-    /// The addresses of function arguments, not yet visited, that are keywords rather than column names.
+    /// The addresses of syntax tree nodes that the visitor must skip when it reaches them. They are function
+    /// arguments that parse as column names but are keywords.
     words: Vec<*const Ast>,
     names: &'n mut Vec<Vec<Ident>>,
 }

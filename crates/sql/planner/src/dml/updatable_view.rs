@@ -26,9 +26,9 @@ impl Binder<'_> {
         result
     }
 
-    /// Resolves an assigned column of a source to the base table's source index and column index, checking
-    /// privileges through any views. If the statement names the base table directly, the caller must check
-    /// the privilege.
+    /// Resolves a column that an UPDATE assigns, possibly through views, to the base table's FROM entry index
+    /// and column index. Checks privileges at each view. If the statement names the base table directly, the
+    /// caller must check the privilege.
     pub(super) fn changed_column(
         &self,
         level: usize,
@@ -54,8 +54,8 @@ impl Binder<'_> {
         Ok((source, column))
     }
 
-    /// Returns the base table source from which rows are removed by a DELETE on `source`, and checks the
-    /// DELETE privilege through any views.
+    /// Returns the FROM entry of the base table from which a DELETE on `source`, which may be a view, removes
+    /// rows. Checks the DELETE privilege through any views.
     pub(super) fn deleted_source(&self, level: usize, source: usize) -> Result<usize> {
         let sources = &self.blocks[level].sources;
         let found = &sources[source];

@@ -36,7 +36,8 @@ fn bind_targets(
     Ok(tree)
 }
 
-/// Builds the write target for a source. The caller must check that the user may modify the table.
+/// Builds the `TargetTable` for a FROM entry that an UPDATE or DELETE modifies. The caller must check that
+/// the user may modify the table.
 fn make_target(binder: &mut Binder<'_>, level: usize, source: usize) -> Result<TargetTable> {
     let block = &mut binder.blocks[level];
     let table = block.sources[source].table().cloned();

@@ -38,8 +38,8 @@ pub(crate) struct AccessRequest<'r> {
     pub source: usize,
     /// The predicates on this table. They may also reference the tables in `available`, but no other tables.
     pub conditions: &'r [Expr],
-    /// A bit set of the sources whose column values are known when this table is read, which are the outer
-    /// tables of an index join.
+    /// A bit set of the FROM entries whose column values are known when this table is read. They are the
+    /// outer tables of an index join.
     pub available: u64,
     pub order: &'r WantedOrder,
     /// The number of rows that the query needs, provided that they arrive in the requested order.
@@ -229,8 +229,9 @@ struct AccessPathSelector<'a> {
 struct KeyPredicateMatch {
     /// The bounds on the leading columns of the key.
     bounds: Vec<ColumnBound>,
-    /// The predicates that the bounds do not fully enforce. Each has a flag that is true if the row estimate
-    /// for the bounds already includes the predicate's selectivity.
+    /// The predicates that the key bounds do not fully enforce, and that must be rechecked as filters. Each
+    /// has a flag that is true if the row estimate for the bounds already includes the predicate's
+    /// selectivity.
     residual: Vec<(Expr, bool)>,
     /// Whether every key column is restricted to single values. If the key is unique, each combination of
     /// values then matches at most one row.
@@ -350,8 +351,9 @@ impl<'a> AccessPathSelector<'a> {
         };
         let wanted_satisfied = self.request.order.is_empty() || ordered;
         let by_index = self.left_of(&index_filter);
-        // The predicates that prune partitions are also among the filters. Divide by the fraction of the
-        // table that is read, so that their selectivity is not applied twice.
+        // The predicates that prune partitions are also among the filters. Divide the filters' selectivity by
+        // the fraction of the table that remains after pruning, so that those predicates are not counted
+        // twice.
         let mut left = (by_index * self.left_of(&filter) / part_read).min(1.0);
         let mut left_by_index = by_index.max(left);
         if !point && let Some(rows) = self.rows_left() {
@@ -386,8 +388,8 @@ impl<'a> AccessPathSelector<'a> {
         let fixed = |expr: &Expr| self.is_known(expr, by_subqueries);
         let mut used = vec![false; conditions.len()];
         let mut counted = vec![false; conditions.len()];
-        // While every preceding column is exactly restricted to one value, all bounds on the next column are
-        // guaranteed to be enforced by the key range.
+        // Whether each preceding key column is restricted to exactly one value. Only then is the key range
+        // guaranteed to enforce the predicates on the next column, so that they need no recheck.
         let mut certain = true;
         let mut bounds: Vec<ColumnBound> = Vec::new();
         for &KeyColumn {
@@ -439,8 +441,9 @@ impl<'a> AccessPathSelector<'a> {
             && !bounds.is_empty()
             && key.is_whole()
             && bounds.iter().all(|bound| bound.points().is_some());
-        // When a column has several predicates and one is an equality, the others may not appear in the final
-        // key range. They have still been intersected with the equality, so the flags in `used` remain valid.
+        // Predicates that are not marked in `used` remain as filters. If a column has an equality and other
+        // predicates, the final key range may show only the equality. The others are still enforced, because
+        // their ranges are intersected with the equality, so they need no filter.
         let left = conditions
             .iter()
             .zip(&counted)

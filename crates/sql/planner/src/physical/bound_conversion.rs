@@ -35,8 +35,8 @@ pub(super) fn to_column(
         Comparer::Bytes(_) if ty.tp == TypeCode::Enum => {
             let name = convert::to_text(value);
             Some(match ty.member_number(&name) {
-                // An invalid ENUM value also reads as the empty string, so this name would match two
-                // different stored values.
+                // The ENUM has a member with an empty name, and an invalid ENUM value also reads as the empty
+                // string. The bound would match two different stored values, so it cannot be converted.
                 Some(_) if name.iter().all(|b| *b == b' ') => return Ok(None),
                 Some(number) => (Datum::Enum(number), Ordering::Equal),
                 // An invalid ENUM value is stored as index 0, which reads as the empty string.

@@ -1,7 +1,7 @@
 //! The alternative plans that the optimizer compared for an operator. They are recorded for display if
 //! `PlanMode::weighs` is set.
 
-/// The number of cheapest candidates recorded for each operator. The chosen candidate is always recorded as
+/// The number of cheapest alternative plans recorded for each operator. The chosen plan is always recorded as
 /// well.
 const KEPT: usize = 8;
 

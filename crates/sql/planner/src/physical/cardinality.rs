@@ -95,8 +95,9 @@ impl<'a> SelectivityEstimator<'a> {
         together.filter(is_telling).unwrap_or(apart)
     }
 
-    /// Returns whether one of the predicates matches fewer rows than the sample contains. Reading those rows
-    /// then costs less than evaluating the sample.
+    /// Returns whether one of the predicates matches fewer table rows than the statistics' row sample
+    /// contains. Reading those rows at execution time then costs less than evaluating the predicates on the
+    /// sample at planning time.
     fn is_few(&self, conditions: &[&Expr]) -> bool {
         let kept = self.statistics.kept.len() as f64;
         conditions
@@ -268,7 +269,8 @@ impl<'a> SelectivityEstimator<'a> {
 
     /// Converts the predicate to a bound on a single column, if it is a range predicate.
     fn bound(&self, condition: &Expr) -> Option<ColumnBound> {
-        // These predicates are estimated more accurately from their operands or from their negation.
+        // Do not estimate OR, `<>` and NOT BETWEEN as ranges. They are estimated more accurately from their
+        // operands or from their negation.
         if matches!(
             condition.op,
             Op::Or

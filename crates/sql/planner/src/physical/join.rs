@@ -46,9 +46,9 @@ use ilmenite_expr::{Expr, Op};
 use method::has_subquery;
 use unit::{FromPlan, JoinUnit, flatten, mask};
 
-/// The assumed number of input rows per output row when a join or filter below a LIMIT discards rows. If the
-/// true ratio is higher, the index lookups chosen under this assumption cost a few times as much as a hash
-/// join. If it is lower, they save nearly the whole cost.
+/// The assumed number of input rows needed for each output row when a join or filter below a LIMIT discards
+/// rows. The planner may choose index lookups based on this guess. If the true ratio is higher, the lookups
+/// cost a few times as much as a hash join. If it is lower, they avoid nearly the whole cost of a hash join.
 const LEFT_OUT: u64 = 20;
 
 impl Binder<'_> {
@@ -61,8 +61,8 @@ impl Binder<'_> {
         order: &WantedOrder,
         limit: Option<u64>,
     ) -> Result<FromPlan> {
-        // Predicates with side effects are evaluated last. They must see only rows that pass all other
-        // predicates, and must see each row only after the previous row has been returned.
+        // Predicates with side effects are evaluated last. They must run only on rows that pass all other
+        // predicates, and only after the previous result row has been returned.
         let (last, conditions): (Vec<Expr>, _) = conditions.into_iter().partition(Expr::has_effect);
         self.blocks[level].may_lose_rows |= !last.is_empty();
         let mut conditions = self.settled(conditions);
@@ -186,8 +186,9 @@ impl Binder<'_> {
         };
         let (middle, last) = (mask(middle), mask(last));
         let sources = |expr: &Expr| self.sources_of(level, expr);
-        // Require an equality between `b` and `c`. Otherwise the rewrite could increase the number of rows
-        // that are compared with every row of `c`.
+        // The rewrite from `a LEFT JOIN (b LEFT JOIN c)` to `(a LEFT JOIN b) LEFT JOIN c` requires an
+        // equality between `b` and `c`. Without one, it could increase the number of rows that are compared
+        // with every row of `c`.
         let ties = |condition: &Expr| {
             equality(condition, middle, last, sources).is_some()
                 && rejects_null(&self.blocks[level], condition, middle)
@@ -245,7 +246,7 @@ impl Binder<'_> {
         self.plan_with(level, (tree, None), conditions, order, limit)
     }
 
-    /// Plans the join tree, with the optional extra unit `more` inner-joined to it.
+    /// Plans the join tree. If `more` is given, it is an additional input that is inner-joined to the tree.
     fn plan_with(
         &mut self,
         level: usize,
@@ -256,9 +257,9 @@ impl Binder<'_> {
     ) -> Result<FromPlan> {
         let mut units = Vec::from_iter(more);
         let fixed_order = flatten(tree, &mut units, &mut pending);
-        // Predicate pushdown. A predicate that references no table is applied on top of the joins, and a
-        // predicate on one unit is pushed into that unit. A predicate that runs a subquery for each row is
-        // deferred until other operators have reduced the row count, unless there are no such operators.
+        // Push down the predicates. A predicate that references no table is applied on top of the joins, and
+        // a predicate on a single join input is pushed into that input. A predicate that runs a subquery for
+        // each row is deferred until joins or semi-joins have reduced the row count, if there are any.
         let alone = units.len() == 1;
         let all_waits = !alone || pending.iter().any(|condition| self.is_semi_join(condition));
         // Do not defer predicates past a lateral table. JSON_TABLE fails on invalid JSON, so rows that the
@@ -283,8 +284,8 @@ impl Binder<'_> {
                 continue;
             }
             match units.iter_mut().find(|unit| set & !unit.sources == 0) {
-                // A lone outer join also receives the deferred predicates, because it may be able to push
-                // them into its left input.
+                // If the only join input is an outer join, it also receives the subquery predicates that
+                // would otherwise be deferred, because it may be able to push them into its left side.
                 Some(unit) if !is_late || (alone && unit.is_outer_join()) => unit.conditions.push(condition),
                 Some(unit) if self.finds_rows(level, unit, &condition)? => unit.conditions.push(condition),
                 None if self.is_key_by_subquery(level, &condition) => between.push((condition, set)),
@@ -326,9 +327,10 @@ impl Binder<'_> {
         Ok(joined)
     }
 
-    /// Returns the ON predicates of an outer join, extended by transitivity. A predicate in `of_left` on an
-    /// integer join column is copied to the matching right column. This applies only if the right side is a
-    /// derived table or a join, which has no index for lookups but can be planned with the extra predicates.
+    /// Returns the ON predicates of an outer join, extended by transitivity. If ON equates two integer
+    /// columns, each predicate in `of_left` that compares the left column with constants is copied to the
+    /// right column. This applies only if the right side is a derived table or a join, which has no index for
+    /// lookups but can be planned with the extra predicates.
     fn with_carried(&self, level: usize, mut on: Vec<Expr>, of_left: &[Expr], right: &FromTree) -> Vec<Expr> {
         if matches!(*right, FromTree::Source(source) if self.blocks[level].sources[source].table().is_some())
         {
@@ -358,7 +360,8 @@ impl Binder<'_> {
         on
     }
 
-    /// Plans one unit, which is a single source or a whole outer join, semi-join or anti-join.
+    /// Plans one input of join reordering (a `JoinUnit`), which is a single FROM entry or a whole outer join,
+    /// semi-join or anti-join.
     fn plan_unit(
         &mut self,
         level: usize,

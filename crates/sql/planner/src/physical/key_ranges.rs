@@ -62,8 +62,8 @@ struct KeyColumn {
 pub struct KeyBuilder {
     prefix: Vec<u8>,
     columns: Vec<KeyColumn>,
-    /// Set if the key is an integer handle, to whether the handle is unsigned. A handle is encoded without a
-    /// type flag, and an unsigned handle is encoded as if it were signed.
+    /// `Some(is_unsigned)` if the key is an integer row handle, and `None` otherwise. A handle is encoded
+    /// without a type flag, and an unsigned handle is encoded as if it were signed.
     int_handle: Option<bool>,
     /// Whether the last column is an unsigned integer handle that follows the index columns.
     ends_unsigned: bool,
@@ -266,7 +266,7 @@ impl KeyBuilder {
         })
     }
 
-    /// Returns the spans of column values that satisfy all predicates of `bound`, in key order.
+    /// Returns the ranges of encoded column values that satisfy all predicates of `bound`, in key order.
     fn spans(
         &self,
         bound: &ColumnBound,

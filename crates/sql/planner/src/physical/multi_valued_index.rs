@@ -47,9 +47,10 @@ impl QueryBlock {
         parts.any(|part| self.asked(source, part.offset, conditions).next().is_some())
     }
 
-    /// Returns the index interval for the first predicate on the array whose operand satisfies `fixed`. One
-    /// predicate is enough, because all predicates are rechecked as filters. For the same reason, if a row
-    /// must contain several elements, looking up one of them is enough.
+    /// Returns the multi-valued index interval for the first predicate that searches the JSON array for
+    /// values known before the scan, as determined by `fixed`. One predicate is enough, because all
+    /// predicates are rechecked as filters. For the same reason, if a row must contain several elements,
+    /// looking up one of them is enough.
     pub(super) fn elements_bound(
         &self,
         source: usize,

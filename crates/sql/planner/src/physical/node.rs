@@ -513,9 +513,10 @@ pub enum SubqueryResultMode {
     Members(Vec<Comparer>),
     /// The minimum, the maximum and a NULL if there is one, for ANY and ALL comparisons.
     Extremes(Comparer),
-    /// A lazily evaluated IN. The result is the outer value if that value is a member of subquery `whole`.
-    /// The input rows of that subquery's [`QueryPlan::last_filter`] are stored by `key`, and the filter is
-    /// evaluated only for rows whose key is probed. The `plan` of this subquery is never run.
+    /// A lazily evaluated IN subquery. Its result is the outer value if that value is in the result of the
+    /// subquery with ID `whole`. The rows that enter that subquery's final filter
+    /// ([`QueryPlan::last_filter`]) are stored by `key`, and the filter is evaluated only on rows that equal
+    /// an outer value. The `plan` of the lazy subquery itself is never run.
     OnDemand {
         whole: usize,
         key: Box<CorrelationKey>,
@@ -546,7 +547,8 @@ pub struct DecorrelatedPlan {
     /// Whether the subquery aggregates without GROUP BY, and therefore returns a row even for a key that has
     /// no input rows.
     pub groups_all: bool,
-    /// The number of per-row executions of the subquery that cost about as much as running this plan once.
+    /// The number of per-row executions of the subquery that cost about as much as running the decorrelated
+    /// plan once. The executor switches to the decorrelated plan after this many executions.
     pub worth_after: u64,
 }
 

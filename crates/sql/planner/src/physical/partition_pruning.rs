@@ -38,8 +38,9 @@ pub struct PartitionedScan {
     keys: Option<KeyBuilder>,
     /// The position of the integer handle column, if it is the only partitioning column.
     by_handle: Option<usize>,
-    /// Whether the partitioning function is YEAR() or EXTRACT(). An exclusive upper bound then cannot be
-    /// decremented, because '2020-02-00' sorts before February 1 but belongs to the same partition.
+    /// Whether the partitioning function is YEAR() or EXTRACT(). Pruning then cannot replace an exclusive
+    /// upper bound with the preceding date. For example, `d < '2020-02-01'` also matches '2020-02-00', which
+    /// belongs to February's partition.
     by_months: bool,
     /// The estimated fraction of the table's rows that are in the partitions to be read.
     part_read: f64,
@@ -104,8 +105,9 @@ impl PartitionedScan {
         }
     }
 
-    /// Returns the fraction of the rows within `bounds` that remain after pruning. It is 1 if `bounds`
-    /// already restrict a partitioning column, so that the selectivity is not applied twice.
+    /// Returns the fraction of the rows within the key `bounds` that remain after partition pruning. It is 1
+    /// if `bounds` already restrict a partitioning column, so that the selectivity of that restriction is not
+    /// applied twice.
     pub(crate) fn part_read(&self, bounds: &[ColumnBound]) -> f64 {
         let mut columns = self.partitioner.columns().iter();
         match columns.any(|column| bounds.iter().any(|bound| bound.column == *column)) {
@@ -264,7 +266,8 @@ impl PartitionedScan {
 
     /// Returns whether reading the partitions one after another, each in `order`, produces that order
     /// overall. `handles` is set if the scan looks up single rows by handle. `reverse` is set if the last
-    /// partition is read first. For a descending key, a reverse scan does not mean descending order.
+    /// partition is read first. It is not implied by `order`, because a reverse scan of a descending key
+    /// returns ascending values.
     pub(crate) fn keeps(&self, order: &WantedOrder, handles: bool, reverse: bool) -> bool {
         if self.reads_one() || (handles && self.by_handle.is_some()) {
             return true;
@@ -340,8 +343,8 @@ fn moved(mut range: BytesRange, id: TableId) -> BytesRange {
     range
 }
 
-/// Returns whether the bound allows at most one column value, regardless of the value that it is compared
-/// with.
+/// Returns whether the bound is an equality that matches at most one value of the column, whichever value its
+/// other operand has at execution time.
 fn is_pinned(bound: &ColumnBound) -> bool {
     bound.all.iter().any(|union| {
         matches!(

@@ -61,8 +61,8 @@ pub(crate) struct IntervalEndpoint {
 }
 
 impl ColumnBound {
-    /// Returns the smallest number of non-NULL single values to which one predicate restricts the column, or
-    /// `None` if there is no such predicate. A count of 1 is exact, but a higher count may be an estimate.
+    /// Returns the number of non-NULL values in the shortest equality or IN list that restricts the column,
+    /// or `None` if there is no such predicate. A count of 1 is exact, but a higher count may be an estimate.
     pub(crate) fn points(&self) -> Option<usize> {
         let is_value = |i: &Interval| {
             matches!(
@@ -89,7 +89,8 @@ impl ColumnBound {
         }
     }
 
-    /// Returns a count like `points`, but also treats IS NULL and `<=>` as single values.
+    /// Returns the number of values in the shortest equality or IN list that restricts the column, like
+    /// `points`, but also counts IS NULL and `<=>` as equalities.
     pub(crate) fn pinned(&self) -> Option<usize> {
         self.all.iter().filter_map(|union| pinned(union)).min()
     }
@@ -98,8 +99,8 @@ impl ColumnBound {
     /// is the column's type.
     pub(crate) fn is_single(&self, ty: &FieldType) -> bool {
         let is_one = |comparer: &Comparer| match ty.tp {
-            // One operand can match several stored values: a local time may map to two TIMESTAMPs, a double
-            // may equal many large integers, and an empty name may match two ENUM values.
+            // An equality can match several stored values: a local time may map to two TIMESTAMPs, a double
+            // may equal many large integers, and the empty string may match two ENUM values.
             TypeCode::Timestamp => false,
             TypeCode::LongLong | TypeCode::Bit => *comparer != Comparer::Real,
             TypeCode::Enum => is_exact(comparer, ty),
@@ -126,8 +127,9 @@ impl ColumnBound {
         })
     }
 
-    /// Returns whether each operand is guaranteed to match at most one number. That does not hold for a
-    /// comparison as doubles, in which one operand may equal many integers.
+    /// Returns whether the bound is an equality or IN list in which each value matches at most one number in
+    /// the column. That does not hold for a comparison as doubles, in which one value may equal many
+    /// integers.
     pub(crate) fn is_surely_numbers(&self) -> bool {
         let is_number = |interval: &Interval| match interval {
             Interval::Point { comparer, .. } | Interval::Selected { comparer, .. } => {
@@ -365,8 +367,9 @@ impl RangeMatcher<'_> {
         })
     }
 
-    /// Matches `<>` and NOT BETWEEN with constant operands. These predicates usually match nearly all rows,
-    /// so they are not used for lookups per outer row.
+    /// Matches `<>` and NOT BETWEEN as the two ranges below and above the excluded values. The operands must
+    /// be constant: these predicates usually match nearly all rows, so they are useless for lookups per outer
+    /// row.
     fn outside(
         &self,
         column: &Expr,

@@ -98,8 +98,8 @@ impl ScanDecoders {
             end,
             point: false,
         };
-        // Ignore errors and warnings from a branch's values here. The filter reports them if a row reaches
-        // it.
+        // Ignore errors and warnings from evaluating the bounds of an OR branch. The scan's filter contains
+        // the same expressions, and reports them if it is evaluated on any row.
         let warnings = eval.warnings.mark();
         let of_branches = self
             .branches

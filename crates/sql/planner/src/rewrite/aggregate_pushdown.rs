@@ -16,8 +16,8 @@ use crate::{Aggregate, EvalRequirements, Join, JoinMethod, Node, NodeKind, Slot}
 /// The minimum average number of rows per partial group. With fewer rows, the extra aggregation costs as much
 /// as the joins save.
 const ROWS_OF_GROUP: f64 = 20.0;
-/// The minimum fraction of rows that must survive the joins. More selective joins should run first, because
-/// their runtime filters also reduce the rows scanned.
+/// The minimum fraction of rows that must survive the joins for aggregation to be pushed below them. More
+/// selective joins should run first, because their runtime filters also reduce the rows scanned.
 const LEFT_BY_JOINS: f64 = 0.5;
 
 /// The position in the join tree at which partial aggregation is inserted.
@@ -54,8 +54,9 @@ impl Binder<'_> {
         if !args.iter().all(|(_, column)| self.is_stored(level, column)) {
             return None;
         }
-        // A column that is used only as a grouping key may have any type, because both phases use the same
-        // notion of equality.
+        // A column that is used only as a grouping key may have any type, because the partial and the final
+        // aggregation treat the same values as equal. Other columns that are read above the partial
+        // aggregation must have types whose equal values are identical.
         let (bare, mut read): (Vec<&Expr>, Vec<&Expr>) = aggregate
             .keys
             .iter()
@@ -109,8 +110,9 @@ impl Binder<'_> {
     }
 }
 
-/// Returns whether the join can take partially aggregated rows as its left input. It must not require sorted
-/// input, and must read left rows only through [`Node::exprs`].
+/// Returns whether the join can take partially aggregated rows as its left input. The join must not require
+/// sorted input, and must use left columns only in the expressions that [`Node::exprs`] lists, because only
+/// those columns are preserved.
 fn takes_groups(join: &Join) -> bool {
     match (&join.method, &join.right.kind) {
         (JoinMethod::Hash { .. } | JoinMethod::Loop, _) => true,

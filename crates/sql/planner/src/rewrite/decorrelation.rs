@@ -70,7 +70,8 @@ impl Binder<'_> {
     /// If this block is the subquery being decorrelated, removes its correlation predicates from `clauses`
     /// and adds their columns to the select list.
     pub(crate) fn take_keys(&mut self, level: usize, clauses: &mut BoundSelect) -> Result<()> {
-        // The subquery being decorrelated is the block directly inside the carrier block.
+        // Only the subquery being decorrelated is changed, not queries nested in it. Its query block directly
+        // follows the carrier block that holds its outer references.
         if self
             .keying
             .as_ref()
@@ -86,8 +87,9 @@ impl Binder<'_> {
         let items = clauses.items.iter().map(|item| &item.expr);
         let mut others = args.chain(items).chain(&clauses.keys).chain(&clauses.having);
         let joins_by_outer = |tree: &FromTree| self.joins_by_outer(tree) || self.is_lateral(level, tree);
-        // Reject HAVING without GROUP BY. Such an aggregate returns a row even for a key with no input rows,
-        // and a group that HAVING removed would be indistinguishable from that case.
+        // Do not decorrelate a subquery that has HAVING without GROUP BY. For a correlation key with no input
+        // rows, its aggregate still returns a row. A key whose row HAVING removed would look the same in the
+        // decorrelated result, but must return no row.
         let judges_all = clauses.grouped && clauses.keys.is_empty() && !clauses.having.is_empty();
         if !clauses.windows.is_empty()
             || self.blocks[level].rollup
@@ -103,7 +105,8 @@ impl Binder<'_> {
             if !self.reads_around(&condition) {
                 clauses.conditions.push(condition);
             } else if let Some((inner, outer, comparer)) = self.key(&condition) {
-                // Grouping by the key must use the same notion of equality as the correlation predicate.
+                // The decorrelated plan groups by the correlation key, so grouping must treat the same values
+                // as equal as the correlation predicate does.
                 let own = Comparer::for_type(inner.field_type());
                 let groups_alike = comparer == own || (own, &comparer) == (Comparer::Int, &Comparer::Decimal);
                 if (clauses.grouped || clauses.distinct) && !groups_alike {

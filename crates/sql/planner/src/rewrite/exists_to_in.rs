@@ -50,12 +50,14 @@ impl Binder<'_> {
             let alone = self.choose_path(&AccessRequest::alone(level, source, &asked))?;
             asked.push(members.clone());
             let led = self.choose_path(&AccessRequest::alone(level, source, &asked))?;
-            // With a LIMIT, the original plan stops reading the table as soon as enough rows have matched.
+            // With a LIMIT, the plan that runs EXISTS for each row stops reading the outer table as soon as
+            // enough rows have matched, which lowers its cost.
             let passing = (led.rows / alone.rows.max(1.0)).clamp(f64::MIN_POSITIVE, 1.0);
             let following = limit.map_or(alone.cost, |limit| {
                 alone.cost.min(limit as f64 / passing * cost::RUN)
             });
-            // Require a factor of 2, because a subquery's row count is often badly underestimated.
+            // Rewrite to IN only if that is estimated to cost less than half as much, because a subquery's
+            // row count is often badly underestimated.
             if 2.0 * (of_subquery + led.cost) < following
                 && let Some(subquery) = self.take_members(exists)
             {

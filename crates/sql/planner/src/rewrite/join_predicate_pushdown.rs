@@ -32,9 +32,9 @@ struct CorrelationEquality {
 pub(crate) struct PerRowSubplan {
     pub unit: JoinUnit,
     pub subquery: usize,
-    /// The bit of the join input that supplies the outer rows.
+    /// The join input that supplies the outer rows, as a bit set with one bit.
     pub behind: u64,
-    /// The cost of one execution, multiplied by `MARGIN`.
+    /// The cost of one execution of the subquery, multiplied by the safety factor `MARGIN`.
     pub cost: f64,
 }
 
@@ -58,8 +58,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Returns the cost of computing all rows of the unit, if the unit is a derived table whose plan has not
-    /// been consumed yet.
+    /// Returns the cost of computing all rows of a join input, if it is a derived table whose plan has not
+    /// yet been moved into the operator tree.
     pub(crate) fn whole_work(&self, level: usize, unit: &JoinUnit) -> Option<f64> {
         let FromTree::Source(at) = unit.tree else {
             return None;
@@ -131,8 +131,8 @@ impl Binder<'_> {
         let SourceKind::Derived { origin, .. } = &mut self.blocks[level].sources[at].kind else {
             return Ok(None);
         };
-        // Skip a derived table that may already have outer references, because their slot numbers would
-        // conflict with those of the new references.
+        // Skip a derived table that may already reference an enclosing query. Outer references are numbered
+        // by position, so the existing ones would conflict with those added for the join equalities.
         let Some(mut taken) = origin.take_if(|origin| origin.around.is_none()) else {
             return Ok(None);
         };
@@ -205,7 +205,8 @@ impl Binder<'_> {
         let Some(mut origin) = self.origins.remove(&id.0) else {
             return Ok(());
         };
-        // Bind the query as a subquery again, under a carrier block that has no parent.
+        // Bind the query again as a correlated subquery, inside a new carrier block that holds its outer
+        // references. That block has no parent, so names cannot resolve to the outer query.
         let carrier = self.open_block(None);
         (self.blocks[carrier].carrier, origin.around) = (true, Some(carrier));
         let by_row = self.for_each(
@@ -223,8 +224,9 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Replans a query as a subquery correlated by `ties`, and returns its ID. Returns `None` unless `runs`
-    /// executions are cheaper, by `MARGIN`, than `whole`, the cost of the uncorrelated query.
+    /// Replans a query as a subquery correlated by the equalities in `ties`, and returns its ID. Returns
+    /// `None` unless `runs` executions of the subquery are cheaper, by a factor of `MARGIN`, than `whole`,
+    /// the cost of running the uncorrelated query once.
     fn for_each(
         &mut self,
         origin: &mut ReplannableQuery,

@@ -16,8 +16,9 @@ impl Binder<'_> {
     /// Switches IN subqueries to lazy evaluation where that is cheaper. `conditions` must be WHERE conjuncts,
     /// for which false and NULL have the same effect.
     pub(crate) fn members_on_demand(&mut self, level: usize, conditions: &mut [Expr]) -> Result<()> {
-        // Skip blocks inside a subquery. Their tables are read on every execution, whereas the IN set is
-        // built only once, so the cost comparison does not hold.
+        // Do not use lazy evaluation inside a subquery. The subquery's tables are read on each of its
+        // executions, whereas the IN set is built only once, so comparing the costs of a single execution
+        // would be misleading.
         let runs_once = self.blocks[level].groups && !self.blocks.iter().any(|block| block.carrier);
         if !runs_once || !self.env.may(Optimization::SemiJoin) {
             return Ok(());
@@ -76,8 +77,9 @@ impl Binder<'_> {
         (matches!(x.op, Op::Column { .. }) && of_runs > 0.0).then_some((subquery, of_runs))
     }
 
-    /// Returns the cost of the lazy plan: reading each outer table independently and probing the subquery for
-    /// each row. In that plan, the subquery's values cannot drive index lookups.
+    /// Returns the cost of the outer query if its IN subquery is evaluated lazily. Each outer table is then
+    /// read independently, and the subquery is probed for each row. The subquery's values cannot drive index
+    /// lookups in that plan.
     fn cost_of_asking(&self, level: usize, conditions: &[Expr]) -> Result<f64> {
         let mut sum = 0.0;
         for (at, source) in self.blocks[level].sources.iter().enumerate() {

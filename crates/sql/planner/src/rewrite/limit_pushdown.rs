@@ -116,7 +116,8 @@ impl Binder<'_> {
         let Some(count) = limit.known_rows.filter(|_| applies) else {
             return Ok(None);
         };
-        // A sort key is usable only if input rows that differ in it produce different result rows.
+        // To stop the scan early, a sort key must be one of the grouping keys or DISTINCT columns, if the
+        // query has any. Input rows that differ in that key then produce different result rows.
         let tells_apart = |(expr, _): &&(Expr, bool)| {
             (!clauses.grouped || clauses.keys.contains(expr))
                 && (!clauses.distinct || clauses.items.iter().any(|item| item.expr == *expr))
@@ -174,9 +175,9 @@ impl Binder<'_> {
         Ok(None)
     }
 
-    /// Tries the MIN/MAX optimization and the loose index scan, which read only a few rows of each group.
-    /// `most` is the cost to beat: that of reading the first groups in full, if a LIMIT needs only those
-    /// groups.
+    /// Tries the MIN/MAX optimization and the loose index scan, which read only a few rows of each group. A
+    /// loose index scan must cost less than `most`. If a LIMIT needs only the first groups, `most` is the
+    /// cost of reading all rows of those groups.
     fn few_of_each(
         &mut self,
         request: &AccessRequest<'_>,
@@ -234,8 +235,8 @@ impl Binder<'_> {
         let Some(ends) = block.aggregates.iter().map(end).collect::<Option<Vec<_>>>() else {
             return Ok(None);
         };
-        // The predicates are planned once for each aggregate, but a subquery can be converted to a join only
-        // once.
+        // Skip the MIN/MAX optimization if a predicate has a subquery or is volatile. The optimization plans
+        // the predicates once for each aggregate, but a subquery can be converted to a join only once.
         if !EvalRequirements::of(conditions).subqueries.is_empty() || conditions.iter().any(Expr::is_volatile)
         {
             return Ok(None);

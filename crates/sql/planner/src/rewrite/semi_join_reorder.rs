@@ -4,11 +4,12 @@
 use crate::physical::cost;
 use crate::{JoinKind, JoinMethod, Node, NodeKind};
 
-/// The factor by which a new order must beat the written order. The margin is needed because the
-/// selectivities are rough guesses.
+/// The factor by which a new order of semi-joins must be cheaper than the order in which they are written.
+/// The margin is needed because the selectivities are rough guesses.
 const BETTER: f64 = 2.0;
 
-/// Pushes a semi-join or anti-join below those on its left side that cost more per removed row.
+/// Moves a semi-join or anti-join below any semi-joins and anti-joins in its left input that cost more per
+/// removed row, so that it runs before them.
 pub(crate) fn sink(node: &mut Node) {
     let Some((cost, taken)) = sieve(node) else {
         return;

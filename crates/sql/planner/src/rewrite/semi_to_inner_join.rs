@@ -14,9 +14,9 @@ use crate::safety_limits::work;
 use crate::{Node, NodeKind};
 
 impl Binder<'_> {
-    /// Returns the right side of a semi-join as a deduplicated inner join unit, if driving the join from it
-    /// is cheaper than scanning the matching table of `left`. `below` holds the predicates on the left side,
-    /// and `limit` is the number of joined rows needed.
+    /// Converts the right side of a semi-join to a deduplicated input of an inner join. Returns `None` unless
+    /// looking up the matching table of `left` for each distinct value is cheaper than scanning that table.
+    /// `below` holds the predicates on the left side, and `limit` is the number of joined rows needed.
     pub(crate) fn as_leading(
         &mut self,
         level: usize,
@@ -32,8 +32,8 @@ impl Binder<'_> {
             let sides = equality(condition, !right.sources, right.sources, |side| {
                 self.sources_of(level, side)
             });
-            // The comparison must agree with DISTINCT. If two distinct inner values could equal the same
-            // outer value, the outer row would be duplicated.
+            // The join comparison must treat the same values as equal as deduplication does. If two distinct
+            // inner values could equal the same outer value, the outer row would be duplicated.
             match sides.filter(|(_, own)| {
                 matches!(own.op, Op::Column { .. }) && is_compared_as_itself(condition, own)
             }) {
@@ -70,20 +70,22 @@ impl Binder<'_> {
             .plan_tree(level, right.tree.clone(), right.conditions.clone(), &[], None)?
             .node;
         let leading = work(&subquery) + cost::looked_up(subquery.rows, lookup.cost);
-        // With a LIMIT, the original plan stops reading the table as soon as enough rows have matched.
+        // With a LIMIT, the semi-join plan stops reading the outer table as soon as enough rows have matched,
+        // which lowers its cost.
         let passing = (subquery.rows * lookup.rows / alone.rows).clamp(f64::MIN_POSITIVE, 1.0);
         let following = limit.map_or(alone.cost, |limit| {
             alone.cost.min(limit as f64 / passing * cost::RUN)
         });
-        // Require a factor of 2, because a subquery's row count is often badly underestimated.
+        // Convert to an inner join only if that is estimated to cost less than half as much, because a
+        // subquery's row count is often badly underestimated.
         Ok((2.0 * leading < following).then(|| JoinUnit {
             distinct,
             ..right.clone()
         }))
     }
 
-    /// Plans a deduplicated unit. It returns one row for each combination of the `distinct` columns, with
-    /// NULL in all other slots.
+    /// Plans the deduplicated subquery of a semi-join that was converted to an inner join. The plan returns
+    /// one row for each combination of the `distinct` columns, with NULL in all other slots.
     pub(crate) fn plan_distinct(&mut self, level: usize, unit: JoinUnit) -> Result<FromPlan> {
         let input = self.plan_tree(level, unit.tree, unit.conditions, &[], None)?.node;
         let mut row = vec![Expr::null(); self.blocks[level].width];

@@ -41,7 +41,7 @@ impl Binder<'_> {
     }
 
     /// Returns whether the predicate is an uncorrelated IN subquery whose values supply the key ranges of the
-    /// best access path for the unit's table.
+    /// best access path for the table in `unit`.
     pub(crate) fn finds_rows(&self, level: usize, unit: &JoinUnit, condition: &Expr) -> Result<bool> {
         let FromTree::Source(source) = unit.tree else {
             return Ok(false);

@@ -46,8 +46,9 @@ impl FlattenableQuery {
         }
         let tables = block.sources.iter().map(|source| {
             let table = source.table()?;
-            // Exclude tables with hidden columns, because expression indexes are matched only against a
-            // query's own predicates.
+            // Do not convert a subquery whose table has hidden columns, which back expression indexes. Those
+            // indexes are matched only against a query's own predicates, so they could not be used after the
+            // conversion to a join.
             let plain = table.info.columns.len() == source.slots.len() && source.read_for.is_none();
             let named = (
                 source.alias.clone(),
@@ -207,8 +208,8 @@ impl Binder<'_> {
             && (!negated || block.optional & source == 0)
     }
 
-    /// Returns whether `conditions` leave so few rows in the table of `x` that a lookup for each row is
-    /// cheaper than running the whole subquery.
+    /// Returns whether, for `x IN (SELECT …)`, so few rows of the table of `x` pass `conditions` that one
+    /// lookup for each row is cheaper than running the whole subquery.
     fn is_asked_seldom(&self, level: usize, x: &Expr, conditions: &[Expr], subquery: usize) -> Result<bool> {
         let (rows, whole) = (
             self.rows_that_ask(level, x, conditions)?,
@@ -261,7 +262,8 @@ pub(crate) fn source_of(
 /// Remaps the expressions and join tree of a subquery to the slots and sources of the block into which it is
 /// merged.
 pub(crate) struct SlotRemapper {
-    /// The index of the subquery's first source in the destination block.
+    /// The index of the subquery's first table among the FROM entries of the query block into which it is
+    /// merged.
     pub first: usize,
     pub owners: Vec<(usize, usize)>,
     /// The replacement expressions for the subquery's outer references. With `None`, they remain outer

@@ -20,7 +20,8 @@ struct FunctionalDependency {
 #[derive(Default)]
 pub(super) struct DependencySet {
     rules: Vec<FunctionalDependency>,
-    /// The unique keys of the sources, each paired with all slots of its source.
+    /// The unique keys of the block's tables, each paired with the slots that it determines, which are all
+    /// slots of its table.
     keys: Vec<(Vec<Slot>, Vec<Slot>)>,
 }
 
@@ -87,8 +88,9 @@ impl DependencySet {
         }
     }
 
-    /// Adds the dependencies implied by the equalities in `conditions`. Each dependency also requires the
-    /// slots in `besides`, and is added only for a dependent slot that `of` accepts.
+    /// Adds the functional dependencies implied by the equalities in `conditions`. The slots in `besides` are
+    /// added to the determining side of each dependency. A dependency is added only if `of` returns true for
+    /// the slot that it determines.
     fn equalities(&mut self, conditions: &[Expr], besides: &[Slot], of: impl Fn(Slot) -> bool) {
         for condition in conditions {
             let sides = match (&condition.op, &condition.args[..]) {
@@ -130,7 +132,8 @@ impl DependencySet {
             return;
         }
         // In an outer join, whether the right side is NULL-extended depends on the left columns that ON
-        // references, so every dependency also requires those columns.
+        // references. Add those columns to the determining side of every dependency that comes from the right
+        // side or from ON.
         let Some(read) = on.iter().map(columns_read).collect::<Option<Vec<_>>>() else {
             return;
         };

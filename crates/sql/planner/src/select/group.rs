@@ -61,9 +61,10 @@ impl Binder<'_> {
         Ok(keys)
     }
 
-    /// Returns the subqueries that run before grouping, in grouping keys or aggregate arguments, with the
-    /// columns that each references. Any other use of such a subquery takes its value from the group's first
-    /// row, because one subquery cannot read both input rows and grouped rows.
+    /// Returns the subqueries that appear in grouping keys or aggregate arguments, and so run before
+    /// grouping, with the columns that each references. If such a subquery is also used after grouping, that
+    /// use takes the value computed for the group's first row, because one subquery plan cannot read both
+    /// input rows and grouped rows.
     fn run_below(&self, keys: &[Expr], calls: &[AggregateCall]) -> BTreeMap<usize, Vec<Expr>> {
         let mut below = BTreeMap::new();
         let in_calls = calls.iter().flat_map(|call| &call.args);

@@ -32,8 +32,8 @@ impl Binder<'_> {
         for item in projection {
             // A subquery may reference the aliases of earlier select list items.
             self.names_known(level, &items);
-            // Check the size limits after each item, because every `*` adds a copy of all the expressions
-            // that it expands to.
+            // Check the limits on the number of columns and on expression size after each item, not only at
+            // the end, because every `*` adds a copy of all the expressions that it expands to.
             if items.len() > MAX_ITEMS {
                 return Err(Error::too_many_columns());
             }

@@ -113,7 +113,8 @@ fn keys_of(scan: &TableScan, eval: &EvalContext) -> Result<String> {
         let (start, end) = (range.start.get(prefix..), range.end.get(prefix..));
         let hex = |key: Option<&[u8]>| match key {
             Some(key) => key.iter().map(|byte| format!("{byte:02x}")).collect(),
-            // The key is shorter than the prefix, so it is the start of the next prefix.
+            // The key is shorter than the table or index prefix, which means that the range extends to the
+            // end of the table or index.
             None => "…".to_owned(),
         };
         let point = if range.point { " point" } else { "" };

@@ -22,9 +22,9 @@ impl TableScan {
         of_one * lookups as f64
     }
 
-    /// Returns the outer column, the inner column and the comparer of each equality that drives the lookup.
-    /// Returns `None` if the access path involves more than such equalities, or if a table scan would return
-    /// the rows of one lookup in a different order.
+    /// Returns the outer column, the inner column and the comparer of each equality by which an index join
+    /// looks up rows in this scan. Returns `None` if the access path involves more than such equalities, or
+    /// if a table scan would return the rows of one lookup in a different order.
     pub fn equalities(&self) -> Option<Vec<(Expr, Expr, Comparer)>> {
         let bounds = self.path.bounds();
         if let AccessPath::Index { index, .. } = &self.path {
@@ -51,8 +51,8 @@ impl TableScan {
         Some(equalities)
     }
 
-    /// Returns a full table scan to use in place of this lookup. [`TableScan::equalities`] must be `Some`,
-    /// and `rows` is the table's row count.
+    /// Returns a full table scan that an index join can use instead of its lookups through this scan.
+    /// [`TableScan::equalities`] must be `Some`, and `rows` is the table's row count.
     pub fn whole(&self, rows: f64) -> Result<TableScan> {
         let path = AccessPath::Table {
             bounds: Vec::new(),

@@ -16,8 +16,8 @@ const MAX_INDEXES: usize = 3;
 const FEW_ROWS: f64 = 200.0;
 
 impl AccessPathSelector<'_> {
-    /// Adds to `choice`, which reads by `key`, each other index whose intersection saves more in row fetches
-    /// than it costs to scan.
+    /// Adds index intersection to the access path `choice`, which reads by `key`. Another index is added if
+    /// the row fetches that it avoids cost more than scanning it.
     pub(super) fn intersect(&self, key: &AccessKey<'_>, choice: &mut CostedAccessPath) {
         let fetches = matches!(
             choice.path,
@@ -27,8 +27,8 @@ impl AccessPathSelector<'_> {
                 ..
             }
         );
-        // Without statistics, all indexes appear equally selective. With a LIMIT, the scan may stop after the
-        // first few rows. Intersection is not worthwhile in either case.
+        // Index intersection is not worthwhile without statistics, because all indexes then appear equally
+        // selective. It is also not worthwhile if a LIMIT may stop the scan after the first few rows.
         let stops_early = self.request.limit.is_some() && choice.ordered;
         let may_pay = self.estimate.is_some() && choice.scan_rows >= FEW_ROWS && !stops_early;
         let is_hinted = self.source.hints.merges;
@@ -49,8 +49,8 @@ impl AccessPathSelector<'_> {
             }
         }
         others.sort_by(|(a, ..), (b, ..)| a.total_cmp(b));
-        // Predicates on these columns are already applied before a row is fetched, so another index on them
-        // would eliminate no rows.
+        // Predicates on the columns of the driving index are already applied before a row is fetched, so
+        // intersecting with another index on those columns would eliminate no rows.
         let mut decided = Vec::from_iter(key.columns.iter().map(|column| column.at));
         let index_filter = choice.index_filter.iter();
         let mut fetched = choice.scan_rows * self.estimate.as_ref().map_or(1.0, |of| of.left(index_filter));

@@ -10,8 +10,8 @@ use crate::binder::Binder;
 use crate::condition::{all_of, branches_of};
 use crate::physical::cost;
 
-/// Limits on the number of branches in an OR and on the number of ORs tried. They bound planning work,
-/// because each branch gets a copy of all other predicates.
+/// The maximum number of branches in an OR, and the maximum number of ORs, that are considered for index
+/// merge. They bound planning work, because each branch gets a copy of all other predicates.
 const MAX_BRANCHES: usize = 16;
 const MAX_ORS: usize = 4;
 

@@ -13,8 +13,9 @@ pub(super) struct AccessKey<'k> {
     pub index: Option<&'k IndexInfo>,
     pub columns: Vec<KeyColumn>,
     pub unique: bool,
-    /// Whether the last column is an unsigned integer handle. Such a handle can provide an order only if all
-    /// other key columns are fixed to one value. See `key_ranges::unsigned_handle`.
+    /// Whether the key's last column is an unsigned integer primary key (the row handle). It is encoded as if
+    /// it were signed, so it can provide a sort order only if all other key columns are fixed to one value.
+    /// See `key_ranges::unsigned_handle`.
     pub ends_unsigned: bool,
 }
 
@@ -38,8 +39,8 @@ impl KeyColumn {
 }
 
 impl<'k> AccessKey<'k> {
-    /// Returns the key of the table's rows. It has the columns of the clustered primary key, or no columns if
-    /// there is no such key.
+    /// Returns the table's clustered key, under which its rows are stored. The key has the columns of the
+    /// clustered primary key, or no columns if the table has no such primary key.
     pub(super) fn of_rows(info: &TableInfo) -> Self {
         let columns = match (info.handle_column(), info.primary_index()) {
             (Some(column), _) => vec![KeyColumn::ascending(column.offset)],
@@ -71,7 +72,7 @@ impl<'k> AccessKey<'k> {
         }
     }
 
-    /// Returns whether the key has no prefix columns.
+    /// Returns whether the key stores the full value of every column, rather than a prefix.
     pub(super) fn is_whole(&self) -> bool {
         self.columns.iter().all(|column| column.whole)
     }

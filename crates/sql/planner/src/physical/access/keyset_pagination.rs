@@ -13,8 +13,8 @@ const MAX_BRANCHES: usize = 8;
 const MAX_ORS: usize = 2;
 
 impl AccessPathSelector<'_> {
-    /// Returns the key bounds for each branch of an OR predicate, if some branch bounds more key columns than
-    /// `choice` does. Returns an empty list if there is no such predicate.
+    /// Returns separate key bounds for each branch of an OR predicate, if some branch restricts more key
+    /// columns than the access path `choice` does. Returns an empty list if there is no such predicate.
     pub(super) fn bounds_of_branches(
         &self,
         key: &AccessKey<'_>,

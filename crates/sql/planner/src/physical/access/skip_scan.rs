@@ -43,8 +43,9 @@ impl SkipScanGrouping {
     /// Returns whether the index starts with the grouping columns, followed by the MIN/MAX column if there is
     /// one. `extended` has the same meaning as in [`AccessKey::of_index`].
     fn follow(&self, info: &TableInfo, index: &IndexInfo, extended: bool) -> bool {
-        // Index extensions do not apply to the clustered key, which has no appended handle, or to unsigned
-        // handles, which are not stored in value order.
+        // Do not treat the appended row handle as an extra key column (MySQL's index extensions) in two
+        // cases. The clustered key has no appended handle, and unsigned handles are not stored in value
+        // order.
         let extended =
             extended && !info.is_clustered(index) && !AccessKey::of_index(info, index, true).ends_unsigned;
         let key = AccessKey::of_index(info, index, extended);
@@ -65,8 +66,8 @@ impl SkipScanGrouping {
 
 impl Binder<'_> {
     /// Plans a loose index scan that returns enough rows to compute the groups defined by `keys` and their
-    /// aggregates. Returns `None` unless the scan is cheaper than both the best ordinary access path and
-    /// `most`.
+    /// aggregates. Returns `None` unless the scan's cost is below both `most` and the cost of the best
+    /// ordinary access path.
     pub(crate) fn skip_scan(
         &mut self,
         request: &AccessRequest<'_>,
@@ -119,8 +120,8 @@ impl Binder<'_> {
         };
         let is_by_it = match choice.path {
             AccessPath::Index { covering, .. } => covering,
-            // A table path is also chosen as the fallback for an unreadable index, so check that `index`
-            // really is the clustered primary key.
+            // A table scan means either that `index` is the clustered primary key, or that `index` is not
+            // readable and access path selection fell back to the table. Only the first case qualifies.
             AccessPath::Table { .. } => {
                 let primary = table.info.primary_index();
                 table.info.is_common_handle && primary.is_some_and(|key| key.id == index.id)
@@ -134,8 +135,9 @@ impl Binder<'_> {
         else {
             return Ok(None);
         };
-        // Even narrow key ranges may contain every distinct value of the grouping columns, so `shown` is a
-        // lower bound on the estimate.
+        // Scale the number of groups by the fraction of the table that is scanned, but not below `shown`, the
+        // distinct count of the GROUP BY or DISTINCT columns. Even narrow key ranges may contain all of their
+        // values.
         let count = shown.max(all * (choice.scan_rows / table.rows.max(1.0)).min(1.0));
         if !is_by_it || choice.path.is_point() || cost::skipped(count) >= most {
             return Ok(None);
@@ -174,8 +176,8 @@ impl Binder<'_> {
                     extremes.push((*columns.first()?, call.kind == AggregateKind::Max));
                 }
                 AggregateKind::Count if call.distinct => groups.add(columns),
-                // Strings that are equal under their collation may convert to different numbers, so they do
-                // not qualify.
+                // SUM and AVG over a string column do not qualify for a loose index scan, because strings
+                // that are equal under their collation may convert to different numbers.
                 AggregateKind::Sum | AggregateKind::Avg
                     if call.distinct && call.args.iter().all(keeps_groups) =>
                 {
@@ -204,8 +206,9 @@ impl Binder<'_> {
             Some(_) => extremes.iter().map(|(_, is_last)| *is_last).collect(),
             None => vec![false],
         };
-        // The query must use no other columns. A second MIN/MAX column has its extremes in other rows, and
-        // any other selected column would take its value from a different row than with an ordinary scan.
+        // The query must use only the grouping columns and one MIN/MAX column. A second MIN/MAX column has
+        // its extremes in rows that the loose index scan skips, and any other selected column would take its
+        // value from a different row than with an ordinary scan.
         let is_known =
             |(column, _): &(usize, usize)| groups.columns.contains(column) || groups.extreme == Some(*column);
         let is_all = block.used_columns(request.source).iter().all(is_known);

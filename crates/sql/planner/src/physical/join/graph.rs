@@ -21,7 +21,8 @@ use ilmenite_types::{FieldType, TypeCode};
 
 /// The estimates and unique keys of one join input.
 pub(crate) struct JoinInputEstimate {
-    /// A bit set of the input's sources. It is empty if the input represents a subquery predicate.
+    /// A bit set of the FROM entries in this join input. It is empty if the input represents a predicate with
+    /// a subquery, which join reordering places like a table.
     pub sources: u64,
     /// The estimated number of rows after the input's own filters, and the cost of reading them. For a
     /// subquery predicate, `rows` is the predicate's selectivity.
@@ -80,7 +81,7 @@ pub(super) struct EquivalenceClass {
 #[derive(Clone)]
 struct EquivalenceMember {
     column: Expr,
-    /// The bit of the input to which the column belongs.
+    /// The join input to which the column belongs, as a bit set with one bit.
     input: u64,
     /// The column's estimated number of distinct values, and the fraction of rows in which it is not NULL.
     values: f64,
@@ -176,8 +177,8 @@ impl EquivalenceClass {
 }
 
 impl Binder<'_> {
-    /// Equality propagation: adds to each unit the predicates that the equivalence classes imply for its own
-    /// columns. A class that equals a constant is removed, because it is no longer needed as a join
+    /// Propagates equalities: adds to each join input the predicates that the equivalence classes imply for
+    /// its own columns. A class that equals a constant is removed, because it is no longer needed as a join
     /// predicate.
     pub(super) fn spread(&self, level: usize, classes: &mut Vec<EquivalenceClass>, units: &mut [JoinUnit]) {
         classes.retain(|class| {
@@ -234,7 +235,7 @@ impl Binder<'_> {
     }
 
     /// Builds the join graph. `others` holds the join predicates that belong to no equivalence class, each
-    /// with the set of sources that it references.
+    /// with a bit set of the FROM entries that it references.
     pub(super) fn graph(
         &mut self,
         level: usize,
@@ -264,8 +265,8 @@ impl Binder<'_> {
         graph
     }
 
-    /// Returns the estimates for a unit that is a base table or a lateral table. Returns `None` for any other
-    /// unit, which must be planned separately.
+    /// Returns the row and cost estimates for a join input that is a base table or a lateral table. Returns
+    /// `None` for any other input, which must be planned before it can be estimated.
     pub(crate) fn input(&self, level: usize, unit: &JoinUnit) -> Result<Option<JoinInputEstimate>> {
         let (FromTree::Source(at), []) = (&unit.tree, &unit.distinct[..]) else {
             return Ok(None);
@@ -299,7 +300,8 @@ impl Binder<'_> {
         }))
     }
 
-    /// Returns whether the unit's predicates select at most one row of a table through a unique key.
+    /// Returns whether the join input is a table whose own predicates select at most one row through a unique
+    /// key.
     pub(super) fn has_one_row(&self, level: usize, unit: &JoinUnit) -> Result<bool> {
         let source = unit.sources.trailing_zeros() as usize;
         if self.blocks[level].sources[source].table().is_none() {
@@ -445,8 +447,9 @@ impl Binder<'_> {
         }
     }
 
-    /// Returns the number of distinct values of an outer reference, if it is a unique key of an outer table.
-    /// The outer query is the parent of the subquery's carrier block.
+    /// Returns the number of distinct values of a subquery's outer reference, if it refers to a unique key of
+    /// a table in the outer query. The outer query is two blocks up, because a carrier block that holds the
+    /// outer references wraps the subquery.
     fn values_around(&self, level: usize, slot: Slot) -> Option<f64> {
         let carrier = &self.blocks[self.blocks[level].parent?];
         let column = carrier.outer.get(slot).filter(|_| carrier.carrier)?;
@@ -495,8 +498,8 @@ impl Binder<'_> {
             let values = inputs.map(|input| self.values_of(level, input, side).unwrap_or(input.whole));
             values.fold(1.0, f64::max)
         });
-        // If a subquery yields a unique key value, each outer row matches one row, so use the larger distinct
-        // count.
+        // If the predicate equates a unique key with a scalar subquery, each outer row matches one row, so
+        // base the selectivity on the larger of the two distinct counts.
         let of_both = if self.is_key_by_subquery(level, condition) {
             f64::max
         } else {
@@ -507,7 +510,7 @@ impl Binder<'_> {
 }
 
 impl JoinGraph {
-    /// Returns a bit set of the inputs that contain any of `sources`.
+    /// Returns a bit set of the join inputs that contain any of the FROM entries in `sources`.
     pub(super) fn inputs_of(&self, sources: u64) -> u64 {
         let inputs = self.inputs.iter().enumerate();
         let read = inputs.filter(|(_, input)| input.sources & sources != 0);

@@ -38,9 +38,9 @@ impl IndexLookupPlan {
 }
 
 impl Binder<'_> {
-    /// Plans the lookup of `unit` for each row of the sources in `available`. Returns `None` unless the unit
-    /// consists of tables that can all be reached through keys. `first` optionally gives a required order and
-    /// the approximate number of rows needed.
+    /// Plans how an index join looks up its inner side, `unit`, for each row of the outer tables in
+    /// `available`. Returns `None` unless the inner side consists of tables that can all be reached through
+    /// keys. `first` optionally gives a required order and the approximate number of rows needed.
     pub(crate) fn lookup(
         &self,
         level: usize,

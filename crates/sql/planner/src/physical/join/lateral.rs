@@ -139,7 +139,7 @@ impl Binder<'_> {
         Node::new(rows, NodeKind::Join(Box::new(join)))
     }
 
-    /// Returns the subquery ID if the unit is a single lateral table.
+    /// Returns the ID of the lateral table's subquery, if the join input is a single lateral table.
     pub(super) fn query_of(&self, level: usize, unit: &JoinUnit) -> Option<usize> {
         let FromTree::Source(source) = unit.tree else {
             return None;

@@ -44,8 +44,8 @@ impl Binder<'_> {
         for condition in &sides.on {
             let sources = |expr: &Expr| self.sources_of(level, expr);
             match equality(condition, sides.left_set, sides.right_set, sources) {
-                // Give up if any equality cannot be a merge key, because the join would then have to compare
-                // all pairs of rows that match on the other keys.
+                // Do not use a merge join if any equality cannot be a merge key, because the join would then
+                // have to compare all pairs of rows that match on the other keys.
                 Some((left, right)) => pairs.push(pair_of(condition, left, right)?),
                 None => others.push(condition.clone()),
             }

@@ -37,7 +37,7 @@ enum ReorderInput {
     /// An input that is already planned. A derived table may also have an alternative plan that runs for each
     /// row of another input.
     Rows(Box<Node>, Option<PerRowSubplan>),
-    /// A predicate that contains a subquery, and the set of sources that it references.
+    /// A predicate that contains a subquery, and a bit set of the FROM entries that it references.
     Condition(Expr, u64),
 }
 
@@ -62,7 +62,7 @@ struct JoinSearchResult {
     candidates: BTreeMap<u64, Vec<Candidate>>,
 }
 
-/// A predicate and the bit set of sources that it references.
+/// A predicate and a bit set of the FROM entries that it references.
 type PredicateWithSources = (Expr, u64);
 
 struct JoinOrderSearch<'s, 'a> {
@@ -73,8 +73,8 @@ struct JoinOrderSearch<'s, 'a> {
     ways: AHashMap<u64, JoinSubplan>,
     /// The fraction of the result rows that the query needs. It is below 1 only with a LIMIT.
     part: f64,
-    /// A bit set of the sources that must stay leftmost because they determine the output order. It is 0 if
-    /// no order is required.
+    /// A bit set of the FROM entries that must come first in the join order, because their scan determines
+    /// the output order. It is 0 if no order is required.
     leading: u64,
     /// Whether the search obeys join hints. It is cleared if no plan satisfies them.
     goes_by_hints: bool,
@@ -84,9 +84,9 @@ struct JoinOrderSearch<'s, 'a> {
 }
 
 impl Binder<'_> {
-    /// Chooses the join order for `units` and builds the plan. `between` holds the join predicates and `late`
-    /// holds the subquery predicates, each with the sources that it references. `limit` is the number of rows
-    /// needed if they are produced in `order`.
+    /// Chooses the join order for the inputs in `units` and builds the plan. `between` holds the join
+    /// predicates and `late` holds the subquery predicates, each with the FROM entries that it references.
+    /// `limit` is the number of rows needed if they are produced in `order`.
     pub(super) fn order_joins(
         &mut self,
         level: usize,
@@ -101,7 +101,8 @@ impl Binder<'_> {
             units.sort_by_key(|unit| self.is_without_tables(level, unit));
             fixed_order = true;
         }
-        // Input sets are 64-bit masks. Subquery predicates that do not fit are applied after all joins.
+        // Subquery predicates are ordered like join inputs, and sets of inputs are 64-bit masks. Predicates
+        // for which no bit is left are applied after all joins.
         let room = (u64::BITS as usize).saturating_sub(units.len());
         let rest = late.split_off(late.len().min(room));
         let mut classes = classes(&mut between);
@@ -113,8 +114,9 @@ impl Binder<'_> {
             Vec::<(usize, JoinUnit)>::new(),
         );
         for unit in units {
-            // Do not consider per-row execution if the statement assigns user variables, because a derived
-            // table that runs later would see different values.
+            // Do not consider running a derived table once for each outer row if the statement assigns user
+            // variables. The derived table would then run later, and would see different values of those
+            // variables.
             if self.whole_work(level, &unit).is_some() && self.env.assigned.borrow().is_empty() {
                 queries.push((sides.len(), unit.clone()));
             }
@@ -173,8 +175,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Converts a unit to a join input. A unit that is not a table is planned immediately, because its plan
-    /// does not depend on the join order.
+    /// Converts a `JoinUnit` to an input of join reordering. Anything other than a table is planned
+    /// immediately, because its plan does not depend on the join order.
     fn side(&mut self, level: usize, unit: JoinUnit) -> Result<(ReorderInput, JoinInputEstimate)> {
         if let Some(input) = self.input(level, &unit)? {
             return Ok((ReorderInput::Unit(unit), input));
@@ -221,8 +223,8 @@ impl Binder<'_> {
         } else {
             None
         };
-        // The table that provides the order is either the right side of this join or part of its left
-        // subtree.
+        // The table whose scan provides the ORDER BY order is either the right side of this join or part of
+        // its left subtree.
         let ordered = leading.filter(|leading| leading.behind == way.left);
         let left = self.joined(
             level,
@@ -256,8 +258,8 @@ impl Binder<'_> {
                         Error::bug("an index join was chosen, but the inner table has no usable key")
                     })?,
                 )?;
-                // Mark the join to return its rows incrementally, because only the row-at-a-time index join
-                // preserves the order.
+                // Set `few_wanted` on the join to select the row-at-a-time index join, which is the only form
+                // of index join that preserves the required row order.
                 first.iter().for_each(|_| few_wanted(&mut node));
                 node
             }
@@ -294,8 +296,8 @@ impl JoinOrderSearch<'_, '_> {
         way.price(self.part)
     }
 
-    /// Finishes the search. If candidates are to be recorded, the alternatives are costed again, but only for
-    /// the few sets in the final plan.
+    /// Finishes the join order search. If the rejected alternatives are to be recorded for display, they are
+    /// costed again, but only for the few sets of inputs in the final plan.
     fn found(mut self, all: u64) -> Result<JoinSearchResult> {
         let (binder, graph) = (self.binder, self.graph);
         let (mut candidates, mut open) = (
@@ -464,8 +466,8 @@ impl JoinOrderSearch<'_, '_> {
         }
     }
 
-    /// Returns a lower bound on the cost of joining two sets. It prunes most pairs, because it usually
-    /// exceeds the cost of the best plan found so far.
+    /// Returns a lower bound on the cost of joining two sets of inputs. The search can skip most pairs of
+    /// sets, because this bound usually exceeds the cost of the best plan found so far.
     fn least_price(&self, left: u64, right: u64) -> f64 {
         let outer = self.ways.get(&left).map_or(0.0, |way| self.price(way));
         // Count the right side's cost only if it has several inputs, because a single input may be read more

@@ -1,4 +1,4 @@
-//! Plans the scan of a single source: a base table, a virtual table or a derived table.
+//! Plans the scan of a single FROM entry: a base table, a virtual table or a derived table.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Flattens a tree of inner joins into the units that join reordering works with.
+//! Flattens a tree of inner joins into a list of inputs (`JoinUnit`) that join reordering may arrange in any
+//! order.
 
 use ilmenite_expr::Expr;
 
@@ -12,17 +13,17 @@ pub(crate) struct FromPlan {
     pub ordered: bool,
 }
 
-/// An operand of an inner join that is reordered as a whole: a single source, or an outer join, semi-join or
-/// anti-join.
+/// An operand of an inner join that join reordering moves as a whole: a single FROM entry, or an outer join,
+/// semi-join or anti-join.
 #[derive(Clone)]
 pub(crate) struct JoinUnit {
     pub tree: FromTree,
-    /// A bit set of the unit's sources.
+    /// A bit set of the FROM entries in this join input.
     pub sources: u64,
-    /// The predicates that reference only this unit's sources.
+    /// The predicates that reference only the tables of this join input.
     pub conditions: Vec<Expr>,
-    /// The columns to deduplicate on, if the unit is the subquery of a converted semi-join (see
-    /// `rewrite::semi_to_inner_join`). The unit then returns only these columns.
+    /// The columns to deduplicate on, if this join input is the subquery of a semi-join that was converted to
+    /// an inner join (see `rewrite::semi_to_inner_join`). The input then returns only these columns.
     pub distinct: Vec<Expr>,
 }
 
@@ -66,7 +67,7 @@ pub(crate) fn flatten(tree: FromTree, units: &mut Vec<JoinUnit>, conditions: &mu
     }
 }
 
-/// Returns the sources of a join tree as a bit set.
+/// Returns the FROM entries of a join tree as a bit set.
 pub(super) fn mask(tree: &FromTree) -> u64 {
     let mut sources = Vec::new();
     tree.sources(&mut sources);

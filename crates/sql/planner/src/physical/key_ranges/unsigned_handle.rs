@@ -32,8 +32,8 @@ pub(super) fn halves(prefix: &[u8], spans: &[Span]) -> Vec<BytesRange> {
             if from < to {
                 let half = Span {
                     start: key(from),
-                    // The lower half of the values sorts last in key order, so a range that ends at the
-                    // midpoint extends to the end of the prefix.
+                    // Unsigned handles are encoded as signed, so the values below 2^63 sort last in key
+                    // order. A range that ends at 2^63 therefore extends to the end of the key prefix.
                     end: if to == MIDDLE { Vec::new() } else { key(to) },
                     point: span.point,
                 };

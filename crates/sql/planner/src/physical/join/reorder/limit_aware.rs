@@ -12,8 +12,8 @@ use crate::physical::access::{AccessRequest, WantedOrder};
 use crate::physical::cost;
 use crate::physical::join::unit::JoinUnit;
 
-/// The maximum number of single-row tables that are tried as the input preceding the table that provides the
-/// order.
+/// A table that yields at most one row can be joined before the table that provides the ORDER BY order,
+/// without disturbing that order. This is the maximum number of such tables that are tried.
 const MAX_BEFORE: usize = 2;
 
 /// The driving table, whose scan order determines the order of the joined rows.
@@ -22,13 +22,13 @@ pub(super) struct DrivingTable<'o> {
     pub order: &'o WantedOrder,
     /// The approximate number of rows needed from the table.
     pub rows: u64,
-    /// The bit of the single-row input that drives the lookup of this table, or 0 if this table is read
-    /// first.
+    /// The single-row join input whose values are used to look up this table, as a bit set with one bit. It
+    /// is 0 if this table is read first.
     pub behind: u64,
 }
 
 impl<'o> DrivingTable<'o> {
-    /// Returns the access path request for the first rows, in order, of the unit's only table.
+    /// Returns the access path request for reading the driving table's first rows in the required order.
     pub(super) fn request(self, level: usize, unit: &'o JoinUnit) -> AccessRequest<'o> {
         AccessRequest {
             order: self.order,
@@ -84,7 +84,8 @@ impl JoinOrderSearch<'_, '_> {
             if leading.is_none() && !order.is_empty() {
                 continue;
             }
-            // Hide the single-row input during the search, so that it is joined only to the driving table.
+            // Hide the single-row input from the join order search, so that it is used only to look up the
+            // table that provides the ORDER BY order.
             let front = search.ways.remove_entry(&behind);
             search.find(fixed_order)?;
             search.ways.extend(front);
