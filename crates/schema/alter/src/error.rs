@@ -186,7 +186,8 @@ pub enum DdlError {
         entry: String,
         key: String,
     },
-    /// An index is inconsistent with its table. `detail` is the text that follows the message's fixed prefix.
+    /// An index is inconsistent with its table. `detail` describes the mismatch, and follows the table and
+    /// index names in the error message.
     Inconsistent {
         table: String,
         index: String,
@@ -237,7 +238,7 @@ pub enum DdlError {
         id: JobId,
     },
 
-    // Errors caused by the environment.
+    // Errors caused by the server's environment rather than by the statement or the data.
     IngestEnvironment {
         detail: String,
     },

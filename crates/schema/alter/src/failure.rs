@@ -1,4 +1,4 @@
-//! The failure of a build, in the form in which a subtask reports it to its job.
+//! Defines how a subtask of an index build or other backfill reports its failure to the DDL job.
 
 use ilmenite_task::TaskError;
 use serde::{Deserialize, Serialize};

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::statement::TableName;
 
-/// The maximum number of characters of a table name that still leaves space for the `_conflicts` suffix.
+/// The maximum number of characters of the target table's name that are used to name `<table>_conflicts`, the
+/// table that receives conflicting rows. The suffix must fit within the identifier length limit.
 const STEM_CHARS: usize = 54;
 
 /// The file name extensions of compressed files.
@@ -41,7 +42,7 @@ pub struct ImportInto {
     pub on_duplicate: OnDuplicate,
     /// Set if the import runs on behalf of a LOAD DATA statement, which can fall back to ordinary inserts. It
     /// holds the id and `update_ts` that the table had when the statement found it empty. The import fails if
-    /// that is no longer true, or as soon as the statement would raise a warning.
+    /// the table has changed or is no longer empty, or as soon as LOAD DATA would raise a warning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load_into: Option<(TableId, u64)>,
     /// Set if the import runs on behalf of CREATE TABLE … SELECT. It holds the definition of the new table,
@@ -75,10 +76,12 @@ pub enum OnDuplicate {
 pub struct ImportJobState {
     /// Whether rows are added directly to the table while other transactions keep writing to it.
     pub in_place: bool,
-    /// Whether an in-place import proved impossible, so that the job uses a shadow table and blocks writers.
+    /// Whether importing directly into the live table proved impossible. The job then loads a shadow table
+    /// and blocks writes to the original.
     pub writers_wait: bool,
-    /// The latest pending timestamp taken for an in-place ingest. The ingested keys block writers until this
-    /// timestamp is published or abandoned.
+    /// The latest timestamp at which the import ingests data directly into the live table. The ingest stays
+    /// pending until it is published or abandoned, and until then transactions that write the ingested keys
+    /// must wait.
     pub pending_ts: Option<Timestamp>,
     /// The ids of the physical tables (the partitions, or the table itself) whose existing rows are read.
     pub with_rows: Vec<TableId>,
@@ -93,12 +96,14 @@ pub struct ImportJobState {
     pub made: EntryDigest,
     /// The first AUTO_INCREMENT value that was assigned to an imported row.
     pub first_auto_id: Option<u64>,
-    /// The id of the conflicts table. Each shadow table gets a new conflicts table, which is added to the
-    /// schema only at the swap and only if it has rows.
+    /// The id of the table that receives rows with duplicate keys. Each shadow table that the import loads
+    /// gets a new conflicts table. It is added to the schema when the shadow table replaces the original, and
+    /// only if it has rows.
     pub conflicts_id: Option<TableId>,
-    /// The number of rows in the conflicts table. These rows are included in `made`.
+    /// The number of rows that were diverted to the conflicts table because of duplicate keys. The digest
+    /// `made` includes these rows.
     pub captured: u64,
-    /// An upper bound on the row ids in the conflicts table.
+    /// An upper bound on the row ids in the table that receives rows with duplicate keys.
     pub last_captured_id: u64,
 }
 

@@ -51,7 +51,7 @@ pub struct BackupSpec {
 pub(crate) struct CopyMeta {
     #[serde(flatten)]
     pub spec: BackupSpec,
-    /// The directory for this backup's new runs. No other backup writes to it.
+    /// The directory for the sorted data files (runs) that this backup writes. No other backup writes to it.
     pub directory: String,
 }
 
@@ -59,7 +59,8 @@ pub(crate) struct CopyMeta {
 struct CopyPart {
     #[serde(flatten)]
     piece: PlannedRange,
-    /// The runs of the previous backup that fall within this subtask's key range, in key order.
+    /// The previous backup's sorted data files (runs) that fall within this subtask's key range, in key
+    /// order. An incremental backup reuses those that are unchanged.
     #[serde(default)]
     former: Vec<RunMeta>,
     #[serde(default)]
@@ -71,12 +72,13 @@ pub(crate) struct CopyKind(pub Arc<Backups>);
 const SNAPSHOT_STEP: usize = 0;
 const COPY_STEP: usize = 1;
 const MANIFEST_STEP: usize = 2;
-/// The target number of runs per backup. Smaller runs let the next incremental backup reuse more, but every
-/// run adds metadata to the stored task records.
+/// The target number of sorted data files (runs) per backup. Smaller runs let the next incremental backup
+/// reuse more unchanged data, but every run adds metadata to the stored task records.
 const RUNS: u64 = 2000;
 const LEAST_OBJECT_BYTES: u64 = 4 << 20;
-/// The minimum size of a run that an incremental backup reuses. Smaller runs are rewritten together with
-/// their neighbours, because the number of runs would otherwise keep growing.
+/// The minimum size of a data file (run) that an incremental backup reuses from the previous backup. Smaller
+/// runs are rewritten together with their neighbours, because the number of runs would otherwise keep
+/// growing.
 const SHARED_BYTES: u64 = 256 << 10;
 
 pub(crate) fn parse<T: DeserializeOwned>(value: &Value) -> Result<T, TaskError> {
@@ -170,8 +172,8 @@ async fn sizes(storage: &ObjectStorage, cancel: &CancellationToken) -> Result<BT
     Ok(there.map(|object| (object.path, object.bytes)).collect())
 }
 
-/// Removes a run's objects from `sizes`. Returns whether all of them exist and their total size matches the
-/// run's metadata.
+/// Removes the objects of one sorted run from `sizes`, the listing of the backup destination. Returns whether
+/// all of them exist and their total size matches the run's metadata.
 fn take_whole(sizes: &mut BTreeMap<String, u64>, run: &RunMeta) -> bool {
     let bytes: Option<u64> = run.objects().map(|path| sizes.remove(&path)).sum();
     bytes == Some(run.stored_bytes)
@@ -191,7 +193,8 @@ pub(crate) async fn write_batch(writer: &mut RunSetWriter, batch: &KvBatch) -> R
 pub(crate) async fn finish_runs(writer: RunSetWriter) -> Result<Vec<RunMeta>> {
     let mut runs = writer.finish().await?;
     for run in &mut runs {
-        // The histogram is only used to plan merges, and backup runs are never merged.
+        // Drop the run's key histogram. It is only used to plan merges of sorted runs, and a backup's runs
+        // are never merged.
         run.histogram.clear();
     }
     Ok(runs)
@@ -303,8 +306,8 @@ impl CopyKind {
         manifest
             .write(&storage, meta.spec.former.is_some(), cancel)
             .await?;
-        // Delete the objects left by abandoned attempts. This is safe only after the manifest is written,
-        // because until then another attempt's manifest could refer to them.
+        // Delete the objects left by abandoned attempts of the backup's subtasks. This is safe only after the
+        // manifest is written, because until then another attempt could write a manifest that refers to them.
         let stray: Vec<String> = there
             .into_keys()
             .filter(|path| path.starts_with(&meta.directory))
@@ -313,7 +316,8 @@ impl CopyKind {
         if let Some(keep) = meta.spec.keep
             && let Err(error) = Manifest::expire(&storage, keep as usize, cancel).await
         {
-            // The new backup is valid even so, and the next backup retries the deletion.
+            // Only log a failure to delete expired backups, because the new backup is valid and the next
+            // backup retries the deletion.
             tracing::warn!(%error, "cannot delete expired backups; the next backup will retry");
         }
         Ok(())
@@ -445,7 +449,8 @@ impl TaskKind for CopyKind {
     }
 }
 
-/// Returns the plan of the snapshot step: a single subtask that fixes the timestamp for all others.
+/// Returns the plan of the snapshot step: a single subtask that chooses the timestamp at which all later
+/// subtasks read.
 pub(crate) fn one_timestamp() -> Plan {
     Plan {
         subtasks: vec![Value::Null],

@@ -25,8 +25,8 @@ impl TableIdMapping {
         ids
     }
 
-    /// Creates the mapping. `old` comes from `in_keys_of`, and `first` starts a consecutive range of equally
-    /// many new ids.
+    /// Creates the mapping from a backup's table ids to new ids. `old` holds the backup's ids in ascending
+    /// order (see `in_keys_of`), and `first` starts a consecutive range of equally many new ids.
     pub fn new(old: Vec<TableId>, first: TableId) -> TableIdMapping {
         debug_assert!(old.is_sorted());
         TableIdMapping { old, first }
@@ -53,7 +53,8 @@ impl TableIdMapping {
             one.id = self.of(one.id).unwrap_or(0);
         }
         for index in &mut table.indexes {
-            // Any snapshot that sees the restored table also sees all of its index entries.
+            // A restored index is readable at every snapshot, because any snapshot that sees the restored
+            // table also sees all of its index entries.
             index.readable_since = 0;
             index.building_job = None;
         }

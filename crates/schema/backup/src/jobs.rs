@@ -28,8 +28,8 @@ use crate::restore::{RestoreKind, RestoreMeta};
 use crate::{Manifest, TableIdMapping};
 
 const PREFIX: &[u8] = b"i/backup/";
-/// A key that every starting backup writes. Two concurrent submissions conflict on it, so one retries and
-/// sees the other.
+/// A key that every backup submission writes. Two concurrent submissions conflict on it, so one retries and
+/// then sees that the other backup is running.
 const NEWEST_BACKUP: &[u8] = b"i/newest_backup";
 /// The number of most recent jobs that are retained as history after they finish.
 const KEPT: usize = 50;
@@ -53,7 +53,7 @@ pub struct Backups {
 /// The operation that a job performs.
 pub enum BackupOperation {
     Backup(BackupSpec),
-    /// Restores the tables of the backup that the id mapping covers.
+    /// Restores those tables of the backup to which `ids` assigns new table ids.
     Restore {
         manifest: Manifest,
         ids: TableIdMapping,
@@ -85,8 +85,8 @@ struct BackupJobRecord {
     cancelled: bool,
     /// The rate limit per node. 0 means unlimited.
     bytes_per_second: u64,
-    /// For a restore, the id of one restored table. It is cleared when the session reports that it has added
-    /// the tables to a schema.
+    /// For a restore, the id of one restored table, which is used to check whether the tables were added to a
+    /// schema. It is cleared when the submitting session reports that they were.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     awaited: Option<TableId>,
 }
@@ -248,8 +248,8 @@ impl Backups {
         let task = match watched.await {
             Ok(task) => task,
             Err(ilmenite_task::Error::Cancelled) => {
-                // The nodes notice the flag and delete their partial output in the background, so there is no
-                // need to wait.
+                // Set the job's cancellation flag and return without waiting. The nodes notice the flag and
+                // delete their partial output in the background.
                 self.take_back(id).await?;
                 return Err(Error::Cancelled);
             }
@@ -280,7 +280,8 @@ impl Backups {
                     connection: job.value.connection,
                     done: match status.task.state {
                         TaskState::Succeed => 1.0,
-                        // Add one for the last step, which has not been planned yet.
+                        // Add one to the number of planned subtasks, to account for the task's last step,
+                        // which has not been planned yet.
                         _ => done / f64::from(planned + 1),
                     },
                     task: status.task,
@@ -418,8 +419,8 @@ pub(crate) struct SubtaskThrottle<'a> {
     backups: &'a Backups,
     task: TaskId,
     cancel: &'a CancellationToken,
-    /// For a restore, a table that must still be private to the submitting session. Otherwise the subtask is
-    /// cancelled.
+    /// For a restore, one of the tables being restored. Until the restore completes, it is a temporary table
+    /// of the submitting session. If it no longer is, the subtask is cancelled.
     needs: Option<TableId>,
     limiter: ByteRateLimiter,
     looked_at: Option<Instant>,
@@ -477,7 +478,8 @@ impl<'a> SubtaskThrottle<'a> {
 /// a job paused for lack of space would never be resumed, and a cancelled job must not be retried.
 pub(crate) fn failed(error: Error) -> TaskError {
     let class = match error.class() {
-        // This node is shutting down or has lost its claim on the subtask, so another node takes over.
+        // A cancelled storage request means that this node is shutting down or no longer owns the subtask.
+        // Keep the error class, so that another node takes over.
         ErrorClass::Cancelled if matches!(error, Error::Storage(_)) => ErrorClass::Cancelled,
         ErrorClass::Resource | ErrorClass::Cancelled => ErrorClass::Permanent,
         class => class,

@@ -33,8 +33,8 @@ pub struct Manifest {
     /// The timestamp at which all tables were read.
     pub snapshot: Timestamp,
     pub databases: Vec<DatabaseBackup>,
-    /// The runs that hold all keys of the tables, with no prefix stripped. They are sorted and do not
-    /// overlap.
+    /// The sorted data files (runs) that hold all keys of the tables. They store complete keys, including the
+    /// table prefix. The runs are in key order and do not overlap.
     pub runs: Vec<RunMeta>,
     /// Accounts, global variables and plan bindings, if the backup was asked to include them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -146,7 +146,8 @@ impl Manifest {
         cancel: &CancellationToken,
     ) -> Result<()> {
         let path = path_of(self.snapshot, follows);
-        // An earlier attempt of this subtask may already have written the same manifest.
+        // An existing manifest is not necessarily a conflict, because an earlier attempt of this subtask may
+        // have written the same manifest.
         if Manifest::is_taken(storage, self.snapshot, follows, cancel).await? {
             let is_own = Manifest::read_object(storage, &path, cancel)
                 .await

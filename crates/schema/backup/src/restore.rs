@@ -43,8 +43,8 @@ pub(crate) struct RestoreMeta {
     /// The snapshot timestamp that identifies the backup among those at the source.
     #[serde(default)]
     snapshot: Option<Timestamp>,
-    /// The backup's runs, set if only one node can read the source. The task may be planned on another node,
-    /// which cannot read the manifest.
+    /// The backup's data files (runs), copied from the manifest if only one node can read the backup's
+    /// location. The task may be planned on another node, which cannot read the manifest.
     #[serde(default)]
     runs: Option<Vec<RunMeta>>,
     /// Whether to verify the restored data by reading it back from the store.
@@ -67,8 +67,8 @@ impl<'a> RunEntries<'a> {
     ) -> Result<Self> {
         let runs = std::slice::from_ref(run);
         let options = MergeOptions {
-            // Exceed the budget if necessary: a row is read whole, and every row that was backed up must be
-            // restorable.
+            // Exceed the memory budget if necessary, because a row is read whole and every row that was
+            // backed up must be restorable.
             budget_bytes: (budget_bytes as usize / 2).max(least_merge_bytes(runs)),
             batch_bytes: BATCH_BYTES,
             duplicates: DuplicatePolicy::Allow,
@@ -191,16 +191,20 @@ impl RestoreKind {
     }
 }
 
-/// Splits a run's entries into sections, one per table's rows or index, and ingests each section separately.
+/// Ingests the entries of one backup file (run). It splits them into sections, each holding one table's rows
+/// or one index's entries, and ingests each section separately.
 struct RunIngester<'a> {
     backups: &'a Backups,
     meta: &'a RestoreMeta,
     run: &'a RunMeta,
-    /// The ingest state of the current section. `None` if the section's table is not being restored.
+    /// The ingest in progress for the current table's rows or index. `None` if that table is not being
+    /// restored.
     open: Option<SectionIngest<'a>>,
-    /// The key prefix of the current section in the run, with the old table id.
+    /// The key prefix of the table rows or index that is currently being read from the backup, with the table
+    /// id used in the backup.
     prefix: Vec<u8>,
-    /// The ingested key ranges that no other run overlaps, each with the digest to verify it against.
+    /// The ingested key ranges that no other file of the backup overlaps, each with the digest that its
+    /// contents in the store must match.
     written: Vec<(KeyRange, EntryDigest)>,
 }
 
@@ -241,7 +245,8 @@ impl<'a> RunIngester<'a> {
         self.flush().await
     }
 
-    /// Opens the section whose first key in this run is `key`.
+    /// Starts ingesting the table rows or index to which `key` belongs. `key` is the first such key in this
+    /// backup file.
     async fn begin(&mut self, key: &[u8]) -> Result<()> {
         let strange = || {
             Error::Damaged(format!(
@@ -266,8 +271,8 @@ impl<'a> RunIngester<'a> {
             .iter()
             .find(|of| of.table == old && Some(of.index) == index);
         let prefix = moved(&self.prefix);
-        // Limit the ingest range to this run's keys, because other runs may hold earlier or later keys of the
-        // same section.
+        // Limit the ingest range to the keys of this backup file, because other files may hold earlier or
+        // later keys of the same table or index.
         let end = match self.run.max_key.starts_with(&self.prefix) && global.is_none() {
             true => moved(&after_key(&self.run.max_key)),
             false => prefix_next(&prefix),
@@ -278,7 +283,8 @@ impl<'a> RunIngester<'a> {
             prefix.clone()
         };
         let store = self.backups.store();
-        // The table cannot be read until it is published, which happens after all of these ingest timestamps.
+        // Each ingest may use its own timestamp, because the restored table cannot be read until it is added
+        // to the schema, which happens after all ingests.
         let ts = store.ingest_timestamp().await?;
         let range = KeyRange::new(start, end);
         let ingest = store.ingest(range.clone(), ts).await?;
@@ -329,8 +335,8 @@ impl TaskKind for RestoreKind {
         &["restore"]
     }
 
-    /// A restore that is bound to one node fails with that node, because the submitting session ran there
-    /// too.
+    /// A restore from one node's local directory fails when that node is gone, because the session that
+    /// submitted the restore ran on that node too.
     fn ends_with_its_node(&self) -> bool {
         true
     }

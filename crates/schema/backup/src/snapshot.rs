@@ -14,7 +14,8 @@ use crate::scope::{BackupScope, key_ranges, overlap};
 /// The bounds on the bytes that one subtask reads. A smaller subtask would produce needlessly small objects,
 /// and a larger one would take too long to retry.
 const PIECE_BYTES: std::ops::RangeInclusive<u64> = 64 << 20..=1 << 30;
-/// The number of subtasks to plan per slot, so that no slot is idle for long near the end of the step.
+/// The number of subtasks to plan for each slot (a subtask that the cluster can run concurrently), so that no
+/// slot is idle for long near the end of the step.
 const PIECES_OF_SLOT: u64 = 4;
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -60,7 +61,7 @@ pub(crate) async fn hold(
         Some(_) => Error::Refused(format!(
             "snapshot {ts} has been garbage collected; choose a later snapshot"
         )),
-        // This error is retried, and the next attempt takes a newer timestamp.
+        // No snapshot was requested, so return a retryable error. The next attempt takes a newer timestamp.
         None => ilmenite_store::Error::SnapshotTooOld { ts, safe_point }.into(),
     })
 }
@@ -71,7 +72,7 @@ pub(crate) async fn ranges(store: &StoreRef, scope: &BackupScope, ts: Timestamp)
     Ok(key_ranges(databases.iter().flat_map(|(_, tables)| tables)))
 }
 
-/// Returns the timestamp that the task's GC hold protects.
+/// Returns the snapshot timestamp that the task has protected from garbage collection.
 pub(crate) async fn held(store: &StoreRef, task: TaskId) -> Result<Timestamp> {
     let holds = store.gc_holds().await?;
     let hold = holds.into_iter().find(|hold| hold.id == hold_id(task));
@@ -105,7 +106,8 @@ pub(crate) async fn regions(store: &StoreRef, ranges: &[KeyRange]) -> Result<Vec
     Ok(wanted.map(piece).collect())
 }
 
-/// Returns the number of bytes that each subtask should read, given the total size and the number of slots.
+/// Returns the number of bytes that each subtask should read, given the total size and the number of subtasks
+/// that can run concurrently.
 pub(crate) fn piece_bytes(all_bytes: u64, slots: u32) -> u64 {
     (all_bytes / (u64::from(slots.max(1)) * PIECES_OF_SLOT)).clamp(*PIECE_BYTES.start(), *PIECE_BYTES.end())
 }

@@ -25,7 +25,8 @@ use crate::{Catalog, SchemaId, SchemaView, SequenceInfo, TableId, TableInfo};
 
 /// The default number of ids reserved in one batch, when the column's type has plenty left.
 pub(crate) const AUTO_ID_BATCH: u64 = 4000;
-/// A default batch is at most `1 / PART_OF_LEFT` of the remaining ids.
+/// A node reserves at most `1 / PART_OF_LEFT` of a counter's remaining ids in one batch, unless the table
+/// specifies a batch size.
 const PART_OF_LEFT: u64 = 4096;
 /// The maximum number of attempts for one allocation. An attempt is repeated if the table moved to another
 /// database or concurrent requests took the ids first.
@@ -38,7 +39,8 @@ pub(crate) enum Counter {
     AutoIncrement,
     /// Row handles of a table that has no clustered primary key.
     RowId,
-    /// The ordinals of a sequence's values. The field is the sequence's counter id.
+    /// The ordinals of a sequence's values (1 for its first value, and so on). The field is the id of the
+    /// sequence's counter.
     Sequence(i64),
 }
 
@@ -175,7 +177,8 @@ impl AutoId {
     }
 }
 
-/// An allocator together with the catalog it belongs to.
+/// The id allocator for one counter of a table, together with the catalog through which it reserves ids in
+/// the store.
 pub(crate) struct AutoIds<'a> {
     catalog: &'a Catalog,
     ids: Arc<AutoId>,
@@ -254,7 +257,8 @@ impl AutoIds<'_> {
             }
             batch.end = end;
         }
-        // Near the counter's limit, every attempt may have reserved too few ids for this request.
+        // All attempts failed. Report exhaustion, because near the counter's limit every attempt may have
+        // reserved too few ids for this request.
         Err(Error::Exhausted)
     }
 
@@ -278,8 +282,9 @@ impl AutoIds<'_> {
             return Ok(());
         }
         let _turn = self.ids.turn.lock().await;
-        // Explicit ids below the store's counter reserve no batch. Without the check of `reached`, each such
-        // row would query the store.
+        // Skip the store if the node has no cached batch and the store's counter is known to have `reached`
+        // the explicit id. Such an id reserves no batch, so every row with such an id would otherwise query
+        // the store.
         let holds_none = || {
             let batch = self.ids.batch.lock();
             batch.next > batch.end
@@ -297,7 +302,8 @@ impl AutoIds<'_> {
             .await?;
         let mut batch = self.ids.batch.lock();
         *batch = if before == end {
-            // The store's counter is already past `at_least`, so the next batch will be too.
+            // Cache no ids. The store's counter is already at or past the explicit id `at_least`, so the next
+            // batch will start after that id.
             NONE
         } else {
             IdBatch {
@@ -308,8 +314,8 @@ impl AutoIds<'_> {
         Ok(())
     }
 
-    /// Advances the cached batch past `at_least`. Returns whether that is enough, so that the store needs no
-    /// update.
+    /// Advances the cached batch of ids past `at_least`. Returns whether the batch guarantees that later ids
+    /// are greater, so that the counter in the store needs no update.
     fn rebase_in_batch(&self, at_least: u64) -> bool {
         let mut batch = self.ids.batch.lock();
         if batch.next > batch.end {

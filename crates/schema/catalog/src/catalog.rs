@@ -105,7 +105,8 @@ pub struct Catalog {
     pub(crate) local: Arc<LocalNodeState>,
     pub(crate) owner: Ownership,
     pub(crate) auto_ids: AutoIdTable,
-    /// The blockers of each schema version wait in progress, by job id.
+    /// The transactions and nodes that block each DDL job's wait for all nodes to use a new schema version,
+    /// by job id.
     pub(crate) blockers: Mutex<BTreeMap<i64, Vec<Blocker>>>,
     pub(crate) asked: Mutex<SyncRequests>,
     /// Whether the current loss of the lease has already been logged.
@@ -119,7 +120,8 @@ pub struct Catalog {
     settings_changed: watch::Sender<u64>,
     /// The lock that serializes loading of schema versions.
     turn: tokio::sync::Mutex<()>,
-    /// Whether the last attempt to load the newest schema version failed. See `renew`.
+    /// Whether the last attempt to load the newest schema version failed. If so, a node in a multi-node
+    /// cluster must load that version before it can renew its lease (see `renew`).
     pub(crate) is_behind: AtomicBool,
     /// The next time to retry loading unreadable table definitions.
     reread_at: Mutex<Instant>,
@@ -240,8 +242,8 @@ impl Catalog {
             }
             let mut watch: Option<PinReleaseWatch<'_>> = None;
             loop {
-                // Subscribe before the round, so that a transaction that ends just after the round's check is
-                // not missed.
+                // Subscribe to metadata lock releases before running `round`, so that a transaction that ends
+                // just after `round` has checked the locks is not missed.
                 let gone = watch.is_some().then(|| local.pins.gone());
                 let Some(catalog) = weak.upgrade() else { return };
                 let pause = round(&catalog).await;
@@ -496,13 +498,15 @@ impl Catalog {
             }
         };
         let next = Arc::new(next);
-        // Discard stale id batches before publishing the version. A writer on the new version must not get
-        // cached ids that the schema change has assigned to other rows.
+        // Discard stale cached batches of auto-increment and row ids before making the new schema version
+        // visible. A writer on the new version must not get cached ids that the schema change has assigned to
+        // other rows.
         match rebased {
             Some(rebased) => self.auto_ids.retain(&next, &rebased),
             None => self.auto_ids.clear(),
         }
-        // Publish the version before any check for metadata locks on older versions. See `mdl`.
+        // Make the new schema version visible to transactions before checking for metadata locks on older
+        // versions, so that no such lock can be taken after the check. See `mdl`.
         self.local.view.store(next.clone());
         METRICS.schema_version.set(version);
         METRICS.refresh_seconds.observe(began.elapsed().as_secs_f64());

@@ -23,11 +23,11 @@ use crate::keys;
 /// concurrently. A step must therefore use transactions and leave already upgraded rows unchanged.
 pub(crate) type Upgrade = for<'a> fn(&'a StoreRef) -> BoxFuture<'a, Result<()>>;
 
-/// The upgrade steps in order. The first converts format 1, written by release 0.1.0, to format 2.
+/// The steps that upgrade the metadata format, in order. The first converts format 1 to format 2.
 pub(crate) const UPGRADES: &[Upgrade] = &[collation_weights::keep, locks::gather, exclude_older_nodes];
 
-/// Format 4 changes no row. It adds job steps and retained columns, which a node of format 3 would misread or
-/// discard.
+/// Upgrades format 3 to 4 without changing any row. The new number only keeps older nodes out, because format
+/// 4 adds DDL job steps and dropped columns retained for undo, which they would misread or discard.
 fn exclude_older_nodes(_: &StoreRef) -> BoxFuture<'_, Result<()>> {
     Box::pin(async { Ok(()) })
 }

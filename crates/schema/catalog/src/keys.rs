@@ -39,9 +39,9 @@ pub(crate) fn call(node: &str, call: &str) -> Bytes {
     format!("{CALLS}{node}/{call}").into()
 }
 
-/// Returns the key of one of the DDL owner's schema version waits. Keys use a few reusable slots rather than
-/// job ids, because every node scans them for each schema version and would otherwise have to skip a
-/// tombstone for every past job.
+/// Returns the key of a row in which the DDL owner asks all nodes to confirm a schema version. Keys use a few
+/// reusable slot numbers rather than job ids, because every node scans them for each schema version and would
+/// otherwise have to skip a tombstone for every past job.
 pub(crate) fn wait(slot: usize) -> Bytes {
     format!("{WAITS}{slot}").into()
 }
@@ -50,7 +50,8 @@ pub(crate) fn waits() -> KeyRange {
     KeyRange::prefix(WAITS.as_bytes())
 }
 
-/// Returns the key of a node's report on a job's schema version wait.
+/// Returns the key of the row in which a node confirms the schema version that a DDL job waits for, or lists
+/// the transactions that block it.
 pub(crate) fn report(job_id: i64, node: &str) -> Bytes {
     format!("{REPORTS}{job_id}/{node}").into()
 }

@@ -22,7 +22,8 @@ pub enum LockMode {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LockHolder {
-    /// A DDL job, which keeps new users out of the table while it waits for the current ones to finish.
+    /// A DDL job, which blocks new transactions from using the table while it waits for those already using
+    /// it to finish.
     Job(i64),
     /// A connection that ran LOCK TABLES or FLUSH TABLES WITH READ LOCK.
     Session(SessionId),
@@ -54,8 +55,9 @@ pub struct TableLock {
     pub mode: LockMode,
     /// The lock's holders. A read lock may have several, and a write lock has one.
     pub holders: Vec<LockHolder>,
-    /// Whether the holder has already relied on the table having no writers. The lock then admits no writer,
-    /// not even to avoid a deadlock.
+    /// Whether the lock's holder has already acted on the assumption that the table has no writers. Until
+    /// then, a transaction that the holder is waiting for may still write to the table, to avoid a deadlock.
+    /// Afterwards none may.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub writers_gone: bool,
 }
@@ -83,9 +85,10 @@ impl TableLock {
     }
 }
 
-/// Checks table locks for a new use of `table`, and returns the schema version to record for that use. This
-/// is the newest version, unless a pending lock lets the transaction through at an older one (see `before`).
-/// Returns `Locked` or `Deadlocked` if a lock blocks the use.
+/// Checks whether table locks allow a transaction to start using `table`, and returns the schema version to
+/// record in its metadata lock. This is normally the newest version. It is an older one if a lock's holder is
+/// already waiting for the transaction, which is then admitted to avoid a deadlock (see `before`). Returns
+/// `Locked` or `Deadlocked` if a lock blocks the use.
 pub(crate) fn admitted(
     session: &SessionId,
     holding: &HeldPins,
@@ -112,9 +115,9 @@ fn of_table(view: &SchemaView, table: TableId) -> impl Iterator<Item = &TableLoc
     [view.lock(table), view.lock(ALL_TABLES)].into_iter().flatten()
 }
 
-/// Decides whether a pending lock lets a transaction through to avoid a deadlock. This applies if the lock's
-/// holder already waits for the transaction because of another table that it locks. Returns the oldest schema
-/// version at which the transaction pinned such a table, or `None` if the transaction must wait.
+/// Decides whether a transaction may use a locked table, to avoid a deadlock. It may if the lock's holder is
+/// already waiting for it to release another table that the holder has locked. Returns the oldest schema
+/// version at which the transaction started using such a table, or `None` if the transaction must wait.
 fn before(lock: &TableLock, holding: &HeldPins, view: &SchemaView) -> Option<SchemaVersion> {
     let same_holder = |other: &TableLock| other.holders.iter().any(|h| lock.holders.contains(h));
     let waited_for = |pin: &&Pin| {
@@ -128,8 +131,8 @@ fn before(lock: &TableLock, holding: &HeldPins, view: &SchemaView) -> Option<Sch
         .min()
 }
 
-/// Returns whether `pin` blocks a wait for `tables` to reach `version`. If the tables are read-locked, only
-/// writers block the wait.
+/// Returns whether the metadata lock `pin` blocks a DDL job that waits for all transactions to use `tables`
+/// at schema version `version` or later. If the tables are read-locked, only writers block the job.
 pub(crate) fn is_in_the_way(
     pin: &Pin,
     view: &SchemaView,

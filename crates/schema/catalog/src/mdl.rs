@@ -25,16 +25,16 @@ use crate::{SchemaView, SessionId, TableId, TableRef};
 /// The delay between attempts to resolve a transaction whose commit outcome is unknown.
 const LINGER_PAUSE: Duration = Duration::from_millis(100);
 
-/// The result of `TransactionPins::pin`.
+/// The result of taking a metadata lock on a table with `TransactionPins::pin`.
 #[derive(Debug, Clone)]
 pub enum PinOutcome {
-    /// The table is pinned. Use this definition until the transaction ends.
+    /// The metadata lock was taken. Use this table definition until the transaction ends.
     As(TableRef),
-    /// The table was changed or dropped after the caller's schema snapshot, and was not pinned. Resolve its
-    /// name again in the newest snapshot.
+    /// The table was changed or dropped after the caller's schema snapshot, so no metadata lock was taken.
+    /// Resolve its name again in the newest snapshot.
     Changed,
-    /// A table lock blocks the requested access, so the table was not pinned for it. Retry with the next
-    /// schema version.
+    /// A table lock blocks the requested access, so no metadata lock was taken for that access. Retry with
+    /// the next schema version.
     Locked,
     /// A table lock blocks the requested access, and the lock's holder is waiting for this transaction. One
     /// of the two must abort.
@@ -79,8 +79,9 @@ impl TransactionPins {
         {
             return PinOutcome::As(holding.pins[at].table.clone());
         }
-        // Read the incarnation before the schema snapshot. If the node rejoins in between, the snapshot is
-        // then newer than the incarnation, which is safe.
+        // Read the lease incarnation, which increases when the node rejoins the cluster, before the schema
+        // snapshot. In the opposite order, a rejoin in between would make an outdated snapshot appear valid
+        // under the new lease.
         let incarnation = self.local.lease.incarnation();
         let newest = self.local.view.load();
         if let Some(at) = known {
@@ -120,13 +121,13 @@ impl TransactionPins {
         &self.session
     }
 
-    /// Returns whether the transaction has pinned any table.
+    /// Returns whether the transaction holds a metadata lock on any table.
     pub fn any(&self) -> bool {
         !self.cell.holding.lock().pins.is_empty()
     }
 
-    /// Returns whether the node may have been considered dead since the transaction's first pin. If so, the
-    /// schema may have changed without waiting for the transaction, which must not commit.
+    /// Returns whether the node may have been considered dead since the transaction took its first metadata
+    /// lock. If so, the schema may have changed without waiting for the transaction, which must not commit.
     pub fn lease_was_lost(&self) -> bool {
         let holding = self.cell.holding.lock();
         self.outlived(&holding)
@@ -136,15 +137,15 @@ impl TransactionPins {
         !holding.pins.is_empty() && holding.incarnation != self.local.lease.incarnation()
     }
 
-    /// Returns the definition of `table` that the transaction pinned, if any.
+    /// Returns the definition of `table` on which the transaction holds a metadata lock, if any.
     pub fn pinned(&self, table: TableId) -> Option<TableRef> {
         let holding = self.cell.holding.lock();
         let pin = holding.pins.iter().find(|pin| pin.table.id == table);
         pin.map(|pin| pin.table.clone())
     }
 
-    /// Returns the pinned table that stores rows under the id `physical`, which is the table's own id or a
-    /// partition's id.
+    /// Among the tables on which the transaction holds metadata locks, returns the one that stores rows under
+    /// the id `physical`, which is the table's own id or a partition's id.
     pub fn table_of(&self, physical: TableId) -> Option<TableRef> {
         let holding = self.cell.holding.lock();
         let mut tables = holding.pins.iter().map(|pin| &pin.table);
@@ -153,19 +154,21 @@ impl TransactionPins {
             .cloned()
     }
 
-    /// Returns the pinned tables for which `wanted` holds.
+    /// Returns the tables on which the transaction holds metadata locks and for which `wanted` returns true.
     pub fn tables(&self, wanted: impl Fn(&TableRef) -> bool) -> Vec<TableRef> {
         let holding = self.cell.holding.lock();
         let tables = holding.pins.iter().map(|pin| &pin.table);
         tables.filter(|table| wanted(table)).cloned().collect()
     }
 
-    /// Returns a handle that follows renewals of the node's current lease. Take it before `commit_options`,
-    /// which checks that this is the lease under which the tables were pinned.
+    /// Returns a callback that yields the expiry of the node's current lease, including later renewals. Call
+    /// this method before `commit_options`, which checks that the transaction took its metadata locks under
+    /// the same lease.
     pub fn lease_end(&self) -> LeaseEnd {
         let (local, incarnation) = (self.local.clone(), self.local.lease.incarnation());
         LeaseEnd(Arc::new(move || {
-            // The end is read first, because afterwards it could belong to a later incarnation.
+            // Read the lease expiry before checking that the node has not rejoined the cluster. An expiry
+            // read after the check could belong to the new lease of a node that rejoined in between.
             let end = local.lease.end();
             (local.lease.incarnation() == incarnation).then_some(end)
         }))
@@ -175,7 +178,8 @@ impl TransactionPins {
     /// the node's lease has expired. Fails with `LeaseLost` if the transaction must roll back.
     pub fn commit_options(&self) -> Result<CommitOptions> {
         let holding = self.cell.holding.lock();
-        // Read the lease expiry before the check, because afterwards it could belong to a later incarnation.
+        // Read the lease expiry before checking that the transaction's lease is still valid. An expiry read
+        // after the check could belong to the new lease of a node that rejoined in between.
         let options = self.local.lease.commit_options();
         if !self.local.lease.is_live() || self.outlived(&holding) {
             return Err(Error::LeaseLost);

@@ -119,9 +119,9 @@ impl SchemaDiff {
     }
 }
 
-/// Returns the keys that show which system initialized a store. The first is Ilmenite's bootstrap key. If it
-/// is absent, either of the others means that TiDB has at least begun to bootstrap. Ilmenite also writes the
-/// third key, the schema version.
+/// Returns three keys that show which system initialized a store: Ilmenite's bootstrap key, TiDB's bootstrap
+/// key, and the schema version key, which both systems write. If the first is absent, either of the others
+/// means that TiDB has at least begun to bootstrap.
 pub(crate) fn owner_marks() -> [Bytes; 3] {
     let [tidb, version] = [TIDB_BOOTSTRAP, SCHEMA_VERSION].map(|name| Bytes::from(string_key(name)));
     [Bytes::from_static(crate::keys::BOOTSTRAP), tidb, version]
@@ -247,8 +247,8 @@ impl<'a> MetaReader<'a> {
         field_prefix: &[u8],
         decode: impl Fn(&[u8], &[u8]) -> Result<T>,
     ) -> Result<Vec<T>> {
-        // Field names are encoded in groups of eight bytes, so a prefix of up to eight bytes is also a prefix
-        // of the encoded field.
+        // A prefix scan works here because hash field names are encoded in groups of eight bytes, so a name
+        // prefix of up to eight bytes is also a prefix of the encoded name.
         let range = KeyRange::prefix(&[&hash_prefix(name), field_prefix].concat());
         let mut scan = match self.source {
             Source::Snapshot(store, ts) => store.scan(range, ts, ScanOptions::default())?,
@@ -304,7 +304,8 @@ impl<'a> MetaReader<'a> {
     /// Returns the table's last reserved AUTO_INCREMENT value and last reserved row id.
     pub async fn counters(&self, schema: SchemaId, table: TableId) -> Result<(u64, u64)> {
         let auto_id = self.get(&auto_id_key(schema, table)).await?;
-        // Tables written by older versions have one counter for both.
+        // A table written by an older version has no row id counter, because it uses one counter for both
+        // AUTO_INCREMENT values and row ids.
         let row_id = self
             .get(&row_id_key(schema, table))
             .await?
@@ -488,8 +489,8 @@ impl<'a> Meta<'a> {
         Ok(())
     }
 
-    /// Deletes a temporary table's ownership record. Fails with `NotFound` if the table is gone or being
-    /// deleted.
+    /// Deletes the record of which session owns a temporary table. Fails with `NotFound` if the table is gone
+    /// or being deleted.
     pub(crate) async fn take_private(&mut self, table: TableId) -> Result<()> {
         let key = crate::keys::private(table);
         let noted: Option<crate::TemporaryTableRecord> = self.read().row(&key).await?;

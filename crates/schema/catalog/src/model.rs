@@ -205,7 +205,8 @@ pub struct ColumnInfo {
 }
 
 impl ColumnInfo {
-    /// Returns the id that identifies the column across rewrites, each of which gives it a new `id`.
+    /// Returns the column's original id, which stays the same when a type change rewrites the column under a
+    /// new `id`.
     pub fn lineage(&self) -> ColumnId {
         self.first_id.unwrap_or(self.id)
     }
@@ -281,8 +282,8 @@ pub struct IndexInfo {
     /// index.
     #[serde(rename = "ilmenite_readable_since", default)]
     pub readable_since: u64,
-    /// The id of the job that is building the index. While it is set, DML records its writes to a unique
-    /// index under this id.
+    /// The id of the job that is building the index. While it is set on a unique index, DML records the index
+    /// keys that it writes, so that the job can check them for duplicates.
     #[serde(
         rename = "ilmenite_building_job",
         default,
@@ -367,8 +368,8 @@ pub struct TableInfo {
     /// with version 1. The value remains set after the clustered key is dropped: see `has_common_row_ids`.
     #[serde(default)]
     pub common_handle_version: u16,
-    /// Whether some row ids are values of a dropped primary key, so that row ids cannot serve as generated
-    /// ids.
+    /// Whether some row ids are values of a dropped clustered primary key. The row ids must then not become
+    /// the values of a new AUTO_INCREMENT primary key without being renumbered.
     #[serde(
         rename = "ilmenite_keyed_row_ids",
         default,

@@ -93,7 +93,8 @@ pub struct NodeInfo {
     pub local_id: String,
     /// The number of subtasks that the node can run concurrently.
     pub slots: u32,
-    /// Whether the node's version supports sorting the key ranges of a shuffle.
+    /// Whether the node's software version can receive index entries from other nodes and sort them in memory
+    /// during an index build.
     #[serde(default)]
     pub shuffles: bool,
     /// The node's start time, in milliseconds since the Unix epoch according to the store's clock.
@@ -136,9 +137,10 @@ pub struct NodeHealth {
 pub struct NodeThrottling {
     /// The p99 statement latency in microseconds, or 0 if there are almost no statements.
     pub p99_micros: u64,
-    /// The share of time that builds may use, in thousandths, or 0 if no share is reported.
+    /// The share of time for which throttled index builds may run, in thousandths, or 0 if no share is
+    /// reported.
     pub share: u32,
-    /// Whether builds are running with a share that is high enough to affect statement latency.
+    /// Whether index builds are running, and get enough time to affect statement latency.
     #[serde(default)]
     pub hinders: bool,
     /// The baseline p99 latency without any builds, in microseconds, if it exceeds the target. Otherwise 0.
@@ -305,11 +307,11 @@ impl Catalog {
         }
     }
 
-    /// Joins or rejoins the cluster by writing the node's row and loading the schemas.
+    /// Joins or rejoins the cluster by writing the node's registry row and loading the schemas.
     ///
-    /// Transactions that began earlier can no longer commit, with one exception: this node has stayed the DDL
-    /// owner, which always waits for its own transactions, and the schema has not changed since the lease
-    /// expired.
+    /// Transactions that began earlier can no longer commit, unless this node has stayed the DDL owner and
+    /// the schema has not changed since the lease expired. That case is safe because the owner always waits
+    /// for its own transactions.
     pub(crate) async fn join(&self) -> Result<()> {
         self.failpoint("catalog::renew::before")?;
         if self.is_behind.load(Ordering::Relaxed) {
@@ -351,18 +353,19 @@ impl Catalog {
                 self.owner.set(None);
                 return Err(Error::NotOwner);
             }
-            // No other node depends on the row. Starting without it lets the user read a full store and free
-            // up space.
+            // A single node may start without its registry row, because no other node depends on the row. The
+            // user can then read a store whose disk is full and free up space.
             Err(e @ StoreError::DiskFull(_)) if self.config.alone => {
                 tracing::warn!(error = %e, "cannot register this node because the disk is full; starting anyway");
             }
             Err(e) => return Err(e.into()),
         }
-        // Any schema change from now on sees the row and waits for this node. Earlier changes are loaded
-        // here.
+        // Load the schemas after writing the node's registry row. Any later schema change sees the row and
+        // waits for this node, and earlier changes are loaded here.
         let version = self.refreshed().await?.version();
-        // Other software on the same store, such as TiDB, may change schemas without being the DDL owner. If
-        // the version at lease expiry is no longer readable, assume that it has changed.
+        // Check whether the schema changed while the lease was expired, even if this node stayed the DDL
+        // owner, because other software on the same store, such as TiDB, may change schemas. If the schema
+        // version at lease expiry is no longer readable, assume that it has changed.
         let at_its_end = MetaReader::at(&self.store, self.lease_end().min(now));
         if term.is_none()
             || !at_its_end
@@ -395,7 +398,8 @@ impl Catalog {
         let end = txn.start_ts().plus(self.config.lease);
         txn.put(key, encode(&self.node_row(end))?, Check::Unchanged)?;
         let options = CommitOptions {
-            // The renewal must not commit after other nodes may have considered this node dead.
+            // The lease renewal must commit before the current lease expires, because other nodes may
+            // consider this node dead after that.
             max_commit_ts: Some(self.lease_end()),
             durability: Durability::Relaxed,
         };

@@ -83,7 +83,7 @@ impl Catalog {
         for key in asked.values() {
             change.put(key.clone(), encode(&row)?);
         }
-        // The change has no preconditions, so it cannot conflict.
+        // Ignore the commit's outcome, because a write without preconditions cannot conflict.
         let _ = self.commit_relaxed(change).await?;
         self.wake_others(Topic::Calls);
 
@@ -93,7 +93,8 @@ impl Catalog {
         let mut pause = LOOK;
         while !open.is_empty() && began.elapsed() < patience {
             tokio::time::sleep(pause).await;
-            // This backoff adds at most a quarter to the response time.
+            // Sleep for a quarter of the time elapsed so far, so that polling adds at most 25 % to the
+            // response time.
             pause = (began.elapsed() / 4).clamp(LOOK, LOOK_MAX);
             let ts = self.store.timestamp().await?;
             for (node, key) in open.clone() {
@@ -104,8 +105,8 @@ impl Catalog {
                 }
             }
             if !open.is_empty() && began.elapsed() >= if_overdue {
-                // A healthy node renews after a third of its lease, so a node with less than half left is
-                // overdue.
+                // Stop waiting for nodes that are late in renewing their lease. A healthy node renews after a
+                // third of its lease, so a node with less than half left is late.
                 let ahead = ts.plus(self.config.lease / 2);
                 let known = nodes_at(&self.store, ts).await?;
                 open.retain(|id, _| known.iter().any(|node| node.id == *id && node.is_live_at(ahead)));
@@ -133,7 +134,8 @@ impl Catalog {
             };
             let mut change = ConditionalWrite::default();
             change.replace(&call, &answered)?;
-            // The commit may be refused because the caller has timed out and deleted the request.
+            // Ignore a refused write of the response, which means that the caller has timed out and deleted
+            // its request.
             let _ = self.commit_relaxed(change).await?;
         }
         Ok(())

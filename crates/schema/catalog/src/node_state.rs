@@ -42,8 +42,8 @@ impl LocalNodeState {
 #[derive(Debug)]
 pub(crate) struct Lease {
     clock: Arc<dyn Clock>,
-    /// See `CatalogConfig::alone`. The node's row still records a finite lease, for the next process that
-    /// opens the store.
+    /// Whether this is the store's only node, so that its lease never expires (see `CatalogConfig::alone`).
+    /// The node's registry row still records a finite lease, for the next process that opens the store.
     alone: bool,
     /// The lease expiry in nanoseconds on `clock`, or 0 if the node has no lease.
     live_until: AtomicU64,
@@ -85,7 +85,8 @@ impl Lease {
         self.incarnation.load(Ordering::SeqCst)
     }
 
-    /// Starts a new incarnation, which prevents transactions that began earlier from committing.
+    /// Increments the lease's incarnation counter after other nodes may have considered this node dead.
+    /// Transactions that began earlier can then no longer commit.
     pub(crate) fn next_incarnation(&self) {
         self.incarnation.fetch_add(1, Ordering::SeqCst);
     }

@@ -34,7 +34,8 @@ pub struct OwnerTerm {
 }
 
 impl OwnerTerm {
-    /// Returns a commit precondition that holds exactly as long as this term lasts.
+    /// Returns a commit precondition that holds exactly as long as this node's current term as DDL owner
+    /// lasts.
     pub fn guard(&self) -> Precondition {
         Precondition {
             key: Bytes::from_static(keys::OWNER),
@@ -46,15 +47,17 @@ impl OwnerTerm {
 /// This node's local record of whether it is the DDL owner.
 pub(crate) struct Ownership {
     terms: Mutex<OwnerTermState>,
-    /// The notifier that fires when the announced term changes.
+    /// The notifier that fires when this node starts or stops acting as the DDL owner, or begins a new term
+    /// as owner.
     changed: Notifier,
 }
 
 #[derive(Default)]
 struct OwnerTermState {
-    /// The term that this node believes it holds, even while its lease is expired.
+    /// The term as DDL owner that this node believes it holds, even while its lease is expired.
     held: Option<OwnerTerm>,
-    /// The term reported to the rest of the node. It equals `held`, but is `None` while the lease is expired.
+    /// The term as DDL owner that is reported to the node's other components. It equals `held`, but is `None`
+    /// while the lease is expired.
     announced: Option<OwnerTerm>,
 }
 
@@ -87,12 +90,13 @@ impl Ownership {
         });
     }
 
-    /// Reports the held term again after the node has rejoined.
+    /// Resumes reporting this node's term as DDL owner, if it holds one, after the node has rejoined the
+    /// cluster.
     pub(crate) fn announce(&self) {
         self.change(|terms| terms.announced = terms.held.clone());
     }
 
-    /// Stops reporting the held term because the node has lost its lease.
+    /// Stops reporting this node as the DDL owner, because the node has lost its lease.
     pub(crate) fn silence(&self) {
         self.change(|terms| terms.announced = None);
     }
@@ -141,14 +145,15 @@ impl Catalog {
                     row: row.raw.clone(),
                 };
                 if self.owner.held().as_ref() != Some(&term) {
-                    // This node's election committed without the node learning the outcome.
+                    // The store names this node as the DDL owner, so an earlier election attempt committed
+                    // without the node learning the outcome. Adopt that term.
                     self.asked.lock().of_others();
                     self.owner.set(Some(term));
                 }
                 return Ok(());
             }
-            // Another node is or was the owner, so discard any term that this node believed it held, along
-            // with that term's waits.
+            // Another node is or was the DDL owner. Discard any term that this node believed it held, and
+            // forget the schema version waits that it started in that term.
             self.owner.set(None);
             self.asked.lock().forget();
             let node: Option<StoredMetadataRow<NodeInfo>> =
@@ -160,7 +165,8 @@ impl Catalog {
         self.begin_term(row.map(|row| row.value)).await
     }
 
-    /// Begins a new term for this node, provided that the owner row still equals `before`.
+    /// Makes this node the DDL owner for a new term, provided that the owner row in the store still equals
+    /// `before`.
     async fn begin_term(&self, before: Option<OwnerInfo>) -> Result<()> {
         self.failpoint("catalog::campaign::before")?;
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
@@ -187,7 +193,8 @@ impl Catalog {
         };
         METRICS.owner_terms.inc();
         tracing::info!(node = %self.local.node_id, epoch = info.epoch, "this node is now the DDL owner");
-        // Schema version waits from earlier terms are obsolete, so delete their rows.
+        // Earlier DDL owners may have left rows that ask nodes to confirm a schema version. Those requests
+        // are obsolete, so delete them.
         self.asked.lock().of_others();
         if let Err(e) = self.clear_questions(&term).await {
             tracing::warn!(error = %e, "failed to delete the schema sync requests of earlier DDL owners; will retry later");
@@ -196,7 +203,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Ends this node's term, so that another node can take over immediately.
+    /// Resigns as the DDL owner, so that another node can take over immediately.
     pub(crate) async fn resign(&self) -> Result<()> {
         let Some(term) = self.owner.held() else {
             return Ok(());

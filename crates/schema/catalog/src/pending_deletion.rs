@@ -14,7 +14,8 @@ use ilmenite_store::{CommitOptions, KeyRange, ScanOptions, StoreRef, Timestamp};
 use serde::{Deserialize, Serialize};
 
 const PREFIX: &[u8] = b"i/doomed/";
-/// The id prefix of the GC holds that delay range deletion.
+/// The id prefix of the garbage collection holds that backups and exports set. These holds also delay the
+/// deletion of dropped key ranges.
 pub const HOLD_PREFIX: &str = "backup/";
 /// The maximum number of records deleted in one transaction.
 const AT_ONCE: usize = 1000;
@@ -56,8 +57,8 @@ async fn all(store: &StoreRef) -> Result<Vec<StoredMetadataRow<PendingDeletion>>
     rows::scan(store, KeyRange::prefix(PREFIX), ScanOptions::default()).await
 }
 
-/// Returns the ranges that tables may have used at `ts` and that may already be deleted. Call this function
-/// after setting a GC hold on `ts`.
+/// Returns the key ranges that tables may have used at `ts` and that may already be deleted. Call this
+/// function after protecting `ts` from garbage collection.
 pub async fn since(store: &StoreRef, ts: Timestamp) -> Result<Vec<KeyRange>, RowError> {
     let all = all(store).await?.into_iter().map(|stored| stored.value);
     Ok(all

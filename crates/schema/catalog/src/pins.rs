@@ -41,7 +41,7 @@ pub struct Blocker {
 pub(crate) struct Pin {
     pub table: TableRef,
     pub version: SchemaVersion,
-    /// The schema version at which the transaction first pinned the table for writing.
+    /// The schema version at which the transaction first took a metadata lock on the table for writing.
     pub written: Option<SchemaVersion>,
 }
 
@@ -53,7 +53,8 @@ pub(crate) struct HeldPins {
     /// The time at which the first metadata lock was taken.
     pub since: Option<Instant>,
     pub pins: Vec<Pin>,
-    /// The node's lease incarnation when the first metadata lock was taken.
+    /// The node's lease incarnation when the first metadata lock was taken. The incarnation increases
+    /// whenever other nodes may have considered this node dead.
     pub incarnation: u64,
 }
 
@@ -91,7 +92,7 @@ pub struct OpenTransaction {
 #[derive(Debug, Clone)]
 pub struct UsedTable {
     pub table: TableRef,
-    /// Whether the transaction has pinned the table for writing. It may not have written yet.
+    /// Whether the transaction holds a metadata lock on the table for writing. It may not have written yet.
     pub written: bool,
 }
 
@@ -221,7 +222,8 @@ impl PinTable {
     /// Returns a future that completes when any transaction releases its locks after this call. Call it while
     /// holding a `watch` guard and before checking the holders, so that no release in between is missed.
     pub(crate) fn gone(&self) -> impl Future<Output = ()> + '_ {
-        // `notify_waiters` reaches the future from its creation, even before its first poll.
+        // The future need not be polled first, because `notify_waiters` wakes every `Notified` future that
+        // exists at the time of the call.
         self.gone.notified()
     }
 

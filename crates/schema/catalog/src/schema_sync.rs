@@ -24,14 +24,15 @@ use crate::pins::PinHolder;
 use crate::wake::Topic;
 use crate::{Blocker, Catalog, SchemaVersion, TableId, keys};
 
-/// The interval at which the DDL owner polls for other nodes' reports.
+/// The interval at which the DDL owner checks whether other nodes have confirmed a schema version.
 const ANSWER_INTERVAL: Duration = Duration::from_millis(20);
-/// The polling interval while only local transactions block the wait. It can be long because those
-/// transactions wake the waiter when they end.
+/// The polling interval while only this node's transactions block a wait for a schema version. It can be long
+/// because those transactions wake the waiter when they end.
 const OWN_INTERVAL: Duration = Duration::from_secs(1);
-/// The number of consecutive transient store errors that a wait tolerates.
+/// The number of consecutive transient store errors that the DDL owner tolerates while it waits for nodes to
+/// load a schema version.
 const MAX_ERRORS: u32 = 20;
-/// The maximum number of blockers that one node reports.
+/// The maximum number of blocking transactions that one node reports to the DDL owner.
 const MAX_BLOCKERS: usize = 256;
 /// The maximum length of a blocker's reported statement, in characters.
 const MAX_STATEMENT: usize = 1024;
@@ -48,8 +49,8 @@ fn same(a: &[Blocker], b: &[Blocker]) -> bool {
 /// A sync request: the schema version and tables that the DDL owner is waiting for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct WaitRow {
-    /// The waiting job. It is 0 in rows left over from metadata format 2, which no job waits for and the next
-    /// owner deletes.
+    /// The id of the DDL job that waits for the schema version. It is 0 in rows left over from metadata
+    /// format 2. No job waits for those rows, and the next DDL owner deletes them.
     #[serde(default)]
     job_id: i64,
     owner: String,
@@ -58,7 +59,7 @@ struct WaitRow {
     table_ids: Vec<TableId>,
 }
 
-/// A node's report in response to a sync request.
+/// A node's reply to the DDL owner's request to confirm a schema version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct ReportRow {
     version: SchemaVersion,
@@ -67,7 +68,8 @@ struct ReportRow {
     blockers: Vec<Blocker>,
 }
 
-/// A sync request from the DDL owner, with the blockers that this node last reported for it.
+/// The DDL owner's request to confirm a schema version, with the blocking transactions that this node last
+/// reported in reply.
 struct SentSyncReport {
     question: Bytes,
     blockers: Vec<Blocker>,
@@ -80,7 +82,8 @@ pub(crate) struct SchemaFollowerState {
     incarnation: u64,
 }
 
-/// A guard for a schema version wait in progress. The job's blockers are listed until the guard is dropped.
+/// A guard for a DDL job's wait for all nodes to use a schema version. The transactions and nodes that block
+/// the job are listed until the guard is dropped.
 struct SyncWaitGuard<'a> {
     catalog: &'a Catalog,
     job_id: i64,
@@ -93,24 +96,28 @@ impl Drop for SyncWaitGuard<'_> {
     }
 }
 
-/// The sync requests that this node, as DDL owner, may have in the store.
+/// The requests to confirm a schema version (sync requests) that this node has written as DDL owner and that
+/// may still be in the store.
 #[derive(Default)]
 pub(crate) struct SyncRequests {
     jobs: BTreeMap<i64, SyncRequestSlot>,
-    /// Whether requests from earlier owner terms may also be in the store.
+    /// Whether the store may also contain sync requests, which ask nodes to confirm a schema version, from
+    /// earlier DDL owners or terms.
     of_others: bool,
 }
 
 #[derive(Clone, Copy)]
 struct SyncRequestSlot {
-    /// The request's key slot. No other job uses the slot until the request is deleted.
+    /// The number in the sync request's key, `i/mdl/<slot>`. No other job uses the number until the request
+    /// is deleted.
     slot: usize,
-    /// Whether the job is still waiting for reports.
+    /// Whether the job is still waiting for nodes to confirm the schema version.
     waits: bool,
 }
 
 impl SyncRequests {
-    /// Marks the job as waiting, and returns the key slot for its sync request.
+    /// Marks the job as waiting for nodes to confirm a schema version, and returns the slot number for the
+    /// key of its request, `i/mdl/<slot>`.
     fn ask(&mut self, job_id: i64) -> usize {
         let mut free = 0;
         while self.jobs.values().any(|question| question.slot == free) {
@@ -127,7 +134,8 @@ impl SyncRequests {
         }
     }
 
-    /// Forgets all requests after another node has become the owner. The new owner deletes their rows.
+    /// Forgets this node's requests to confirm schema versions, after another node has become the DDL owner.
+    /// The new owner deletes their rows.
     pub(crate) fn forget(&mut self) {
         *self = SyncRequests::default();
     }
@@ -249,8 +257,8 @@ impl Catalog {
         };
         let mut change = ConditionalWrite::guarded(term.guard());
         change.put(keys::report(job_id, &self.local.node_id), encode(&report)?);
-        // Write the report only while the request exists, because reports are cleaned up together with their
-        // request.
+        // Write the list of blocking transactions only while the job's sync request is in the store. The list
+        // is deleted together with the request, so a later write would never be cleaned up.
         change.require(Precondition {
             key: keys::wait(slot),
             value: Some(self.question(job_id, version, table_ids, &term)?),
@@ -322,7 +330,8 @@ impl Catalog {
         if !self.is_live() {
             return Err(Error::LeaseLost);
         }
-        // A node that joins after this timestamp loads the new version before it serves anything.
+        // Wait only for the nodes registered at this timestamp. A node that joins later loads the new schema
+        // version before it serves any statement.
         let ts = self.store.timestamp().await?;
         let mut others = nodes_at(&self.store, ts).await?;
         others.retain(|node| node.id != self.local.node_id && node.is_live_at(ts));
@@ -428,7 +437,8 @@ impl Catalog {
             (asked.of_others, over)
         };
         if of_others {
-            // This may also delete a current request, but its waiter writes the request again.
+            // Delete all requests to confirm a schema version. This may include one that a job is still
+            // waiting on, but that job writes its request again.
             self.forget(keys::waits(), term).await?;
             self.forget(keys::all_reports(), term).await?;
             self.asked.lock().of_others = false;
@@ -445,9 +455,11 @@ impl Catalog {
     }
 
     async fn forget_wait(&self, job_id: i64, slot: usize, term: &OwnerTerm) -> Result<()> {
-        // Delete the request first. No report can be written without it, so the cleanup misses none.
+        // Delete the sync request before the nodes' replies to it. No reply can be written once the request
+        // is gone, so the cleanup misses none.
         let question: Option<StoredMetadataRow<WaitRow>> = rows::read(&self.store, keys::wait(slot)).await?;
-        // A concurrent cleanup may have deleted the request, and another job may now use the slot.
+        // Check that the sync request still belongs to this job. A concurrent cleanup may have deleted it,
+        // and another job may have reused its key.
         if let Some(question) = question.filter(|question| question.value.job_id == job_id) {
             let mut change = ConditionalWrite::guarded(term.guard());
             change.remove(&question);
@@ -485,15 +497,16 @@ impl Catalog {
         let mut waits: Vec<StoredMetadataRow<WaitRow>> =
             rows::scan_at(&self.store, keys::waits(), ts, ScanOptions::default()).await?;
         waits.retain(|wait| wait.value.owner != self.local.node_id);
-        // An older request for the same job may remain in another slot, from an earlier owner or a delayed
-        // commit. The newest request takes precedence.
+        // The store may hold several sync requests for the same job under different keys, left by an earlier
+        // DDL owner or a delayed commit. The newest request takes precedence.
         waits.sort_by_key(|wait| (wait.value.epoch, wait.value.version));
         let questions: BTreeMap<i64, StoredMetadataRow<WaitRow>> =
             waits.into_iter().map(|wait| (wait.value.job_id, wait)).collect();
         follower
             .answered
             .retain(|job_id, _| questions.contains_key(job_id));
-        // Refresh after reading the requests, so that the schema snapshot is at least as new as all of them.
+        // Reload the schema after reading the DDL owner's requests, so that the snapshot is at least as new
+        // as every requested version.
         let view = self.refreshed().await?;
         let mut open = false;
         for (job_id, question) in questions {
@@ -508,8 +521,8 @@ impl Catalog {
             let blockers = self.blockers_of(holders);
             open |= !blockers.is_empty();
             let known = follower.answered.get(&job_id);
-            // Check that the report still exists, because it may have been deleted along with an earlier,
-            // identical request.
+            // Skip an unchanged reply to the DDL owner only if the reply is still in the store, because it
+            // may have been deleted along with an earlier, identical request.
             if known.is_some_and(|a| a.question == question.raw && same(&a.blockers, &blockers))
                 && self
                     .store
@@ -535,7 +548,8 @@ impl Catalog {
         Ok(open)
     }
 
-    /// Writes this node's report. Returns `false` if the sync request has since been deleted or replaced.
+    /// Writes this node's reply to the DDL owner's request to confirm a schema version. Returns `false` if
+    /// the request has since been deleted or replaced.
     async fn answer(&self, question: &StoredMetadataRow<WaitRow>, report: &ReportRow) -> Result<bool> {
         let job_id = question.value.job_id;
         let mut change = ConditionalWrite::default();

@@ -109,8 +109,9 @@ impl Catalog {
                         None => txn.delete(of.key(&name), Check::None)?,
                     }
                 }
-                // The start timestamp is unique across nodes, and other nodes poll only this key. If two
-                // updates run concurrently, the later one conflicts here, retries and sees the earlier one.
+                // Use the transaction's start timestamp, which is unique across nodes, as the new settings
+                // version. Other nodes poll only this key to detect changes. If two updates run concurrently,
+                // the later one conflicts here, retries and sees the earlier one.
                 txn.put(keys::SETTINGS, txn.start_ts().to_string(), Check::Unchanged)?;
                 Ok::<_, Error>(true)
             })

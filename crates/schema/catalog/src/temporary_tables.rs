@@ -94,7 +94,8 @@ async fn note(txn: &mut Transaction, session: SessionId, count: i64) -> Result<T
     Ok(first)
 }
 
-/// Marks a temporary table as being deleted. Returns whether the table has an ownership record.
+/// Marks a temporary table as being deleted. Returns whether the record of which session owns the table still
+/// exists.
 async fn condemn(txn: &mut Transaction, table: TableId) -> Result<bool> {
     let key = keys::private(table);
     let Some(stored) = txn.get(&key).await? else {

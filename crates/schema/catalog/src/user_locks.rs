@@ -13,8 +13,8 @@ use crate::{Catalog, SessionId, keys};
 pub struct UserLock {
     pub name: String,
     pub session: SessionId,
-    /// A number that is different for each acquisition on the node, so that a late release of an earlier
-    /// acquisition does not remove this one.
+    /// A number that is different each time the node acquires a lock, so that a delayed release of an earlier
+    /// acquisition does not release the current one.
     pub ticket: u64,
 }
 

@@ -253,7 +253,8 @@ impl SchemaView {
         let Some(entry) = self.schemas.remove(&id) else {
             return;
         };
-        // The name may belong to a newer schema by now.
+        // Remove the name only if it still refers to this database, because a newer database may have taken
+        // it.
         if self.names.get(&*entry.info.name.lower) == Some(&id) {
             self.names.remove(&*entry.info.name.lower);
         }

@@ -24,9 +24,9 @@ const SAFETY_NET: Duration = Duration::from_millis(500);
 pub enum Topic {
     /// A node joined, left or changed its address.
     Nodes = 1,
-    /// A new schema version, a sync request from the DDL owner, or a changed setting.
+    /// A new schema version, a request from the DDL owner to confirm a schema version, or a changed setting.
     Schema = 2,
-    /// A node's report in response to the DDL owner's sync request.
+    /// A node's reply to the DDL owner's request to confirm a schema version.
     Answers = 4,
     /// A change to DDL jobs.
     Jobs = 8,
@@ -72,8 +72,8 @@ pub(crate) struct WakeupState {
     pub look_at_mailbox_now: Arc<Notify>,
     /// Whether the next lease renewal publishes changed information about this node.
     renewal_shows: AtomicBool,
-    /// Whether such a change has been published, so that peers must be woken after the next refresh of the
-    /// peer list.
+    /// Whether changed information about this node has been written to the node registry, so that other nodes
+    /// must be woken after the next refresh of the peer list.
     announce: AtomicBool,
     answers: Notifier,
     jobs: Notifier,
@@ -90,7 +90,8 @@ impl WakeupState {
 
     pub(crate) fn notifier(&self, topic: Topic) -> Notifier {
         match topic {
-            // These topics wake background tasks through their own signals.
+            // These topics need no notifier, because each wakes its background task through a dedicated
+            // signal.
             Topic::Nodes | Topic::Schema | Topic::Calls => Notifier::default(),
             Topic::Answers => self.answers.clone(),
             Topic::Jobs => self.jobs.clone(),
@@ -112,8 +113,8 @@ impl WakeupState {
         self.renewal_shows.store(true, Ordering::Release);
     }
 
-    /// Records that the node's row was written, and schedules a wakeup for peers if the row contained an
-    /// announced change.
+    /// Records that the node's registry row was written. If `announce_soon` marked the row as changed,
+    /// schedules a wakeup for the other nodes.
     pub(crate) fn shown(&self) {
         if self.renewal_shows.swap(false, Ordering::AcqRel) {
             self.announce.store(true, Ordering::Release);
@@ -254,7 +255,7 @@ mod tests {
         }
         let merged = Topic::Tasks as u8 | Topic::Schema as u8;
         assert_eq!(*transport.calls.lock(), [Topic::Jobs as u8, merged]);
-        // A later wakeup is delivered too.
+        // A wakeup sent after the earlier calls have finished is also delivered.
         notify(&peer, &transport, Topic::Nodes);
         while peer.pending.load(Ordering::SeqCst) != 0 {
             tokio::task::yield_now().await;

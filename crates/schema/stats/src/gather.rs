@@ -17,10 +17,11 @@ use tokio_util::sync::CancellationToken;
 use crate::partial::{PartialStatistics, SLACK};
 use crate::{StatisticsDetail, TableStatistics};
 
-/// The most memory that collecting one table's statistics can make use of.
+/// The memory, in bytes, that is enough to collect one table's statistics with a full-size sample.
 pub const SAMPLE_BYTES: u64 = 64 << 20;
-/// The minimum memory for each piece, however many pieces there are. With less, random variation in one piece
-/// would limit the size of the merged sample.
+/// The minimum memory for sampling one piece of a table, however many pieces the scan is split into. With
+/// less, a piece that happens to have more rows would have to lower its sampling rate, which would shrink the
+/// merged sample.
 const LEAST_PIECE_BYTES: u64 = 2 << 20;
 
 /// A request to collect statistics for one table.
@@ -133,10 +134,10 @@ impl StatisticsCollector {
         })
     }
 
-    /// Returns the memory budget for one of `pieces` pieces.
+    /// Returns the memory budget for scanning one piece of a table whose scan is split into `pieces` pieces.
     ///
-    /// A piece's sample takes half of its budget. During a merge, the sample exists twice (serialized and
-    /// deserialized) alongside the merged result, which takes half of `memory_bytes`.
+    /// A piece's row sample takes half of its budget. While it is merged, the sample exists twice (serialized
+    /// and deserialized) alongside the merged result, which takes half of `memory_bytes`.
     pub fn piece_memory_bytes(&self, pieces: u32) -> u64 {
         let share = SLACK as u64 * self.memory_bytes / u64::from(pieces.max(1));
         share.max(LEAST_PIECE_BYTES).min(self.memory_bytes / 2)
@@ -163,7 +164,7 @@ impl StatisticsCollector {
         Ok(part.pack())
     }
 
-    /// Returns an empty accumulator into which all pieces are merged.
+    /// Returns an empty accumulator into which the partial statistics of all pieces of the table are merged.
     pub fn sum(&self) -> Result<PartialStatistics> {
         self.part(1, self.memory_bytes)
     }

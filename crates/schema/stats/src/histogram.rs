@@ -90,9 +90,9 @@ impl ColumnSample<'_> {
         (count as f64 * self.rows as f64 / self.sample.len().max(1) as f64).round() as u64
     }
 
-    /// Returns the minimum count at which a value becomes a frequent value, or `None` if no value qualifies.
-    /// If there are at most `most` distinct values, all qualify. Otherwise only those well above the average
-    /// count do.
+    /// Returns the minimum number of occurrences in the sample for a value to enter the TopN list, or `None`
+    /// if no value qualifies. If there are at most `most` distinct values, all qualify. Otherwise only those
+    /// well above the average count do.
     fn least_frequent(&self, runs: &[ValueCount<'_>], most: usize) -> Option<usize> {
         if runs.len() <= most {
             return Some(1);
@@ -103,7 +103,8 @@ impl ColumnSample<'_> {
         counts.retain(|count| *count >= enough.max(usual * 2));
         counts.sort_unstable_by_key(|count| Reverse(*count));
         match counts.get(most) {
-            // Exclude all values that tie at the cutoff, because including them would exceed the limit.
+            // Exclude all values whose count ties at the cutoff, because including them would put more than
+            // `most` values in the TopN list.
             Some(next) => counts[..most].iter().rfind(|count| *count > next).copied(),
             None => counts.last().copied(),
         }
@@ -196,7 +197,7 @@ mod tests {
             buckets,
             [(b'a', b'b', 2, 2), (b'd', b'e', 2, 2), (b'f', b'g', 2, 2)]
         );
-        // The most common values tie and exceed the limit, so none becomes a frequent value.
+        // Three values tie as the most common, but the TopN list holds only two, so none of them is included.
         let (frequent, _) = shaped(b"aaabbbcccdefghijklmnopqrst", 26, 20, detail(2, 3));
         assert!(frequent.is_empty(), "{frequent:?}");
     }

@@ -169,8 +169,9 @@ impl TableStatistics {
         if self.stored_rows == 0 {
             return stored;
         }
-        // If the store's count was below the true row count at collection time, it may only have been
-        // lagging. Do not treat its catching up as growth.
+        // Scale the row count by the growth of the store's key estimate, but not beyond the larger of the
+        // current estimate and the collected row count. An estimate that was too low at collection time may
+        // only have been lagging, and its catching up is not growth.
         let rows = self.rows as f64;
         (rows * stored / self.stored_rows as f64).min(stored.max(rows))
     }

@@ -27,12 +27,14 @@ const KEPT_ROWS: usize = 512;
 const KEPT_BYTES: usize = 256 << 10;
 /// The maximum encoded size of one table's statistics.
 const MAX_BYTES: usize = 1 << 20;
-/// The factor by which a piece's sample capacity exceeds its even share. Pieces are at best similar in bytes,
-/// and their row counts can differ.
+/// The factor by which the row sample of one piece of a table may exceed an even share of the whole sample.
+/// Pieces are at best similar in bytes, and their row counts can differ.
 pub(crate) const SLACK: usize = 2;
-/// The minimum sample capacity of each piece, in rows, because pieces can differ greatly in size.
+/// The minimum sample capacity, in rows, for each piece into which a table scan is split, because pieces can
+/// differ greatly in size.
 const LEAST_SAMPLES: usize = 10_000;
-/// The number of sort comparisons between yields to other threads. This many take some tens of microseconds.
+/// The number of comparisons after which a sort yields the CPU to other threads. That many comparisons take
+/// some tens of microseconds.
 const COMPARED_AT_ONCE: u64 = 1 << 10;
 /// The hash that represents NULL.
 const NULL_HASH: u64 = 1;
@@ -61,7 +63,8 @@ struct IndexAccumulator {
     id: IndexId,
     /// The positions of the index's columns among the analyzed columns.
     columns: Vec<usize>,
-    /// One sketch for the first two columns, one for the first three, and so on.
+    /// The HyperLogLog sketches for the index's column prefixes: one for the first two columns, one for the
+    /// first three, and so on.
     distinct: Vec<HllSketch>,
 }
 
@@ -72,7 +75,7 @@ struct SerializedPartialStatistics {
     rows: u64,
     #[prost(message, repeated, tag = "2")]
     columns: Vec<PackedColumn>,
-    /// The sketches of all indexes, concatenated in index order.
+    /// The distinct-count sketches for the column prefixes of all indexes, concatenated in index order.
     #[prost(bytes = "vec", repeated, tag = "3")]
     together: Vec<Vec<u8>>,
     #[prost(message, optional, tag = "4")]
@@ -180,8 +183,8 @@ impl PartialStatistics {
             let place = |part: &ilmenite_catalog::IndexColumn| {
                 gathered.iter().position(|column| column.offset == part.offset)
             };
-            // Stop at the first column without statistics, such as an array. Later index columns are not
-            // counted.
+            // Count distinct values only for the index prefixes that end before the first column without
+            // statistics, such as an array.
             let columns: Vec<usize> = index.columns.iter().map_while(place).collect();
             let together = columns.len().saturating_sub(1);
             indexes.push(IndexAccumulator {
@@ -198,7 +201,8 @@ impl PartialStatistics {
             rows: 0,
             columns,
             indexes,
-            // The other half of the memory is for serializing the sample or merging another one into it.
+            // Give the row sample half of the memory. The other half is for serializing the sample or merging
+            // another one into it.
             sample: Sample::new(samples, memory_bytes as usize / 2).at_rate(detail.sample_rate),
             kept: Sample::new(KEPT_ROWS, KEPT_BYTES),
         })

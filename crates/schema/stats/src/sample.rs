@@ -5,7 +5,7 @@ use prost::Message;
 /// A sample of rows. Membership depends only on a hash of the row's key, so a table yields the same sample
 /// however the scan is split or ordered.
 pub(crate) struct Sample {
-    /// The hash threshold. Rows with a greater hash are excluded.
+    /// The sampling threshold. A row is excluded from the sample if the hash of its key is greater.
     most: u64,
     rows: Vec<SampledRow>,
     bytes: usize,
@@ -195,7 +195,7 @@ mod tests {
         );
     }
 
-    /// The byte limit must hold however wide the rows are.
+    /// A sample must stay within its size limit in bytes, however wide the rows are.
     #[test]
     fn a_sample_is_bounded_in_bytes_as_well() {
         let sample = drawn(0..10_000, usize::MAX, 20_000);

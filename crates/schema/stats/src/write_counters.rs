@@ -168,7 +168,7 @@ mod tests {
         assert_eq!(written.part_since_tried(), 0.0);
         written.rows = 9_000;
         assert_eq!(written.part_since_tried(), 0.8);
-        // The staleness shown to users ignores the failed attempt.
+        // A failed attempt to collect statistics does not reset the staleness that is shown to users.
         assert_eq!(written.part_since_analyzed(), f64::INFINITY);
     }
 }

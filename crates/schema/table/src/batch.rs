@@ -6,7 +6,8 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 
-/// The location, in the arena, of one key-value pair of a row: its record or one of its index entries.
+/// The location, in the write batch's shared byte buffer, of one key-value pair of a row: its record or one
+/// of its index entries.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct BatchEntry {
     pub present: bool,
@@ -28,7 +29,8 @@ pub(super) struct MultiValuedEntryPair {
     pub new: BatchEntry,
 }
 
-/// A batch under construction. Every row takes the same number of slots in `entries` (the writer's `stride`).
+/// A batch of encoded rows and index entries under construction. Every row takes the same number of elements
+/// in `entries` (see `TableWriter::stride`).
 #[derive(Default)]
 pub(super) struct EncodedBatchBuilder {
     data: Vec<u8>,
@@ -75,7 +77,8 @@ impl EncodedBatchBuilder {
         }
     }
 
-    /// Copies a key and value into the arena and returns their location, without adding it to `entries`.
+    /// Copies a key and value into the batch's byte buffer and returns their location, without adding it to
+    /// `entries`.
     pub(crate) fn entry(&mut self, key: &[u8], value: &[u8], distinct: bool) -> BatchEntry {
         let start = self.data.len() as u32;
         self.data.extend_from_slice(key);
@@ -91,13 +94,15 @@ impl EncodedBatchBuilder {
         }
     }
 
-    /// Returns the size of the arena in bytes. The caller must limit it, because offsets are 32 bits wide.
+    /// Returns the size of the batch's byte buffer. The caller must limit it, because offsets into the buffer
+    /// are 32 bits wide.
     pub(crate) fn bytes(&self) -> usize {
         self.data.len()
     }
 
     pub(crate) fn freeze(mut self) -> EncodedRowBatch {
-        // Release excess capacity, because a transaction may hold on to the arena for a long time.
+        // Release the buffer's excess capacity, because a transaction may keep slices of the buffer for a
+        // long time.
         if self.data.capacity() - self.data.len() > self.data.len() / 8 {
             self.data.shrink_to_fit();
         }

@@ -16,7 +16,8 @@ use crate::change::RowId;
 use crate::error::{Error, Result};
 use crate::generated_columns::{array_of, cell_type};
 
-/// The layout of opaque common handles, which remain after a table's clustered key is dropped.
+/// The row handle layout of a table whose clustered primary key was a common handle and has been dropped. The
+/// handles remain as opaque byte strings that encode no columns.
 const COMMON_ROW_IDS: HandleLayout = HandleLayout::Common { columns: Vec::new() };
 
 /// Returns the kind of handle that identifies the table's rows, and the columns that it encodes.
@@ -107,8 +108,8 @@ pub fn index_layout(table: &TableInfo, index: &IndexInfo) -> Result<IndexLayout>
             descending: part.descending,
         });
     }
-    // An index that is built while the clustered key is being dropped treats handles as opaque, so that it
-    // stays valid afterwards.
+    // An index that is built while the clustered primary key is being dropped treats row handles as opaque
+    // bytes rather than as primary key values, so that its entries stay valid after the drop.
     let outlasts_key = table.is_common_handle && index.value_version > 1;
     Ok(IndexLayout {
         table_id: table.id,
@@ -152,8 +153,8 @@ struct StoredColumn {
 enum StoredValueSource {
     /// The value at this position in the row being written.
     Position(usize),
-    /// The previous version of the row, because the column is dropped but retained for undo. An inserted row
-    /// gets this encoded value, or NULL.
+    /// The value is copied from the previous version of the row, because the column is dropped but retained
+    /// for undo. An inserted row gets the encoded value in this variant, or NULL.
     Kept(Option<Bytes>),
 }
 
@@ -201,8 +202,8 @@ impl TableCodec {
             }
         }
         for RetainedColumn { column, .. } in &table.kept_columns {
-            // While a retained column is being dropped or restored, it is also in `columns` and was handled
-            // above.
+            // A column that is retained for undo is also in the table's `columns` while it is being dropped
+            // or restored. Skip it in that case, so that it is not stored twice.
             if table.column_by_id(column.id).is_none() {
                 columns.push(StoredColumn::new(
                     column,

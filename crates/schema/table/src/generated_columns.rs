@@ -73,7 +73,8 @@ impl CompiledGeneratedColumn {
 
     fn value(&self, row: &[Datum], context: &EvalContext) -> Result<Datum> {
         let (from, to) = (self.value.field_type(), &self.field_type);
-        // Preserve an existing zero date, even if the current SQL mode would not allow writing one.
+        // When a column's type is changed, preserve an existing zero date, even if the current SQL mode would
+        // not allow writing one.
         let is_zero = |at: &usize| matches!(&row[*at], Datum::Time(time) if time.is_zero());
         if self.is_copy && self.reads.iter().any(is_zero) {
             if to.is_time() {
@@ -92,8 +93,8 @@ impl CompiledGeneratedColumn {
             return elements.pack(&value, context.row_number());
         }
         let value = match value {
-            // An assignment would keep only the year. Convert the date to a number instead, so that it fails
-            // as out of range.
+            // When a date column is changed to YEAR, an ordinary assignment would silently keep only the
+            // year. Convert the date to a number instead, so that the conversion fails as out of range.
             Datum::Time(time) if self.is_copy && to.tp == TypeCode::Year => Datum::Int(time.to_number()),
             Datum::Duration(time) if self.is_copy && to.tp == TypeCode::Year => Datum::Int(time.to_number()),
             other => other,
@@ -148,11 +149,11 @@ fn is_computed(column: &ColumnInfo) -> bool {
     column.is_generated() && !(column.generated.stored && column.state == SchemaState::Public)
 }
 
-/// Returns whether the column is being added and requires a scan of all existing rows before it becomes
-/// public.
+/// Returns whether a generated column that is being added requires a scan of all existing rows before it
+/// becomes public.
 ///
-/// That is the case for a stored column, which must be backfilled. It is also the case for the replacement of
-/// a virtual column, whose indexes are rebuilt and whose values must all fit the new type.
+/// A stored column does, because it must be backfilled. So does a column that replaces a virtual column in a
+/// type change, because its indexes are rebuilt and its values must all fit the new type.
 pub fn is_looked_at(table: &TableInfo, column: &ColumnInfo) -> bool {
     let is_copy = || {
         let first = table.column(&column.name.lower);
@@ -243,8 +244,9 @@ impl RowExpressions {
             .store(number, std::sync::atomic::Ordering::Relaxed);
         for column in &self.columns {
             row[column.position] = match column.is_copy {
-                // Always convert strictly for a column whose type is changing. The row shows the original
-                // value until the switchover, so a lenient conversion would silently lose data later.
+                // Always convert strictly for a column whose type is changing. Queries see the unconverted
+                // value until the type change completes, so the data loss from a lenient conversion would go
+                // unnoticed when the row is written.
                 true => column.value(row, &crate::type_change::strict(number))?,
                 false => column.value(row, of_tables)?,
             };

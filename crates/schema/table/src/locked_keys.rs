@@ -69,11 +69,13 @@ async fn write_rows(txn: &mut Transaction, table: &TableInfo) -> Result<()> {
     txn.keep_in_memory();
     let mut extension = RowExtender::of_new_columns(table)?;
     for (key, row) in locked {
-        // A missing row was deleted or never existed, so no ingested version of it should be visible.
+        // Skip a locked key that has no row. The row was deleted or never existed, so there is no backfilled
+        // version to protect.
         let Some(row) = row else { continue };
         match extension.extended(&row, decode_record_handle(&key)?) {
             Ok(row) => txn.put(key, row.into_owned(), Check::None)?,
-            // The backfill job fails on this row too, so it ingests nothing that needs protecting.
+            // The new columns cannot be computed for this row. The backfill job fails on it too, so there is
+            // no backfilled version to protect.
             Err(error) if error.class() == ErrorClass::User => {}
             Err(error) => return Err(error),
         }
@@ -93,8 +95,9 @@ async fn write_entries(txn: &mut Transaction, table: &TableInfo, index: &IndexIn
             txn.put(key, entry, Check::None)?;
             continue;
         }
-        // Record a note with an empty handle, which matches no row. It counts as a second candidate for the
-        // key, which forces the job to reconcile the key.
+        // Record a concurrent write to this key (a note) with an empty handle, which matches no row. The
+        // index build then sees a second row competing for the key and rechecks it, which restores any
+        // backfilled entry that the delete marker hides.
         let (mut note, no_row) = (Vec::new(), HandleRef::Common(&[]));
         let partition = index.is_global().then_some(table.id);
         append_note((table.id, index.id), &key, partition, no_row, &mut note);

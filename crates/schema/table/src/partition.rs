@@ -337,7 +337,8 @@ impl Partitioner {
         if !one.less_than.iter().any(|value| value == "MAXVALUE") {
             return Ok(end);
         }
-        // The bound must sort after every key that starts with the values before MAXVALUE.
+        // For a range bound that contains MAXVALUE, return a key that sorts after every key that starts with
+        // the values before MAXVALUE.
         Ok(match end.is_empty() {
             true => vec![AFTER_ALL],
             false => prefix_next(&end),

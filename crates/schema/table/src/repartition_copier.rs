@@ -20,8 +20,8 @@ pub struct RepartitionCopier {
     places: Option<StoredRowPartitioner>,
     whole: TableId,
     row_ids: Option<RowIdRenumbering>,
-    /// The ids of the partitions that are unchanged, sorted. Their rows are not copied, but still need
-    /// entries in the new global indexes.
+    /// The ids of the partitions that the repartitioning leaves unchanged, sorted. Their rows are not copied,
+    /// but still need entries in the new global indexes.
     kept: Vec<TableId>,
     extension: RowExtender,
     /// The encoder for each index, and whether the index is global.
@@ -180,8 +180,8 @@ pub fn ranges_only_in(one: &TableInfo, other: &TableInfo) -> Vec<KeyRange> {
         true => vec![range(record_range(one.id))],
         false => whole_tables(ids),
     };
-    // List these indexes individually, because the other definition may also have keys under the table's own
-    // id.
+    // List the key range of each index that is stored under the table's own id. The id's whole range cannot
+    // be used, because the other table definition may also have keys in it.
     let own = |index: &&IndexInfo| in_one_piece || index.is_global();
     let indexes = one.indexes.iter().filter(own);
     ranges.extend(indexes.map(|index| range(index_range(one.id, index.id))));

@@ -1,8 +1,8 @@
-//! Keeps index reads consistent for rows that a transaction wrote after another transaction had modified them
-//! since its snapshot.
+//! Keeps a transaction's index reads consistent when it writes a row that another transaction modified after
+//! its snapshot was taken.
 //!
-//! The transaction must see its own version of those rows and the snapshot's version of all other rows,
-//! through every index.
+//! Through every index, the transaction must see its own version of those rows and the snapshot's version of
+//! all other rows.
 
 use std::collections::BTreeMap;
 
@@ -51,8 +51,8 @@ pub async fn correct_snapshot(
         for rows in rows.chunks(BATCH_ROWS) {
             let then = txn.store().batch_get(rows, ts).await?;
             let own = txn.batch_get_at(rows, ts).await?;
-            // The index entries that must differ from the snapshot, each with its row's position in the
-            // batch.
+            // Collect the index entries that differ between the snapshot's version of each row and the
+            // transaction's own version, each with its row's position in the batch.
             let mut wanted = Vec::new();
             for (at, row) in rows.iter().enumerate() {
                 let mut then = indexes.entries(row, then[at].as_ref())?;
@@ -63,14 +63,15 @@ pub async fn correct_snapshot(
                 }
                 wanted.extend(then.into_iter().map(|(key, old)| (at, (key, None), Some(old))));
             }
-            // Drop corrections that the transaction's own writes already provide. That is all of them if no
-            // other transaction modified the row.
+            // Skip the index entries that the transaction already reads correctly because of its own writes.
+            // If no other transaction modified the row, that is all of them.
             let keys: Vec<Bytes> = wanted.iter().map(|(_, (key, _), _)| key.clone()).collect();
             let mut seen = txn.batch_get_at(&keys, ts).await?.into_iter();
             wanted.retain(|(_, (_, value), old)| {
                 let seen = seen.next().flatten();
-                // A spilled write of this transaction may have assigned the unique key to another row. Hiding
-                // the snapshot's entry would hide that entry too.
+                // A large transaction spills writes to the store, and such a write may have assigned this
+                // unique key to another row. Do not hide the snapshot's entry in that case, because the other
+                // row's entry would be hidden too.
                 let is_anothers = txn.has_pieces() && old.is_some() && seen != *old;
                 seen != *value && !is_anothers
             });

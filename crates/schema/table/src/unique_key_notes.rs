@@ -30,12 +30,14 @@ pub fn note_range(table: TableId, index: IndexId) -> KeyRange {
     KeyRange::prefix(&prefix)
 }
 
-/// Returns the key range of the notes of all indexes, which the scrubber scans.
+/// Returns the key range of the notes (records of concurrent writes during a unique index build) of all
+/// indexes. The periodic cleanup scans it for leftovers.
 pub fn all_notes() -> KeyRange {
     KeyRange::prefix(NOTE_PREFIX)
 }
 
-/// Returns the table id and index id in a note's key.
+/// Returns the table id and index id in the key of a note, which records a concurrent write during a unique
+/// index build.
 pub fn note_owner(key: &[u8]) -> Option<(TableId, IndexId)> {
     let ids = key.strip_prefix(NOTE_PREFIX)?.get(..16)?;
     let table = u64::from_be_bytes(ids[..8].try_into().ok()?) as TableId;
@@ -43,13 +45,15 @@ pub fn note_owner(key: &[u8]) -> Option<(TableId, IndexId)> {
     Some((table, index))
 }
 
-/// Appends the key prefix shared by all notes for one index key.
+/// Appends the key prefix shared by all notes (records of concurrent writes during a unique index build) for
+/// one index key.
 pub fn append_note_prefix(table: TableId, index: IndexId, index_key: &[u8], out: &mut Vec<u8>) {
     index_prefix(table, index, out);
     ilmenite_codec::memcomparable::encode_bytes(index_key, out);
 }
 
-/// Decodes a note's key into the index key and the row that wrote or removed it.
+/// Decodes the key of a note, which records a concurrent write during a unique index build, into the index
+/// key and the row that wrote or removed it.
 pub fn split_note(note: &[u8], index: &IndexInfo) -> Result<(Vec<u8>, RowId)> {
     let cut_short = || {
         Error::Damaged(
@@ -74,8 +78,8 @@ pub fn split_note(note: &[u8], index: &IndexInfo) -> Result<(Vec<u8>, RowId)> {
     Ok((index_key, RowId { table, handle }))
 }
 
-/// Appends the key of the note that records a row's write to `index_key`. `partition` is the row's partition
-/// if the index is global.
+/// Appends the key of the note that records a row's write to `index_key` while a unique index is being built.
+/// `partition` is the row's partition if the index is global.
 pub(crate) fn append_note(
     (table, index): (TableId, IndexId),
     index_key: &[u8],

@@ -82,8 +82,8 @@ struct IndexWriter {
     /// Whether this is a non-public unique index. Such an index may be incomplete, so a row must not change
     /// entries that point to other rows.
     own_only: bool,
-    /// Whether this is a unique index that is being built. Each key written or removed is then recorded in a
-    /// note for reconciliation.
+    /// Whether this is a unique index that is being built. Each key written or removed is then also recorded
+    /// under `i/note/`, so that the build can recheck the key after its backfill.
     noted: bool,
 }
 
@@ -154,14 +154,14 @@ impl TableWriter {
         &self.table
     }
 
-    /// Returns the number of batch slots for a row's own entries: an old and a new slot for the record, then
-    /// for each index.
+    /// Returns the number of entries that each row takes in an encoded batch, excluding foreign key lookups:
+    /// an old and a new entry for the record and for each index.
     fn own_entries(&self) -> usize {
         2 * (1 + self.indexes.len())
     }
 
-    /// Returns the total number of batch slots per row: the row's own entries, followed by one lookup per
-    /// foreign key.
+    /// Returns the total number of entries that each row takes in an encoded batch: those for its record and
+    /// indexes, followed by one lookup per foreign key.
     fn stride(&self) -> usize {
         self.own_entries() + self.ties.len()
     }
@@ -284,8 +284,9 @@ impl TableWriter {
             txn.keep_in_memory();
         }
         if options.foreign_keys && !self.table.foreign_keys.is_empty() {
-            // Make the transaction keep its locks however large it grows. Later rows will lock their parent
-            // rows, and those locks must block concurrent changes to the parents.
+            // Make the transaction keep its locks however large it grows. The foreign key checks of later
+            // rows lock their parent rows, and those locks must block concurrent changes to the parents until
+            // the commit.
             txn.keep_locks();
         }
         if self.table.ends_with_transaction {

@@ -17,7 +17,8 @@ pub enum Error {
     /// A row was modified concurrently. Read it again and retry.
     #[error("the task was changed by another node")]
     Lost,
-    /// The operation requires the DDL owner, and the owner term in which it was requested has ended.
+    /// The operation requires the DDL owner, and this node has lost that role since the operation was
+    /// requested.
     #[error("this node is no longer the DDL owner")]
     NotOwner,
     #[error("task {0} does not exist")]

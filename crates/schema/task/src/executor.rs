@@ -57,7 +57,7 @@ enum SubtaskStopReason {
     No = 0,
     Pause = 1,
     Revert = 2,
-    /// This node lost the claim or its lease, and must not write the subtask's row.
+    /// This node no longer owns the subtask or has lost its lease, and must not write the subtask's row.
     Lost = 3,
     Shutdown = 4,
 }
@@ -69,7 +69,8 @@ struct RunningSubtask {
 }
 
 impl RunningSubtask {
-    /// Asks the subtask to stop. The first reason is retained, except that `Lost` overrides any other.
+    /// Asks the subtask to stop. If it is asked several times, the first reason is kept, except that `Lost`
+    /// (this node no longer owns the subtask) overrides any other.
     fn stop(&self, why: SubtaskStopReason) {
         if why == SubtaskStopReason::Lost {
             self.stop.store(why as u8, Ordering::Release);
@@ -125,9 +126,10 @@ impl Claim {
                     row.value = next;
                     return Ok(());
                 }
-                // An earlier write by this node may have committed even though it reported an error. If the
-                // claim still holds, retry with the current row. The loop terminates because each iteration
-                // needs a changed row, and only this node changes the row while it holds the claim.
+                // An earlier write of the subtask's row by this node may have committed even though it
+                // reported an error. If this node still owns the subtask, retry with the current row. The
+                // loop terminates because each iteration needs a changed row, and no other node changes the
+                // row while this node owns the subtask.
                 Err(Error::Lost) => match self.rows.subtask(&row.key).await? {
                     Some(now) if now.raw != row.raw && now.value.is_claim_of(&row.value) => *row = now,
                     _ => return Err(Error::Lost),
@@ -244,8 +246,9 @@ impl Executor {
         // Within each priority, prefer the task with the fewest subtasks running here, so that a large task
         // does not starve a small one that arrived later.
         eligible.sort_by_key(|t| (self.gives_way(&t.value), self.running_of(t.value.id), t.value.id));
-        // Low-priority tasks leave one slot for normal tasks, even while those have nothing to claim.
-        // Otherwise every step of a normal task would have to wait for a slot.
+        // Low-priority tasks leave one execution slot free while a normal-priority task exists, even if that
+        // task has no subtask ready to run. Otherwise every step of the normal task would have to wait for a
+        // slot.
         let left = u32::from(eligible.iter().any(|t| !self.gives_way(&t.value)));
         for task in eligible {
             let slots = match self.gives_way(&task.value) {
@@ -297,9 +300,9 @@ impl Executor {
     /// Marks the orphaned subtasks of a pausing or reverting task as stopped, because the task waits for
     /// them.
     ///
-    /// An orphan's row shows it running on this node although it is not. This happens if the outcome of a
-    /// claim was unknown or a result could not be written. The orphans of a running task are claimed again
-    /// instead.
+    /// A subtask is orphaned if the store shows it running on this node although it is not. This happens if
+    /// the write that claimed it had an unknown outcome, or if its result could not be written. The orphans
+    /// of a running task are claimed again instead.
     async fn settle_orphans(&self, task: &StoredMetadataRow<Task>) -> Result<()> {
         let state = match task.value.state {
             TaskState::Pausing => SubtaskState::Paused,

@@ -19,7 +19,7 @@ pub struct PlanInput<'a> {
     /// The data that `gather` read for this step, such as regions and sizes. It is passed as a value so that
     /// planning stays a pure function.
     pub facts: Value,
-    /// The total number of slots on the live nodes that may run the task.
+    /// The total number of subtasks that can run concurrently on the live nodes that may run the task.
     pub slots: u32,
 }
 
@@ -45,8 +45,8 @@ pub trait TaskKind: Send + Sync + 'static {
         false
     }
 
-    /// Returns whether this kind has low priority, so that other kinds get free slots first even if they were
-    /// submitted later. Running subtasks are not preempted.
+    /// Returns whether tasks of this kind have low priority, so that the subtasks of other kinds start first
+    /// even if they were submitted later. Running subtasks are not preempted.
     fn gives_way(&self) -> bool {
         false
     }

@@ -161,13 +161,14 @@ pub struct Progress {
     pub rows_expected: u64,
     pub object_requests: u64,
     pub object_bytes: u64,
-    /// The rows written by a read subtask that also does the work of later steps. Written data is not
-    /// included in `rows` and `bytes`.
+    /// The number of rows written by a subtask that both reads and writes data, instead of leaving the
+    /// writing to a later step. Written data is not included in `rows` and `bytes`.
     #[serde(default)]
     pub rows_written: u64,
     #[serde(default)]
     pub bytes_written: u64,
-    /// The expected final value of `rows_written`, if the subtask does the writing itself.
+    /// The expected final value of `rows_written`, if the subtask writes its data itself instead of leaving
+    /// that to a later step.
     #[serde(default)]
     pub writes_expected: u64,
 }
@@ -234,7 +235,8 @@ pub struct Subtask {
 }
 
 impl Subtask {
-    /// Returns whether this subtask is still running under the same claim as `other`.
+    /// Returns whether this subtask is still running on the same node and in the same attempt as in `other`,
+    /// an earlier copy of its row.
     pub(crate) fn is_claim_of(&self, other: &Subtask) -> bool {
         self.state == SubtaskState::Running && self.attempt == other.attempt && self.node == other.node
     }

@@ -27,8 +27,9 @@ use crate::{RetryStatus, Subtask, SubtaskState, Task, TaskError, TaskId, TaskSta
 /// The timeout for `gather` and `clean_up`, which access external storage. A timeout counts as a transient
 /// error.
 const CALL_TIMEOUT: Duration = Duration::from_secs(300);
-/// The maximum size of a step's subtask rows, which are written in one transaction. It is half the
-/// transaction size limit, because stopping all subtasks rewrites their rows after they have grown.
+/// The maximum total size of a step's subtask rows, which are written in one transaction. It is half the
+/// transaction size limit, because the rows grow while the subtasks run, and stopping the task rewrites them
+/// all in one transaction.
 const MAX_PLAN_BYTES: usize = 48 << 20;
 
 pub(crate) struct Scheduler {
@@ -37,10 +38,11 @@ pub(crate) struct Scheduler {
     pub retry: RetryPolicy,
     pub changed: Notifier,
     pub poll: Duration,
-    /// The tasks with a decision in progress, at most one each. The value records whether anything has
-    /// changed since that decision began.
+    /// The tasks for which the scheduler is deciding the next state transition, at most one decision per
+    /// task. The value records whether any task or subtask row has changed since that decision began.
     busy: Mutex<HashMap<TaskId, bool>>,
-    /// A signal that a finished decision may have missed a concurrent change.
+    /// A signal to run the scheduler again, because rows changed while it was deciding a task's next state
+    /// transition and the decision may have missed that change.
     missed: Notify,
 }
 
@@ -85,16 +87,16 @@ impl Scheduler {
                 _ = stop.cancelled() => return,
                 _ = changed.notified() => true,
                 _ = owner.notified() => true,
-                // This wakeup must not count as a change for other tasks, or two tasks could keep triggering
-                // each other's decisions forever.
+                // Rerunning a task's scheduling decision after a missed change must not count as a new change
+                // for other tasks. Otherwise two tasks could keep triggering each other's decisions forever.
                 _ = self.missed.notified() => false,
                 _ = tokio::time::sleep(sleep) => true,
             };
         }
     }
 
-    /// Starts a decision for each task that may need one. Returns how long the scheduler may sleep before the
-    /// next round.
+    /// Starts deciding the next state transition of each task that may need one. Returns how long the
+    /// scheduler may sleep before the next round.
     async fn round(self: &Arc<Self>, is_news: bool, stop: &CancellationToken) -> Result<Duration> {
         let mut wait = self.poll;
         let tasks = self.rows.tasks().await?;
@@ -135,9 +137,10 @@ impl Scheduler {
                 }
                 match result {
                     Ok(false) => {}
-                    // The decision changed rows, so wake all nodes.
+                    // The scheduler changed the task's rows, so wake all nodes.
                     Ok(true) => this.rows.notify(),
-                    // A concurrent write changed the task, so decide again.
+                    // A concurrent write changed the task, so the scheduler must reread it and decide its
+                    // next state again.
                     Err(Error::Lost) => this.wake(),
                     // The new DDL owner continues the task.
                     Err(Error::NotOwner) => {}
@@ -162,7 +165,7 @@ impl Scheduler {
             .ok_or(Error::NotOwner)
     }
 
-    /// Makes one decision for `task`. Returns whether it wrote anything.
+    /// Decides and writes the next state transition of `task`. Returns whether it wrote anything.
     async fn advance(&self, task: StoredMetadataRow<Task>) -> Result<bool> {
         let subtasks = self.rows.subtasks(&task.value).await?;
         fail::fail_point!("task::decide::before");
@@ -345,8 +348,8 @@ impl Scheduler {
             );
             if !plan.subtasks.is_empty() {
                 return match self.write_plan(task, step, plan.subtasks).await {
-                    // Planning again would produce the same unwritable plan, so treat this as a planning
-                    // failure.
+                    // The plan cannot be stored, for example because it is too large. Planning again would
+                    // produce the same plan, so treat this as a planning failure.
                     Err(e) if e.is_lasting() => self.fail_planning(task, e.into()).await,
                     written => written,
                 };

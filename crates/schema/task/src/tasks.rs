@@ -71,8 +71,8 @@ pub struct StepProgress {
     /// The completed work, in units of subtasks. A running subtask counts as the fraction of its expected
     /// rows that it has processed, if that is known.
     pub done: f64,
-    /// The work of later steps that this step's subtasks have already done, in units of subtasks. See
-    /// `Progress::rows_written`.
+    /// The writing that this step's subtasks have done themselves instead of leaving it to later steps, in
+    /// units of subtasks. See `Progress::rows_written`.
     pub written: f64,
     /// The start time of the step's first subtask.
     pub start_time_ms: Option<u64>,
@@ -85,7 +85,8 @@ pub struct TaskStatus {
     pub task: Task,
     /// All steps in order, including skipped steps and those not planned yet.
     pub steps: Vec<StepProgress>,
-    /// The current retry with the most attempts, whether of planning, of a subtask, or inside a subtask.
+    /// The retry state of the task's operation that has been retried most often and is still failing. The
+    /// operation may be planning, a whole subtask, or a request inside a subtask.
     pub retry: Option<RetryStatus>,
     /// The most common bottleneck among the running subtasks.
     pub bottleneck: Option<Bottleneck>,

@@ -93,7 +93,8 @@ async fn counting(dir: &Path, kind: CountingKind, poll: Duration) -> (Arc<Catalo
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_change_during_a_scheduler_decision_is_handled_without_polling() {
     let _alone = fail::FailScenario::setup();
-    // The subtask ends during a scheduler decision that saw it still running.
+    // Slow down the scheduler, so that the subtask ends after the scheduler has read it as running but before
+    // the scheduler has finished deciding.
     let slow = || tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(600)));
     fail::cfg_callback("task::decide::before", slow).unwrap();
     let dir = tempfile::tempdir().unwrap();
@@ -132,8 +133,8 @@ async fn progress_that_could_not_be_written_is_written_later() {
     let mut before = until("before", 2).await;
     for point in ["task::write::before", "task::write::after"] {
         fail::cfg(point, "25*return->off").unwrap();
-        // Forty more steps outlast the injected failures, because progress is written once per second and
-        // checkpoints ten times per second.
+        // Wait for the count to advance by 40, which outlasts the 25 injected write failures, because
+        // progress is written once per second and checkpoints ten times per second.
         before = until(point, before + 40).await;
         fail::remove(point);
     }

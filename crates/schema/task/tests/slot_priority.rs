@@ -13,7 +13,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio_util::sync::CancellationToken;
 
 /// A task kind with two steps of two subtasks each. Every subtask reports that it has started and then waits
-/// for the gate to open.
+/// until the test releases it.
 struct GatedKind {
     name: &'static str,
     began: UnboundedSender<&'static str>,

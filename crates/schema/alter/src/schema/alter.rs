@@ -129,7 +129,8 @@ fn apply(
         Err(ActionRejection::Fail(error)) => return Err(error),
     };
     publish_alter(preview, std::slice::from_ref(&subjob))?;
-    // A dropped object leaves the preview immediately, so that later actions can reuse its name.
+    // Remove dropped columns and indexes from `preview`, the final table definition, immediately, so that
+    // later clauses of the statement can reuse their names.
     remove_dropped(preview, std::slice::from_ref(&subjob))?;
     Ok(subjob)
 }
@@ -225,7 +226,8 @@ fn add_objects(
             let mut made = last_made_number(preview);
             let id = add_foreign_key(preview, spec, SchemaState::WriteOnly, &mut made)?;
             table.foreign_keys.max_id = id;
-            // The job adds the foreign key later, so record the name that was assigned here.
+            // The job adds the foreign key to the table in a later step. Record the constraint name chosen
+            // here, so that the later step uses the same name.
             let name = preview.foreign_keys.by_id(id).map(|key| key.name.clone());
             subjob.action = AlterAction::AddForeignKey(Box::new(ForeignKeySpec {
                 name,
@@ -284,8 +286,8 @@ pub fn rollback_step(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<Option
     let indexes: Vec<IndexId> = subjobs.iter().filter_map(SubJob::added_index).collect();
     let columns: Vec<ColumnId> = subjobs.iter().filter_map(SubJob::added_column).collect();
     let reached = walk_out(table, &indexes, &columns)?;
-    // Keep the new column names until the end, because the job's new expressions use them until they are
-    // removed.
+    // Keep the pending names of renamed columns until the rollback ends, because the expressions that the job
+    // added refer to the columns by those names until the expressions are removed.
     if matches!(reached, None | Some(SchemaState::None)) {
         end_renames(table);
     }

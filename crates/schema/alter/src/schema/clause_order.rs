@@ -15,9 +15,10 @@ enum Phase {
     DropKeys,
     DropColumns,
     Change,
-    /// Renames columns and indexes from their temporary names to their final names.
+    /// The phase that gives columns and indexes their final names. They had temporary names if their final
+    /// names were still in use, as when two names are swapped.
     FinishRenames,
-    /// Adds and moves columns.
+    /// The phase that adds new columns and moves columns to their FIRST or AFTER positions.
     Place,
     Convert,
     AddIndexes,
@@ -41,7 +42,7 @@ fn phase(action: &AlterAction) -> Phase {
     }
 }
 
-/// Returns the actions in the order in which they can be applied one by one.
+/// Sorts the actions of an ALTER TABLE so that applying them one by one gives the same result as MySQL.
 pub(super) fn in_order(table: &TableInfo, actions: &[AlterAction]) -> Vec<AlterAction> {
     let changes_columns = |action: &&AlterAction| {
         use AlterAction as A;
@@ -88,8 +89,9 @@ fn renaming(action: &AlterAction) -> Option<(bool, &Name, &Name)> {
     }
 }
 
-/// Gives an action a temporary target if a later action frees its target name, as in
-/// `RENAME INDEX a TO b, RENAME INDEX b TO a`. Returns the action that completes the rename.
+/// Changes a rename to use a temporary name if its new name is freed only by a later action, as in
+/// `RENAME INDEX a TO b, RENAME INDEX b TO a`. Returns the action that renames the object from the temporary
+/// name to the final one.
 fn rename_temporarily(action: &mut AlterAction, at: usize, later: &[AlterAction]) -> Option<AlterAction> {
     let (is_index, _, to) = renaming(action)?;
     let mut later = later.iter().filter_map(renaming);

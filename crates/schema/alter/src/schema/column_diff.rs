@@ -18,15 +18,16 @@ pub(super) struct ColumnDiff<'t> {
     pub new: &'t ColumnInfo,
     /// Whether existing rows must be validated, because some old values may not fit the new type.
     pub looks: bool,
-    /// Whether the column needs a shadow column, because its values are encoded differently in rows or index
-    /// keys, or must be recomputed.
+    /// Whether the new values must be written to a hidden replacement (shadow) column, because they are
+    /// encoded differently in rows or index keys, or must be recomputed.
     pub copies: bool,
 }
 
 pub(super) struct TableColumnDiff<'t> {
     /// One entry per existing column that the table keeps.
     pub changes: Vec<ColumnDiff<'t>>,
-    /// The names of the columns for which expressions may produce different results after the change.
+    /// The names of the columns whose values may evaluate differently in expressions after the schema change,
+    /// for example because of a new type.
     pub differing: BTreeSet<String>,
 }
 
@@ -55,8 +56,9 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Ta
         }
         let (o, n) = (&old.field_type, &new.field_type);
         let (was, is) = (ColumnCodec::new(o)?, ColumnCodec::new(n)?);
-        // An integer handle is stored in the row key rather than in the row value, and its bits are the same
-        // whether signed or unsigned.
+        // An integer primary key that serves as the row handle needs no rewrite for another integer type. It
+        // is stored in the row key rather than in the row value, with the same bits whether signed or
+        // unsigned.
         let is_key = before.handle_column().is_some_and(|key| key.id == old.id) && n.is_integer();
         let rewrites = !is_key && (!keeps_values(o, n) || !is.has_cells_of(&was));
         let looks = (n.is_not_null() && !o.is_not_null()) || !n.holds_all_of(o);
@@ -84,7 +86,8 @@ fn changes_key_prefix(before: &TableInfo, after: &TableInfo, column: &ColumnInfo
         part.map(|part| part.length)
     };
     before.indexes.iter().any(|old| {
-        // The primary key is also matched by its flag, because a clustered key may already have a new id.
+        // Match the primary key by its `primary` flag as well as by index id, because the schema change may
+        // have given a clustered primary key a new id.
         let new = after
             .indexes
             .iter()
@@ -176,15 +179,16 @@ fn differing(pairs: &[(&ColumnInfo, &ColumnInfo)]) -> BTreeSet<String> {
     }
 }
 
-/// Returns whether a generated column may hold a value that was clipped to fit the old type, and fits the new
-/// one.
+/// Returns whether a generated column's new type accepts values that its old type clipped, so that
+/// recomputing the column may give different values.
 fn admits_more(old: &FieldType, new: &FieldType) -> bool {
     !old.holds_all_of(new) || (old.is_not_null() && !new.is_not_null())
 }
 
 /// Returns whether expressions give the same result for a value under both types.
 pub(super) fn is_read_alike(old: &FieldType, new: &FieldType) -> bool {
-    // ZEROFILL and BIT values are padded to this width when they are converted to strings.
+    // A ZEROFILL or BIT value is padded to the column's width when it is converted to a string, so a change
+    // of width changes the results of expressions.
     let width =
         |ty: &FieldType| (ty.flags.has(FieldFlags::ZEROFILL) || ty.tp == TypeCode::Bit).then_some(ty.flen);
     width(old) == width(new) && are_values_alike(old, new)
@@ -207,13 +211,15 @@ pub(super) fn keeps_values(old: &FieldType, new: &FieldType) -> bool {
         return true;
     }
     if old.is_string() && new.is_string() {
-        // BINARY(n) pads its values, and CHAR(n) strips trailing spaces.
+        // Changing a string type can alter values that fit, because BINARY(n) pads values to n bytes and
+        // CHAR(n) strips trailing spaces.
         let is_filled = new.is_binary_string() && old.flen != new.flen;
         return new.tp != TypeCode::String || (old.tp == new.tp && !is_filled);
     }
     match (&old.elems, &new.elems) {
         _ if old.tp != new.tp => false,
-        // ENUM and SET members are stored by position.
+        // ENUM and SET members are stored by position, so values are preserved only if one member list is a
+        // prefix of the other.
         (Some(old), Some(new)) => old.starts_with(new) || new.starts_with(old),
         // A FLOAT or DOUBLE with a different number of decimals rounds its values.
         _ => {

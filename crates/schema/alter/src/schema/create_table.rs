@@ -150,7 +150,8 @@ pub fn copy_table(like: &TableInfo, name: &Name) -> Result<TableInfo> {
     table.auto_inc_id = 0;
     table.foreign_keys = Default::default();
     forget_row_keys(&mut table);
-    // Ids and origin defaults are preserved, so that EXCHANGE PARTITION between the two tables needs no copy.
+    // The copy keeps the column and index ids, and the values that rows read for columns that they do not
+    // store (`origin_default`). EXCHANGE PARTITION between the two tables then needs no data conversion.
     // CHECK constraints are renamed after the new table.
     for (number, check) in (1..).zip(&mut table.checks.list) {
         check.name = Name::new(format!("{name}_chk_{number}"));

@@ -49,7 +49,8 @@ pub fn check_exchange(table: &TableInfo, partition: &Name, other: &TableInfo) ->
 fn column_definition(column: &ColumnInfo) -> (&str, FieldType, &GeneratedColumnInfo) {
     let mut ty = column.field_type.clone();
     ty.flags.set(FieldFlags::NO_DEFAULT_VALUE, false);
-    // A table created by an older version can use older sort weights for the same collation.
+    // Compare collations by name, because a table created by an older version can use older sort weights for
+    // the same collation.
     ty.collation = Collation::by_name(ty.collation.name()).unwrap_or(ty.collation);
     (&column.name.lower, ty, &column.generated)
 }

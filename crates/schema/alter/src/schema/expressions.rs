@@ -22,8 +22,8 @@ use crate::statement::{AlterAction, IndexSpec};
 /// indexed.
 const MAX_PART_BYTES: i64 = 65_535;
 
-/// Completes an action from the table definition by resolving the columns that its expressions read and
-/// generating missing names. `later` holds the statement's remaining actions.
+/// Completes an ALTER TABLE action: resolves the columns that its expressions read, and generates omitted
+/// names. `later` holds the statement's remaining actions.
 pub(super) fn settle(table: &TableInfo, action: &AlterAction, later: &[AlterAction]) -> Result<AlterAction> {
     let mut action = action.clone();
     match &mut action {
@@ -103,7 +103,8 @@ pub(super) fn define_check(table: &TableInfo, check: &mut CheckInfo) -> Result<(
     if check.name.original.is_empty() {
         let others = table.checks.list.iter();
         let numbers = others.filter_map(|other| made_number(&table.name, "chk", &other.name));
-        // At the largest number, the name repeats and is rejected as a duplicate.
+        // If the suffix of generated constraint names has reached the maximum integer, it is reused, and the
+        // name is later rejected as a duplicate.
         let number = numbers.max().unwrap_or(0).saturating_add(1);
         check.name = Name::new(format!("{}_chk_{number}", table.name.original));
     }
@@ -178,7 +179,8 @@ pub(super) fn hide_expressions(
         if made.is_column() {
             return Err(Error::index_expression_is_column().into());
         }
-        // The name may be taken, because a renamed index keeps the original names of its hidden columns.
+        // The hidden column's name is derived from the index name. It may already be in use, because an
+        // expression index that was renamed keeps the original names of its hidden columns.
         let mut hidden = format!("_V$_{name}_{at}");
         while table.column(&hidden).is_some() {
             hidden.push('_');
@@ -272,8 +274,9 @@ pub(super) fn condition_reads(table: &TableInfo, index: &IndexInfo) -> Result<im
     Ok(names.into_iter())
 }
 
-/// Rejects renaming a column in the statement that drops a generated column or partial index that reads it.
-/// Older transactions still evaluate the dropped expression, which uses the old column name.
+/// Rejects an ALTER TABLE that renames a column and also drops a generated column or partial index that reads
+/// that column. Transactions on the older schema version still evaluate the dropped expression, which uses
+/// the old column name.
 fn check_leaving_readers(before: &TableInfo, after: &TableInfo) -> Result<()> {
     let leaving = before
         .columns
@@ -415,8 +418,9 @@ pub(super) fn end_renames(table: &mut TableInfo) {
         .for_each(|column| column.changing_name = None);
 }
 
-/// Checks that the names in new expressions resolve to the intended columns while the job runs. Until the
-/// change is published, these expressions are evaluated against the table's current columns.
+/// Checks that the column names in the expressions that an ALTER TABLE adds resolve to the intended columns
+/// while the job runs. Until the change becomes visible, these expressions are evaluated against the table's
+/// current columns, which the same statement may rename.
 pub(super) fn check_names_read(table: &TableInfo, after: &TableInfo) -> Result<()> {
     let is_found = |name: &str| {
         let found = newest_column(&table.columns, name, None);
@@ -452,7 +456,8 @@ pub(super) fn check_names_read(table: &TableInfo, after: &TableInfo) -> Result<(
     Ok(())
 }
 
-/// Reverts the changes made by `begin_checks`.
+/// Rolls back `begin_checks`, which made writers enforce the CHECK constraints that the statement adds or
+/// enables.
 pub(super) fn end_checks(table: &mut TableInfo, subjobs: &[SubJob]) {
     let is_new = |check: &CheckInfo| {
         let added =

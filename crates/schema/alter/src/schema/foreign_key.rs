@@ -67,8 +67,9 @@ fn needed_key(spec: &ForeignKeySpec) -> IndexSpec {
     }
 }
 
-/// Returns the changes to implicit indexes that precede the action. As in MySQL, a new foreign key gets an
-/// index if it has none, and an implicit index is replaced by any later index that begins with its columns.
+/// Returns the additions and removals of implicit foreign key indexes that must run before an ALTER TABLE
+/// action. As in MySQL, a new foreign key gets an index if it has none, and an implicit index is replaced by
+/// any later index that begins with its columns.
 pub(super) fn implicit_index_changes(table: &TableInfo, action: &AlterAction) -> Vec<AlterAction> {
     let replaced_by = |new: &IndexSpec| -> Vec<&IndexInfo> {
         let is_skipped = new.if_not_exists
@@ -147,7 +148,8 @@ pub(super) fn add_foreign_key(
     made: &mut u64,
 ) -> Result<i64> {
     let name = spec.name.clone().unwrap_or_else(|| {
-        // At the largest number, the name repeats and is rejected as a duplicate.
+        // If the suffix of generated foreign key names has reached the maximum integer, it is reused, and the
+        // name is later rejected as a duplicate.
         *made = made.saturating_add(1);
         Name::new(format!("{}_ibfk_{made}", table.name))
     });
@@ -217,7 +219,8 @@ pub fn tie(
     key: &ForeignKey,
     parent: &TableInfo,
 ) -> Result<(ForeignKeyTarget, ForeignKeyBackReference)> {
-    // The rows of a transaction-scoped temporary table are visible to only one transaction.
+    // Reject foreign keys that involve a global temporary table, because its rows are visible to only one
+    // transaction.
     if child.ends_with_transaction || parent.ends_with_transaction {
         return Err(Error::cannot_add_foreign_key().into());
     }
@@ -273,8 +276,8 @@ pub fn tie(
     Ok((parent, referral))
 }
 
-/// Returns the key by which the referencing rows of a foreign key are looked up. This key is required even if
-/// the parent table does not exist.
+/// Returns the index or primary key through which the child rows of a foreign key are looked up. The child
+/// table needs one even if the parent table does not exist.
 pub fn own_path(table: &TableInfo, key: &ForeignKey) -> Result<KeyPath> {
     let columns: Vec<ColumnId> = own_columns(table, key)?.iter().map(|c| c.id).collect();
     let missing = || DdlError::ForeignKeyNeedsIndex {
@@ -322,7 +325,8 @@ fn compare_alike(a: &ColumnInfo, b: &ColumnInfo) -> bool {
     let (a, b) = (&a.field_type, &b.field_type);
     if a.is_string() && b.is_string() {
         let fixed = |tp| tp == TypeCode::String;
-        // The padding bytes of BINARY(n) are significant in comparisons.
+        // Two BINARY(n) columns compare alike only if they are padded alike, because the padding bytes are
+        // significant in comparisons.
         return a.collation == b.collation
             && (!a.is_binary_string() || (fixed(a.tp) == fixed(b.tp) && (!fixed(a.tp) || a.flen == b.flen)));
     }

@@ -72,8 +72,8 @@ pub fn build_index(table: &TableInfo, spec: &IndexSpec, state: SchemaState) -> R
     })
 }
 
-/// Returns the global index attributes. Version 1, which adds the partition id to entry keys, is needed if a
-/// global index's keys contain row ids, because row ids can repeat across partitions.
+/// Returns whether an index is global, and its key format version. Version 1 adds the partition id to entry
+/// keys. It is needed if a global index's keys contain row ids, because row ids can repeat across partitions.
 pub(super) fn over_partitions(
     table: &TableInfo,
     given: bool,
@@ -164,7 +164,8 @@ pub(super) fn index_name(table: &TableInfo, spec: &IndexSpec) -> Result<Name> {
     if free(base) {
         return Ok(first.clone());
     }
-    // A table has at most `MAX_KEYS` indexes, so one of these `MAX_KEYS + 2` names is free.
+    // Try the suffixes `_2`, `_3` and so on. A table has at most `MAX_KEYS` indexes, so one of the
+    // `MAX_KEYS + 2` candidate names is free.
     let name = (2..MAX_KEYS + 4)
         .map(|n| {
             let suffix = format!("_{n}");
@@ -309,8 +310,8 @@ pub fn recompute_key_flags(table: &mut TableInfo) {
         FieldFlags::UNIQUE_KEY,
         FieldFlags::MULTIPLE_KEY,
     ];
-    // An integer primary key that serves as the row handle has no index, so the column flag is its only
-    // record.
+    // An integer primary key that serves as the row handle has no index definition. Only the column's PRI
+    // flag identifies it, so that flag must be preserved.
     let handle = table.handle_column().map(|c| c.id);
     for column in &mut table.columns {
         for flag in KEY_FLAGS {

@@ -296,7 +296,7 @@ fn reorganize(
         return Err(Error::reorganized_not_consecutive().into());
     }
     if !by_values {
-        // HASH and KEY partitions keep their ids, because no rows move.
+        // Reorganizing HASH or KEY partitions moves no rows, so the partitions keep their ids.
         for (one, new) in partition.definitions[first..=last].iter_mut().zip(into) {
             *one = PartitionDefinition {
                 id: one.id,

@@ -1,4 +1,5 @@
-//! Implements the publish step of an ALTER TABLE, in which the whole change becomes visible.
+//! Implements the publish step of an ALTER TABLE, in which all of the statement's changes become visible in
+//! one schema version.
 
 use ilmenite_catalog::{CheckInfo, ColumnId, ColumnInfo, IndexId, IndexInfo, SchemaState, TableInfo};
 use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
@@ -12,12 +13,13 @@ use super::{recompute_key_flags, reorder_columns};
 use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, ColumnPosition, ForeignKeySpec};
 
-/// Makes the change visible in a single step. Dropped objects become write-only and move to the end of their
-/// lists, after any remaining object with the same name. Does not change the table's database or name
-/// (`RenameTable`) or its id allocator (`AutoIncrement`).
+/// Makes all changes of an ALTER TABLE visible in a single step. Dropped columns and indexes become
+/// write-only and move to the end of their lists, after any remaining object with the same name. Does not
+/// apply `RenameTable` or `AutoIncrement` actions, which change the table's database, name or id allocator.
 pub fn publish_alter(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<()> {
     let is_unreadable = |column: &ColumnInfo| ilmenite_table::missing_value(column).is_err();
-    // A column whose origin default was already unreadable before this change keeps reporting that error.
+    // Note the columns whose `origin_default` (the value for rows that predate the column) was already
+    // unparsable. Those defaults are not reset below, so reads keep reporting the error.
     let damaged: Vec<ColumnId> = table
         .columns
         .iter()
@@ -30,8 +32,8 @@ pub fn publish_alter(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<()> {
     end_retype(table);
     end_renames(table);
     for column in &mut table.columns {
-        // All rows were validated against the new type, so no row uses an origin default that does not fit
-        // the type.
+        // Reset an `origin_default` (the value for rows that predate the column) that does not fit the
+        // column's new type. No row depends on it, because all rows were validated against the new type.
         if is_unreadable(column) && !damaged.contains(&column.id) {
             column.origin_default = None;
             default_if_required(column);
@@ -183,7 +185,7 @@ fn add_index(table: &mut TableInfo, id: IndexId, primary: bool) -> Result<()> {
     Ok(())
 }
 
-/// Makes a dropped but retained index public again.
+/// Makes an index that was dropped and retained for undo public again.
 fn restore_index(table: &mut TableInfo, id: IndexId) -> Result<()> {
     let at = table.kept_indexes.iter().position(|kept| kept.index.id == id);
     let at = at.ok_or_else(|| DdlError::bug(format!("retained index {id} is missing from the table")))?;
@@ -196,8 +198,8 @@ fn drop_column(table: &mut TableInfo, id: ColumnId) -> Result<()> {
     let column = column_mut(table, id)?;
     column.state = SchemaState::WriteOnly;
     if column.field_type.is_not_null() && column.default.is_none() && !column.is_generated() {
-        // New rows must store a value in this column, because nodes on the previous schema version still read
-        // it.
+        // Give the dropped NOT NULL column a value for new rows to store, because nodes on the previous
+        // schema version still read the column.
         column.origin_default = column
             .origin_default
             .take()
@@ -222,7 +224,8 @@ fn modify_column(
     let old_type = std::mem::replace(&mut column.field_type, new.field_type.clone());
     let (collation, offset) = (old_type.collation, column.offset);
     if collation.name() == new.field_type.collation.name() {
-        // Keep the existing version of the collation, because index keys were built with its sort weights.
+        // If the collation's name is unchanged, keep the column's existing version of that collation, because
+        // index keys were built with its sort weights.
         column.field_type.collation = collation;
     }
     column.default = new.default.clone();

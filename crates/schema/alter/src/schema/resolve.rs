@@ -101,7 +101,7 @@ pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Resolve
             let column = find_public(table, column, &table.name.original)?;
             Ok(ResolvedIds::column(column.id))
         }
-        // The referenced columns are checked later, together with the parent table.
+        // The columns that a new foreign key references are checked later, when the parent table is read.
         AlterAction::AddForeignKey(_) => Ok(ResolvedIds::default()),
         AlterAction::DropForeignKey { name } => {
             let mut keys = table.foreign_keys.own.iter();

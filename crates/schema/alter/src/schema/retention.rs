@@ -16,11 +16,11 @@ use super::subjob::SubJob;
 use crate::ids::JobId;
 use crate::statement::{AlterAction, ReversibleChange};
 
-/// The maximum number of retained indexes per table. Each slows down writes as much as before its drop, so
-/// the oldest is discarded beyond this limit.
+/// The maximum number of dropped indexes that a table retains for undo. DML still maintains each of them,
+/// which slows down writes, so the oldest is discarded beyond this limit.
 const MAX_KEPT: usize = 4;
 
-/// Returns whether an action leaves retained indexes valid.
+/// Returns whether the dropped indexes that a table retains for undo stay valid after an ALTER TABLE action.
 fn bears_kept(action: &AlterAction) -> bool {
     match action {
         AlterAction::AddIndex(spec) => !spec.primary,
@@ -53,8 +53,8 @@ fn bears_kept(action: &AlterAction) -> bool {
     }
 }
 
-/// Discards retained objects before the actions start: all retained indexes if an action would invalidate
-/// them, and any indexes and columns whose retention has expired.
+/// Discards dropped objects that were retained for undo, before an ALTER TABLE starts: all such indexes if an
+/// action would invalidate them, and any indexes and columns whose undo window has expired.
 pub(super) fn forget_kept(table: &mut TableInfo, actions: &[AlterAction]) {
     if !actions.iter().all(bears_kept) {
         table.kept_indexes.clear();
@@ -73,8 +73,8 @@ pub(super) fn forget_kept(table: &mut TableInfo, actions: &[AlterAction]) {
     }
 }
 
-/// Moves the indexes that the subjobs drop to the table's retained indexes, where possible. A retained index
-/// stays in write-only state until `until_ms` instead of continuing through the drop states.
+/// Retains the indexes that an ALTER TABLE drops, where possible, so that the drop can be undone. Such an
+/// index stays in write-only state until `until_ms` instead of continuing through the drop states.
 pub fn keep_dropped(table: &mut TableInfo, subjobs: &mut [SubJob], job: JobId, until_ms: u64) {
     for subjob in subjobs {
         let AlterAction::DropIndex { .. } = subjob.action else {
@@ -94,8 +94,8 @@ pub fn keep_dropped(table: &mut TableInfo, subjobs: &mut [SubJob], job: JobId, u
     table.kept_indexes.drain(..beyond);
 }
 
-/// Retains the values of the columns that a job drops. `zone` is the session's time zone, and `now_ms` is the
-/// time of the drop.
+/// Retains the values of the columns that a job drops, so that the drop can be undone. `zone` is the
+/// session's time zone, and `now_ms` is the time of the drop.
 pub fn keep_columns(
     table: &mut TableInfo,
     changes: &[ReversibleChange],
@@ -105,11 +105,12 @@ pub fn keep_columns(
     let zone = ilmenite_types::time_zone(zone).unwrap_or(jiff::tz::TimeZone::UTC);
     let now = jiff::Timestamp::from_millisecond(now_ms as i64).unwrap_or_default();
     for change in changes {
-        // A generated column is computed again when it is restored.
+        // The values of a dropped generated column need not be retained, because an undo computes them again.
         if let ReversibleChange::DropColumn { column, .. } = change
             && !column.is_generated()
         {
-            // A default such as UUID() has no single value, so new rows get NULL or the type's zero value.
+            // Rows inserted after the drop store the dropped column's default, in case the drop is undone. A
+            // default such as UUID() has no single value, so they get NULL or the type's zero value instead.
             let default = default_value_at(column, &table.columns, now, &zone).unwrap_or_default();
             let zero = || implicit_default(&column.field_type).filter(|_| column.field_type.is_not_null());
             table.kept_columns.push(RetainedColumn {
@@ -122,8 +123,9 @@ pub fn keep_columns(
     }
 }
 
-/// Returns whether a dropped index can be retained. A unique index would keep rejecting duplicates, and an
-/// expression index has hidden columns. These indexes, and global indexes, are rebuilt by an undo instead.
+/// Returns whether a dropped index can be retained, and still maintained by DML, for an instant undo. A
+/// unique index cannot, because it would keep rejecting duplicates, nor can an expression index, because it
+/// has hidden columns. An undo rebuilds these indexes, and global indexes, instead.
 fn can_be_kept(table: &TableInfo, index: &IndexInfo) -> bool {
     let is_hidden = |offset: usize| table.columns[offset].generated.hidden;
     !index.unique && !index.is_global() && !index.columns.iter().any(|part| is_hidden(part.offset))

@@ -53,8 +53,8 @@ pub(super) fn cluster_by(table: &mut TableInfo, id: ColumnId) {
     table.pk_is_handle = true;
 }
 
-/// Resets the row key format of an empty table. Without rows, there are no row keys from a former clustered
-/// primary key to preserve.
+/// Resets an empty table to ordinary generated row ids. A table whose clustered primary key was dropped
+/// otherwise keeps that key's row key format for the sake of its existing rows.
 pub fn forget_row_keys(table: &mut TableInfo) {
     table.keyed_row_ids = false;
     if table.has_common_row_ids() {
@@ -62,8 +62,9 @@ pub fn forget_row_keys(table: &mut TableInfo) {
     }
 }
 
-/// Applies the job's change to the meaning of row keys. `leaves_key` is true if the current clustered primary
-/// key is removed. The job must hold an exclusive lock on the table.
+/// Changes how the table's row keys are interpreted: as opaque row ids if the job removes the clustered
+/// primary key (`leaves_key`), and as column values if it adds an AUTO_INCREMENT primary key. The job must
+/// hold an exclusive lock on the table.
 pub fn change_row_keys(table: &mut TableInfo, leaves_key: bool, subjobs: &[SubJob]) {
     if leaves_key {
         uncluster(table);

@@ -23,8 +23,8 @@ pub struct SubJob {
     /// The single-column indexes that are dropped together with a dropped column.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub index_ids: Vec<IndexId>,
-    /// Set if this subjob is not a clause of the statement but builds a shadow copy that the statement needs.
-    /// It holds the id of the original column or index.
+    /// Set if this subjob is not a clause of the statement, but builds a hidden replacement (shadow copy) for
+    /// a column or index that the statement changes. It holds the id of the original column or index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stands_in_for: Option<i64>,
     /// Whether the dropped index is retained so that the drop can be undone.
@@ -49,7 +49,8 @@ impl SubJob {
         }
     }
 
-    /// Returns the indexes that this action drops permanently, which excludes a retained index.
+    /// Returns the indexes that this action drops permanently. An index that is retained for undo is not
+    /// included.
     pub fn dropped_indexes(&self) -> impl Iterator<Item = IndexId> + '_ {
         let own = match self.action {
             AlterAction::DropIndex { .. } | AlterAction::DropPrimaryKey if !self.keeps => self.index_id,

@@ -71,8 +71,8 @@ pub(super) fn begin_retype(
         }
     }
     copy_checks(before, after, &differing);
-    // Indexes come first, because they must be published while the shadow columns are still separate from the
-    // originals.
+    // List the shadow indexes before the shadow columns, because each index must replace its original while
+    // the shadow columns that it covers are still separate from their originals.
     let mut all = copy_indexes(before, after, &copied, &differing, job)?;
     all.append(&mut copies);
     Ok(all)
@@ -96,7 +96,8 @@ pub(super) fn end_retype(table: &mut TableInfo) {
         .iter()
         .filter(|check| check.state == SchemaState::Public);
     let names: Vec<String> = names.map(|check| check.name.lower.clone()).collect();
-    // Remove the shadow copies of CHECK constraints and keep the public originals.
+    // Remove the temporary copies of CHECK constraints that were enforced on the converted values during the
+    // type change. The public originals stay.
     let is_copy = |check: &CheckInfo| check.state != SchemaState::Public && names.contains(&check.name.lower);
     table.checks.list.retain(|check| !is_copy(check));
 }
@@ -183,8 +184,9 @@ fn converted(column: &ColumnInfo, ty: &FieldType, zone: &str) -> Result<String> 
     match (is_instant(&column.field_type), is_instant(ty)) {
         (true, false) => Ok(or_as_it_is(moved(&name, "+00:00", zone))),
         (false, true) if column.field_type.is_time() => {
-            // CONVERT_TZ leaves times before the minimum TIMESTAMP unchanged. In zones east of UTC, such a
-            // time could then pass for a valid TIMESTAMP, so it is shifted explicitly.
+            // CONVERT_TZ does not convert a time before the minimum TIMESTAMP. In a zone east of UTC, the
+            // unconverted local time could be mistaken for a valid UTC TIMESTAMP, so the zone offset is
+            // subtracted explicitly.
             let first = "'1970-01-01 00:00:01'";
             let (first_here, in_utc) = (moved(first, "+00:00", zone), moved(&name, zone, "+00:00"));
             let early = format!("TIMESTAMPADD(SECOND, TIMESTAMPDIFF(SECOND, {first_here}, {first}), {name})");
@@ -213,17 +215,20 @@ fn copy_indexes(
     let leaves_key = leaves_clustered_key(before, after);
     let all_anew = leaves_key && before.is_common_handle;
     let mut copies = Vec::new();
-    // Indexes that the same statement drops are not in `after`, so they are not copied.
+    // Iterate over the final table definition, so that indexes that the same statement drops get no shadow
+    // copy.
     for kept in &after.indexes {
         if before.kept_index(kept.id).is_some() {
-            // A retained index is restored unchanged.
+            // An index that was dropped and retained for undo is restored as it is, so it needs no shadow
+            // copy.
             continue;
         }
         let known = before.indexes.iter().position(|index| index.id == kept.id);
         let mut index = known.map_or(kept, |at| &before.indexes[at]).clone();
         let is_new = index.state != SchemaState::Public;
-        // Unique index entries that contain NULL have the row id in their key, and row ids can repeat across
-        // partitions.
+        // Recompute the key format version of a global index. Even a unique index may need the partition id
+        // in its keys, because entries that contain NULL have the row id in their key, and row ids can repeat
+        // across partitions.
         let global = over_partitions(after, kept.is_global(), kept.unique, &kept.columns);
         if known.is_some() && !is_new && !all_anew {
             let is_copied = index.columns.iter().any(|part| copied.contains_key(&part.offset));
@@ -235,7 +240,8 @@ fn copy_indexes(
         }
         index.columns = parts_in(before, after, kept, copied)?;
         index.global.version = index.global.version.max(global.version);
-        // No other index can be the primary key while the clustered key still exists.
+        // If the job removes the clustered primary key, do not mark the new index as primary yet, because the
+        // clustered key is still the table's primary key while the index is built.
         index.primary &= !leaves_key;
         index.value_version = if all_anew { 2 } else { 1 };
         if let Some(at) = known.filter(|_| is_new) {
@@ -270,8 +276,8 @@ fn copy_indexes(
         let action = AlterAction::AddIndex(spec);
         copies.push(match known {
             Some(_) => stand_in(action, about, kept.id),
-            // This index replaces the clustered key, which had no entries, so it is built as an ordinary new
-            // index.
+            // This index replaces the clustered primary key. That key had no index entries to replace, so the
+            // index is built as an ordinary new index rather than as a shadow copy.
             None => SubJob::new(action, about, None),
         });
         before.indexes.push(index);
@@ -279,7 +285,8 @@ fn copy_indexes(
     Ok(copies)
 }
 
-/// Maps the parts of an index in `after` to the columns of `before`, using shadow columns where they exist.
+/// Maps the key parts of an index in the final definition `after` to the columns of the current definition
+/// `before`. A column that is being converted maps to its shadow column, which holds the converted values.
 fn parts_in(
     before: &TableInfo,
     after: &TableInfo,

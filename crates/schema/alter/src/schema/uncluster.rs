@@ -90,8 +90,9 @@ pub(super) fn make_key_plain(after: &mut TableInfo, id: IndexId) {
     recompute_key_flags(after);
 }
 
-/// Removes references to indexes that do not exist in `table` from the subjobs. A clustered key that the
-/// statement drops exists as an ordinary index only in the preview.
+/// Removes references to indexes that do not exist in `table` from the subjobs. They arise when the statement
+/// drops a clustered primary key, which was turned into an ordinary index only in the preview of the final
+/// table.
 pub(super) fn forget_unmade(table: &TableInfo, subjobs: &mut [SubJob]) {
     let is_there = |id: &IndexId| table.index_by_id(*id).is_some();
     for subjob in subjobs {

@@ -38,7 +38,8 @@ pub fn reversible(
             .iter()
             .any(|part| dropped.contains(&before.columns[part.offset].id))
     };
-    // An index that loses one of its columns is rebuilt. `dropped_columns` records that change.
+    // Detect the rebuild of an index that loses a dropped column. It needs no undo record here, because
+    // `dropped_columns` records it with the column.
     let loses_column = |subjob: &SubJob| {
         let rebuilt = subjob.stands_in_for.filter(|_| subjob.added_index().is_some());
         rebuilt
@@ -97,7 +98,8 @@ fn dropped_columns(before: &TableInfo, subjobs: &[SubJob]) -> Option<Vec<Reversi
             .any(|subjob| subjob.dropped_column() == Some(column.id))
     };
     let mut changes = Vec::new();
-    // An undo applies the changes in reverse, and must restore the leftmost column first.
+    // Record the dropped columns from right to left, because an undo applies the recorded changes in reverse
+    // and must restore the leftmost column first.
     for column in before.columns.iter().rev().filter(|column| is_dropped(column)) {
         let flags = column.field_type.flags;
         if flags.has(FieldFlags::PRI_KEY) || flags.has(FieldFlags::AUTO_INCREMENT) {
@@ -329,8 +331,8 @@ impl UndoRequest {
     }
 }
 
-/// Returns the action that restores a dropped column after the nearest of its former predecessors that still
-/// exists.
+/// Returns the action that restores a dropped column. The column is placed after the nearest column that
+/// preceded it before the drop and still exists.
 fn restore_column(
     table: &TableInfo,
     column: &ColumnInfo,

@@ -52,8 +52,9 @@ impl DdlStatement {
         })
     }
 
-    /// Returns whether the statement may need a build. The job's first step decides whether it does, because
-    /// MODIFY COLUMN can also rebuild indexes.
+    /// Returns whether the statement may need a background task that scans or writes table data, such as an
+    /// index build. Any ALTER TABLE may, because even MODIFY COLUMN can rebuild indexes. The job's first step
+    /// decides whether the task is needed.
     pub fn may_build(&self) -> bool {
         matches!(
             self,
@@ -74,8 +75,8 @@ impl DdlStatement {
         }
     }
 
-    /// Returns the import, for callers that know that the statement is IMPORT INTO. Any other statement is
-    /// reported as a bug.
+    /// Returns the parameters of an IMPORT INTO statement. Fails with an internal error for any other
+    /// statement.
     pub fn as_import(&self) -> Result<&ImportInto> {
         self.import()
             .ok_or_else(|| DdlError::bug("expected an IMPORT INTO statement"))
@@ -88,9 +89,9 @@ impl DdlStatement {
         }
     }
 
-    /// Returns whether a step may need table locks. Locks are needed, among other cases, when a name will
-    /// refer to another table or to none, when an AUTO_INCREMENT counter is set, and when an ENUM or SET
-    /// gains members.
+    /// Returns whether a step of the statement's job may need table locks. Examples are a statement after
+    /// which a table name refers to a different table or to none, one that sets an AUTO_INCREMENT counter,
+    /// and one that adds members to an ENUM or SET.
     pub fn needs_locks(&self) -> bool {
         match self {
             DdlStatement::DropDatabase { .. }
@@ -177,7 +178,8 @@ impl DdlStatement {
                     schema: one.schema.lower.clone(),
                     table: Some(one.table.name.lower.clone()),
                 });
-                // No table has an empty name, so this conflicts only with jobs on the database as a whole.
+                // List each database with an empty table name. No table has that name, so the job is queued
+                // only behind jobs on the whole database, and not behind jobs on its other tables.
                 let databases = adopt.databases.iter().map(|one| InvolvedObject {
                     table: Some(String::new()),
                     ..database(&one.name)

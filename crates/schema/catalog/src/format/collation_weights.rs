@@ -27,12 +27,12 @@ pub(super) fn keep(store: &StoreRef) -> BoxFuture<'_, Result<()>> {
     .boxed()
 }
 
-/// Marks the column definitions in the rows of `range`. Returns `false` if the pass must be repeated because
-/// another upgrading node changed rows concurrently.
+/// Marks the column definitions in the metadata rows of `range` as using the old collation weights. Returns
+/// `false` if the pass must be repeated because another upgrading node changed rows concurrently.
 async fn pass(store: &StoreRef, range: KeyRange) -> Result<bool> {
     let ts = store.timestamp().await?;
-    // After another node has finished the upgrade, new columns may use the new weights and must not be
-    // marked.
+    // Write only while the store is still at format 1. After another node has finished the upgrade, new
+    // columns may use the new collation weights and must not be marked as using the old ones.
     let bootstrap = Precondition {
         key: keys::BOOTSTRAP.into(),
         value: store.get(keys::BOOTSTRAP, ts).await?,
@@ -72,7 +72,8 @@ async fn pass(store: &StoreRef, range: KeyRange) -> Result<bool> {
     Ok(true)
 }
 
-/// Marks every affected column type in `value`, at any depth. Returns whether anything changed.
+/// Marks every column type in the JSON `value`, at any depth, as using the old sort weights if its
+/// collation's weights changed in format 2. Returns whether anything changed.
 fn mark(value: &mut Value) -> bool {
     match value {
         Value::Array(items) => items.iter_mut().fold(false, |any, item| mark(item) | any),

@@ -25,7 +25,8 @@ async fn gather_in(txn: &mut Transaction) -> Result<()> {
     }
     let mut locks = Meta::new(txn).read().locks().await?;
     for row in old {
-        // If two nodes run this concurrently, one conflicts here and finds no old rows when it retries.
+        // If two nodes run this upgrade concurrently, one gets a write conflict on this deletion, and finds
+        // no per-table lock rows left when it retries.
         txn.delete(row.key, Check::Unchanged)?;
         locks.insert(row.value.table_id, row.value);
     }

@@ -127,8 +127,8 @@ pub struct ForeignKey {
     /// row can reference it.
     #[serde(rename = "ilmenite_parent", default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<ForeignKeyTarget>,
-    /// The ids of `columns` while the key is not public, because the same ALTER TABLE may add, rename or
-    /// rewrite them.
+    /// The ids of the foreign key's columns, recorded while the key is not public. Names are not enough
+    /// during that time, because the same ALTER TABLE may add, rename or rewrite the columns.
     #[serde(
         rename = "ilmenite_column_ids",
         default,
@@ -240,9 +240,9 @@ impl TableInfo {
         if self.handle_column().is_some_and(|handle| columns == [handle.id]) {
             return Some(KeyPath::IntHandle);
         }
-        // Partial and multi-valued indexes are unusable because they do not have one entry per row. So are
-        // prefix and descending key parts, because lookups use the values as the other table's keys encode
-        // them.
+        // Partial and multi-valued indexes cannot serve a foreign key, because they do not have one entry per
+        // row. Prefix and descending key parts cannot either, because a lookup reuses the encoded values from
+        // the other table's key, which are complete and ascending.
         let leads = |i: &&IndexInfo| i.state == SchemaState::Public && i.has_each_row();
         let public = self.indexes.iter().filter(leads);
         let paths = public.filter_map(|index| {

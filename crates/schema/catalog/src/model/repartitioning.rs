@@ -17,8 +17,8 @@ pub struct RepartitionTarget {
     /// entries coexist with the old entries.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub indexes: Vec<IndexInfo>,
-    /// The size of the new row id range reserved for each source partition. It is set only if rows in
-    /// different partitions may share a row id, in which case the copied rows are renumbered.
+    /// The size of the row id range that the rows of each source partition are renumbered into when they are
+    /// copied. It is set only if rows in different partitions may share a row id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub row_ids: Option<i64>,
 }

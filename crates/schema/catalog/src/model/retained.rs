@@ -19,8 +19,8 @@ pub struct RetainedIndex {
     pub until_ms: u64,
 }
 
-/// A dropped column whose values are retained. An update copies the value from the old row, and an insert
-/// stores `fill`.
+/// A dropped column whose values are retained so that the drop can be undone. An UPDATE copies the column's
+/// value from the old row, and an INSERT stores `fill`, the column's default.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RetainedColumn {
     /// The column's definition before the drop.
@@ -42,8 +42,8 @@ pub struct NonUndoableJobs {
 }
 
 impl NonUndoableJobs {
-    /// The maximum number of ids stored individually. Beyond that, the oldest id is dropped and the `before`
-    /// watermark moves past it.
+    /// The maximum number of non-undoable job ids that a table stores individually. Beyond that, the oldest
+    /// id is removed and `before` is raised past it, so that no job up to that id can be undone.
     const MAX_JOBS: usize = 64;
 
     pub fn all_before(job: i64) -> Self {

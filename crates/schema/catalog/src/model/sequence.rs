@@ -27,11 +27,11 @@ pub struct SequenceInfo {
     pub cache_size: i64,
     #[serde(rename = "sequence_comment", default)]
     pub comment: String,
-    /// The id of the counter of reserved values (specific to Ilmenite). ALTER SEQUENCE creates a new counter,
-    /// which invalidates the batches that nodes have cached.
+    /// The id of the stored counter that tracks how many sequence values nodes have reserved (specific to
+    /// Ilmenite). ALTER SEQUENCE creates a new counter, which invalidates the batches that nodes have cached.
     #[serde(rename = "ilmenite_counter", default)]
     pub counter: i64,
-    /// The first value that the current counter produces (specific to Ilmenite).
+    /// The first value of the sequence since it was created or last altered (specific to Ilmenite).
     #[serde(rename = "ilmenite_first", default)]
     pub first: i64,
     #[serde(flatten)]
@@ -83,8 +83,9 @@ impl SequenceInfo {
         (i128::from(first) + steps * i128::from(self.increment)) as i64
     }
 
-    /// Returns the ordinal of the last value that is not past `value`, within the cycle of ordinal `last`.
-    /// Returns `None` if that ordinal is lower than `last`.
+    /// Converts a sequence value to an ordinal (its position in the sequence). Returns the ordinal of the
+    /// last value that is not past `value`, within the cycle that contains ordinal `last`. Returns `None` if
+    /// that ordinal is lower than `last`.
     pub fn number_at(&self, value: i64, last: u64) -> Option<u64> {
         let (first, before) = self.cycle_of(last.max(1));
         let number = u64::try_from(i128::from(before) + self.steps(first, value) + 1).ok()?;
@@ -128,7 +129,8 @@ mod tests {
     fn setval_finds_the_ordinal_within_the_current_cycle() {
         let up = sequence(5, 3, 1, 10);
         assert_eq!(up.number_at(8, 1), Some(2));
-        // A value between two steps rounds down, so the next value comes after it.
+        // A value that the sequence skips maps to the preceding sequence value, so the next generated value
+        // comes after it.
         assert_eq!(up.number_at(9, 1), Some(2));
         assert_eq!(up.number_at(5, 2), None);
         assert_eq!(up.number_at(7, 3), Some(5));

@@ -16,7 +16,7 @@ pub enum UnsupportedScope {
     /// Rows and index entries have the usual layout, but writers must do extra work that this version does
     /// not implement.
     Use,
-    /// Rows or index entries have a different location or encoding.
+    /// The unsupported feature changes the location or encoding of the table's rows or index entries.
     Data,
     /// The table's definition is unreadable.
     Everything,
@@ -73,8 +73,8 @@ const OF_TABLE: &[KnownTidbField] = &[
     ),
 ];
 
-/// The harmless partitioning fields. All other unknown fields describe a partition change that TiDB is
-/// running.
+/// The fields of TiDB's partitioning JSON that Ilmenite can safely ignore. All other unknown fields describe
+/// a partition change that TiDB is running.
 const OF_PARTITIONS: &[KnownTidbField] = &[("states", None, ""), ("interval", None, "")];
 
 const OF_COLUMN: &[KnownTidbField] = &[
@@ -170,8 +170,8 @@ impl UnusableReason {
         }
     }
 
-    /// Returns the reason for refusing foreign keys that TiDB created. Their parent tables lack the back
-    /// references that Ilmenite needs.
+    /// Returns the reason for refusing a table with foreign keys that TiDB created. Ilmenite needs each
+    /// parent table to list the foreign keys that reference it, and TiDB does not store that list.
     pub(crate) fn foreign_keys_of_tidb() -> Self {
         UnusableReason::feature("foreign keys created by TiDB", UnsupportedScope::Use)
     }

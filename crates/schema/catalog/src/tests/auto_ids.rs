@@ -60,7 +60,8 @@ async fn ids_are_not_reused_after_a_restart() {
     drop(node);
     let TestStore { store, dir } = t;
     store.close().await.unwrap();
-    // Background tasks release the store in their next round.
+    // Wait for the catalog's background tasks to drop their references to the store, which they do when they
+    // next wake up.
     eventually("the store is free", async || Arc::strong_count(&store) == 1).await;
     drop(store);
     let store = Arc::new(EmbeddedStore::open(dir.path().join("db"), options()).unwrap());
@@ -139,7 +140,8 @@ async fn generated_ids_never_collide_with_explicit_ids_from_another_node() {
             );
             used.insert(given);
         }
-        // Choose the next id, and occasionally one further ahead.
+        // Insert an explicit id. It is usually the id that would be generated next, and occasionally a larger
+        // one.
         let chosen = used.last().unwrap() + 1 + round % 7 / 6 * 10;
         chooser.rebase_auto_id(id, chosen).await.unwrap();
         used.insert(chosen);
@@ -207,7 +209,8 @@ async fn a_table_moved_to_another_database_keeps_its_counter() {
     };
     meta.bump_schema_version(diff).await.unwrap();
     txn.commit(CommitOptions::default()).await.unwrap();
-    // The node has not seen the move yet. The request exceeds its cached ids, so it must go to the store.
+    // The node has not yet seen that the table moved to another database. It requests more ids than it has
+    // cached, so it must update the counter in the store.
     let next = node
         .auto_id(id, Counter::AutoIncrement)
         .alloc(AUTO_ID_BATCH, 1, 1)
@@ -297,13 +300,13 @@ async fn explicit_ids_below_the_known_counter_do_not_access_the_store() {
     // The node has no cached batch, as after a restart.
     set_counter(1000, false).await;
     assert_eq!(next_behind(5).await, 1001);
-    // Lower the counter without telling the node. The counter then reveals whether the node accesses the
-    // store.
+    // Lower the counter in the store without telling the node. The next generated id then reveals whether an
+    // explicit id made the node update the counter.
     set_counter(10, false).await;
     assert_eq!(next_behind(1000).await, 11);
     assert_eq!(next_behind(1001).await, 1002);
-    // The store's counter already covers the batch's last id, but the node must not hand out that id after it
-    // was used explicitly.
+    // Insert the last id of the node's cached batch explicitly. The counter in the store needs no update for
+    // that id, but the node must not generate it afterwards.
     let last = 1001 + AUTO_ID_BATCH;
     assert_eq!(next_behind(last).await, last + 1);
     // ALTER TABLE … AUTO_INCREMENT = 11 invalidates the node's cached counter value.
@@ -352,7 +355,8 @@ async fn ids_fit_the_type_of_their_column() {
         nodes[0].rebase_auto_id(id, greatest - 1).await.unwrap();
         assert_eq!(nodes[0].alloc_auto_ids(id, 1, 1, 1).await.unwrap(), greatest);
         for node in &nodes {
-            // A node may still hand out the ids that it has reserved.
+            // After the counter has reached the column type's maximum, a node may still hand out the ids that
+            // it reserved earlier.
             let error = loop {
                 match node.alloc_auto_ids(id, 1, 1, 1).await {
                     Ok(given) => assert!(given < greatest, "{tp:?}: {given}"),
@@ -360,7 +364,8 @@ async fn ids_fit_the_type_of_their_column() {
                 }
             };
             assert!(matches!(error, Error::Exhausted), "{tp:?}");
-            // Hidden row ids are not exhausted.
+            // Hidden row ids have a separate counter, so they are still available after the AUTO_INCREMENT
+            // values have run out.
             node.alloc_row_ids(id, 1).await.unwrap();
         }
     }

@@ -60,7 +60,7 @@ async fn an_older_store_is_upgraded_step_by_step_and_once() {
     let t = TestStore::new();
     bootstrap(&t.store).await.unwrap();
     put(&t.store, ROW, "1").await;
-    // This is the bootstrap row as release 0.1.0 wrote it.
+    // Write the bootstrap row of format 1, which contains only the format number.
     put(&t.store, keys::BOOTSTRAP, "1").await;
     upgrade(&t.store, &STEPS[..1], &[]).await.unwrap();
     assert_eq!(get(&t.store, ROW).await, "12");
@@ -135,7 +135,8 @@ async fn upgrade_from_format_2_keeps_locks_and_deletes_sync_requests() {
         holders: vec![LockHolder::Job(9)],
         writers_gone: true,
     };
-    // The second round simulates a crash between the upgrade step and the write of the new format number.
+    // The second iteration simulates a crash after the upgrade step has converted the rows, but before the
+    // new format number is written.
     for name in ["upgrades", "upgrades-again"] {
         put(&t.store, keys::BOOTSTRAP, "2 0.1.0").await;
         let node = t.node(name).await;

@@ -51,8 +51,8 @@ async fn a_lock_blocks_new_transactions_but_not_those_it_waits_for() {
     .await;
     assert!(matches!(after.pin(&node.view(), a, false), PinOutcome::Locked));
     assert!(matches!(before.pin(&node.view(), a, true), PinOutcome::As(_)));
-    // The job already waits for this transaction, so the transaction may also use the other table. It then
-    // blocks the job there too.
+    // The DDL job that locked both tables is already waiting for this transaction on one of them. To avoid a
+    // deadlock, the transaction may also use the other table, and then blocks the job on that table too.
     assert!(matches!(before.pin(&node.view(), b, true), PinOutcome::As(_)));
     assert_eq!(who_is_in_the_way(&node, &[b], version), [1]);
     before.clear();

@@ -29,7 +29,8 @@ async fn metadata_round_trips_through_the_store() {
     assert_eq!(meta.schema(10).await.unwrap(), Some(schema.clone()));
     assert_eq!(meta.schemas().await.unwrap(), [schema]);
     assert_eq!(meta.table(10, 11).await.unwrap(), Some(orders.clone()));
-    // The counter stored in the same hash is not mistaken for a table.
+    // An id counter is stored in the same metadata hash as the table definitions, and must not be listed as a
+    // table.
     assert_eq!(meta.tables(10).await.unwrap(), [orders.clone()]);
     assert_eq!(meta.tables(1).await.unwrap(), []);
 
@@ -237,7 +238,8 @@ fn null_and_absent_lists_deserialize_as_empty() {
         clear(&mut json, "", "index_info");
         let table: TableInfo = serde_json::from_value(json).unwrap();
         assert!(table.indexes.is_empty());
-        // Null and absent lists are consumed as known fields, so nothing is left in `unknown`.
+        // List fields that are null or absent count as known fields, so they are not collected in `unknown`
+        // with the unrecognized JSON fields.
         assert!(table.unknown.is_empty());
     }
 }

@@ -102,7 +102,7 @@ async fn without_its_lease_a_node_commits_nothing() {
     // The old transaction cannot continue under the new lease, because other nodes stopped waiting for it.
     assert!(matches!(pins.commit_options(), Err(Error::LeaseLost)));
     assert!(pins.lease_was_lost());
-    // Pinning a table again does not make the transaction valid.
+    // Taking the metadata lock again does not allow a transaction from the expired lease to commit.
     pins.pin(&node.view(), id, true);
     assert!(pins.lease_was_lost());
     pins.clear();
@@ -125,13 +125,14 @@ async fn an_owner_that_stayed_owner_keeps_its_transactions() {
         changed.notified().await;
     }
     drop(cut);
-    // The node resumes the same term, because no other node began a new one.
+    // The node resumes its term as DDL owner, because no other node became the owner while its lease was
+    // expired.
     let again = becomes_owner(&node).await;
     assert_eq!(again, term);
     assert!(pins.commit_options().is_ok());
 
-    // The transaction does become invalid if software that is not the owner changes the schema while the
-    // lease is expired.
+    // A transaction on the DDL owner can no longer commit if other software, such as TiDB, changes the schema
+    // while the node's lease is expired.
     let cut = NodeFailpoint::new("pause");
     eventually("its lease has ended", async || {
         node.owner_term().is_none() && t.store.timestamp().await.unwrap() > node.lease_end()
@@ -163,7 +164,8 @@ async fn a_former_owners_commit_is_refused() {
     eventually("the old owner is back", async || old.is_live()).await;
     assert!(old.owner_term().is_none());
 
-    // The old owner's lease is valid again, so only the term's precondition can reject this step.
+    // The former DDL owner's lease is valid again, so only the commit precondition on its ended term can
+    // reject this schema change.
     let mut txn = begin(&t.store).await;
     let mut meta = Meta::new(&mut txn);
     meta.bump_schema_version(of_schema(1, 1)).await.unwrap();
@@ -224,7 +226,8 @@ async fn nodes_of_an_earlier_process_are_dead() {
     txn.put(keys::node(&id), row.to_string(), Check::None).unwrap();
     txn.commit(CommitOptions::default()).await.unwrap();
 
-    // The store is exclusive to this process, so the other node must be dead and its owner term over.
+    // Only one process can open this store, so the node registered by another process must be dead, and can
+    // no longer be the DDL owner.
     let next = t.node("next-process").await;
     let live = next.live_nodes().await.unwrap();
     assert_eq!(live.iter().map(|n| &*n.id).collect::<Vec<_>>(), [next.node_id()]);

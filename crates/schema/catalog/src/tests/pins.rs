@@ -28,10 +28,12 @@ async fn a_transaction_keeps_its_pinned_table_version() {
     let version = change_table(&node, a, "new a").await;
     change_table(&node, b, "new b").await;
     node.refresh().await.unwrap();
-    // Table `a` keeps its pinned definition, whichever schema snapshot the statement was planned with.
+    // The transaction keeps the definition of table `a` on which it holds a metadata lock, whichever schema
+    // snapshot the statement was planned with.
     assert_eq!(as_table(txn.pin(&node.view(), a, true)).comment, "");
     assert_eq!(txn.pinned(a).unwrap().comment, "");
-    // Table `b` was not pinned, and its definition in the old snapshot is outdated.
+    // The transaction holds no metadata lock on table `b`, and cannot take one with the old schema snapshot,
+    // in which the table's definition is outdated.
     assert!(matches!(txn.pin(&old_view, b, true), PinOutcome::Changed));
     assert!(txn.pinned(b).is_none());
     assert_eq!(as_table(txn.pin(&node.view(), b, true)).comment, "new b");
@@ -72,8 +74,8 @@ async fn a_transaction_keeps_its_pinned_table_version() {
     );
 }
 
-/// Checks the race between pinning and publishing a version. After a wait for a schema version has completed,
-/// no transaction may hold or take a pin on an older version.
+/// Checks the race between taking a metadata lock and loading a new schema version. After the DDL owner's
+/// wait for a version has completed, no transaction may hold or take a lock on an older version.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn no_pin_on_an_old_version_survives_a_completed_wait() {
     let t = TestStore::new();
@@ -94,8 +96,8 @@ async fn no_pin_on_an_old_version_survives_a_completed_wait() {
                     match txn.pin(&view, id, true) {
                         PinOutcome::As(table) => {
                             let has: i64 = table.comment.parse().unwrap_or(0);
-                            // The next wait may run while this pin is held, and must not complete before the
-                            // transaction ends.
+                            // The wait for the next schema version may run while this metadata lock is held,
+                            // and must not complete before the transaction ends.
                             let after = reached.load(std::sync::atomic::Ordering::SeqCst);
                             assert!(has >= floor, "pinned {has} after {floor} was everywhere");
                             assert!(after <= has.max(floor), "{after} was reached over a pin of {has}");
@@ -143,8 +145,8 @@ async fn pinning_is_cheap() {
         best = best.min(began.elapsed() / ROUNDS);
     }
     println!("a transaction with one pin: {best:?}");
-    // The bound only catches gross regressions, because the test may run unoptimized and concurrently with
-    // other tests.
+    // The time limit only catches gross regressions, because the test may run unoptimized and concurrently
+    // with other tests.
     let bound = if cfg!(debug_assertions) { 20_000 } else { 1_000 };
     assert!(best < Duration::from_nanos(bound), "{best:?}");
 }

@@ -89,7 +89,7 @@ async fn nodes_are_woken_and_need_not_poll() {
     .await;
     drop(txn);
     waiting.await.unwrap().unwrap();
-    // Polling would have taken a minute.
+    // The wait must end through wakeups between the nodes, because polling would have taken a minute.
     assert!(began.elapsed() < Duration::from_secs(20), "{:?}", began.elapsed());
     assert!(nodes.iter().all(|n| n.view().version() >= version));
 }
@@ -137,14 +137,16 @@ async fn the_wait_blocks_on_an_old_transaction_and_reports_it() {
     let dropped = Instant::now();
     drop(txn);
     waiting.await.unwrap().unwrap();
-    // The wait was woken, because it ended before its next poll.
+    // The wait for the schema version finished before its next poll was due, which shows that the end of the
+    // transaction woke it.
     assert!(
         dropped.elapsed() < Duration::from_millis(900),
         "{:?}",
         dropped.elapsed()
     );
     assert!(node.blockers().is_empty());
-    // The callback ran once with the blocker, and once with an empty list.
+    // The `on_blocked` callback ran once with the blocking transaction, and once with an empty list when the
+    // wait completed.
     assert_eq!(seen.lock().iter().map(Vec::len).collect::<Vec<_>>(), [1, 0]);
 }
 
@@ -225,8 +227,8 @@ async fn transactions_on_another_node_block_the_wait() {
     }
 }
 
-/// A cancelled wait must not leave its sync request in the store, and an identical later wait must still get
-/// reports.
+/// A cancelled wait for a schema version must not leave its request to the other nodes in the store, and they
+/// must still reply to an identical later request.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cancelled_wait_leaves_no_sync_request_and_can_be_repeated() {
     let t = TestStore::new();
@@ -246,7 +248,8 @@ async fn a_cancelled_wait_leaves_no_sync_request_and_can_be_repeated() {
                 owner.wait_synced(3, version, &[id], &cancel, on_blocked).await
             }
         });
-        // The request is identical in each round, whether or not the previous one has been deleted yet.
+        // Each iteration sends an identical request to confirm the schema version. The other node must reply
+        // whether or not the previous request has been deleted yet.
         eventually("the other node has answered", async || *seen.lock()).await;
         if round == 2 {
             txn.clear();
@@ -262,7 +265,8 @@ async fn a_cancelled_wait_leaves_no_sync_request_and_can_be_repeated() {
     break_even(&t).await;
 }
 
-/// Simulates a stale sync request from a commit of unknown outcome that lands after its wait has ended.
+/// Simulates a stale request to confirm a schema version, whose commit had an unknown outcome and took effect
+/// after the job stopped waiting. It must not hide the job's current request.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stale_sync_request_in_another_slot_does_not_hide_the_current_one() {
     let t = TestStore::new();
@@ -284,7 +288,7 @@ async fn a_stale_sync_request_in_another_slot_does_not_hide_the_current_one() {
     waited.unwrap().unwrap();
 }
 
-/// Waits until the store contains no sync requests or reports.
+/// Waits until the store contains no requests to confirm a schema version, and no replies to them.
 async fn break_even(t: &TestStore) {
     eventually("questions and answers are gone", async || {
         let ts = t.store.timestamp().await.unwrap();
@@ -318,7 +322,8 @@ async fn a_dead_node_blocks_the_wait_until_its_lease_expires() {
         })
         .await
         .unwrap();
-    // The last renewal may have happened after `end` was read, so `end` is only a lower bound.
+    // The wait must outlast the dead node's lease. The node may have renewed the lease after `end` was read,
+    // so `end` is only a lower bound on the expiry.
     assert!(now(&t.store).await > end);
     let first = told.lock()[0][0].clone();
     assert!(

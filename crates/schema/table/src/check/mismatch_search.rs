@@ -30,8 +30,8 @@ pub(super) struct MismatchSearch<'a> {
     /// The index keys already reported by the scan of the rows, which the scan of the index must not report
     /// again.
     wrong: BTreeSet<Bytes>,
-    /// Whether an entry was found that is correct but encoded differently, as an older release may have
-    /// written it.
+    /// Whether an index entry was found that is correct but encoded differently, as an older release may have
+    /// written it. Such an entry explains differing digests without being a mismatch.
     rephrased: bool,
 }
 

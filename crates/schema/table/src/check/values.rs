@@ -17,8 +17,8 @@ use crate::generated_columns::{CheckConstraintValidator, RowExtender, is_looked_
 /// A validator that finds rows whose values violate the table's definition.
 pub struct ValueCheck<'t> {
     table: &'t TableInfo,
-    /// The columns that are NOT NULL or were rewritten. The flag is true if the column reads as NULL in a row
-    /// that does not store it.
+    /// The columns to check for missing values: those that are NOT NULL or were rewritten by a type change.
+    /// The flag is true if the column reads as NULL in a row that does not store it.
     required: Vec<(&'t ColumnInfo, bool)>,
     /// The stored columns whose values are computed from other columns.
     computed: Vec<&'t ColumnInfo>,
@@ -30,8 +30,9 @@ pub struct ValueCheck<'t> {
 }
 
 impl<'t> ValueCheck<'t> {
-    /// Creates a validator for NOT NULL, stored generated columns and CHECK constraints. It also detects
-    /// values lost in a column rewrite.
+    /// Creates a validator for NOT NULL, stored generated columns and CHECK constraints. It also detects rows
+    /// that a column type change failed to convert, which have a value under the column's old id but none
+    /// under its new id.
     fn of_public_rules(table: &'t TableInfo) -> Result<Self> {
         let is_public = |column: &ColumnInfo| column.state == SchemaState::Public;
         let mut check = ValueCheck::recomputing(table, is_public)?;
@@ -107,8 +108,9 @@ impl<'t> ValueCheck<'t> {
                     column.name
                 )));
             }
-            // A column rewrite leaves the old column's value in the row and never converts a value to NULL.
-            // An old value without a new one therefore means data loss.
+            // A type change writes the converted value under a new column id, leaves the old value in the
+            // row, and never converts a value to NULL. An old value without a new one therefore means data
+            // loss.
             if is_missing && !column.is_generated() && matches!(cells.find(column.lineage())?, Cell::Value(_))
             {
                 return Ok(Some(format!(

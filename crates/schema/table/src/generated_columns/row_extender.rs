@@ -21,14 +21,14 @@ use crate::encoding::{handle_layout, missing_value, row_column};
 use crate::error::{Error, Result};
 use crate::type_change::strict;
 
-/// An evaluator that adds generated columns to stored rows. Each clone has its own buffers. Most tables have
-/// no such columns, and their rows pass through unchanged.
+/// An evaluator that adds the values of generated columns to stored rows that lack them. Each clone has its
+/// own buffers. Most tables have no such columns, and their rows pass through unchanged.
 #[derive(Clone, Default)]
 pub struct RowExtender {
     /// The evaluation state, or `None` if there is nothing to compute. It is boxed because every scan and
     /// writer has an instance, which must be cheap for ordinary tables.
     work: Option<Box<RowExtenderState>>,
-    /// The partial indexes whose condition excludes the most recently extended row.
+    /// The partial indexes whose WHERE condition excludes the row that was processed last.
     left_out: IndexSet,
 }
 
@@ -72,7 +72,7 @@ impl std::fmt::Debug for RowExtender {
 }
 
 impl RowExtender {
-    /// Returns whether rows pass through unchanged.
+    /// Returns whether there is nothing to compute, so that rows pass through unchanged.
     pub fn is_nothing(&self) -> bool {
         self.work.is_none()
     }
@@ -222,19 +222,19 @@ impl RowExtender {
         RowExtender::made(table, lacking, parts, conditions, context, false)
     }
 
-    /// Returns the partial indexes whose condition excludes the most recently extended row.
+    /// Returns the partial indexes whose WHERE condition excludes the row that was processed last.
     pub(crate) fn left_out(&self) -> IndexSet {
         self.left_out
     }
 
-    /// Returns whether an index includes the most recently extended row. `at` is the index's position among
-    /// the requested indexes.
+    /// Returns whether an index includes the row that was processed last, which a partial index may not. `at`
+    /// is the index's position in the list that the evaluator was created with.
     #[inline]
     pub fn has(&self, at: usize) -> bool {
         !self.left_out.contains(at)
     }
 
-    /// Returns whether rows pass through unchanged.
+    /// Returns whether there is nothing to compute, so that rows pass through unchanged.
     pub fn is_empty(&self) -> bool {
         self.work.is_none()
     }
@@ -284,12 +284,14 @@ impl RowExtender {
 }
 
 impl RowExtenderState {
-    /// Writes the extended row to `out`, and returns the partial indexes that exclude the row.
+    /// Writes the row, with its generated columns added, to `out`. Returns the partial indexes that exclude
+    /// the row.
     fn put_in(&mut self, stored: &Bytes, handle: HandleRef<'_>, out: &mut Vec<u8>) -> Result<IndexSet> {
         let plan = &*self.plan;
         self.given.clear();
         plan.decoder.decode(stored, handle, None, &mut self.given)?;
-        // Columns that are neither decoded nor computed always remain NULL in this buffer.
+        // The row buffer is reused without being cleared, because columns that are neither decoded nor
+        // computed are never set and remain NULL.
         for (at, value) in plan.given.iter().zip(self.given.drain(..)) {
             self.row[*at] = value;
         }

@@ -72,7 +72,8 @@ struct TableColumnScope<'a> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReferencingObject {
     pub state: SchemaState,
-    /// The object's position in the table, if the object is a column.
+    /// The position in the table of the column whose expression is being compiled, or `None` if the
+    /// expression does not belong to a column.
     pub column: Option<usize>,
 }
 
@@ -171,8 +172,9 @@ impl TableExpr {
         TableExpr::read_by(ReferencingObject::PUBLIC, columns, text, owner)
     }
 
-    /// Compiles a stored expression for an object in any schema state. An object that is being added or
-    /// dropped reads the column versions that are added or dropped with it.
+    /// Compiles the stored expression of a generated column, CHECK constraint or index in any schema state.
+    /// While a column has both an old and a new version, a public object reads the old one, and an object
+    /// that is being added or dropped reads the version that is added or dropped with it.
     pub(crate) fn read_by(
         reader: ReferencingObject,
         columns: &[ColumnInfo],

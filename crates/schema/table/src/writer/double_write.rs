@@ -21,8 +21,9 @@ impl TableWriter {
         }
     }
 
-    /// Applies a row change to the new partition layout. No extra locks or checks are needed, because those
-    /// on the original row and its unique keys also cover the copies.
+    /// Applies a row change to the new partition layout during repartitioning. No extra locks or checks are
+    /// needed, because those on the row and its unique keys in the old layout also cover their copies in the
+    /// new one.
     pub(super) fn copy(
         &self,
         txn: &mut Transaction,

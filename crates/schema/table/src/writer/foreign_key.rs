@@ -101,10 +101,10 @@ impl ForeignKeyLink {
         self.side == ForeignKeySide::Child && self.other.path.is_exact()
     }
 
-    /// Adds the foreign key lookup that a row change requires to the batch.
+    /// Adds the foreign key lookup that a row change requires to the batch, as one batch entry.
     ///
     /// The entry's key is the key to lock, and its value is the key prefix to search for in the other table.
-    /// If the two are the same and identify a single row, the entry is marked distinct and has no value.
+    /// If the two are the same and identify a single row, the entry has `distinct` set and no value.
     pub(crate) fn push(
         &self,
         old: Option<(HandleRef<'_>, &[u8])>,
@@ -217,8 +217,8 @@ impl TableWriter {
     }
 
     /// Returns whether a self-referencing foreign key check may depend on another change in the batch, so
-    /// that the changes must be applied one at a time. Inserts with exact parent keys are safe, because they
-    /// see earlier rows in the transaction's buffer.
+    /// that the changes must be applied one at a time. Inserts that reference a complete unique key can stay
+    /// batched, because their point lookups see earlier rows in the transaction's write buffer.
     pub(super) fn ties_follow_order(&self, changes: &[RowChange<'_>]) -> bool {
         let to_itself = |tie: &&ForeignKeyLink| tie.other.table == self.table.id;
         let mut own = self.ties.iter().filter(to_itself);
@@ -278,7 +278,7 @@ pub(super) struct ForeignKeyLookups {
 
 impl RowChangeWriter<'_> {
     /// Returns the outcome for the first foreign key that the row change violates, if any. `first` is the
-    /// batch position of the row's first entry.
+    /// position of the row's first entry in the encoded batch.
     pub(super) fn find_broken_tie(
         &self,
         txn: &Transaction,
@@ -309,7 +309,8 @@ impl RowChangeWriter<'_> {
                     None => others.rows.get(key).is_some(),
                 },
             };
-            // A row may reference itself.
+            // With a self-referencing foreign key, a row may be its own parent, so also compare the
+            // referenced key with the row's own keys.
             let begins = match entry.distinct {
                 true => key,
                 false => self.encoded.value(entry),

@@ -153,7 +153,8 @@ impl RowChangeWriter<'_> {
             }
         };
         if self.same_key(old, new) {
-            // The key and value, and therefore the handle, are unchanged, so there is nothing to write.
+            // If the index entry's key and value are both unchanged, it still points to the same row, so
+            // there is nothing to write.
             if self.encoded.value(old) == self.encoded.value(new) {
                 return Ok(());
             }
@@ -167,8 +168,8 @@ impl RowChangeWriter<'_> {
                 txn.delete(self.encoded.key_bytes(old), check)?;
             }
             if new.present {
-                // Look up the current value only for unique keys, because other keys get no commit-time
-                // check.
+                // Look up whether the entry exists only for unique index keys, because other index keys get
+                // no conflict check at commit.
                 let is_absent = index.unique && new.distinct && self.now(txn, new).is_none();
                 let check = check(txn, new, is_absent);
                 txn.put(self.encoded.key_bytes(new), self.encoded.value_bytes(new), check)?;
