@@ -228,7 +228,7 @@ codes! {
     cannot_add_foreign_key() = 1215 b"HY000" User "Cannot add foreign key constraint",
         "Temporary tables do not support foreign keys. Remove the constraint.";
     wrong_usage(left, right) = 1221 b"HY000" User "Incorrect usage of {left} and {right}",
-        "These two cannot be combined. Remove one of them.";
+        "Remove one of the two clauses or options that the message names, because they cannot be combined.";
     different_column_counts() = 1222 b"21000" User "The used SELECT statements have a different number of columns",
         "Select the same number of columns in each query.";
     cant_update_with_read_lock() = 1223 b"HY000" User "Can't execute the query because you have a conflicting read lock",
@@ -432,7 +432,7 @@ codes! {
     partition_values_of_other_kind(kind, how) = 1480 b"HY000" User "Only {kind} PARTITIONING can use VALUES {how} in partition definition",
         "Use VALUES LESS THAN with RANGE partitioning and VALUES IN with LIST partitioning.";
     partition_maxvalue_not_last() = 1481 b"HY000" User "MAXVALUE can only be used in last partition definition",
-        "Move the partition to the end.";
+        "Move the partition with MAXVALUE to the end of the partition list.";
     partition_count_differs() = 1484 b"HY000" User "Wrong number of partitions defined, mismatch with previous setting",
         "Omit PARTITIONS n, or define exactly n partitions.";
     partition_function_varies() = 1486 b"HY000" User "Constant, random or timezone-dependent expressions in (sub)partitioning function are not allowed",
@@ -914,7 +914,7 @@ codes! {
     foreign_key_not_recovered(name) = 8293 b"HY000" User "Foreign key '{name}' was not recovered with its table",
         "This is only a note. Add the key again with ALTER TABLE … ADD FOREIGN KEY, which validates the rows.";
     constraint_not_restored(name, reason) = 8294 b"HY000" User "The column was restored without constraint '{name}': {reason}",
-        "Correct the rows inserted since the drop, then add the constraint again.";
+        "Correct the rows inserted since the drop of the column, then add the constraint again.";
     gc_too_early(start, safe_point) = 9006 b"HY000" Permanent "GC life time is shorter than transaction duration, transaction starts at {start}, GC safe point is {safe_point}",
         "Retry the transaction, and keep it shorter than the GC life time.";
     write_conflict(start, conflict) = 9007 b"HY000" Transient "Write conflict, txnStartTS={start}, conflictCommitTS={conflict} [try again later]",

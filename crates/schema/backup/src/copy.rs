@@ -266,7 +266,8 @@ impl CopyKind {
                         read_again(&copying.storage, &run, budget, &mut copying.pace, cancel).await
                 {
                     copying.pace.go_on(0).await?;
-                    tracing::warn!(%error, "cannot read a run of the previous backup; copying its keys again");
+                    tracing::warn!(%error, "cannot read a data file of the previous backup; copying its key range from the \
+                         store instead of reusing the file");
                     continue;
                 }
                 let before = KeyRange::new(std::mem::replace(&mut rest.start, range.end), range.start);

@@ -281,7 +281,7 @@ impl Catalog {
                 tracing::warn!(error = %e, "failed to remove dead nodes from the registry; retrying");
             }
             if let Err(e) = self.clear_questions(&term).await {
-                tracing::warn!(error = %e, "failed to delete obsolete schema sync requests; retrying");
+                tracing::warn!(error = %e, "failed to delete obsolete requests for nodes to confirm a schema version; retrying");
             }
             if let Err(e) = self.remove_forgotten_calls().await {
                 tracing::warn!(error = %e, "failed to delete abandoned requests between nodes; retrying");

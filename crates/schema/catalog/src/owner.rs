@@ -197,7 +197,8 @@ impl Catalog {
         // are obsolete, so delete them.
         self.asked.lock().of_others();
         if let Err(e) = self.clear_questions(&term).await {
-            tracing::warn!(error = %e, "failed to delete the schema sync requests of earlier DDL owners; will retry later");
+            tracing::warn!(error = %e, "failed to delete earlier DDL owners' requests for nodes to confirm a schema version; will \
+                 retry later");
         }
         self.owner.set(Some(term));
         Ok(())

@@ -235,7 +235,7 @@ impl Catalog {
         if let Some(term) = self.owner_term()
             && let Err(e) = self.clear_questions(&term).await
         {
-            tracing::warn!(error = %e, job = job_id, "failed to delete the schema sync reports of other nodes; will retry later");
+            tracing::warn!(error = %e, job = job_id, "failed to delete the rows in which other nodes confirmed a schema version; will retry later");
         }
         Ok(())
     }
@@ -278,7 +278,9 @@ impl Catalog {
             let job = keys::suffix(&range, &report.key).split('/').next();
             let Some(job_id) = job.and_then(|id| id.parse().ok()) else {
                 let key = report.key.escape_ascii();
-                return Err(Error::Damaged(format!("invalid schema sync report key {key}")));
+                return Err(Error::Damaged(format!(
+                    "a node's confirmation of a schema version is stored under the invalid key {key}"
+                )));
             };
             let of_job = report.value.blockers.into_iter();
             blockers.extend(of_job.map(|blocker| (job_id, blocker)));

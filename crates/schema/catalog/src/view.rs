@@ -374,7 +374,7 @@ impl SchemaView {
             let Some(table) = table else { continue };
             if next.schema_by_id(schema).is_none() {
                 return Err(Error::Damaged(format!(
-                    "table {}: its schema {schema} is missing",
+                    "table {} belongs to database {schema}, which is missing",
                     table.id
                 )));
             }

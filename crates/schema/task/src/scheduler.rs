@@ -432,7 +432,8 @@ impl Scheduler {
                     next.retry = retry;
                     return self.move_subtasks(task, next, &[], |_| None).await;
                 }
-                tracing::error!(task = task.value.id, %error, "task cleanup abandoned after repeated failures; the scrubber will remove the leftovers");
+                tracing::error!(task = task.value.id, %error, "task cleanup abandoned after repeated failures; the periodic background cleanup will \
+                     remove the task's leftover data");
             }
         }
         next.state = state;

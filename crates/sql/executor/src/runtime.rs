@@ -336,9 +336,11 @@ impl<'a> SubqueryRunner<'a> {
     /// Stores the rows of a subquery for later readers. It is used for a locking subquery, which runs before
     /// the rest of the statement, and for an IN subquery whose rows were spilled.
     pub(crate) fn keep(&self, id: usize, rows: MaterializedRows) -> Result<()> {
-        self.kept[id]
-            .set(rows)
-            .map_err(|_| Error::bug("a subquery's rows were materialized before they were locked"))
+        self.kept[id].set(rows).map_err(|_| {
+            Error::bug(
+                "cannot store the result of a locking or spilled subquery: it has already been materialized",
+            )
+        })
     }
 
     pub(crate) fn plan(&self, id: usize) -> Result<&'a SubqueryPlan> {

@@ -375,7 +375,9 @@ fn choose(
 ) -> std::result::Result<Manifest, BackupError> {
     if with_settings && manifest.settings.is_empty() {
         return Err(BackupError::Refused(
-            "the backup was made without WITH_SYS_TABLE".into(),
+            "the backup was made without WITH_SYS_TABLE, so it has no accounts, global variables or plan \
+             bindings to restore"
+                .into(),
         ));
     }
     manifest.settings.retain(|_| with_settings);

@@ -279,7 +279,8 @@ impl SessionContext {
             }
         };
         if !matches!(tokio::time::timeout(SPREAD, everywhere).await, Ok(Ok(()))) {
-            let said = "The change is stored, but not every node has confirmed it yet";
+            let said = "The change is stored, but not every node has confirmed it yet; some nodes may still use \
+                 the previous settings";
             self.warnings.push(WarningLevel::Warning, code::unknown, said);
         }
         Ok(())

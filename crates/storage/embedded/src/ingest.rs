@@ -386,7 +386,9 @@ fn finish(
     )));
     let pin = core.keyspaces.pin();
     if !core.keyspaces.is_current(keyspace, &pin) {
-        return Err(Error::Aborted("the range was deleted during the ingest".into()));
+        return Err(Error::Aborted(
+            "the range was deleted during the ingest, so the ingested keys were discarded".into(),
+        ));
     }
     // The SSTs become durable immediately, without the journal. Sync the journal first, so that the metadata
     // of their keyspace is durable too.

@@ -214,7 +214,7 @@ impl Log {
         let written = match waiting_bytes < self.options.spool_bytes {
             true => place.and_then(|place| place.write(record)),
             false => Err(std::io::Error::other(format!(
-                "the log spool is full: {waiting_bytes} bytes are waiting to be shipped"
+                "the log spool is full: {waiting_bytes} bytes are waiting to be shipped to the log archive"
             ))),
         };
         match written {

@@ -244,7 +244,12 @@ impl Archive {
             while let Some((segment, _)) = self.segment(number).await? {
                 (last, number) = (Some(segment), number + 1);
             }
-            let gone = || Error::Hole(format!("'{}' is listed but does not exist", segment_path(number)));
+            let gone = || {
+                Error::Hole(format!(
+                    "log segment '{}' is listed but does not exist",
+                    segment_path(number)
+                ))
+            };
             return last.map(Some).ok_or_else(gone);
         }
         Ok(None)

@@ -29,7 +29,8 @@ pub async fn pinned<T>(storage: &ObjectStorage, since: Timestamp, restore: impl 
         loop {
             let renewed_ms = clock::wall_ms();
             if let Err(error) = archive.put_pin(&name, &Pin { since, renewed_ms }).await {
-                tracing::warn!(%error, "cannot write the restore pin; the retention policy may delete the data being restored");
+                tracing::warn!(%error, "cannot write the restore pin, which marks a restore as in progress; the retention \
+                     policy may delete the data being restored");
             }
             tokio::time::sleep(RENEWAL).await;
         }

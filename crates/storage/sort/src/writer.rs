@@ -315,7 +315,9 @@ impl RunWriter {
     /// Encodes the next entry, which must be in key order. It does no I/O.
     fn push(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         if self.encoder.has_part() {
-            return Err(Error::Bug("a part of a run was not flushed".into()));
+            return Err(Error::Bug(
+                "a part of a run was not flushed to object storage before the next entry was written".into(),
+            ));
         }
         self.encoder.push(key, value)
     }

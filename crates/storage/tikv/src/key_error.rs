@@ -66,7 +66,11 @@ pub(crate) fn to_error(e: KeyError, seen_at: Timestamp) -> Error {
         return Error::Unavailable(format!("the commit timestamp {} is too large", large.commit_ts));
     }
     if let Some(failed) = e.assertion_failed {
-        return Error::Bug(format!("an assertion on the key {:02x?} failed", &failed.key[..]));
+        return Error::Bug(format!(
+            "an assertion on the key {:02x?} failed: the store's check of whether the key exists gave an \
+             unexpected result",
+            &failed.key[..]
+        ));
     }
     if let Some(mismatch) = e.primary_mismatch {
         return Error::Bug(format!(

@@ -551,7 +551,8 @@ impl Column {
                 None => {
                     return Err(Error::Corrupt {
                         what: "array",
-                        detail: "the requested element does not exist".into(),
+                        detail: "the requested element does not exist in the array of a multi-valued index"
+                            .into(),
                     });
                 }
             },

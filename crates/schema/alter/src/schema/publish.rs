@@ -188,7 +188,11 @@ fn add_index(table: &mut TableInfo, id: IndexId, primary: bool) -> Result<()> {
 /// Makes an index that was dropped and retained for undo public again.
 fn restore_index(table: &mut TableInfo, id: IndexId) -> Result<()> {
     let at = table.kept_indexes.iter().position(|kept| kept.index.id == id);
-    let at = at.ok_or_else(|| DdlError::bug(format!("retained index {id} is missing from the table")))?;
+    let at = at.ok_or_else(|| {
+        DdlError::bug(format!(
+            "index {id}, which was dropped and retained for undo, is missing from the table"
+        ))
+    })?;
     let kept = table.kept_indexes.remove(at);
     table.indexes.push(kept.index);
     add_index(table, id, false)

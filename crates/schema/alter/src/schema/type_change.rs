@@ -322,7 +322,7 @@ pub(super) fn length_in(length: i32, ty: &FieldType) -> i32 {
 pub(super) fn settle_copy(table: &mut TableInfo, subjob: &SubJob, of: i64) -> Result<()> {
     let gone = || {
         DdlError::bug(format!(
-            "column or index {of}, or its shadow copy, is missing from the table"
+            "column or index {of}, or the shadow copy built to replace it, is missing from the table"
         ))
     };
     if let Some(id) = subjob.added_index() {

@@ -142,7 +142,10 @@ pub(super) fn add_duplicates(
         }
     };
     let Some(first) = conflicts.first() else {
-        return Err(DdlError::bug("the sort counted duplicate keys but recorded no sample of them").into());
+        return Err(DdlError::bug(
+            "the sort found duplicate keys but did not record any of them for the error report",
+        )
+        .into());
     };
     let error = error_of(&meta.table, first);
     let failure = failure.get_or_insert(BuildFailure {

@@ -123,7 +123,8 @@ pub(super) async fn collect(
     match contest.marks.finish().await.map_err(sort_error)?.run {
         SortedRun::Stored(runs) => Ok(value(&runs.iter().map(to_read).collect::<Vec<_>>())?),
         SortedRun::InMemory(_) => Err(DdlError::bug(
-            "conflict marks stayed in memory instead of being written to sorted runs",
+            "the import's list of rows with duplicate keys stayed in memory instead of being written to \
+             sorted runs",
         )
         .into()),
     }

@@ -97,7 +97,11 @@ impl BuildMeta {
 
     /// Returns the shuffle layout. Fails if the build does not use a shuffle.
     pub(crate) fn layout(&self) -> Result<&ShuffleLayout> {
-        let missing = || DdlError::bug("the shuffle task has no range layout");
+        let missing = || {
+            DdlError::bug(
+                "the index build sorts in memory, but its task does not specify which node sorts each key range",
+            )
+        };
         self.layout.as_ref().ok_or_else(missing)
     }
 

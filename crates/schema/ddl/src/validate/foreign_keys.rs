@@ -49,7 +49,11 @@ impl RowCheck for ForeignKeysCheck {
             return Ok(None);
         };
         let key = self.table.foreign_keys.by_id(orphan.foreign_key);
-        let key = key.ok_or_else(|| DdlError::bug("the violated foreign key is missing from the table"))?;
+        let key = key.ok_or_else(|| {
+            DdlError::bug(
+                "a row violates a new foreign key, but that key was not found in the table definition",
+            )
+        })?;
         Ok(Some(Violation {
             at: orphan.row,
             error: DdlError::no_referenced_row(&self.schema, &self.table.name, key),

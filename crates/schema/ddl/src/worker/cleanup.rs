@@ -90,7 +90,8 @@ impl Worker {
                 let began = tokio::time::Instant::now();
                 if began >= kept_due {
                     if let Err(error) = self.release_retained(&mut short_since).await {
-                        tracing::warn!(%error, "objects retained for an undo could not be released; retrying later");
+                        tracing::warn!(%error, "failed to delete dropped tables, indexes or columns that no longer need to be \
+                             retained for an undo; retrying later");
                     }
                     // The scan is rate-limited because it reads every dropped table that is retained for
                     // recovery, and thousands of tables can be dropped in a day.
@@ -100,7 +101,8 @@ impl Worker {
                     match self.release_orphaned_holds().await {
                         Ok(()) => holds_at = Some(tokio::time::Instant::now()),
                         Err(error) => {
-                            tracing::warn!(%error, "failed to check for orphaned garbage collection holds; retrying later")
+                            tracing::warn!(%error, "failed to check whether finished DDL jobs still protect snapshots from \
+                                 garbage collection; retrying later")
                         }
                     }
                 }
@@ -239,7 +241,8 @@ impl Worker {
                 tracing::info!(
                     table,
                     index,
-                    "deleted orphaned reconciliation records of a unique index build"
+                    "deleted leftover records of the keys that were written during a finished unique index \
+                     build"
                 );
             }
         }
@@ -264,7 +267,8 @@ impl Worker {
                 self.store.release_gc_hold(&hold.id).await?;
                 tracing::info!(
                     hold = hold.id,
-                    "released the orphaned garbage collection hold of a finished DDL job"
+                    "released a snapshot that a finished DDL job was still protecting from garbage \
+                     collection"
                 );
             }
         }
@@ -308,7 +312,10 @@ impl Worker {
                 return Ok(found);
             }
             let owner = note_owner(batch.key(0)).ok_or_else(|| {
-                DdlError::permanent("a reconciliation record of a unique index build has a corrupt key")
+                DdlError::permanent(
+                    "cannot clean up after a unique index build: a record of a concurrent write has a \
+                     corrupt key",
+                )
             })?;
             found.push(owner);
             let of_index = note_range(owner.0, owner.1);

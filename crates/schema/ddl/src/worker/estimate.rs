@@ -250,7 +250,7 @@ impl Worker {
             new.entries.first_mut(),
         ) else {
             return Err(DdlError::bug(
-                "the import's estimate has no sample of copied rows",
+                "cannot estimate the cost of the import: the sample of its rows is missing",
             ));
         };
         let of_all = |n: u64| (n as f64 * times).round() as u64;

@@ -58,7 +58,12 @@ impl Worker {
         keys.retain(|key| is_new(job, key));
         for key in &mut keys {
             let parent = view.table(&key.ref_schema.lower, &key.ref_table.lower);
-            let parent = parent.ok_or_else(|| DdlError::bug("a locked parent table is missing"))?;
+            let parent = parent.ok_or_else(|| {
+                DdlError::bug(
+                    "cannot validate a new foreign key: its parent table was not found although the job has \
+                 locked it",
+                )
+            })?;
             let parent = if parent.id == job.table_id {
                 &copy
             } else {
@@ -90,7 +95,7 @@ impl Worker {
                     .schema_of(job.table_id)
                     .map_or("", |schema| &schema.name.original);
                 let key = copy.foreign_keys.by_id(orphan.foreign_key);
-                let key = key.ok_or_else(|| DdlError::bug("the violated foreign key is missing"))?;
+                let key = key.ok_or_else(|| DdlError::bug("a row violates a new foreign key, but that key was not found in the table definition"))?;
                 return Err(DdlError::no_referenced_row(schema, &copy.name, key));
             }
         }

@@ -196,7 +196,7 @@ impl RowExtender {
     fn of_indexes(table: &TableInfo, ids: &[IndexId], lacking: fn(&ColumnInfo) -> bool) -> Result<Self> {
         if ids.len() > IndexSet::CAPACITY {
             return Err(Error::Bug(format!(
-                "cannot maintain {} indexes of table {}",
+                "cannot maintain {} indexes of table {}: the number exceeds the internal limit",
                 ids.len(),
                 table.name
             )));

@@ -198,7 +198,8 @@ pub(crate) fn what_it_takes(build: &BuildEstimate, price: Option<f64>) -> Vec<Pr
                 false => String::new(),
             };
             format!(
-                "about {span} with {threads} at a load of {load:.0} %{held}; based on recent builds ({n})"
+                "about {span} with {threads} at a CPU load of {load:.0} %{held}; based on recent builds \
+                 ({n} measured)"
             )
         }
     };

@@ -51,7 +51,7 @@ pub(crate) fn explained(
     let mut info = format!("including index entries; estimated from the first {sampled} rows");
     if preview.unknown_files > 0 {
         info += &format!(
-            "; files not counted because their compression differs: {}",
+            "; files not counted because their compression differs from the sampled file's: {}",
             preview.unknown_files
         );
     }

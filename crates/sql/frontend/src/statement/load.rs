@@ -510,7 +510,10 @@ async fn way_of(ctx: &SessionContext, statement: &LoadData) -> Result<Vec<Previe
         return Ok(said("transaction", why.into()));
     }
     if !slots_are_free(ctx).await? {
-        return Ok(said("transaction", "another job is running".into()));
+        return Ok(said(
+            "transaction",
+            "a bulk import is not used because another job is running".into(),
+        ));
     }
     let least = least_bytes(ctx)?;
     if statement.local {

@@ -12,7 +12,9 @@ use ilmenite_store::{Error, Timestamp};
 pub enum TxnError {
     #[error("the key is locked by transaction {}", .0.lock.start_ts)]
     Locked(Box<LockInfo>),
-    #[error("write conflict: the key was written at {conflict_ts}, after {start_ts}")]
+    #[error(
+        "write conflict: the key was written at {conflict_ts}, after this transaction's timestamp {start_ts}"
+    )]
     WriteConflict {
         key: Bytes,
         start_ts: Timestamp,

@@ -120,7 +120,9 @@ impl Inboxes {
     pub(crate) fn receive(&self, node_id: &str, message: Vec<u8>) -> Result<(), String> {
         let (label, parcel) = ShuffleBatchLabel::take_off(message).ok_or("the shuffle message is corrupt")?;
         if label.node_id != node_id {
-            return Err("the destination address now belongs to a different node".into());
+            return Err(
+                "the index entries were sent to an address that now belongs to a different node".into(),
+            );
         }
         self.add(&label, parcel)
     }
@@ -132,7 +134,11 @@ impl Inboxes {
         let inbox = all.entry((label.task_id, label.range));
         let inbox = inbox.or_insert(Inbox::Open(BTreeMap::new()));
         let Inbox::Open(senders) = inbox else {
-            return Err("the receiving node no longer accepts entries for this range".into());
+            return Err(
+                "the receiving node has already ingested or discarded this key range and accepts no more \
+                 index entries for it"
+                    .into(),
+            );
         };
         let Some(memory) = memory else {
             *inbox = Inbox::Closed;
