@@ -441,7 +441,7 @@ async fn index_builds_finish_while_a_store_is_down() {
         bring_stores_back(&cluster.store.address()).await;
         // Look for the outage in the logs, because the job's status shows the message only temporarily and
         // polling could miss it.
-        let named = format!("store {away} is away");
+        let named = format!("store {away} is unreachable");
         assert!(cluster.nodes.iter().any(|node| node.log().contains(&named)));
         load.stop().await;
         load.settle(&mut conn).await;
