@@ -34,8 +34,6 @@ mod view;
 mod window;
 mod worker;
 
-use ilmenite_alter::{DdlError, Result};
-
 pub use backfill::shuffle::ShuffleTransport;
 pub use backfill::{Backfill, BackfillConfig, OpenStorage, StorageLocation, sizing};
 pub use ddl::{Ddl, DdlConfig, task_kinds};
@@ -59,8 +57,8 @@ pub use worker::{
 
 /// Declares a failpoint. The action `return` injects a transient error, like that of an unreachable store,
 /// and `return(permanent)` injects a permanent error.
-pub(crate) fn failpoint(name: &'static str) -> Result<()> {
-    fail::fail_point!(name, |kind| Err(DdlError::Internal {
+pub(crate) fn failpoint(name: &'static str) -> ilmenite_alter::Result<()> {
+    fail::fail_point!(name, |kind| Err(ilmenite_alter::DdlError::Internal {
         class: match kind.as_deref() {
             Some("permanent") => ilmenite_base::ErrorClass::Permanent,
             _ => ilmenite_base::ErrorClass::Transient,
