@@ -69,15 +69,6 @@ pub(super) fn alter_table(
         if !actions.is_empty() {
             return Err(beside_others());
         }
-        if online.lock.as_deref() == Some("NONE")
-            && matches!(change, PartitionChange::Exchange { validates: true, .. })
-        {
-            return Err(Error::alter_not_supported_reason(
-                "LOCK=NONE",
-                "Both tables are locked while the incoming rows are validated",
-                "again without LOCK=NONE",
-            ));
-        }
         let indexes = match change {
             PartitionChange::Divide(_, indexes) => indexes.iter(),
             _ => [].iter(),
