@@ -214,3 +214,29 @@ async fn build_resumes_after_sigterm_and_restart() {
     })
     .await;
 }
+
+/// If the index were retained for undo, the job could not remove the column, or later writes would fail.
+#[tokio::test(flavor = "multi_thread")]
+async fn dropping_a_column_together_with_its_index_finishes_and_can_be_undone() {
+    within(120, "the jobs", async {
+        let server = Server::start().await;
+        let conn = &mut server.connect().await;
+        for (n, index) in ["(a)", "(b, a)", "(b) WHERE a > 1"].into_iter().enumerate() {
+            run(
+                conn,
+                &format!("CREATE TABLE t{n} (id INT PRIMARY KEY, a INT, b INT, KEY k {index})"),
+            )
+            .await;
+            run(conn, &format!("INSERT INTO t{n} VALUES (1, 2, 3)")).await;
+            run(conn, &format!("ALTER TABLE t{n} DROP COLUMN a, DROP INDEX k")).await;
+            run(conn, &format!("INSERT INTO t{n} VALUES (4, 5)")).await;
+            let id = value(conn, "SELECT MAX(JOB_ID) FROM information_schema.ddl_jobs").await;
+            let undone = rows(conn, &format!("ADMIN UNDO DDL JOBS {id}")).await;
+            assert_eq!(undone[0][1], "successful", "{index}");
+            let query = format!("SELECT * FROM t{n} FORCE INDEX (k) WHERE a > 1");
+            assert_eq!(rows(conn, &query).await, [["1", "2", "3"]]);
+            admin_check(conn, &format!("t{n}")).await;
+        }
+    })
+    .await;
+}

@@ -76,6 +76,11 @@ pub(super) fn forget_kept(table: &mut TableInfo, actions: &[AlterAction]) {
 /// Retains the indexes that an ALTER TABLE drops, where possible, so that the drop can be undone. Such an
 /// index stays in write-only state until `until_ms` instead of continuing through the drop states.
 pub fn keep_dropped(table: &mut TableInfo, subjobs: &mut [SubJob], job: JobId, until_ms: u64) {
+    // Writers could not maintain an index whose key or condition reads a dropped column, so an undo of such a
+    // job rebuilds its indexes.
+    if subjobs.iter().any(|subjob| subjob.dropped_column().is_some()) {
+        return;
+    }
     for subjob in subjobs {
         let AlterAction::DropIndex { .. } = subjob.action else {
             continue;
