@@ -240,3 +240,19 @@ async fn dropping_a_column_together_with_its_index_finishes_and_can_be_undone() 
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn later_clauses_find_the_partitioning_column_after_an_earlier_one_moved_it() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(
+        conn,
+        "CREATE TABLE t (a INT, b INT, id INT, c INT) PARTITION BY HASH (id) PARTITIONS 2",
+    )
+    .await;
+    run(conn, "INSERT INTO t VALUES (1, 2, 3, 4)").await;
+    let refused = support::error(conn, "ALTER TABLE t DROP a, RENAME COLUMN id TO other").await;
+    assert_eq!(refused.code, 3855);
+    run(conn, "ALTER TABLE t DROP a, DROP b, RENAME COLUMN c TO d").await;
+    assert_eq!(rows(conn, "SELECT id, d FROM t WHERE id = 3").await, [["3", "4"]]);
+}

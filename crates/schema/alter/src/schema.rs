@@ -100,6 +100,10 @@ pub(crate) fn reorder_columns(table: &mut TableInfo, change: impl FnOnce(&mut Ta
     for (offset, column) in table.columns.iter_mut().enumerate() {
         column.offset = offset;
     }
+    // The cached partitioning function refers to columns by their offsets.
+    if let Some(partition) = &mut table.partition {
+        partition.compiled = Default::default();
+    }
     let TableInfo {
         columns,
         indexes,
