@@ -32,6 +32,9 @@ pub(super) fn different_outcome(
     if [1832, 1846].contains(code) && succeeded(ours) && table.has_foreign_key {
         return Some("MySQL cannot change or rename a foreign key's column while it copies the table");
     }
+    if [1048, 1138, 1265].contains(code) && sql.contains("timestamp NOT NULL") && !succeeded(ours) {
+        return Some("MySQL replaces NULL with the current time when a TIMESTAMP becomes NOT NULL");
+    }
     if !MISFITS.contains(code) {
         return None;
     }
@@ -70,9 +73,6 @@ pub(super) fn different_outcome(
             "Ilmenite rejects a row whose CHECK or generated column converts a non-numeric string to a \
                  number",
         ),
-        _ if [1048, 1265].contains(code) && sql.contains("timestamp NOT NULL") && !succeeded(ours) => {
-            Some("MySQL replaces NULL with the current time when a TIMESTAMP becomes NOT NULL")
-        }
         _ if !sql.starts_with("ALTER") || !succeeded(ours) => None,
         _ if text.contains("'0000-00-00") => Some("Ilmenite keeps a stored zero date in every sql_mode"),
         Some(column) if is_only_virtual(column) || !is_changed(column) => Some(REVALIDATES),
