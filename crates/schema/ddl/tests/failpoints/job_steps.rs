@@ -1,8 +1,6 @@
 //! Tests that use failpoints to inject an error or an ADMIN command at a specific moment of a job. The
 //! `matrix` tests inject errors at every failpoint.
 
-mod common;
-
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -10,10 +8,8 @@ use ilmenite_alter::{DdlError, JobChange, JobSettings};
 use ilmenite_ddl::*;
 use tempfile::TempDir;
 
-use common::*;
-
-/// Serializes the tests, because failpoints are global to the process.
-static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+use crate::TURN;
+use crate::common::*;
 
 /// A step that keeps failing is reported in the job's status while it is retried. The job stops retrying
 /// after a bounded time and rolls back as soon as it can.

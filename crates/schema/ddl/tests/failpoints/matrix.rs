@@ -11,8 +11,6 @@
 //! `ILMENITE_TEST_CELLS='task::write::after#3/kill/small/unique …'` runs the named cells.
 
 mod cell;
-#[path = "../common/mod.rs"]
-mod common;
 mod fixture;
 mod run;
 
@@ -26,6 +24,8 @@ use fixture::MatrixFixture;
 use futures::FutureExt;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
+
+use crate::TURN;
 
 /// The test cases that have exposed a bug. They run every time, in addition to the random sample.
 const FOUND: [&str; 1] = [
@@ -43,9 +43,6 @@ const ELSEWHERE: [&str; 4] = [
     "catalog::campaign::before",
     "catalog::load::before",
 ];
-
-/// Serializes the tests, because failpoints are global to the process.
-static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 fn seed() -> u64 {
     let seed = match std::env::var("ILMENITE_TEST_SEED") {
@@ -91,11 +88,11 @@ macro_rules! whole {
 
 whole! {
     whole_matrix_over_an_empty_table: Size::Empty,
-        "long (minutes): cargo test --release --workspace --test matrix -- --ignored --nocapture";
+        "long (minutes): cargo test --release -p ilmenite-ddl whole_matrix -- --ignored --nocapture";
     whole_matrix_over_a_small_table: Size::Small,
-        "long (ten minutes): cargo test --release --workspace --test matrix -- --ignored --nocapture";
+        "long (ten minutes): cargo test --release -p ilmenite-ddl whole_matrix -- --ignored --nocapture";
     whole_matrix_over_a_large_table: Size::Large,
-        "long (half an hour): cargo test --release --workspace --test matrix -- --ignored --nocapture";
+        "long (half an hour): cargo test --release -p ilmenite-ddl whole_matrix -- --ignored --nocapture";
 }
 
 async fn whole_matrix(size: Size) {

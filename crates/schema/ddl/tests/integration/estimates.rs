@@ -1,12 +1,10 @@
 //! Tests that compare the estimated cost of an index build with its measured cost.
 
-mod common;
-
 use ilmenite_alter::{IndexSpec, JobRequest, JobSettings};
 use ilmenite_ddl::*;
 use tempfile::TempDir;
 
-use common::*;
+use crate::common::*;
 
 const ROWS: i64 = 24_000;
 

@@ -1,8 +1,6 @@
 //! Tests with failing object storage and nodes that stop in the middle of a job. Every job must end with
 //! either a consistent index or a complete cleanup.
 
-mod common;
-
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +10,7 @@ use ilmenite_objstore::testing::{Fault, Faults, Rule};
 use ilmenite_objstore::{Op as StorageOp, StorageErrorKind};
 use tempfile::TempDir;
 
-use common::*;
+use crate::common::*;
 
 fn cloud(dir: &TempDir) -> JobSettings {
     let bucket = dir.path().join("bucket");

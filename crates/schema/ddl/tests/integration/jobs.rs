@@ -1,7 +1,5 @@
 //! End-to-end tests of DDL jobs on a real embedded store, from submission to job history.
 
-mod common;
-
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -13,7 +11,7 @@ use ilmenite_store::{Check, KeyRange, Transaction, TxnMode};
 use ilmenite_types::Datum;
 use tempfile::TempDir;
 
-use common::*;
+use crate::common::*;
 
 fn code(result: Result<JobOutcome>) -> u16 {
     result.expect_err("must fail").code()

@@ -1,7 +1,5 @@
 //! Regression tests for online DDL bugs that are known from other databases.
 
-mod common;
-
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,7 +14,7 @@ use ilmenite_types::{Collation, DateFlags, Datum, FieldType, Time, TimeKind, Typ
 use jiff::tz::TimeZone;
 use tempfile::TempDir;
 
-use common::*;
+use crate::common::*;
 
 /// Returns settings with a write speed so low that a test can observe a build of a few thousand rows in
 /// progress.

@@ -1,8 +1,6 @@
 //! Tests for index builds under concurrent DML. Afterwards the index must match the table, and every
 //! acknowledged write must be present.
 
-mod common;
-
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,7 +16,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 
-use common::*;
+use crate::common::*;
 
 /// The last committed state of each row that one writer changed, by handle. `None` means that the row was
 /// deleted.

@@ -1,8 +1,6 @@
 //! Tests for MODIFY COLUMN changes that convert values under concurrent DML. Afterwards every row must have
 //! its value in the new type, and every index must be consistent.
 
-mod common;
-
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -19,7 +17,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 
-use common::*;
+use crate::common::*;
 
 /// The last committed value of column `a` in each row, by handle. The outer `None` means that the row was
 /// deleted, and the inner `None` means NULL.

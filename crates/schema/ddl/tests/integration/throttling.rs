@@ -1,21 +1,17 @@
-//! Tests for builds that are paused outside their maintenance window or throttled to protect statement
-//! latency. Such builds must still advance and report their progress.
-
-mod common;
+//! Tests for builds that are paused outside their maintenance window.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use ilmenite_alter::{JobId, JobSettings};
 use ilmenite_base::clock::wall_ms;
-use ilmenite_base::pacing::ALL;
-use ilmenite_base::{SimulatedEnvironment, background, simulate};
+use ilmenite_base::{SimulatedEnvironment, simulate};
 use ilmenite_ddl::*;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tempfile::TempDir;
 
-use common::*;
+use crate::common::*;
 
 const ROWS: i64 = 20_000;
 
@@ -140,46 +136,5 @@ async fn windows_pauses_and_undo_expiry_use_the_store_clock() {
         late.to_string().contains("(ilmenite_ddl_undo_hours) has expired"),
         "{late}"
     );
-    node.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn throttled_build_reports_monotonic_progress() {
-    let dir = TempDir::new().unwrap();
-    let node = Node::open(dir.path()).await;
-    fill(&node, "t").await;
-    background::hold_to(ALL / 100);
-    let statement = alter("t", vec![add(unique("u", &["a"])), add(key("k", &["b", "a"]))]);
-    let id = node.submit(statement, JobSettings::default()).await;
-    let mut shown: Vec<(&str, f64)> = Vec::new();
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        let row = node.ddl.job(id).await.unwrap().unwrap();
-        if let Some(progress) = &row.progress {
-            let last = shown.last().map_or(0.0, |(_, percent)| *percent);
-            assert!(progress.percent >= last, "{last} was shown, then {progress:?}");
-            shown.push((progress.phase, progress.percent));
-            if shown.len() > 1 && progress.phase != "read-index" {
-                background::hold_to(ALL);
-            }
-        }
-        if row.end_time.is_some() {
-            break;
-        }
-        assert!(Instant::now() < deadline, "it does not get on: {row:?}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    node.wait(id).await.unwrap();
-    let mut reading: Vec<f64> = shown
-        .iter()
-        .filter(|(phase, _)| *phase == "read-index")
-        .map(|(_, p)| *p)
-        .collect();
-    reading.dedup();
-    assert!(
-        reading.len() > 2,
-        "it stood still while rows were read: {reading:?}"
-    );
-    node.check("t").await;
     node.stop().await;
 }

@@ -1,14 +1,12 @@
 //! Tests for the data that is retained so that a schema change can be undone, and for how long it is
 //! retained.
 
-mod common;
-
 use std::time::Duration;
 
 use ilmenite_alter::{JobChange, JobId, JobOutcome, JobSettings, Result};
 use tempfile::TempDir;
 
-use common::*;
+use crate::common::*;
 
 fn undoable(seconds: u64) -> JobSettings {
     JobSettings {

@@ -1,8 +1,6 @@
 //! Tests for schema changes that validate every row. Either no row violates the new constraint afterwards, or
 //! the change fails.
 
-mod common;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,7 +11,7 @@ use ilmenite_codec::Handle;
 use ilmenite_types::Datum;
 use tempfile::TempDir;
 
-use common::*;
+use crate::common::*;
 
 /// Writes rows continuously, and writes NULL whenever the column is being changed to NOT NULL. Returns the
 /// number of writes that were rejected.

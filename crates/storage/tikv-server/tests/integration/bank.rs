@@ -2,8 +2,6 @@
 //! regions split, merge and move, and clients crash mid-commit. Every snapshot must have the correct total,
 //! no update may be lost, and no acknowledged commit may be undone.
 
-mod support;
-
 use std::future::Future;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -12,11 +10,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::support::*;
 use ilmenite_proto::ilmenitepb::{self, ChaosRequest, chaos_request::Action as Chaos};
 use ilmenite_proto::kvrpcpb::*;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use support::*;
 use tonic::{Response, Status};
 
 const DIR: &str = "BANK_STORE_DIR";
@@ -55,7 +53,7 @@ impl Process {
     fn start(dir: &Path, address: SocketAddr) -> Process {
         let exe = std::env::current_exe().expect("this program");
         let child = Command::new(exe)
-            .args(["--exact", "store_process", "--nocapture"])
+            .args(["--exact", "bank::store_process", "--nocapture"])
             .env(DIR, dir)
             .env(ADDRESS, address.to_string())
             .stdout(Stdio::null())

@@ -1,9 +1,7 @@
 //! Tests the protocol of pipelined transactions, which flush their writes before they commit.
 
-mod support;
-
+use crate::support::*;
 use ilmenite_proto::kvrpcpb::*;
-use support::*;
 
 impl Client {
     async fn flush(&self, start_ts: u64, generation: u64, mutations: Vec<Mutation>) -> Vec<KeyError> {

@@ -1,12 +1,10 @@
 //! Tests SST import, the region splits that precede it, and range deletion.
 
-mod support;
-
+use crate::support::*;
 use ilmenite_proto::ilmenitepb::{self, chaos_request::Action as Chaos};
 use ilmenite_proto::import_sstpb::SstMeta;
 use ilmenite_proto::kvrpcpb::*;
 use ilmenite_proto::pdpb;
-use support::*;
 
 /// Invalid files are rejected with a gRPC error status, as in TiKV.
 #[tokio::test(flavor = "multi_thread")]

@@ -1,12 +1,10 @@
 //! Tests pessimistic locks, transaction status checks and lock resolution.
 
-mod support;
-
 use std::time::{Duration, Instant};
 
+use crate::support::*;
 use ilmenite_proto::ilmenitepb::{self, chaos_request::Action as Chaos};
 use ilmenite_proto::kvrpcpb::*;
-use support::*;
 
 fn committed_with(start_ts: u64, for_update_ts: u64, keys: &[&str]) -> PrewriteRequest {
     let pairs: Vec<_> = keys.iter().map(|k| (*k, Some("new"))).collect();

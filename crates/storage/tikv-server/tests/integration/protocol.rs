@@ -1,9 +1,7 @@
 //! Tests the basic transaction protocol over a real socket, from a client's point of view.
 
-mod support;
-
+use crate::support::*;
 use ilmenite_proto::kvrpcpb::*;
-use support::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commits_in_one_phase_and_in_two() {

@@ -1,14 +1,12 @@
 //! Tests region handling and the PD service.
 
-mod support;
-
 use std::time::Duration;
 
+use crate::support::*;
 use ilmenite_proto::ilmenitepb::{self, chaos_request::Action as Chaos};
 use ilmenite_proto::kvrpcpb::*;
 use ilmenite_proto::pdpb;
 use ilmenite_tikv_server::ServerOptions;
-use support::*;
 
 fn chaos(action: Chaos) -> ilmenitepb::ChaosRequest {
     ilmenitepb::ChaosRequest { action: Some(action) }

@@ -16,7 +16,7 @@ mod region_errors;
 mod rules {
     use ilmenite_store::StoreRef;
 
-    use crate::fake::FakeCluster;
+    use crate::engine::fake::FakeCluster;
 
     /// The `Store` conformance tests with one region on one store.
     mod whole {

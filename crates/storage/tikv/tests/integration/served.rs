@@ -11,10 +11,10 @@ mod restarts;
 mod rules {
     use ilmenite_store::StoreRef;
 
-    use crate::support::RestartableStoreServer;
+    use crate::served::support::RestartableStoreServer;
 
     mod whole {
-        use crate::support::for_rules;
+        use crate::served::support::for_rules;
 
         ilmenite_store::conformance_tests!(for_rules());
     }

@@ -17,7 +17,7 @@ use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
-use crate::cell::{Counts, Kind, Scenario, Size, points};
+use super::cell::{Counts, Kind, Scenario, Size, points};
 use crate::common::*;
 
 /// The ids of the rows that concurrent DML changes. Rows with lower ids are never modified.

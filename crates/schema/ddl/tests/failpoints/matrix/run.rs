@@ -14,9 +14,9 @@ use ilmenite_task::SubtaskState;
 use tokio::sync::{mpsc as channel, watch};
 use tokio::task::JoinHandle;
 
-use crate::cell::{Action, Cell, Kind};
+use super::cell::{Action, Cell, Kind};
+use super::fixture::{MatrixFixture, cancel_if_asked, open, outcome, request, undisturbed, write_meanwhile};
 use crate::common::Node;
-use crate::fixture::{MatrixFixture, cancel_if_asked, open, outcome, request, undisturbed, write_meanwhile};
 
 /// The number of times that a transient error is injected.
 const PASSING: u64 = 2;
@@ -356,7 +356,7 @@ async fn kill(world: &mut MatrixFixture, cell: &Cell) -> ObservedJobResult {
     world.close().await;
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
-        .args(["a_process_that_is_to_die", "--exact", "--nocapture"])
+        .args(["matrix::a_process_that_is_to_die", "--exact", "--nocapture"])
         .env(CHILD, cell.to_string())
         .env(CHILD_DIRECTORY, world.dir.path())
         .stdin(Stdio::null());

@@ -12,9 +12,9 @@ use ilmenite_store::{
 };
 use ilmenite_tikv::TikvStore;
 
-use crate::fake::mvcc::{Lock, Write};
-use crate::fake::{FakeCluster, FakeFault, options};
-use crate::ingest::until_called;
+use crate::engine::fake::mvcc::{Lock, Write};
+use crate::engine::fake::{FakeCluster, FakeFault, options};
+use crate::engine::ingest::until_called;
 
 /// The delay injected into a request so that a test can act while the request is in flight. It is long enough
 /// for a busy machine, but shorter than `call_timeout`.

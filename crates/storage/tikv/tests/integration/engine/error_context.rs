@@ -8,7 +8,7 @@ use ilmenite_store::conformance::{b, mutation, write};
 use ilmenite_store::{Check, CommitRequest, KeyRange, KvBatch, LockRequest, Result, ScanOptions, Store};
 use ilmenite_tikv::TikvStore;
 
-use crate::fake::{FakeCluster, FakeFault, options};
+use crate::engine::fake::{FakeCluster, FakeFault, options};
 
 /// Each client operation and the gRPC method that it uses.
 const WANTED: [(&str, &str); 5] = [

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use ilmenite_store::Store;
 use ilmenite_store::conformance::{b, write};
 
-use crate::fake::{FakeCluster, FakeFault, options};
+use crate::engine::fake::{FakeCluster, FakeFault, options};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn request_to_a_frozen_leader_fails_over_after_an_election() {

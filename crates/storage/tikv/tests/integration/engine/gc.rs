@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use ilmenite_store::conformance::{b, mutation, write};
 use ilmenite_store::{Check, CommitRequest, Error, GcHold, LockRequest, Store, Timestamp};
 
-use crate::fake::mvcc::Lock;
-use crate::fake::{FakeCluster, FakeFault, options};
+use crate::engine::fake::mvcc::Lock;
+use crate::engine::fake::{FakeCluster, FakeFault, options};
 
 fn eager() -> ilmenite_tikv::TikvOptions {
     let mut eager = options();

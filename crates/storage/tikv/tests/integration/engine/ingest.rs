@@ -13,7 +13,7 @@ use ilmenite_store::{
 use ilmenite_tikv::{TikvOptions, TikvStore};
 use parking_lot::Mutex;
 
-use crate::fake::{FakeCluster, FakeFault, options};
+use crate::engine::fake::{FakeCluster, FakeFault, options};
 
 fn small() -> TikvOptions {
     let mut small = options();
@@ -240,7 +240,7 @@ async fn pessimistic_commit_waits_for_a_raft_log_ingest() {
 #[tokio::test(flavor = "multi_thread")]
 async fn build_requests_carry_their_source_and_resource_group() {
     let fake = FakeCluster::start(1).await;
-    let mut options = crate::fake::options();
+    let mut options = crate::engine::fake::options();
     options.build_resource_group = "night".into();
     let s = fake.connect_with(options).await;
     let ts = s.ingest_timestamp().await.unwrap();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ilmenite_store::conformance::mutation;
 use ilmenite_store::{Check, CommitRequest, Error, Store};
 
-use crate::fake::{FakeCluster, FakeFault, options};
+use crate::engine::fake::{FakeCluster, FakeFault, options};
 
 /// No commit may take effect after `unlock` has succeeded, because the node then stops blocking schema
 /// changes. A row committed later would be missing from a new index.

@@ -8,8 +8,8 @@ use ilmenite_store::conformance::{b, ingest, write};
 use ilmenite_store::{Error, KeyRange, Store, Timestamp};
 use ilmenite_tikv::{TikvOptions, TikvStore};
 
-use crate::fake::mvcc::Lock;
-use crate::fake::{FakeCluster, FakeFault, options};
+use crate::engine::fake::mvcc::Lock;
+use crate::engine::fake::{FakeCluster, FakeFault, options};
 
 fn eager() -> TikvOptions {
     TikvOptions {

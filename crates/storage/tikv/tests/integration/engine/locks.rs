@@ -7,7 +7,7 @@ use ilmenite_store::conformance::{b, write};
 use ilmenite_store::{Error, LockRequest, Result, Store, Timestamp};
 use ilmenite_tikv::TikvStore;
 
-use crate::fake::FakeCluster;
+use crate::engine::fake::FakeCluster;
 
 async fn lock(s: &TikvStore, start_ts: Timestamp, request: LockRequest) -> Result<Vec<Option<Bytes>>> {
     s.lock(LockRequest { start_ts, ..request }).await

@@ -6,7 +6,7 @@ use ilmenite_store::conformance::write;
 use ilmenite_store::{Error, KeyRange, Store};
 use ilmenite_tikv::TikvStore;
 
-use crate::fake::{FakeCluster, FakeFault, options};
+use crate::engine::fake::{FakeCluster, FakeFault, options};
 
 async fn refused(url: &str) -> Error {
     match TikvStore::connect(url, options()).await {

@@ -8,7 +8,7 @@ use ilmenite_proto::errorpb::{self, EpochNotMatch, KeyNotInRegion, NotLeader, Se
 use ilmenite_store::conformance::{b, write};
 use ilmenite_store::{Check, CommitRequest, Error, Mutation, Store};
 
-use crate::fake::{FakeCluster, FakeFault};
+use crate::engine::fake::{FakeCluster, FakeFault};
 
 /// Returns a client that has written the row `a` and cached its region.
 async fn warm(fake: &FakeCluster) -> std::sync::Arc<ilmenite_tikv::TikvStore> {
@@ -230,7 +230,7 @@ async fn prewrite_too_large_for_a_raft_entry_is_split() {
 #[tokio::test(flavor = "multi_thread")]
 async fn retries_are_bounded_and_end_with_the_last_error() {
     let fake = FakeCluster::start(1).await;
-    let mut options = crate::fake::options();
+    let mut options = crate::engine::fake::options();
     options.retry_time = Duration::from_millis(700);
     let s = fake.connect_with(options).await;
     write(&*s, &[("a", Some("1"))]).await;
@@ -283,7 +283,7 @@ async fn store_restarted_at_a_new_address_is_found() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unanswered_request_times_out_and_is_retried() {
     let fake = FakeCluster::start(1).await;
-    let mut options = crate::fake::options();
+    let mut options = crate::engine::fake::options();
     options.call_timeout = Duration::from_millis(200);
     let s = fake.connect_with(options).await;
     write(&*s, &[("a", Some("1"))]).await;

@@ -11,7 +11,7 @@ use ilmenite_store::{Check, CommitRequest, KeyRange, KvBatch, ScanOptions, Store
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::support::{ChaosClient, RestartableStoreServer, options};
+use crate::served::support::{ChaosClient, RestartableStoreServer, options};
 
 const KINDS: [FaultKind; 8] = [
     FaultKind::ServerIsBusy,

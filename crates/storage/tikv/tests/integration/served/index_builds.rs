@@ -14,7 +14,7 @@ use ilmenite_store::{Check, CommitRequest, KeyRange, KvBatch, ScanOptions, Store
 use tokio::sync::RwLock;
 use tokio_util::sync::CancellationToken;
 
-use crate::support::{ChaosClient, RestartableStoreServer};
+use crate::served::support::{ChaosClient, RestartableStoreServer};
 
 const WRITERS: usize = 6;
 const ROWS: usize = 1200;

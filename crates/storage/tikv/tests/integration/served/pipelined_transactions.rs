@@ -13,8 +13,8 @@ use ilmenite_store::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::fault_injection::nuisance;
-use crate::support::{RestartableStoreServer, options};
+use crate::served::fault_injection::nuisance;
+use crate::served::support::{RestartableStoreServer, options};
 
 async fn flush(stage: &mut dyn StagedWrites, pairs: &[(&str, Option<&str>, Check)]) -> Result<()> {
     let mutations = pairs.iter().map(|(k, v, check)| mutation(k, *v, *check));

@@ -6,7 +6,7 @@ use ilmenite_store::conformance::{b, mutation, write};
 use ilmenite_store::{Check, CommitRequest, Error, KeyRange, KvBatch, LockRequest, Scan, ScanOptions, Store};
 use tokio_util::sync::CancellationToken;
 
-use crate::support::{RestartableStoreServer, options};
+use crate::served::support::{RestartableStoreServer, options};
 
 /// Across server restarts, no acknowledged increment is lost or applied twice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

@@ -1,0 +1,10 @@
+//! Tests of DDL jobs that change process-wide state: failpoints, and the CPU share of background work.
+
+#[path = "../integration/common.rs"]
+mod common;
+mod job_steps;
+mod matrix;
+mod throttling;
+
+/// Serializes the tests. Every test that runs a node holds this lock.
+static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());

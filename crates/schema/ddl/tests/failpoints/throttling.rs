@@ -1,0 +1,59 @@
+//! Tests that a build still advances and reports its progress while it is throttled to protect statement
+//! latency.
+
+use std::time::{Duration, Instant};
+
+use ilmenite_alter::JobSettings;
+use ilmenite_base::background;
+use ilmenite_base::pacing::ALL;
+use tempfile::TempDir;
+
+use crate::TURN;
+use crate::common::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn throttled_build_reports_monotonic_progress() {
+    let _turn = TURN.lock().await;
+    let dir = TempDir::new().unwrap();
+    let node = Node::open(dir.path()).await;
+    node.create(plain("t")).await;
+    let rows: Vec<_> = (0..20_000)
+        .map(|i| row(i, Some(i), "some text to be read"))
+        .collect();
+    node.insert("t", &rows).await;
+    background::hold_to(ALL / 100);
+    let statement = alter("t", vec![add(unique("u", &["a"])), add(key("k", &["b", "a"]))]);
+    let id = node.submit(statement, JobSettings::default()).await;
+    let mut shown: Vec<(&str, f64)> = Vec::new();
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        let row = node.ddl.job(id).await.unwrap().unwrap();
+        if let Some(progress) = &row.progress {
+            let last = shown.last().map_or(0.0, |(_, percent)| *percent);
+            assert!(progress.percent >= last, "{last} was shown, then {progress:?}");
+            shown.push((progress.phase, progress.percent));
+            if shown.len() > 1 && progress.phase != "read-index" {
+                background::hold_to(ALL);
+            }
+        }
+        if row.end_time.is_some() {
+            break;
+        }
+        assert!(Instant::now() < deadline, "it does not get on: {row:?}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    background::hold_to(ALL);
+    node.wait(id).await.unwrap();
+    let mut reading: Vec<f64> = shown
+        .iter()
+        .filter(|(phase, _)| *phase == "read-index")
+        .map(|(_, p)| *p)
+        .collect();
+    reading.dedup();
+    assert!(
+        reading.len() > 2,
+        "it stood still while rows were read: {reading:?}"
+    );
+    node.check("t").await;
+    node.stop().await;
+}

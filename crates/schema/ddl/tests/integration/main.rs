@@ -1,0 +1,14 @@
+//! Tests DDL jobs on one node with an embedded store.
+//!
+//! Tests that change process-wide state belong in the `failpoints` binary.
+
+mod common;
+mod estimates;
+mod faults;
+mod jobs;
+mod known_bugs;
+mod online;
+mod rewrite;
+mod throttling;
+mod undo;
+mod validate;

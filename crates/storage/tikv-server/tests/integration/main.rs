@@ -1,0 +1,9 @@
+//! Tests the store server through its gRPC services.
+
+mod bank;
+mod flush;
+mod import;
+mod locks;
+mod protocol;
+mod regions;
+mod support;
